@@ -199,7 +199,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     assert.deepEqual(faults, []);
     // The leader's page tells that one is silent.
     const other = await look(await cluster.leader());
-    await alarm(other.page, `Server ${leader} does not answer.`);
+    await alarm(other.page, `Server ${cluster.located(leader)} does not answer.`);
     await other.page.locator(".health", { hasText: "2 of 3 voters, can lose 0" }).waitFor();
     cluster.run(leader);
     await other.page.locator(".health", { hasText: "3 of 3 voters, can lose 1" }).waitFor();

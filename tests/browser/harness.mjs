@@ -22,6 +22,11 @@ export class Cluster extends Servers {
     );
   }
 
+  /** Returns a member's id and address, as an alarm has them. */
+  located(id) {
+    return `${id} (${new URL(this.url(id)).host})`;
+  }
+
   signal(id, name) {
     this.processes.get(id).kill(name);
   }

@@ -367,7 +367,7 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
     await page.getByRole("heading", { name: /3 of 3 voters up/ }).waitFor();
     await visit(page, "overview");
     for (const id of cluster.ids) cluster.signal(id, "SIGSTOP");
-    await page.locator(".alarms li.bad", { hasText: "Server 1 has not answered for" }).waitFor();
+    await page.locator(".alarms li.bad", { hasText: /Server 1 .*has not answered for/ }).waitFor();
     assert.equal(await page.getByText("No alarm").count(), 0);
     await visit(page, "members");
     await page.getByRole("heading", { name: /how many are up is not known now/ }).waitFor();
@@ -380,7 +380,7 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
     const dead = cluster.ids.find((id) => id !== leader);
     const { page } = await look(leader);
     await cluster.kill(dead);
-    const item = await alarm(page, `Server ${dead} does not answer.`);
+    const item = await alarm(page, `Server ${cluster.located(dead)} does not answer.`);
     await item.getByRole("link", { name: "View" }).focus();
     const before_ = await item.innerText();
     await until("its words to change", async () => (await item.innerText()) !== before_);

@@ -131,6 +131,8 @@ test("without a quorum, expiry is paused, and each server shows the outage later
     await tab.locator(".track .outage").first().waitFor();
     await visit(tab, "tail?filter=quorum");
     await says(tab, ".table-body", /Quorum lost: server 1 reaches only 1 of 3.*Quorum restored/);
+    await visit(tab, `overview?at=${Math.round((lost + back) / 2)}`);
+    await alarm(tab, tab === page ? "No quorum" : /No quorum.*Server 1 saw this outage/);
   }
 });
 

@@ -42,7 +42,7 @@ describe("the incident strip", { timeout: 600_000 }, () => {
 
   test("a lost quorum, and the requests that failed", async () => {
     await Promise.all([cluster.kill(2), cluster.kill(3)]);
-    const over = await raised("No quorum", "Start or reconnect 1 of servers 2 and 3");
+    const over = await raised("No quorum", "Start or reconnect 1 of servers 2 .* and 3");
     assert.match(await page.title(), /^✕ /);
     assert.match(await page.locator("link[rel=icon]").getAttribute("href"), /bad/);
     await cluster.call(1, "PUT", "/v1/kv/lost?timeout=100ms", "x");
@@ -67,7 +67,7 @@ describe("the incident strip", { timeout: 600_000 }, () => {
   test("a paused member", async () => {
     cluster.signal(3, "SIGSTOP");
     const resume = () => cluster.signal(3, "SIGCONT");
-    await (await raised("Server 3 does not answer", "paused").finally(resume))();
+    await (await raised("Server 3 .*does not answer", "paused").finally(resume))();
   });
 
   test("a deadlock, which the offered command cures", async () => {
@@ -100,7 +100,7 @@ describe("the incident strip", { timeout: 600_000 }, () => {
       if ((await cluster.get(1, "/v1/cluster")).members[0].disk_full) return true;
       await cluster.call(2, "PUT", `/v1/kv/big/${Math.random()}`, "x".repeat(300000));
     });
-    const over = await raised("The disk of server 1 is full", "copycat doctor");
+    const over = await raised("The disk of server 1 .*is full", "copycat doctor");
     rmSync(join(disk, "ballast"));
     await over();
   });

@@ -137,7 +137,7 @@ describe("the last hour", { timeout: 600_000 }, () => {
     await visit(page, `elections?at=${points.findLast((p) => p.time_ms < started).time_ms}`);
     await says("h2", `led by server ${old}`);
     await visit(page, `elections?at=${started}`);
-    await alarm(page, `Server ${old} recorded nothing.`);
+    await alarm(page, `Server ${cluster.located(old)} recorded nothing.`);
   });
 
   test("a live dashboard opens an incident, and refuses other files", async () => {

@@ -50,13 +50,15 @@ test("the dashboard and allowed sites work over https", async (t) => {
   const { page, faults, context } = await look(1, "#/keys?key=secret", options, others);
   const value = page.locator(".detail pre", { hasText: "behind TLS" });
   await value.waitFor();
+  const line = await page.evaluate("import('/ui/lib/api.js').then((it) => it.curl({ path: '/' }))");
+  assert.match(line, / --cacert "\$COPYCAT_CA"/);
 
   const renew = (days) => {
     copycat("cert", "renew", certs, "--days", days);
     for (const id of cluster.ids) cluster.signal(id, "SIGHUP");
   };
   renew("1");
-  const ending = await alarm(page, /A certificate of server 2 ends in .*since .*cert renew/);
+  const ending = await alarm(page, /A certificate of server 2 .* ends in .*since .*cert renew/);
   renew("100");
   await ending.waitFor({ state: "detached" });
 

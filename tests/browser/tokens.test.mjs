@@ -336,6 +336,20 @@ describe("the dashboard with tokens", { timeout: 1_200_000 }, () => {
     await live(blind);
   });
 
+  test("a page returns to the last survivor after its restart", async () => {
+    const page = await tab(tokens.admin, "members");
+    const says = (text) => until(text, async () => text.test(await page.innerText("body")));
+    await says(/3 of 3/);
+    await Promise.all([2, 1].map((id) => cluster.kill(id)));
+    await says(/via\s+server 3/);
+    await cluster.kill(3);
+    await says(/no answer/);
+    cluster.run(3);
+    await live(page);
+    for (const id of [1, 2]) cluster.run(id);
+    await until("a leader", async () => (await send(tokens.admin, "PUT", "/v1/kv/up")).json.index);
+  });
+
   test("a page opens up when tokens are turned off", async () => {
     const page = await tab(tokens.notes);
     await admin("POST", "/v1/auth", { enabled: false });

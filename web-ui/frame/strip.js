@@ -2,7 +2,8 @@
 
 import { alarms, beginning } from "../lib/alarms.js";
 import { curl } from "../lib/api.js";
-import { duration, time } from "../lib/format.js";
+import { outages } from "../lib/axis.js";
+import { duration, located, time } from "../lib/format.js";
 import { html, useEffect, useState } from "../lib/html.js";
 import { age, live } from "../lib/live.js";
 import { Badge } from "../lib/parts.js";
@@ -20,11 +21,17 @@ const WORDS = { bad: "Alarm", warn: "Warning", info: "Note" };
 /** Returns the alarms of a moment and of this page. @param {Moment} moment @returns {Alarm[]} */
 export function allAlarms(moment) {
   const found = alarms(moment);
-  const name = `Server ${moment.server.id}`;
+  const own = moment.members.find((m) => m.id === moment.server.id);
+  const name = `Server ${located(own ?? moment.server)}`;
   if (moment.past && !moment.fresh) {
     const [title, since] = [`${name} recorded nothing.`, tape.frames[moment.index].time];
     const next = "It was down or paused. Another member may have this time.";
-    return [{ id: "gap", kind: "warn", title, next, since }];
+    /** @type {Alarm} */
+    const gap = { id: "gap", kind: "warn", title, next, since };
+    const lost = outages(Infinity).find((it) => it.from <= moment.time && moment.time < it.to);
+    if (!lost) return [gap];
+    const seen = `Server ${lost.seenBy} saw this outage while this server was away.`;
+    return [{ id: "leader", kind: "bad", title: "No quorum.", next: seen, since: lost.from }, gap];
   }
   if (!moment.fresh && ["live", "polling", "lost"].includes(live.phase)) {
     const title = `${name} has not answered for ${duration(age())}.`;

@@ -2,7 +2,8 @@
 
 import { quoted } from "./api.js";
 import { wallTime } from "./dating.js";
-import { count, duration, micros, number, servers, time, visible, who } from "./format.js";
+import { count, duration, located, micros, number, servers, time } from "./format.js";
+import { visible, who } from "./format.js";
 import { usages } from "./limits.js";
 import { momentOf } from "./moment.js";
 import { quorum } from "./quorum.js";
@@ -35,7 +36,7 @@ const DAY = 86400000;
 /** @param {Moment} moment @returns {Generator<Alarm>} */
 function* ofCluster({ members, cluster, server }) {
   const q = quorum(members);
-  const down = members.filter((m) => m.type === "active" && !m.up).map((m) => m.id);
+  const down = members.filter((m) => m.type === "active" && !m.up).map(located);
   const commands = [{ path: "/readyz?verbose" }];
   if (q.spare < 0) {
     const title = `No quorum: ${q.up} of ${q.voters} voters reachable from server ${server.id}.`;
@@ -107,7 +108,7 @@ function* ofBackups({ server }) {
 /** @param {any} m @param {Moment} moment @returns {Generator<Alarm>} */
 function* ofMember(m, { cluster, server, time: now }) {
   const { report } = m;
-  const name = `Server ${m.id}`;
+  const [name, where] = [`Server ${located(m)}`, `server ${located(m)}`];
   /** @type {(id: string, kind: Alarm["kind"], title: string, next: string) => Alarm} */
   const alarm = (id, kind, title, next) => {
     const [params, commands] = [{ member: String(m.id) }, [{ path: "/v1/cluster/view?all" }]];
@@ -126,7 +127,7 @@ function* ofMember(m, { cluster, server, time: now }) {
     return;
   }
   if (m.cut && m.type === "active" && server.type === "active") {
-    const title = `Server ${server.id} cannot reach server ${m.id}.`;
+    const title = `Server ${server.id} cannot reach ${where}.`;
     yield { ...alarm("member", "warn", title, `Check the network to ${m.peer}.`), cause };
   }
   if (m.mute) {
@@ -136,7 +137,7 @@ function* ofMember(m, { cluster, server, time: now }) {
   if (m.disk_full) {
     const next = "Run copycat doctor for the remedy. Writes stop when no majority has space.";
     const commands = [`copycat log compact --endpoint ${quoted(String(m.http))}`];
-    yield { ...alarm("disk", "bad", `The disk of server ${m.id} is full.`, next), commands };
+    yield { ...alarm("disk", "bad", `The disk of ${where} is full.`, next), commands };
   }
   const unapplied = report.commit_index - report.applied_index;
   if (report.log_lost) {
@@ -160,7 +161,7 @@ function* ofMember(m, { cluster, server, time: now }) {
   if (left < 14 * DAY) {
     const { file, end_ms } = report.certificate;
     const ends = left > 0 ? `ends in ${duration(left)}` : "expired";
-    const title = `A certificate of server ${m.id} ${ends}.`;
+    const title = `A certificate of ${where} ${ends}.`;
     const next = "Renew it. The server reads the new one without a restart.";
     yield {
       ...alarm("certificate", left < 2 * DAY ? "bad" : "warn", title, next),
@@ -209,7 +210,8 @@ function* ofSessions({ troubles, time: now }) {
 }
 
 /** @param {Moment} moment @returns {Generator<Alarm>} */
-function* ofRecent({ time: now, index, cluster }) {
+function* ofRecent({ time: now, index, cluster, members }) {
+  const host = (/** @type {number} */ id) => located(members.find((m) => m.id === id) ?? { id });
   const frames = tape.frames.slice(Math.max(0, index - NEWS / 1000), index + 1);
   const recent = frames.filter((f) => now - f.time < NEWS);
   const failed = total(recent, "failed");
@@ -225,15 +227,16 @@ function* ofRecent({ time: now, index, cluster }) {
   const troubles = events.filter((e) => e.type === "trouble");
   const latest = new Map(troubles.map((e) => [String(e.reason).replace(/\d+/g, ""), e]));
   for (const [id, e] of [...latest].slice(-5)) {
-    const next = `The log of server ${e.seen_by} says more.`;
-    yield { id, kind: "warn", title: `Server ${e.member}: ${e.reason}.`, next, page: "tail" };
+    const next = `The log of server ${host(e.seen_by)} says more.`;
+    const title = `Server ${host(e.member)}: ${e.reason}.`;
+    yield { id, kind: "warn", title, next, page: "tail" };
   }
   const ofTerm = events.filter((e) => e.term === cluster.term && now - e.time_ms < NEWS);
   const won = ofTerm.find((e) => e.role === "leader" && e.member === cluster.leader);
   if (won && cluster.term > 1) {
     const [title, next] = ofTerm.some((e) => e.type === "transfer")
-      ? [`Leadership was transferred to server ${won.member}.`, "Nothing needs to be done."]
-      : [`Server ${won.member} was elected.`, "Find out why the leader before it was missed."];
+      ? [`Leadership was transferred to server ${host(won.member)}.`, "Nothing needs to be done."]
+      : [`Server ${host(won.member)} was elected.`, "Find out why the last leader was missed."];
     yield { id: "elected", kind: "info", title, next, page: "elections", since: won.time_ms };
   }
 }

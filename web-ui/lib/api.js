@@ -1,5 +1,6 @@
 // The public API and nothing else: calls, errors, names as bytes, and calls as curl commands.
 
+import { live } from "./live.js";
 import { ROOT } from "./root.js";
 import { bearer, token } from "./token.js";
 
@@ -132,6 +133,16 @@ export function isFolded(call) {
 /** Size in bytes above which a body is piped. Linux limits an argument to 128 KiB. */
 const ARGUMENT = 100000;
 
+/** Returns true if a member itself ends the page's TLS. A proxy has another port. */
+function hasOwnCa() {
+  const port = `:${location.port || 443}`;
+  const isDirect = (/** @type {any} */ member) => member.http?.endsWith(port);
+  const members = live.state?.cluster.members ?? [];
+  // A token without the right to the cluster sees no members.
+  const isMember = members.length ? members.some(isDirect) : port !== ":443";
+  return location.protocol === "https:" && isMember;
+}
+
 /** Returns the same call as a curl command. @param {Call} call */
 export function curl(call) {
   const words = ["curl"];
@@ -139,6 +150,7 @@ export function curl(call) {
   if (method !== "GET") words.push("-X", method);
   if (isFolded(call)) words.push("--path-as-is");
   words.push(quoted((token.base || location.origin) + ROOT + call.path));
+  if (hasOwnCa()) words.push("--cacert", '"$COPYCAT_CA"');
   if (token.secret) words.push("-H", '"Authorization: Bearer $COPYCAT_TOKEN"');
   for (const [name, value] of Object.entries(call.headers || {}))
     words.push("-H", quoted(`${name}: ${value}`));

@@ -68,7 +68,9 @@ export function stretches(of) {
 export function outages(end) {
   const turns = tape.events.filter((e) => /^quorum_/.test(e.type));
   return turns.flatMap((e, i) =>
-    e.type === "quorum_lost" ? [{ from: e.time_ms, to: turns[i + 1]?.time_ms ?? end }] : [],
+    e.type === "quorum_lost"
+      ? [{ from: e.time_ms, to: turns[i + 1]?.time_ms ?? end, seenBy: e.seen_by }]
+      : [],
   );
 }
 

@@ -152,6 +152,7 @@ async function lost(url = null) {
   if (live.phase !== "polling") live.phase = live.state ? "lost" : "connecting";
   changed();
   if (url && move(url, connect)) return;
+  const last = token.base;
   for (let tries = 0; mine === life; tries += 1) {
     // Not at the first try: a server that has closed its connections may be restarting.
     const other = tries > 0 ? living() : null;
@@ -162,7 +163,7 @@ async function lost(url = null) {
     }
     if (mine !== life) return;
     // Another member refuses this page once tokens are off, so its own server gets a turn, too.
-    token.base = "";
+    token.base = token.base ? "" : last;
     if (live.phase === "polling") live.phase = "lost";
     changed();
     const to = await other;

@@ -85,10 +85,15 @@ export function timeWidth(ms) {
   return `${clock(ms || Date.now()).length * 0.48 + 0.3}rem`;
 }
 
-/** Lists servers in words: "servers 1, 2 and 3". @param {number[]} ids */
+/** Lists servers in words: "servers 1, 2 and 3". @param {(number | string)[]} ids */
 export function servers(ids) {
   if (ids.length < 2) return ids.length ? `server ${ids[0]}` : "no server";
   return `servers ${ids.slice(0, -1).join(", ")} and ${ids.at(-1)}`;
+}
+
+/** Names a member with its host: "3 (db-3:8700)". @param {any} member */
+export function located({ id, http, peer }) {
+  return http || peer ? `${id} (${visible(http || peer)})` : `${id}`;
 }
 
 /** Names a session. @param {{session: number, name?: string}} s */
