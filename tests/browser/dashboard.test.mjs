@@ -17,6 +17,7 @@ const PAGES = {
   locks: "lock=invoices",
   tail: "source=cluster",
   lens: "key=notes%2Freadme",
+  top: "",
 };
 /** Elements that show that the data of a page has arrived. */
 const READY = {
@@ -102,6 +103,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
       await page.locator(".detail .facts").innerText(),
       new RegExp(`Version\\s+${version}\\b`),
     );
+    await page.getByRole("link", { name: "Value", exact: true }).click();
     await page.locator(".value pre", { hasText: '"pool": 32' }).waitFor();
 
     await go(page, "sessions");

@@ -6,7 +6,7 @@ import { after, afterEach, before, describe, test } from "node:test";
 import { blockers } from "../../web-ui/lib/graph.js";
 import { jsonError, spacedLike } from "../../web-ui/pages/keys/json.js";
 import { pretty } from "../../web-ui/pages/keys/value.js";
-import { flaws } from "./axe.mjs";
+import { inspect, NARROW, WIDE } from "./axe.mjs";
 import { browser, Cluster, dashboard, until, visit } from "./harness.mjs";
 
 test("the JSON check agrees with the parser, and indenting is reversible", () => {
@@ -40,8 +40,6 @@ test("the freed waiters follow from permits, the queue's order, upgrades and del
 
 describe("locks, keys and access", { timeout: 900_000 }, () => {
   let cluster, chrome, page, faults, ui;
-  const WIDE = { width: 1440, height: 900 };
-  const NARROW = { width: 360, height: 780 };
   const says = (selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
   const button = (name) => page.getByRole("button", { name, exact: true });
   const value = async (key) => (await fetch(`${cluster.url(1)}/v1/kv/${key}`)).text();
@@ -54,21 +52,6 @@ describe("locks, keys and access", { timeout: 900_000 }, () => {
     await visit(page, `keys?key=${key}`);
     await says(".detail h2", key);
     await button("Edit").click();
-  }
-
-  /** Checks the page's accessibility and layout on a phone. */
-  async function inspect(name) {
-    await page.setViewportSize(NARROW);
-    await until("no flaw", async () => !assert.deepEqual(await flaws(page, name), []));
-    for (const size of process.env.COPYCAT_SHOTS ? [NARROW, WIDE] : []) {
-      await page.setViewportSize(size);
-      for (const theme of ["dark", "light"]) {
-        await page.locator("html").evaluate((e, to) => e.setAttribute("data-theme", to), theme);
-        const path = `${process.env.COPYCAT_SHOTS}/${name}-${size.width}-${theme}.png`;
-        await page.screenshot({ path });
-      }
-    }
-    await page.setViewportSize(WIDE);
   }
 
   before(async () => {
@@ -119,7 +102,7 @@ describe("locks, keys and access", { timeout: 900_000 }, () => {
     assert.equal(await ui.row(page, "Blockers", "mail").count(), 0);
     for (const session of [first, second]) await take("spool", session);
     await says(".blockers .table-row", /mail-1.*blocks 1elected leader: revoke only/);
-    await inspect("locks");
+    await inspect(page, "locks");
   });
 
   test("JSON is edited indented, and only the edit changes its bytes", async () => {
@@ -142,7 +125,7 @@ describe("locks, keys and access", { timeout: 900_000 }, () => {
       await says(".detail [role=alert]", "Invalid JSON at line 3, column 14: expected a value");
       await button("Save").click();
       assert.equal(await area().evaluate((e) => e.value.slice(e.selectionStart)), "yes\n}");
-      if (type === "text/plain") await inspect("invalid");
+      if (type === "text/plain") await inspect(page, "invalid");
       assert.equal(await value(type), '{"a":1,"enabled":true}');
       await save("Save anyway");
       assert.match(await value(type), /"enabled": yes/);
@@ -203,7 +186,7 @@ describe("locks, keys and access", { timeout: 900_000 }, () => {
       }
     };
     await check("Keys", "keys?prefix=long/");
-    await inspect("names");
+    await inspect(page, "names");
     await check("Locks", "locks?filter=long/");
     await cluster.call(1, "DELETE", "/v1/kv?prefix=long/");
     await check("Recently deleted keys", "keys?view=deleted");
@@ -233,10 +216,10 @@ describe("locks, keys and access", { timeout: 900_000 }, () => {
     await page.keyboard.press("Control+k");
     await page.getByRole("combobox").fill("primary");
     await says("dialog", /Key app\/db\/Primary-host.*stopped early, after 10,000 keys/);
-    await inspect("palette");
+    await inspect(page, "palette");
     await page.getByRole("option").filter({ hasText: "search further" }).click();
     await says(".panel", /1 match.*stopped early, after 10,000 keys/);
-    await inspect("search");
+    await inspect(page, "search");
     await button("Search further").click();
     await says(".panel", /2 matches.*Search complete.*zone\/primary/);
     const json = { code: "too_many_requests", detail: "slow down" };
@@ -280,7 +263,7 @@ describe("locks, keys and access", { timeout: 900_000 }, () => {
       await field("Prefix").fill("jobs/");
       await field("Locks").selectOption("write");
       await field("May open sessions").check();
-      await inspect("role");
+      await inspect(page, "role");
       await submit("Create");
       await begin("role", "web");
       await page.keyboard.press("Enter");
@@ -299,7 +282,7 @@ describe("locks, keys and access", { timeout: 900_000 }, () => {
       await field("Cluster").selectOption("read");
       await submit("Save");
       assert.deepEqual(await role("odd"), { ...stored, cluster: "read" });
-      await inspect("access");
+      await inspect(page, "access");
       await ui.choose(page, "Actions for the role odd", "Delete");
       await submit("Delete");
       assert.equal((await role("odd")).status, 404);
@@ -315,7 +298,7 @@ describe("locks, keys and access", { timeout: 900_000 }, () => {
       await button("Create").click();
       await says("dialog [role=alert]", /ttl/i);
       await field("TTL").fill("90d");
-      await inspect("token");
+      await inspect(page, "token");
       await page.route(/auth\/tokens$/, (route) =>
         route.request().method() === "POST" ? route.abort() : route.fallback(),
       );
@@ -329,7 +312,7 @@ describe("locks, keys and access", { timeout: 900_000 }, () => {
       await button("Copy secret").click();
       await says("dialog [role=status]", "Copied");
       assert.equal(await page.evaluate(() => navigator.clipboard.readText()), token);
-      await inspect("secret");
+      await inspect(page, "secret");
       await submit("Done");
       await ui.row(page, "Tokens", /web-1.*web100in 90 d/).waitFor();
       const kept = await page.evaluate(() =>

@@ -120,7 +120,6 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
     await detail.getByLabel("Value").fill("not yet saved");
     const ways = {
       "another page": () => page.getByRole("link", { name: "Members" }).click(),
-      "another key": () => row(page, "Keys", "two").click(),
       "its close button": () => detail.getByRole("button", { name: "Close" }).click(),
       "a step back": () => page.evaluate(() => history.back()),
       "an address": async () => {
@@ -146,8 +145,9 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
       assert.match(page.url(), /key=draft%252Fone/, name);
     }
     const asked = answer(page, true);
-    await row(page, "Keys", "two").click();
+    await ways["its close button"]();
     await asked;
+    await row(page, "Keys", "two").click();
     await detail.locator("pre", { hasText: "another" }).waitFor();
     // Nothing is unsaved: nothing is asked.
     page.on("dialog", (dialog) => assert.fail(`asked: ${dialog.message()}`));

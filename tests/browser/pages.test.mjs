@@ -161,8 +161,9 @@ describe("the pages", { timeout: 600_000 }, () => {
     await use("Create", "Edit");
     await write("Value", "by hand");
     await use("Save");
-    await reach("Show the history", "link").then(() => keys("Enter"));
+    await reach("History", "link").then(() => keys("Enter"));
     await use("Restore", "Restore");
+    await reach("Value", "link").then(() => keys("Enter"));
     await says(".value", "the empty value");
     await use("Delete", "Delete");
     await done("Key typed is deleted");

@@ -55,6 +55,7 @@ test("a save and a restore keep a touch that comes just before their put", async
   await button("Save").click();
   await button("Edit").waitFor();
   assert.deepEqual(await kept(), ["second", 3600000]);
+  await page.getByRole("link", { name: "History" }).click();
   await page.locator(".versions li:first-child", { hasText: "current" }).waitFor();
   await button("Restore").click();
   touch = 7200000;

@@ -164,7 +164,8 @@ test("the gap of a restore leaves room for the entries", () => {
 test("a difference far down in a long text is shown", () => {
   const around = (line) => `${"same\n".repeat(20000)}${line}\nsame`;
   const lines = diff(around("old"), around("new")).map(({ text }) => text.slice(0, 30));
-  assert.deepEqual(lines, ["… through line 20000", "old", "new", "…"]);
+  const context = ["lines 1 to 19997 are unchanged", "same", "same", "same"];
+  assert.deepEqual(lines, [...context, "old", "new", "same"]);
 });
 
 test("a value that begins with @ is no file's name in a curl line", () => {

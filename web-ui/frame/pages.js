@@ -19,6 +19,7 @@ export const PAGES = [
   { id: "sessions", title: "Sessions", letter: "s" },
   { id: "locks", title: "Locks", letter: "l", keys: true },
   { id: "lens", title: "Requests", letter: "n", keys: true },
+  { id: "top", title: "Top", letter: "p", keys: true },
   { id: "tail", title: "Events", letter: "t", timed: true },
   { id: "access", title: "Access", letter: "a" },
 ];

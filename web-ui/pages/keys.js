@@ -12,6 +12,7 @@ import { Table } from "../lib/table.js";
 import { KeyCount, Life, Preview } from "./keys/cells.js";
 import { Changes } from "./keys/changes.js";
 import { Deleted } from "./keys/deleted.js";
+import { FolderMenu, FolderNotice } from "./keys/folder/actions.js";
 import { Editor } from "./keys/key.js";
 import { Progress, useMatches } from "./keys/matches.js";
 
@@ -39,6 +40,11 @@ export default function Keys({ say }) {
   const key = percent(unpercent(params.get("key") || ""));
   const [typed, type] = useState("");
   const [round, again] = useState(0);
+  const [done, setDone] = useState(/** @type {any} */ (null));
+  const finished = (/** @type {any} */ what) => {
+    setDone(what);
+    again(round + 1);
+  };
   useEffect(() => type(typedOf(prefix)), [prefix]);
   const separator = tree ? "&separator=/" : "";
   // Without a leader, the server can only offer its own state.
@@ -120,19 +126,32 @@ export default function Keys({ say }) {
   `;
   return html`
     <h1>Keys</h1>
+    ${done && html`
+      <${FolderNotice}
+        done=${done}
+        onClose=${() => setDone(null)}
+        onUndone=${(/** @type {string} */ report) => {
+          say(report);
+          finished(null);
+        }}
+      />
+    `}
     <div class=${`split ${key || params.has("create") ? "open" : ""}`}>
       <${Panel}
         title="Browse"
         hint=${whole ? said : `${said} (only those that your token may read)`}
         class="grow"
-        actions=${maySome("write", "keys", prefix) && html`
-          <button
-            type="button"
-            class="primary"
-            onClick=${() => change({ key: null, create: prefix || "1" })}
-          >
-            New key
-          </button>
+        actions=${html`
+          <${FolderMenu} prefix=${prefix} onDone=${finished} />
+          ${maySome("write", "keys", prefix) && html`
+            <button
+              type="button"
+              class="primary"
+              onClick=${() => change({ key: null, create: prefix || "1" })}
+            >
+              New key
+            </button>
+          `}
         `}
       >
         <form class="bar-form" role="search" onSubmit=${search}>

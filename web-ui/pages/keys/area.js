@@ -1,18 +1,32 @@
-// A text field for values of any length. A browser takes some 200 ms for a keystroke in 1 MiB, so a
-// long text is shown in parts.
+// A text field with line numbers and colours, for values of any length. Some browsers take 200 ms
+// for a keystroke in 1 MiB, so a very long text is shown in parts.
 
+import { origins } from "../../lib/diff.js";
 import { html, useLayoutEffect, useRef, useState } from "../../lib/html.js";
+import { Paint } from "./paint.js";
 
-/** Number of characters in a part. */
-const PART = 32768;
+/** Number of characters in a part. A text of up to twice as many has only one. */
+const PART = 128 * 1024;
+const ENDING = /\r\n?|\n/g;
 
-/** Returns true if all lines end alike, as those in a field do. @param {string} text */
-export function fitsField(text) {
-  return !text.includes("\r") || !/[\r\n]/.test(text.replaceAll("\r\n", ""));
+/**
+ * Gives each line its original ending again, since a field has only line feeds. A new line ends as
+ * the one before it does.
+ * @param {string} edited @param {string} original
+ */
+export function endedLike(edited, original) {
+  if (!original.includes("\r")) return edited;
+  const [lines, endings] = [edited.split("\n"), original.match(ENDING) ?? []];
+  let ending = endings[0];
+  const ended = origins(original.split(ENDING), lines).map((origin, at) => {
+    ending = endings[origin] ?? ending;
+    return at < lines.length - 1 ? lines[at] + ending : lines[at];
+  });
+  return ended.join("");
 }
 
 /** Moves the caret. @param {HTMLTextAreaElement | null} field @param {number} offset */
-export function pointAt(field, offset) {
+function pointAt(field, offset) {
   field?.setSelectionRange(offset, offset);
   field?.focus();
 }
@@ -34,16 +48,17 @@ function split(text) {
  * @param {object} props
  * @param {string} props.label
  * @param {string} props.start
+ * @param {import("./syntax.js").Language} props.language
  * @param {{current: () => string}} props.content gets a function that returns the whole text
  * @param {{at: number} | null} props.caret moves the caret to this offset whenever it changes
- * @param {boolean} props.busy true during a save, when further input would be lost
+ * @param {boolean} [props.busy] true during a save, when further input would be lost
  * @param {() => void} props.onInput
  */
-export function Area({ label, start, content, caret, busy, onInput }) {
+export function Area({ label, start, language, content, caret, busy, onInput }) {
   const field = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
   const [{ parts, at, offset }, show] = useState(() => {
     /** @type {{parts: string[], at: number, offset?: number}} */
-    const first = { parts: split(start.replaceAll("\r", "")), at: 0 };
+    const first = { parts: split(start.replace(ENDING, "\n")), at: 0 };
     return first;
   });
   useLayoutEffect(() => {
@@ -52,28 +67,35 @@ export function Area({ label, start, content, caret, busy, onInput }) {
     if (offset !== undefined) pointAt(field.current, offset);
   }, [parts, at]);
   const edited = () => parts.with(at, field.current?.value ?? "");
-  content.current = () => edited().join("").replaceAll("\n", start.includes("\r") ? "\r\n" : "\n");
+  content.current = () => endedLike(edited().join(""), start);
   useLayoutEffect(() => {
     if (!caret) return;
-    const before = content.current().slice(0, caret.at).replaceAll("\r", "");
+    const before = content.current().slice(0, caret.at).replace(ENDING, "\n");
     const to = { parts: edited(), at: 0, offset: before.length };
     for (; to.offset > to.parts[to.at].length; to.at += 1) to.offset -= to.parts[to.at].length;
     show(to);
   }, [caret]);
   const turn = (/** @type {number} */ n) => show({ parts: edited(), at: (at + n) % parts.length });
+  const skipped = parts.slice(0, at).join("").split("\n").length - 1;
   return html`
-    <label class="field">
-      <span>${label}${parts.length > 1 && `, part ${at + 1} of ${parts.length}`}</span>
-      <textarea
-        rows="12"
-        class="mono"
-        ref=${field}
-        wrap=${start.length > PART ? "off" : "soft"}
-        spellcheck=${false}
-        readonly=${busy}
-        onInput=${onInput}
-      ></textarea>
-    </label>
+    <div class="field">
+      <label for="editor">
+        ${label}${parts.length > 1 && `, part ${at + 1} of ${parts.length}`}
+      </label>
+      <div class="editor mono">
+        <textarea
+          id="editor"
+          ref=${field}
+          wrap="off"
+          spellcheck=${false}
+          autocapitalize="off"
+          autocomplete="off"
+          readonly=${busy}
+          onInput=${onInput}
+        ></textarea>
+        <${Paint} field=${field} language=${language} skipped=${skipped} shown=${parts} />
+      </div>
+    </div>
     ${parts.length > 1 && html`
       <div class="row">
         <button type="button" onClick=${() => turn(parts.length - 1)}>Previous part</button>

@@ -1,14 +1,14 @@
 // All writes under a prefix that the history has, each with its time, its author and its undo.
 
 import { named, typedOf } from "../../lib/api.js";
-import { count, number, time, timeWidth, visible } from "../../lib/format.js";
+import { count, number, short, time, timeWidth, visible } from "../../lib/format.js";
 import { html, useMemo, useState } from "../../lib/html.js";
 import { ListedName } from "../../lib/names.js";
 import { here } from "../../lib/route.js";
 import { Table } from "../../lib/table.js";
 import { Footer, historyLink, useHistory } from "./history.js";
 import { mayUndo, Undo } from "./undo.js";
-import { fold, idOf, mayLackStep, withWholeDeletes } from "./writes.js";
+import { fold, idOf, mayLackStep, thinned, withWholeDeletes } from "./writes.js";
 
 /** @typedef {import("./writes.js").Write} Write */
 
@@ -17,7 +17,7 @@ const WRITES = 100;
 
 /** @type {import("./history.js").Reader} */
 const READER = {
-  add: (writes, changes) => fold(writes, changes, mayUndo),
+  add: (writes, changes) => thinned(fold(writes, changes, mayUndo)),
   needsMore: (added) => added.length <= WRITES || mayLackStep(added),
 };
 
@@ -60,7 +60,12 @@ export function Changes({ path, prefix, round, say }) {
       cell: (r) =>
         r.count > 1
           ? html`<b class="name">${visible(nameOf(r).text)}</b>`
-          : html`<${ListedName} row=${r} rows=${rows} name=${nameOf} />`,
+          : html`
+            <span class="key-cell">
+              <${ListedName} row=${r} rows=${rows} name=${nameOf} />
+              ${r.earlier && html`<span class="tag">+${short(r.earlier)} earlier</span>`}
+            </span>
+          `,
     },
     { title: "Change", width: "4.2rem", cell: (r) => r.kind },
     {

@@ -47,7 +47,9 @@ export function Deleted({ path, prefix, selected, round, say }) {
   const action = (/** @type {any} */ row) =>
     mayUndo(row)
       ? html`<button type="button" class="small" onClick=${() => setUndoing(row)}>Undo</button>`
-      : row.session && html`<span class="tag">ephemeral</span>`;
+      : row.session
+        ? html`<span class="tag">ephemeral</span>`
+        : row.isOld && html`<a href=${historyLink(row)}>Versions</a>`;
   if (rows.some(action))
     columns.push({ title: "Actions", width: "5rem", align: "end", cell: action });
   const undone = (/** @type {string} */ report) => {

@@ -1,24 +1,42 @@
 // Forms for a new key and for a new value.
 
 import { Problem, ask, fromTyped, get, percent, toBytes, typedOf } from "../../lib/api.js";
-import { Dialog } from "../../lib/dialog.js";
 import { setUnsaved } from "../../lib/draft.js";
-import { apiDuration, number, visible } from "../../lib/format.js";
+import { apiDuration, visible } from "../../lib/format.js";
 import { parse, plain } from "../../lib/hex.js";
-import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "../../lib/html.js";
+import { html, useEffect, useLayoutEffect, useRef, useState } from "../../lib/html.js";
 import { Close, Curl, Field, Panel, Trouble } from "../../lib/parts.js";
 import { may } from "../../lib/rights.js";
 import { change } from "../../lib/route.js";
-import { Area, pointAt } from "./area.js";
-import { jsonError, looksLikeJson, spacedLike } from "./json.js";
+import { Area } from "./area.js";
+import { jsonError, spacedLike } from "./json.js";
 import { replace } from "./replace.js";
-import { Diff, comparable, decoded, keyPath, unchanged } from "./value.js";
+import { flawOf, guessedLanguage, statedLanguage } from "./syntax.js";
+import { keyPath, pretty, unchanged } from "./value.js";
 
 /** Pause in typing after which the text is checked, in milliseconds. */
 const REST = 400;
 const UNWRITABLE = "Your token may not write this key.";
 
-/** @typedef {{at: number, message: string} | null} Flaw */
+/** @typedef {import("./syntax.js").Flaw} Flaw */
+
+/**
+ * Returns the beginning of an edit.
+ * @param {any} from the key as it was read
+ * @param {string} view
+ * @param {string | null} text what the editor begins with
+ */
+export function draftOf(from, view, text = from.text) {
+  const { key, content_type, version } = from.item;
+  if (text === null || view === "hex")
+    return { text: plain(from.bytes), hex: true, language: "text", version, from };
+  // JSON of several lines keeps the layout that its author chose.
+  const indented = view === "json" && !text.trim().includes("\n") && pretty(text);
+  const stated = statedLanguage(key, content_type);
+  const guessed = guessedLanguage(from.text);
+  const language = stated ?? (guessed === "json" && jsonError(from.text) ? "text" : guessed);
+  return { text: indented || text, oneLine: indented && text, language, stated, version, from };
+}
 
 /** @param {() => void} action */
 const submit = (action) => (/** @type {Event} */ e) => {
@@ -42,7 +60,9 @@ export function New({ start, say, onChanged }) {
   const [ttl, setTtl] = useState("");
   const [written, setWritten] = useState(false);
   const [problem, setProblem] = useState(/** @type {Problem | null} */ (null));
-  const area = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
+  const content = useRef(() => "");
+  const [guessed, guess] = useState(guessedLanguage(""));
+  const language = statedLanguage(name) ?? guessed;
   const [flaw, setFlaw] = useState(/** @type {Flaw} */ (null));
   const [first] = useState(name);
   useUnsaved(written || name !== first || ttl !== "");
@@ -52,17 +72,17 @@ export function New({ start, say, onChanged }) {
     method: "PUT",
     path: `${keyPath(id)}${ttl ? `&ttl=${encodeURIComponent(ttl)}` : ""}`,
     headers: { "If-None-Match": "*", "Content-Type": "text/plain; charset=utf-8" },
-    body: toBytes(area.current?.value || ""),
+    body: toBytes(content.current()),
   });
   const input = () => {
     setWritten(true);
+    guess(guessedLanguage(content.current()));
     setFlaw(null);
   };
   const save = async (force = false) => {
-    const text = area.current?.value || "";
-    const wrong = !force && looksLikeJson(text) ? jsonError(text) : null;
+    const wrong = force ? null : await flawOf(content.current(), language);
     setFlaw(wrong);
-    if (wrong) return pointAt(area.current, wrong.at);
+    if (wrong) return;
     try {
       await ask(call());
       setUnsaved(false);
@@ -93,15 +113,7 @@ export function New({ start, say, onChanged }) {
         ${id !== percent(toBytes(name)) && html`
           <p class="caution" role="status">Each %XX in this name is stored as one byte.</p>
         `}
-        <label class="field">
-          <span>Value</span>
-          <textarea
-            rows="8"
-            ref=${area}
-            onInput=${input}
-            spellcheck=${false}
-          ></textarea>
-        </label>
+        <${Area} ...${{ language, content, caret: flaw }} label="Value" start="" onInput=${input} />
         <${Invalid} flaw=${flaw} verb="Create" onForce=${() => save(true)} />
         <${Field}
           label="Time to live"
@@ -156,16 +168,19 @@ export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
   const text = () =>
     draft.oneLine ? spacedLike(content.current(), draft.oneLine) : content.current();
   const body = () => (draft.hex ? parse(text()) : toBytes(text()));
-  const check = () => {
+  const check = async () => {
+    const typed = content.current();
     const ofHex = draft.hex && !body() ? { at: 0, message: "Invalid hexadecimal." } : null;
-    const found = draft.isJson ? jsonError(content.current()) : ofHex;
-    setFlaw(found);
+    let found = ofHex ?? (await flawOf(typed, draft.language));
+    // A text that only looked like YAML had such an error before.
+    if (found && !draft.stated && (await flawOf(draft.from.text, draft.language))) found = null;
+    if (typed === content.current()) setFlaw(found);
     return found;
   };
   const input = () => {
     setWritten(true);
     clearTimeout(timer.current);
-    if (draft.hex || draft.isJson) timer.current = setTimeout(check, REST);
+    timer.current = setTimeout(check, REST);
   };
   // An ephemeral key stays with its session.
   const life =
@@ -180,9 +195,12 @@ export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
   const save = async (force = false) => {
     if (busy) return;
     setProblem(null);
-    const invalid = check();
-    if (invalid && !force) return setCaret(draft.hex ? null : invalid);
     setBusy(true);
+    const invalid = force ? null : await check();
+    if (invalid) {
+      setBusy(false);
+      return setCaret(draft.hex ? null : invalid);
+    }
     try {
       onSaved(await (typedTtl === null ? replace(id, call()) : ask(call())));
     } catch (wrong) {
@@ -195,11 +213,17 @@ export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
     }
     setBusy(false);
   };
-  useLayoutEffect(() => void (draft.overrides && save(true)), [draft.overrides]);
+  useLayoutEffect(() => void (draft.overrides && save(!draft.isMerged)), [draft.overrides]);
   const label = draft.hex ? "Value, hexadecimal" : "Value";
   return html`
     <form class="form" onSubmit=${submit(save)}>
-      <${Area} ...${{ label, content, caret, busy }} start=${draft.text} onInput=${input} />
+      <${Area}
+        ...${{ label, content, caret, busy }}
+        key=${draft.text}
+        start=${draft.text}
+        language=${draft.language}
+        onInput=${input}
+      />
       <${Invalid} flaw=${flaw} verb=${!draft.hex && "Save"} onForce=${() => save(true)} />
       ${draft.oneLine && !flaw && html`
         <p class="note">This JSON is saved as one line. To change that, use the Text view.</p>
@@ -225,44 +249,5 @@ export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
         <span class="note">Only if nobody else has changed it.</span>
       </div>
     </form>
-  `;
-}
-
-/**
- * Shows that somebody else changed the key first, and how their value differs from the draft.
- * @param {any} props
- */
-export function Conflict({ name, conflict: { theirs, mine }, draft, onClose, onTheirs, onMine }) {
-  const other = useMemo(() => {
-    const { bytes = new Uint8Array(), text } = decoded(theirs);
-    return draft.hex || typeof text !== "string" ? plain(bytes) : text;
-  }, [theirs]);
-  // After a lost answer, a second attempt conflicts with the first.
-  const isSame = other === (draft.hex ? plain(parse(mine) ?? new Uint8Array()) : mine);
-  const [from, to] = useMemo(() => comparable([other, mine]), [other, mine]);
-  const title = isSame ? "It already has your value" : "Edit conflict";
-  return html`
-    <${Dialog} title=${title} onClose=${onClose} wide>
-      <div class="dialog-body">
-        <p>
-          <b class="name">${visible(name.text)}</b> is now at version ${number(theirs.version)};
-          yours began from ${number(draft.version)}. <span class="out">− theirs</span>${" "}
-          <span class="in">+ yours</span>
-        </p>
-        <${Diff} from=${from} to=${to} />
-      </div>
-      <footer class="dialog-foot">
-        <button type="button" onClick=${onTheirs}>
-          Take theirs
-        </button>
-        <span class="spring"></span>
-        <button type="button" onClick=${onClose}>
-          Continue editing
-        </button>
-        <button type="button" class="primary" onClick=${onMine}>
-          Keep mine, overwrite version ${number(theirs.version)}
-        </button>
-      </footer>
-    </${Dialog}>
   `;
 }

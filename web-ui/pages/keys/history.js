@@ -64,6 +64,7 @@ export function useHistory(path, { add, needsMore }, round) {
     const extend = async (/** @type {Changes | null} */ list) => {
       const cursor = list ? `&cursor=${list.next}` : "";
       const { json } = await ask({ path: `${path}&${consistency}${cursor}` }, { signal });
+      for (const change of json.versions) change.isOld = change.index <= json.oldest;
       const versions = add(list?.versions ?? [], json.versions);
       return { ...json, versions, index: (list ?? json).index };
     };
@@ -124,7 +125,10 @@ export function Extent({ history: { data, problem, more, reload } }) {
   const isOn = mayCluster("read") || (data.versions[0]?.change ?? data.versions[0])?.time_ms;
   const reason = isOn ? "" : ": they were trimmed, or history is off";
   return html`
-    <p class="note">Changes up to index ${number(data.oldest)} are not kept${reason}.</p>
+    <p class="note">
+      Changes up to index ${number(data.oldest)} are not kept${reason}.
+      ${data.versions.some((it) => it.isOld) && " Only a key's last versions outlast them."}
+    </p>
   `;
 }
 

@@ -1,6 +1,8 @@
 // Checks and lays out JSON as text. Parsing would round large numbers and merge repeated names, and
 // the errors of browsers often have no position.
 
+import { origins } from "../../lib/diff.js";
+
 const SPACE = /[ \t\r\n]*/y;
 const SCALAR = /true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
 const STRING_PART = /[ !#-[\]-\uffff]+|\\(?:["\\/bfnrt]|u[\da-fA-F]{4})/y;
@@ -8,7 +10,8 @@ const TOKEN = /(\s*)("[^"\\]*(?:\\.[^"\\]*)*"|[[\]{},:]|[^\s[\]{},:]+)/g;
 
 /** Returns the first error in a JSON text, or null. @param {string} text */
 export function jsonError(text) {
-  let at = 0;
+  // Some editors begin a file with a byte order mark.
+  let at = Number(text.startsWith("\ufeff"));
   const skip = (/** @type {RegExp} */ pattern) => {
     pattern.lastIndex = at;
     const found = pattern.test(text);
@@ -73,8 +76,10 @@ export function spacedLike(edited, original) {
   const [tokens, old] = [edited, original].map(tokensOf);
   const usual = new Map(old.map(({ place, space }) => [place, space]));
   if (!usual.has(", v")) usual.set(", v", usual.get(": v") ?? "");
-  const spaced = tokens.map(({ place, token }, i) => {
-    return (old[i]?.place === place ? old[i].space : (usual.get(place) ?? "")) + token;
+  const [before, after] = [old, tokens].map((all) => all.map(({ token }) => token));
+  const spaced = origins(before, after).map((origin, at) => {
+    const [{ place, token }, was] = [tokens[at], old[origin]];
+    return (was?.place === place ? was.space : (usual.get(place) ?? "")) + token;
   });
   return spaced.join("") + original.slice(original.trimEnd().length);
 }

@@ -5,18 +5,16 @@ import { get, nameOf, unpercent } from "../../lib/api.js";
 import { author } from "../../lib/commands.js";
 import { Confirm } from "../../lib/dialog.js";
 import { number, bytes as size, visible } from "../../lib/format.js";
-import { plain } from "../../lib/hex.js";
 import { useAsked } from "../../lib/hooks.js";
 import { html, useState } from "../../lib/html.js";
 import { live } from "../../lib/live.js";
 import { Close, Curl, Facts, Panel, Trouble } from "../../lib/parts.js";
 import { isOpen, may, mayCluster } from "../../lib/rights.js";
-import { change } from "../../lib/route.js";
-import { fitsField } from "./area.js";
+import { change, here, route } from "../../lib/route.js";
 import { Life } from "./cells.js";
-import { Conflict, Draft, New } from "./draft.js";
-import { jsonError, looksLikeJson } from "./json.js";
-import { EDITABLE, Value, decoded, keyPath, pretty, readKey, unchanged } from "./value.js";
+import { Conflict } from "./conflict.js";
+import { Draft, draftOf, New } from "./draft.js";
+import { EDITABLE, Value, decoded, keyPath, readKey, unchanged } from "./value.js";
 import { Versions } from "./versions.js";
 
 /**
@@ -32,6 +30,12 @@ export function Editor({ id, start, say, onChanged }) {
     <${New} start=${start} say=${say} onChanged=${onChanged} />
   `;
 }
+
+/** The parameters of each tab. */
+const TABS = {
+  Value: { history: null, version: null, against: null },
+  History: { history: "1", version: null, against: null },
+};
 
 const close = () => change({ key: null, create: null });
 
@@ -63,19 +67,10 @@ function Existing({ id, say, onChanged }) {
     bytes = new Uint8Array(),
     text = null,
   } = draft ? base : asked.problem ? {} : asked.data || {};
+  const showsHistory = route().params.has("history");
   const edit = () => {
-    const hex = text === null || view === "hex" || !fitsField(text);
-    // JSON of several lines keeps the layout that its author chose.
-    const indented = !hex && view === "json" && !text.trim().includes("\n") && pretty(text);
-    const isTyped = /^[^;]*[/+]json\s*(;|$)/i.test(item.content_type);
-    setDraft({
-      text: hex ? plain(bytes) : indented || text,
-      oneLine: indented && text,
-      isJson: !hex && (isTyped || (looksLikeJson(text) && !jsonError(text))),
-      hex,
-      version: item.version,
-      from: asked.data,
-    });
+    setDraft(draftOf(asked.data, view));
+    change(TABS.Value);
   };
   const changed = (/** @type {string} */ report) => {
     say(report);
@@ -123,25 +118,40 @@ function Existing({ id, say, onChanged }) {
         </p>
       `}
       ${item && html`<${About} id=${id} item=${item} length=${bytes.length} />`}
-      ${item && !draft && html`
+      <nav class="tabs" aria-label="Parts of the key">
+        ${Object.entries(TABS).map(([title, params]) => html`
+          <a href=${here(params)} aria-current=${showsHistory === Boolean(params.history)}>
+            ${title}
+          </a>
+        `)}
+      </nav>
+      ${item && !draft && !showsHistory && html`
         <${Value} bytes=${bytes} text=${text} view=${view} onView=${setView} />
       `}
       ${draft && gone && html`
         <p class="caution" role="status">It was deleted while you edit. Saving recreates it.</p>
       `}
       ${draft && latest?.version > draft.version && html`<${Changed} item=${latest} />`}
-      ${!draft && (latest || gone) && html`
-        <${Versions} id=${id} item=${latest} onRestored=${saved} onUndone=${changed} />
+      ${showsHistory && (latest || gone) && html`
+        <${Versions}
+          id=${id}
+          item=${latest}
+          isEdited=${Boolean(draft)}
+          onRestored=${saved}
+          onUndone=${changed}
+        />
       `}
       ${draft && html`
-        <${Draft}
-          id=${id}
-          item=${item}
-          draft=${gone ? { ...draft, version: 0 } : draft}
-          onDiscard=${() => setDraft(null)}
-          onSaved=${saved}
-          onConflict=${setConflict}
-        />
+        <div hidden=${showsHistory}>
+          <${Draft}
+            id=${id}
+            item=${item}
+            draft=${gone ? { ...draft, version: 0 } : draft}
+            onDiscard=${() => setDraft(null)}
+            onSaved=${saved}
+            onConflict=${setConflict}
+          />
+        </div>
       `}
       ${conflict && draft && html`
         <${Conflict}
@@ -154,11 +164,12 @@ function Existing({ id, say, onChanged }) {
             setDraft(null);
             asked.refresh();
           }}
-          onMine=${() => {
+          onSave=${(/** @type {string | null} */ both) => {
             // Only the value is the user's: the key keeps its new type, lifetime and session.
             const { theirs } = conflict;
-            const from = decoded(theirs);
-            setDraft({ ...draft, version: theirs.version, from, overrides: theirs });
+            const [from, isMerged] = [decoded(theirs), both !== null];
+            const next = isMerged ? draftOf(from, view, both) : draft;
+            setDraft({ ...next, version: theirs.version, from, overrides: theirs, isMerged });
             setConflict(null);
           }}
         />
@@ -193,7 +204,7 @@ function About({ id, item, length }) {
     ...(item.changed_by ? [["Changed by", item.changed_by]] : []),
     ["Created", `index ${number(item.created_index)}`],
     ["Size", size(length)],
-    ["Type", item.content_type.replace("; charset=utf-8", "")],
+    ["Type", item.content_type.replace(/; ?charset=utf-8/i, "")],
     ["TTL", html`<${Life} id=${id} item=${item} />`],
   ];
   return html`<${Facts} of=${facts} />`;

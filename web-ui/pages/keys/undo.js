@@ -15,7 +15,7 @@ const NAMED = 100;
 
 /** Returns true if the page offers to undo a change. @param {any} change */
 export function mayUndo(change) {
-  if (!change.time_ms || (isRemoval(change) && change.session)) return false;
+  if (change.isOld || (isRemoval(change) && change.session)) return false;
   return may("write", "keys", named(change, "key").id);
 }
 

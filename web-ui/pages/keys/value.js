@@ -123,7 +123,7 @@ export function comparable(texts) {
 /** The lines in which two texts differ. @param {{from: string | null, to: string | null}} props */
 export function Diff({ from, to }) {
   const lines = useMemo(() => diff(from, to), [from, to]);
-  const signs = { same: " ", out: "−", in: "+" };
+  const signs = { same: " ", out: "−", in: "+", fold: "⋯" };
   return html`
     <pre class="diff" tabindex="0" role="region" aria-label="Differences">
       ${lines.map(({ kind, text }) => html`

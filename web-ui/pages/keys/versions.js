@@ -17,6 +17,7 @@ const PAGE = 20;
  * @typedef {object} Props
  * @property {string} id
  * @property {any} item the key at present, if it exists
+ * @property {boolean} isEdited true if a draft is open, which a restore would lose
  * @property {(answer: any) => void} onRestored
  * @property {(report: string) => void} onUndone
  */
@@ -33,16 +34,6 @@ function textsOf(pair) {
   if (reads.some(({ text }) => text === null))
     return reads.map(({ bytes }) => (bytes ? plain(bytes) : null));
   return comparable(reads.map(({ text }) => text ?? null));
-}
-
-/** @param {Props} props */
-export function Versions(props) {
-  const isShown = route().params.has("history");
-  const to = here({ history: isShown ? null : "1", version: null, against: null });
-  return html`
-    <h3><a href=${to}>${isShown ? "Hide the history" : "Show the history"}</a></h3>
-    ${isShown && html`<${List} ...${props} />`}
-  `;
 }
 
 /** @param {{versions: any[], at: number, against: number}} props */
@@ -79,7 +70,7 @@ function Comparison({ versions, at, against }) {
 }
 
 /** @param {Props} props */
-function List({ id, item, onRestored, onUndone }) {
+export function Versions({ id, item, isEdited, onRestored, onUndone }) {
   const history = useHistory(`/v1/history?key=${id}&limit=${PAGE}`, newest((v) => v.index));
   const [restoring, setRestoring] = useState(/** @type {any} */ (null));
   const [undoing, setUndoing] = useState(/** @type {any} */ (null));
@@ -100,7 +91,7 @@ function List({ id, item, onRestored, onUndone }) {
     const title = `Restore version ${number(version.index)}`;
     setRestoring({ title, call, send: () => replace(id, call) });
   };
-  const mayRestore = may("write", "keys", id) && !item?.session;
+  const mayRestore = may("write", "keys", id) && !item?.session && !isEdited;
   return html`
     ${isOutdated && html`
       <p><button type="button" onClick=${history.reload}>Show newer changes</button></p>
@@ -116,7 +107,7 @@ function List({ id, item, onRestored, onUndone }) {
                 <button type="button" class="small" onClick=${() => restore(v)}>Restore</button>
               `
             )}
-            ${i === 0 && mayUndo(v) && html`
+            ${i === 0 && !isEdited && mayUndo(v) && html`
               <button type="button" class="small" onClick=${() => setUndoing(v)}>Undo</button>
             `}
           </div>

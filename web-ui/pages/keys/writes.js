@@ -8,6 +8,8 @@ const STEP = 10000;
 const PAUSE = 30000;
 /** Number of keys from which a delete may well have further steps. */
 export const LARGE = 100;
+/** Maximum number of rows for the writes of a single key. */
+const REPEATS = 3;
 
 /**
  * @typedef {object} Write
@@ -18,6 +20,7 @@ export const LARGE = 100;
  * @property {string} first the key of its oldest change, as in a URL
  * @property {string} folder the deepest folder that has all its keys, as in a URL
  * @property {boolean} isUndoable true if any of its changes is
+ * @property {number} [earlier] the number of older writes of its only key that are left out
  */
 
 /** @param {string} folder or a key @param {string} other */
@@ -60,6 +63,25 @@ export function fold(writes, changes, mayUndo) {
     else all.push(write);
   }
   return all;
+}
+
+/**
+ * Leaves out the older writes of a busy key, so that a counter does not flood the list. The last
+ * write stays, since it may go on in older changes, and so does one that shares its index.
+ * @param {Write[]} writes
+ */
+export function thinned(writes) {
+  /** @type {Map<string, Write[]>} */
+  const shown = new Map();
+  return writes.filter((write, at) => {
+    const isBeside = (/** @type {number} */ by) => writes[at + by]?.indexes[0] === write.indexes[0];
+    if (write.count > 1 || at === writes.length - 1 || isBeside(-1) || isBeside(1)) return true;
+    const rows = shown.get(write.first) ?? [];
+    shown.set(write.first, rows);
+    if (rows.length < REPEATS) return rows.push(write);
+    rows[REPEATS - 1].earlier = (rows[REPEATS - 1].earlier ?? 0) + 1;
+    return false;
+  });
 }
 
 /** Returns true if older changes may have another step of a delete. @param {Write[]} writes */

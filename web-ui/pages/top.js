@@ -1,0 +1,86 @@
+// Who is doing this: the busiest keys, prefixes, tokens and addresses, and the largest prefixes.
+
+import { get, named } from "../lib/api.js";
+import { bytes, number, short, visible } from "../lib/format.js";
+import { useAsked } from "../lib/hooks.js";
+import { html } from "../lib/html.js";
+import { ListedName } from "../lib/names.js";
+import { Curl, Panel, Trouble } from "../lib/parts.js";
+import { isOpen, mayAll } from "../lib/rights.js";
+import { href } from "../lib/route.js";
+import { Table } from "../lib/table.js";
+
+const [TRAFFIC, SIZES] = ["/v1/top", "/v1/top/sizes"];
+
+/** @typedef {import("../lib/table.js").Column} Column */
+
+/** @type {(title: string, cell: Column["cell"]) => Column} */
+const figure = (title, cell) => ({ title, width: "4.6rem", align: "end", cell });
+const RATES = [
+  figure("Reads/s", (r) => short(r.reads)),
+  figure("Writes/s", (r) => short(r.writes)),
+];
+const AMOUNTS = [figure("Keys", (r) => number(r.keys)), figure("Size", (r) => bytes(r.bytes))];
+
+const idOf = (/** @type {any} */ row) => named(row, "name").id;
+const nameOf = (/** @type {any} */ r) => named({ ...r, name: r.name || "(all keys)" }, "name");
+
+/**
+ * @param {object} props
+ * @param {string} props.title
+ * @param {string} props.of the title of the names
+ * @param {any[] | undefined} props.rows
+ * @param {Column[]} [props.figures]
+ * @param {string} [props.param] the parameter of the Keys page that takes a name
+ * @param {string} [props.empty]
+ */
+function List({ title, of, rows, figures = RATES, param, empty = "No requests." }) {
+  const cell = (/** @type {any} */ r) =>
+    html`<${ListedName} row=${r} rows=${rows} name=${nameOf} />`;
+  return html`
+    <${Panel} title=${title} class="ranking">
+      <${Table}
+        label=${title}
+        columns=${[{ title: of, cell }, ...figures]}
+        rows=${rows ?? []}
+        rowKey=${idOf}
+        link=${param && ((/** @type {any} */ r) => href("keys", { [param]: idOf(r) }))}
+        empty=${rows ? empty : "Loading…"}
+      />
+    <//>
+  `;
+}
+
+export default function Top() {
+  const { data, problem } = useAsked(() => get(TRAFFIC), [], { every: 2000 });
+  // A server reads all keys for this.
+  const sizes = useAsked(() => get(SIZES), [], { every: 30000, quiet: true });
+  return html`
+    <div class="page-head">
+      <h1>Top</h1>
+      <${Curl} call=${{ path: TRAFFIC }} />
+    </div>
+    <p class="note">
+      The rates are estimated from the last ten seconds, on all ports and members.
+      ${!mayAll("read", "keys") && " Keys that your token may not read do not count."}
+    </p>
+    <${Trouble} problem=${problem ?? sizes.problem} />
+    ${data?.missing.map((/** @type {any} */ { id, error }) => html`
+      <p class="caution">Server ${id} is not counted: ${visible(error)}.</p>
+    `)}
+    <div class="pair">
+      <${List} title="Busiest keys" of="Key" rows=${data?.keys} param="key" />
+      <${List} title="Busiest prefixes" of="Prefix" rows=${data?.prefixes} param="prefix" />
+      ${!isOpen() && html`<${List} title="Busiest tokens" of="Token" rows=${data?.tokens} />`}
+      <${List} title="Busiest addresses" of="Address" rows=${data?.addresses} />
+      <${List}
+        title="Largest prefixes"
+        of="Prefix"
+        rows=${sizes.data?.prefixes}
+        figures=${AMOUNTS}
+        param="prefix"
+        empty="No key has a slash."
+      />
+    </div>
+  `;
+}
