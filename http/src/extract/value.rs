@@ -6,7 +6,6 @@ use crate::problem::Problem;
 use axum::body::Body;
 use axum::http::{HeaderMap, header};
 use copycat_protocol::Code;
-use copycat_protocol::limits::Limit;
 use copycat_protocol::locks::LOCK_VALUE_BYTES;
 use http_body_util::BodyExt;
 use std::error::Error;
@@ -119,10 +118,10 @@ fn broken(e: &axum::Error) -> Problem {
             let detail = "the body did not arrive in time";
             return Problem::new(Code::BodyTimeout, detail).retryable().closing();
         }
-        if let Some(&limit) = e.downcast_ref::<Limit>() {
-            return Problem::of_limit(limit).closing();
-        }
         cause = e.source();
+    }
+    if let Some(limit) = crate::listener::limit_in(e) {
+        return Problem::of_limit(limit).closing();
     }
     Problem::bad_request("body", "it is truncated, or its chunked encoding is invalid").closing()
 }
@@ -162,6 +161,13 @@ pub(crate) fn default_type(value: &[u8]) -> &'static str {
 mod tests {
     use super::*;
     use axum::http::HeaderValue;
+    use copycat_protocol::limits::Limit;
+
+    #[test]
+    fn body_that_finds_no_memory_is_not_called_truncated() {
+        let error = axum::Error::new(std::io::Error::other(Limit::ConnectionBytes));
+        assert_eq!(broken(&error).code(), Problem::of_limit(Limit::ConnectionBytes).code());
+    }
 
     #[test]
     fn form_content_type_is_ignored() {

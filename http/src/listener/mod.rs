@@ -12,7 +12,7 @@ pub(crate) mod watch;
 
 pub use accepted::{Accepted, Opened};
 pub use guard::Guard;
-pub use seat::Seat;
+pub use seat::{Seat, limit_in};
 
 use crate::config::HttpConfig;
 use async_channel::Receiver;

@@ -2,6 +2,7 @@
 
 use copycat_protocol::limits::Limit;
 use copycat_runtime::crowd::Weight;
+use std::error::Error;
 use std::io;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
@@ -14,6 +15,15 @@ pub(super) const TLS: usize = 8 * 1024;
 pub(super) const STALLED: usize = 128 * 1024;
 /// The sizes of a request between which its connection's buffers grow with it. They never shrink.
 const GROWING: (usize, usize) = (2 * 1024, super::socket::READ_BUFFER);
+
+/// Returns the limit at which the read of a body has failed, if any.
+pub fn limit_in(error: &(dyn Error + 'static)) -> Option<Limit> {
+    std::iter::successors(Some(error), |&e| e.source()).find_map(|e| {
+        // The source of an I/O error is not the error that it wraps.
+        let wrapped = e.downcast_ref::<io::Error>().and_then(|e| e.get_ref()?.downcast_ref());
+        wrapped.or(e.downcast_ref()).copied()
+    })
+}
 
 /// The place of a connection in the memory for all connections.
 #[derive(Debug)]
