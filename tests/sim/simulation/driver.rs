@@ -368,6 +368,12 @@ impl World {
                     let (life, delay) = (self.servers[at].life, self.rng.below(1_000_000));
                     self.schedule(delay, Event::Stop { at, life });
                 }
+                // A member that sends nothing else is refused at its next ping.
+                Output::Event(copycat_engine::Event::Member {
+                    member,
+                    change: copycat_engine::MemberChange::Left,
+                    ..
+                }) if self.healed => self.tell_if_removed(Self::at(member)),
                 Output::Event(copycat_engine::Event::Role { role: Role::Leader, .. }) => {
                     self.elected(at);
                 }
