@@ -38,11 +38,13 @@ class Crowd:
         self.processes.clear()
 
     def start(self, name, line, variables):
+        # Linux shares the processors equally among sessions. With one for each client, the servers
+        # would starve whenever all clients reconnect.
         with open(self.directory / f"{name}.log", "a") as log:
             self.processes[name] = subprocess.Popen(
                 line, env=ENVIRONMENT | variables | {"WHO": name, "TMPDIR": str(self.directory)},
                 cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                start_new_session=True,
+                preexec_fn=os.setpgrp,
             )
 
     def kill(self, name):

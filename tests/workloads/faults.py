@@ -4,12 +4,16 @@ import time
 
 from report import say
 
+# The seconds that a thousand clients on two cores take to connect to the next server.
+RECONNECTING = 8
+
 
 def rolling_restart(cluster):
     for n in range(3):
         cluster.terminate(n)
         cluster.restart(n)
         say(f"restarted server {n + 1}")
+        time.sleep(RECONNECTING)
 
 
 def kill_leader(cluster, seconds):

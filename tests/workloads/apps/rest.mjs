@@ -24,6 +24,9 @@ function send(url, options, body) {
       response.toArray().then(parse).then(resolve, reject);
     });
     sent.on("timeout", () => sent.destroy(new Error("no response")));
+    // Node doubles that timeout during a handshake, which would outlast a session.
+    const connecting = setTimeout(() => sent.destroy(new Error("no connection")), 10_000);
+    for (const event of ["finish", "close"]) sent.on(event, () => clearTimeout(connecting));
     sent.on("error", reject).end(body);
   });
 }

@@ -36,7 +36,8 @@ class Apps:
 
     def __init__(self, cluster, crowd, options):
         self.cluster, self.crowd, self.installed = cluster, crowd, options.installed
-        self.rate = 600
+        # Clients that saturate the machine cannot reconnect in time after a fault.
+        self.rate = min(600, 50 * max(2, len(os.sched_getaffinity(0))))
         keys = [f"app/data/{group}/{n}" for group in range(1000) for n in range(100)]
         self.initial = {key: key.ljust(100, ".") for key in keys}
         self.initial |= {f"app/pages/{n}": f"page-{n}" for n in range(100)}
@@ -70,7 +71,7 @@ class Apps:
 
         chromium = f"COPYCAT_CHROMIUM={os.environ.get('COPYCAT_CHROMIUM', '')}"
         self.launch("dashboard", cluster.token, "env", chromium, "node", HERE / "dashboard.mjs")
-        self.launch("node-writers", plain, "node", "writers.mjs")
+        self.launch("node-writers", plain, "node", "writers.mjs", str(self.rate - 34))
         self.launch("node-watchers", plain, "node", "watchers.mjs", "500", "990")
         # They stand for separate programs. One process could not redo 500 TLS handshakes in time.
         for n in range(0, 500, 100):

@@ -1,5 +1,6 @@
 // Most of the writes: puts of watched keys, counters, and the jobs of the queue. Four of five
 // lanes make plain REST calls, and the others use the package.
+//   writers.mjs WRITES-A-SECOND
 
 import { randomBytes, randomInt } from "node:crypto";
 import { Client, text } from "copycat-client";
@@ -7,7 +8,7 @@ import { call, count, digest, every, orders, serve, times } from "./kit.mjs";
 import { caller } from "./rest.mjs";
 
 const LANES = 25;
-const PERIOD_MS = (2 * LANES * 1000) / 566;
+const PERIOD_MS = (2 * LANES * 1000) / Number(process.argv[2]);
 const clients = orders.map((urls) => new Client(urls));
 const [putters, adders] = times(2, () => times(20, caller));
 const readers = times(LANES, (lane) => caller(lane + 1));
