@@ -31,6 +31,13 @@ pub fn process_memory() -> Option<u64> {
     [*ram, cgroups.limit(), data, addressable].into_iter().flatten().min()
 }
 
+/// Returns the part of an `RLIMIT_DATA` by which a server sizes itself. Unlike the other limits, it
+/// also counts whole stacks and the allocator's holes. Only a small server lacks room for those.
+fn usable(data: u64) -> u64 {
+    const AMPLE: u64 = 512 << 20;
+    data - data.min(AMPLE.saturating_sub(data)) / 8
+}
+
 /// Returns the memory quota in force. A leader enforces the smallest voter's limit before it has
 /// logged that.
 #[cfg(feature = "http")]
@@ -68,7 +75,10 @@ impl MemoryLimit {
 
     /// Returns the current limit in bytes, if there is one.
     pub(crate) fn bytes(&self) -> Option<u64> {
-        self.given.or_else(|| process_memory()?.checked_div(SERVERS.load(Ordering::Relaxed)))
+        self.given.or_else(|| {
+            let data = getrlimit(Resource::Data).current.map_or(u64::MAX, usable);
+            process_memory()?.min(data).checked_div(SERVERS.load(Ordering::Relaxed))
+        })
     }
 }
 
@@ -86,6 +96,12 @@ mod tests {
     fn ram_is_the_total_in_kibibytes() {
         assert_eq!(ram("MemTotal:       2048 kB\nMemFree:  1 kB\n"), Some(2 << 20));
         assert_eq!(ram(""), None);
+    }
+
+    #[test]
+    fn only_a_small_data_limit_counts_less() {
+        let mib = [128, 256, 384, 512, 1024].map(|it| usable(it << 20) >> 20);
+        assert_eq!(mib, [112, 224, 368, 512, 1024]);
     }
 
     #[test]
