@@ -12,6 +12,9 @@ from testkit import ENVIRONMENT
 
 # The time without progress after which a wait ends. It is long, for machines that are busy.
 PATIENCE = 120
+# Linux shares the processors among sessions. A client's gets a third of a server's share, or the
+# servers would starve whenever all clients reconnect. In a common session, small clients would.
+YIELDING = ["sh", "-c", '{ echo 5 >/proc/self/autogroup; } 2>/dev/null; exec "$@"', "client"]
 
 
 class Crowd:
@@ -38,13 +41,12 @@ class Crowd:
         self.processes.clear()
 
     def start(self, name, line, variables):
-        # Linux shares the processors equally among sessions. With one for each client, the servers
-        # would starve whenever all clients reconnect.
         with open(self.directory / f"{name}.log", "a") as log:
             self.processes[name] = subprocess.Popen(
-                line, env=ENVIRONMENT | variables | {"WHO": name, "TMPDIR": str(self.directory)},
+                [*YIELDING, *line],
+                env=ENVIRONMENT | variables | {"WHO": name, "TMPDIR": str(self.directory)},
                 cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                preexec_fn=os.setpgrp,
+                start_new_session=True,
             )
 
     def kill(self, name):

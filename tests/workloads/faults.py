@@ -39,6 +39,7 @@ def replace_follower(cluster):
     say(f"replacing server {follower + 1}, a follower")
     cluster.replace(follower, leader)
     say(f"the new server {follower + 1} is a voter")
+    time.sleep(RECONNECTING)
 
 
 def inflict(cluster, seconds, workload, mistake, backup):
