@@ -5,7 +5,7 @@ use crate::backup::restore;
 use crate::disks::put;
 use crate::full::{Mounts, assert_alive, cluster_of};
 use crate::harness::{
-    Cluster, Directory, PATIENCE, ask, copycat, json, long, peek, turn, wait_for,
+    Cluster, Directory, PATIENCE, ask, binary, copycat, json, long, peek, turn, wait_for,
 };
 use crate::load::{Load, assert_kept};
 use copycat_testkit::http::Client;
@@ -81,7 +81,9 @@ pub fn leave_behind(cluster: &mut Cluster, at: usize) {
     });
     for server in others {
         wait_for("a snapshot", || snapshot(server).filter(|status| *status < 300));
-        wait_for("a compaction", || compact(server).filter(|status| *status < 300));
+        // In 0.4.0, snapshots can keep a requested compaction from ever running.
+        let is_old = cluster.servers.iter().any(|it| it.http == server && it.program != binary());
+        wait_for("a compaction", || compact(server).filter(|status| *status < 300 || is_old));
     }
     cluster.servers[at].start();
 }
