@@ -134,6 +134,8 @@ pub(crate) enum Bad {
     Data,
     /// The entry is valid but belongs elsewhere.
     Order,
+    /// The disk has reported an error.
+    Unreadable,
 }
 
 impl Bad {
@@ -144,6 +146,7 @@ impl Bad {
             Bad::Header => "wrong checksum of an entry's header",
             Bad::Data => "wrong checksum of an entry's data",
             Bad::Order => "an entry in the wrong place",
+            Bad::Unreadable => "the disk cannot read it",
         }
     }
 }

@@ -18,6 +18,14 @@ pub struct Corrupt {
     pub reason: &'static str,
 }
 
+impl Corrupt {
+    /// Returns whether the disk has failed to read the bytes, rather than returned wrong ones.
+    #[must_use]
+    pub fn is_unreadable(&self) -> bool {
+        self.reason == crate::entry::Bad::Unreadable.text()
+    }
+}
+
 /// Reason for a single missing file of the log.
 pub(crate) const MISSING: &str = "the segment is missing";
 /// Reason for a log without any file.

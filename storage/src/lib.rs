@@ -36,19 +36,21 @@ pub use disk::file::{
 };
 pub use disk::ram::{AnyDisk, RamDisk};
 pub use disk::simulated::{MemDisk, MemFile, MemFlush};
-pub use disk::{Disk, DiskFile, Flush};
+pub use disk::{Disk, DiskFile, FileReader, Flush};
 pub use entries::each_entry;
 pub use entry::{Entry, EntryRef};
 pub use error::{AppendError, Corrupt, OpenError, WorkError};
 pub use job::{FlushJob, Persisted};
-pub use log::{Bounds, Compacted, CompactionJob, Lookup, PrepareJob, Prepared, SegmentInfo};
+pub use log::{
+    Bounds, Compacted, CompactionJob, LogReader, Lookup, PrepareJob, Prepared, SegmentInfo, Unread,
+};
 pub use meta::Meta;
 #[doc(hidden)]
 pub use snapshot::layout::Layout;
 pub use snapshot::{
     Incoming, InstallError, Reference, Refused, Rest, Sink, Snapshot, SnapshotInfo, SnapshotJob,
     SnapshotSource, SnapshotState, SnapshotStream, StageJob, Staged, Written, renumber_snapshot,
-    snapshot_without_log,
+    snapshot_of_entries, snapshot_without_log,
 };
 pub use storage::{
     DEFAULT_SEGMENT, Keep, MAX_SEGMENT, MIN_SEGMENT, Opened, Options, Seed, Storage,

@@ -59,8 +59,8 @@ impl Mapping {
             // plain integers, and every length is checked against the slice's bounds, so changed
             // bytes cause a wrong checksum, not an out-of-bounds access. Servers never shorten
             // files either. The same holds for a second mapping of a file that this process writes
-            // through another one: bytes written earlier are not written again, and the reader does
-            // not look at those behind them.
+            // through another one: bytes written earlier change only if they were damaged, and the
+            // reader does not look at those behind them.
             let map = unsafe { Mmap::map(file)? };
             Ok(Mapping::Read(map))
         }
@@ -104,10 +104,14 @@ impl Mapping {
         }
     }
 
-    /// Maps all pages, and reads those that the system's cache lacks. Returns false if one cannot
-    /// be read, and on systems before Linux 5.14.
-    pub(crate) fn populate(&self) -> bool {
-        matches!(self, Mapping::Write(map) if platform::populate(map))
+    /// Maps the pages of a range, and reads those that the system's cache lacks. Returns false if
+    /// one cannot be read, and on systems before Linux 5.14.
+    pub(crate) fn populate(&self, range: Range<usize>) -> bool {
+        platform::POPULATE.is_some_and(|advice| match self {
+            Mapping::Write(map) => map.advise_range(advice, range.start, range.len()).is_ok(),
+            Mapping::Read(map) => map.advise_range(advice, range.start, range.len()).is_ok(),
+            Mapping::Empty => true,
+        })
     }
 
     /// Returns all bytes for writing, or `None` if the mapping is read-only.

@@ -28,11 +28,11 @@ pub(crate) fn allocate(file: &File, len: u64) -> io::Result<()> {
 #[cfg(target_os = "linux")]
 mod linux {
     use std::fs::File;
-    use std::io;
+    use std::io::{self, IoSliceMut};
     use std::os::unix::fs::MetadataExt;
 
-    use memmap2::MmapMut;
     use rustix::fs::{Advice, FallocateFlags, MemfdFlags, fadvise, fallocate, memfd_create};
+    use rustix::io::{ReadWriteFlags, preadv2};
 
     /// The advice that returns anonymous pages to the system.
     pub(crate) const DISCARD: rustix::mm::Advice = rustix::mm::Advice::LinuxDontNeed;
@@ -67,9 +67,20 @@ mod linux {
         Ok(fadvise(file, 0, None, Advice::DontNeed)?)
     }
 
-    /// Maps all pages. Returns true if each of them could be read.
-    pub(crate) fn populate(map: &MmapMut) -> bool {
-        map.advise(memmap2::Advice::PopulateRead).is_ok()
+    /// The advice that maps pages, and fails if one cannot be read.
+    pub(crate) const POPULATE: Option<memmap2::Advice> = Some(memmap2::Advice::PopulateRead);
+
+    /// Fills `bytes` from the cache. Returns false if that lacks some, or if the file system cannot
+    /// tell.
+    pub(crate) fn read_cached(file: &File, offset: u64, bytes: &mut [u8]) -> bool {
+        let length = bytes.len();
+        preadv2(file, &mut [IoSliceMut::new(bytes)], offset, ReadWriteFlags::NOWAIT) == Ok(length)
+    }
+
+    /// Returns whether a file is in a tmpfs, as those of [`nameless`] are.
+    pub(crate) fn is_in_memory(file: &File) -> bool {
+        const TMPFS: rustix::fs::FsWord = 0x0102_1994;
+        rustix::fs::fstatfs(file).is_ok_and(|it| it.f_type == TMPFS)
     }
 
     /// Creates an empty file that exists only in memory.
@@ -86,7 +97,7 @@ mod portable {
     use std::os::unix::fs::OpenOptionsExt;
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    use memmap2::{MmapMut, MmapOptions, MmapRaw};
+    use memmap2::{MmapOptions, MmapRaw};
 
     pub(crate) const DISCARD: rustix::mm::Advice = rustix::mm::Advice::DontNeed;
 
@@ -119,7 +130,14 @@ mod portable {
         Ok(())
     }
 
-    pub(crate) fn populate(_: &MmapMut) -> bool {
+    pub(crate) const POPULATE: Option<memmap2::Advice> = None;
+
+    /// There is no portable way to tell what is cached.
+    pub(crate) fn read_cached(_: &File, _offset: u64, _: &mut [u8]) -> bool {
+        false
+    }
+
+    pub(crate) fn is_in_memory(_: &File) -> bool {
         false
     }
 

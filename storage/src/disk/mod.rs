@@ -44,6 +44,15 @@ pub trait Disk: Clone + Send + Sync + 'static {
         self.open(name)
     }
 
+    /// Maps an existing file like [`open_cached`](Self::open_cached), but need not read it. The
+    /// caller asks [`DiskFile::is_readable`] before it looks at any bytes.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    fn open_unread(&self, name: &str) -> io::Result<Self::File> {
+        self.open_cached(name)
+    }
+
     /// Maps an existing file that may already be mapped, to read what has been written to it so
     /// far.
     ///
@@ -101,6 +110,18 @@ pub trait DiskFile: Send + Sync + 'static {
     /// Returns all bytes, as written so far.
     fn bytes(&self) -> &[u8];
 
+    /// Returns whether the disk can read a range. A look at [`bytes`](Self::bytes) that it cannot
+    /// read may end the process. This waits for the disk, unless it was asked before.
+    fn is_readable(&self, _range: Range<u64>) -> bool {
+        true
+    }
+
+    /// Returns a reader for other threads, if the disk has any. Without one, state machines keep
+    /// all their values in memory.
+    fn reader(&self) -> Option<Box<dyn FileReader>> {
+        None
+    }
+
     /// Copies `data` to `offset`, in memory only. The system may write it to the disk at any time
     /// and in any order, in whole sectors of 512 bytes, and need not do so before a flush.
     ///
@@ -135,6 +156,18 @@ pub trait DiskFile: Send + Sync + 'static {
 
     /// Returns a job that makes everything written in `range` *before this call* durable.
     fn flusher(&self, range: Range<u64>) -> Self::Flush;
+}
+
+/// Reads a file without its mapping. It sees all that was written, even after the file is deleted.
+pub trait FileReader: Send + Sync {
+    /// Fills `bytes` from an offset, and waits for the disk if it must.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    fn read(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()>;
+
+    /// Does the same if that needs no wait, and returns whether it did.
+    fn read_cached(&self, offset: u64, bytes: &mut [u8]) -> bool;
 }
 
 /// A flush that can run on another thread.

@@ -141,6 +141,10 @@ impl Disk for AnyDisk {
         either!(self, open_cached, name)
     }
 
+    fn open_unread(&self, name: &str) -> io::Result<MappedFile> {
+        either!(self, open_unread, name)
+    }
+
     fn read(&self, name: &str) -> io::Result<MappedFile> {
         either!(self, read, name)
     }

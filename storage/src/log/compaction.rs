@@ -98,6 +98,7 @@ pub struct CompactionJob<D: Disk> {
     /// Set if the job ended early for lack of space. More can be done once the replaced files are
     /// deleted.
     pub(crate) is_cut: bool,
+    pub(crate) has_paused: bool,
 }
 
 /// A scanned segment and the entries that stay.
@@ -157,6 +158,8 @@ pub struct Compacted<D: Disk> {
     pub(crate) error: Option<WorkError>,
     kind: Kind,
     pub(crate) is_cut: bool,
+    /// The job, if it has only paused.
+    pub(crate) rest: Option<Box<CompactionJob<D>>>,
 }
 
 impl<D: Disk> Compacted<D> {
@@ -275,7 +278,23 @@ impl<D: Disk> CompactionJob<D> {
             error: None,
             kind: self.kind,
             is_cut: self.is_cut,
+            rest: None,
         }
+    }
+
+    /// Returns whether a new version is complete, and there is more to do.
+    pub fn can_pause(&self) -> bool {
+        !self.done.is_empty() && !self.sources.is_empty()
+    }
+
+    /// Hands over the versions that are complete, so that the space of the old ones is freed before
+    /// the end. [`Storage::resume`](crate::Storage::resume) returns the job again.
+    pub fn pause(mut self) -> Compacted<D> {
+        let (outputs, looked) = (std::mem::take(&mut self.done), std::mem::take(&mut self.looked));
+        let Self { epoch, kind, .. } = self;
+        self.has_paused = true;
+        let rest = Some(Box::new(self));
+        Compacted { outputs, looked, epoch, error: None, kind, is_cut: false, rest }
     }
 
     /// Ends the compaction because a step failed.
@@ -306,17 +325,22 @@ impl<D: Disk> CompactionJob<D> {
         let mut next: Vec<_> = self.keep.iter().map(|s| s.references_below(passed)).collect();
         for position in from..to {
             let index = segment.index_at(position);
-            segment.follow(trail, index);
-            let header = segment.peek(index)?.ok_or(WorkError::Missing(index))?;
             let released = source.marks.get(position);
             let referred =
                 self.keep.iter().zip(&mut next).any(|(s, next)| s.refers_from(next, index));
-            if !referred && self.is_due(index, header.mode, released) {
-                *dropped += 1;
-                continue;
+            // The table has the size of all but the last, so a segment of live values is not read.
+            let mut length = segment.size_at(position);
+            if !referred || position + 1 == segment.entries() {
+                segment.follow(trail, index);
+                let header = segment.peek(index)?.ok_or(WorkError::Missing(index))?;
+                if !referred && self.is_due(index, header.mode, released) {
+                    *dropped += 1;
+                    continue;
+                }
+                length = header.length;
             }
             keep.push(index);
-            contents.add(header.length - entry::HEADER);
+            contents.add(length - entry::HEADER);
             if released {
                 left.tombstones += 1;
                 left.tombstone_bytes += segment.size_at(position);
@@ -387,7 +411,7 @@ impl<D: Disk> CompactionJob<D> {
         }
         let runs = runs_between(&self.runs, from, to);
         let bytes = (contents.size(runs.len()) + self.size) as u64;
-        if !self.done.is_empty() && self.disk.available()? < bytes {
+        if (self.has_paused || !self.done.is_empty()) && self.disk.available()? < bytes {
             self.sources.clear();
             self.is_cut = true;
             return Ok(());

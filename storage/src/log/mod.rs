@@ -13,7 +13,9 @@ mod given_up;
 mod header;
 mod marks;
 mod open;
+mod places;
 mod prepare;
+mod reader;
 mod scan;
 mod segment;
 mod settled;
@@ -27,6 +29,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 pub use compaction::{Bounds, Compacted, CompactionJob};
 pub use prepare::{PrepareJob, Prepared};
+pub use reader::{LogReader, Unread};
 pub use segment::SegmentInfo;
 
 pub(crate) use given_up::inspect;
@@ -135,6 +138,7 @@ pub(crate) struct Log<D: Disk> {
     /// earlier epoch concerns another log.
     epoch: u32,
     anew: Anew,
+    reader: LogReader,
     /// Planted bug: a flush leaves out the write buffer.
     #[cfg(feature = "planted-bugs")]
     pub(crate) skips_buffer: bool,
@@ -323,6 +327,7 @@ impl<D: Disk> Log<D> {
         self.durable = self.durable.min(last);
         self.acknowledged = self.acknowledged.min(last);
         self.in_flight = self.in_flight.map(|index| index.min(last));
+        self.conceal(last);
     }
 
     /// Links the header of a new segment to the current ones, so that it continues at `last + 1`.
@@ -508,6 +513,7 @@ impl<D: Disk> Drop for Log<D> {
         if let Some(active) = self.segments.last_mut() {
             active.write_buffer();
         }
+        self.close_readers();
     }
 }
 

@@ -7,8 +7,10 @@ use crate::bytes::{at, not_zero, zeros};
 use crate::disk::{Disk, DiskFile, Flush};
 use crate::error::OpenError;
 use crate::log::header;
+use crate::log::places::Places;
+use crate::log::reader::LogReader;
 use crate::log::scan::{Content, Plan};
-use crate::log::segment::{Places, Segment};
+use crate::log::segment::Segment;
 use crate::log::{Anew, Log, Make, create_segment};
 
 /// Opens the log that `plan` describes. On return all of it is durable.
@@ -133,6 +135,7 @@ fn log<D: Disk>(
         hole,
         epoch: 0,
         anew: Anew::No,
+        reader: LogReader::default(),
         #[cfg(feature = "planted-bugs")]
         skips_buffer: false,
     }

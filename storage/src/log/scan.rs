@@ -30,13 +30,13 @@
 //! follows it, and it leaves fewer entries). So a mark at or above i, even in a segment that has
 //! been replaced since, means that this very entry was flushed.
 
-use crate::bytes::{at, is_zero, narrow};
+use crate::bytes::{at, is_zero, narrow, u32_at};
 use crate::disk::{Disk, DiskFile};
 use crate::entry::{self, Bad};
 use crate::error::{Corrupt, MISSING, OpenError};
 use crate::log::header::{self, SegmentHeader};
-use crate::log::sparse::Sparse;
-use crate::log::table::Table;
+use crate::log::sparse::{self, Sparse};
+use crate::log::table::{FOOTER, Table};
 use crate::names::stem_of_set_aside;
 
 /// A segment file with a valid header.
@@ -58,7 +58,9 @@ impl<F: DiskFile> File<F> {
 
     /// Returns the highest mark in this file's header and in its entries from `from` on.
     pub(crate) fn marks(&self, from: u32) -> u64 {
-        let found = entry::highest_mark(self.file.bytes(), from, self.header.salt);
+        let is_readable = self.file.is_readable(from.into()..self.file.len());
+        let bytes = if is_readable { self.file.bytes() } else { &[] };
+        let found = entry::highest_mark(bytes, from, self.header.salt);
         found.max(self.header.mark)
     }
 }
@@ -245,11 +247,23 @@ pub(super) fn scan<D: Disk>(
     Ok(plan)
 }
 
+/// Returns whether a file is a sealed segment whose header and table can be read.
+fn is_sealed(name: &str, file: &impl DiskFile) -> bool {
+    let (bytes, len) = (file.bytes(), file.len());
+    let ends_well = |tail: usize| file.is_readable(len.saturating_sub(tail as u64)..len);
+    file.is_readable(0..header::HEADER as u64)
+        && matches!(SegmentHeader::decode(name, bytes), Ok(Some(header)) if header.sealed)
+        && ends_well(FOOTER)
+        && bytes.last_chunk::<FOOTER>().is_some_and(|footer| {
+            ends_well(sparse::footprint(at(u32_at(footer, 8)), at(u32_at(footer, 12))))
+        })
+}
+
 /// Opens a segment. One is sealed only after all of it was flushed, so the system's cache has what
-/// the disk has, and a large log need not be read again.
+/// the disk has. Its entries are checked when they are needed.
 fn open<D: Disk>(disk: &D, name: &str) -> std::io::Result<D::File> {
-    let file = disk.open_cached(name)?;
-    if matches!(SegmentHeader::decode(name, file.bytes()), Ok(Some(header)) if header.sealed) {
+    let file = disk.open_unread(name)?;
+    if is_sealed(name, &file) {
         return Ok(file);
     }
     // The system keeps pages that are mapped.

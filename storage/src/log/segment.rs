@@ -9,7 +9,7 @@ use crate::error::Corrupt;
 use crate::log::buffer::Buffer;
 use crate::log::header::{self, SegmentHeader};
 use crate::log::marks::Marks;
-use crate::log::sparse::Sparse;
+use crate::log::places::Places;
 use crate::log::table::{self, Table};
 use crate::snapshot::Reference;
 
@@ -47,29 +47,6 @@ impl SegmentInfo {
     /// Returns the name of its file in the data directory.
     pub fn file_name(&self) -> String {
         super::header::name(self.id, self.version)
-    }
-}
-
-/// Positions of a segment's entries.
-#[derive(Debug)]
-#[cfg_attr(feature = "planted-bugs", derive(Clone))]
-pub(crate) enum Places {
-    /// In memory, one offset per entry.
-    Offsets(Vec<u32>),
-    /// In the table at the end of the file.
-    Table(Table),
-    /// In the table of a segment with holes.
-    Sparse(Sparse),
-}
-
-impl Places {
-    /// Returns the runs of equal terms from the segment's table, or none while it has no table.
-    fn runs(&self) -> &[(u64, u64)] {
-        match self {
-            Places::Offsets(_) => &[],
-            Places::Table(table) => &table.runs,
-            Places::Sparse(table) => &table.runs,
-        }
     }
 }
 
@@ -198,16 +175,13 @@ impl<F: DiskFile> Segment<F> {
         if index < self.first() || index > self.last {
             return None;
         }
-        match &self.places {
-            Places::Sparse(table) => table.position(self.file.bytes(), index).map(at),
-            _ => Some(narrow64(index - self.first())),
-        }
+        self.places.position(self.first(), index)
     }
 
     /// Returns the number of its entries with an index below this one.
     pub(crate) fn below(&self, index: u64) -> usize {
         match &self.places {
-            Places::Sparse(table) => at(table.below(self.file.bytes(), index)),
+            Places::Sparse(table) => at(table.below(index)),
             _ => narrow64(index.clamp(self.first(), self.last + 1) - self.first()),
         }
     }
@@ -215,7 +189,7 @@ impl<F: DiskFile> Segment<F> {
     /// Returns the index of the entry at `position`, which must be one of its entries.
     pub(crate) fn index_at(&self, position: usize) -> u64 {
         match &self.places {
-            Places::Sparse(table) => table.index(self.file.bytes(), narrow(position)),
+            Places::Sparse(table) => table.index(narrow(position)),
             _ => self.first() + position as u64,
         }
     }
@@ -252,6 +226,15 @@ impl<F: DiskFile> Segment<F> {
         self.buffer.write_to(&mut self.file);
     }
 
+    /// Does the same if a flush follows soon.
+    pub(crate) fn write_for_flush(&mut self) {
+        if let Some(start) = self.buffer.start() {
+            assert!(self.tabled.is_none(), "nothing is behind the entries");
+            self.file.zero_ahead(u64::from(start)..u64::from(self.end));
+            self.write_buffer();
+        }
+    }
+
     /// Ends the appends, and removes the entries above `last`, which is at least the first index.
     /// Their bytes stay: on the disk, the header of the next segment marks the end of this one.
     pub(crate) fn cut(&mut self, last: u64) {
@@ -281,8 +264,8 @@ impl<F: DiskFile> Segment<F> {
         let bytes = table::encode(offsets, runs, self.end, self.header.salt);
         let start = self.header.size - narrow(bytes.len());
         debug_assert!(start >= self.end, "room for the table was kept");
-        self.tabled =
-            Some(Table { start, count: narrow(offsets.len()), end: self.end, runs: runs.to_vec() });
+        let (count, end, runs) = (narrow(offsets.len()), self.end, runs.to_vec());
+        self.tabled = Some(Table { start, count, end, runs, bytes: bytes[..].into() });
         // Through the mapping, each page would cost a fault.
         self.file.append(u64::from(start), &bytes, &[]);
         self.mark_dirty(start, bytes.len());
@@ -314,11 +297,7 @@ impl<F: DiskFile> Segment<F> {
     /// Returns a job that makes everything written since the last capture durable, if there is
     /// anything.
     pub(crate) fn capture(&mut self) -> Option<F::Flush> {
-        if let Some(start) = self.buffer.start() {
-            assert!(self.tabled.is_none(), "nothing is behind the entries");
-            self.file.zero_ahead(u64::from(start)..u64::from(self.end));
-            self.write_buffer();
-        }
+        self.write_for_flush();
         let head = 0..narrow(header::HEADER);
         let lazy = std::mem::take(&mut self.lazy).then_some(head);
         let range = match (self.dirty.take(), lazy) {
@@ -341,10 +320,9 @@ impl<F: DiskFile> Segment<F> {
         bytes
     }
 
-    /// Returns the memory of the entries to the system. The header and the table stay: sealing and
-    /// each [`release`](Self::release) need them, and would fault them in again and again.
+    /// Returns the memory of the file to the system. The header stays, because sealing needs it.
     pub(crate) fn release_memory(&self) {
-        self.file.release(header::HEADER as u64..u64::from(self.table_start()));
+        self.file.release(header::HEADER as u64..self.file.len());
     }
 
     fn table_start(&self) -> u32 {
@@ -364,6 +342,9 @@ impl<F: DiskFile> Segment<F> {
         };
         let end = at(offset) + last.length;
         let unused = self.file.bytes().get(end..at(self.table_start())).unwrap_or_default();
+        if !self.file.is_readable(end as u64..self.table_start().into()) {
+            return Ok(true);
+        }
         let mut trail = Trail::at(end);
         Ok(unused.chunks(ZEROS.len()).enumerate().any(|(i, page)| {
             trail.follow(&self.file, end + i * ZEROS.len());
@@ -381,35 +362,57 @@ impl<F: DiskFile> Segment<F> {
     /// Returns the size of the entry at `position` in bytes.
     pub(crate) fn size_at(&self, position: usize) -> usize {
         let [start, end] =
-            [position, position + 1].map(|at| self.offset_at(at).unwrap_or(self.end));
+            [position, position + 1].map(|at| self.places.offset(at).unwrap_or(self.end));
         at(end.saturating_sub(start))
     }
 
     fn offset(&self, index: u64) -> Option<u32> {
-        self.offset_at(self.position(index)?)
+        self.places.offset(self.position(index)?)
     }
 
-    fn offset_at(&self, position: usize) -> Option<u32> {
-        match &self.places {
-            Places::Offsets(offsets) => offsets.get(position).copied(),
-            Places::Table(table) => (position < at(table.count))
-                .then(|| table.offset(self.file.bytes(), narrow(position))),
-            Places::Sparse(table) => (position < at(table.count))
-                .then(|| table.offset(self.file.bytes(), narrow(position))),
+    /// Returns the offset of the entry at `index`, and the bytes from there on. The caller may look
+    /// at `most` bytes of the entry.
+    fn bytes_from(&self, index: u64, most: usize) -> Result<Option<(u32, &[u8])>, Corrupt> {
+        let Some(position) = self.position(index) else { return Ok(None) };
+        let Some(offset) = self.places.offset(position) else { return Ok(None) };
+        if let Some(bytes) = self.buffer.get(offset) {
+            return Ok(Some((offset, bytes)));
+        }
+        let end = at(offset) + self.size_at(position).min(most);
+        match self.file.is_readable(offset.into()..end as u64) {
+            true => Ok(Some((offset, entry::from(self.file.bytes(), offset)))),
+            false => Err(self.corrupt(offset, index, Bad::Unreadable)),
         }
     }
 
-    /// Returns the bytes from the entry at `offset` on.
-    fn bytes_from(&self, offset: u32) -> &[u8] {
-        self.buffer.get(offset).unwrap_or_else(|| entry::from(self.file.bytes(), offset))
+    /// Writes an intact copy over a damaged entry of the same size. Returns whether it did.
+    pub(crate) fn mend(&mut self, entry: EntryRef<'_>) -> bool {
+        self.write_buffer();
+        let Some(position) = self.position(entry.index) else { return false };
+        let Ok(Some((offset, own))) = self.bytes_from(entry.index, usize::MAX) else {
+            return false;
+        };
+        let header = self.peek(entry.index).ok().flatten();
+        // A mark that is too low claims nothing false.
+        let head = entry::encode(entry, header.map_or(0, |it| it.mark), self.header.salt, offset);
+        let is_same = match header {
+            Some(_) => own.starts_with(&head),
+            None => self.size_at(position) == entry::footprint(entry.data.len()),
+        };
+        if !is_same {
+            return false;
+        }
+        self.file.append(offset.into(), &head, entry.data);
+        self.mark_dirty(offset, head.len() + entry.data.len());
+        true
     }
 
     /// Returns the checked header of the entry at `index`, without looking at the entry's data.
     pub(crate) fn peek(&self, index: u64) -> Result<Option<entry::Header>, Corrupt> {
-        let Some(offset) = self.offset(index) else {
+        let Some((offset, bytes)) = self.bytes_from(index, entry::HEADER)? else {
             return Ok(None);
         };
-        let header = entry::header_in(self.bytes_from(offset), offset, self.header.salt);
+        let header = entry::header_in(bytes, offset, self.header.salt);
         match header {
             Ok(header) if header.index == index => Ok(Some(header)),
             Ok(_) => Err(self.corrupt(offset, index, Bad::Order)),
@@ -428,8 +431,7 @@ impl<F: DiskFile> Segment<F> {
                 let count = narrow64((last.min(self.last) + 1).saturating_sub(self.first()));
                 Places::Offsets(offsets[..count.min(offsets.len())].to_vec())
             }
-            Places::Table(table) => Places::Table(table.clone()),
-            Places::Sparse(table) => Places::Sparse(table.clone()),
+            table => table.clone(),
         };
         Source {
             header: self.header.clone(),
@@ -443,12 +445,11 @@ impl<F: DiskFile> Segment<F> {
 
     /// Returns the entry at `index` after checking it.
     pub(crate) fn get(&self, index: u64) -> Result<Option<EntryRef<'_>>, Corrupt> {
-        let Some(offset) = self.offset(index) else {
+        let Some((offset, bytes)) = self.bytes_from(index, usize::MAX)? else {
             return Ok(None);
         };
         let corrupt = |bad: Bad| self.corrupt(offset, index, bad);
-        let (_, entry) =
-            entry::read_in(self.bytes_from(offset), offset, self.header.salt).map_err(corrupt)?;
+        let (_, entry) = entry::read_in(bytes, offset, self.header.salt).map_err(corrupt)?;
         if entry.index != index {
             return Err(corrupt(Bad::Order));
         }
@@ -458,8 +459,7 @@ impl<F: DiskFile> Segment<F> {
     /// Returns the entry that a reference describes. The digest covers the data, so their own
     /// checksum is not computed.
     pub(crate) fn described(&self, reference: &Reference) -> Option<EntryRef<'_>> {
-        let offset = self.offset(reference.index)?;
-        let bytes = self.bytes_from(offset);
+        let (offset, bytes) = self.bytes_from(reference.index, usize::MAX).ok()??;
         let (_, entry) = entry::read_unchecked(bytes, offset, self.header.salt).ok()?;
         reference.describes(entry).then_some(entry)
     }
@@ -498,12 +498,7 @@ impl Source {
     /// Maps the file. Entries appended since this was created are not visible.
     pub(crate) fn open<D: Disk>(&self, disk: &D) -> std::io::Result<Segment<D::File>> {
         let file = disk.read(&header::name(self.header.id, self.header.version))?;
-        let places = match &self.places {
-            Places::Offsets(offsets) => Places::Offsets(offsets.clone()),
-            Places::Table(table) => Places::Table(table.clone()),
-            Places::Sparse(table) => Places::Sparse(table.clone()),
-        };
-        let runs = self.places.runs().len();
+        let (places, runs) = (self.places.clone(), self.places.runs().len());
         let found = Segment::found(file, self.header.clone(), self.last, self.end, places, runs);
         Ok(Segment { buffer: self.buffer.clone(), ..found })
     }

@@ -70,7 +70,7 @@ impl<D: Disk> Log<D> {
         used.map(|segment| segment.source(last)).collect()
     }
 
-    fn segment_of(&self, index: u64) -> Option<usize> {
+    pub(super) fn segment_of(&self, index: u64) -> Option<usize> {
         self.segments.partition_point(|s| s.first() <= index).checked_sub(1)
     }
 
@@ -236,6 +236,7 @@ impl<D: Disk> Log<D> {
             done: Vec::new(),
             looked: Vec::new(),
             is_cut: false,
+            has_paused: false,
         }
     }
 
@@ -266,7 +267,8 @@ impl<D: Disk> Log<D> {
         let mut new = output.segment;
         let from = self.segments.partition_point(|s| s.header.id < output.replaces[0].0);
         let range = from..from + output.replaces.len();
-        let old: Vec<Segment<D::File>> = self.segments.drain(range).collect();
+        self.expose(new.last);
+        let old: Vec<Segment<D::File>> = self.segments.drain(range.clone()).collect();
         let same =
             old.iter().map(|s| (s.header.id, s.header.version)).eq(output.replaces.iter().copied());
         assert!(same, "a new version takes the place of what it was made from");
@@ -278,6 +280,7 @@ impl<D: Disk> Log<D> {
         self.dead.extend(old.iter().map(Segment::name));
         self.hole = self.hole.max(new.hole().unwrap_or(0));
         self.segments.insert(from, new);
+        self.reshelve(range);
     }
 
     /// Reserves `count` consecutive ids and returns the first one.
@@ -328,6 +331,7 @@ impl<D: Disk> Log<D> {
         let header = self.linked(next.1, last);
         self.prepare_at = header.size / 2;
         self.segments.push(Segment::blank(next.0, header));
+        self.expose(last);
     }
 
     /// Gives up the whole log, in memory, and restarts it at index 1 in a file with a temporary
@@ -360,6 +364,7 @@ impl<D: Disk> Log<D> {
 
     /// Removes all segments from the log. The next flush job deletes their files.
     fn bury(&mut self) {
+        self.conceal(0);
         for segment in self.segments.drain(..) {
             if self.anew == Anew::Unnamed(segment.header.id) {
                 // The file never had another name. If it remains, the next open deletes it.

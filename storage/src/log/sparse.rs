@@ -8,6 +8,8 @@
 //! runs u32, end of the entries u32, CRC32C u32 (salted, of everything in the table but this
 //! field), the highest index without an entry u64.
 
+use std::sync::Arc;
+
 use crate::bytes::{align8, at, narrow, put, u32_at, u64_at};
 use crate::log::table::{FOOTER, crc};
 
@@ -31,6 +33,8 @@ pub(crate) struct Sparse {
     pub(crate) runs: Vec<(u64, u64)>,
     /// Highest index of the segment that has no entry.
     pub(crate) hole: u64,
+    /// A copy of its bytes.
+    pub(crate) bytes: Arc<[u8]>,
 }
 
 /// Encodes the table. It must be written so that it ends at the end of the file.
@@ -96,8 +100,9 @@ impl Sparse {
             end: u32_at(raw, 16),
             runs: list,
             hole: u64_at(raw, 24),
+            bytes: table.into(),
         };
-        let inside = (0..read.count).all(|i| (first..=last).contains(&read.index(bytes, i)));
+        let inside = (0..read.count).all(|i| (first..=last).contains(&read.index(i)));
         if read.runs.first().map(|run| run.0) != Some(first)
             || !inside
             || !(first..=last).contains(&read.hole)
@@ -108,33 +113,32 @@ impl Sparse {
     }
 
     /// Returns the index of the entry at `position` (from 0).
-    pub(crate) fn index(&self, bytes: &[u8], position: u32) -> u64 {
-        u64_at(bytes, at(self.start) + 8 * at(position))
+    pub(crate) fn index(&self, position: u32) -> u64 {
+        u64_at(&self.bytes, 8 * at(position))
     }
 
     /// Returns the offset of the entry at `position`.
-    pub(crate) fn offset(&self, bytes: &[u8], position: u32) -> u32 {
-        u32_at(bytes, at(self.start) + 8 * at(self.count) + 4 * at(position))
+    pub(crate) fn offset(&self, position: u32) -> u32 {
+        u32_at(&self.bytes, 8 * at(self.count) + 4 * at(position))
     }
 
     /// Returns the position of the entry at `index`, or `None` for a hole. O(log n).
-    pub(crate) fn position(&self, bytes: &[u8], index: u64) -> Option<u32> {
-        let below = self.below(bytes, index);
-        (below < self.count && self.index(bytes, below) == index).then_some(below)
+    pub(crate) fn position(&self, index: u64) -> Option<u32> {
+        let below = self.below(index);
+        (below < self.count && self.index(below) == index).then_some(below)
     }
 
     /// Returns the number of entries with an index below this one.
-    pub(crate) fn below(&self, bytes: &[u8], index: u64) -> u32 {
+    pub(crate) fn below(&self, index: u64) -> u32 {
         let Some(last) = self.count.checked_sub(1) else { return 0 };
         // Indexes differ by at least one, so only as many positions are in doubt as there are
         // holes. Each one that is looked at may cost a cache miss.
         let most = |entries| u32::try_from(entries).unwrap_or(u32::MAX).min(self.count);
-        let rest = most(self.index(bytes, last).saturating_add(1).saturating_sub(index));
-        let (mut low, mut high) =
-            (self.count - rest, most(index.saturating_sub(self.index(bytes, 0))));
+        let rest = most(self.index(last).saturating_add(1).saturating_sub(index));
+        let (mut low, mut high) = (self.count - rest, most(index.saturating_sub(self.index(0))));
         while low < high {
             let middle = low + (high - low) / 2;
-            if self.index(bytes, middle) < index {
+            if self.index(middle) < index {
                 low = middle + 1;
             } else {
                 high = middle;
@@ -157,9 +161,9 @@ mod tests {
         let read = Sparse::read(&bytes, 5, 12, 9).unwrap();
         assert_eq!((read.count, read.end, read.hole), (3, 300, 10));
         assert_eq!(read.runs, [(5, 1), (8, 4)]);
-        let places: Vec<_> = (4..=13).map(|index| read.position(&bytes, index)).collect();
+        let places: Vec<_> = (4..=13).map(|index| read.position(index)).collect();
         assert_eq!(places, [None, None, Some(0), None, None, Some(1), None, Some(2), None, None]);
-        assert_eq!(read.offset(&bytes, 2), 200);
+        assert_eq!(read.offset(2), 200);
         assert!(Sparse::read(&bytes, 5, 12, 8).is_err());
         assert!(Sparse::read(&bytes, 6, 12, 9).is_err());
         assert!(Sparse::read(&bytes, 5, 10, 9).is_err());
@@ -179,7 +183,7 @@ mod tests {
             let read = Sparse::read(&table, 5, 13, 9).unwrap();
             for index in (0..16).chain([u64::MAX]) {
                 let below = entries.iter().filter(|entry| entry.0 < index).count();
-                assert_eq!(at(read.below(&table, index)), below, "{index} in {entries:?}");
+                assert_eq!(at(read.below(index)), below, "{index} in {entries:?}");
             }
         }
     }
@@ -188,6 +192,6 @@ mod tests {
     fn a_segment_may_have_nothing_but_holes() {
         let table = encode(&[], &[(5, 1)], 64, 12, 9);
         let read = Sparse::read(&table, 5, 12, 9).unwrap();
-        assert_eq!((read.count, read.position(&table, 7)), (0, None));
+        assert_eq!((read.count, read.position(7)), (0, None));
     }
 }

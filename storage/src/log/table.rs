@@ -6,6 +6,8 @@
 //! footer of 32 bytes: magic `CCATEND1`, count u32, runs u32, end of the entries u32, CRC32C u32
 //! (salted, of everything in the table but this field), 8 bytes of zeros.
 
+use std::sync::Arc;
+
 use crate::bytes::{align8, at, narrow, put, u32_at, u64_at};
 
 /// Size of the footer in bytes.
@@ -55,6 +57,8 @@ pub(crate) struct Table {
     pub(crate) end: u32,
     /// First index and term of each run of equal terms.
     pub(crate) runs: Vec<(u64, u64)>,
+    /// A copy of its bytes. Under memory pressure, a look at the file would wait for the disk.
+    pub(crate) bytes: Arc<[u8]>,
 }
 
 impl Table {
@@ -81,12 +85,13 @@ impl Table {
         if list.first().map(|run| run.0) != Some(first) {
             return Err("the index table belongs to another segment");
         }
-        Ok(Table { start: narrow(start), count: narrow(count), end: u32_at(raw, 16), runs: list })
+        let (start, count, end) = (narrow(start), narrow(count), u32_at(raw, 16));
+        Ok(Table { start, count, end, runs: list, bytes: table.into() })
     }
 
     /// Returns the offset of the entry at `position` (from 0) of the segment.
-    pub(crate) fn offset(&self, bytes: &[u8], position: u32) -> u32 {
-        u32_at(bytes, at(self.start) + 4 * at(position))
+    pub(crate) fn offset(&self, position: u32) -> u32 {
+        u32_at(&self.bytes, 4 * at(position))
     }
 }
 
@@ -103,7 +108,7 @@ mod tests {
         let read = Table::read(&bytes, 5, 9).unwrap();
         assert_eq!((read.count, read.end), (3, 300));
         assert_eq!(read.runs, [(5, 1), (7, 4)]);
-        assert_eq!(read.offset(&bytes, 2), 200);
+        assert_eq!(read.offset(2), 200);
         assert!(Table::read(&bytes, 5, 8).is_err());
         assert!(Table::read(&bytes, 6, 9).is_err());
         for bit in start * 8..512 * 8 {

@@ -29,7 +29,7 @@ fn verify_sparse<F: DiskFile>(part: &Part<F>, table: &Sparse) -> (Walk, Option<C
     let (bytes, salt) = (part.file.file.bytes(), part.file.header.salt);
     let mut walk = Walk { end: table.end, runs: table.runs.clone(), ..Walk::default() };
     for position in 0..table.count {
-        let (index, offset) = (table.index(bytes, position), table.offset(bytes, position));
+        let (index, offset) = (table.index(position), table.offset(position));
         let bad = match entry::read(bytes, offset, salt) {
             Ok((_, entry)) if entry.index == index => {
                 walk.offsets.push(offset);
@@ -51,14 +51,12 @@ fn place<F: DiskFile>(part: &Part<F>, index: u64) -> Option<u32> {
     if index < first || index > part.last {
         return None;
     }
-    let (bytes, position) = (part.file.file.bytes(), index - first);
+    let position = index - first;
     match &part.content {
         Content::Sealed(table) => {
-            u32::try_from(position).ok().map(|position| table.offset(bytes, position))
+            u32::try_from(position).ok().map(|position| table.offset(position))
         }
-        Content::Sparse(table) => {
-            table.position(bytes, index).map(|position| table.offset(bytes, position))
-        }
+        Content::Sparse(table) => table.position(index).map(|position| table.offset(position)),
         Content::Walked(walk) => {
             usize::try_from(position).ok().and_then(|i| walk.offsets.get(i)).copied()
         }

@@ -7,7 +7,8 @@ use crate::disk::{Disk, DiskFile, flush_piece};
 use crate::entry::{self, EntryRef};
 use crate::log::buffer::Buffer;
 use crate::log::header::{self, SegmentHeader};
-use crate::log::segment::{Places, Segment};
+use crate::log::places::Places;
+use crate::log::segment::Segment;
 use crate::log::sparse::{self, Sparse};
 use crate::log::table::{self, Table};
 
@@ -105,7 +106,8 @@ impl<F: DiskFile> Writer<F> {
             let start = header.size - narrow(table.len());
             self.file.append(u64::from(start), &table, &[]);
             let (count, end, len) = (narrow(self.taken.len()), self.end, runs.len());
-            let places = Places::Sparse(Sparse { start, count, end, runs, hole });
+            let places =
+                Places::Sparse(Sparse { start, count, end, runs, hole, bytes: table.into() });
             return Self::done(self.file, header, end, places, len);
         }
         assert_eq!(
@@ -118,9 +120,9 @@ impl<F: DiskFile> Writer<F> {
         let start = header.size - narrow(table.len());
         self.file.append(u64::from(start), &table, &[]);
         let count = runs.len();
-        let places =
-            Places::Table(Table { start, count: narrow(offsets.len()), end: self.end, runs });
-        Self::done(self.file, header, self.end, places, count)
+        let (end, bytes) = (self.end, table.into());
+        let places = Places::Table(Table { start, count: narrow(offsets.len()), end, runs, bytes });
+        Self::done(self.file, header, end, places, count)
     }
 
     fn done(

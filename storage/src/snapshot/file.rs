@@ -252,8 +252,16 @@ pub fn renumber_snapshot(
 #[doc(hidden)]
 #[must_use]
 pub fn snapshot_without_log(index: u64, term: u64, payload: Vec<u8>) -> Vec<u8> {
-    let run = [1, term].map(u64::to_le_bytes).concat();
-    assemble(Head::new(index, term, 0, payload.len(), 0, 1), run, payload)
+    snapshot_of_entries(index, term, &[], payload)
+}
+
+/// Works like [`snapshot_without_log`] for a state that holds entries of that term.
+#[doc(hidden)]
+#[must_use]
+pub fn snapshot_of_entries(index: u64, term: u64, held: &[Reference], payload: Vec<u8>) -> Vec<u8> {
+    let mut front = [1, term].map(u64::to_le_bytes).concat();
+    front.extend(held.iter().flat_map(Reference::encode));
+    assemble(Head::new(index, term, 0, payload.len(), held.len(), 1), front, payload)
 }
 
 /// Adds the checksums of a payload to the runs and references.

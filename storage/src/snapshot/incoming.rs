@@ -237,6 +237,11 @@ impl<D: Disk> Incoming<D> {
         known.map(|i| self.snapshot.reference(i))
     }
 
+    /// Returns the number of entries that are there.
+    pub fn entries(&self) -> u64 {
+        self.next as u64
+    }
+
     /// Returns whether all bytes and entries are there.
     pub fn is_complete(&self) -> bool {
         self.received == self.snapshot.info().size && self.next == self.snapshot.references()

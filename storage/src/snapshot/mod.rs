@@ -14,7 +14,9 @@ mod writer;
 
 use std::sync::{Arc, Weak};
 
-pub use file::{Reference, SnapshotInfo, renumber_snapshot, snapshot_without_log};
+pub use file::{
+    Reference, SnapshotInfo, renumber_snapshot, snapshot_of_entries, snapshot_without_log,
+};
 pub use incoming::{Incoming, InstallError, Refused, StageJob, Staged};
 pub use job::{SnapshotJob, Written};
 pub use source::SnapshotSource;

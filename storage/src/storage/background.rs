@@ -165,6 +165,7 @@ impl<D: Disk> Storage<D> {
             return Ok(false);
         }
         self.sequence += 1;
+        self.log.expose(written.file.info().index);
         self.snapshots.commit = Some(Commit {
             from: WRITING,
             snapshot: Arc::new(written.file),
@@ -282,6 +283,20 @@ impl<D: Disk> Storage<D> {
         let durable = self.snapshots.current.as_ref().map_or(0, |snapshot| snapshot.info().index);
         assert!(self.log.highest_hole() <= durable, "holes only at or below the durable snapshot");
         error.map_or(Ok(()), Err)
+    }
+
+    /// Takes the new versions of a [paused](CompactionJob::pause) compaction into use, and returns
+    /// the job to go on with. Any other result comes back, for [`Storage::compacted`].
+    ///
+    /// # Errors
+    /// The result, if the job has ended, or its log was replaced.
+    #[allow(clippy::result_large_err)] // it is the usual case
+    pub fn resume(&mut self, mut part: Compacted<D>) -> Result<CompactionJob<D>, Compacted<D>> {
+        let Some(job) = part.rest.take().filter(|_| part.epoch == self.log.epoch()) else {
+            return Err(part);
+        };
+        self.sequence += u64::from(self.log.compacted(part));
+        Ok(*job)
     }
 
     /// Starts to receive a snapshot. `first` is the beginning of its file, at least 128 bytes;

@@ -4,6 +4,7 @@ mod background;
 mod files;
 mod marks;
 mod open;
+mod reading;
 mod repair;
 mod room;
 
@@ -413,8 +414,8 @@ impl<D: Disk> Storage<D> {
     }
 
     /// Returns the memory of the log's pages to the system, which may keep them cached. Otherwise a
-    /// log that was read from end to end would count as this process's memory. The index tables
-    /// stay, with up to 12 bytes for each entry, and so do up to 128 KiB of each file.
+    /// log that was read from end to end would count as this process's memory. Up to 128 KiB
+    /// of each file stay.
     pub fn release_memory(&self) {
         self.log.release_memory();
         for snapshot in self.snapshots.keep() {

@@ -104,6 +104,7 @@ impl<D: Disk> Storage<D> {
         };
         if let Some(snapshot) = &mut snapshot {
             log.release_unreferred(snapshot);
+            log.expose(snapshot.info().index);
             snapshot.count_below(log.segments().iter().map(|segment| segment.first));
         }
         if !record.born {

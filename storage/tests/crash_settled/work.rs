@@ -133,6 +133,14 @@ impl Life {
         }
         let compacted = match job.step(1 + self.rng.below(5_000) as usize) {
             Ok(false) if self.rng.one_in(40) => job.finish(),
+            Ok(false) if job.can_pause() && self.rng.one_in(2) => match storage.resume(job.pause())
+            {
+                Ok(job) => {
+                    self.compaction = Some(job);
+                    return true;
+                }
+                Err(ended) => ended,
+            },
             Ok(false) => {
                 self.compaction = Some(job);
                 return true;

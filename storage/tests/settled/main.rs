@@ -16,6 +16,7 @@ mod erasure;
 mod helpers;
 mod installs;
 mod memory;
+mod reading;
 mod snapshots;
 mod streamed;
 

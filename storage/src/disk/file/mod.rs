@@ -1,5 +1,7 @@
 //! A disk in a directory of a real file system.
 
+mod reading;
+
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, BufReader};
 use std::ops::Range;
@@ -11,9 +13,10 @@ use rustix::fs::{OFlags, fstatvfs};
 use rustix::io::Errno;
 
 use crate::closer;
-use crate::disk::{Disk, DiskFile, Flush};
+use crate::disk::{Disk, DiskFile, FileReader, Flush};
 use crate::mapping::Mapping;
 use crate::{names, platform};
+use reading::{Reader, Tried};
 
 /// Permissions of new files. Only the owner may read them, because they contain keys and values.
 const FILE_MODE: u32 = 0o600;
@@ -383,16 +386,23 @@ impl Disk for FileDisk {
         platform::flush(&file)?;
         let mapping = Mapping::new(&file, true)?;
         // This copies no bytes, but only a read tells the cause of a failure.
-        if !mapping.populate() {
+        if !mapping.populate(0..mapping.bytes().len()) {
             read_all(&file)?;
         }
         Ok(MappedFile::new(Arc::new(file), mapping))
     }
 
+    fn open_unread(&self, name: &str) -> io::Result<MappedFile> {
+        if !self.shared.writable {
+            return self.open(name);
+        }
+        let file = self.open_file(name, true)?;
+        platform::flush(&file)?;
+        MappedFile::unread(file, true)
+    }
+
     fn read(&self, name: &str) -> io::Result<MappedFile> {
-        let file = self.open_file(name, false)?;
-        let mapping = Mapping::new(&file, false)?;
-        Ok(MappedFile::new(Arc::new(file), mapping))
+        MappedFile::unread(self.open_file(name, false)?, false)
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -440,11 +450,17 @@ pub struct MappedFile {
     mapping: Mapping,
     /// The offset up to which appends need no zeros ahead; 0 before the first one.
     ahead: usize,
+    tried: Tried,
 }
 
 impl MappedFile {
     pub(crate) fn new(file: Arc<File>, mapping: Mapping) -> MappedFile {
-        MappedFile { file, mapping, ahead: 0 }
+        MappedFile { file, mapping, ahead: 0, tried: Tried::default() }
+    }
+
+    fn unread(file: File, writable: bool) -> io::Result<MappedFile> {
+        let mapping = Mapping::new(&file, writable)?;
+        Ok(MappedFile { file: Arc::new(file), ahead: 0, tried: Tried::none_of(&mapping), mapping })
     }
 }
 
@@ -469,6 +485,15 @@ impl DiskFile for MappedFile {
 
     fn bytes(&self) -> &[u8] {
         self.mapping.bytes()
+    }
+
+    fn is_readable(&self, range: Range<u64>) -> bool {
+        self.tried.read(&self.file, &self.mapping, position(range.start)..position(range.end))
+    }
+
+    fn reader(&self) -> Option<Box<dyn FileReader>> {
+        let is_in_memory = platform::is_in_memory(&self.file);
+        Some(Box::new(Reader { file: self.file.clone(), is_in_memory }))
     }
 
     fn write(&mut self, offset: u64, data: &[u8]) {

@@ -3,13 +3,14 @@
 //! It is deterministic: it draws no randomness of its own and iterates over ordered maps only.
 
 mod node;
+mod reading;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::disk::{Disk, DiskFile, Flush};
+use crate::disk::{Disk, DiskFile, FileReader, Flush};
 use node::{Node, PAGE};
 
 /// A change of the directory that is not durable yet.
@@ -44,6 +45,8 @@ struct Inner {
     names: BTreeMap<String, u64>,
     durable_names: BTreeMap<String, u64>,
     changes: Vec<Change>,
+    /// The number of readers of each file that has any. They keep it after its last name.
+    readers: BTreeMap<u64, usize>,
     next_node: u64,
     writes: u64,
     /// Incremented by every crash and restart. Handles of an earlier life do nothing.
@@ -101,7 +104,7 @@ impl Inner {
 
     fn drop_unnamed(&mut self) {
         let named: BTreeSet<u64> = self.names.values().copied().collect();
-        self.nodes.retain(|id, _| named.contains(id));
+        self.nodes.retain(|id, _| named.contains(id) || self.readers.contains_key(id));
     }
 }
 
@@ -160,6 +163,7 @@ impl MemDisk {
         }
         inner.names = names.clone();
         inner.durable_names = names;
+        inner.readers.clear();
         inner.drop_unnamed();
         for node in inner.nodes.values_mut() {
             let (torn, lost) = node.crash(rng);
@@ -177,6 +181,7 @@ impl MemDisk {
         let mut inner = self.lock();
         inner.life += 1;
         inner.cut = None;
+        inner.readers.clear();
         inner.drop_unnamed_after_restart();
     }
 
@@ -271,6 +276,7 @@ impl MemDisk {
             names: inner.names.clone(),
             durable_names: inner.durable_names.clone(),
             changes: inner.changes.clone(),
+            readers: BTreeMap::new(),
             ..*inner
         };
         MemDisk { inner: Arc::new(Mutex::new(copy)) }
@@ -417,6 +423,10 @@ impl DiskFile for MemFile {
 
     fn bytes(&self) -> &[u8] {
         &self.bytes
+    }
+
+    fn reader(&self) -> Option<Box<dyn FileReader>> {
+        Some(Box::new(reading::Reader::new(self.disk.clone(), self.id, self.life)))
     }
 
     fn write(&mut self, offset: u64, data: &[u8]) {

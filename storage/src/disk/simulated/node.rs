@@ -30,6 +30,8 @@ pub(super) struct Node {
     pub(super) forgotten: BTreeSet<usize>,
     /// Set if the medium cannot read some of the bytes.
     pub(super) unreadable: bool,
+    /// Pages for which a reader has to wait.
+    pub(super) cold: BTreeSet<usize>,
 }
 
 impl Node {
@@ -40,6 +42,7 @@ impl Node {
             journal: BTreeMap::new(),
             forgotten: BTreeSet::new(),
             unreadable: false,
+            cold: BTreeSet::new(),
         }
     }
 
@@ -50,6 +53,7 @@ impl Node {
             let (page, at) = ((offset + done) / PAGE, (offset + done) % PAGE);
             let len = (PAGE - at).min(data.len() - done);
             self.forgotten.remove(&page);
+            self.cold.remove(&page);
             self.journal.entry(page).or_default().push(Write {
                 number,
                 at,

@@ -1,0 +1,338 @@
+//! Reads of committed entries from any thread, without the mapping.
+//!
+//! # Invariants
+//! - The shelves mirror the first segments of the log, as far as the log has exposed them. Exposed
+//!   entries are in their files, and are never truncated.
+//! - The file of a replaced segment stays open while a pin from before its replacement exists, but
+//!   only until [`Log::unpin`] says otherwise.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
+use std::time::Duration;
+
+use crate::bytes::at;
+use crate::disk::{Disk, DiskFile, FileReader};
+use crate::entry::{self, Bad, Entry};
+use crate::error::Corrupt;
+use crate::log::Log;
+use crate::log::places::Places;
+
+/// The maximum number of damaged entries that wait to be taken. Others are found again.
+const DAMAGED: usize = 64;
+
+/// The reason why bytes of the log were not read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Unread {
+    /// The read would have to wait for the disk.
+    #[error("it is not in the system's cache")]
+    Cold,
+    /// The log no longer has the entry at this index.
+    #[error("entry {0} is no longer in the log")]
+    Gone(u64),
+    /// The entry is damaged.
+    #[error(transparent)]
+    Damaged(Corrupt),
+}
+
+struct File {
+    name: String,
+    salt: u32,
+    reader: Box<dyn FileReader>,
+}
+
+/// The exposed part of a segment.
+struct Shelf {
+    file: Arc<File>,
+    first: u64,
+    last: u64,
+    places: Places,
+    /// The offset at which the entries of `places` end.
+    end: u32,
+}
+
+/// The place of an entry.
+struct Found {
+    file: Arc<File>,
+    index: u64,
+    bytes: Range<u32>,
+}
+
+fn find(shelves: &[Shelf], index: u64) -> Option<Found> {
+    let shelf = shelves[..shelves.partition_point(|it| it.first <= index)].last()?;
+    let position = shelf.places.position(shelf.first, index).filter(|_| index <= shelf.last)?;
+    let end = shelf.places.offset(position + 1).unwrap_or(shelf.end);
+    Some(Found { file: shelf.file.clone(), index, bytes: shelf.places.offset(position)?..end })
+}
+
+impl Found {
+    fn damaged(&self, bad: Bad) -> Unread {
+        let (file, offset) = (self.file.name.clone(), self.bytes.start.into());
+        Unread::Damaged(Corrupt { file, offset, index: self.index, reason: bad.text() })
+    }
+
+    fn read(&self, skipped: usize, length: usize, waits: bool) -> Result<Vec<u8>, Unread> {
+        let (offset, mut bytes) = ((at(self.bytes.start) + skipped) as u64, vec![0; length]);
+        if waits {
+            self.file.reader.read(offset, &mut bytes).map_err(|_| self.damaged(Bad::Unreadable))?;
+        } else if !self.file.reader.read_cached(offset, &mut bytes) {
+            return Err(Unread::Cold);
+        }
+        Ok(bytes)
+    }
+
+    fn entry(&self, waits: bool) -> Result<Entry, Unread> {
+        let bytes = self.read(0, self.bytes.len(), waits)?;
+        match entry::read_in(&bytes, self.bytes.start, self.file.salt) {
+            Ok((_, entry)) if entry.index == self.index => Ok(entry.to_owned()),
+            Ok(_) => Err(self.damaged(Bad::Order)),
+            Err(bad) => Err(self.damaged(bad)),
+        }
+    }
+
+    fn part(&self, range: Range<usize>, checksum: u32, waits: bool) -> Result<Vec<u8>, Unread> {
+        let is_intact = |bytes: &&[u8]| crc32c::crc32c(bytes) == checksum;
+        if entry::HEADER + range.end <= self.bytes.len() {
+            let bytes = self.read(entry::HEADER + range.start, range.len(), waits)?;
+            if is_intact(&&bytes[..]) {
+                return Ok(bytes);
+            }
+        }
+        // The entry's own checksum tells damage from an entry of another log.
+        let entry = self.entry(waits)?;
+        entry.data.get(range).filter(is_intact).map(Vec::from).ok_or(Unread::Gone(self.index))
+    }
+}
+
+/// A claim on the present files, which is true if it was used since the last look.
+type Pin = AtomicBool;
+
+/// Shelves that the log has replaced.
+struct Retired {
+    shelves: Vec<Shelf>,
+    /// The pins that were made since the replacement before this one.
+    pins: Weak<Pin>,
+    /// The time at which [`Log::unpin`] has first seen the shelves, and the last one at which it
+    /// has seen those pins in use.
+    times: Option<[Duration; 2]>,
+}
+
+#[derive(Default)]
+struct State {
+    shelves: Vec<Shelf>,
+    retired: VecDeque<Retired>,
+    pin: Arc<Pin>,
+    damage: BTreeMap<u64, Corrupt>,
+}
+
+impl State {
+    fn retire(&mut self, shelves: Vec<Shelf>) {
+        let pins = Arc::downgrade(&std::mem::take(&mut self.pin));
+        if pins.strong_count() > 0 || !self.retired.is_empty() {
+            self.retired.push_back(Retired { shelves, pins, times: None });
+        }
+    }
+}
+
+/// A reader of a log's committed entries, for any thread. It follows compactions and installs, and
+/// verifies all that it reads. The default has no entries.
+#[derive(Clone, Default)]
+pub struct LogReader {
+    state: Arc<RwLock<State>>,
+    pin: Option<Arc<Pin>>,
+}
+
+impl std::fmt::Debug for LogReader {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("LogReader").finish_non_exhaustive()
+    }
+}
+
+impl LogReader {
+    fn state(&self) -> RwLockReadGuard<'_, State> {
+        self.state.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn state_mut(&self) -> RwLockWriteGuard<'_, State> {
+        self.state.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns a reader that can still read the present entries after they are dropped, until
+    /// [`Storage::unpin`](crate::Storage::unpin) ends that.
+    #[must_use]
+    pub fn pinned(&self) -> Self {
+        let pin = self.pin.clone().unwrap_or_else(|| self.state().pin.clone());
+        Self { state: self.state.clone(), pin: Some(pin) }
+    }
+
+    /// Returns whether both readers keep the same files.
+    #[must_use]
+    pub fn pins_like(&self, other: &Self) -> bool {
+        self.pin.as_ref().map(Arc::as_ptr) == other.pin.as_ref().map(Arc::as_ptr)
+    }
+
+    /// Returns the place of an entry, and whether that is still in the log.
+    fn find(&self, index: u64) -> Option<(Found, bool)> {
+        let state = self.state();
+        let mut retired = state.retired.iter().rev().filter(|_| self.pin.is_some());
+        let current = find(&state.shelves, index).map(|found| (found, true));
+        current.or_else(|| Some((retired.find_map(|it| find(&it.shelves, index))?, false)))
+    }
+
+    /// Returns whether it finds an entry at an index.
+    #[must_use]
+    pub fn has(&self, index: u64) -> bool {
+        self.find(index).is_some()
+    }
+
+    fn read<T>(
+        &self,
+        index: u64,
+        read: impl FnOnce(&Found) -> Result<T, Unread>,
+    ) -> Result<T, Unread> {
+        self.pin.iter().for_each(|pin| pin.store(true, Relaxed));
+        let (found, is_current) = self.find(index).ok_or(Unread::Gone(index))?;
+        match read(&found) {
+            // Nothing needs that file any more.
+            Err(Unread::Damaged(_)) if !is_current => Err(Unread::Gone(index)),
+            Err(Unread::Damaged(found)) => {
+                let damage = &mut self.state_mut().damage;
+                if damage.len() < DAMAGED {
+                    damage.insert(index, found.clone());
+                }
+                Err(Unread::Damaged(found))
+            }
+            other => other,
+        }
+    }
+
+    /// Returns the entry at an index.
+    ///
+    /// # Errors
+    /// [`Unread::Cold`] only unless it `waits`.
+    pub fn entry(&self, index: u64, waits: bool) -> Result<Entry, Unread> {
+        self.read(index, |found| found.entry(waits))
+    }
+
+    /// Returns the range of an entry's data that has this CRC32C.
+    ///
+    /// # Errors
+    /// As [`entry`](Self::entry).
+    pub fn part(
+        &self,
+        index: u64,
+        range: Range<usize>,
+        checksum: u32,
+        waits: bool,
+    ) -> Result<Vec<u8>, Unread> {
+        self.read(index, |found| found.part(range, checksum, waits))
+    }
+
+    /// Returns the damage that any reader of this log has found since the last call.
+    #[must_use]
+    pub fn take_damage(&self) -> Vec<Corrupt> {
+        if self.state().damage.is_empty() {
+            return Vec::new();
+        }
+        std::mem::take(&mut self.state_mut().damage).into_values().collect()
+    }
+}
+
+impl<D: Disk> Log<D> {
+    /// Returns the reader, if the disk supports one.
+    pub(crate) fn reader(&self) -> Option<LogReader> {
+        self.active().file.reader().map(|_| self.reader.clone())
+    }
+
+    fn shelf(&self, position: usize) -> Option<Shelf> {
+        let segment = &self.segments[position];
+        let (name, salt, reader) = (segment.name(), segment.header.salt, segment.file.reader()?);
+        let (file, first) = (Arc::new(File { name, salt, reader }), segment.first());
+        Some(Shelf { file, first, last: first - 1, places: Places::Offsets(Vec::new()), end: 0 })
+    }
+
+    /// Lets readers see the entries through an index.
+    pub(crate) fn expose(&mut self, through: u64) {
+        let reader = self.reader.clone();
+        let shelves = &mut reader.state_mut().shelves;
+        for position in shelves.len().saturating_sub(1)..self.segments.len() {
+            if self.segments[position].first() > through.min(self.segments[position].last) {
+                break;
+            }
+            if position == shelves.len() {
+                let Some(shelf) = self.shelf(position) else { break };
+                shelves.push(shelf);
+            }
+            self.fill(&mut shelves[position], position, through);
+        }
+    }
+
+    fn fill(&mut self, shelf: &mut Shelf, position: usize, through: u64) {
+        let segment = &mut self.segments[position];
+        shelf.last = shelf.last.max(through.min(segment.last));
+        let count = segment.below(shelf.last + 1);
+        if let (Places::Offsets(all), Places::Offsets(own)) = (&segment.places, &mut shelf.places) {
+            own.extend_from_slice(&all[own.len()..count]);
+            shelf.end = all.get(count).copied().unwrap_or(segment.end);
+        } else {
+            (shelf.places, shelf.end) = (segment.places.clone(), segment.end);
+        }
+        if segment.buffer.start().is_some_and(|start| start < shelf.end) {
+            segment.write_for_flush();
+        }
+    }
+
+    /// Makes the readers follow a compaction, which has replaced the segments at some positions by
+    /// one. They must have been exposed.
+    pub(super) fn reshelve(&mut self, replaced: Range<usize>) {
+        let Some(mut shelf) = self.shelf(replaced.start) else { return };
+        self.fill(&mut shelf, replaced.start, u64::MAX);
+        let mut state = self.reader.state_mut();
+        let old = state.shelves.splice(replaced, [shelf]).collect();
+        state.retire(old);
+    }
+
+    /// Takes all entries from the readers, except those through an index. A pinned reader keeps
+    /// them if another log takes the place of this one.
+    pub(super) fn conceal(&mut self, kept: u64) {
+        let mut state = self.reader.state_mut();
+        if state.shelves.last().is_some_and(|shelf| shelf.last > kept) {
+            let old = std::mem::take(&mut state.shelves);
+            state.retire(old);
+            state.damage.clear();
+            drop(state);
+            self.expose(kept);
+        }
+    }
+
+    /// See [`Storage::unpin`](crate::Storage::unpin).
+    pub(crate) fn unpin(&self, now: Duration, idle: Duration, most: Duration) {
+        if self.reader.state().retired.is_empty() {
+            return;
+        }
+        let retired = &mut self.reader.state_mut().retired;
+        for Retired { pins, times, .. } in retired.iter_mut() {
+            let [_, used] = times.get_or_insert([now; 2]);
+            if pins.upgrade().is_some_and(|pin| pin.swap(false, Relaxed)) {
+                *used = now;
+            }
+        }
+        let is_late = |[since, used]: [Duration; 2]| since + most <= now || used + idle <= now;
+        let is_over =
+            |it: &mut Retired| it.pins.strong_count() == 0 || it.times.is_some_and(is_late);
+        while retired.pop_front_if(is_over).is_some() {}
+    }
+
+    /// See [`Storage::mend`](crate::Storage::mend).
+    pub(crate) fn mend(&mut self, entry: entry::EntryRef<'_>) -> bool {
+        self.term(entry.index) == Some(entry.term)
+            && self.segment_of(entry.index).is_some_and(|at| self.segments[at].mend(entry))
+    }
+
+    /// Closes all files of the readers, which may outlive the log.
+    pub(super) fn close_readers(&self) {
+        *self.reader.state_mut() = State::default();
+    }
+}

@@ -1,0 +1,40 @@
+//! Reads of the log on other threads, and the repair of single entries.
+
+use std::time::Duration;
+
+use crate::disk::Disk;
+use crate::entry::EntryRef;
+use crate::log::LogReader;
+use crate::storage::Storage;
+
+impl<D: Disk> Storage<D> {
+    /// Returns a reader of the entries that the snapshot covers or that are
+    /// [exposed](Self::expose), or `None` if the disk supports none.
+    pub fn reader(&self) -> Option<LogReader> {
+        self.log.reader()
+    }
+
+    /// Lets readers see the entries through an index, which must be committed.
+    pub fn expose(&mut self, through: u64) {
+        self.log.expose(through);
+    }
+
+    /// Closes the replaced files that no [pinned](LogReader::pinned) reader needs, those whose
+    /// readers were `idle` for so long, and those that were kept for the `most` time. Their space
+    /// is free only after that. `now` is any monotonic time.
+    pub fn unpin(&self, now: Duration, idle: Duration, most: Duration) {
+        self.log.unpin(now, idle, most);
+    }
+
+    /// Writes another server's copy of an entry over the damaged one: in memory now, on the disk
+    /// with the next flush. A power cut meanwhile leaves it damaged or repaired, since all bytes
+    /// that were right are written as they were.
+    ///
+    /// Returns false if the log has no entry of that index, term and size, or if the disk cannot
+    /// read its place.
+    pub fn mend(&mut self, entry: EntryRef<'_>) -> bool {
+        let is_done = !self.has_failed() && self.log.mend(entry);
+        self.sequence += u64::from(is_done);
+        is_done
+    }
+}
