@@ -2,7 +2,7 @@
 
 use crate::fairness::limited;
 use async_global_executor::GlobalExecutorConfig;
-use async_lock::Mutex;
+use async_lock::{Mutex, Semaphore};
 use async_std::task::{self, JoinHandle};
 use futures_lite::FutureExt;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -56,7 +56,27 @@ pub fn wait_for<T>(future: impl Future<Output = T>) -> T {
 /// Panics if the computation does.
 pub async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     static TURN: Mutex<()> = Mutex::new(());
-    let turn = TURN.lock().await;
+    in_turn(TURN.lock().await, work).await
+}
+
+/// Works like [`compute`] for reads that may wait for the disk. Those that take it many reads have
+/// their own two threads, so they hold up no others, and leave most of the disk to flushes.
+///
+/// # Panics
+/// Panics if the work does.
+#[doc(hidden)]
+pub async fn read_disk<T: Send + 'static>(
+    is_bulk: bool,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    static TURNS: [Semaphore; 2] = [Semaphore::new(8), Semaphore::new(2)];
+    in_turn(TURNS[usize::from(is_bulk)].acquire().await, work).await
+}
+
+async fn in_turn<T: Send + 'static>(
+    turn: impl Send + 'static,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
     let done = task::spawn_blocking(move || {
         let _turn = turn;
         catch_unwind(AssertUnwindSafe(work))
