@@ -55,55 +55,78 @@ fn document(kind: Kind, items: &[Value], skip: usize) -> Result<String, Failure>
     }
 }
 
-/// Returns the relative path of each key, which cannot lead out of a folder. Consul marks a folder
-/// by an empty key that ends with a slash, and such a key gets no file.
-fn paths(items: &[Value], skip: usize) -> Result<Vec<(Vec<u8>, &Value)>, Failure> {
-    let (mut all, mut files) = (Vec::new(), BTreeSet::new());
-    for item in items {
-        let mut path = listing::key(item);
-        if path.ends_with(b"/") && item["value"] == "" {
-            continue;
-        }
-        path.drain(..skip);
-        let is_name = |part: &[u8]| {
-            !matches!(part, b"" | b"." | b"..") && part.len() <= FILE_NAME && !part.contains(&0)
-        };
-        if !path.split(|&byte| byte == b'/').all(is_name) {
-            return Err(refused(item, "cannot be a path in a folder"));
-        }
-        // Git runs commands that its folder names.
-        if path.split(|&byte| byte == b'/').any(|part| part.eq_ignore_ascii_case(b".git")) {
-            return Err(refused(item, "would become a part of a Git repository"));
-        }
-        if (0..path.len()).any(|at| path[at] == b'/' && files.contains(&path[..at])) {
-            return Err(refused(item, "needs a folder where another key needs a file"));
-        }
-        files.insert(path.clone());
-        all.push((path, item));
+/// Returns the relative path of a key, which cannot lead out of a folder, and adds it to `files`.
+/// Consul marks a folder by an empty key that ends with a slash, and such a key gets no file.
+fn path_of(
+    item: &Value,
+    skip: usize,
+    files: &mut BTreeSet<Vec<u8>>,
+) -> Result<Option<Vec<u8>>, Failure> {
+    let mut path = listing::key(item);
+    if path.ends_with(b"/") && item["value"] == "" {
+        return Ok(None);
     }
-    Ok(all)
+    path.drain(..skip);
+    let is_name = |part: &[u8]| {
+        !matches!(part, b"" | b"." | b"..") && part.len() <= FILE_NAME && !part.contains(&0)
+    };
+    if !path.split(|&byte| byte == b'/').all(is_name) {
+        return Err(refused(item, "cannot be a path in a folder"));
+    }
+    // Git runs commands that its folder names.
+    if path.split(|&byte| byte == b'/').any(|part| part.eq_ignore_ascii_case(b".git")) {
+        return Err(refused(item, "would become a part of a Git repository"));
+    }
+    if (0..path.len()).any(|at| path[at] == b'/' && files.contains(&path[..at])) {
+        return Err(refused(item, "needs a folder where another key needs a file"));
+    }
+    files.insert(path.clone());
+    Ok(Some(path))
 }
 
-/// Writes a file for each key. The folder is new or empty, so it has no link that leads elsewhere.
-fn write_folder(root: &Path, items: &[Value], skip: usize) -> Result<(), Failure> {
+/// Removes the files that an export has written, with their folders below the root.
+fn take_back(root: &Path, files: &BTreeSet<Vec<u8>>) {
+    for file in files.iter().map(|it| Path::new(OsStr::from_bytes(it))) {
+        let _ = fs::remove_file(root.join(file));
+        let folders = file.ancestors().skip(1).filter(|it| !it.as_os_str().is_empty());
+        folders.for_each(|folder| drop(fs::remove_dir(root.join(folder))));
+    }
+}
+
+/// Writes a file for each key, or none after a failure. The folder is new or empty, so it has no
+/// link that leads elsewhere.
+fn write_folder(
+    root: &Path,
+    mut items: impl Iterator<Item = Result<Value, Failure>>,
+    skip: usize,
+) -> Result<(), Failure> {
     if root == Path::new("-") {
         return Err(Failure::with_code("--format dir needs the name of a folder", 2));
     }
     if fs::read_dir(root).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(Failure::new(format!("{} is not empty: name a new folder", root.display())));
     }
-    let (paths, mut folders) = (paths(items, skip)?, DirBuilder::new());
+    let new: Vec<_> = root.ancestors().take_while(|it| !it.exists()).collect();
+    let (mut files, mut folders) = (BTreeSet::new(), DirBuilder::new());
     folders.recursive(true).mode(0o700);
     folders.create(root).map_err(|e| Failure::new(format!("{}: {e}", root.display())))?;
-    for (path, item) in paths {
+    let written = items.try_for_each(|item| {
+        let item = item?;
+        let Some(path) = path_of(&item, skip, &mut files)? else { return Ok(()) };
         let path = root.join(OsStr::from_bytes(&path));
         let file = folders.create(path.parent().unwrap_or(root)).and_then(|()| create(&path));
-        file.and_then(|mut file| file.write_all(&listing::value(item))).map_err(|e| {
+        file.and_then(|mut file| file.write_all(&listing::value(&item))).map_err(|e| {
             let place = shown(&path.to_string_lossy().into());
-            Failure::new(format!("{place}: {e}; the folder is incomplete"))
-        })?;
+            Failure::new(format!("{place}: {e}; nothing was exported"))
+        })
+    });
+    if written.is_err() {
+        take_back(root, &files);
+        for folder in new {
+            let _ = fs::remove_dir(folder);
+        }
     }
-    Ok(())
+    written
 }
 
 impl Export {
@@ -123,18 +146,23 @@ impl Export {
         index: u64,
         mut next: impl FnMut() -> Result<Option<Value>, Failure>,
     ) -> Result<(), Failure> {
-        let mut items = std::iter::from_fn(|| next().transpose()).collect::<Result<Vec<_>, _>>()?;
-        let left_out = items.extract_if(.., |item| !item["session"].is_null()).count() as u64;
-        let (keys, skip) = (items.len() as u64, self.prefix.len());
+        let (mut keys, mut left_out, skip) = (0, 0, self.prefix.len());
+        let items = std::iter::from_fn(|| next().transpose()).filter(|item| {
+            let stays = !item.as_ref().is_ok_and(|it| !it["session"].is_null());
+            *if stays { &mut keys } else { &mut left_out } += 1;
+            stays
+        });
         if kind == Kind::Dir {
-            write_folder(&self.file, &items, skip)?;
-        } else if self.file == Path::new("-") {
-            out::raw(document(kind, &items, skip)?.as_bytes())?;
+            write_folder(&self.file, items, skip)?;
+            return self.report(index, keys, left_out);
+        }
+        let text = document(kind, &items.collect::<Result<Vec<_>, _>>()?, skip)?;
+        if self.file == Path::new("-") {
+            out::raw(text.as_bytes())?;
             out::note(counted(keys, left_out));
             return Ok(());
-        } else {
-            self.write_file(&document(kind, &items, skip)?)?;
         }
+        self.write_file(&text)?;
         self.report(index, keys, left_out)
     }
 }
