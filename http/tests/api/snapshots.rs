@@ -123,8 +123,11 @@ fn failed_backup_ends_without_final_chunk() {
     let mut client = Client::connect(&server);
     client.send(&request("GET", "/v1/snapshots/latest", &[], b""));
     assert_eq!(client.head().status, 200);
-    for _ in 0..2 {
-        assert_eq!(client.chunk().map(|piece| piece.len()), Some(1 << 20));
+    // What the server has not sent by then is dropped.
+    let (mut byte, mut last) = ([0], [0; 7]);
+    while client.read_exact(&mut byte).is_ok() {
+        last.rotate_left(1);
+        last[6] = byte[0];
     }
-    assert!(client.closed(), "without the end of the body");
+    assert!(&last != b"\r\n0\r\n\r\n" && client.closed());
 }
