@@ -359,6 +359,7 @@ impl Scrape {
                 "memory_quota_bytes" => "The quota that follows from the smallest voter's memory.",
                 "fullest_prefix_percent" => "The highest usage of a prefix's quota.",
                 "history_bytes" => "Size of the history of keys.",
+                "history_memory_bytes" => "The part of the history that is in memory.",
                 "history_archive_bytes" => "Size of the old versions that outlast the history.",
                 "history_budget_bytes" => "The budget of the history.",
                 "history_full" => "1 if the history ends where it does for lack of space.",

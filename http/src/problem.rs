@@ -165,6 +165,7 @@ impl Problem {
             Limit::PrefixBytes(prefix) => ("prefix_bytes", Some(prefix)),
             Limit::PrefixKeys(prefix) => ("prefix_keys", Some(prefix)),
             Limit::Sessions => ("sessions", None),
+            Limit::Disk => ("disk", None),
         };
         let problem = Self::new(Code::StorageFull, exceeded.to_string())
             .retryable()

@@ -3,22 +3,23 @@
 //! Invariant: that state depends on the file alone, because servers compare its checksum.
 
 use super::restore::{HIGHEST, Restore, Restored};
-use super::{Header, Part};
+use super::{BackupError, Header, Part};
 use crate::clock::wall_ms;
 use crate::engine::LEVEL;
-use crate::engine::machine::Executor;
+use crate::engine::machine::{CompactionMode, Executor, values::LOGGED};
 use crate::engine::{Configuration, FeatureLevel, Kind, Settings, encode};
 use crate::error::ServerError;
 use crate::store::Store;
 use copycat_etcd::messages::KeyValue;
-use copycat_etcd::snapshot::{Error, Snapshot, Summary};
+use copycat_etcd::snapshot::{Error, Snapshot, Stored, Summary};
 use copycat_extension::etcd::{Command, Row};
 use copycat_extension::quotas::share_of;
+use copycat_extension::values::{self, Owner};
 use copycat_extension::{self as extension};
-use copycat_protocol::access::{AccessChange, UNCLAIMED};
+use copycat_protocol::access::{AccessChange, MEMBER, UNCLAIMED};
 use copycat_protocol::internal::sessions_for;
 use copycat_protocol::keys::limits::KEY_BYTES;
-use copycat_storage::{EntryRef, snapshot_without_log};
+use copycat_storage::{Entry, EntryRef, LogReader, Reference, snapshot_of_entries};
 use std::fs::File;
 
 const TERM: u64 = 1;
@@ -99,30 +100,38 @@ fn check_key(key: &[u8], bytes: u64, Limits { largest_entry, .. }: Limits) -> Re
     )))
 }
 
-/// Reads and checks all keys. `take` gets each, and the memory of all so far.
+/// Reads and checks all keys. `take` gets each with its place, and the memory of all so far.
 fn read_keys(
-    mut snapshot: Snapshot<File>,
+    snapshot: &mut Snapshot<File>,
     limits: Limits,
     progress: Progress<'_>,
-    mut take: impl FnMut(Row<'_>, u64),
+    mut take: impl FnMut(Row<'_>, Stored, u64),
 ) -> Result<Report, Error> {
     let (mut memory, mut orphans) = (0, 0);
     for (done, (key, stored)) in (1..).zip(snapshot.take_keys()) {
         check_key(&key, stored.bytes(), limits)?;
         let KeyValue { create_revision, mod_revision, version, value, lease, .. } =
             snapshot.read(&key, stored)?;
-        let row = Row { key: &key, create_revision, mod_revision, version, value: &value, lease };
+        let row = Row {
+            key: &key,
+            create_revision,
+            mod_revision,
+            version,
+            value: &value,
+            unread: 0,
+            lease,
+        };
         memory += Store::memory_of(row);
         orphans += u64::from(lease != 0 && !snapshot.summary.leases.contains_key(&lease));
-        take(row, memory);
+        take(row, stored, memory);
         progress(60 + 40 * done / snapshot.summary.keys);
     }
-    Ok(Report { summary: snapshot.summary, memory, orphans })
+    Ok(Report { summary: std::mem::take(&mut snapshot.summary), memory, orphans })
 }
 
 /// Checks a snapshot and each of its keys, without keeping their values.
 pub fn verify(file: File, limits: Limits, progress: Progress<'_>) -> Result<Report, Error> {
-    read_keys(open(file, limits, progress)?, limits, progress, |_, _| {})
+    read_keys(&mut open(file, limits, progress)?, limits, progress, |_, _, _| {})
 }
 
 fn apply(state: &mut Executor<Store>, kind: Kind, data: &[u8]) {
@@ -135,6 +144,7 @@ fn apply(state: &mut Executor<Store>, kind: Kind, data: &[u8]) {
 /// Returns a state with everything but the keys.
 fn found(configuration: &Configuration, summary: &Summary) -> Result<Executor<Store>, Error> {
     let mut state = Executor::new(Store::default());
+    state.read_from(LogReader::default().into());
     // The first leader replaces these settings by its own.
     let settings =
         Some(Settings { sessions: summary.leases.len() as u64 + 1, ..Settings::default() });
@@ -156,27 +166,48 @@ fn found(configuration: &Configuration, summary: &Summary) -> Result<Executor<St
     Ok(state)
 }
 
-/// A snapshot of etcd as one of Copycat, in memory.
+/// Returns the entry that is the place of a large value.
+fn entry_of(index: u64, key: Vec<u8>, value: Vec<u8>) -> Entry {
+    let adopt = values::Command::Adopt { owner: Owner::Key(key), value };
+    let data = extension::encode(&extension::Command::Values(adopt));
+    let (kind, mode) = (Kind::Command as u8, CompactionMode::Snapshot as u8);
+    Entry { index, term: TERM, time: 0, session: 0, sequence: MEMBER, kind, mode, data }
+}
+
+/// A snapshot of etcd as one of Copycat. It is in memory, except for its large values.
 pub struct Converted {
     header: Header,
     file: Vec<u8>,
+    source: Snapshot<File>,
+    /// The index of the entry of each of those, and its place in the source.
+    large: Vec<(u64, Stored)>,
 }
 
-/// Converts a snapshot, unless it exceeds a limit. Needs twice the memory of its live data.
+/// Converts a snapshot, unless it exceeds a limit. Needs twice the memory quota of its keys.
 pub fn convert(
     file: File,
     limits: Limits,
     progress: Progress<'_>,
 ) -> Result<(Converted, Report), Error> {
-    let (snapshot, memory) = (open(file, limits, progress)?, limits.memory.unwrap_or(u64::MAX));
+    let (mut snapshot, memory) = (open(file, limits, progress)?, limits.memory.unwrap_or(u64::MAX));
     check_leases(&snapshot.summary, memory)?;
     let feature_level = FeatureLevel { allowed: LEVEL, used: LEVEL, held: false };
     let configuration = Configuration { feature_level, ..Configuration::default() };
     let mut state = found(&configuration, &snapshot.summary)?;
-    let report = read_keys(snapshot, limits, progress, |row, used| {
+    let (mut large, mut held) = (Vec::new(), Vec::new());
+    let report = read_keys(&mut snapshot, limits, progress, |row, stored, used| {
         // The rest is only counted, so that the error can name the need.
-        if used <= share_of(memory) {
-            state.machine_to_fill().import_etcd(row);
+        if used > share_of(memory) {
+            return;
+        }
+        state.machine_to_fill().import_etcd(row);
+        if row.value.len() >= LOGGED {
+            let entry = entry_of(state.applied() + 1, row.key.into(), row.value.into());
+            let (index, digest) = (entry.index, entry.borrow().digest());
+            assert!(state.apply(entry.borrow()).is_ok_and(|it| it.held), "a value is adopted");
+            let length = entry.data.len().try_into().expect("the largest entry was checked");
+            held.push(Reference { index, term: TERM, length, digest });
+            large.push((index, stored));
         }
     })?;
     report.check(memory)?;
@@ -185,15 +216,39 @@ pub fn convert(
     drop(state);
     let front = encode(&(1_u64, configuration));
     let length = u32::try_from(front.len()).expect("it has no members").to_le_bytes();
-    let file = snapshot_without_log(index, TERM, frozen.append_to([&length[..], &front].concat()));
-    let header = Header { index, term: TERM, snapshot: file.len() as u64, entries: 0 };
-    Ok((Converted { header, file }, report))
+    let payload = frozen.append_to([&length[..], &front].concat());
+    let file = snapshot_of_entries(index, TERM, &held, payload);
+    let header =
+        Header { index, term: TERM, snapshot: file.len() as u64, entries: held.len() as u64 };
+    Ok((Converted { header, file, source: snapshot, large }, report))
 }
 
 impl Converted {
     /// Restores it like a backup.
     pub fn restore(self, job: &Restore) -> Result<Restored, ServerError> {
-        let mut part = Some(Part::Snapshot(self.file));
-        job.install(self.header, &mut || Ok(part.take()), wall_ms())
+        self.restore_with(job, &mut |_| {})
+    }
+
+    /// Does the same, and tells the progress through the large values.
+    pub fn restore_with(
+        self,
+        job: &Restore,
+        progress: Progress<'_>,
+    ) -> Result<Restored, ServerError> {
+        let Self { header, file, mut source, large } = self;
+        let entries = (1..).zip(large).map(|(done, (index, stored))| {
+            let read = source.read_again(stored).map_err(std::io::Error::other);
+            let KeyValue { key, value, .. } = read.map_err(BackupError::Io)?;
+            progress(100 * done / header.entries);
+            Ok(Part::Entry(entry_of(index, key, value)))
+        });
+        let mut parts = [Ok(Part::Snapshot(file))].into_iter().chain(entries);
+        job.install(header, &mut || parts.next().transpose(), wall_ms())
+    }
+
+    /// Returns the bytes of its large values.
+    #[must_use]
+    pub fn large_bytes(&self) -> u64 {
+        self.large.iter().map(|(_, stored)| stored.bytes()).sum()
     }
 }

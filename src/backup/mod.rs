@@ -31,6 +31,7 @@ mod packing;
 mod reader;
 mod recover;
 mod restore;
+mod saved;
 mod target;
 
 pub use contents::{Contents, has_state};

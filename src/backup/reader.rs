@@ -107,6 +107,11 @@ impl<R: Read> Reader<R> {
         self.header
     }
 
+    /// Returns the number of bytes that were read. An entry's data ends its part.
+    pub(super) fn offset(&self) -> u64 {
+        self.offset
+    }
+
     /// Reads the next part. Returns `None` at the end, once the whole backup is verified.
     ///
     /// # Errors

@@ -6,7 +6,7 @@ use super::target::{Target, at};
 use super::{Encoder, Restore, Restored};
 use crate::durability::is_unflushed;
 use crate::engine::internal::Roster;
-use crate::engine::machine::{CompactionMode, Executor, operation};
+use crate::engine::machine::{CompactionMode, Executor, operation, values};
 use crate::engine::{Configuration, Index, Kind, ServerId, Term, decode, encode};
 use crate::error::ServerError;
 use crate::secret;
@@ -154,6 +154,7 @@ impl Survivor {
             storage.flush_now().map_err(|e| failed(&e))?;
         }
         let last = storage.last_index();
+        storage.expose(last);
         if storage.snapshot().map_or(0, |snapshot| snapshot.index) < last {
             let snapshot = self.state(&storage, configuration, admin)?;
             let job = storage
@@ -179,6 +180,7 @@ impl Survivor {
         let failed = |e: &dyn std::fmt::Display| at(&self.path, e);
         let mut executor =
             Executor::new(Store::within(crate::server::process_memory().unwrap_or(u64::MAX)));
+        executor.read_from(storage.reader().ok_or_else(|| failed(&"it has no reader"))?.into());
         if storage.snapshot().is_some() {
             let payload = storage.snapshot_payload().map_err(|e| failed(&e))?;
             let (_, state) =
@@ -191,7 +193,8 @@ impl Survivor {
             let entry = storage.get(index).map_err(|e| failed(&e))?;
             let entry = entry.ok_or_else(|| failed(&format!("entry {index} is not there")))?;
             executor.shortage(&entry).map_or(Ok(()), |why| Err(failed(&why)))?;
-            executor.apply(entry).map_err(|e| failed(&e))?;
+            let applied = values::waiting(|| executor.apply(entry)).map_err(|e| failed(&e))?;
+            applied.map_err(|e| failed(&e))?;
         }
         if admin.is_some_and(|hash| executor.access().find(&hash).is_none()) {
             return Err(failed(&"tokens are off in this cluster: it needs none"));

@@ -261,6 +261,8 @@ pub enum Bug {
     PageSplitsIndex,
     /// A read takes its server's value, although the leader has another version.
     ValueOfAnyVersion,
+    /// A value that stays in the log does not hold its entry, so compaction drops it.
+    ValueOutlivesSegment,
     /// The writes of others end a session that has subscribed.
     FullQueueEnds,
     /// Events of a watch are dropped from a full queue without a resync.
@@ -382,6 +384,7 @@ impl Bug {
         Self::ChangesOverSnapshot,
         Self::PageSplitsIndex,
         Self::ValueOfAnyVersion,
+        Self::ValueOutlivesSegment,
         Self::FullQueueEnds,
         Self::ResyncForgotten,
         Self::ResyncDropsLocks,

@@ -9,6 +9,7 @@ pub mod etcd;
 pub mod history;
 pub mod locks;
 pub mod quotas;
+pub mod values;
 pub mod waits;
 
 use copycat_protocol::internal::Feature;
@@ -93,6 +94,8 @@ pub enum Command {
         #[serde(with = "serde_bytes")]
         request: Vec<u8>,
     },
+    /// Logs a large value again. Only a leader logs this.
+    Values(values::Command),
 }
 
 impl Command {
@@ -124,6 +127,7 @@ impl Command {
             Self::Acknowledge { .. } => Feature::Writers.level(),
             Self::Lock { .. } | Self::Abandon { .. } => Feature::LockSessions.level(),
             Self::Rewrite { .. } => Feature::WriteBack.level(),
+            Self::Values(_) => Feature::LoggedValues.level(),
         }
     }
 }

@@ -15,6 +15,14 @@ pub const fn share_of(memory: u64) -> u64 {
     memory / 4
 }
 
+/// Returns the bytes that the data may take of a disk's capacity for the state. The rest is for the
+/// history, and for dead entries until they are compacted. Data that would also fit into `memory`
+/// may fill the disk.
+#[must_use]
+pub fn disk_share_of(capacity: u64, memory: u64) -> u64 {
+    (capacity / 2).max(share_of(memory))
+}
+
 /// One quota. `None` stands for no limit. The bytes of a key are those of its name and its value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Quota {
@@ -101,6 +109,8 @@ pub enum Limit {
     PrefixKeys(Vec<u8>),
     /// The sessions of the caller's token.
     Sessions,
+    /// The disks of a majority of the voters.
+    Disk,
 }
 
 impl Limit {
@@ -113,6 +123,7 @@ impl Limit {
             Self::PrefixBytes(_) => limits::Limit::PrefixBytes,
             Self::PrefixKeys(_) => limits::Limit::PrefixKeys,
             Self::Sessions => limits::Limit::TokenSessions,
+            Self::Disk => limits::Limit::DataDisk,
         }
     }
 }
@@ -151,6 +162,13 @@ impl fmt::Display for Exceeded {
             Limit::PrefixBytes(prefix) => (below("bytes", prefix), "delete keys there"),
             Limit::PrefixKeys(prefix) => (below("keys", prefix), "delete keys there"),
             Limit::Sessions => ("sessions for this token".into(), "end a session"),
+            Limit::Disk => {
+                return write!(
+                    f,
+                    "this would exceed the disk quota of {most} bytes, which follows from the \
+                     voters' disks ({used} in use): delete keys, or enlarge the disks"
+                );
+            }
             Limit::Memory => {
                 return write!(
                     f,

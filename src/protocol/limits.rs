@@ -75,7 +75,10 @@ const SPREAD: &str = "spread clients over more servers";
 limits! {
     "cluster" {
         Memory "memory_bytes" "memory for keys, locks and watches", 0, "--available-memory",
-            "delete keys or add memory", "a quarter of the smallest voter's memory";
+            "delete keys or add memory",
+            "a quarter of the smallest voter's memory; values from 1 KiB do not count";
+        DataDisk "data_disk_bytes" "disk space for keys", 0, "", "delete keys or enlarge the disks",
+            "half of the disk that a majority of the voters has, but no less than the memory quota";
         Stored "stored_bytes" "stored bytes", 0, "copycat quota set --bytes", "delete keys", "none";
         PrefixBytes "prefix_bytes" "bytes under one prefix", 0,
             "copycat quota set --prefix P --bytes", "delete keys there", "none";

@@ -5,13 +5,15 @@ use super::peer::frame::Question;
 use super::peer::greeting::Refused;
 use super::requests::{Refusal, Reply, ReplyTo, Request};
 use super::stop::Stop;
+use crate::engine::consensus::ReadDone;
 use crate::engine::{Engine, Identity, Message, RequestId, ServerId, Traffic, Worked};
 use async_channel::{Receiver, Sender};
 use async_lock::{Semaphore, SemaphoreGuardArc};
 use copycat_protocol::limits::Limit;
 use copycat_runtime::budget::Share;
 use copycat_storage::{
-    AnyDisk, Entry, MappedFile, Persisted, Prepared, SegmentInfo, SnapshotInfo, SnapshotStream,
+    AnyDisk, Entry, LogReader, MappedFile, Persisted, Prepared, SegmentInfo, SnapshotInfo,
+    SnapshotStream,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,6 +88,16 @@ pub(crate) enum Event {
     Worked(std::thread::Result<Worked<AnyDisk>>),
     /// The thread of the state machine has finished its job.
     Applied,
+    /// A read of the log has finished, or has panicked.
+    Read(std::thread::Result<ReadDone>),
+    /// Another member has sent its copy of a damaged entry.
+    Mend(Entry),
+    /// The answer to such a member's question is ready.
+    Copied {
+        to: ServerId,
+        id: RequestId,
+        answer: Vec<u8>,
+    },
     Request {
         request: Request,
         timeout: Duration,
@@ -199,15 +211,9 @@ pub(crate) enum Event {
     TakeSnapshot {
         reply: Sender<Result<Taken, ChoreRefusal>>,
     },
-    /// Opens the latest snapshot for a backup.
+    /// Opens the latest snapshot and its entries for a backup.
     Backup {
-        reply: Sender<Option<SnapshotStream<MappedFile>>>,
-    },
-    /// Reads the entries with these indexes, in order, up to `bytes` in total, but at least one.
-    Pick {
-        indexes: Vec<u64>,
-        bytes: usize,
-        reply: Sender<Result<Vec<Entry>, String>>,
+        reply: Sender<Option<(SnapshotStream<MappedFile>, LogReader)>>,
     },
     Refused {
         peer: ServerId,
@@ -312,7 +318,7 @@ impl Inbox {
     }
 
     /// Adds an event from one of the server's own threads, even if the queue is full. Each has one
-    /// job at a time, the desk limits its preloads, and a stop comes once. Does nothing if the
+    /// job at a time, reads and preloads are limited, and a stop comes once. Does nothing if the
     /// driver has ended.
     pub(crate) fn deliver(&self, event: Event) {
         let _ = self.events.try_send((event, None));

@@ -38,6 +38,8 @@ mod probe;
 mod requests;
 mod running;
 mod stop;
+#[cfg(any(feature = "http", feature = "etcd"))]
+mod values;
 mod waiters;
 
 use crate::clock;

@@ -1,6 +1,6 @@
 //! A handle by which a supervisor watches over a server.
 
-use super::inbox::{Event, Inbox};
+use super::inbox::{Event, Inbox, Inspector};
 use super::monitor::view::Views;
 use crate::engine::Status;
 use copycat_runtime as runtime;
@@ -47,8 +47,7 @@ impl Probe {
     #[must_use]
     pub fn responds(&self, time: Duration) -> bool {
         let (reply, answer) = async_channel::bounded(1);
-        // Reading no entries has no effect but the answer.
-        let question = Event::Pick { indexes: Vec::new(), bytes: 0, reply };
+        let question = Event::Inspect(Inspector(Box::new(move |_| _ = reply.try_send(()))));
         runtime::wait_for(runtime::timeout(time, async {
             self.inbox.bring(question).await;
             answer.recv().await.is_ok()

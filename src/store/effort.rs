@@ -16,7 +16,7 @@ pub(super) const LISTED: u64 = 8;
 
 /// Returns the effort of copying a record into an answer.
 pub(super) fn of_read(record: &Record) -> u64 {
-    1 + record.value().len() as u64 / 1024
+    1 + record.value_len() as u64 / 1024
 }
 
 impl Store {

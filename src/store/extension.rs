@@ -2,7 +2,8 @@
 
 use crate::command::entry::Entry;
 use crate::{Context, Event, Store, queries};
-use copycat_engine::machine::{Decoded, Extension, Notice, QueryContext, Upkeep};
+use copycat_engine::machine::values::ValueReader;
+use copycat_engine::machine::{Capacity, Decoded, Extension, Notice, QueryContext, Upkeep};
 use copycat_extension::quotas::Exceeded;
 use copycat_extension::{Command, Output, Query, decode, encode};
 use copycat_protocol::access::AccessError;
@@ -40,7 +41,9 @@ impl Extension<Store> for Extended {
         }
         let history = store.wanted_history(upkeep).into_iter().chain(store.history.upkeep(upkeep));
         let history = history.map(Command::History);
-        history.chain(store.wanted_memory(upkeep)).map(|command| encode(&command)).collect()
+        let values = store.wanted_values(upkeep).into_iter().map(Command::Values);
+        let all = history.chain(store.wanted_memory(upkeep)).chain(values);
+        all.map(|command| encode(&command)).collect()
     }
 
     fn erased(&self, store: &Store) -> u64 {
@@ -53,6 +56,22 @@ impl Extension<Store> for Extended {
 
     fn limit_memory(&self, store: &mut Store, bytes: u64) {
         store.own_memory.0.0 = bytes;
+    }
+
+    fn read_from(&self, store: &mut Store, reader: ValueReader) {
+        store.values.read_from(reader);
+    }
+
+    fn has_logged_values(&self, store: &Store) -> bool {
+        store.values.any_unread()
+    }
+
+    fn may_read(&self, command: &[u8]) -> bool {
+        crate::values::ahead::may_read(command)
+    }
+
+    fn read_ahead(&self, store: &Store, command: &[u8]) {
+        store.read_ahead(command);
     }
 
     fn shortage(&self, store: &Store, command: &dyn Fn() -> Option<Vec<u8>>) -> Option<String> {
@@ -79,13 +98,18 @@ impl Extension<Store> for Extended {
             _ => {}
         }
         store.has_fields = Feature::NumberedFields.is_in(context.level());
+        store.values.is_on = Feature::LoggedValues.is_in(context.level());
         if Feature::LongHistory.is_in(context.level()) {
             store.history.upgrade();
         }
     }
 
-    fn decline_command(&self, store: &Store, command: &[u8], memory: u64) -> Option<Vec<u8>> {
-        store.check_before_log(command, memory).err().map(|exceeded| exceeded.encode())
+    fn decline_command(&self, store: &Store, command: &[u8], room: Capacity) -> Option<Vec<u8>> {
+        let checked = store.check_before_log(command, room.memory);
+        checked
+            .and_then(|()| store.check_disk(command, room))
+            .err()
+            .map(|exceeded| exceeded.encode())
     }
 
     fn decline_session(&self, store: &Store, token: Option<&str>, open: u64) -> Option<Vec<u8>> {

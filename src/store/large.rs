@@ -5,6 +5,7 @@
 
 use super::{Answer, Item, Listed, Listing, Query, Store};
 use crate::keys::sizes;
+use copycat_engine::machine::values;
 
 /// The size in bytes from which a value no longer fits into one packet with its reply.
 const LONG: usize = 1024;
@@ -36,17 +37,19 @@ pub fn joined(
 }
 
 impl Store {
-    /// Returns a copy of a key's value, if the key has this version.
+    /// Returns a copy of a key's value, if the key has this version, and no read of the disk is
+    /// needed for it.
     #[must_use]
     pub fn value_of(&self, key: &[u8], version: u64) -> Option<Vec<u8>> {
-        Some(self.keys.get(key).filter(|record| record.version() == version)?.value().to_vec())
+        let record = self.keys.get(key).filter(|record| record.version() == version)?;
+        values::if_cached(|| self.values.reader().value(record).into_owned())
     }
 
     /// Returns whether a key's value is worth keeping off the link from the leader to a follower.
     #[doc(hidden)]
     #[must_use]
     pub fn has_long_value(&self, key: &[u8]) -> bool {
-        self.keys.get(key).is_some_and(|record| record.value().len() >= LONG)
+        self.keys.get(key).is_some_and(|record| record.value_len() >= LONG)
     }
 
     /// Returns whether a key has a value of 32 KiB or more. If no key has one, this costs nothing.

@@ -2,8 +2,8 @@
 //!
 //! # Invariants
 //! - A key's version is the log index of its last change, so a version is never used twice.
-//! - Each key with a large value holds the log entry of its last put, until it is inlined. The
-//!   history takes that hold over. No other entry is held.
+//! - Each key with a value above [`INLINE`] holds the log entry of its last put, until it is
+//!   inlined. The history takes that hold over. The large [`values`] have their own rules.
 //! - A key that was put with a TTL has one timer, which removes it. A key without a TTL has none.
 //! - The session of an ephemeral key is open, and its part has the same record as `keys`.
 //! - A session without keys, watches, locks and a lock delay has no part, unless it has subscribed.
@@ -25,6 +25,7 @@ mod quotas;
 mod replies;
 mod snapshot;
 mod subject;
+mod values;
 mod watches;
 
 pub use copycat_protocol::changes::{ChangeKind, Changes, Follow, KeyChange};
@@ -155,6 +156,7 @@ pub struct Store {
     authors: Local<Authors>,
     own_memory: Local<memory::OwnMemory>,
     batches: Batches,
+    values: values::Values,
     removed: Removed,
     history: history::History,
     journal: Local<Option<Journal>>,
@@ -204,7 +206,9 @@ impl Store {
     }
 
     /// Estimates the bytes that the keys take in the snapshot and in the log.
-    fn disk_bytes(&self) -> u64 {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn disk_bytes(&self) -> u64 {
         self.sizes.in_snapshot() + self.sizes.held
     }
 
@@ -259,7 +263,8 @@ impl StateMachine for Store {
     }
 
     fn apply(&mut self, commit: Commit<Command>, context: &mut Context<Event>) -> Output {
-        Entry::Released(commit.operation).run(self, commit.session, context).released()
+        let bytes = if self.values.is_on { encode_operation(&commit.operation) } else { vec![] };
+        Entry::Released(commit.operation).run(self, (commit.session, &bytes), context).released()
     }
 
     fn apply_encoded(
@@ -268,7 +273,7 @@ impl StateMachine for Store {
         context: &mut Context<Event>,
     ) -> Option<Output> {
         let entry = Entry::Put(puts::borrowed(commit.operation)?);
-        Some(entry.run(self, commit.session, context).released())
+        Some(entry.run(self, (commit.session, commit.operation), context).released())
     }
 
     fn accept_encoded(command: &[u8]) -> Option<(CompactionMode, u32)> {
@@ -365,7 +370,11 @@ impl StateMachine for Store {
             ("locks", self.locks.len() as u64),
             ("lock_waiters", self.waiting.len() as u64),
         ];
-        counts.into_iter().chain(self.quota_figures()).chain(self.history.figures()).collect()
+        counts
+            .into_iter()
+            .chain(self.quota_figures())
+            .chain(self.history.figures(self.values.is_on))
+            .collect()
     }
 
     fn snapshot_size(&self) -> u64 {
@@ -379,9 +388,10 @@ impl StateMachine for Store {
     fn install(&mut self, reader: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
         let (history, own_memory) =
             (self.history.restarted(reader.index()), self.own_memory.clone());
+        let values = self.values.restarted();
         // The memory need not have room for two states.
         *self = Self::default();
-        *self = snapshot::read(reader, Self { history, own_memory, ..Self::default() })?;
+        *self = snapshot::read(reader, Self { history, own_memory, values, ..Self::default() })?;
         Ok(())
     }
 

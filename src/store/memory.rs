@@ -42,7 +42,7 @@ impl Store {
     /// Returns the reason why this server cannot go on with an entry that has this command.
     pub(crate) fn shortage(&self, command: &dyn Fn() -> Option<Vec<u8>>) -> Option<String> {
         let (own, data) = (self.own_memory.0, self.memory());
-        let (kept, shed) = self.history.bytes_kept_and_shed();
+        let (kept, shed) = self.history.memory_kept_and_shed(self.values.is_on);
         if data > own.ceiling() {
             return Some(own.too_little("keys, locks and watches", data));
         }

@@ -25,19 +25,24 @@ pub(crate) fn add_subjects(query: &[u8], subjects: &mut Subjects) {
 }
 
 impl Store {
+    /// Returns a key with its value, for an answer.
+    pub(crate) fn item(&self, record: &Record) -> crate::Item {
+        record.item(Some(self.values.reader()))
+    }
+
     /// Answers a query. Lists contain only the visible names.
     pub(crate) fn answer(&self, query: Query, visible: &Visible<'_>) -> Answer {
         match query {
             Query::Get { key } => match self.keys.get(key.as_slice()) {
                 Some(record) => {
-                    Answer::Value { item: Some(record.item(true)), changed: record.version() }
+                    Answer::Value { item: Some(self.item(record)), changed: record.version() }
                 }
                 None => Answer::Value { item: None, changed: self.removed.last(&key) },
             },
             Query::Meta { key } => {
                 let record = self.keys.get(key.as_slice());
                 let changed_by = record.and_then(Record::author).map(String::from);
-                Answer::Meta { item: record.map(|record| record.item(true)), changed_by }
+                Answer::Meta { item: record.map(|record| self.item(record)), changed_by }
             }
             Query::List(listing) => self.scan(keys::list::scan_of(listing), visible),
             Query::Changes(follow) => Answer::Changes(self.changes(&follow, visible)),

@@ -48,9 +48,18 @@ fn submit(lab: &mut Lab, at: u64, command: Vec<u8>) {
 }
 
 fn put(key: u8, bytes: usize) -> Vec<u8> {
-    let (key, value, content_type) = (vec![key], vec![0; bytes], String::new());
-    let (ephemeral, condition) = (false, Condition::Always);
-    encode_operation(&Command::Put { key, value, content_type, ttl_ms: 0, ephemeral, condition })
+    encode_operation(&put_at(vec![key], bytes))
+}
+
+fn put_at(key: Vec<u8>, bytes: usize) -> Command {
+    let (value, content_type, condition) = (vec![0; bytes], String::new(), Condition::Always);
+    Command::Put { key, value, content_type, ttl_ms: 0, ephemeral: false, condition }
+}
+
+/// Returns a batch whose long keys take 400 kB of the memory quota.
+fn heavy(prefix: u8) -> Vec<u8> {
+    let puts = (0..49).map(|number| put_at([prefix, number].repeat(2048), 0));
+    encode_operation(&Command::Batch(puts.collect()))
 }
 
 #[test]
@@ -85,7 +94,7 @@ fn memory_of_the_smallest_member_counts_until_it_reports_more() {
         pass(lab, SECOND);
     };
     let write = |lab: &mut Lab, key| {
-        submit(lab, 1, put(key, 400 << 10));
+        submit(lab, 1, heavy(key));
         pass(lab, SECOND).remove(0)
     };
     let mut lab = start(1);

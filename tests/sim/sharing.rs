@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 
 type Lab = Cluster<MemDisk, Nobody, ()>;
 
-/// Sizes in bytes: of a value that is copied, one that shares its frame, and two that the store
-/// shares as well.
+/// Sizes in bytes: of a value that is copied, one that shares its frame, and two that a store
+/// without a log would share as well.
 const SIZES: [usize; 4] = [1000, 64 << 10, 768 << 10, 1 << 20];
 const SECOND: u64 = 1_000_000;
 
@@ -59,7 +59,7 @@ fn put(lab: &mut Lab, key: u8, value: Vec<u8>) -> Payload {
 }
 
 #[test]
-fn only_buffers_of_the_largest_values_are_kept() {
+fn no_buffer_is_kept_for_a_value_in_the_log() {
     let mut lab = start(1);
     let kept = SIZES.map(|size| {
         let buffer = put(&mut lab, 0, vec![7; size]);
@@ -68,7 +68,7 @@ fn only_buffers_of_the_largest_values_are_kept() {
         let (address, vector) = (buffer.as_ptr(), Vec::from(buffer));
         address != vector.as_ptr()
     });
-    assert_eq!(kept, [false, false, true, true]);
+    assert_eq!(kept, [false; 4]);
 }
 
 #[test]

@@ -80,11 +80,16 @@ pub enum Unanswered {
 
 /// A range of keys in one state, which outlasts the history.
 #[doc(hidden)]
+#[async_trait]
 pub trait KeyView: Send + Sync {
     /// Returns the index of the state.
     fn index(&self) -> u64;
     /// Returns a page with the caller's current rights, or `None` once the view has expired.
     fn scan(&self, scan: Scan) -> Option<Result<Answer, Refusal>>;
+    /// Works like [`scan`](Self::scan), but also for values that have to be read from the disk.
+    async fn read(&self, scan: Scan) -> Option<Result<Answer, Refusal>> {
+        self.scan(scan)
+    }
     /// Returns the largest folders, by the keys that the caller may read. This reads all keys.
     fn largest(&self, _limit: usize) -> Option<Result<Vec<FolderSize>, Refusal>> {
         None

@@ -161,7 +161,7 @@ pub(super) fn schema() -> Value {
             "limit": { "type": "integer", "description": "How many permits the lock has; 0: it is \
                 no semaphore. With `quota`, the value of that quota." },
             "quota": { "type": "string", "description": "The quota that would be exceeded: \
-                `bytes`, `memory`, `prefix_bytes`, `prefix_keys` or `sessions`." },
+                `bytes`, `memory`, `disk`, `prefix_bytes`, `prefix_keys` or `sessions`." },
             "limit_name": { "type": "string", "description": "The limit that was reached." },
             "used": { "type": "integer", "description": "The usage of that quota." },
             "prefix": { "type": "string", "description": "The prefix of that quota." },

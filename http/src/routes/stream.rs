@@ -39,7 +39,9 @@ struct Pages {
 
 impl Pages {
     async fn page(&mut self) -> Result<Found, Problem> {
-        if let Some(page) = self.view.as_ref().and_then(|view| view.scan(self.listing.0.clone())) {
+        if let Some(view) = &self.view
+            && let Some(page) = view.read(self.listing.0.clone()).await
+        {
             // A fast client never makes this task wait.
             copycat_runtime::yield_now().await;
             return self.listing.found(self.from.clone().with(page.map_err(Problem::of_query)?));

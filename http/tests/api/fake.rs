@@ -416,6 +416,7 @@ impl Backend for Fake {
                 ("memory_quota_bytes", 4096),
                 ("fullest_prefix_percent", 50),
                 ("history_bytes", 300),
+                ("history_memory_bytes", 200),
                 ("history_archive_bytes", 100),
                 ("history_budget_bytes", 1000),
                 ("history_full", 1),

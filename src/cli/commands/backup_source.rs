@@ -4,7 +4,9 @@
 //! to an older one, and no guess between clusters: the newest may be an empty one that was started
 //! by mistake.
 
+use crate::cli::output::progress::{Counted, LARGE};
 use crate::cli::{Failure, input};
+use copycat::backup::SavedKeys;
 use copycat::backup::archive::{Archive, Location, Name};
 use copycat_etcd::snapshot::{RECOGNISED, is_snapshot};
 use std::fs::File;
@@ -66,27 +68,52 @@ impl Source {
         let newest = names.pop().ok_or_else(|| {
             Failure::new(format!("{location} is no .backup file, and has no automatic backup"))
         })?;
-        let bytes = archive.read(&newest.to_string()).map_err(Failure::new)?;
         let previous = names.pop().map(|name| location.of(name));
+        if let Location::Directory(folder) = location {
+            return Ok(Self { previous, ..Self::open(&folder.join(newest.to_string()))? });
+        }
+        let bytes = archive.read(&newest.to_string()).map_err(Failure::new)?;
         Ok(Self { name: location.of(newest), bytes, file: None, previous })
     }
 
     /// Returns the file if it is a snapshot of etcd. That cannot be read from front to back, so a
     /// stream is copied into a temporary file.
     pub(super) fn of_etcd(&mut self) -> Result<Option<File>, Failure> {
+        if !self.peek(RECOGNISED, is_snapshot)? {
+            return Ok(None);
+        }
+        self.file.take().map_or_else(|| self.spool(), Ok).map(Some)
+    }
+
+    /// Copies the bytes into a temporary file.
+    fn spool(&mut self) -> Result<File, Failure> {
+        let mut from = Counted::new(&mut self.bytes, format!("copying {}", self.name), None);
+        let copy = tempfile::tempfile().and_then(|mut to| io::copy(&mut from, &mut to).map(|_| to));
+        copy.map_err(|e| Failure::new(format!("{}: cannot copy it into TMPDIR: {e}", self.name)))
+    }
+
+    /// Returns the keys of the backup. The large values of a long one stay in a file.
+    pub(super) fn keys(mut self) -> Result<SavedKeys, Failure> {
+        let name = self.name.clone();
+        let failed = |e| Failure::new(format!("{name}: {e}"));
+        let mut file = self.file.as_ref().map(File::try_clone).transpose().map_err(failed)?;
+        if file.is_none() && self.peek(LARGE, |first| first.len() as u64 == LARGE)? {
+            let mut copy = self.spool()?;
+            self.bytes = Box::new(copy.rewind().and_then(|()| copy.try_clone()).map_err(failed)?);
+            file = Some(copy);
+        }
+        self.read(|mut bytes| SavedKeys::load_beside(&mut bytes, file).map_err(failed))
+    }
+
+    /// Looks at the first bytes, and puts them back.
+    fn peek(&mut self, length: u64, test: fn(&[u8]) -> bool) -> Result<bool, Failure> {
         let (mut rest, mut first) =
             (std::mem::replace(&mut self.bytes, Box::new(io::empty())), Vec::new());
-        let read = rest.by_ref().take(RECOGNISED).read_to_end(&mut first);
+        let read = rest.by_ref().take(length).read_to_end(&mut first);
         read.map_err(|e| Failure::new(format!("{}: the backup cannot be read: {e}", self.name)))?;
-        let is_of_etcd = is_snapshot(&first);
+        let passes = test(&first);
         self.bytes = Box::new(Cursor::new(first).chain(rest));
-        if !is_of_etcd || self.file.is_some() {
-            return Ok(self.file.take().filter(|_| is_of_etcd));
-        }
-        let copy =
-            tempfile::tempfile().and_then(|mut to| io::copy(&mut self.bytes, &mut to).map(|_| to));
-        let failed = |e| Failure::new(format!("{}: cannot copy it into TMPDIR: {e}", self.name));
-        copy.map(Some).map_err(failed)
+        Ok(passes)
     }
 
     /// Passes the bytes to `read`. If it reports damage, the error also names the previous backup.
@@ -94,12 +121,17 @@ impl Source {
         self,
         read: impl FnOnce(Box<dyn Read>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        read(self.bytes).map_err(|mut failure| {
-            if let Some(previous) = self.previous.filter(|_| failure.text.contains("is damaged")) {
-                failure.text += &format!("; the backup before it is {previous}");
-            }
-            failure
-        })
+        let all = self.file.and_then(|file| file.metadata().ok()).map(|it| it.len());
+        read(Box::new(Counted::new(self.bytes, format!("reading {}", self.name), all))).map_err(
+            |mut failure| {
+                if let Some(previous) =
+                    self.previous.filter(|_| failure.text.contains("is damaged"))
+                {
+                    failure.text += &format!("; the backup before it is {previous}");
+                }
+                failure
+            },
+        )
     }
 }
 

@@ -95,7 +95,7 @@ pub(super) fn restore(
             Given { cluster: None, index: report.summary.revision.cast_unsigned(), time_ms: None };
         target.map_or(Ok(()), |target| check(&name, true, &given, target))?;
         tracing::info!("server {id}: restoring {name}");
-        return Ok(converted.restore(&job).map(|_| from_etcd::note_losses(&report))?);
+        return from_etcd::restore((converted, report), &job).map(drop);
     }
     source.read(|mut bytes| {
         let mut head = Vec::new();

@@ -13,8 +13,9 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 #[command(args_conflicts_with_subcommands = true)]
 #[command(after_help = "A write that would grow beyond a quota is refused with 507. Reads, \
                   deletes, releases and keep-alives continue. The memory quota is a quarter of \
-                  the smallest voter's --available-memory.\n\nExamples:\n  copycat quota\n  \
-                  copycat quota set --bytes 2GiB")]
+                  the smallest voter's --available-memory. Values from 1 KiB do not count towards \
+                  it, but towards the disk quota, which `copycat doctor` checks.\n\n\
+                  Examples:\n  copycat quota\n  copycat quota set --bytes 2GiB")]
 pub(in crate::cli) struct Quota {
     #[command(subcommand)]
     command: Option<Command>,

@@ -130,8 +130,9 @@ pub(in crate::cli) struct Tuning {
     #[arg(long, env = "COPYCAT_CHANGES", value_name = "BYTES",
         value_parser = size_in::<u64>(64 * 1024..))]
     changes: Option<u64>,
-    /// Memory that this process may use, such as 2GiB; the data may take a quarter of the smallest
-    /// voter's [default: the lowest of the cgroup's limit, the resource limits and the RAM]
+    /// Memory that this process may use, such as 2GiB; keys and small values may take a quarter of
+    /// the smallest voter's [default: the lowest of the cgroup's limit, the resource limits and the
+    /// RAM]
     #[arg(long, value_name = "SIZE", value_parser = limits::memory)]
     available_memory: Option<u64>,
     /// Host name that HTTP requests may use, in addition to this server's addresses

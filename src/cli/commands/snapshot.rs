@@ -5,7 +5,7 @@ use super::from_etcd::{self, Room};
 use crate::cli::config::{self, Setting, addresses, values};
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client};
-use crate::cli::output::{destination, out};
+use crate::cli::output::{destination, out, progress::Counted};
 use crate::cli::{Failure, Format, Target};
 use clap::{Args, Subcommand};
 use copycat::backup::{BackupError, Contents, Header, Reader, Restore as Job, Restored};
@@ -140,6 +140,7 @@ fn copy(from: impl Read, to: File, part: &Path) -> Result<Saved, Failure> {
         true => out::failed(&e),
         false => Failure::new(format!("{}: {e}", part.display())),
     };
+    let from = Counted::new(from, "saving the backup".into(), None);
     let mut copy = Copying { from, to, bytes: 0, failed: None };
     let reader = Reader::new(BufReader::with_capacity(1 << 20, &mut copy));
     let verified = reader.and_then(Reader::count);
@@ -370,8 +371,7 @@ impl Restore {
         let restored = match source.of_etcd()? {
             Some(file) => {
                 job.check()?;
-                let (converted, report) = from_etcd::convert(&source.name, file, room)?;
-                converted.restore(&job).inspect(|_| from_etcd::note_losses(&report))?
+                from_etcd::restore(from_etcd::convert(&source.name, file, room)?, &job)?
             }
             None => source.read(|bytes| Ok(job.stream(bytes)?))?,
         };

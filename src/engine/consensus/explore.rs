@@ -27,6 +27,7 @@ where
         M: StateMachine + Clone,
         M::Event: Clone,
     {
+        assert!(self.paused.is_none(), "a compaction cannot be copied");
         Self {
             id: self.id,
             options: self.options.clone(),
@@ -49,6 +50,8 @@ where
             discard: self.discard,
             offsets_sessions: self.offsets_sessions,
             background: self.background.clone(),
+            paused: None,
+            cold: self.cold.clone(),
             room: self.room.clone(),
             installing: self.installing.clone(),
             global: self.global,

@@ -15,6 +15,7 @@
 
 mod apply;
 mod clock;
+mod cold;
 mod dispatch;
 mod election;
 mod events;
@@ -40,6 +41,8 @@ mod timing;
 #[allow(deprecated)]
 pub use crate::compat::Response;
 pub use apply::executor_slot::{AppliedJob, ApplyJob};
+#[doc(hidden)]
+pub use cold::{ReadDone, ReadJob};
 pub use copycat_protocol::{
     Change, ConfigurationError, MEMBERS, MemberStatus, MemberType, Refusal,
 };
@@ -57,13 +60,13 @@ use super::message::{Message, WireEntry};
 use super::options::Options;
 use super::sessions::Submit;
 use apply::executor_slot::ExecutorSlot;
-use apply::reads::Reads;
+use apply::reads::{Checked, Reads};
 use clock::LogClock;
 use copycat_protocol::internal::Placement;
 use copycat_protocol::{
     Index, Kind, Now, Outcome, Reply, RequestId, Role, ServerId, Term, decode, encode,
 };
-use copycat_storage::{AppendError, Disk, FlushJob, Storage};
+use copycat_storage::{AppendError, CompactionJob, Disk, FlushJob, Storage};
 use dispatch::Met;
 use election::Candidate;
 use judging::Voters;
@@ -121,6 +124,8 @@ pub struct Engine<D: Disk> {
     /// See [`offset_sessions`](Self::offset_sessions).
     offsets_sessions: bool,
     background: Background,
+    /// A compaction that has handed over a part of its result, until the driver takes it again.
+    paused: Option<CompactionJob<D>>,
     room: Room,
     installing: Installing<D>,
     /// The lowest durable index of all available stateful members, as last reported.
@@ -162,6 +167,7 @@ pub struct Engine<D: Disk> {
     /// Time at which all input that had arrived was last processed.
     drained: Duration,
     reads: Reads,
+    cold: cold::Cold,
     latency: latency::Latency,
     /// The end of the last flush that hung.
     hung_at: Option<Duration>,
@@ -232,7 +238,7 @@ impl<D: Disk> Engine<D> {
         let mut engine = Self {
             id,
             random: seed,
-            executor_slot: ExecutorSlot::Resident(machine.create()),
+            executor_slot: ExecutorSlot::Resident(machine.create(storage.reader())),
             deferred: Vec::new(),
             listening: false,
             machine,
@@ -243,6 +249,7 @@ impl<D: Disk> Engine<D> {
             discard: false,
             offsets_sessions: false,
             background: Background::default(),
+            paused: None,
             room: Room::default(),
             recent: Recent::default(),
             installing: Installing::default(),
@@ -267,6 +274,7 @@ impl<D: Disk> Engine<D> {
             voters: Voters::new(now.monotonic),
             drained: Duration::ZERO,
             reads: Reads::default(),
+            cold: cold::Cold::new(storage.reader()),
             latency: latency::Latency::default(),
             hung_at: None,
             agreed: (0, 0),
@@ -321,7 +329,7 @@ impl<D: Disk> Engine<D> {
             }
             Input::Persisted(persisted) => self.persisted(now, persisted)?,
             Input::Worked(worked) => self.worked(now, worked)?,
-            Input::Submit { id, submit } => self.submit(now, id, submit, false)?,
+            Input::Submit { id, submit } => self.submit(now, id, submit, Checked::default())?,
             Input::Drained => self.drained = now.monotonic,
             Input::Query { id, query } => self.query(now, id, query),
             Input::Cancel(id) => self.reads.cancel(id),
@@ -353,6 +361,7 @@ impl<D: Disk> Engine<D> {
         self.discard_state()?;
         self.look_for_room(now);
         self.background.pass_time(now.monotonic);
+        self.tend_log(now)?;
         self.pass_time(now);
         if matches!(self.role, RoleState::Leader(_)) {
             self.advance_commit();

@@ -1,6 +1,7 @@
 //! The reports that members send each other about themselves.
 
 use super::Engine;
+use crate::machine::Capacity;
 use copycat_protocol::ServerId;
 use copycat_protocol::internal::{Report, check_zone};
 use copycat_storage::Disk;
@@ -53,6 +54,16 @@ impl<D: Disk> Engine<D> {
         let seen = self.free_space().map(|free| free.saturating_add(own).saturating_sub(fixed));
         let is_exact = !self.room.is_full && !self.is_working() && !self.is_receiving();
         self.room.capacity = if is_exact { seen } else { seen.max(self.room.capacity) };
+    }
+
+    /// Returns the sizes that bound the data, if any voter has reported its memory. A minority of
+    /// small disks does not limit the cluster.
+    #[doc(hidden)]
+    pub fn capacity(&self) -> Option<Capacity> {
+        let disks = || self.capacities().map(|bytes| bytes.unwrap_or(u64::MAX));
+        let is_common = |&bytes: &u64| disks().filter(|&it| it >= bytes).count() >= self.quorum();
+        let disk = disks().filter(is_common).max().filter(|&bytes| bytes < u64::MAX);
+        Some(Capacity { memory: self.least_memory()?, disk })
     }
 
     /// Returns the capacity of each voter, if it is known.

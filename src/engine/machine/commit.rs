@@ -110,6 +110,11 @@ pub struct Context<E> {
     pub(super) next_timer: TimerId,
     pub(super) held: Vec<Index>,
     pub(super) released: Vec<Index>,
+    /// See [`retain`](Self::retain) and [`let_go`](Self::let_go).
+    pub(super) retained: Vec<Index>,
+    pub(super) let_go: Vec<Index>,
+    /// See [`command_start`](Self::command_start).
+    pub(super) command_start: u32,
     pub(super) scheduled: Vec<Timer>,
     pub(super) cancelled: Vec<TimerId>,
     /// The events of the entry being applied, by session.
@@ -152,6 +157,9 @@ impl<E> Context<E> {
             next_timer: 1,
             held: Vec::new(),
             released: Vec::new(),
+            retained: Vec::new(),
+            let_go: Vec::new(),
+            command_start: 0,
             scheduled: Vec::new(),
             cancelled: Vec::new(),
             published: BTreeMap::new(),
@@ -178,7 +186,7 @@ impl<E> Context<E> {
     /// Sets the current entry. One context serves all entries, so that its lists are not allocated
     /// for each of them.
     pub(super) fn turn_to(&mut self, index: Index, time: u64) {
-        (self.index, self.time, self.work) = (index, time, 0);
+        (self.index, self.time, self.work, self.command_start) = (index, time, 0, 0);
     }
 
     /// Returns bytes for the machine to keep. If they are nearly all of a large command that
@@ -193,6 +201,8 @@ impl<E> Context<E> {
     pub(super) fn forget(&mut self) {
         self.held.clear();
         self.released.clear();
+        self.retained.clear();
+        self.let_go.clear();
         self.scheduled.clear();
         self.cancelled.clear();
         self.answers.clear();
@@ -263,6 +273,30 @@ impl<E> Context<E> {
     #[allow(clippy::needless_pass_by_value)] // consumes the handle on purpose
     pub fn release(&mut self, held: Held) {
         self.released.push(held.index);
+    }
+
+    /// Holds the entry being applied, or one that was held before it, once more. Unlike a
+    /// [`hold`](Self::hold), this is not in the digest, so servers may differ in it.
+    #[doc(hidden)]
+    pub fn retain(&mut self, index: Index) {
+        if !crate::planted_here!(self, ValueOutlivesSegment) {
+            self.retained.push(index);
+        }
+    }
+
+    /// Takes back one call of [`retain`](Self::retain).
+    #[doc(hidden)]
+    pub fn let_go(&mut self, index: Index) {
+        if !crate::planted_here!(self, ValueOutlivesSegment) {
+            self.let_go.push(index);
+        }
+    }
+
+    /// Returns the offset of the command being applied in the data of its entry.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn command_start(&self) -> u32 {
+        self.command_start
     }
 
     /// Schedules a timer. [`StateMachine::timer`](super::StateMachine::timer) is called with `data`

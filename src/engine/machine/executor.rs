@@ -13,6 +13,7 @@ use super::commit::{Commit, Context, Later, TimerId, Topic};
 use super::live::{Live, Origin};
 use super::principals::{Principal, changed_access};
 use super::timers::Timers;
+use super::values::ValueReader;
 use super::{Codec, CompactionMode, StateMachine};
 use super::{Notice, decoded};
 use crate::consensus::membership::configuration::Configuration;
@@ -275,8 +276,11 @@ impl<M: StateMachine> Executor<M> {
         self.context.sessions.keys.expire(time);
         let answers = match kind {
             Kind::Command => smallvec![self.numbered(&entry, time)],
-            Kind::KeyedCommand => Keyed::fields(entry.data)
-                .map_or_else(malformed, |keyed| smallvec![self.keyed(&entry, time, keyed)]),
+            Kind::KeyedCommand => Keyed::fields(entry.data).map_or_else(malformed, |keyed| {
+                let start = keyed.1.as_ptr().addr().wrapping_sub(entry.data.as_ptr().addr());
+                self.context.command_start = u32::try_from(start).unwrap_or(0);
+                smallvec![self.keyed(&entry, time, keyed)]
+            }),
             Kind::Register => Registration::decode(entry.data).map_or_else(malformed, |register| {
                 smallvec![self.register(&entry, time, register)]
             }),
@@ -326,6 +330,12 @@ impl<M: StateMachine> Executor<M> {
     #[doc(hidden)]
     pub fn shortage(&self, entry: &EntryRef<'_>) -> Option<String> {
         M::extension()?.shortage(&self.machine, &|| super::operation(entry))
+    }
+
+    /// Lets the machine leave its large values to a reader. Otherwise it keeps them in memory.
+    #[doc(hidden)]
+    pub fn read_from(&mut self, reader: ValueReader) {
+        M::extension().inspect(|it| it.read_from(&mut self.machine, reader));
     }
 
     /// Works like [`apply`](Self::apply) for an entry whose data is in `payload`, which the machine
@@ -422,7 +432,7 @@ impl<M: StateMachine> Executor<M> {
         let Commit { index, time, session, operation } = commit;
         if let Some(command) = decoded::<M>(operation) {
             self.caller(session)?.map_or(Ok(()), |it| command.authorize(&self.machine, &it))?;
-            return Ok(Some(command.apply(&mut self.machine, session, &mut self.context)));
+            return Ok(Some(command.apply(&mut self.machine, commit, &mut self.context)));
         }
         if let Ok(caller) = self.caller(session)
             && caller.is_none_or(|caller| caller.allows::<M>(operation))
@@ -472,8 +482,17 @@ impl<M: StateMachine> Executor<M> {
     /// Carries out the operations that the machine requested through its context.
     pub(super) fn settle(&mut self) {
         let at = self.context.index();
-        let Context { held, released, scheduled, cancelled, answers, sessions, .. } =
-            &mut self.context;
+        let Context {
+            held,
+            released,
+            retained,
+            let_go,
+            scheduled,
+            cancelled,
+            answers,
+            sessions,
+            ..
+        } = &mut self.context;
         let mut digest = self.digest;
         let mut note = |tag: u8, number: u64| {
             let mut what = [tag; 9];
@@ -486,8 +505,12 @@ impl<M: StateMachine> Executor<M> {
             let known = self.freezes || self.origins.contains_key(&index);
             assert!(known, "a machine that cannot be frozen held entry {index} outside of `apply`");
         }
-        for index in released.drain(..) {
-            note(b'r', index);
+        for index in retained.drain(..) {
+            assert!(index == at || self.live.has(index), "entry {index} may be dropped already");
+            self.live.hold(index);
+        }
+        released.iter().for_each(|&index| note(b'r', index));
+        for index in released.drain(..).chain(let_go.drain(..)) {
             match self.live.release(index) {
                 Some(0) => {
                     self.released.push(index);

@@ -2,7 +2,8 @@
 //! so decodes its own operations. Only the store does, so this interface is internal.
 
 use super::principals::{Principal, Principals};
-use super::{Context, Sessions, StateMachine, Upkeep};
+use super::values::ValueReader;
+use super::{Commit, Context, Sessions, StateMachine, Upkeep};
 use copycat_protocol::access::{Access, AccessError, Rights};
 use copycat_protocol::audit::Subjects;
 use copycat_protocol::internal::SessionFields;
@@ -46,15 +47,27 @@ pub trait Extension<M: StateMachine>: Sync {
     /// Tells the machine the memory limit of its process, in bytes.
     fn limit_memory(&self, machine: &mut M, bytes: u64);
 
+    /// Gives the machine the reader of the values that it leaves in the log.
+    fn read_from(&self, machine: &mut M, reader: ValueReader);
+
+    /// Returns whether it has left any there.
+    fn has_logged_values(&self, machine: &M) -> bool;
+
+    /// Returns false if a command reads no such value in any state.
+    fn may_read(&self, command: &[u8]) -> bool;
+
+    /// [Touches](ValueReader::touch) those that a command would probably read if it came next.
+    fn read_ahead(&self, machine: &M, command: &[u8]);
+
     /// Returns the reason why that memory is too little for the next entry, if it is.
     fn shortage(&self, machine: &M, command: &dyn Fn() -> Option<Vec<u8>>) -> Option<String>;
 
     /// Tells the machine of a change in the engine's replicated state.
     fn notify(&self, machine: &mut M, notice: Notice<'_>, context: &mut Context<M::Event>);
 
-    /// Returns the reason why a leader should not log a command, if there is one. `memory` is that
-    /// of the smallest voter in bytes. The result need not be deterministic.
-    fn decline_command(&self, machine: &M, command: &[u8], memory: u64) -> Option<Vec<u8>>;
+    /// Returns the reason why a leader should not log a command, if there is one. The result need
+    /// not be deterministic.
+    fn decline_command(&self, machine: &M, command: &[u8], room: Capacity) -> Option<Vec<u8>>;
 
     /// Returns the reason why the token with this name may not have another session beside `open`
     /// ones, if there is one.
@@ -62,6 +75,15 @@ pub trait Extension<M: StateMachine>: Sync {
 
     /// Returns whether an output is such a reason, or one of [`Context::decline`].
     fn is_declined(&self, output: &[u8]) -> bool;
+}
+
+/// The sizes of a cluster in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Capacity {
+    /// The memory of the smallest voter.
+    pub memory: u64,
+    /// The disk that a majority of the voters has for the state, if that is known.
+    pub disk: Option<u64>,
 }
 
 /// A command that an [`Extension`] has decoded.
@@ -88,8 +110,8 @@ pub trait Decoded<M: StateMachine> {
     /// Returns the missing right.
     fn authorize(&self, machine: &M, caller: &Principal<'_>) -> Result<(), AccessError>;
 
-    /// Applies it, and returns its encoded output.
-    fn apply(&self, machine: &mut M, session: SessionId, to: &mut Context<M::Event>) -> Vec<u8>;
+    /// Applies it, and returns its encoded output. The commit has the bytes that were decoded.
+    fn apply(&self, machine: &mut M, commit: Commit<&[u8]>, to: &mut Context<M::Event>) -> Vec<u8>;
 }
 
 /// A change in the engine's replicated state.

@@ -23,6 +23,7 @@ use bincode::{Decode, Encode};
 use copycat_protocol::codec::{Decoder, Encoder, encode};
 use copycat_protocol::internal::{Feature, legacy::RESTORED_TERM};
 use copycat_protocol::{Index, Settings, Term};
+use copycat_storage::Layout;
 use imbl::OrdMap;
 use std::collections::VecDeque;
 
@@ -105,13 +106,13 @@ impl FrozenExecutor {
         self.write_with(Encoder::default())
     }
 
-    /// Appends the snapshot of a state without held entries to some bytes. Their vector grows only
-    /// once, and then has room for the header and the checksums of a file.
+    /// Appends the snapshot to some bytes. Their vector grows only once, and then has room for the
+    /// header and the tables of a file.
     #[doc(hidden)]
     #[must_use]
     pub fn append_to(self, mut bytes: Vec<u8>) -> Vec<u8> {
         let (all, machine) = self.measure(|| ());
-        bytes.reserve_exact(all + all / 1024 + 1024);
+        bytes.reserve_exact(all + all / 1024 + 1024 + self.live.len() * Layout::REFERENCE);
         self.encode(Encoder::resting(bytes, || ()), Some(machine)).finish()
     }
 

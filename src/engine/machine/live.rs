@@ -154,9 +154,15 @@ impl Live {
 
     /// Returns the held indexes, in order.
     pub(super) fn indexes(&self) -> impl Iterator<Item = Index> + '_ {
-        self.chunks.iter().flat_map(|(number, chunk)| {
+        self.indexes_from(0)
+    }
+
+    /// Returns the held indexes from one on, in order.
+    pub(crate) fn indexes_from(&self, first: Index) -> impl Iterator<Item = Index> + '_ {
+        let all = self.chunks.range(place(first).0..).flat_map(|(number, chunk)| {
             chunk.indexes().map(move |at| number * CHUNK + u64::from(at))
-        })
+        });
+        all.skip_while(move |&index| index < first)
     }
 
     /// Returns the same indexes without borrowing.

@@ -23,6 +23,8 @@ pub mod testing;
 mod tests;
 mod timers;
 mod upkeep;
+#[doc(hidden)]
+pub mod values;
 
 pub use crate::threads::Threads;
 pub use codec::{
@@ -34,7 +36,7 @@ pub use effort::total_effort;
 pub(crate) use executor::DIGEST_EVERY;
 pub use executor::{Applied, ApplyError, Executor};
 #[doc(hidden)]
-pub use extension::{Decoded, Extension, Notice, QueryContext};
+pub use extension::{Capacity, Decoded, Extension, Notice, QueryContext};
 pub use frozen::{FrozenExecutor, renumber_state, sessions_and_machine};
 pub(crate) use live::Live;
 #[doc(hidden)]
@@ -42,6 +44,7 @@ pub use principals::Principal;
 pub(crate) use principals::changed_access;
 pub use replica::MachineType;
 pub(crate) use replica::Replica;
+pub(crate) use snapshot::operation_in;
 pub use snapshot::{Frozen, Resolve, SnapshotError, SnapshotReader, SnapshotWriter, operation};
 pub use upkeep::Upkeep;
 

@@ -1,16 +1,17 @@
 //! An executor without its machine's type. The engine and the server work on bytes, so they are
 //! compiled once, and not again for each state machine.
 
-use super::decoded;
+use super::values::ValueReader;
 use super::{
     Applied, ApplyError, Codec, CompactionMode, Executor, FrozenExecutor, Live, Resolve,
     SnapshotError, StateMachine, Threads, Topic, Upkeep, is_query,
 };
+use super::{Capacity, decoded};
 use crate::sessions::Sessions;
 use copycat_protocol::access::{Access, AccessError, TokenId};
 use copycat_protocol::audit::Subjects;
 use copycat_protocol::{Ask, Index, Outcome, Payload, Submit};
-use copycat_storage::EntryRef;
+use copycat_storage::{EntryRef, LogReader};
 use std::any::Any;
 use std::sync::Arc;
 
@@ -26,7 +27,11 @@ pub(crate) trait Replica: Any + Send {
     fn ask(&self, ask: &Ask) -> Option<Outcome>;
     fn authorize(&self, submit: &Submit, is_repeat: bool, time: u64) -> Result<(), AccessError>;
     /// See [`Extension::decline_command`](super::Extension::decline_command).
-    fn decline_command(&self, command: &[u8], memory: u64) -> Option<Vec<u8>>;
+    fn decline_command(&self, command: &[u8], room: Capacity) -> Option<Vec<u8>>;
+    fn read_from(&mut self, reader: ValueReader);
+    fn has_logged_values(&self) -> bool;
+    /// See [`Extension::read_ahead`](super::Extension::read_ahead).
+    fn read_ahead(&self, command: &[u8]);
     fn digest(&self) -> u32;
     fn digest_at(&self, index: Index) -> Option<u32>;
     fn effort(&self, entry: &EntryRef<'_>) -> u64;
@@ -88,8 +93,20 @@ impl<M: StateMachine> Replica for Executor<M> {
     fn authorize(&self, submit: &Submit, is_repeat: bool, time: u64) -> Result<(), AccessError> {
         Self::authorize(self, submit, is_repeat, time)
     }
-    fn decline_command(&self, command: &[u8], memory: u64) -> Option<Vec<u8>> {
-        M::extension()?.decline_command(self.machine(), command, memory)
+    fn decline_command(&self, command: &[u8], room: Capacity) -> Option<Vec<u8>> {
+        M::extension()?.decline_command(self.machine(), command, room)
+    }
+
+    fn read_from(&mut self, reader: ValueReader) {
+        Self::read_from(self, reader);
+    }
+
+    fn has_logged_values(&self) -> bool {
+        M::extension().is_some_and(|it| it.has_logged_values(self.machine()))
+    }
+
+    fn read_ahead(&self, command: &[u8]) {
+        M::extension().inspect(|it| it.read_ahead(self.machine(), command));
     }
     fn digest(&self) -> u32 {
         Self::digest(self)
@@ -204,6 +221,7 @@ pub struct MachineType {
     mode: fn(&[u8]) -> Option<(CompactionMode, u32)>,
     frees: fn(&[u8]) -> bool,
     keeps_alive: fn(&[u8]) -> bool,
+    may_read: fn(&[u8]) -> bool,
     subjects: fn(&[u8], &mut Subjects),
     query_subjects: fn(&[u8], &mut Subjects),
     is_query: fn(&[u8]) -> bool,
@@ -230,6 +248,7 @@ impl MachineType {
             }),
             memory: u64::MAX,
             mode: M::accept_encoded,
+            may_read: |command| M::extension().is_some_and(|it| it.may_read(command)),
             keeps_alive: |command| decoded::<M>(command).is_some_and(|it| it.keeps_alive()),
             frees: |operation| match decoded::<M>(operation) {
                 Some(command) => command.frees(),
@@ -257,10 +276,13 @@ impl MachineType {
         }
     }
 
-    /// Creates an executor that has applied no entries.
-    pub(crate) fn create(&self) -> Box<dyn Replica> {
+    /// Creates an executor that has applied no entries of a log.
+    pub(crate) fn create(&self, log: Option<LogReader>) -> Box<dyn Replica> {
         let mut executor = (self.create)();
         executor.limit_memory(self.memory);
+        if let Some(log) = log {
+            executor.read_from(log.into());
+        }
         executor
     }
 
@@ -286,6 +308,11 @@ impl MachineType {
     /// Returns whether a command only renews a session.
     pub(crate) fn keeps_alive(&self, operation: &[u8]) -> bool {
         (self.keeps_alive)(operation)
+    }
+
+    /// See [`Extension::may_read`](super::Extension::may_read).
+    pub(crate) fn may_read(&self, operation: &[u8]) -> bool {
+        (self.may_read)(operation)
     }
 
     /// Adds the keys and locks that a command is about, if the machine accepts it.

@@ -151,9 +151,14 @@ pub type Resolve<'a> = dyn Fn(Index) -> Option<Vec<u8>> + Sync + 'a;
 /// Returns the state machine's operation in an entry, or `None` if the entry has none.
 #[must_use]
 pub fn operation(entry: &EntryRef<'_>) -> Option<Vec<u8>> {
+    operation_in(entry).map(Vec::from)
+}
+
+/// Works like [`operation`], without a copy.
+pub(crate) fn operation_in<'a>(entry: &EntryRef<'a>) -> Option<&'a [u8]> {
     match Kind::from_byte(entry.kind)? {
-        Kind::Command => Some(entry.data.to_vec()),
-        Kind::KeyedCommand => Keyed::decode(entry.data).ok().map(|keyed| keyed.operation),
+        Kind::Command => Some(entry.data),
+        Kind::KeyedCommand => Keyed::fields(entry.data).ok().map(|(_, operation, _)| operation),
         _ => None,
     }
 }

@@ -335,7 +335,8 @@ fn machine_that_cannot_be_cleared_is_replaced_for_a_snapshot() {
     }
 
     let [mut behind, ahead] = [2, 5].map(|last| {
-        let (mut executor, kind) = (MachineType::new(Count::default).create(), Kind::Command as u8);
+        let (mut executor, kind) =
+            (MachineType::new(Count::default).create(None), Kind::Command as u8);
         for index in 1..=last {
             let entry = EntryRef {
                 index,

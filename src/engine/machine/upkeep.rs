@@ -13,6 +13,8 @@ pub struct Upkeep<'a> {
     /// The size in bytes up to which dead parts of held entries are not worth a command. There is
     /// no limit while a disk is full.
     pub dead_bytes: u64,
+    /// The bytes of values that may be logged again, so that their old entries can go.
+    pub move_bytes: u64,
     /// The bound on [`Sessions::queued_weight`], in bytes.
     pub event_bytes: u64,
     /// The memory limit of the smallest voter that has reported one, in bytes.

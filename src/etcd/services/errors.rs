@@ -1,5 +1,6 @@
 //! etcd's errors. Clients match their codes and their exact texts.
 
+use copycat_extension::etcd::Unread;
 use copycat_extension::etcd::{AlarmKind, Error};
 use copycat_protocol::Refusal;
 use copycat_protocol::access::AccessError;
@@ -44,6 +45,14 @@ pub(super) fn unexpected() -> Status {
 
 pub(super) fn replaced_by(command: &str) -> Status {
     Status::unimplemented(format!("Copycat does not serve this etcd call: use `copycat {command}`"))
+}
+
+/// Returns the error for a value that was not read. The same call may succeed later, or elsewhere.
+pub(super) fn unread(why: Unread) -> Status {
+    Status::unavailable(match why {
+        Unread::Damaged => "copycat: a value is damaged on this server's disk",
+        Unread::Gone | Unread::Cold => "copycat: the response took so long that a value is gone",
+    })
 }
 
 /// Returns whether the same request may succeed at this server a little later.

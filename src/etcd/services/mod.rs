@@ -3,6 +3,7 @@
 mod cluster;
 mod context;
 mod errors;
+mod held;
 mod incoming;
 mod kv;
 mod leases;

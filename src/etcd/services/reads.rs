@@ -2,13 +2,14 @@
 //! room in the budget first.
 
 use super::errors::{self, of_error, unexpected};
+use super::held::Held;
 use super::outgoing::{self, to_json};
-use super::rows::{self, Cost, Held, field_length, open_field};
+use super::rows::{self, Cost, field_length, open_field};
 use super::{Context, Outgoing, Protocol, Result, outcomes};
 use crate::messages::{RangeResponse, ResponseHeader, TxnResponse};
 use axum::body::Body;
 use axum::http::Response;
-use copycat_extension::etcd::{Error, Found, Operation, Outcome, Query};
+use copycat_extension::etcd::{Error, Found, Operation, Outcome, Query, Unread};
 use copycat_runtime::budget::FREE;
 use copycat_runtime::{timeout, yield_now};
 use futures_lite::FutureExt;
@@ -45,8 +46,10 @@ pub(super) async fn respond(
         };
         let sizes = (outcome.sum(&|it| rows::memory(&**it)), outcome.sum(&|it| it.bytes()));
         // As JSON, too, such a response always has room.
-        if sizes.1 + 256 * outcome.sum(&|it| 1 + it.count()) <= FREE / 2 {
-            let response = outcomes::of_outcome(outcome.map(&|kvs| kvs.copied()), header);
+        if sizes.1 + 256 * outcome.sum(&|it| 1 + it.count()) <= FREE / 2
+            && let Some(copy) = outcome.try_map(&|kvs| kvs.cached())
+        {
+            let response = outcomes::of_outcome(copy, header);
             return match (response.response_range, response.response_txn) {
                 (Some(range), _) => outgoing::single(cx, &range),
                 (_, txn) => outgoing::single(cx, &txn.ok_or_else(unexpected)?),
@@ -54,15 +57,14 @@ pub(super) async fn respond(
         }
         // Lists leave room for the responses to writes, which cannot wait.
         let in_bulk = outcome.sum(&|it| it.count()) > 1;
-        let (cost, outcome) = (Cost::new(sizes, false, &cx.call.replies), outcome.map(&Held));
+        let (cost, outcome) = (Cost::new(sizes, false, &cx.call.replies), outcome.map(&Held::new));
         if share.fit(cost.bytes(), in_bulk) {
             let (mut output, chunks) = Outgoing::new(cx.protocol, &cx.call.replies);
             cost.divide(&mut share, &mut output);
             let parts = parts(cx.protocol, outcome, header).await?;
             let service = async move {
                 let _share = share;
-                send(parts, &mut output).await;
-                Ok(())
+                send(parts, &mut output).await.map_err(errors::unread)
             };
             return outgoing::stream(cx.protocol, chunks, service.boxed()).await;
         }
@@ -104,8 +106,8 @@ fn add_protobuf(
                 let header = outcomes::header(outermost, revision);
                 let head = RangeResponse { header, more, count, kvs: Vec::new() }.encode_to_vec();
                 let mut length = head.len();
-                for at in 0..kvs.0.count() {
-                    length += field_length(rows::length(&kvs.0.row(at)));
+                for at in 0..kvs.rows.count() {
+                    length += field_length(rows::length(&kvs.rows.row(at)));
                     if (at + 1).is_multiple_of(rows::TURN) {
                         yield_now().await;
                     }
@@ -151,7 +153,7 @@ fn add_json(outcome: Outcome<Held>, outermost: Option<ResponseHeader>, parts: &m
         Outcome::Range { revision, kvs, more, count } => {
             let header = outcomes::header(outermost, revision);
             let head = to_json(&RangeResponse { header, more, count, kvs: Vec::new() });
-            let [head, tail] = open(head, "kvs", kvs.0.count());
+            let [head, tail] = open(head, "kvs", kvs.rows.count());
             parts.extend([head, Part::Kvs(kvs), tail]);
         }
         Outcome::Txn { succeeded, responses } => {
@@ -171,19 +173,20 @@ fn add_json(outcome: Outcome<Held>, outermost: Option<ResponseHeader>, parts: &m
     }
 }
 
-async fn send(parts: Vec<Part>, output: &mut Outgoing) {
+async fn send(parts: Vec<Part>, output: &mut Outgoing) -> Result<(), Unread> {
     for part in parts {
         match part {
             Part::Bytes(bytes) => output.buffer.extend(bytes),
-            Part::Kvs(kvs) => {
-                for at in 0..kvs.0.count() {
+            Part::Kvs(mut kvs) => {
+                for at in 0..kvs.rows.count() {
                     output.text(if at > 0 { "," } else { "" });
-                    output.row(KVS, kvs.0.row(at)).await;
+                    output.row(KVS, kvs.whole(at).await?.0).await;
                 }
             }
         }
     }
     output.flush().await;
+    Ok(())
 }
 
 #[cfg(test)]
@@ -212,10 +215,11 @@ mod tests {
         let outcome = txn(vec![range((0..99).map(kv).collect()), inner, txn(vec![])]);
         let [grpc, json] = [Protocol::Grpc, Protocol::Json].map(|protocol| {
             let (mut output, chunks) = Outgoing::new(protocol, &Budget::new(0));
-            let held = outcome.clone().map(&|kvs| Held(Box::new(kvs)));
+            let held = outcome.clone().map(&|kvs| Held::new(Box::new(kvs)));
             let sent =
                 async move { send(parts(protocol, held, None).await.unwrap(), &mut output).await };
-            let ((), all): (_, Vec<_>) = future::block_on(future::zip(sent, chunks.collect()));
+            let (sent, all): (_, Vec<_>) = future::block_on(future::zip(sent, chunks.collect()));
+            assert_eq!(sent, Ok(()));
             assert!(all.iter().all(|chunk| chunk.len() < 3 * FREE));
             all.concat()
         });

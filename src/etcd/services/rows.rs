@@ -1,10 +1,11 @@
 //! Encodes keys and events straight from the store's records, a chunk at a time.
 
+use super::held::BATCH;
 use super::outgoing::CHUNK;
 use super::{Outgoing, Protocol};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use copycat_extension::etcd::{List, Row, Rows};
+use copycat_extension::etcd::{Row, Rows};
 use copycat_runtime::budget::{Budget, FREE, Share};
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, int64};
 use std::io::Write;
@@ -29,7 +30,9 @@ pub(super) struct Cost {
 
 /// Returns the memory that a list counts as.
 pub(super) fn memory(list: &dyn Rows) -> usize {
-    list.count() * ROW + list.bytes() / if list.is_shared() { SHARED } else { 1 }
+    let (count, bytes) = (list.count(), list.bytes());
+    let read = if list.lacks_values() { bytes.min(BATCH + bytes / count.max(1)) } else { 0 };
+    count * ROW + read.max(bytes / if list.is_shared() { SHARED } else { 1 })
 }
 
 impl Cost {
@@ -54,19 +57,6 @@ impl Cost {
     }
 }
 
-/// A list that is freed on another thread if it is long.
-pub(super) struct Held(pub(super) List);
-
-impl Drop for Held {
-    fn drop(&mut self) {
-        if self.0.count() > 8 * TURN {
-            let none = Vec::<copycat_extension::etcd::KeyValue>::new();
-            let list = std::mem::replace(&mut self.0, Box::new(none));
-            copycat_runtime::spawn_blocking(move || drop(list));
-        }
-    }
-}
-
 /// Returns the size of a field with a message or bytes. All of their numbers are below 16.
 pub(super) fn field_length(length: usize) -> usize {
     1 + encoded_len_varint(length as u64) + length
@@ -82,7 +72,7 @@ pub(super) fn open_field(tag: u32, length: usize, bytes: &mut Vec<u8>) {
 pub(super) fn length(row: &Row<'_>) -> usize {
     let numbers = [row.create_revision, row.mod_revision, row.version, row.lease];
     let numbers = numbers.iter().filter(|&&it| it != 0).map(|it| int64::encoded_len(1, it));
-    let texts = [row.key.len(), row.value.len()].into_iter().filter(|&it| it > 0);
+    let texts = [row.key.len(), row.value_len()].into_iter().filter(|&it| it > 0);
     numbers.chain(texts.map(field_length)).sum()
 }
 

@@ -1,6 +1,6 @@
 //! `Maintenance.Snapshot`, which `etcdctl snapshot save` calls.
 
-use super::errors::of_refusal;
+use super::errors::{of_refusal, unread};
 use super::outgoing::CHUNK;
 use super::{Context, Incoming, Outgoing, Result};
 use crate::messages::{Empty, SnapshotResponse};
@@ -9,6 +9,19 @@ use copycat_runtime as runtime;
 
 /// An encoder that is dropped on another thread. Millions of records would hold up heartbeats.
 struct File(Option<Encoder>);
+
+impl File {
+    /// Returns the next bytes, which are none at the end. Blocks.
+    fn read(&mut self) -> Result<Vec<u8>> {
+        let (encoder, mut bytes) = (self.0.as_mut().expect("only a drop takes it"), Vec::new());
+        while bytes.len() < 4 * CHUNK
+            && let Some(piece) = encoder.next()
+        {
+            bytes.extend(piece);
+        }
+        encoder.failure().map_or(Ok(bytes), |why| Err(unread(why)))
+    }
+}
 
 impl Drop for File {
     fn drop(&mut self) {
@@ -24,8 +37,10 @@ pub(super) async fn serve(cx: Context, mut input: Incoming, mut output: Outgoing
     let header = cx.header(export.revision);
     let encoder = runtime::compute(|| Encoder::new(export)).await;
     let (mut remaining_bytes, mut file) = (encoder.bytes(), File(Some(encoder)));
-    while let Some(piece) = file.0.as_mut().and_then(Encoder::next) {
-        for blob in piece.chunks(CHUNK) {
+    while remaining_bytes > 0 {
+        let piece;
+        (piece, file) = runtime::read_disk(true, move || (file.read(), file)).await;
+        for blob in piece?.chunks(CHUNK) {
             remaining_bytes -= blob.len() as u64;
             let header = header.clone();
             output.push(&SnapshotResponse { header, remaining_bytes, blob: blob.into() }).await;

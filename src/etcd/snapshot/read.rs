@@ -217,7 +217,7 @@ impl<R: Read + Seek> Snapshot<R> {
 
     /// Reads the record of a key. The caller must have checked [its size](Stored::bytes).
     pub fn read(&mut self, key: &[u8], stored: Stored) -> Result<KeyValue> {
-        let found: KeyValue = decode(&self.database.read(stored.record)?)?;
+        let found = self.read_again(stored)?;
         let is_sound = (&found.key[..], found.mod_revision) == (key, stored.revision)
             && (1..=stored.revision).contains(&found.create_revision)
             && (1..i64::MAX / 2).contains(&found.version);
@@ -228,5 +228,10 @@ impl<R: Read + Seek> Snapshot<R> {
             ));
         }
         Ok(found)
+    }
+
+    /// Reads a record that was [read](Self::read) before.
+    pub fn read_again(&mut self, stored: Stored) -> Result<KeyValue> {
+        decode(&self.database.read(stored.record)?)
     }
 }

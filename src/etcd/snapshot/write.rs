@@ -3,9 +3,10 @@
 use super::bolt::write::{Items, Pairs, Writer};
 use super::records::{COMPACTIONS, HASH, Lease, encode_revision};
 use crate::messages::KeyValue;
-use copycat_extension::etcd::{self, Export, List, Row};
+use copycat_extension::etcd::{self, Export, List, REPAIR, Row, Unread};
 use prost::Message;
 use sha2::{Digest, Sha256};
+use std::sync::{Arc, OnceLock};
 
 fn message(row: Row<'_>) -> KeyValue {
     etcd::KeyValue::from(row).into()
@@ -17,9 +18,21 @@ struct Records {
     keys: List,
     deleted: Vec<Vec<u8>>,
     revision: i64,
+    failure: Arc<OnceLock<Unread>>,
 }
 
 impl Records {
+    /// Returns the value that a key lacks. Blocks, also while damage may be repaired.
+    fn lacking(&self, at: usize) -> Result<Vec<u8>, Unread> {
+        let mut pauses = REPAIR;
+        loop {
+            match self.keys.read(at..at + 1, true) {
+                Err(why @ Unread::Damaged) => std::thread::sleep(pauses.next().ok_or(why)?),
+                read => return Ok(read?.into_iter().flatten().next().unwrap_or_default()),
+            }
+        }
+    }
+
     fn row(&self, at: usize) -> Row<'_> {
         match at.checked_sub(self.keys.count()) {
             None => self.keys.row(at),
@@ -47,20 +60,27 @@ impl Items for Records {
 
     fn value_length(&self, at: usize) -> usize {
         let row = self.row(at);
-        let value = row.value.len();
+        let value = row.value_len();
         let field = if value == 0 { 0 } else { 1 + prost::length_delimiter_len(value) + value };
         message(Row { value: &[], ..row }).encoded_len() + field
     }
 
     fn write_value(&self, at: usize, to: &mut Vec<u8>) {
-        message(self.row(at)).encode(to).expect("a vector grows");
+        let row = self.row(at);
+        let read = (row.unread > 0 && self.failure.get().is_none()).then(|| self.lacking(at));
+        // After a failure, the piece is discarded.
+        let value = read.and_then(|read| read.map_err(|why| self.failure.set(why)).ok());
+        let whole = row.with(value.unwrap_or_else(|| vec![0; row.unread]));
+        KeyValue::from(whole).encode(to).expect("a vector grows");
     }
 }
 
-/// The bytes of a snapshot, in pieces of a few pages or of one large value.
+/// The bytes of a snapshot, in pieces of a few pages or of one large value. A piece may wait for
+/// the disk. They end early after a [`failure`](Self::failure).
 pub struct Encoder {
     database: Writer,
     hash: Option<Sha256>,
+    failure: Arc<OnceLock<Unread>>,
 }
 
 impl Encoder {
@@ -73,8 +93,9 @@ impl Encoder {
         let mut leases: Pairs = leases.into_iter().map(lease).collect();
         leases.sort_unstable();
         let meta: Pairs = COMPACTIONS.map(|key| (key.into(), encode_revision(revision, 0))).into();
+        let failure = Arc::new(OnceLock::new());
         let mut buckets: Vec<(&str, Box<dyn Items>)> = vec![
-            ("key", Box::new(Records { keys, deleted, revision })),
+            ("key", Box::new(Records { keys, deleted, revision, failure: failure.clone() })),
             ("lease", Box::new(leases)),
             ("meta", Box::new(meta)),
         ];
@@ -84,13 +105,19 @@ impl Encoder {
             buckets.push((name, Box::new(Pairs::new())));
         }
         buckets.sort_unstable_by_key(|&(name, _)| name);
-        Self { database: Writer::new(buckets), hash: Some(Sha256::new()) }
+        Self { database: Writer::new(buckets), hash: Some(Sha256::new()), failure }
     }
 
     /// Returns the size of the whole file in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.database.bytes() + HASH
+    }
+
+    /// Returns the reason why a value was not read, if there is one.
+    #[must_use]
+    pub fn failure(&self) -> Option<Unread> {
+        self.failure.get().copied()
     }
 }
 
@@ -101,6 +128,7 @@ impl Iterator for Encoder {
         let Some(piece) = self.database.next() else {
             return Some(self.hash.take()?.finalize().to_vec());
         };
+        self.hash.take_if(|_| self.failure.get().is_some());
         self.hash.as_mut()?.update(&piece);
         Some(piece)
     }

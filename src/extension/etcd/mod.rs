@@ -6,7 +6,7 @@ mod checks;
 mod needs;
 mod rows;
 
-pub use rows::{Export, Found, List, Row, Rows};
+pub use rows::{Export, Found, Lacking, List, Pauses, REPAIR, Row, Rows, Unread};
 
 use copycat_protocol::ranges::KeyRange;
 use serde::{Deserialize, Serialize};

@@ -91,6 +91,8 @@ features! {
         Zones,
         /// The last versions of keys, beyond the history.
         OldVersions,
+        /// Large values that stay only in the log, and do not count as memory.
+        LoggedValues,
     }
 }
 

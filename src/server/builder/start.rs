@@ -358,6 +358,7 @@ fn engine(
     if unflushed {
         lose_unflushed(settings, &mut engine)?;
     }
+    engine.read_elsewhere();
     if !initial.members.is_empty() && !engine.configuration().same_members(initial) {
         tracing::warn!(
             "server {}: {} knows other members or addresses than --bootstrap lists: the members \
@@ -458,6 +459,7 @@ pub(in crate::server) fn start(
     let (feeds, changes) = (Feeds::new(), ChangeFeed::new(memory_bytes));
     let watchdog = Watchdog::start(&name, id).map_err(|e| no_thread(&e))?;
     let wiring = Wiring {
+        inbox: inbox.clone(),
         flusher: Flusher::start(&name, inbox.clone(), door.monitor.clone())
             .map_err(|e| no_thread(&e))?,
         worker: Worker::start_thread(&name, inbox.clone()).map_err(|e| no_thread(&e))?,

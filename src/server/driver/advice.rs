@@ -1,13 +1,19 @@
 //! Advice for operators, which the log adds to the warnings of the engine.
 
 /// A part of a warning, and the advice for it. The first match counts.
-const ADVICE: [(&str, &str); 14] = [
+const ADVICE: [(&str, &str); 16] = [
     (
         "cannot be sent what it lacks",
-        "its memory may have the only good copy, so do not stop it: save the keys by copycat \
-         export; once the damaged value is written again, drop it from the history by copycat \
-         compact, and take a snapshot",
+        "its memory may have the only good copy of a small value, so do not stop it: once the \
+         damaged value is written again or deleted, drop it from the history by copycat compact, \
+         and take a snapshot",
     ),
+    (
+        "a held entry is damaged",
+        "reads of its value fail here: start a member that has it, or put or delete the key and \
+         run copycat compact, or restore a backup",
+    ),
+    ("damage was repaired", "check the disk, and replace it if this repeats"),
     (
         "has diverged",
         "unless one of them stops now, clients get differing answers: look for a clock, a random \

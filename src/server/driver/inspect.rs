@@ -6,7 +6,6 @@ use crate::engine::machine::{Ask, StateMachine};
 use crate::server::inbox::Segment;
 use crate::server::requests::Reply;
 use copycat_protocol::access::TokenId;
-use copycat_storage::Entry;
 
 impl Driver {
     /// Answers a sequential query that does not have to wait. See
@@ -63,43 +62,6 @@ impl Driver {
         } else {
             tracing::warn!("server {id}: the disk of server {member} is full: {advice}");
         }
-    }
-
-    /// Returns up to `limit` entries from `from` on, without those that compaction has dropped, up
-    /// to `bytes` in total, but at least one.
-    pub(super) fn entries(
-        &self,
-        from: u64,
-        limit: usize,
-        bytes: usize,
-    ) -> Result<Vec<Entry>, String> {
-        let storage = self.engine.storage();
-        let first = storage.next_entry(from);
-        let indexes = std::iter::successors(first, |index| storage.next_entry(index + 1));
-        self.read(indexes.take(limit), bytes)
-    }
-
-    /// Returns the entries with these indexes, up to `bytes` in total, but at least one.
-    pub(super) fn pick(&self, indexes: &[u64], bytes: usize) -> Result<Vec<Entry>, String> {
-        let entries = self.read(indexes.iter().copied(), bytes)?;
-        if let Some((first, last)) = entries.first().zip(entries.last()) {
-            self.engine.storage().release_memory_between(first.index, last.index);
-        }
-        Ok(entries)
-    }
-
-    fn read(&self, indexes: impl Iterator<Item = u64>, bytes: usize) -> Result<Vec<Entry>, String> {
-        let (mut found, mut sum) = (Vec::new(), 0);
-        for index in indexes {
-            let entry = self.engine.storage().get(index).map_err(|e| e.to_string())?;
-            let entry = entry.ok_or_else(|| format!("entry {index} is not in the log"))?;
-            sum += entry.data.len();
-            if sum > bytes && !found.is_empty() {
-                break;
-            }
-            found.push(entry.to_owned());
-        }
-        Ok(found)
     }
 
     pub(super) fn segments(&self) -> Vec<Segment> {

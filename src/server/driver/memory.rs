@@ -17,8 +17,9 @@ pub(super) fn bound_connections(engine: &Engine<AnyDisk>, memory: Option<u64>, m
     if let (Some(memory), Some(sessions), Some(figures)) =
         (memory, engine.sessions(), engine.figures())
     {
-        let is_data =
-            |name| matches!(name, "memory_bytes" | "history_bytes" | "history_archive_bytes");
+        let is_data = |name| {
+            matches!(name, "memory_bytes" | "history_memory_bytes" | "history_archive_bytes")
+        };
         let data = figures.iter().filter(|it| is_data(it.0));
         let watches = meter.usage(Limit::EtcdWatchBytes).map_or(0, |it| it.used);
         let bytes = for_connections(memory, data.map(|it| it.1).sum(), sessions.memory() + watches);

@@ -15,6 +15,7 @@ mod memory;
 mod monitoring;
 mod outputs;
 mod pauses;
+mod reading;
 mod reports;
 mod requests;
 pub(super) mod settings;
@@ -25,12 +26,13 @@ use super::disk::flusher::Flusher;
 use super::disk::maintenance::Maintenance;
 use super::disk::worker::Worker;
 use super::gate::Gate;
-use super::inbox::{Arriving, Event, Inspector};
+use super::inbox::{Arriving, Event, Inbox, Inspector};
 use super::memory::MemoryLimit;
 use super::monitor::feed::Feeds;
 use super::monitor::view::{View, Views};
 use super::monitor::votes::Ballot;
 use super::monitor::watchdog::Watchdog;
+use super::peer::frame::Frame;
 use super::peer::greeting::{Refused, Rejection};
 use super::peer::{Door, Links};
 use super::requests::{Reply, ReplyTo};
@@ -88,6 +90,7 @@ impl Stopped {
 
 /// The components that a driver is connected to.
 pub(crate) struct Wiring {
+    pub(crate) inbox: Inbox,
     pub(crate) flusher: Flusher,
     pub(crate) worker: Worker,
     /// The thread for the entries that the engine lends.
@@ -199,6 +202,7 @@ enum Turn {
 pub(crate) struct Driver {
     engine: Engine<AnyDisk>,
     id: ServerId,
+    inbox: Inbox,
     flusher: Flusher,
     worker: Worker,
     machine: MachineThread,
@@ -249,6 +253,8 @@ struct Progress {
     /// That limit in bytes.
     memory: Option<u64>,
     reported: reports::Reported,
+    /// The time at which the progress of a snapshot from a peer is next logged.
+    fetching_at: Option<Duration>,
     due: Due,
     feeding: changes::Pace,
     rest: Rest,
@@ -263,6 +269,7 @@ impl Driver {
         first_request: RequestId,
     ) -> Self {
         let Wiring {
+            inbox,
             flusher,
             worker,
             machine,
@@ -285,6 +292,7 @@ impl Driver {
         Self {
             engine,
             id,
+            inbox,
             flusher,
             worker,
             machine,
@@ -346,9 +354,11 @@ impl Driver {
             self.worker.start(work);
         }
         self.report_disk(now.monotonic);
+        self.report_fetching(now.monotonic);
         self.maintenance.look(&self.engine);
         self.route(now)?;
         more |= self.serve(now)?;
+        self.start_reads(now);
         self.publish(now)?;
         if self.has_left_office(now) {
             return Ok(Turn::End);
@@ -397,7 +407,16 @@ impl Driver {
                 self.record_worked(now.monotonic, &worked);
                 Input::Worked(worked)
             }
-            Event::Worked(Err(panic)) => resume_unwind(panic),
+            Event::Worked(Err(panic)) | Event::Read(Err(panic)) => resume_unwind(panic),
+            Event::Read(Ok(done)) => return Ok(self.engine.has_read(now, done)?),
+            Event::Mend(copy) => {
+                self.engine.mend(copy.borrow());
+                return Ok(());
+            }
+            Event::Copied { to, id, answer } => {
+                self.links.send(to, Frame::Answer { id, answer });
+                return Ok(());
+            }
             Event::Applied => {
                 if let Some(job) = self.machine.done() {
                     self.engine.take_back(job)?;
@@ -499,8 +518,7 @@ impl Driver {
                 return Ok(());
             }
             Event::Entries { from, limit, bytes, reply } => {
-                // The caller may have left.
-                let _ = reply.try_send(self.entries(from, limit, bytes));
+                self.send_entries((from, limit, bytes), reply);
                 return Ok(());
             }
             Event::InspectState(inspector)
@@ -530,11 +548,8 @@ impl Driver {
                 return Ok(());
             }
             Event::Backup { reply } => {
-                let _ = reply.try_send(self.engine.storage_mut().stream());
-                return Ok(());
-            }
-            Event::Pick { indexes, bytes, reply } => {
-                let _ = reply.try_send(self.pick(&indexes, bytes));
+                let log = self.engine.committed_entries();
+                let _ = reply.try_send(self.engine.storage_mut().stream().zip(log));
                 return Ok(());
             }
             Event::Refused { peer, refused } => return self.refused(now, peer, refused),

@@ -192,12 +192,13 @@ impl Driver {
     }
 
     /// Answers a question of another server.
-    pub(super) fn answer(&self, from: ServerId, id: RequestId, question: Question) {
+    pub(super) fn answer(&mut self, from: ServerId, id: RequestId, question: Question) {
         let monitor = &self.door.monitor;
         let answer = match question {
             Question::Report => monitor.report(),
             Question::Traffic => encode(&monitor.meter.samples.traffic()),
             Question::Followers(index) => encode(&monitor.timeline.followers(index)),
+            Question::Entry(index) => return self.send_copy(from, id, index),
             Question::Traced { trace, index, is_asked } => {
                 let trace_id = format!("{trace:032x}");
                 let line = format_args!("server {}: served a request of server {from}", self.id);

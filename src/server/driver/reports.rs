@@ -1,4 +1,4 @@
-//! The reports of this server's disk.
+//! The reports of this server's disk, and of a snapshot that it fetches.
 
 use super::Driver;
 use crate::server::peer::frame::Frame;
@@ -19,6 +19,22 @@ pub(super) struct Reported {
 }
 
 impl Driver {
+    /// Logs the progress of a snapshot that takes long to fetch.
+    pub(super) fn report_fetching(&mut self, now: Duration) {
+        let Some((from, info, bytes, entries)) = self.engine.fetching() else {
+            self.state.fetching_at = None;
+            return;
+        };
+        if now >= *self.state.fetching_at.get_or_insert(now + REPEAT) {
+            self.state.fetching_at = Some(now + REPEAT);
+            let (id, percent, all) = (self.id, bytes * 100 / info.size, info.references);
+            tracing::info!(
+                "server {id}: fetching the state of server {from}: {percent}% of its snapshot, \
+                 and {entries} of {all} values"
+            );
+        }
+    }
+
     /// Publishes this server's report, and sends it to all members if that is due.
     pub(super) fn report_disk(&mut self, now: Duration) {
         let (last, monitor) = (&mut self.state.reported, &self.door.monitor);

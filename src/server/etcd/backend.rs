@@ -4,6 +4,7 @@ use super::describe::{describe_command, describe_query};
 use super::reads::Shared;
 use super::{EtcdBackend, watches};
 use crate::engine::MemberType;
+use crate::engine::machine::values;
 use crate::server::clock;
 use crate::server::http::ServerBackend;
 use crate::server::requests::Request;
@@ -137,7 +138,10 @@ impl Backend for EtcdBackend {
         };
         let large = Box::pin(self.read_large(query, reply.with(()), read.timeout, COPIED));
         let (etcd::Reply { revision, result }, reply) = large.await?.split();
-        Ok(reply.with(etcd::Reply { revision, result: result.map(etcd::Found::copied) }))
+        let copy = move || values::waiting(|| result.map(etcd::Found::copied));
+        let result =
+            copycat_runtime::read_disk(true, copy).await.map_err(|_| super::reads::UNREAD)?;
+        Ok(reply.with(etcd::Reply { revision, result }))
     }
 
     async fn read(&self, query: etcd::Query, read: Read) -> Result<Shared, Refusal> {

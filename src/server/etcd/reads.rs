@@ -2,9 +2,10 @@
 
 use super::EtcdBackend;
 use crate::engine::MemberType;
-use crate::engine::machine::Executor;
+use crate::engine::machine::{Executor, values};
 use crate::server::port::Typed;
-use crate::store::Store;
+use crate::store::{EtcdView, Store};
+use async_lock::SemaphoreGuardArc;
 use copycat_extension::etcd::{Error, Found, Operation};
 use copycat_extension::{Answer, Query, etcd};
 use copycat_protocol::{Consistency, Read, Refusal, Reply};
@@ -15,6 +16,9 @@ use std::time::Duration;
 pub(super) const COPIES: usize = 2;
 /// The pause before the next attempt to read the keys of a server that lags.
 const RETRY: Duration = Duration::from_millis(20);
+
+/// The refusal for a value that is damaged or was dropped. Clients try again, as after a timeout.
+pub(super) const UNREAD: Refusal = Refusal::Timeout { maybe_applied: false };
 
 pub(super) type Shared = Reply<etcd::Reply<Found>>;
 
@@ -92,6 +96,21 @@ impl EtcdBackend {
             .map_err(|_| Refusal::Timeout { maybe_applied: false })?
     }
 
+    /// Answers a query on another thread.
+    async fn read_view(
+        view: EtcdView,
+        (query, room): (etcd::Query, u64),
+        permit: SemaphoreGuardArc,
+    ) -> Result<etcd::Reply<Found>, Refusal> {
+        let reads_log = view.compares_values(&query);
+        let read = move || (values::waiting(|| view.read(&query, room)), permit).0;
+        let found = match reads_log {
+            true => runtime::read_disk(true, read).await,
+            false => runtime::compute(read).await,
+        };
+        found.map_err(|_| UNREAD)
+    }
+
     /// Reads at most `room` bytes from a local state that is as new as one that was `seen`.
     /// Returns `None` if it has no such state at the moment.
     async fn read_here(
@@ -123,7 +142,7 @@ impl EtcdBackend {
                         permit = Some(self.server.copies.acquire_arc().await);
                         continue;
                     };
-                    runtime::compute(move || (view.read(&query, room), permit).0).await
+                    Self::read_view(view, (query, room), permit).await?
                 }
             };
             return Ok(Some(Reply { index, ..seen.with(output) }));

@@ -73,7 +73,8 @@ impl copycat_etcd::Subscriber for Subscriber {
         let span = range.span();
         let read =
             move |window: &Window, room| window.events((&span, prev_kv), indexes, (bytes, room));
-        match self.port.changes.read(indexes.0, |it, _| read(it, LARGE).map_err(|_| it.clone()))? {
+        let small = |it: &Window, _| read(it, LARGE).map_err(|_| Box::new(it.clone()));
+        match self.port.changes.read(indexes.0, small)? {
             Ok(found) => Some(found),
             Err(window) => runtime::compute(move || read(&window, u64::MAX)).await.ok(),
         }

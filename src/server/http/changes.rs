@@ -2,6 +2,7 @@
 
 use super::keys::StoreKeys;
 use crate::server::clock;
+use crate::server::values::with_values;
 use crate::store::{Answer, Changes, Follow, Query};
 use copycat_http::{Consistency, Read, Refusal, Reply};
 use copycat_protocol::access::{Rights, Space};
@@ -73,10 +74,11 @@ impl StoreKeys {
             Box::pin(self.page(&Follow { after: None, ..follow.clone() }, read)).await?;
         }
         loop {
-            let reply = match is_connected.then(|| self.recent_page(&follow, read)).flatten() {
-                Some(reply) => reply,
-                // Boxed, so that a waiting request does not keep the memory of a query.
-                None => Box::pin(self.page_of_either(&follow, read)).await?,
+            let recent = || is_connected.then(|| self.recent_page(&follow, read)).flatten();
+            // Boxed, so that a waiting request does not keep the memory of a query.
+            let reply = match Box::pin(with_values(recent)).await {
+                Ok(Some(reply)) => reply,
+                _ => Box::pin(self.page_of_either(&follow, read)).await?,
             };
             let through = match &reply.output {
                 Changes::Page { changes, through } if changes.is_empty() => *through,

@@ -3,9 +3,12 @@
 use super::keys::StoreKeys;
 use crate::engine::MemberType;
 use crate::engine::machine::Executor;
+use crate::engine::machine::values::{Unread, if_cached};
 use crate::server::port::Typed;
+use crate::server::values::with_values;
 use crate::store::{RangeView, Store};
 use async_channel::Sender;
+use async_trait::async_trait;
 use copycat_http::{Answer, KeyRange, KeyView, Read, Refusal, Scan};
 use copycat_protocol::access::Access;
 use copycat_protocol::internal::FolderSize;
@@ -30,14 +33,28 @@ struct Frozen {
     _in_use: Sender<()>,
 }
 
+impl Frozen {
+    fn page(&self, scan: Scan) -> Option<Result<Answer, Refusal>> {
+        let view = self.view.upgrade()?;
+        Some(self.port.with_rights(&self.access, |rights| view.scan(scan, rights)))
+    }
+}
+
+#[async_trait]
 impl KeyView for Frozen {
     fn index(&self) -> u64 {
         self.index
     }
 
     fn scan(&self, scan: Scan) -> Option<Result<Answer, Refusal>> {
-        let view = self.view.upgrade()?;
-        Some(self.port.with_rights(&self.access, |rights| view.scan(scan, rights)))
+        if_cached(|| self.page(scan))?
+    }
+
+    async fn read(&self, scan: Scan) -> Option<Result<Answer, Refusal>> {
+        match with_values(|| self.page(scan.clone())).await {
+            Err(Unread::Damaged(_)) => Some(Err(Refusal::Internal)),
+            page => page.ok()?,
+        }
     }
 
     fn largest(&self, limit: usize) -> Option<Result<Vec<FolderSize>, Refusal>> {

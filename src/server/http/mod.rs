@@ -61,7 +61,7 @@ pub(super) struct ServerBackend {
     has_store: bool,
     /// The recorder's latest sample as JSON, which is part of this server's report.
     sample: Arc<Mutex<String>>,
-    /// Lets one backup at a time read entries, which no budget counts until they are sent.
+    /// Lets one backup at a time cut the history out of its snapshot.
     picking: Arc<async_lock::Mutex<()>>,
     /// Decodes a published event.
     event: fn(&[u8]) -> Option<Told<Published>>,

@@ -5,13 +5,13 @@ use crate::backup::{Encoder, lean::Lean};
 use crate::engine::Consistency;
 use crate::engine::machine::Ask;
 use crate::server::inbox::{ChoreRefusal, Event};
-use crate::server::port::{Port, Read};
+use crate::server::port::Read;
+use copycat_extension::etcd::REPAIR;
 use copycat_http::{Backup, Compaction, Refusal, SnapshotTaken};
 use copycat_protocol::access::ClusterRight;
 use copycat_runtime as runtime;
-use copycat_storage::{Entry, MappedFile, SnapshotStream};
+use copycat_storage::{Entry, LogReader, MappedFile, SnapshotStream, Unread};
 use futures_lite::{StreamExt, stream};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The usual number of snapshot or entry bytes in one piece of a backup. A larger entry gets a
@@ -19,8 +19,6 @@ use std::time::{Duration, Instant};
 const PIECE: usize = 256 * 1024;
 /// The maximum number of entries in one piece of a backup.
 const ENTRIES: usize = 1024;
-/// The timeout for reading entries, which has to wait while the driver is busy.
-const PATIENCE: Duration = Duration::from_secs(10);
 /// The time for which a snapshot waits for the leader, and then for the entries that it lacks.
 const CATCH_UP: Duration = Duration::from_secs(1);
 
@@ -94,7 +92,7 @@ impl ServerBackend {
 
     pub(super) async fn back_up(&self, timeout: Duration) -> Result<Option<Backup>, Refusal> {
         let stream = self.port.hear(timeout, |reply| Event::Backup { reply }).await?;
-        let Some(stream) = stream else { return Ok(None) };
+        let Some((stream, log)) = stream else { return Ok(None) };
         let (whole, has_keys) = (stream.clone(), self.has_store);
         // One at a time, because it takes a core.
         let turn = self.picking.lock().await;
@@ -103,8 +101,7 @@ impl ServerBackend {
         let lean = lean.map_err(|e| broken(&e))?;
         let info = lean.info;
         let (encoder, first) = Encoder::begin(&info);
-        let (port, picking) = (self.port.clone(), self.picking.clone());
-        let job = Job { port, picking, stream, lean, encoder, place: 0 };
+        let job = Job { log, stream, lean, encoder, place: 0 };
         let pieces = stream::unfold(Some(job), |job| async move {
             let job = job?;
             Some(match job.piece().await {
@@ -119,8 +116,7 @@ impl ServerBackend {
 
 /// A backup in progress. While it exists, the log keeps the entries that it needs.
 struct Job {
-    port: Arc<Port>,
-    picking: Arc<async_lock::Mutex<()>>,
+    log: LogReader,
     stream: SnapshotStream<MappedFile>,
     encoder: Encoder,
     lean: Lean,
@@ -141,22 +137,36 @@ impl Job {
         if !chunk.is_empty() {
             return Ok((self.encoder.snapshot(&chunk), Some(self)));
         }
-        let _turn = self.picking.lock_arc().await;
-        let rest = (self.place..).map_while(|p| Some((p, self.stream.reference(p)?.index)));
-        let (places, indexes): (Vec<_>, Vec<_>) =
-            rest.filter(|&(_, index)| self.lean.needs(index)).take(ENTRIES).unzip();
-        if indexes.is_empty() {
-            return Ok((self.encoder.end(), None));
+        let mut pauses = REPAIR;
+        loop {
+            let entries;
+            (entries, self) = runtime::read_disk(true, move || (self.entries(), self)).await;
+            match entries? {
+                Ok(piece) if piece.is_empty() => return Ok((self.encoder.end(), None)),
+                Ok(piece) => return Ok((piece, Some(self))),
+                Err(why) => runtime::sleep(pauses.next().ok_or_else(|| broken(&why))?).await,
+            }
         }
-        let entries =
-            self.port.hear(PATIENCE, |reply| Event::Pick { indexes, bytes: PIECE, reply }).await;
-        let entries = entries?.map_err(|why| broken(&why))?;
-        let mut piece = Vec::new();
-        for (entry, place) in entries.iter().zip(places) {
-            self.place = place;
-            piece.extend_from_slice(&self.encoded(entry)?);
+    }
+
+    /// Encodes the next entries, or returns why the first of them is not read. Blocks.
+    fn entries(&mut self) -> Result<Result<Vec<u8>, Unread>, Refusal> {
+        let (mut piece, mut count) = (Vec::new(), 0);
+        while piece.len() < PIECE
+            && count < ENTRIES
+            && let Some(reference) = self.stream.reference(self.place)
+        {
+            if self.lean.needs(reference.index) {
+                match self.log.entry(reference.index, true) {
+                    Ok(entry) => piece.extend(self.encoded(&entry)?),
+                    Err(why) if count == 0 => return Ok(Err(why)),
+                    Err(_) => break,
+                }
+                count += 1;
+            }
+            self.place += 1;
         }
-        Ok((piece, Some(self)))
+        Ok(Ok(piece))
     }
 
     /// Encodes the next entry. Returns an error if it is not the one that the snapshot refers to.
@@ -169,7 +179,6 @@ impl Job {
                 entry.index
             )));
         }
-        self.place += 1;
         Ok(self.encoder.entry(found))
     }
 }

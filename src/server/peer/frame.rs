@@ -84,6 +84,8 @@ pub(crate) enum Question {
     Traced { trace: u128, index: Index, is_asked: bool },
     /// Requests the server's recent [`Traffic`](copycat_protocol::internal::Traffic).
     Traffic,
+    /// Requests a committed entry, to repair the sender's damaged copy.
+    Entry(Index),
 }
 
 impl Frame {
@@ -92,7 +94,9 @@ impl Frame {
     pub(crate) fn is_known_to(&self, version: u16) -> bool {
         match self {
             Self::Consensus(_) | Self::Request { .. } | Self::Reply { .. } | Self::Ping => true,
-            Self::Question { question: Question::Traffic, .. } => version >= 11,
+            Self::Question { question: Question::Traffic | Question::Entry(_), .. } => {
+                version >= 11
+            }
             Self::Question { .. } | Self::Answer { .. } | Self::Stages { .. } => version >= 7,
             Self::Last => version >= 7,
             Self::Memory(_) | Self::EtcdUrl(_) | Self::BackupNote(_) => version >= 9,

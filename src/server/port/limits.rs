@@ -2,16 +2,19 @@
 
 use super::Port;
 use crate::clock;
-use crate::engine::MemberType;
 use crate::engine::machine::{Ask, Executor, Outcome, StateMachine};
+use crate::engine::{Engine, MemberType};
 use crate::server::inbox::{Event, Inspector};
 use crate::server::memory;
 use crate::store::Store;
 use async_channel::Sender;
-use copycat_extension::{Answer, Query, decode, encode, quotas::share_of};
+use copycat_extension::quotas::{disk_share_of, share_of};
+use copycat_extension::{Answer, Query, decode, encode};
 use copycat_protocol::access::MEMBER;
+use copycat_protocol::internal::Feature;
 use copycat_protocol::limits::{Limit, Usage};
 use copycat_runtime as runtime;
+use copycat_storage::AnyDisk;
 use std::sync::PoisonError;
 use std::time::Duration;
 
@@ -38,6 +41,14 @@ fn of_store(
         all.extend(passive.map(|own| Limit::PassiveMemory.at(quotas.memory.used, share_of(own))));
     }
     all
+}
+
+/// Returns the usage of the disk quota, if that is in force.
+fn on_disk(store: &Executor<Store>, engine: &Engine<AnyDisk>) -> Option<Usage> {
+    let (room, level) = (engine.capacity()?, engine.configuration().feature_level.used);
+    let most =
+        disk_share_of(room.disk.filter(|_| Feature::LoggedValues.is_in(level))?, room.memory);
+    Some(Limit::DataDisk.at(store.machine().disk_bytes(), most))
 }
 
 impl Port {
@@ -72,6 +83,8 @@ impl Port {
                 let store = engine.executor::<Store>();
                 let quotas = store
                     .map(|store| of_store(store, engine.least_memory(), engine.passive_memory()));
+                let disk = store.and_then(|store| on_disk(store, engine));
+                let quotas = quotas.into_iter().flatten().chain(disk);
                 let watches = store.map(|store| store.machine().watch_limit());
                 drop(reply.try_send((engine.session_limits(), quotas, watches)));
             })))
@@ -79,7 +92,7 @@ impl Port {
         let (of_sessions, quotas, watches) = self.hear(PATIENCE, event).await.ok()?;
         let walk = move || {
             let mut all = of_sessions?();
-            all.extend(quotas.into_iter().flatten().chain(watches.map(|walk| walk())));
+            all.extend(quotas.chain(watches.map(|walk| walk())));
             Some(all)
         };
         if sessions < MANY { walk() } else { runtime::compute(walk).await }

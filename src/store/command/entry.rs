@@ -7,10 +7,15 @@ use crate::etcd::PlainPut;
 use crate::keys::puts::{self, Guard, Put};
 use crate::quotas::growth::{Odds, Plan};
 use crate::subject::{Reply, Turn};
+use crate::values::incoming::Incoming;
 use crate::{Condition, Context, Event, Output, SessionId, Store};
-use copycat_engine::machine::{Decoded, GREAT_EFFORT, Principal, encode_operation};
+use copycat_engine::machine::values::LOGGED;
+use copycat_engine::machine::{
+    Capacity, Commit, Decoded, GREAT_EFFORT, Principal, encode_operation,
+};
 use copycat_extension::locks::NewSession;
-use copycat_extension::quotas::{Exceeded, share_of};
+use copycat_extension::quotas::{Exceeded, Limit, disk_share_of, share_of};
+use copycat_extension::values::Command::{Adopt, Move};
 use copycat_extension::{etcd, is_extended, waits::Ticket};
 use copycat_protocol::internal::Feature;
 use copycat_protocol::{access::AccessError, audit::Subjects, limited};
@@ -108,11 +113,7 @@ impl<'a> Entry<'a> {
         memory: Option<u64>,
         level: u32,
     ) -> Result<(), Exceeded> {
-        let puts = if let Self::Released(command) = self { puts::puts(command) } else { 0 };
-        let (command, mut plan) = (self.command(), Plan::new(store, index, puts));
-        if !command.subject().frees() {
-            command.subject().grow(&mut plan, Odds::Alone);
-        }
+        let plan = self.plan(store, index);
         plan.check(memory).or_else(|why| {
             match Feature::LeaseReserve.is_in(level) && plan.fits_reserve(&why) {
                 true => Ok(()),
@@ -121,13 +122,43 @@ impl<'a> Entry<'a> {
         })
     }
 
-    /// Applies the command, or declines it if it would exceed a quota.
+    fn plan<'s>(&'s self, store: &'s Store, index: Option<u64>) -> Plan<'s> {
+        let puts = if let Self::Released(command) = self { puts::puts(command) } else { 0 };
+        let (command, mut plan) = (self.command(), Plan::new(store, index, puts));
+        if !command.subject().frees() {
+            command.subject().grow(&mut plan, Odds::Alone);
+        }
+        plan
+    }
+
+    /// Visits the value of each put, in the order of their numbers.
+    pub(crate) fn each_value(&self, visit: &mut dyn FnMut(&[u8])) {
+        match self {
+            Self::Put((_, put, _)) | Self::Rewrite((_, put, _)) => visit(put.value),
+            Self::EtcdPut(put) => visit(put.value),
+            Self::Released(command) => puts::each_value(command, visit),
+            Self::Extended(Extended::Etcd(etcd::Command::Kv(operation))) => {
+                crate::etcd::each_put(operation, |put| visit(&put.value));
+            }
+            Self::Extended(Extended::Values(Move { value, .. } | Adopt { value, .. })) => {
+                visit(value);
+            }
+            Self::Extended(_) | Self::Wait(..) | Self::Lock(..) => {}
+        }
+    }
+
+    /// Applies the command with these bytes, or declines it if it would exceed a quota.
     pub(crate) fn run(
         &self,
         store: &mut Store,
-        session: SessionId,
+        (session, bytes): (SessionId, &[u8]),
         context: &mut Context<Event>,
     ) -> Reply {
+        let mut incoming = Incoming::default();
+        if store.values.is_on && bytes.len() >= LOGGED {
+            self.each_value(&mut |value| incoming.add(bytes, value));
+        }
+        store.values.expect(incoming);
         let keeps_life = matches!(self, Self::Rewrite(_));
         let (index, mut turn) = (context.index(), Turn { session, keeps_life, ..Turn::default() });
         if let Err(why) = self.check(store, Some(index), store.quotas.memory, context.level()) {
@@ -188,8 +219,8 @@ impl Decoded<Store> for Entry<'_> {
         self.command().subject().authorize(store, caller)
     }
 
-    fn apply(&self, store: &mut Store, session: SessionId, to: &mut Context<Event>) -> Vec<u8> {
-        match self.run(store, session, to) {
+    fn apply(&self, store: &mut Store, commit: Commit<&[u8]>, to: &mut Context<Event>) -> Vec<u8> {
+        match self.run(store, (commit.session, commit.operation), to) {
             Reply::Released(output) => encode_operation(&output),
             Reply::Extended(output) => copycat_extension::encode(&output),
         }
@@ -206,6 +237,30 @@ impl Store {
         let alone = entry.command().subject().cost(self);
         let Entry::Released(command) = entry else { return alone };
         Interplay::default().after(&command).effort(alone)
+    }
+
+    /// Checks that the large values of an encoded command fit on the disks. Only a leader does.
+    /// The memory quota bounds all other data.
+    pub(crate) fn check_disk(&self, command: &[u8], room: Capacity) -> Result<(), Exceeded> {
+        let Some(disk) = room.disk.filter(|_| self.values.is_on && command.len() >= LOGGED) else {
+            return Ok(());
+        };
+        let (most, used) = (disk_share_of(disk, room.memory), self.disk_bytes());
+        let Some(entry) =
+            (used + command.len() as u64 > most).then(|| Entry::new(command)).flatten()
+        else {
+            return Ok(());
+        };
+        let mut growth = 0;
+        entry.each_value(&mut |it| growth += if it.len() >= LOGGED { it.len() as u64 } else { 0 });
+        // A costly operation of the etcd API has no plan.
+        if !is_extended(command) || entry.command().subject().cost(self) <= GREAT_EFFORT {
+            growth = growth.min(entry.plan(self, None).grown_bytes());
+        }
+        match growth > 0 && used + growth > most {
+            true => Err(Exceeded { limit: Limit::Disk, most, used }),
+            false => Ok(()),
+        }
     }
 
     /// Checks an encoded command on the leader, if it may exceed the memory of the smallest voter.

@@ -11,7 +11,7 @@ use crate::locks::{Wish, command::Command as Locks};
 use crate::quotas::command::Command as Quotas;
 use crate::watches::command::Command as Watches;
 use crate::{KeyRange, subject::Subject};
-use copycat_extension::{Command as Extended, history, waits::Ticket};
+use copycat_extension::{Command as Extended, history, values, waits::Ticket};
 use group::Group;
 
 /// A command, which borrows its keys and values from its decoded entry.
@@ -21,6 +21,7 @@ pub(crate) enum Command<'a> {
     Locks(Locks<'a>),
     Watches(Watches<'a>),
     History(&'a history::Command),
+    Values(&'a values::Command),
     Quotas(Quotas<'a>),
     Etcd(Etcd<'a>),
     Group(Group<'a>),
@@ -34,6 +35,7 @@ impl<'a> Command<'a> {
             Self::Locks(it) => it,
             Self::Watches(it) => it,
             Self::History(it) => *it,
+            Self::Values(it) => *it,
             Self::Quotas(it) => it,
             Self::Etcd(it) => it,
             Self::Group(it) => it,
@@ -121,6 +123,7 @@ impl<'a> Command<'a> {
                 Self::Locks(Locks::EndWait(lock, *session, *ticket))
             }
             Extended::EndOrphans(host) => Self::Locks(Locks::EndOrphans(*host)),
+            Extended::Values(command) => Self::Values(command),
             Extended::History(command) => Self::History(command),
             Extended::Etcd(command) => Self::Etcd(Etcd::Other(command)),
         }

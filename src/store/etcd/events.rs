@@ -1,10 +1,11 @@
 //! Pages of events for watches.
 
-use super::{FRAMING, row};
+use super::{FRAMING, read_rows, row};
 use crate::history::log::Log;
+use crate::values::reader::Reader;
 use crate::{Record, Store};
 use copycat_engine::Index;
-use copycat_extension::etcd::{Error, Found, Row, Rows};
+use copycat_extension::etcd::{Error, Found, Lacking, Row, Rows, Unread};
 use copycat_protocol::ranges::Span;
 use std::collections::BTreeMap;
 
@@ -24,10 +25,15 @@ struct Net {
 struct Events {
     all: Vec<Net>,
     bytes: u64,
+    /// The reader of the values that the records lack, if any do.
+    values: Option<Reader>,
 }
 
 impl Events {
-    fn push(&mut self, net: Net) {
+    fn push(&mut self, net: Net, values: &Reader) {
+        if net.previous.iter().chain([&net.record]).any(|record| record.resident().is_none()) {
+            self.values.get_or_insert_with(|| values.pinned());
+        }
         let own = if net.is_delete { net.record.key().len() as u64 } else { net.record.bytes() };
         self.bytes += 2 * FRAMING + own + net.previous.as_ref().map_or(0, Record::bytes);
         self.all.push(net);
@@ -59,6 +65,21 @@ impl Rows for Events {
 
     fn bytes(&self) -> usize {
         usize::try_from(self.bytes).unwrap_or(usize::MAX)
+    }
+
+    fn lacks_values(&self) -> bool {
+        self.values.is_some()
+    }
+
+    fn lacking(&self, at: usize) -> Lacking {
+        let Net { record, is_delete, previous, .. } = &self.all[at];
+        let lacking = |it: Option<&Record>| Some(self.values.as_ref()?.lacking(it?));
+        [(!is_delete).then_some(record), previous.as_ref()]
+            .map(|it| lacking(it).unwrap_or_default())
+    }
+
+    fn read(&self, rows: std::ops::Range<usize>, waits: bool) -> Result<Vec<Lacking>, Unread> {
+        read_rows(self, rows, waits)
     }
 
     fn is_shared(&self) -> bool {
@@ -97,7 +118,7 @@ fn join(log: &Log, changes: impl Iterator<Item = usize>, most: u64) -> Option<Ve
 }
 
 /// Reads whole revisions.
-pub(crate) fn page(log: &Log, wanted: &Wanted<'_>) -> Result<Found, Error> {
+pub(crate) fn page(log: &Log, values: &Reader, wanted: &Wanted<'_>) -> Result<Found, Error> {
     let &Wanted { span, after, last, prev_kv_after, bytes, room } = wanted;
     let among = log.position_after(after)..log.position_after(last);
     let mut rest = log.candidates(span, among, false).peekable();
@@ -116,7 +137,7 @@ pub(crate) fn page(log: &Log, wanted: &Wanted<'_>) -> Result<Found, Error> {
             let has_previous =
                 revision > prev_kv_after && (is_delete || record.meta().created_index != revision);
             let previous = first.before.as_ref().filter(|_| has_previous).cloned();
-            events.push(Net { revision, record: record.clone(), is_delete, previous });
+            events.push(Net { revision, record: record.clone(), is_delete, previous }, values);
         }
         if joined.is_none() || events.bytes > room {
             events.all.truncate(before.0);
@@ -173,7 +194,10 @@ impl Store {
         let mut events = Events::default();
         for (key, put) in all {
             let record = put.cloned().unwrap_or_else(|| Record::bare(key, &[]));
-            events.push(Net { revision, record, is_delete: put.is_none(), previous: None });
+            events.push(
+                Net { revision, record, is_delete: put.is_none(), previous: None },
+                self.values.reader(),
+            );
         }
         events
     }
@@ -207,6 +231,10 @@ impl Store {
             true => revisions.compacted.filter(|&at| at == after + 1).unwrap_or(0),
             false => Index::MAX,
         };
-        page(&self.history.kept, &Wanted { span, after, last, prev_kv_after, bytes, room })
+        page(
+            &self.history.kept,
+            self.values.reader(),
+            &Wanted { span, after, last, prev_kv_after, bytes, room },
+        )
     }
 }

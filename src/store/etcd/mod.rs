@@ -10,19 +10,25 @@ mod plan;
 mod puts;
 mod ranges;
 mod rights;
+mod sorting;
 mod writes;
 
 pub(crate) use alarms::Alarms;
 pub(crate) use leases::Leases;
 pub(crate) use puts::{PUT, each_put, load, operation_in};
+pub(crate) use ranges::{is_backwards, reads_all, select};
 pub(crate) use writes::PlainPut;
 
 use crate::{Context, Event, Record, Store};
+use copycat_engine::machine::values::{self, Lack, Reading};
 use copycat_engine::machine::{GREAT_EFFORT, QueryContext};
-use copycat_extension::etcd::{Error, Found, Operation, Query, Reply, Response, Row};
+use copycat_extension::etcd::{
+    Error, Found, Lacking, Operation, Query, Reply, Response, Row, Rows, SortTarget, Target, Unread,
+};
 use copycat_extension::quotas::Exceeded;
 use copycat_protocol::access::{AccessError, Rights};
 use plan::Plan;
+use std::ops::Range;
 
 /// The maximum size of a response in bytes, so that it fits into a message between servers. It
 /// decides outcomes, so a change needs a new feature level.
@@ -39,14 +45,26 @@ fn decline(why: &Exceeded, context: &mut Context<Event>) -> Response {
 }
 
 fn row(record: &Record, has_value: bool) -> Row<'_> {
-    let meta = record.meta();
+    let (meta, value) = (record.meta(), if has_value { record.resident() } else { Some(&[][..]) });
     Row {
         key: record.key(),
         create_revision: meta.created_index.cast_signed(),
         mod_revision: meta.version.cast_signed(),
         version: meta.rewrites.cast_signed() + 1,
-        value: if has_value { record.value() } else { &[] },
+        value: value.unwrap_or_default(),
+        unread: if value.is_none() { record.value_len() } else { 0 },
         lease: leases::shown(&meta),
+    }
+}
+
+/// Implements [`Rows::read`].
+fn read_rows(all: &impl Rows, rows: Range<usize>, waits: bool) -> Result<Vec<Lacking>, Unread> {
+    let reading = if waits { Reading::Waiting } else { Reading::Cached(None) };
+    match values::attempt(reading, || rows.map(|at| all.lacking(at)).collect()) {
+        (lacking, None) => Ok(lacking),
+        (_, Some(Lack::Cold(_))) => Err(Unread::Cold),
+        (_, Some(Lack::Failed(values::Unread::Damaged(_)))) => Err(Unread::Damaged),
+        (_, Some(Lack::Failed(_))) => Err(Unread::Gone),
     }
 }
 
@@ -55,7 +73,24 @@ fn row(record: &Record, has_value: bool) -> Row<'_> {
 pub struct EtcdView(Box<Store>);
 
 impl EtcdView {
-    /// Answers the query with at most `room` bytes.
+    /// Returns whether a query may have to read values in the log before it knows its keys.
+    #[must_use]
+    pub fn compares_values(&self, query: &Query) -> bool {
+        let (Query::Kv(whole), mut found) = (query, false) else { return false };
+        whole.visit(&mut |operation| {
+            found |= match operation {
+                Operation::Range(range) => range.sort_target == SortTarget::Value,
+                Operation::Txn { compare, .. } => {
+                    compare.iter().any(|it| matches!(it.target, Target::Value(_)))
+                }
+                Operation::Put(_) | Operation::Delete { .. } => false,
+            };
+        });
+        found && self.0.values.any_unread()
+    }
+
+    /// Answers the query with at most `room` bytes. If that compares values, it may read the log,
+    /// so the caller makes an [attempt](values::attempt).
     #[must_use]
     pub fn read(&self, query: &Query, room: u64) -> Reply<Found> {
         self.0.reply(self.0.read_keys(query, room).unwrap_or(Err(Error::ResponseTooLarge)))
@@ -78,7 +113,7 @@ impl Store {
         let is_short = |it: &Operation| self.of_etcd_operation(it) < GREAT_EFFORT;
         let of_events = matches!(query, Query::Events { .. });
         if (of_events || matches!(query, Query::Kv(operation) if is_short(operation)))
-            && let Some(result) = self.read_keys(query, READ_BYTES)
+            && let Some(Some(result)) = values::if_cached(|| self.read_keys(query, READ_BYTES))
             && !matches!(result, Err(Error::ResponseTooLarge))
         {
             return Ok(Ok(self.reply(result)));
@@ -88,6 +123,7 @@ impl Store {
             history: self.history.clone(),
             removed: if of_events { self.removed.clone() } else { Default::default() },
             is_extended: self.is_extended,
+            values: self.values.view(),
             ..Self::default()
         }))))
     }

@@ -15,7 +15,7 @@ impl Store {
     #[doc(hidden)]
     #[must_use]
     pub fn memory_of(row: Row<'_>) -> u64 {
-        Weight::new(row.key, row.value.len(), "").memory
+        Weight::new(row.key, row.value.len(), "").lean
     }
 
     /// Adds a new key with etcd's revisions to the state of a cluster that has not begun. If its
@@ -47,6 +47,7 @@ impl Store {
         let removed: Option<Vec<_>> =
             self.removed.since(last).map(|all| all.map(<[u8]>::to_vec).collect());
         let bytes = usize::try_from(self.sizes.weight.bytes).unwrap_or(usize::MAX);
+        let values = self.values.any_unread().then(|| self.values.reader().pinned());
         move || {
             let mut records: Vec<Record> = keys.iter().cloned().collect();
             records.sort_by_cached_key(Record::version);
@@ -65,7 +66,7 @@ impl Store {
             let mut deleted = deleted.unwrap_or_default();
             deleted.sort_unstable();
             deleted.dedup();
-            let keys = Box::new(Selected { records, has_values: true, bytes });
+            let keys = Box::new(Selected { records, has_values: true, bytes, values });
             Export { revision, keys, deleted, leases: leases.into_iter().collect() }
         }
     }

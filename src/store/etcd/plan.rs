@@ -53,14 +53,16 @@ pub(super) struct Plan<'s, 'a> {
 }
 
 impl<'s, 'a> Plan<'s, 'a> {
-    /// Plans the operation of the entry at an index. Its response may have `room` bytes.
+    /// Plans the operation of the entry at an index, or a query for 0. Its response may have `room`
+    /// bytes.
     pub(super) fn make(
         store: &'s Store,
         operation: &'a Operation,
         index: Index,
         room: u64,
     ) -> Result<(Outcome<List>, Vec<Write<'a>>), Error> {
-        let (reader, draft) = (Reader::new(store, room), Cow::Borrowed(&store.keys));
+        let reader = Reader::new(store, room, if index == 0 { room } else { u64::MAX });
+        let draft = Cow::Borrowed(&store.keys);
         let mut plan = Self { store, reader, index, writes: Vec::new(), draft, drafted: 0 };
         let step = plan.decide(operation, &mut 0)?;
         if let Step::Txn(..) = step {

@@ -1,11 +1,13 @@
 //! Ranges and comparisons, within the budget of their request.
 
-use super::{FRAMING, row};
+use super::{FRAMING, read_rows, row, sorting};
 use crate::keys::list::directed;
+use crate::values::reader::Reader as Values;
 use crate::{Keys as Tree, Record, Store};
 use copycat_engine::Index;
 use copycat_extension::etcd::{
-    Compare, Error, Keys, List, Range, Relation, Row, Rows, SortOrder, SortTarget, Target,
+    Compare, Error, Keys, Lacking, List, Range, Relation, Row, Rows, SortOrder, SortTarget, Target,
+    Unread,
 };
 use copycat_protocol::access::Visible;
 use std::cmp::Ordering;
@@ -23,6 +25,8 @@ pub(super) struct Selected {
     pub(super) records: Vec<Record>,
     pub(super) has_values: bool,
     pub(super) bytes: usize,
+    /// The reader of the values that the records lack, if any do.
+    pub(super) values: Option<Values>,
 }
 
 impl Rows for Selected {
@@ -38,13 +42,26 @@ impl Rows for Selected {
         self.bytes
     }
 
+    fn lacks_values(&self) -> bool {
+        self.values.is_some()
+    }
+
+    fn lacking(&self, at: usize) -> Lacking {
+        let value = self.values.as_ref().map(|values| values.lacking(&self.records[at]));
+        [value.unwrap_or_default(), Vec::new()]
+    }
+
+    fn read(&self, rows: std::ops::Range<usize>, waits: bool) -> Result<Vec<Lacking>, Unread> {
+        read_rows(self, rows, waits)
+    }
+
     fn is_shared(&self) -> bool {
         true
     }
 }
 
 /// Returns the records of some keys.
-pub(super) fn select<'a>(
+pub(crate) fn select<'a>(
     tree: &'a Tree,
     Keys { key, range_end }: &Keys,
 ) -> impl DoubleEndedIterator<Item = &'a Record> + use<'a> {
@@ -63,12 +80,12 @@ fn is_filtered(range: &Range) -> bool {
 
 /// Returns whether a range may read records beyond its limit. Given a sort target but no order and
 /// no filter, etcd sorts only the first `limit + 1` keys.
-pub(super) fn reads_all(range: &Range) -> bool {
+pub(crate) fn reads_all(range: &Range) -> bool {
     is_filtered(range)
         || range.sort_target != SortTarget::Key && range.sort_order != SortOrder::None
 }
 
-fn is_backwards(range: &Range) -> bool {
+pub(crate) fn is_backwards(range: &Range) -> bool {
     (range.sort_target, range.sort_order) == (SortTarget::Key, SortOrder::Descend)
 }
 
@@ -79,28 +96,36 @@ fn passes(range: &Range, record: &Record) -> bool {
         && is_within(create_revision, range.min_create_revision, range.max_create_revision)
 }
 
+/// A record with the rank of its value, if some of the values are in the log.
+type Ranked<'a> = (&'a Record, Option<usize>);
+
 /// Orders two records. Equal ones are in the order of their keys.
-fn order(range: &Range, a: &Record, b: &Record) -> Ordering {
-    let (x, y) = if range.sort_order == SortOrder::Descend { (b, a) } else { (a, b) };
+fn order(range: &Range, a: Ranked<'_>, b: Ranked<'_>) -> Ordering {
+    let ((x, of_x), (y, of_y)) =
+        if range.sort_order == SortOrder::Descend { (b, a) } else { (a, b) };
     let by_target = match range.sort_target {
         SortTarget::Key => x.key().cmp(y.key()),
         SortTarget::Version => x.meta().rewrites.cmp(&y.meta().rewrites),
         SortTarget::Create => x.meta().created_index.cmp(&y.meta().created_index),
         SortTarget::Mod => x.version().cmp(&y.version()),
-        SortTarget::Value => x.value().cmp(y.value()),
+        SortTarget::Value if of_x.is_some() => of_x.cmp(&of_y),
+        SortTarget::Value => x.resident().cmp(&y.resident()),
     };
-    by_target.then_with(|| a.key().cmp(b.key()))
+    by_target.then_with(|| a.0.key().cmp(b.0.key()))
 }
 
 /// Compares one key. A missing one has zero for all numbers, and fails any comparison of values.
-fn satisfies(compare: &Compare, record: Option<&Record>) -> bool {
+fn satisfies(compare: &Compare, record: Option<&Record>, values: &Values) -> bool {
     let found = record.map(|it| row(it, false)).unwrap_or_default();
     let ordering = match (&compare.target, record) {
         (Target::Version(version), _) => found.version.cmp(version),
         (Target::Create(revision), _) => found.create_revision.cmp(revision),
         (Target::Mod(revision), _) => found.mod_revision.cmp(revision),
         (Target::Lease(id), _) => found.lease.cmp(id),
-        (Target::Value(value), Some(record)) => record.value().cmp(value),
+        (Target::Value(value), Some(record)) => match compare.result {
+            Relation::Equal | Relation::NotEqual => values.equals(record, value).cmp(&true),
+            Relation::Greater | Relation::Less => values.value(record)[..].cmp(value),
+        },
         (Target::Value(_), None) => return false,
     };
     match compare.result {
@@ -117,11 +142,13 @@ pub(super) struct Reader<'a> {
     /// The bytes that are left for the response.
     room: u64,
     examined: u64,
+    /// The bytes of the log that may still be compared.
+    comparable: u64,
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(store: &'a Store, room: u64) -> Self {
-        Self { store, room, examined: 0 }
+    pub(super) fn new(store: &'a Store, room: u64, comparable: u64) -> Self {
+        Self { store, room, examined: 0, comparable }
     }
 
     fn examine(&mut self, count: u64) -> Result<(), Error> {
@@ -142,17 +169,32 @@ impl<'a> Reader<'a> {
         }
         let (records, bytes) = (all.iter().copied().cloned().collect(), before - self.room);
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-        Ok(Box::new(Selected { records, has_values: values, bytes }))
+        let lacks = values && self.store.values.any_unread();
+        let reader = lacks.then(|| self.store.values.reader().pinned());
+        Ok(Box::new(Selected { records, has_values: values, bytes, values: reader }))
+    }
+
+    /// Counts a value that is compared. Commands have no such bound, but a short read must leave
+    /// much of the log to a view.
+    fn compare(&mut self, record: &Record) -> Result<(), Error> {
+        let bytes = record.location().map_or(0, |at| at.length.into());
+        self.comparable = self.comparable.checked_sub(bytes).ok_or(Error::ResponseTooLarge)?;
+        Ok(())
     }
 
     /// Returns whether all comparisons hold in the state before the request.
     pub(super) fn holds(&mut self, all: &[Compare]) -> Result<bool, Error> {
         for compare in all {
-            let mut count = 0;
-            let records = select(&self.store.keys, &compare.keys);
-            let holds = records.inspect(|_| count += 1).all(|it| satisfies(compare, Some(it)));
+            let (mut count, mut holds, values) = (0, true, self.store.values.reader());
+            let mut records = select(&self.store.keys, &compare.keys);
+            while holds && let Some(record) = records.next() {
+                if let Target::Value(_) = compare.target {
+                    self.compare(record)?;
+                }
+                (count, holds) = (count + 1, satisfies(compare, Some(record), values));
+            }
             self.examine(count)?;
-            if !holds || count == 0 && !satisfies(compare, None) {
+            if !holds || count == 0 && !satisfies(compare, None, values) {
                 return Ok(false);
             }
         }
@@ -206,13 +248,33 @@ impl<'a> Reader<'a> {
         let mut found: Vec<_> =
             records.filter(|record| !filters || passes(range, record)).take(taken).collect();
         let more = found.len() > limit;
-        if sorts && more {
-            found.select_nth_unstable_by(limit, |a, b| order(range, a, b));
+        if sorts {
+            found = self.first_of(range, found, limit)?;
         }
         found.truncate(limit);
-        if sorts {
-            found.sort_unstable_by(|a, b| order(range, a, b));
-        }
         Ok((self.share(&found, !range.keys_only)?, more, count))
+    }
+
+    /// Returns the first records in the order of a range.
+    fn first_of<'r>(
+        &mut self,
+        range: &Range,
+        records: Vec<&'r Record>,
+        limit: usize,
+    ) -> Result<Vec<&'r Record>, Error> {
+        let mut ranks = Vec::new().into_iter();
+        if range.sort_target == SortTarget::Value
+            && records.iter().any(|it| it.location().is_some())
+        {
+            records.iter().try_for_each(|record| self.compare(record))?;
+            ranks = sorting::ranks(&records, self.store.values.reader()).into_iter();
+        }
+        let mut all: Vec<_> = records.into_iter().map(|record| (record, ranks.next())).collect();
+        if all.len() > limit {
+            all.select_nth_unstable_by(limit, |&a, &b| order(range, a, b));
+        }
+        all.truncate(limit);
+        all.sort_unstable_by(|&a, &b| order(range, a, b));
+        Ok(all.into_iter().map(|(record, _)| record).collect())
     }
 }

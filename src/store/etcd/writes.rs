@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy)]
 pub(crate) struct PlainPut<'a> {
     pub(super) key: &'a [u8],
-    pub(super) value: &'a [u8],
+    pub(crate) value: &'a [u8],
     pub(super) lease: i64,
 }
 
@@ -57,10 +57,20 @@ impl Store {
         }
         let outcome = outcome.map(&|kvs| kvs.copied());
         self.batches.begin(context.index(), load(operation));
+        let kept = writes.iter().filter_map(|write| match write {
+            Write::Put { kept, .. } => kept.as_ref(),
+            Write::Delete(_) => None,
+        });
+        self.keeping(kept, context, |store, context| store.carry_out(&writes, context));
+        self.batches.end(context.index());
+        Ok(Response::Kv(outcome))
+    }
+
+    fn carry_out(&mut self, writes: &[Write<'_>], context: &mut Context<Event>) {
         for write in writes {
-            match write {
-                Write::Put { kept: Some(record), session, .. } => {
-                    self.put_again(&record, session, context);
+            match *write {
+                Write::Put { kept: Some(ref record), session, .. } => {
+                    self.put_again(record, session, context);
                 }
                 Write::Put { put, place, session, kept: None } => {
                     let life = if put.ignore_lease { Life::Kept } else { Life::New(0) };
@@ -71,11 +81,9 @@ impl Store {
                         context,
                     );
                 }
-                Write::Delete(record) => drop(self.remove(record.key(), context)),
+                Write::Delete(ref record) => drop(self.remove(record.key(), context)),
             }
         }
-        self.batches.end(context.index());
-        Ok(Response::Kv(outcome))
     }
 
     /// Has the effect of [`transact`](Self::transact), without decoding and planning.

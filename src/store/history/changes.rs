@@ -2,6 +2,7 @@
 
 use super::log::Log;
 use super::{History, Kept, OVERHEAD};
+use crate::values::reader::Reader;
 use crate::{Changes, Follow, KeyChange, Store};
 use copycat_engine::Index;
 use copycat_protocol::access::Visible;
@@ -23,16 +24,16 @@ const EXAMINED: usize = 32 * 1024;
 impl Kept {
     fn bytes(&self, values: bool) -> u64 {
         let record = self.after.as_ref().filter(|_| values);
-        let value = record.map_or(0, |record| record.value().len() + record.content_type().len());
+        let value = record.map_or(0, |record| record.value_len() + record.content_type().len());
         OVERHEAD + (self.key().len() + value) as u64
     }
 
-    fn change(&self, values: bool) -> KeyChange {
+    fn change(&self, values: Option<&Reader>) -> KeyChange {
         let Self { index, kind, replaced, .. } = *self;
         let version = if self.after.is_some() { index } else { replaced };
-        let record = self.after.as_ref().filter(|_| values);
-        let value = record
-            .map(|record| (record.value().to_vec().into(), record.content_type().to_string()));
+        let value = self.after.as_ref().zip(values).map(|(record, values)| {
+            (values.value(record).into_owned().into(), record.content_type().to_string())
+        });
         KeyChange { index, kind, key: self.key().to_vec(), version, value }
     }
 }
@@ -42,20 +43,24 @@ impl Log {
     pub(super) fn page(
         &self,
         follow: &Follow,
-        after: Index,
-        end: Index,
+        (after, end): (Index, Index),
         visible: &Visible<'_>,
+        values: &Reader,
     ) -> Changes {
         let (span, among) =
             (follow.range.span(), self.position_after(after)..self.position_after(end));
-        let (mut changes, mut bytes, mut last) = (Vec::<KeyChange>::new(), 0, after);
+        let (mut changes, mut bytes, mut last) = (Vec::<&Kept>::new(), 0, after);
+        let page = |changes: Vec<&Kept>, through| {
+            let changes = changes.iter().map(|it| it.change(follow.values.then_some(values)));
+            Changes::Page { changes: changes.collect(), through }
+        };
         for (examined, kept) in self.candidates(&span, among, false).map(|at| &self[at]).enumerate()
         {
             let is_full = changes.len() as u64 >= follow.limit.max(1)
                 || bytes >= PAGE_BYTES
                 || examined >= EXAMINED;
             if is_full && kept.index > last {
-                return Changes::Page { changes, through: Some(last) };
+                return page(changes, Some(last));
             }
             last = kept.index;
             if !follow.range.contains(kept.key()) || !visible.has(kept.key()) {
@@ -66,12 +71,12 @@ impl Log {
                 changes.retain(|change| change.index < last);
                 return match changes.is_empty() {
                     true => Changes::Trimmed { oldest: last },
-                    false => Changes::Page { changes, through: Some(last - 1) },
+                    false => page(changes, Some(last - 1)),
                 };
             }
-            changes.push(kept.change(follow.values));
+            changes.push(kept);
         }
-        Changes::Page { changes, through: None }
+        page(changes, None)
     }
 }
 
@@ -85,7 +90,12 @@ impl Store {
         if after < oldest && !is_quiet() {
             return Changes::Trimmed { oldest };
         }
-        self.history.kept.page(follow, after.max(oldest), Index::MAX, visible)
+        self.history.kept.page(
+            follow,
+            (after.max(oldest), Index::MAX),
+            visible,
+            self.values.reader(),
+        )
     }
 
     /// Creates an empty store that keeps up to `bytes` of history, instead of the default.

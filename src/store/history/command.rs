@@ -61,7 +61,8 @@ impl<'a> Subject<'a> for Command {
                 (store.history.count_after(0) - store.history.count_after(*index)) / 8
             }
             Self::Compact(_) | Self::SetBudget(_) | Self::SetDefaultBudget(_) | Self::Clear => {
-                (store.history.count_after(0) + store.history.archive.len()) / 8
+                let history = &store.history;
+                (history.count_after(0) + history.archive.len() + store.values.batches()) / 8
             }
         }
     }

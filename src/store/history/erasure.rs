@@ -1,6 +1,6 @@
 //! The store's part in removing compacted values from the disks.
 //!
-//! A live value keeps its whole batch in the log. So after a compact, the leader first inlines the
+//! A live value keeps its whole batch in the log. So after a compact, the leader first empties the
 //! batches that may have a dead value. Then the servers rewrite their files.
 
 use super::History;
@@ -22,14 +22,17 @@ impl History {
 impl Store {
     /// Forgets the states before `oldest`.
     pub(super) fn compact(&mut self, oldest: Index, context: &mut Context<Event>) {
+        let had_large = self.values.is_on && (self.sizes.loggable > 0 || self.history.has_large());
         self.history.erase(oldest, context);
+        self.settle_uses(context);
         self.history.extent.erasing = Some(self.history.extent.floor);
-        self.try_erasure(context.index());
+        self.begin_moves(had_large, context);
     }
 
     /// Returns whether a compact waits although no batch is left to inline.
     pub(crate) fn can_erase(&self) -> bool {
-        self.history.erasing().is_some_and(|last| self.batches.partial(last).next().is_none())
+        let is_done = |last| self.batches.partial(last).next().is_none();
+        self.history.erasing().is_some_and(is_done) && !self.awaits_moves()
     }
 
     /// Lets the servers rewrite their files up to the current entry, if that is due.

@@ -19,16 +19,17 @@ impl Store {
     /// Counts the keys of a range whose delete, in steps of the greatest size, could be undone.
     pub(super) fn undoable(&self, range: &KeyRange, limit: u64, level: u32) -> Answer {
         let (budget, mut freed) = (self.history.budget(), Weight::default());
-        let (mut keys, mut bytes, mut later_steps) = (0, 0, 0);
+        let (mut keys, mut bytes, mut spared, mut later_steps) = (0, 0, 0, 0);
         let is_whole = (0..limit).zip(list::within(&self.keys, range)).all(|(number, record)| {
             let size = OVERHEAD + record.bytes() + record.content_type().len() as u64;
             bytes += size;
             later_steps += if number < DELETED_KEYS { 0 } else { size };
             freed += Weight::of(record);
+            spared += if self.values.is_on { record.large_len() } else { 0 };
             let room = self.history_room(freed, level);
             let fits = budget > 0
                 && (is_within(bytes, budget) || is_within(later_steps, budget / 2))
-                && is_within(bytes, room.bytes)
+                && is_within(bytes - spared, room.bytes)
                 && is_within(freed.bytes, room.stored);
             keys += u64::from(fits);
             fits

@@ -6,6 +6,7 @@
 //! # Invariants
 //! - `shed`, `kept` and `touches` have all changes above the floor. Older ones go at the next trim.
 //! - A replaced record whose value is in the log keeps holding its entry, which has no other put.
+//!   Large values have [rules of their own](crate::values).
 
 pub(crate) mod archive;
 pub(crate) mod changes;
@@ -24,7 +25,8 @@ mod revisions;
 pub(crate) mod shed;
 pub(crate) mod snapshot;
 mod touches;
-mod undo;
+pub(crate) mod undo;
+mod uses;
 mod versions;
 pub(crate) mod window;
 
@@ -79,15 +81,19 @@ impl Kept {
         size(&self.after).cast_signed() - size(&self.before).cast_signed()
     }
 
+    fn unlogged(&self) -> u64 {
+        self.before.as_ref().is_some_and(Record::is_unlogged).into()
+    }
+
     /// With `counts_once`, the new value counts as data, or else for the change that replaces it.
     fn totals(&self, counts_once: bool) -> Totals {
         let records = self.before.iter().chain(self.after.iter().filter(|_| !counts_once));
-        let values: usize = records.map(|it| it.value().len() + it.content_type().len()).sum();
-        let held = self.before.as_ref().filter(|record| record.is_in_log());
+        let values: usize = records.map(|it| it.value_len() + it.content_type().len()).sum();
         Totals {
             bytes: OVERHEAD + (self.key().len() + values) as u64,
             stored: self.before.as_ref().map_or(0, Record::bytes),
-            held: held.map_or(0, |record| record.value().len() as u64),
+            held: self.before.as_ref().map_or(0, Record::held_len),
+            large: self.before.as_ref().map_or(0, Record::large_len),
         }
     }
 }
@@ -95,7 +101,15 @@ impl Kept {
 impl PartialEq for Kept {
     fn eq(&self, other: &Self) -> bool {
         let [this, that] = [self, other].map(|it| {
-            (it.index, it.time, it.kind, &it.before, it.key(), it.record().value(), it.author())
+            (
+                it.index,
+                it.time,
+                it.kind,
+                &it.before,
+                it.key(),
+                it.record().value_mark(),
+                it.author(),
+            )
         });
         this == that
     }
@@ -110,12 +124,20 @@ struct Totals {
     stored: u64,
     /// The replaced values that are in the log.
     held: u64,
+    /// The replaced values that belong into the log.
+    large: u64,
 }
 
 impl Totals {
     fn combine(&mut self, other: Self, by: fn(u64, u64) -> u64) {
         let (bytes, stored) = (by(self.bytes, other.bytes), by(self.stored, other.stored));
-        *self = Self { bytes, stored, held: by(self.held, other.held) };
+        let (held, large) = (by(self.held, other.held), by(self.large, other.large));
+        *self = Self { bytes, stored, held, large };
+    }
+
+    /// Returns the memory, where large values are `logged` or are not.
+    fn memory(self, logged: bool) -> u64 {
+        self.bytes - if logged { self.large } else { 0 }
     }
 }
 
@@ -157,6 +179,8 @@ pub(crate) struct History {
     /// The last index that this server has seen dropped for lack of space.
     cut: Option<Index>,
     totals: Totals,
+    /// The number of replaced records whose values belong into the log, and are not there.
+    pub(crate) unlogged: u64,
     /// The oldest index and the bytes of its changes, if they have been added up.
     oldest: (Index, u64),
     /// The budget in this server's options, in bytes. Without one, it follows the memory.
@@ -197,6 +221,7 @@ impl History {
             began: floor,
             cut: None,
             totals: Totals::default(),
+            unlogged: 0,
             oldest: (0, 0),
             own_budget,
         }
@@ -210,6 +235,7 @@ impl History {
     fn push(&mut self, change: Kept) {
         self.totals.combine(change.totals(self.counts_once), u64::strict_add);
         self.growth += change.growth();
+        self.unlogged += change.unlogged();
         self.kept.push(change);
     }
 
@@ -218,6 +244,7 @@ impl History {
     fn pop(&mut self, archived: u64) -> Option<shed::Stub> {
         let change = self.kept.pop()?;
         self.growth -= change.growth();
+        self.unlogged -= change.unlogged();
         let stub = change.stub(self.counts_once);
         self.archive_change(change, self.extent.dropped + self.shed.count + 1, archived);
         Some(stub)

@@ -3,6 +3,7 @@
 //! At an index, a key had the record that its next change has replaced, or else its current one.
 
 use crate::keys::{folders, list};
+use crate::values::reader::Reader;
 use crate::{Answer, KeyRange, Keys, Query, Record, Scan, Store};
 use copycat_engine::Index;
 use copycat_extension::history::Error;
@@ -10,19 +11,20 @@ use copycat_protocol::access::{AccessError, Rights, Space, Visible};
 use copycat_protocol::internal::FolderSize;
 use copycat_protocol::ranges::Span;
 
-/// A range of keys as it was at one index. It stays readable whatever the store does later, and
-/// keeps all replaced records in memory for that long.
+/// A range of keys as it was at one index. It keeps all replaced records in memory, and
+/// their values in the log for a while.
 #[derive(Debug)]
-pub struct RangeView(Keys);
+pub struct RangeView(Keys, Reader);
 
 impl RangeView {
-    /// Returns a page, as for [`Query::Scan`]. Its range must lie within that of the view.
+    /// Returns a page, as for [`Query::Scan`]. Its range must lie within that of the view. It may
+    /// read the log, so the caller makes an [attempt](copycat_engine::machine::values::attempt).
     ///
     /// # Errors
     /// Returns the right that the caller lacks.
     pub fn scan(&self, scan: Scan, rights: Rights<'_>) -> Result<Answer, AccessError> {
         let visible = rights.visible(Space::Keys, &scan.range)?;
-        let (items, next) = list::page(&self.0, &list::bounded(scan), &visible);
+        let (items, next) = list::page(&self.0, &self.1, &list::bounded(scan), &visible);
         Ok(Answer::Page { items, next })
     }
 
@@ -55,7 +57,7 @@ impl Store {
                 None => keys.remove(change.key()),
             };
         }
-        Ok(RangeView(keys))
+        Ok(RangeView(keys, self.values.reader().pinned()))
     }
 
     /// Returns the records that a span had at a readable index, in one of the two orders.
@@ -104,19 +106,19 @@ impl Store {
         let record = |key: &[u8]| self.old_version(key, at).or_else(|| self.record_at(key, at));
         Some(match query {
             Query::Get { key } => {
-                let item = record(&key).map(|record| record.item(true));
+                let item = record(&key).map(|record| self.item(record));
                 Answer::Value { changed: item.as_ref().map_or(at, |it| it.version), item }
             }
             Query::Meta { key } => {
                 let record = record(&key);
                 let changed_by = record.and_then(Record::author).map(String::from);
-                Answer::Meta { item: record.map(|record| record.item(true)), changed_by }
+                Answer::Meta { item: record.map(|record| self.item(record)), changed_by }
             }
             Query::List(listing) => self.past(Query::Scan(list::scan_of(listing)), at, visible)?,
             Query::Scan(scan) => {
                 let scan = list::bounded(scan);
                 let open = |span: &Span| self.records_at(span, at, scan.descending);
-                let (items, next) = list::page_of(open, &scan, visible);
+                let (items, next) = list::page_of(open, self.values.reader(), &scan, visible);
                 Answer::Page { items, next }
             }
             Query::Count { range, from } => {

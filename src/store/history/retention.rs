@@ -42,13 +42,13 @@ impl History {
 
     /// Returns whether the oldest index has to go. However large it is, it stays until newer
     /// changes take half of the budget: a huge delete is the one that most needs an undo.
-    fn is_over(&mut self, oldest: Index, room: Totals) -> bool {
+    fn is_over(&mut self, oldest: Index, room: Totals, logged: bool) -> bool {
         let (Totals { bytes, stored, .. }, budget) = (self.totals, self.budget());
         if !self.is_replicated || budget == 0 {
             return bytes > budget;
         }
         self.newest_index() > Some(oldest)
-            && (bytes > room.bytes
+            && (self.totals.memory(logged) > room.bytes
                 || stored > room.stored
                 || bytes > budget && bytes > self.bytes_of_oldest(oldest) + budget / 2)
     }
@@ -76,6 +76,7 @@ impl History {
         if let Some(index) = change.held {
             context.release(Held::at(index));
         }
+        self.archive.ledger.ended.extend(change.logged);
         self.extent.floor = self.extent.floor.max(change.index);
         self.extent.floor_time = change.time;
         self.extent.revisions.lost = self.extent.revisions.lost.max(change.index);
@@ -116,10 +117,11 @@ impl History {
     }
 
     /// Returns the figures for monitoring.
-    pub(crate) fn figures(&self) -> impl Iterator<Item = (&'static str, u64)> {
+    pub(crate) fn figures(&self, logged: bool) -> impl Iterator<Item = (&'static str, u64)> {
         let Summary { oldest, oldest_time, bytes, budget, .. } = self.summary();
         let figures = [
             ("history_bytes", bytes),
+            ("history_memory_bytes", self.memory_kept_and_shed(logged).0),
             ("history_archive_bytes", self.archive.bytes()),
             ("history_budget_bytes", budget),
             ("history_full", (budget > 0 && self.cut == Some(oldest)).into()),
@@ -158,10 +160,11 @@ impl Store {
             // Deleted keys take the space that they leave, and later changes need some beside it.
             Some(most) => most.saturating_sub(used).saturating_add(most / LEAST_SHARE),
         };
+        let (stored, freed) = (freed.bytes, freed.memory(self.values.is_on));
         Totals {
-            bytes: left(self.quotas.memory.map(share_of), self.memory() - freed.memory),
-            stored: left(self.quotas.bytes, self.sizes.weight.bytes - freed.bytes),
-            held: u64::MAX,
+            bytes: left(self.quotas.memory.map(share_of), self.memory() - freed),
+            stored: left(self.quotas.bytes, self.sizes.weight.bytes - stored),
+            ..Totals::default()
         }
     }
 
@@ -169,17 +172,18 @@ impl Store {
     pub(crate) fn trim_history(&mut self, context: &mut Context<Event>) {
         let room = self.history_room(Weight::default(), context.level());
         let own_room = self.own_memory.0.history_room(self.memory());
-        let history = &mut self.history;
+        let (history, logged) = (&mut self.history, self.values.is_on);
         let archived = history.archive_budget(context.level());
         while let Some(oldest) = history.oldest_index()
-            && (oldest <= history.extent.floor || history.is_over(oldest, room))
+            && (oldest <= history.extent.floor || history.is_over(oldest, room, logged))
         {
             if oldest > history.extent.floor {
                 history.cut = Some(oldest);
             }
             history.drop_oldest(oldest, archived, context);
         }
-        history.shed_to(own_room, archived);
+        history.shed_to((own_room, logged), archived);
         history.archive.trim(archived, context.time());
+        self.settle_uses(context);
     }
 }

@@ -9,8 +9,9 @@
 //! - Queries take those changes for trimmed. An entry that needs them stops the server.
 
 use super::{History, Kept, OVERHEAD, Totals};
+use crate::values::reader::Moves;
 use copycat_engine::Index;
-use copycat_engine::machine::Held;
+use copycat_engine::machine::{Held, values::Location};
 use copycat_extension::history::Scope;
 use integer_encoding::VarInt;
 use serde::{Deserialize, Serialize};
@@ -24,30 +25,35 @@ pub(super) struct Stub {
     pub(super) totals: Totals,
     /// The entry that the replaced record holds.
     pub(super) held: Option<Index>,
+    /// The large value that it uses.
+    pub(super) logged: Option<Location>,
 }
 
 impl Kept {
     pub(super) fn stub(&self, counts_once: bool) -> Stub {
         let held = self.before.as_ref().filter(|it| it.is_in_log()).map(crate::Record::version);
-        Stub { index: self.index, time: self.time, totals: self.totals(counts_once), held }
+        let logged = self.before.as_ref().and_then(crate::Record::location);
+        Stub { index: self.index, time: self.time, totals: self.totals(counts_once), held, logged }
     }
 }
 
 /// A queue of stubs, about ten bytes each. Snapshots contain this type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Shed {
-    /// Six numbers in LEB128 for each. Indexes and times are differences.
+    /// Seven numbers in LEB128 for each, and five for a location. Indexes and times are
+    /// differences.
     packed: VecDeque<u8>,
     /// The index and time before the first stub, and those of the last.
     base: (Index, u64),
     pub(super) last: (Index, u64),
     pub(crate) count: u64,
-    /// The size of the changes, as the budget counts it.
-    pub(super) bytes: u64,
+    /// The size of the changes as the budget counts it, and that of their large values.
+    bytes: u64,
+    large: u64,
 }
 
-fn unpack(bytes: &mut impl Iterator<Item = u8>, base: &mut (Index, u64)) -> Option<Stub> {
-    let mut numbers = [0; 6];
+fn numbers<const N: usize>(bytes: &mut impl Iterator<Item = u8>) -> Option<[u64; N]> {
+    let mut numbers = [0; N];
     for number in &mut numbers {
         for shift in (0..64).step_by(7) {
             let byte = bytes.next()?;
@@ -57,19 +63,37 @@ fn unpack(bytes: &mut impl Iterator<Item = u8>, base: &mut (Index, u64)) -> Opti
             }
         }
     }
-    let [step, passed, stored, beside, unheld, back] = numbers;
+    Some(numbers)
+}
+
+fn unpack(bytes: &mut impl Iterator<Item = u8>, base: &mut (Index, u64)) -> Option<Stub> {
+    let [step, passed, stored, beside, unheld, back, large] = numbers(bytes)?;
+    let mut logged = None;
+    if large % 2 == 1 {
+        let [index, rest @ ..] = numbers::<5>(bytes)?;
+        let [start, offset, length, checksum] = rest.map(|it| u32::try_from(it).unwrap_or(0));
+        logged = Some(Location { index, start, offset, length, checksum });
+    }
     *base = (base.0 + step, base.1 + passed);
-    let totals = Totals { bytes: OVERHEAD + stored + beside, stored, held: stored - unheld };
-    Some(Stub { index: base.0, time: base.1, totals, held: (back > 0).then(|| base.0 + 1 - back) })
+    let (bytes, large) = (OVERHEAD + stored + beside, large / 2);
+    let totals = Totals { bytes, stored, held: stored - unheld, large };
+    let held = (back > 0).then(|| base.0 + 1 - back);
+    Some(Stub { index: base.0, time: base.1, totals, held, logged })
 }
 
 impl Shed {
-    pub(super) fn push(&mut self, Stub { index, time, totals, held }: Stub) {
+    pub(super) fn push(&mut self, Stub { index, time, totals, held, logged }: Stub) {
         let (step, passed) = (index - self.last.0, time - self.last.1);
         let (beside, unheld) =
             (totals.bytes - OVERHEAD - totals.stored, totals.stored - totals.held);
+        let back = held.map_or(0, |it| index + 1 - it);
+        let large = totals.large * 2 + u64::from(logged.is_some());
+        let location = logged.into_iter().flat_map(|at| {
+            [at.index, at.start.into(), at.offset.into(), at.length.into(), at.checksum.into()]
+        });
+        self.large += totals.large;
         for number in
-            [step, passed, totals.stored, beside, unheld, held.map_or(0, |it| index + 1 - it)]
+            [step, passed, totals.stored, beside, unheld, back, large].into_iter().chain(location)
         {
             let mut bytes = [0; 10];
             let length = number.encode_var(&mut bytes);
@@ -82,15 +106,35 @@ impl Shed {
     pub(super) fn pop(&mut self) -> Option<Stub> {
         let stub = unpack(&mut std::iter::from_fn(|| self.packed.pop_front()), &mut self.base)?;
         (self.count, self.bytes) = (self.count - 1, self.bytes - stub.totals.bytes);
+        self.large -= stub.totals.large;
         if self.count == 0 {
             *self = Self::default();
         }
         Some(stub)
     }
 
-    /// Returns the entries that the stubs hold.
+    /// Returns the entries that the stubs hold, once for each hold.
     pub(crate) fn held(&self) -> impl Iterator<Item = Held> {
-        self.stubs().filter_map(|stub| stub.held).map(Held::at)
+        let logged = self.uses().map(|at| at.index);
+        self.stubs().filter_map(|stub| stub.held).chain(logged).map(Held::at)
+    }
+
+    pub(super) fn uses(&self) -> impl Iterator<Item = Location> {
+        self.stubs().filter_map(|stub| stub.logged)
+    }
+
+    /// Returns the memory that the changes would take, where large values are `logged` or are not.
+    pub(super) fn memory(&self, logged: bool) -> u64 {
+        self.bytes - if logged { self.large } else { 0 }
+    }
+
+    /// Returns the same stubs with the present locations of their values.
+    pub(crate) fn resolved(&self, moves: &Moves) -> Self {
+        let mut all = Self { base: self.base, last: self.base, ..Self::default() };
+        for stub in self.stubs() {
+            all.push(Stub { logged: stub.logged.map(|at| moves.resolve(at)), ..stub });
+        }
+        all
     }
 
     pub(super) fn stubs(&self) -> impl Iterator<Item = Stub> {
@@ -105,17 +149,17 @@ impl History {
         self.extent.floor.max(self.shed.last.0)
     }
 
-    /// Returns the bytes of the changes that are in memory, and those of the others.
-    pub(crate) fn bytes_kept_and_shed(&self) -> (u64, u64) {
-        (self.totals.bytes - self.shed.bytes, self.shed.bytes)
+    /// Returns the memory of the changes that are here, and that which the others would take.
+    pub(crate) fn memory_kept_and_shed(&self, logged: bool) -> (u64, u64) {
+        (self.totals.memory(logged) - self.shed.memory(logged), self.shed.memory(logged))
     }
 
     /// Turns the oldest changes into stubs until the others fit into so many bytes.
-    pub(super) fn shed_to(&mut self, room: u64, archived: u64) {
+    pub(super) fn shed_to(&mut self, (room, logged): (u64, bool), archived: u64) {
         while self.counts_once
             && let Some((first, last)) = self.kept.first().zip(self.kept.last())
             && (first.index == self.shed.last.0
-                || first.index < last.index && self.bytes_kept_and_shed().0 > room)
+                || first.index < last.index && self.memory_kept_and_shed(logged).0 > room)
             && let Some(stub) = self.pop(archived)
         {
             self.shed.push(stub);

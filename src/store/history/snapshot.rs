@@ -10,6 +10,7 @@ use super::touches::Touch;
 use super::{Extent, History, Kept};
 use crate::keys::record::{Author, Authors};
 use crate::snapshot::records;
+use crate::values::reader::Moves;
 use crate::{ChangeKind, Record, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter};
@@ -58,10 +59,10 @@ impl FrozenHistory {
         self.counts_once
     }
 
-    pub(crate) fn write(self, format: u8, writer: &mut SnapshotWriter) {
+    pub(crate) fn write(self, format: u8, moves: &Moves, writer: &mut SnapshotWriter) {
         let Self { extent, kept, touches, began, .. } = self;
         writer.write(&(extent, kept.replaced().count() as u64, kept.len() as u64));
-        kept.replaced().for_each(|record| records::write(record, format, writer));
+        kept.replaced().for_each(|record| records::write(record, format, moves, writer));
         let (mut index, mut time) = (0, 0);
         kept.consume(|change| {
             let new_key = Bytes::new(if change.before.is_none() { change.key() } else { &[] });
@@ -122,6 +123,7 @@ impl Store {
     ) -> Result<(Shed, u64), SnapshotError> {
         let (mut changes, mut all, mut at) = (records.clone(), Shed::default(), (0, 0));
         (0..replaced).try_for_each(|_| records::skip(&mut changes, format).map(drop))?;
+        let logged = self.values.is_on;
         let mut again = (records.clone(), changes.clone(), at);
         for _ in 0..count {
             let record = |authors: &mut _| records::read_one(&mut records, format, authors);
@@ -134,7 +136,9 @@ impl Store {
         let level = if format >= FIELDS { Feature::OldVersions.level() } else { 0 };
         let (archived, dropped) = (self.history.archive_budget(level), self.history.extent.dropped);
         for stub in all.stubs() {
-            if stub.index > shed.last.0 && (all.bytes - shed.bytes <= room || stub.index == at.0) {
+            if stub.index > shed.last.0
+                && (all.memory(logged) - shed.memory(logged) <= room || stub.index == at.0)
+            {
                 break;
             }
             shed.push(stub);
@@ -179,6 +183,7 @@ impl Store {
         (history.kept, history.growth) = changes.link(&self.keys, reader).ok_or_else(missing)?;
         for change in history.kept.from(0) {
             history.totals.combine(change.totals(counts_once), u64::strict_add);
+            history.unlogged += change.unlogged();
         }
         history.prepend(shed);
         history.counts_once = counts_once;
@@ -216,7 +221,8 @@ pub(crate) fn cut(
     }
     state.bytes.cut(true);
     for _ in 0..replaced {
-        state.read(|it| records::skip(it, format))?.inspect(|held| state.release(held));
+        let held = state.read(|it| records::skip(it, format))?;
+        held.iter().flatten().for_each(|held| state.release(held));
     }
     let mut last = (0_u64, 0_u64);
     for _ in 0..count {
@@ -237,8 +243,11 @@ pub(crate) fn cut(
     (extent.floor, extent.floor_time) = (extent.floor.max(last.0), last.1);
     let (kept, touches) = (super::Log::default().freeze(), Chunks::default());
     let mut writer = SnapshotWriter::new();
-    FrozenHistory { extent, kept, touches, began, counts_once: format >= TOUCHES }
-        .write(format, &mut writer);
+    FrozenHistory { extent, kept, touches, began, counts_once: format >= TOUCHES }.write(
+        format,
+        &Moves::default(),
+        &mut writer,
+    );
     state.bytes.replace(place, writer.finish().0);
     Ok(())
 }

@@ -2,9 +2,9 @@
 
 use super::Kept;
 use super::touches::Touch;
-use super::versions::is_same;
 use crate::keys::list::{ITEMS, PAGE_BYTES};
 use crate::quotas::Weight;
+use crate::values::reader::Comparer;
 use crate::{ChangeKind, Context, Event, Expiry, Meta, Record, SessionId, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::{QueryContext, total_effort};
@@ -13,6 +13,10 @@ use copycat_extension::quotas::Exceeded;
 use copycat_protocol::access::{AccessError, Right, Rights, Space};
 use copycat_protocol::internal::Feature;
 use std::collections::BTreeMap;
+
+/// The bytes of the log that an undo reads to find keys that have their old value already. It
+/// restores the others all the same. This decides outcomes, so a change needs a new feature level.
+const COMPARED: u64 = 16 << 20;
 
 /// The steps of an undo in key order, each with the record that is restored, deleted or skipped.
 type Plan = Vec<(Step, Record)>;
@@ -23,7 +27,11 @@ fn count(plan: &Plan) -> Undone {
 }
 
 /// Returns the step that takes a key from its current record back to an old one, if it needs any.
-fn step(old: Option<&Record>, current: Option<&Record>, level: u32) -> Option<(Step, Record)> {
+fn step(
+    [old, current]: [Option<&Record>; 2],
+    level: u32,
+    values: &mut Comparer<'_>,
+) -> Option<(Step, Record)> {
     // A key that a live session has created may be its lock, or its place in a lock's queue.
     if let Some(current) =
         current.filter(|it| Feature::AtomicUndo.is_in(level) && it.meta().session != 0)
@@ -39,11 +47,11 @@ fn step(old: Option<&Record>, current: Option<&Record>, level: u32) -> Option<(S
     if then.0 != 0 && then.0 != now.0 {
         return Some((Step::Skip, record.clone()));
     }
-    (then != now || !is_same([old, current])).then(|| (Step::Restore, record.clone()))
+    (then != now || !values.is_same([old, current])).then(|| (Step::Restore, record.clone()))
 }
 
 /// Returns the index of the last state that has none of the reverted changes.
-fn base(scope: &Scope) -> Index {
+pub(crate) fn base(scope: &Scope) -> Index {
     let first = scope.indexes().first().copied().unwrap_or(0);
     first.saturating_sub(u64::from(!matches!(scope, Scope::To { .. })))
 }
@@ -175,12 +183,13 @@ impl Store {
             return Err(Error::Conflict { key: key.to_vec(), index });
         }
         let revives = matches!(undo.scope, Scope::Revive(_));
+        let mut values = Comparer::new(self.values.reader(), COMPARED);
         let steps = all.into_iter().filter_map(|(key, earlier)| {
             match (earlier.record(), self.keys.get(key)) {
                 (Some(old), None) if revives && is_open(old.meta().session) => {
                     Some((Step::Restore, old))
                 }
-                (old, current) => step(old.as_ref(), current, level),
+                (old, current) => step([old.as_ref(), current], level, &mut values),
             }
         });
         Ok(steps.collect())
@@ -234,13 +243,15 @@ impl Store {
             context.decline(exceeded.encode());
             return Ok(Undone::default());
         }
-        for (step, record) in &plan {
-            match step {
-                Step::Restore => self.put_again(record, record.meta().session, context),
-                Step::Delete => drop(self.remove(record.key(), context)),
-                Step::Skip => {}
+        self.keeping(plan.iter().map(|(_, record)| record), context, |store, context| {
+            for (step, record) in &plan {
+                match step {
+                    Step::Restore => store.put_again(record, record.meta().session, context),
+                    Step::Delete => drop(store.remove(record.key(), context)),
+                    Step::Skip => {}
+                }
             }
-        }
+        });
         Ok(count(&plan))
     }
 }

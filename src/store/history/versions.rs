@@ -3,25 +3,17 @@
 use super::Kept;
 use super::archive::Old;
 use crate::keys::list::{ITEMS, PAGE_BYTES};
+use crate::values::reader::{Comparer, Reader};
 use crate::{ChangeKind, Item, KeyRange, Record, Store};
 use copycat_engine::Index;
 use copycat_extension::history::{Answer, Diff, Difference, Version, Versions};
 use copycat_protocol::access::Visible;
 
-/// The records of a key before and after several changes.
-pub(crate) type Net<'a> = [Option<&'a Record>; 2];
-
 /// The number of changed keys, within the compared indexes or after them, that end a page.
 const EXAMINED: usize = 128 * 1024;
 
-/// Returns whether a key has the same value and media type in two states, or is in neither.
-pub(super) fn is_same(net: Net<'_>) -> bool {
-    let [before, after] = net.map(|record| record.map(|it| (it.value(), it.content_type())));
-    before == after
-}
-
 /// A touch makes no version, so the TTL that a version had is not known.
-fn item(record: &Record, values: bool) -> Item {
+fn item(record: &Record, values: Option<&Reader>) -> Item {
     Item { ttl_ms: 0, ..record.item(values) }
 }
 
@@ -30,7 +22,7 @@ fn size(item: &Item) -> u64 {
 }
 
 /// Describes the put of a record, whose time is unknown.
-fn put_of(record: &Record, values: bool) -> Version {
+fn put_of(record: &Record, values: Option<&Reader>) -> Version {
     let item = item(record, values);
     let is_new = item.version == item.created_index;
     Version {
@@ -38,7 +30,7 @@ fn put_of(record: &Record, values: bool) -> Version {
         time: None,
         kind: if is_new { ChangeKind::Created } else { ChangeKind::Replaced },
         author: record.author().map(String::from),
-        size: record.value().len() as u64,
+        size: record.value_len() as u64,
         item,
     }
 }
@@ -60,7 +52,7 @@ impl Earlier<'_> {
         }
     }
 
-    fn describe(&self, values: bool) -> Version {
+    fn describe(&self, values: Option<&Reader>) -> Version {
         match *self {
             Self::Put(record, before) => {
                 let replaced = before.filter(|old| old.index == record.version());
@@ -102,7 +94,7 @@ impl Store {
 
     pub(super) fn versions(&self, query: &Versions, visible: &Visible<'_>) -> Answer {
         let &Versions { ref range, cursor, limit, values, only_deleted } = query;
-        let history = &self.history;
+        let (history, values) = (&self.history, values.then_some(self.values.reader()));
         let (oldest, dropped) = (history.floor(), history.extent.dropped + history.shed.count);
         let end = cursor.and_then(|it| usize::try_from(it.saturating_sub(dropped)).ok());
         let end = end.unwrap_or(usize::MAX).min(history.kept.len());
@@ -148,9 +140,13 @@ impl Store {
         let (from, limit) = (query.from, query.limit.clamp(1, ITEMS));
         let changes = self.history.kept.next_changes(&query.range.span(), from.min(to));
         let (mut differences, mut bytes, mut count) = (Vec::new(), 0, 0);
+        let mut comparer = Comparer::new(self.values.reader(), u64::MAX);
+        let values = query.values.then_some(self.values.reader());
         for (examined, change) in changes.filter(|it| visible.has(it.key())).enumerate() {
             let is_within = change.index <= from.max(to);
-            if is_within && (count >= limit || bytes >= PAGE_BYTES) || examined >= EXAMINED {
+            if is_within && (count >= limit || bytes + comparer.read >= PAGE_BYTES)
+                || examined >= EXAMINED
+            {
                 return Answer::Diff { differences, next: Some(change.key().to_vec()) };
             }
             if !is_within {
@@ -158,13 +154,13 @@ impl Store {
             }
             count += 1;
             let mut records = [change.before.as_ref(), self.record_at(change.key(), from.max(to))];
-            if is_same(records) {
+            if comparer.is_same(records) {
                 continue;
             }
             if to < from {
                 records.reverse();
             }
-            let [from, to] = records.map(|record| record.map(|it| item(it, query.values)));
+            let [from, to] = records.map(|record| record.map(|it| item(it, values)));
             bytes += from.iter().chain(&to).map(size).sum::<u64>();
             differences.push(Difference { from, to });
         }

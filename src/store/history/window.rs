@@ -4,6 +4,7 @@
 use super::log::Log;
 use super::{Kept, OVERHEAD};
 use crate::etcd::events::{self, Wanted};
+use crate::values::reader::Reader;
 use crate::{Changes, Follow, KeyChange, Record, Store};
 use copycat_engine::Index;
 use copycat_extension::etcd::{Error, Found};
@@ -16,6 +17,9 @@ use std::collections::VecDeque;
 pub struct Journal {
     changes: VecDeque<Kept>,
     bytes: u64,
+    /// The reader from before its first change, and whether a change needs it.
+    reader: Reader,
+    lacks_values: bool,
 }
 
 impl Journal {
@@ -33,11 +37,12 @@ impl Journal {
 
     pub(super) fn push(&mut self, change: Kept) {
         let records = change.before.iter().chain(&change.after);
+        self.lacks_values |= records.clone().any(|record| record.resident().is_none());
         self.bytes += OVERHEAD + records.map(Record::bytes).sum::<u64>();
         self.changes.push_back(change);
     }
 
-    /// Returns the most memory that all of its changes have kept alive, in bytes.
+    /// Returns the most memory and disk that all of its changes have kept alive, in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
@@ -55,31 +60,57 @@ impl Store {
     /// `None` if they were not recorded, or a snapshot has replaced the state.
     #[doc(hidden)]
     pub fn take_journal(&mut self, is_wanted: bool) -> Option<Journal> {
-        std::mem::replace(&mut self.journal.0, is_wanted.then(Journal::default))
+        let reader = self.values.reader();
+        let next = is_wanted.then(|| Journal {
+            changes: VecDeque::new(),
+            bytes: 0,
+            reader: reader.pinned(),
+            lacks_values: false,
+        });
+        std::mem::replace(&mut self.journal.0, next)
     }
 }
 
 /// Recent changes. Its owner knows of which indexes it has all. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
-pub struct Window(Log);
+pub struct Window {
+    log: Log,
+    /// Each reader finds the values of the changes after those of the one before it, and of later
+    /// ones. The index is that of the last change which needs it.
+    readers: VecDeque<(Index, Reader)>,
+    /// The reader for changes that lack no value.
+    none: Reader,
+}
 
 impl Window {
     /// Moves the first change of a journal here.
     pub fn take_from(&mut self, journal: &mut Journal) {
         if let Some(change) = journal.changes.pop_front() {
-            self.0.push(change);
+            match self.readers.back_mut() {
+                _ if !journal.lacks_values => {}
+                Some((last, reader)) if reader.covers(&journal.reader) => *last = change.index,
+                _ => self.readers.push_back((change.index, journal.reader.clone())),
+            }
+            self.log.push(change);
         }
+    }
+
+    fn reader(&self, after: Index) -> &Reader {
+        self.readers.iter().find(|(last, _)| *last > after).map_or(&self.none, |(_, it)| it)
     }
 
     /// Drops the oldest change, unless it lies after an index. Returns whether it did.
     pub fn drop_through(&mut self, index: Index) -> bool {
-        self.0.first().is_some_and(|first| first.index <= index) && self.0.pop().is_some()
+        self.readers.pop_front_if(|(last, _)| *last <= index);
+        self.log.first().is_some_and(|first| first.index <= index) && self.log.pop().is_some()
     }
 
-    /// Returns a page of changes up to the index `last`.
+    /// Returns a page of changes up to the index `last`. It may read the log, so the caller makes
+    /// an [attempt](copycat_engine::machine::values::attempt).
     #[must_use]
     pub fn changes(&self, follow: &Follow, last: Index, visible: &Visible<'_>) -> Changes {
-        self.0.page(follow, follow.after.unwrap_or(last), last, visible)
+        let after = follow.after.unwrap_or(last);
+        self.log.page(follow, (after, last), visible, self.reader(after))
     }
 
     /// Returns a page of about `bytes` with the events after one index, up to another.
@@ -93,6 +124,10 @@ impl Window {
         (bytes, room): (u64, u64),
     ) -> Result<Found, Error> {
         let prev_kv_after = if prev_kv { 0 } else { Index::MAX };
-        events::page(&self.0, &Wanted { span, after, last, prev_kv_after, bytes, room })
+        events::page(
+            &self.log,
+            self.reader(after),
+            &Wanted { span, after, last, prev_kv_after, bytes, room },
+        )
     }
 }

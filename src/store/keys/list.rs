@@ -1,6 +1,7 @@
 //! Ranges of keys: paginated lists in both directions, and counts.
 
 use super::tree::Records;
+use crate::values::reader::Reader;
 use crate::{Answer, KeyRange, Keys, Listed, Listing, Record, Scan, Store};
 use copycat_protocol::access::{Names, Visible};
 use copycat_protocol::ranges::{Span, behind};
@@ -61,22 +62,24 @@ pub(crate) fn span_of(scan: &Scan) -> Span {
 /// no other bounds than those of `scan` apply here.
 pub(crate) fn page(
     keys: &Keys,
+    values: &Reader,
     scan: &Scan,
     visible: &Visible<'_>,
 ) -> (Vec<Listed>, Option<Vec<u8>>) {
-    page_of(|span| directed(between(keys, span), scan.descending), scan, visible)
+    page_of(|span| directed(between(keys, span), scan.descending), values, scan, visible)
 }
 
 /// Works like [`page`]. `open` returns the records between two bounds in the order of the scan.
 pub(crate) fn page_of<'a, I: Iterator<Item = &'a Record>>(
     open: impl Fn(&Span) -> I,
+    values: &Reader,
     scan: &Scan,
     visible: &Visible<'_>,
 ) -> (Vec<Listed>, Option<Vec<u8>>) {
     let mut items = Vec::new();
     let (_, next) = walk(open, scan, visible, |record, folded| {
         items.push(folded.map_or_else(
-            || Listed::Key(record.item(scan.values)),
+            || Listed::Key(record.item(scan.values.then_some(values))),
             |prefix| Listed::Prefix(prefix.to_vec()),
         ));
     });
@@ -118,7 +121,7 @@ fn walk<'a, I: Iterator<Item = &'a Record>>(
         });
         let size = match folded {
             Some(folded) => folded.len(),
-            None => key.len() + if *values { record.value().len() } else { 0 },
+            None => key.len() + if *values { record.value_len() } else { 0 },
         } as u64;
         if count >= scan.limit || (count > 0 && bytes + size > scan.max_bytes) {
             return (bytes, Some(key));
@@ -139,7 +142,7 @@ fn walk<'a, I: Iterator<Item = &'a Record>>(
 impl Store {
     /// Answers a query for the keys in a range.
     pub(crate) fn scan(&self, scan: Scan, visible: &Visible<'_>) -> Answer {
-        let (items, next) = page(&self.keys, &bounded(scan), visible);
+        let (items, next) = page(&self.keys, self.values.reader(), &bounded(scan), visible);
         Answer::Page { items, next }
     }
 

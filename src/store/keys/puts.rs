@@ -95,6 +95,27 @@ pub(crate) fn borrowed(operation: &[u8]) -> Option<(Option<Guard<'_>>, Put<'_>, 
     Some((guard, Put { key, value, content_type, ttl_ms, ephemeral }, condition))
 }
 
+/// Visits the value of each put of a command, in the order of their numbers.
+pub(crate) fn each_value(command: &Command, visit: &mut dyn FnMut(&[u8])) {
+    match command {
+        Command::Put { value, .. } | Command::Create { value, .. } => visit(value),
+        Command::Transaction { then, otherwise, .. } => {
+            for operation in then.iter().chain(otherwise) {
+                if let Operation::Put { value, .. } | Operation::PutEphemeral { value, .. } =
+                    operation
+                {
+                    visit(value);
+                }
+            }
+        }
+        Command::Batch(commands) => commands.iter().for_each(|it| each_value(it, visit)),
+        Command::Guarded { command, .. } | Command::Returning { command, .. } => {
+            each_value(command, visit);
+        }
+        _ => {}
+    }
+}
+
 /// Returns the size of the keys and values of a command's puts, in bytes.
 fn put_bytes(command: &Command) -> u64 {
     let of_operation = |operation: &Operation| match operation {

@@ -1,6 +1,8 @@
 //! A key with its value and all that is known of it, in one allocation.
 
 use crate::Item;
+use crate::values::reader::Reader;
+use copycat_engine::machine::values::{LOGGED, Location};
 use copycat_engine::machine::{Held, TimerId};
 use copycat_engine::{Payload, SessionId};
 use integer_encoding::VarInt;
@@ -17,10 +19,22 @@ const LARGE: usize = 4096;
 /// Size in bytes up to which a record is put together on the stack.
 const SHORT: usize = 512;
 
+/// The bits of a record's kind. The number of its media type stands above them.
+const IN_LOG: u64 = 1;
+const IS_LOGGED: u64 = 2;
+const FLAGS: u64 = 4;
+
+/// Returns the bytes that a record takes for a media type.
+pub(crate) fn type_bytes(content_type: &str) -> usize {
+    if COMMON.contains(&content_type) { 0 } else { content_type.len() }
+}
+
 /// The value for a new record.
 pub(crate) enum Contents<'a> {
     Small(Cow<'a, [u8]>),
     Large(Payload),
+    /// A value in the log, with a copy if this store cannot read that.
+    Logged(Location, Option<Payload>),
 }
 
 impl<'a> Contents<'a> {
@@ -110,9 +124,21 @@ impl Authors {
 /// changes while any of them has it.
 ///
 /// Its bytes are the position of the key in one byte, numbers in LEB128, the key, the media type
-/// unless it is common, and the value unless it is large. Missing numbers at the end are 0.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// unless it is common, and a small value or the location of a logged one. Missing numbers at the
+/// end are 0.
+#[derive(Clone, Debug)]
 pub(crate) struct Record(ThinArc<Option<Arc<Outside>>, u8>);
+
+/// Where a logged value lies differs between servers that have the same state.
+impl PartialEq for Record {
+    fn eq(&self, other: &Self) -> bool {
+        let [this, that] = [self, other]
+            .map(|it| (it.key(), it.meta(), it.content_type(), it.author(), it.value_mark()));
+        this == that
+    }
+}
+
+impl Eq for Record {}
 
 /// Converts a number of a record back to the type that it had.
 fn narrow<T: TryFrom<u64>>(number: u64) -> T {
@@ -127,30 +153,57 @@ impl Record {
         meta: Meta,
         author: Option<Author>,
     ) -> Self {
-        let (small, outside) = match value {
-            Contents::Small(value) => (value, author.map(|author| author.0)),
-            Contents::Large(value) => {
-                let author = author.and_then(|author| author.0.author.clone());
-                (Cow::default(), Some(Arc::new(Outside { author, large: Some(value) })))
+        let mut bytes = [0; 4 + 4 * 10];
+        let (tail, is_logged, large) = match value {
+            Contents::Small(ref value) => (&value[..], false, None),
+            Contents::Large(value) => (&[][..], false, Some(value)),
+            Contents::Logged(at, copy) => {
+                bytes[..4].copy_from_slice(&at.checksum.to_le_bytes());
+                let numbers = [at.length.into(), at.index, at.start.into(), at.offset.into()];
+                let end = numbers.iter().fold(4, |end, n| end + n.encode_var(&mut bytes[end..]));
+                (&bytes[..end], true, copy)
             }
         };
-        Self::packed(key, &small, content_type, meta, outside)
+        let outside = match large {
+            None => author.map(|author| author.0),
+            large => {
+                let author = author.and_then(|author| author.0.author.clone());
+                Some(Arc::new(Outside { author, large }))
+            }
+        };
+        Self::packed(key, (tail, is_logged), content_type, meta, outside)
+    }
+
+    /// Returns a copy with its value in another place, and with other numbers.
+    pub(crate) fn with_value(&self, value: Contents<'_>, meta: Meta) -> Self {
+        let author = self.outside().map(|outside| match outside.large {
+            Some(_) => Arc::new(Outside { author: outside.author.clone(), large: None }),
+            None => outside.clone(),
+        });
+        let author = author.filter(|it| it.author.is_some()).map(Author);
+        Self::new(self.key(), value, self.content_type(), meta, author)
     }
 
     /// Creates a record with a value and nothing else.
     pub(crate) fn bare(key: &[u8], value: &[u8]) -> Self {
-        Self::packed(key, value, "", Meta::default(), None)
+        Self::packed(key, (value, false), "", Meta::default(), None)
     }
 
     /// Returns a copy with other numbers.
     pub(crate) fn with(&self, meta: Meta) -> Self {
         let outside = self.outside().cloned();
-        Self::packed(self.key(), self.behind_key().1, self.content_type(), meta, outside)
+        Self::packed(
+            self.key(),
+            (self.behind_key().1, self.has(IS_LOGGED)),
+            self.content_type(),
+            meta,
+            outside,
+        )
     }
 
     fn packed(
         key: &[u8],
-        small: &[u8],
+        (tail, is_logged): (&[u8], bool),
         content_type: &str,
         Meta { version, created_index, in_log, place, session, expiry, rewrites, lease }: Meta,
         outside: Option<Arc<Outside>>,
@@ -160,7 +213,8 @@ impl Record {
             None => (COMMON.len() + content_type.len(), content_type),
         };
         let (ttl_ms, timer) = expiry.map_or((0, 0), |expiry| (expiry.ttl_ms, expiry.timer));
-        let (length, kind) = (key.len() as u64, kind as u64 * 2 + u64::from(in_log));
+        let flags = u64::from(in_log) * IN_LOG + u64::from(is_logged) * IS_LOGGED;
+        let (length, kind) = (key.len() as u64, kind as u64 * FLAGS + flags);
         let (place, lease) = (place.into(), lease.cast_unsigned());
         let numbers =
             [length, kind, version, created_index, rewrites, place, session, ttl_ms, timer, lease];
@@ -168,7 +222,7 @@ impl Record {
         let mut head = [0; 1 + 10 * 10];
         let end = numbers[..count].iter().fold(1, |at, n| at + n.encode_var(&mut head[at..]));
         head[0] = u8::try_from(end).expect("a head is short");
-        Self::joined(outside, [&head[..end], key, own.as_bytes(), small])
+        Self::joined(outside, [&head[..end], key, own.as_bytes(), tail])
     }
 
     /// Joins the parts on the stack if they are short. Free memory of a record's size lies between
@@ -198,7 +252,7 @@ impl Record {
 
     /// Returns the size of the key and the value in bytes.
     pub(crate) fn bytes(&self) -> u64 {
-        (self.key().len() + self.value().len()) as u64
+        (self.key().len() + self.value_len()) as u64
     }
 
     /// Returns the bytes that a copy takes, which shares a large value.
@@ -232,10 +286,10 @@ impl Record {
         &rest[..narrow(length)]
     }
 
-    /// Returns the media type, and the value unless it is large.
+    /// Returns the media type, and the bytes behind it.
     fn behind_key(&self) -> (&[u8], &[u8]) {
         let ([length, kind], rest) = self.unpacked();
-        let (rest, kind) = (&rest[narrow(length)..], narrow::<usize>(kind / 2));
+        let (rest, kind) = (&rest[narrow(length)..], narrow::<usize>(kind / FLAGS));
         match COMMON.get(kind) {
             Some(common) => (common.as_bytes(), rest),
             None => rest.split_at(kind - COMMON.len()),
@@ -245,18 +299,69 @@ impl Record {
     pub(crate) fn content_type(&self) -> &str {
         let ([_, kind], _) = self.unpacked();
         let own = || str::from_utf8(self.behind_key().0).expect("it was a string");
-        COMMON.get(narrow::<usize>(kind / 2)).copied().unwrap_or_else(own)
+        COMMON.get(narrow::<usize>(kind / FLAGS)).copied().unwrap_or_else(own)
     }
 
-    pub(crate) fn value(&self) -> &[u8] {
-        let large = self.outside().and_then(|outside| outside.large.as_deref());
-        large.unwrap_or_else(|| self.behind_key().1)
+    fn large(&self) -> Option<&Payload> {
+        self.outside()?.large.as_ref()
+    }
+
+    /// Returns the value, unless it is only in the log. A [`Reader`] returns all.
+    pub(crate) fn resident(&self) -> Option<&[u8]> {
+        match self.large() {
+            Some(large) => Some(large),
+            None => (!self.has(IS_LOGGED)).then(|| self.behind_key().1),
+        }
+    }
+
+    /// Returns the place at which a value that stays in the log was first logged.
+    pub(crate) fn location(&self) -> Option<Location> {
+        let (checksum, mut rest) =
+            self.has(IS_LOGGED).then(|| self.behind_key().1)?.split_first_chunk()?;
+        let [length, index, start, offset] = std::array::from_fn(|_| {
+            let (number, size) = u64::decode_var(rest).expect("it was encoded");
+            rest = &rest[size..];
+            number
+        });
+        let [length, start, offset] = [length, start, offset].map(narrow);
+        Some(Location { index, start, offset, length, checksum: u32::from_le_bytes(*checksum) })
+    }
+
+    pub(crate) fn value_len(&self) -> usize {
+        let logged = || self.location().map_or(0, |at| at.length as usize);
+        self.resident().map_or_else(logged, <[u8]>::len)
+    }
+
+    /// Returns the size of a value that belongs into the log, or else 0.
+    pub(crate) fn large_len(&self) -> u64 {
+        Some(self.value_len()).filter(|&length| length >= LOGGED).unwrap_or(0) as u64
+    }
+
+    /// Returns whether the value belongs into the log, and is not there yet.
+    pub(crate) fn is_unlogged(&self) -> bool {
+        !self.has(IS_LOGGED) && self.value_len() >= LOGGED
+    }
+
+    /// Returns the size of a value that needs an entry of the log, or else 0.
+    pub(crate) fn held_len(&self) -> u64 {
+        if self.has(IN_LOG | IS_LOGGED) { self.value_len() as u64 } else { 0 }
+    }
+
+    /// Returns what tells values apart without a read of the log.
+    pub(crate) fn value_mark(&self) -> Result<&[u8], (u32, u32)> {
+        match self.location() {
+            Some(at) => Err((at.length, at.checksum)),
+            None => Ok(self.resident().unwrap_or_default()),
+        }
     }
 
     /// Returns the value for another record, which shares it if it is large.
     pub(crate) fn contents(&self) -> Contents<'_> {
-        let large = self.outside().and_then(|outside| outside.large.clone());
-        large.map_or_else(|| Contents::Small(self.value().into()), Contents::Large)
+        match (self.location(), self.large().cloned()) {
+            (Some(at), copy) => Contents::Logged(at, copy),
+            (None, Some(large)) => Contents::Large(large),
+            (None, None) => Contents::Small(self.behind_key().1.into()),
+        }
     }
 
     pub(crate) fn author(&self) -> Option<&str> {
@@ -270,24 +375,29 @@ impl Record {
 
     /// See [`Meta::in_log`].
     pub(crate) fn is_in_log(&self) -> bool {
+        self.has(IN_LOG)
+    }
+
+    fn has(&self, flag: u64) -> bool {
         let ([_, kind], _) = self.unpacked();
-        kind % 2 == 1
+        kind & flag != 0
     }
 
     pub(crate) fn meta(&self) -> Meta {
         let [_, kind, version, created_index, rewrites, place, session, ttl_ms, timer, lease] =
             self.unpacked().0;
-        let (in_log, expiry) = (kind % 2 == 1, (ttl_ms > 0).then_some(Expiry { ttl_ms, timer }));
+        let (in_log, expiry) =
+            (kind & IN_LOG != 0, (ttl_ms > 0).then_some(Expiry { ttl_ms, timer }));
         let (place, lease) = (narrow(place), lease.cast_signed());
         Meta { version, created_index, in_log, place, session, expiry, rewrites, lease }
     }
 
-    /// Returns the key for an answer, with or without its value.
-    pub(crate) fn item(&self, value: bool) -> Item {
+    /// Returns the key for an answer, with its value if there is a reader for that.
+    pub(crate) fn item(&self, values: Option<&Reader>) -> Item {
         let Meta { version, created_index, session, expiry, .. } = self.meta();
         Item {
             key: self.key().to_vec(),
-            value: if value { self.value().to_vec() } else { Vec::new() },
+            value: values.map_or_else(Vec::new, |it| it.value(self).into_owned()),
             content_type: self.content_type().into(),
             version,
             created_index,
@@ -327,7 +437,7 @@ mod tests {
             let author = name.map(|name| Authors::default().named(name));
             let made = Record::new(&key, contents, kind, first, author);
             for (it, meta) in [(made.with(second), second), (made, first)] {
-                prop_assert!(it.key() == key && it.value() == value);
+                prop_assert!(it.key() == key && it.resident() == Some(&value[..]));
                 prop_assert_eq!((it.content_type(), it.author(), it.meta()), (kind, name, meta));
                 prop_assert_eq!((it.version(), it.is_in_log()), (meta.version, meta.in_log));
             }

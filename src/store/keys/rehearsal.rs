@@ -15,7 +15,8 @@ impl Store {
                 Operation::Put { key, value, .. } => drop(written.insert(key, value.len())),
                 Operation::Delete { key } => drop(written.insert(key, 0)),
                 Operation::Get { key } => {
-                    let stored = || self.keys.get(key.as_slice()).map_or(0, |r| r.value().len());
+                    let stored =
+                        || self.keys.get(key.as_slice()).map_or(0, crate::Record::value_len);
                     bytes += written.get(key.as_slice()).copied().unwrap_or_else(stored) as u64;
                 }
                 _ => {}
@@ -78,7 +79,7 @@ impl Store {
                     0
                 }
                 Operation::Get { key } => {
-                    keys.get(key.as_slice()).map_or(0, |record| record.value().len() as u64)
+                    keys.get(key.as_slice()).map_or(0, |record| record.value_len() as u64)
                 }
                 Operation::List(scan) => list::page_bytes(&keys, scan),
             };

@@ -6,7 +6,7 @@ use crate::{Command, Context, Event, KeyRange, Output, Record, SessionId, Store}
 /// Returns the size of a returned key, in bytes. It decides how many keys a command removes, so it
 /// never changes without a new feature level.
 fn size(record: &Record) -> u64 {
-    (record.key().len() + record.content_type().len() + record.value().len()) as u64
+    (record.key().len() + record.content_type().len() + record.value_len()) as u64
 }
 
 /// The sum of a command's limits from which it may exceed one of them, in bytes. A caller with less
@@ -115,7 +115,7 @@ impl Store {
                 .checked_sub(size(record))
                 .or_else(|| (items.is_empty() && allowance.spend()).then_some(0))
         {
-            items.push(record.item(true));
+            items.push(self.item(record));
             room = left;
             matching.next();
         }
@@ -164,7 +164,7 @@ impl Store {
         match apply(self, context) {
             output @ (Output::Put { .. } | Output::Deleted { .. }) => Output::Returned {
                 output: Box::new(output),
-                items: before.iter().map(|it| it.item(true)).collect(),
+                items: before.iter().map(|it| self.item(it)).collect(),
             },
             output => output,
         }

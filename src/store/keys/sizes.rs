@@ -7,9 +7,11 @@ use crate::quotas::Weight;
 const LARGE: usize = 32 * 1024;
 /// The approximate size in bytes of a record in a snapshot, beside its key and value.
 const FRAMING: usize = 16;
+/// The same for the location of a value, with the snapshot's reference to its entry.
+const LOCATION: usize = 40;
 
 pub(crate) fn is_large(record: &Record) -> bool {
-    record.value().len() >= LARGE
+    record.value_len() >= LARGE
 }
 
 /// The total size in bytes of the values.
@@ -22,6 +24,9 @@ pub(crate) struct Sizes {
     pub(crate) authored: u64,
     /// The number of values that are [`LARGE`].
     pub(crate) large: u64,
+    /// The bytes of the values that belong into the log, and the number of those not yet there.
+    pub(crate) loggable: u64,
+    pub(crate) unlogged: u64,
     /// The approximate bytes that the records take in a snapshot, beside their values.
     heads: u64,
     pub(crate) weight: Weight,
@@ -38,7 +43,10 @@ impl Sizes {
         self.weight -= Weight::of(record);
     }
 
-    pub(crate) fn merge(&mut self, Self { all, held, authored, large, heads, weight }: Self) {
+    pub(crate) fn merge(&mut self, other: Self) {
+        let Self { all, held, authored, large, loggable, unlogged, heads, weight } = other;
+        self.loggable += loggable;
+        self.unlogged += unlogged;
         self.all += all;
         self.held += held;
         self.authored += authored;
@@ -53,14 +61,16 @@ impl Sizes {
     }
 
     fn count(&mut self, record: &Record, change: fn(&mut u64, u64)) {
-        let bytes = record.value().len() as u64;
-        change(&mut self.all, bytes);
-        change(&mut self.held, if record.is_in_log() { bytes } else { 0 });
+        change(&mut self.all, record.value_len() as u64);
+        change(&mut self.held, record.held_len());
+        change(&mut self.unlogged, record.is_unlogged().into());
+        change(&mut self.loggable, record.large_len());
         change(&mut self.authored, record.author().is_some().into());
         change(&mut self.large, is_large(record).into());
+        let framing = FRAMING + record.location().map_or(0, |_| LOCATION);
         change(
             &mut self.heads,
-            (FRAMING + record.key().len() + record.content_type().len()) as u64,
+            (framing + record.key().len() + record.content_type().len()) as u64,
         );
     }
 }

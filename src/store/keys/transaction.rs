@@ -132,7 +132,7 @@ impl Store {
             Predicate::Version { key, version } => self.version(key).unwrap_or(0) == *version,
             Predicate::Exists { key, exists } => self.keys.contains_key(key.as_slice()) == *exists,
             Predicate::Value { key, value } => {
-                self.keys.get(key.as_slice()).is_some_and(|r| r.value() == *value)
+                self.keys.get(key.as_slice()).is_some_and(|r| self.values.reader().equals(r, value))
             }
             Predicate::Lock { lock, token } => self.token_holds(lock, *token),
             Predicate::VersionBetween { key, above, below } => {
@@ -140,10 +140,11 @@ impl Store {
             }
             Predicate::ValueBetween { key, above, below } => {
                 let there = self.keys.get(key.as_slice());
-                there.is_some_and(|r| is_between(r.value(), above.as_deref(), below.as_deref()))
+                let value = there.map(|record| self.values.reader().value(record));
+                value.is_some_and(|it| is_between(&*it, above.as_deref(), below.as_deref()))
             }
             Predicate::NumberBetween { key, above, below } => {
-                let number = self.keys.get(key.as_slice()).and_then(|r| number(r.value()));
+                let number = self.keys.get(key.as_slice()).and_then(|r| number(r.resident()?));
                 number.is_some_and(|n| is_between(&n, above.as_ref(), below.as_ref()))
             }
             Predicate::Empty { range, empty } => {
@@ -180,10 +181,11 @@ impl Store {
                 OperationOutput::DeletedMany { deleted, more }
             }
             Operation::Get { key } => {
-                OperationOutput::Value(self.keys.get(key).map(|r| r.item(true)))
+                OperationOutput::Value(self.keys.get(key).map(|r| self.item(r)))
             }
             Operation::List(scan) => {
-                let (items, next) = list::page(&self.keys, scan, &Visible::ALL);
+                let (items, next) =
+                    list::page(&self.keys, self.values.reader(), scan, &Visible::ALL);
                 OperationOutput::Page { items, next }
             }
             Operation::Add { key, by } => {

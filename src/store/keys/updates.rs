@@ -28,7 +28,7 @@ pub(crate) fn is_between<T: Ord + ?Sized>(value: &T, above: Option<&T>, below: O
 /// them.
 pub(crate) fn sum(keys: &Keys, key: &[u8], by: i64) -> Result<i64, Output> {
     let before = match keys.get(key) {
-        Some(record) => number(record.value()).ok_or(Output::NotANumber)?,
+        Some(record) => record.resident().and_then(number).ok_or(Output::NotANumber)?,
         None => 0,
     };
     before.checked_add(by).ok_or(Output::OutOfRange)

@@ -4,6 +4,7 @@ use super::record::Contents;
 use crate::{
     Change, ChangeKind, Context, Event, INLINE, Life, Meta, Record, SessionId, Store, Value, expiry,
 };
+use std::cell::OnceCell;
 
 impl Store {
     /// Stores a value. Returns whether the key is new.
@@ -14,13 +15,16 @@ impl Store {
         context: &mut Context<Event>,
     ) -> bool {
         let Value { value, content_type, life, session, place } = value;
-        let meta = Meta { in_log: value.len() > INLINE, place, session, ..Meta::default() };
-        let value = Contents::new(value.into(), |bytes| context.share(bytes));
-        self.write(key, (value, content_type), &life, meta, context)
+        let logged = self.values.log(place, value, context);
+        let in_log = logged.is_none() && value.len() > INLINE;
+        let contents =
+            logged.unwrap_or_else(|| Contents::new(value.into(), |bytes| context.share(bytes)));
+        let meta = Meta { in_log, place, session, ..Meta::default() };
+        self.write(key, (contents, Some(value), content_type), &life, meta, context)
     }
 
     /// Stores the value of an earlier record with its whole TTL. The current entry lacks that
-    /// value, so it goes into snapshots.
+    /// value, so a small one goes into snapshots, and a large one stays where it is.
     pub(crate) fn put_again(
         &mut self,
         record: &Record,
@@ -28,14 +32,14 @@ impl Store {
         context: &mut Context<Event>,
     ) {
         let life = Life::New(record.meta().expiry.map_or(0, |expiry| expiry.ttl_ms));
-        let value = (record.contents(), record.content_type());
+        let value = (record.contents(), record.resident(), record.content_type());
         self.write(record.key(), value, &life, Meta { session, ..Meta::default() }, context);
     }
 
     fn write(
         &mut self,
         key: &[u8],
-        (value, content_type): (Contents<'_>, &str),
+        (value, bytes, content_type): (Contents<'_>, Option<&[u8]>, &str),
         life: &Life,
         Meta { in_log, place, session, .. }: Meta,
         context: &mut Context<Event>,
@@ -53,7 +57,10 @@ impl Store {
         let meta = Meta { version, created_index, in_log, place, session, expiry, rewrites, lease };
         let author = context.author().map(|name| self.authors.0.named(name));
         let record = Record::new(key, value, content_type, meta, author);
-        let change = Change::Put { record: &record, created: there.is_none() };
+        self.values.add(&record, context);
+        let (reader, read) = (self.values.reader(), OnceCell::new());
+        let value = || bytes.unwrap_or_else(|| read.get_or_init(|| reader.lacking(&record)));
+        let change = Change::Put { record: &record, value: &value, created: there.is_none() };
         self.watches.tell(key, &change, &self.parts, context);
         self.sizes.add(&record);
         self.quotas.add(&record);
@@ -65,6 +72,19 @@ impl Store {
         let kind = if before.is_none() { ChangeKind::Created } else { ChangeKind::Replaced };
         self.record_change(kind, before, Some(record), context);
         there.is_none()
+    }
+
+    /// Runs `write`, which may put the values of these records again, although it trims them from
+    /// the history first.
+    pub(crate) fn keeping<'a>(
+        &mut self,
+        records: impl Iterator<Item = &'a Record> + Clone,
+        context: &mut Context<Event>,
+        write: impl FnOnce(&mut Self, &mut Context<Event>),
+    ) {
+        records.clone().for_each(|record| self.values.add(record, context));
+        write(self, context);
+        records.for_each(|record| self.values.remove(record, context));
     }
 
     /// Puts a record among the keys, and among those of its session. Returns the one that it

@@ -1,8 +1,9 @@
 //! The growth that a command would cause. It decides outcomes, so a change of these rules or
 //! constants needs a new feature level.
 
-use crate::keys::{list, updates};
+use crate::keys::{list, record::type_bytes, updates};
 use crate::{Condition, KeyRange, Record, Store};
+use copycat_engine::machine::values::LOGGED;
 use copycat_extension::quotas::{Exceeded, Gauge, Limit, share_of};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -10,6 +11,8 @@ use std::ops::{AddAssign, SubAssign};
 
 /// The memory of a key beside its bytes: its record, its places in trees, and a timer.
 const OVERHEAD: u64 = 128;
+/// The same if its value stays in the log. Its record is short, and wastes less in the allocator.
+const LOGGED_OVERHEAD: u64 = 96;
 /// The length of the longest number that an addition writes.
 const LONGEST_NUMBER: usize = 20;
 /// Locks and watches may always take this fraction of the memory quota, so that clients can still
@@ -26,23 +29,32 @@ const LEASE_RESERVE: u64 = 512 * 1024;
 pub(crate) struct Weight {
     keys: u64,
     pub(crate) bytes: u64,
-    pub(crate) memory: u64,
+    /// The memory with all values in it, and without the large ones.
+    memory: u64,
+    pub(crate) lean: u64,
 }
 
 impl Weight {
     pub(crate) fn new(key: &[u8], value: usize, content_type: &str) -> Self {
         let bytes = (key.len() + value) as u64;
         // A timer has a copy of the key, and any key may get one later.
-        Self { keys: 1, bytes, memory: bytes + (key.len() + content_type.len()) as u64 + OVERHEAD }
+        let memory = bytes + (key.len() + content_type.len()) as u64 + OVERHEAD;
+        let logged = || (2 * key.len() + type_bytes(content_type)) as u64 + LOGGED_OVERHEAD;
+        Self { keys: 1, bytes, memory, lean: if value >= LOGGED { logged() } else { memory } }
     }
 
     pub(crate) fn of(record: &Record) -> Self {
-        Self::new(record.key(), record.value().len(), record.content_type())
+        Self::new(record.key(), record.value_len(), record.content_type())
+    }
+
+    /// Returns the memory, where large values are `logged` or are not.
+    pub(crate) fn memory(self, logged: bool) -> u64 {
+        if logged { self.lean } else { self.memory }
     }
 
     fn combine(self, other: Self, by: fn(u64, u64) -> u64) -> Self {
         let (keys, bytes) = (by(self.keys, other.keys), by(self.bytes, other.bytes));
-        Self { keys, bytes, memory: by(self.memory, other.memory) }
+        Self { keys, bytes, memory: by(self.memory, other.memory), lean: by(self.lean, other.lean) }
     }
 }
 
@@ -144,7 +156,7 @@ impl<'a> Plan<'a> {
         let length = match updates::sum(&self.store.keys, key, by) {
             _ if self.writes.contains_key(key) => LONGEST_NUMBER,
             Ok(sum) => sum.to_string().len(),
-            Err(_) => 0,
+            Err(_) => return self.store.weight(key),
         };
         Weight::new(key, length, record.map_or(updates::NUMBER, Record::content_type))
     }
@@ -183,6 +195,13 @@ impl<'a> Plan<'a> {
             && all.try_fold(LEASE_RESERVE, |left, it| left.checked_sub(it.memory)).is_some()
     }
 
+    /// Returns the bytes by which the keys and values grow.
+    pub(crate) fn grown_bytes(&self) -> u64 {
+        let mut total = Balance::default();
+        self.writes.iter().for_each(|(key, &after)| total.add(self.store.weight(key), after));
+        total.growth().bytes
+    }
+
     /// Checks the plan against all quotas. `memory` is the limit of the smallest voter.
     pub(crate) fn check(&self, memory: Option<u64>) -> Result<(), Exceeded> {
         let (store, most, claimed) = (self.store, memory.map(share_of), self.claims * OVERHEAD);
@@ -202,7 +221,7 @@ impl Store {
         let bytes = Gauge { used: self.sizes.weight.bytes, most: self.quotas.bytes };
         check(bytes, growth.bytes, || Limit::Bytes)?;
         let memory = Gauge { used: self.memory(), most: memory.map(share_of) };
-        check(memory, growth.memory, || Limit::Memory)
+        check(memory, growth.memory(self.values.is_on), || Limit::Memory)
     }
 
     /// Checks the new weights of distinct keys. `memory` is the limit of the smallest voter.

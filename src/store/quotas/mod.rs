@@ -114,7 +114,7 @@ impl Quotas {
 impl Store {
     /// Estimates the memory of the keys, locks and watches in bytes.
     pub(crate) fn memory(&self) -> u64 {
-        self.sizes.weight.memory + self.coordination_bytes()
+        self.sizes.weight.memory(self.values.is_on) + self.coordination_bytes()
     }
 
     pub(crate) fn usage(&self, context: &QueryContext<'_>) -> Usage {

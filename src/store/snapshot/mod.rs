@@ -14,15 +14,16 @@ pub(crate) mod records;
 
 use super::Target;
 use super::locks::{Lock, More, Wait, nesting::Nesting, sessions::LockSession};
-use super::{Keys, Part, Store};
+use super::{Keys, Part, Record, Store};
 use crate::etcd::{Alarms, Leases};
-use crate::history::archive::Archive;
+use crate::history::archive::{Archive, stored::Locations};
 use crate::history::removed::{FrozenRemoved, Local, Removed};
 use crate::history::shed::Shed;
 use crate::history::snapshot::FrozenHistory;
 use crate::quotas::Quotas;
+use crate::values::{FrozenValues, StoredValues};
 use copycat_engine::SessionId;
-use copycat_engine::machine::{Frozen, SnapshotError, SnapshotReader, SnapshotWriter};
+use copycat_engine::machine::{Frozen, Held, SnapshotError, SnapshotReader, SnapshotWriter};
 use copycat_engine::{DecodeError, internal::Cutter};
 use copycat_protocol::internal::fields::Fields;
 use imbl::OrdMap;
@@ -36,17 +37,20 @@ use std::mem::take;
 /// that bound is optional, and the quotas, the absences of members and the requests of each waiter
 /// follow, and then the history, the leases and any alarms. With a 7, which needs feature level 6,
 /// the nested sessions precede the leases. With an 8, which that level always has, the history
-/// ends with its touches and the index at which it began. With a 9, which is feature level 7,
-/// [`StoreFields`] come last. Further state goes there, and needs no new version.
-const VERSION: u8 = 9;
+/// ends with its touches and the index at which it began. With a 9,
+/// [`StoreFields`] come last. Further state goes there, and needs no new version. With a 10, which
+/// is feature level 7, large values stay in the log, and records have their locations.
+const VERSION: u8 = 10;
 
 copycat_protocol::numbered_fields! {
     struct StoreFields {
         1 => alarms: Alarms,
-        /// Only a server that lacks memory has these, and then writes this version at level 6, too.
+        /// Only a server that lacks memory has these, and then writes version 9 at level 6.
         2 => shed: Shed,
         3 => lock_sessions: Vec<(SessionId, LockSession)>,
         4 => archive: Archive,
+        5 => archived: Locations,
+        6 => values: StoredValues,
     }
 }
 
@@ -63,6 +67,7 @@ pub(super) struct FrozenStore {
     last_watch: u64,
     is_extended: bool,
     has_fields: bool,
+    values: Option<FrozenValues>,
     fields: StoreFields,
     quotas: Quotas,
     leases: Leases,
@@ -86,6 +91,7 @@ impl FrozenStore {
             last_watch: store.last_watch,
             is_extended: store.is_extended,
             has_fields: store.has_fields,
+            values: store.values.is_on.then(|| store.values.freeze()),
             fields: StoreFields {
                 shed: store.history.shed.clone(),
                 archive: store.history.archive.clone(),
@@ -134,8 +140,13 @@ impl Frozen for FrozenStore {
 
     fn write_and_drop(mut self: Box<Self>, writer: &mut SnapshotWriter) {
         self.fields.lock_sessions = take(&mut self.lock_sessions).into_iter().collect();
+        let moves = self.values.as_ref().map(|it| it.moves.clone()).unwrap_or_default();
+        self.fields.shed = self.fields.shed.resolved(&moves);
+        self.fields.archived = self.fields.archive.locations(&moves);
+        self.fields.values = self.values.as_ref().map(FrozenValues::stored).unwrap_or_default();
         let version = match self.event_bound {
-            _ if self.has_fields || !self.fields.is_empty() => VERSION,
+            _ if self.values.is_some() => VERSION,
+            _ if self.has_fields || !self.fields.is_empty() => 9,
             _ if self.history.as_ref().is_some_and(FrozenHistory::is_of_level_6) => 8,
             _ if self.is_extended => 6,
             Some(_) => 5,
@@ -144,7 +155,7 @@ impl Frozen for FrozenStore {
         };
         writer.write(&(version, self.last_token, self.last_watch, self.keys.len() as u64));
         take(&mut self.keys).consume(|record| {
-            records::write(record, version, writer);
+            records::write(record, version, &moves, writer);
         });
         writer.write(&(self.locks.len() as u64));
         for (name, lock) in &self.locks {
@@ -177,7 +188,7 @@ impl Frozen for FrozenStore {
             writer.write(&(self.event_bound, &self.quotas, &self.absences));
             self.locks.values().for_each(|lock| lock.write_requests(writer));
             if let Some(history) = self.history.take() {
-                history.write(version, writer);
+                history.write(version, &moves, writer);
             }
             if version >= 7 {
                 self.nesting.write(writer);
@@ -207,6 +218,7 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>, empty: Store) -> Result<Stor
         return Err(SnapshotError::Version(version));
     }
     let mut store = Store { last_token, last_watch, ..empty };
+    store.values.is_on = version >= 10;
     let (records, tallies) = records::read(reader, count, version, &mut store, "keys")?;
     if tallies.iter().any(|tally| tally.is_unsorted) {
         return Err(SnapshotError::Malformed("keys out of order".into()));
@@ -220,14 +232,19 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>, empty: Store) -> Result<Stor
         read_leases(reader, version, &mut store)?;
     }
     if version >= 9 {
-        let StoreFields { alarms, shed, lock_sessions, archive } = reader.read()?;
+        let StoreFields { alarms, shed, lock_sessions, archive, archived, values } =
+            reader.read()?;
+        let archive = archive.located(archived, reader, store.values.keeps_copies())?;
         store.lock_sessions = lock_sessions.into_iter().collect();
-        (store.alarms, store.has_fields) = (alarms, shed == Shed::default());
+        (store.alarms, store.has_fields) = (alarms, version >= 10 || shed == Shed::default());
         store.history.prepend_archive(archive, shed.count);
         store.history.prepend(shed);
-    }
-    if reader.is_restored() {
-        store.history.archive = Archive::default();
+        let has_large = store.sizes.loggable > 0;
+        let keys = store.keys.iter().take_while(|_| has_large).filter_map(Record::location);
+        store.values.thaw(values, keys.chain(store.history.uses()));
+        if reader.is_restored() {
+            store.history.archive.erase(u64::MAX);
+        }
     }
     store.freed = Local(Removed::after(reader.index()));
     Ok(store)
@@ -321,10 +338,13 @@ pub fn cut_history(state: &mut Cutter<'_, '_>) -> Result<(), DecodeError> {
         state.read(|it| read_leases(it, version, &mut Store::default()))?;
         let place = state.bytes.split();
         let mut fields: StoreFields = state.take()?;
-        let shed = take(&mut fields.shed);
-        fields.archive = Archive::default();
-        shed.held().for_each(|held| state.release(&held));
-        state.bytes.split();
+        let (shed, archive) = (take(&mut fields.shed), take(&mut fields.archive));
+        let archived = take(&mut fields.archived).into_iter().map(|(_, at)| Held::at(at.index));
+        shed.held().chain(archived).for_each(|held| state.release(&held));
+        match shed.count + archive.len() {
+            0 => drop(state.bytes.split()),
+            _ => state.bytes.cut(false),
+        }
         state.bytes.replace(place, copycat_engine::encode(&fields));
         Ok(shed.count)
     })

@@ -3,11 +3,12 @@
 use crate::keys::puts::{self, single};
 use crate::keys::record::{Author, Authors, Contents};
 use crate::quotas::Weight;
+use crate::values::reader::Moves;
 use crate::{Batches, Expiry, Keys, Meta, Record, Sizes, Store};
+use copycat_engine::machine::values::Location;
 use copycat_engine::machine::{Held, SnapshotError, SnapshotReader, SnapshotWriter, TimerId};
 use copycat_engine::{Payload, SessionId};
 use serde_bytes::Bytes;
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -17,22 +18,34 @@ const AUTHORS: u8 = 4;
 /// The version from which they end with their number of rewrites and their lease.
 const REWRITES: u8 = 6;
 
-/// A record without its value.
-type Head<'a> = (&'a str, u64, u64, SessionId, Option<(u64, TimerId)>, bool);
+/// A record without its value. The last number has the bits below.
+type Head<'a> = (&'a str, u64, u64, SessionId, Option<(u64, TimerId)>, u8);
+/// The record holds the entry of its version, to which a reference follows.
+const IN_LOG: u8 = 1;
+/// The location of its value follows, from version 10 on.
+const IS_LOGGED: u8 = 2;
 
 /// Writes a record into a snapshot of the version `format`.
-pub(crate) fn write(record: &Record, format: u8, writer: &mut SnapshotWriter) {
+pub(crate) fn write(record: &Record, format: u8, moves: &Moves, writer: &mut SnapshotWriter) {
     let meta @ Meta { version, created_index, in_log, place, session, .. } = record.meta();
     let expiry = meta.expiry.map(|Expiry { ttl_ms, timer }| (ttl_ms, timer));
-    let head: Head<'_> = (record.content_type(), version, created_index, session, expiry, in_log);
+    let location = record.location().map(|at| moves.resolve(at));
+    let bits = u8::from(in_log) * IN_LOG + u8::from(location.is_some()) * IS_LOGGED;
+    let head: Head<'_> = (record.content_type(), version, created_index, session, expiry, bits);
     writer.write(&(Bytes::new(record.key()), head));
     if format >= AUTHORS {
         writer.write(&record.author());
     }
     if let Some(held) = &meta.held() {
         writer.write_reference(held);
-    } else {
-        writer.write(&Bytes::new(record.value()));
+    }
+    match location {
+        Some(Location { index, start, offset, length, checksum }) => {
+            writer.write_reference(&Held::at(index));
+            writer.write(&(start, offset, length, checksum));
+        }
+        None if in_log => {}
+        None => writer.write(&Bytes::new(record.resident().unwrap_or_default())),
     }
     writer.write(&place);
     if format >= REWRITES {
@@ -47,6 +60,24 @@ struct Stored<'a> {
     content_type: &'a str,
     meta: Meta,
     author: Option<&'a str>,
+    location: Option<Location>,
+}
+
+/// Returns the contents for a value in the log. A store that cannot read that needs a `copy`.
+pub(crate) fn logged(
+    at: Location,
+    reader: &SnapshotReader<'_>,
+    copy: bool,
+) -> Result<Contents<'static>, SnapshotError> {
+    if !copy {
+        return Ok(Contents::Logged(at, None));
+    }
+    let (command, first) = (reader.operation(&Held::at(at.index))?, at.offset as usize);
+    let value = command.get(first..first + at.length as usize);
+    let value = value.filter(|it| crc32c::crc32c(it) == at.checksum).ok_or_else(|| {
+        SnapshotError::Malformed(format!("entry {} holds no such value", at.index))
+    })?;
+    Ok(Contents::Logged(at, Some(Payload::copied(value))))
 }
 
 /// The live keys, and the authors of the records that are being read.
@@ -59,35 +90,44 @@ impl<'a> Stored<'a> {
         format: u8,
     ) -> Result<(Self, &'a [u8]), SnapshotError> {
         let (key, head): (&[u8], Head<'_>) = reader.read()?;
-        let (content_type, version, created_index, session, expiry, in_log) = head;
+        let (content_type, version, created_index, session, expiry, bits) = head;
+        let in_log = bits & IN_LOG != 0;
         let author = if format >= AUTHORS { reader.read()? } else { None };
         if in_log && reader.read_reference()?.index() != version {
             return Err(SnapshotError::Malformed("a value is not of its key's version".into()));
         }
-        let value: &[u8] = if in_log { &[] } else { reader.read()? };
+        let location = (bits & IS_LOGGED != 0).then(|| reader.read()).transpose()?;
+        let value: &[u8] = if bits == 0 { reader.read()? } else { &[] };
         let expiry = expiry.map(|(ttl_ms, timer)| Expiry { ttl_ms, timer });
         let place = reader.read()?;
         let (rewrites, lease) = if format >= REWRITES { reader.read()? } else { (0, 0) };
         let meta = Meta { version, created_index, in_log, place, session, expiry, rewrites, lease };
-        Ok((Self { key, content_type, meta, author }, value))
+        Ok((Self { key, content_type, meta, author, location }, value))
+    }
+
+    /// Returns the contents for the record, unless they are in the entry of its version.
+    fn contents(
+        &self,
+        value: &'a [u8],
+        reader: &SnapshotReader<'_>,
+        copy: bool,
+    ) -> Result<Contents<'a>, SnapshotError> {
+        match self.location {
+            Some(at) => logged(at, reader, copy),
+            None => Ok(Contents::new(value.into(), Payload::copied)),
+        }
     }
 
     /// Creates the record. It shares a large value with the `live` record of its key, as it did
     /// before the snapshot if its change was undone.
-    fn restore(
-        self,
-        value: Cow<'_, [u8]>,
-        (live, authors): Known<'_>,
-        tally: &mut Tally,
-    ) -> Record {
-        let Self { key, content_type, meta, author } = self;
+    fn restore(self, value: Contents<'_>, (live, authors): Known<'_>, tally: &mut Tally) -> Record {
+        let Self { key, content_type, meta, author, .. } = self;
         let author = author.and_then(|name| authors.get(name)).cloned();
-        let mut value = Contents::new(value, Payload::copied);
-        if let Contents::Large(large) = &value
-            && let Some(same) = live.get(key).filter(|record| *record.value() == **large)
-        {
-            value = same.contents();
-        }
+        let same = match &value {
+            Contents::Large(large) => live.get(key).filter(|it| it.value_mark() == Ok(large)),
+            _ => None,
+        };
+        let value = same.map_or(value, |same| same.contents());
         let record = Record::new(key, value, content_type, meta, author);
         if meta.session != 0 {
             tally.bound.push(record.clone());
@@ -126,15 +166,16 @@ const PIECE: u64 = if cfg!(any(test, feature = "planted-bugs")) { 4 } else { 409
 /// Things with their positions in the order of the keys.
 type Placed<T> = Vec<(usize, T)>;
 
-/// Passes over a record. Returns the entry that it holds.
+/// Passes over a record. Returns the entries that it holds.
 pub(crate) fn skip(
     reader: &mut SnapshotReader<'_>,
     format: u8,
-) -> Result<Option<Held>, SnapshotError> {
-    Ok(Stored::read(reader, format)?.0.meta.held())
+) -> Result<[Option<Held>; 2], SnapshotError> {
+    let (Stored { meta, location, .. }, _) = Stored::read(reader, format)?;
+    Ok([meta.held(), location.map(|at| Held::at(at.index))])
 }
 
-/// Reads a single record.
+/// Reads a single record. It has no copy of a large value.
 pub(crate) fn read_one(
     reader: &mut SnapshotReader<'_>,
     format: u8,
@@ -143,13 +184,14 @@ pub(crate) fn read_one(
     let ((stored, value), mut record) = (Stored::read(reader, format)?, None);
     let author = BTreeMap::from_iter(stored.author.map(|name| (name, authors.named(name))));
     let known = (&Keys::default(), &author);
-    if stored.meta.in_log {
+    if stored.meta.in_log && stored.location.is_none() {
         fetch(reader, known, vec![(0, stored)], |_, fetched| record = Some(fetched))?;
     }
-    Ok(record.unwrap_or_else(|| stored.restore(value.into(), known, &mut Tally::default())))
+    let value = stored.contents(value, reader, false)?;
+    Ok(record.unwrap_or_else(|| stored.restore(value, known, &mut Tally::default())))
 }
 
-/// Reads the records. Those whose values are in the log are created afterwards, a piece of the log
+/// Reads the records. Those with small values in the log are created afterwards, a piece of the log
 /// at a time, so that each entry is read once and each record is allocated once. Those beyond the
 /// server's memory are only counted, for an error that calls the state `what`.
 pub(crate) fn read(
@@ -160,7 +202,8 @@ pub(crate) fn read(
     what: &str,
 ) -> Result<(Vec<Record>, Vec<Tally>), SnapshotError> {
     let (own, used) = (store.own_memory.0, AtomicU64::new(store.memory()));
-    let fits = |record: &Record| used.fetch_add(Weight::of(record).memory, Relaxed) < own.ceiling();
+    let memory = |record: &Record| Weight::of(record).memory(record.resident().is_none());
+    let fits = |record: &Record| used.fetch_add(memory(record), Relaxed) < own.ceiling();
     let (mut records, mut last, mut authors) = (Vec::new(), None, BTreeMap::new());
     let (mut pieces, mut tally) = (BTreeMap::<u64, Placed<&[u8]>>::new(), Tally::default());
     for _ in 0..count {
@@ -169,11 +212,12 @@ pub(crate) fn read(
         if let Some(name) = stored.author {
             authors.entry(name).or_insert_with(|| store.authors.0.named(name));
         }
-        if let Some(held) = stored.meta.held() {
+        if let Some(held) = stored.meta.held().filter(|_| stored.location.is_none()) {
             pieces.entry(held.index() / PIECE).or_default().push((records.len(), bytes));
             records.push(None);
         } else {
-            let record = stored.restore(value.into(), (&store.keys, &authors), &mut tally);
+            let value = stored.contents(value, reader, store.values.keeps_copies())?;
+            let record = stored.restore(value, (&store.keys, &authors), &mut tally);
             records.push(Some(record).filter(fits));
         }
     }
@@ -220,7 +264,7 @@ fn fetch(
                 (_, Some((key, value))) if key == stored.key => take(value).into(),
                 _ => return Err(malformed()),
             };
-            created(*at, stored.restore(value, known, &mut tally));
+            created(*at, stored.restore(Contents::new(value, Payload::copied), known, &mut tally));
         }
         tally.batches.end(index);
     }

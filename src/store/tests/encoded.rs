@@ -160,7 +160,8 @@ fn large_value_stays_in_the_buffer_of_its_entry() {
             sharing.apply_sharing(entry, data).expect("a known kind");
             copying.apply(entry).expect("a known kind");
             assert!(sharing.digest() == copying.digest() && sharing.machine() == copying.machine());
-            let value = sharing.machine().keys.get(&vec![1; key]).expect("it was put").value();
+            let value =
+                sharing.machine().keys.get(&vec![1; key]).expect("it was put").resident().unwrap();
             assert_eq!(data.as_ptr_range().contains(&value.as_ptr()), is_shared);
         }
     }

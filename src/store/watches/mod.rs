@@ -44,25 +44,34 @@ pub(super) struct Watches {
 
 /// A change of a key.
 pub(super) enum Change<'a> {
-    Put { record: &'a Record, created: bool },
-    Delete { version: u64 },
-    Expire { version: u64 },
+    /// `value` may read the log, so it is called only for a watch that wants it.
+    Put {
+        record: &'a Record,
+        value: &'a dyn Fn() -> &'a [u8],
+        created: bool,
+    },
+    Delete {
+        version: u64,
+    },
+    Expire {
+        version: u64,
+    },
 }
 
 impl Change<'_> {
     /// Returns the size of the new value in bytes.
     fn value_bytes(&self) -> u64 {
-        if let Self::Put { record, .. } = self { record.value().len() as u64 } else { 0 }
+        if let Self::Put { record, .. } = self { record.value_len() as u64 } else { 0 }
     }
 
     fn event(&self, watcher: Watcher, key: &[u8]) -> Event {
         let Watcher { watch, values } = watcher;
         let key = key.to_vec();
         match *self {
-            Change::Put { record, created } => Event::Put {
+            Change::Put { record, value, created } => Event::Put {
                 watch,
                 key,
-                value: values.then(|| serde_bytes::ByteBuf::from(record.value().to_vec())),
+                value: values.then(|| serde_bytes::ByteBuf::from(value().to_vec())),
                 content_type: record.content_type().to_string(),
                 version: record.version(),
                 created,

@@ -21,6 +21,7 @@ const IN_THE_SOURCE: &[Bug] = &[
     Bug::TimeoutsForgotten,
     Bug::TrustsReset,
     Bug::ValueOfAnyVersion,
+    Bug::ValueOutlivesSegment,
 ];
 
 pub(crate) fn is_planted(bug: Bug) -> bool {

@@ -6,6 +6,7 @@ use crate::simulation::events::Event;
 use crate::simulation::members::OPERATOR;
 use crate::simulation::oracles::Cue;
 use crate::simulation::server::{Place, Server, SimEngine, SimInput};
+use crate::simulation::values::REPAIRED;
 use crate::simulation::world::{ELECTION_TIMEOUT, LONGEST_HANG, World};
 use copycat_engine::{Fatal, Input, Output, Role, Work};
 use copycat_storage::Meta;
@@ -51,6 +52,9 @@ impl World {
                 );
                 self.schedule(delay, Event::Met { at: other, life: other_life, id, identity });
             }
+        }
+        if self.profile.evictions > 0 {
+            self.servers[at].engine_mut().read_elsewhere();
         }
         if let Some(engine) = self.servers[at].engine.as_mut().filter(|_| self.recalls_commits) {
             engine.recall_commit();
@@ -122,6 +126,7 @@ impl World {
         }
         if !batch {
             self.begin_flush(at);
+            self.begin_reads(at);
             if let Err(e) = self.begin_apply(at) {
                 return self.stopped(at, &e);
             }
@@ -281,6 +286,7 @@ impl World {
             Work::Compact(_) => "compaction",
             Work::Stage(_) => "snapshot received",
         });
+        self.servers[at].rewrites += u64::from(matches!(work, Work::Compact(_) | Work::Stage(_)));
         let Some(worked) = work.run(512, || true) else { return Ok(()) };
         self.act(at, Some(Input::Worked(worked)))
     }
@@ -377,6 +383,11 @@ impl World {
                 Output::Event(copycat_engine::Event::Role { role: Role::Leader, .. }) => {
                     self.elected(at);
                 }
+                Output::Event(copycat_engine::Event::Trouble { text })
+                    if text.contains("repaired") =>
+                {
+                    self.count(REPAIRED);
+                }
                 Output::Event(_) => {}
             }
         }
@@ -415,6 +426,9 @@ impl World {
             self.servers[at].log_gone = true;
             self.crash(at, false);
             return Ok(());
+        }
+        if let Fatal::Missing(_) = error {
+            return Err(format!("VALUE OUTLIVES ITS SEGMENT: server {}: {error}", at + 1));
         }
         Err(format!("STOPPED: server {}: {error}", self.servers[at].id))
     }

@@ -1,6 +1,7 @@
 //! The events of the simulated world.
 
 use crate::simulation::directories::Image;
+use crate::simulation::values::Read;
 use copycat_engine::{Identity, Message, Refusal, Reply, RequestId, ServerId, Unserved};
 use copycat_sim::Frame;
 
@@ -51,6 +52,12 @@ pub(crate) enum Event {
     ApplyDone {
         at: usize,
         life: u64,
+    },
+    /// A read of the log goes on.
+    Read {
+        at: usize,
+        life: u64,
+        read: Read,
     },
     /// A server's deadline has come. Each server has at most one such event.
     Wake {
@@ -155,7 +162,9 @@ impl Event {
             }
             Self::Traffic { .. } => "event: traffic on a slow link",
             Self::FlushDone { .. } => "event: flush ends",
-            Self::WorkDone { .. } | Self::ApplyDone { .. } => "event: work ends",
+            Self::WorkDone { .. } | Self::ApplyDone { .. } | Self::Read { .. } => {
+                "event: work ends"
+            }
             Self::Wake { .. } => WAKE,
             Self::Start { .. }
             | Self::Kill { .. }

@@ -30,6 +30,7 @@ pub(crate) const KINDS: &[&str] = &[
     "monotonic clock jumps",
     "log lost",
     "bytes flipped",
+    "values rot",
     "disk wiped",
     "change of members",
     "disk full",
@@ -91,6 +92,11 @@ pub(crate) struct Profile {
     /// True if most faults hit directories. Those need three whole voters, which the other faults
     /// and the operator seldom leave.
     pub on_directories: bool,
+    /// Number of steps out of 1,000 after which a server's cache is emptied. With 0, its engine
+    /// waits for the disk itself.
+    pub evictions: u64,
+    /// Percentage of the values that are large.
+    pub large: u64,
 }
 
 impl Profile {
@@ -122,6 +128,8 @@ impl Profile {
             segment: pick(rng, &[4096, 8192, 32_768]) as u32,
             flush_max: pick(rng, &[300, 3_000, 20_000]),
             on_directories: rng.chance(1, 4),
+            evictions: pick(rng, &[0, 10, 100, 500]),
+            large: pick(rng, &[10, 10, 60]),
         };
         if !profile.on_directories {
             return profile;
@@ -320,10 +328,11 @@ impl World {
                 self.count("wall clock jumps");
                 self.servers[at].wall_offset = self.rng.range(0, 7_200_000) as i64 - 3_600_000;
             }
-            12 => match self.rng.below(4) {
+            12 => match self.rng.below(5) {
                 0 => self.lose_disk(at),
                 1 => self.lose_log(at),
                 2 if !self.profile.on_directories => self.log_away(at)?,
+                4 => self.rot(at),
                 _ => self.flip_bytes(at),
             },
             13 | 14 => {

@@ -36,6 +36,7 @@ mod queues;
 mod resets;
 mod server;
 mod tallies;
+mod values;
 mod workload;
 mod world;
 
@@ -74,7 +75,8 @@ fn random_faults_break_no_invariant() {
     println!("{spent} events, of which wakes {:.1} %", 100.0 * wakes as f64 / spent as f64);
     assert!(wakes * 5 < spent || one.is_some(), "more than a fifth of all events are wakes");
     if count >= 500 && steps() >= 4000 && std::env::var_os("COPYCAT_SIM_VOTERS").is_none() {
-        for kind in faults::KINDS.iter().chain(&model::UPKEEP).chain(&large::ENDS) {
+        let others = model::UPKEEP.iter().chain(&large::ENDS).chain(&values::SEEN);
+        for kind in faults::KINDS.iter().chain(others) {
             assert!(totals.get(kind).copied().unwrap_or(0) > 0, "no run had: {kind}");
         }
     }

@@ -72,6 +72,8 @@ pub(crate) struct Server {
     pub owes: Option<u64>,
     /// The part of that which a leader must miss, until it does.
     pub lapse: Option<Lapse>,
+    /// Number of its compactions and installs.
+    pub rewrites: u64,
     /// Number of times that its address has changed.
     pub moves: u32,
     /// The same as `durable_when_down` for its earlier disks, by their identity.
@@ -128,6 +130,7 @@ impl Server {
             repaired: false,
             owes: None,
             lapse: None,
+            rewrites: 0,
             moves: 0,
             lost_disks: BTreeMap::new(),
         }

@@ -169,6 +169,8 @@ pub(crate) struct Client {
 pub(crate) struct Workload {
     /// True if clocks jump, so that leases mean nothing.
     jumps: bool,
+    /// Percentage of the values that are large.
+    large: u64,
     pub clients: Vec<Client>,
     pub keys: Vec<Vec<u8>>,
     history: History,
@@ -191,6 +193,7 @@ impl Workload {
         };
         Self {
             jumps: profile.jumps,
+            large: profile.large,
             clients: (0..profile.clients).map(|_| client()).collect(),
             keys: (0..profile.keys).map(|k| format!("key-{k}").into_bytes()).collect(),
             history: History::new(),
@@ -271,7 +274,7 @@ impl Workload {
             0..10 => {
                 self.next_value += 1;
                 let mut value = format!("{}-", self.next_value).into_bytes();
-                if rng.chance(1, 10) || matches!(form, Form::Batch) {
+                if rng.chance(self.large, 100) || matches!(form, Form::Batch) {
                     value.resize(value.len() + rng.below(600) as usize, b'x');
                 }
                 What::Write(Write { key, value: Some(value), condition, form })

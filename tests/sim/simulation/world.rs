@@ -408,6 +408,7 @@ impl World {
             Event::FlushDone { at, life } => self.flush_done(at, life)?,
             Event::WorkDone { at, life } => self.work_done(at, life)?,
             Event::ApplyDone { at, life } => self.apply_done(at, life)?,
+            Event::Read { at, life, read } => self.read(at, life, read)?,
             Event::Wake { at } => {
                 self.servers[at].wake = None;
                 if self.postponed(at) {

@@ -15,7 +15,6 @@ use crate::cli::{Failure, Target};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
-use copycat::backup::SavedKeys;
 use copycat::store::Item;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::{Deserialize, Serialize};
@@ -217,11 +216,10 @@ impl Export {
                 destination::part_of(&self.file, self.force)
             });
         let part = part.transpose()?;
-        let saved = source.read(|mut bytes| {
-            SavedKeys::load(&mut bytes).map_err(|e| Failure::new(format!("{name}: {e}")))
-        })?;
-        let mut items = saved.items(self.prefix.as_bytes());
-        let next = || Ok(items.next().map(listed));
+        let saved = source.keys()?;
+        let mut items = saved.try_items(self.prefix.as_bytes());
+        let unread = |e| Failure::new(format!("{name}: {e}"));
+        let next = || Ok(items.next().transpose().map_err(unread)?.map(listed));
         if let Some(kind) = self.format {
             return self.write_as(kind, saved.index(), next);
         }

@@ -3,17 +3,15 @@
 mod users;
 
 use crate::cli::config::values::{size, size_in};
-use crate::cli::output::out;
+use crate::cli::output::{out, progress::LARGE};
 use crate::cli::{Failure, Format};
 use clap::Args;
 use copycat::backup::etcd::{self, Converted, Limits, Report};
+use copycat::backup::{Restore, Restored};
 use copycat_etcd::snapshot::Summary;
 use copycat_protocol::{Setting, Settings};
 use serde_json::json;
 use std::fs::File;
-
-/// The size in bytes from which the progress through a file is shown.
-const LARGE: u64 = 64 << 20;
 
 /// The answer of the commands that cannot read such a file.
 pub(super) const ADVICE: &str = "this is a snapshot of etcd: use `copycat snapshot restore`";
@@ -39,19 +37,23 @@ impl Room {
     }
 }
 
-/// Returns a function that prints a line for each tenth of a large file.
-fn progress<'a>(name: &'a str, file: &File) -> impl FnMut(u64) + use<'a> {
-    let (is_large, mut shown) = (file.metadata().is_ok_and(|it| it.len() >= LARGE), 0);
+/// Returns a function that prints a line for each tenth of the work on many bytes.
+fn progress(work: String, bytes: u64) -> impl FnMut(u64) {
+    let mut shown = 0;
     move |percent| {
-        if is_large && percent / 10 > shown {
+        if bytes >= LARGE && percent / 10 > shown {
             shown = percent / 10;
-            out::note(format_args!("reading {name}: {shown}0%"));
+            out::note(format_args!("{work}: {shown}0%"));
         }
     }
 }
 
+fn reading(name: &str, file: &File) -> impl FnMut(u64) + use<> {
+    progress(format!("reading {name}"), file.metadata().map_or(0, |it| it.len()))
+}
+
 /// Prints what does not move.
-pub(super) fn note_losses(Report { summary, orphans, .. }: &Report) {
+fn note_losses(Report { summary, orphans, .. }: &Report) {
     if *orphans > 0 {
         out::note(format_args!(
             "warning: the snapshot lacks the leases of {orphans} keys, which thus never expire"
@@ -70,7 +72,7 @@ pub(super) fn note_losses(Report { summary, orphans, .. }: &Report) {
 }
 
 pub(super) fn verify(name: &str, file: File, room: Room, output: Format) -> Result<(), Failure> {
-    let progress = &mut progress(name, &file);
+    let progress = &mut reading(name, &file);
     // The machine that verifies a file need not be one that could serve it.
     let fits = |it: Report| it.check(room.available_memory.unwrap_or(u64::MAX)).map(|()| it);
     let report = etcd::verify(file, room.limits(), progress).and_then(fits);
@@ -97,7 +99,16 @@ pub(super) fn verify(name: &str, file: File, room: Room, output: Format) -> Resu
 }
 
 pub(super) fn convert(name: &str, file: File, room: Room) -> Result<(Converted, Report), Failure> {
-    let progress = &mut progress(name, &file);
+    let progress = &mut reading(name, &file);
     let converted = etcd::convert(file, room.limits(), progress);
     converted.map_err(|e| Failure::new(format!("{name}: {e}; nothing was written")))
+}
+
+pub(super) fn restore(
+    (converted, report): (Converted, Report),
+    job: &Restore,
+) -> Result<Restored, Failure> {
+    let progress =
+        &mut progress(format!("writing {}", job.data.display()), converted.large_bytes());
+    Ok(converted.restore_with(job, progress).inspect(|_| note_losses(&report))?)
 }

@@ -7,8 +7,10 @@
 //! it is out, nothing is applied, queried, frozen, replaced or discarded here. Work that needs the
 //! executor waits. Entries count as applied only when it is back.
 
+use super::reads::Checked;
 use crate::consensus::{Applied, Engine, Fatal, RoleState};
-use crate::machine::{Executor, Live, Replica, StateMachine, changed_access};
+use crate::machine::values::{self, Unread};
+use crate::machine::{Executor, Live, Replica, StateMachine, changed_access, operation_in};
 use crate::message::WireEntry;
 use crate::sessions::{Sessions, Submit};
 use copycat_protocol::access::Access;
@@ -36,6 +38,7 @@ pub(in crate::consensus) struct Seen {
     pub(in crate::consensus) next_due: Option<u64>,
     pub(in crate::consensus) sessions: usize,
     pub(in crate::consensus) freezes: bool,
+    has_logged_values: bool,
 }
 
 impl Seen {
@@ -48,6 +51,7 @@ impl Seen {
             next_due: executor.next_due(),
             sessions: executor.sessions().len(),
             freezes: executor.freezes(),
+            has_logged_values: executor.has_logged_values(),
         }
     }
 }
@@ -83,6 +87,8 @@ pub struct ApplyJob {
     executor: Box<dyn Replica>,
     loader: Option<Loader>,
     entries: Vec<WireEntry>,
+    /// The lowest entry that is not applied if it may need a damaged value.
+    careful_from: Index,
 }
 
 /// An [`ApplyJob`] that has run.
@@ -92,6 +98,8 @@ pub struct AppliedJob {
     error: Option<Fatal>,
     /// The index and the log time of the first entry.
     first: Option<(Index, u64)>,
+    /// The entry that was not applied, and the damaged one that it may need.
+    stalled: Option<(Index, Index)>,
 }
 
 impl std::fmt::Debug for ApplyJob {
@@ -106,7 +114,17 @@ impl std::fmt::Debug for AppliedJob {
     }
 }
 
-/// Applies an entry, unless this server has too little memory for it.
+/// Touches the values in the log that an entry would probably read.
+pub(super) fn read_ahead(executor: &dyn Replica, entry: &copycat_storage::EntryRef<'_>) {
+    if executor.has_logged_values()
+        && let Some(command) = operation_in(entry)
+    {
+        executor.read_ahead(command);
+    }
+}
+
+/// Applies an entry, unless this server has too little memory for it. After an error, the state may
+/// be wrong.
 pub(super) fn apply(
     executor: &mut dyn Replica,
     entry: copycat_storage::EntryRef<'_>,
@@ -114,7 +132,7 @@ pub(super) fn apply(
 ) -> Result<Applied, Fatal> {
     match executor.shortage(&entry) {
         Some(why) => Err(Fatal::Snapshot(entry.index, why)),
-        None => Ok(executor.apply(entry, shared)?),
+        None => Ok(values::waiting(|| executor.apply(entry, shared))??),
     }
 }
 
@@ -127,7 +145,15 @@ impl ApplyJob {
     pub fn run(mut self) -> AppliedJob {
         let mut error = self.loader.and_then(|load| load(&mut *self.executor).err());
         let mut applied = Vec::with_capacity(self.entries.len());
+        let mut stalled = None;
         for entry in &self.entries {
+            let ahead = || values::waiting(|| read_ahead(&*self.executor, &entry.borrow()));
+            if entry.index >= self.careful_from
+                && let Err(Unread::Damaged(damage)) = ahead()
+            {
+                stalled = Some((entry.index, damage.index));
+                break;
+            }
             match apply(&mut *self.executor, entry.borrow(), shared(entry)) {
                 Ok(one) => applied.push((weight(entry.data.len()), one)),
                 Err(e) => {
@@ -137,7 +163,7 @@ impl ApplyJob {
             }
         }
         let first = self.entries.first().map(|entry| (entry.index, entry.time));
-        AppliedJob { executor: self.executor, applied, error, first }
+        AppliedJob { executor: self.executor, applied, error, first, stalled }
     }
 }
 
@@ -206,7 +232,7 @@ impl<D: Disk> Engine<D> {
         self.held().between(first, last)
     }
 
-    fn held(&self) -> &Live {
+    pub(in crate::consensus) fn held(&self) -> &Live {
         match &self.executor_slot {
             ExecutorSlot::Resident(executor) => executor.held(),
             ExecutorSlot::Out(_, live) => live,
@@ -277,7 +303,7 @@ impl<D: Disk> Engine<D> {
         // then.
         let going =
             self.discard && matches!(self.role, RoleState::Follower(_)) || self.is_installing();
-        if !self.is_resident() || next > until || going {
+        if !self.is_resident() || next > until || going || self.is_stalled() {
             return Ok(None);
         }
         let mut entries = Vec::new();
@@ -287,10 +313,19 @@ impl<D: Disk> Engine<D> {
                 None => self.storage.get(index)?.ok_or(Fatal::Missing(index))?.to_owned().into(),
             });
         }
-        if !lends_all && self.state().effort(&entries[0].borrow()) < self.options.lent_effort {
+        let is_cheap = || self.state().effort(&entries[0].borrow()) < self.options.lent_effort;
+        if !lends_all && self.cold.lent != next && is_cheap() {
             return Ok(None);
         }
-        Ok(Some(ApplyJob { executor: self.take_out(), loader: None, entries }))
+        self.storage.expose(until);
+        // An entry waits for a repair only once. It may not need the value after all.
+        let has_waited =
+            self.cold.repairs.stalled.is_some_and(|(entry, damaged)| {
+                entry == next && self.cold.repairs.has_failed(damaged)
+            });
+        let careful_from =
+            self.cold.elsewhere().map_or(Index::MAX, |_| next + u64::from(has_waited));
+        Ok(Some(ApplyJob { executor: self.take_out(), loader: None, entries, careful_from }))
     }
 
     /// Lends out the executor, which must be here, to have its state replaced.
@@ -301,7 +336,14 @@ impl<D: Disk> Engine<D> {
         let executor = self.take_out();
         // The entries that it held went with the old log, and their set is freed with the job.
         self.executor_slot = ExecutorSlot::Out(self.seen(), Live::default());
-        ApplyJob { executor, loader: Some(Box::new(load)), entries: Vec::new() }
+        ApplyJob { executor, loader: Some(Box::new(load)), entries: Vec::new(), careful_from: 0 }
+    }
+
+    /// Drops a state that has failed to apply an entry, so that nobody reads it before the server
+    /// has stopped.
+    pub(super) fn distrust(&mut self, error: Fatal) -> Fatal {
+        drop(self.take_out());
+        error
     }
 
     fn take_out(&mut self) -> Box<dyn Replica> {
@@ -323,7 +365,7 @@ impl<D: Disk> Engine<D> {
     /// Panics if the executor was not lent out.
     pub fn take_back(&mut self, job: AppliedJob) -> Result<(), Fatal> {
         assert!(!self.is_resident(), "an executor came back that was not out");
-        let AppliedJob { executor, applied, error, first } = job;
+        let AppliedJob { executor, applied, error, first, stalled } = job;
         let was_loading = self.is_loading();
         if let Some((leader, first)) = self.leading().zip(first) {
             leader.expiry.note_late(first);
@@ -336,8 +378,9 @@ impl<D: Disk> Engine<D> {
             self.answer_commands(applied);
         }
         if let Some(error) = error {
-            return Err(error);
+            return Err(self.distrust(error));
         }
+        self.cold.repairs.stalled = stalled;
         if was_loading {
             self.loaded();
         }
@@ -356,10 +399,14 @@ impl<D: Disk> Engine<D> {
     /// Keeps a submission until it can be judged. Returns it if it need not wait.
     pub(in crate::consensus) fn defer(&mut self, id: RequestId, submit: Submit) -> Option<Submit> {
         let leads = matches!(self.role, RoleState::Leader(_));
-        let is_plain = matches!(submit, Submit::Command { session: 0, key: None, .. });
+        // The values that a command reads are brought into the cache before it is logged.
+        let is_plain = || {
+            matches!(&submit, Submit::Command { session: 0, key: None, operation, .. }
+                if !self.seen().has_logged_values || !self.machine.may_read(operation))
+        };
         if !leads
             || self.can_check_sessions()
-            || is_plain && self.committed_configuration().cluster != 0
+            || is_plain() && self.committed_configuration().cluster != 0
         {
             return Some(submit);
         }
@@ -380,7 +427,7 @@ impl<D: Disk> Engine<D> {
     pub(in crate::consensus) fn take_deferred(&mut self, now: Now) -> Result<(), Fatal> {
         if self.has_deferred() {
             for (id, submit) in std::mem::take(&mut self.deferred) {
-                self.submit(now, id, submit, false)?;
+                self.submit(now, id, submit, Checked::default())?;
             }
         }
         Ok(())

@@ -1,5 +1,6 @@
 //! Applying committed entries, and replying to the requests that wait for them.
 
+mod cold;
 pub(super) mod digests;
 pub(super) mod executor_slot;
 pub(super) mod expiry;
@@ -8,7 +9,7 @@ mod stale;
 pub(super) mod upkeep;
 
 use super::{Applied, Engine, Event, Fatal, Output, RoleState, Unserved};
-use crate::machine::GREAT_EFFORT;
+use crate::machine::{GREAT_EFFORT, values};
 use copycat_protocol::{RequestId, Term};
 use copycat_storage::Disk;
 use executor_slot::{shared, weight};
@@ -32,6 +33,12 @@ impl<D: Disk> Engine<D> {
         let mut left = BYTES;
         while self.applied() < until && left > 0 {
             let index = self.applied() + 1;
+            if self.cold.lent == index {
+                return Ok(false);
+            }
+            if self.recent.get(index).is_none_or(|entry| entry.data.len() >= values::LOGGED) {
+                self.storage.expose(index);
+            }
             let Some(executor) = self.executor_slot.resident_mut() else { break };
             let recent = self.recent.get(index);
             let entry = match recent {
@@ -42,7 +49,16 @@ impl<D: Disk> Engine<D> {
             if effort >= self.options.lent_effort {
                 return Ok(false);
             }
-            let applied = executor_slot::apply(executor, entry, recent.and_then(shared))?;
+            if self.cold.elsewhere().is_some()
+                && values::if_cached(|| executor_slot::read_ahead(executor, &entry)).is_none()
+            {
+                self.cold.lent = index;
+                return Ok(false);
+            }
+            let applied = match executor_slot::apply(executor, entry, recent.and_then(shared)) {
+                Ok(applied) => applied,
+                Err(error) => return Err(self.distrust(error)),
+            };
             if let RoleState::Leader(leader) = &mut self.role {
                 leader.expiry.note_applied(&entry, executor.sessions(), self.clock.last().0);
             }

@@ -9,7 +9,9 @@
 //! Rounds overlap where each of them takes long. Otherwise, a query would wait for the end of
 //! one round and then for the whole of the next.
 
+use super::cold::Aside;
 use crate::consensus::{Engine, Fatal, Output, Query, Refusal, Reply, RoleState, Unserved};
+use crate::machine::values::{self, Fetched};
 use crate::machine::{Ask, GREAT_EFFORT, Outcome, Replica, StateMachine};
 use crate::options::planted;
 use crate::sessions::Submit;
@@ -37,16 +39,34 @@ const ROUNDS: u32 = 16;
 pub(in crate::consensus) enum Task {
     /// Answer a question.
     Ask(Ask),
-    /// Judge a submission again, because its session was not known or its caller not allowed.
-    Submit(Submit),
+    /// Judge a submission again, because its session was not known, its caller not allowed, or its
+    /// values not in the cache.
+    Submit(Submit, Checked),
+}
+
+/// The waits that a submission has behind it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::consensus) struct Checked {
+    /// A check has confirmed that this server leads, so it may report an unknown session or a
+    /// missing right.
+    pub(in crate::consensus) office: bool,
+    /// The values that it reads were brought into the cache.
+    pub(in crate::consensus) values: bool,
 }
 
 #[derive(Debug)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
-struct Waiting {
-    id: RequestId,
-    consistency: Consistency,
-    task: Task,
+pub(super) struct Waiting {
+    pub(super) id: RequestId,
+    pub(super) consistency: Consistency,
+    pub(super) task: Task,
+    pub(super) fetched: Fetched,
+}
+
+impl Waiting {
+    pub(super) fn new(id: RequestId, consistency: Consistency, task: Task) -> Self {
+        Self { id, consistency, task, fetched: Fetched::default() }
+    }
 }
 
 /// Linearizable queries that wait for a round to be confirmed, and then for an index to be applied.
@@ -71,6 +91,7 @@ pub(in crate::consensus) struct Reads {
     ready: BTreeMap<(Index, RequestId), Waiting>,
     /// Queries that could be answered, with their efforts. They take long, so others go first.
     costly: VecDeque<(u64, Waiting)>,
+    pub(super) aside: Aside,
     /// Sequential queries that arrived before this server learned how far the log is committed.
     early: Vec<(Index, Waiting)>,
     /// The first commit index that a leader had learned in its own term and reported. No query is
@@ -87,6 +108,7 @@ impl Reads {
             + self.ready.len()
             + self.costly.len()
             + self.early.len()
+            + self.aside.len()
     }
 
     /// Cancels a query. Thousands may time out together, and a search for each of them would take
@@ -108,6 +130,12 @@ impl Reads {
         self.ready.retain(|(_, id), _| !cancelled.contains(id));
         self.costly.retain(|(_, w)| !cancelled.contains(&w.id));
         self.early.retain(|(_, w)| !cancelled.contains(&w.id));
+        self.aside.remove(|id| cancelled.contains(&id));
+    }
+
+    /// Takes back a task whose index was applied before.
+    pub(super) fn retry(&mut self, waiting: Waiting) {
+        self.ready.insert((0, waiting.id), waiting);
     }
 
     /// Records that a live leader has committed an entry of its own term, and the log through
@@ -140,7 +168,12 @@ impl Reads {
     /// Removes all queries, because the state is gone. Returns their ids.
     pub(in crate::consensus) fn abandon(&mut self) -> Vec<RequestId> {
         let mut waiting = self.leave_office();
-        let Self { ready, early, costly, .. } = std::mem::take(self);
+        let Self { ready, early, costly, aside, .. } = std::mem::take(self);
+        self.aside = aside;
+        self.aside.remove(|id| {
+            waiting.push(id);
+            true
+        });
         waiting.extend(costly.into_iter().map(|(_, w)| w.id));
         waiting.extend(ready.into_values().chain(early.into_iter().map(|(_, w)| w)).map(|w| w.id));
         waiting
@@ -160,7 +193,7 @@ impl<D: Disk> Engine<D> {
             return self.decline_at(id, Limit::Deferred);
         }
         let Query { consistency, index, ask } = query;
-        let waiting = Waiting { id, consistency, task: Task::Ask(ask) };
+        let waiting = Waiting::new(id, consistency, Task::Ask(ask));
         if consistency == Consistency::Sequential {
             return self.sequential(index, waiting);
         }
@@ -211,8 +244,7 @@ impl<D: Disk> Engine<D> {
     pub fn query_now(&self, index: Index, ask: &Ask) -> Option<Reply> {
         let state = self.state_for(index).filter(|_| self.cost_of(ask).is_none())?;
         let applied = self.applied();
-        let output = state
-            .ask(ask)
+        let output = values::if_cached(|| state.ask(ask))?
             .filter(|output| !matches!(output, Outcome::Refused(_) | Outcome::Denied(_)))?;
         let (consistency, event_index) = (Some(Consistency::Sequential), state.event_index(ask));
         Some(Reply { event_index, consistency, ..self.answer_of(applied, output) })
@@ -227,7 +259,8 @@ impl<D: Disk> Engine<D> {
         query: &[u8],
     ) -> Option<(Reply, M::Answer)> {
         let state = self.state_for(index).filter(|_| self.cost(token, query).is_none())?;
-        let answer = state.of::<M>()?.typed_as(token, query).ok()??;
+        let executor = state.of::<M>()?;
+        let answer = values::if_cached(|| executor.typed_as(token, query))?.ok()??;
         let reply = self.answer_of(self.applied(), Outcome::Output(Vec::new()));
         Some((Reply { consistency: Some(Consistency::Sequential), ..reply }, answer))
     }
@@ -278,7 +311,7 @@ impl<D: Disk> Engine<D> {
         if self.reads.len() >= self.options.waiting_queries {
             return self.decline_at(id, Limit::Deferred);
         }
-        self.reads.arrived.push(Waiting { id, consistency: Consistency::Linearizable, task });
+        self.reads.arrived.push(Waiting::new(id, Consistency::Linearizable, task));
     }
 
     /// Returns the time from which the next round of heartbeats can begin, if queries wait for one.
@@ -323,7 +356,7 @@ impl<D: Disk> Engine<D> {
         if !self.is_resident() {
             return Ok(false);
         }
-        Ok(self.serve_ready(now)? | self.serve_costly(now)?)
+        Ok(self.resume_aside(now) | self.serve_ready(now)? | self.serve_costly(now)?)
     }
 
     /// Performs some tasks whose index is applied. Returns whether there are more.
@@ -360,32 +393,44 @@ impl<D: Disk> Engine<D> {
 
     /// Performs a task, and returns the size of its answer.
     fn perform(&mut self, now: Now, waiting: Waiting) -> Result<u64, Fatal> {
-        let Waiting { id, consistency, task } = waiting;
+        let Waiting { id, consistency, task, fetched } = waiting;
         match task {
-            Task::Ask(ask) => Ok(self.answer(now, id, consistency, ask)),
-            Task::Submit(submit) => self.submit(now, id, submit, true).map(|()| 0),
+            Task::Ask(ask) => self.answer(now, (id, consistency), ask, fetched),
+            Task::Submit(submit, checked) => self.submit(now, id, submit, checked).map(|()| 0),
         }
     }
 
     /// Answers a query, and returns the size of the answer.
-    fn answer(&mut self, now: Now, id: RequestId, consistency: Consistency, ask: Ask) -> u64 {
+    fn answer(
+        &mut self,
+        now: Now,
+        (id, consistency): (RequestId, Consistency),
+        ask: Ask,
+        mut fetched: Fetched,
+    ) -> Result<u64, Fatal> {
         let valid_until = if consistency == Consistency::Lease {
             match self.lease_end() {
                 Some(end) if now.monotonic < end => Some(end),
                 _ if matches!(self.role, RoleState::Leader(_)) => {
                     let consistency = Consistency::Linearizable;
-                    self.reads.arrived.push(Waiting { id, consistency, task: Task::Ask(ask) });
-                    return 0;
+                    self.reads.arrived.push(Waiting::new(id, consistency, Task::Ask(ask)));
+                    return Ok(0);
                 }
                 _ => {
                     self.decline(id, Unserved::NotLeader { leader: self.leader });
-                    return 0;
+                    return Ok(0);
                 }
             }
         } else {
             None
         };
-        let result = match self.state().ask(&ask) {
+        let reading = self.cold.reading(Some(&mut fetched));
+        let (outcome, lack) = values::attempt(reading, || self.state().ask(&ask));
+        if let Some(lack) = lack {
+            let waiting = Waiting { id, consistency, task: Task::Ask(ask), fetched };
+            return self.set_aside(now, waiting, lack).map(|()| outcome.map_or(0, |it| it.bytes()));
+        }
+        let result = match outcome {
             Some(Outcome::Refused(error)) => Err(Refusal::Session(error).into()),
             Some(Outcome::Denied(error)) => Err(Refusal::Access(error).into()),
             Some(output) => {
@@ -397,7 +442,7 @@ impl<D: Disk> Engine<D> {
         };
         let bytes = result.as_ref().map_or(0, |reply| reply.output.bytes());
         self.outputs.push(Output::Reply { id, result, valid_until });
-        bytes
+        Ok(bytes)
     }
 }
 
@@ -408,6 +453,7 @@ mod tests {
     #[test]
     fn cancelled_queries_are_removed_together() {
         let waiting = |id| Waiting {
+            fetched: Fetched::default(),
             id,
             consistency: Consistency::Sequential,
             task: Task::Ask(Ask::Machine(Vec::new())),

@@ -1,7 +1,9 @@
 //! The commands that a leader logs by itself, so that its state machine frees space.
 
+use crate::consensus::cold::Order;
 use crate::consensus::submit::Draft;
 use crate::consensus::{Engine, Fatal, Kind};
+use crate::machine::values::{self, Lack, Reading, Unread, ValueReader};
 use crate::machine::{Upkeep, operation};
 use copycat_protocol::access::{ANONYMOUS, MEMBER};
 use copycat_protocol::{Index, Now};
@@ -10,6 +12,8 @@ use std::time::Duration;
 
 /// Dead parts of held entries may take this fraction of the bytes between two snapshots.
 const DEAD_SHARE: u64 = 4;
+/// The bytes of values that one upkeep logs again.
+const MOVE_BYTES: u64 = 4 << 20;
 /// A wall clock before this time in 2001 has not been set since the boot.
 const CLOCK_SET: u64 = 1_000_000_000_000;
 
@@ -50,9 +54,25 @@ impl<D: Disk> Engine<D> {
         }
         let time = self.leader_time(now);
         let lag_ms = now.wall.checked_signed_diff(time);
-        // Damage is left to the snapshots, which read the held entries in turn.
-        let resolve = |index| operation(&self.storage.get(index).ok()??);
-        let commands = self.state().upkeep(&Upkeep {
+        // On a full disk, values move into the reserve. Each move must first have paid that back.
+        let has_paid = !(self.is_working() || self.room.is_full && self.room.frees);
+        let move_bytes = match lacks_space || self.room.is_full {
+            true if has_paid => MOVE_BYTES.min(u64::from(self.storage.options().segment_size / 4)),
+            true => 0,
+            false => MOVE_BYTES,
+        };
+        let (reader, mut fetched) = (self.committed_entries(), self.cold.upkeep.take());
+        let reader = reader.map(ValueReader::from);
+        let resolve = |index| match &reader {
+            Some(reader) => reader.command(index),
+            None => operation(&self.storage.get(index).ok()??),
+        };
+        let reading = match fetched {
+            Some(_) => self.cold.reading(fetched.as_mut()),
+            None => Reading::Cached(None),
+        };
+        let upkeep = Upkeep {
+            move_bytes,
             level: self.configuration().feature_level.used,
             largest_command: self.largest_entry(),
             dead_bytes: if is_full { u64::MAX } else { self.options.snapshot_bytes / DEAD_SHARE },
@@ -68,7 +88,16 @@ impl<D: Disk> Engine<D> {
             lag_ms: lag_ms.filter(|_| now.wall >= CLOCK_SET),
             sessions: self.state().sessions(),
             resolve: &resolve,
-        });
+        };
+        // A machine leaves out the commands whose values it cannot read, so the others are valid.
+        let (commands, lack) = values::attempt(reading, || self.state().upkeep(&upkeep));
+        match (lack, fetched) {
+            (Some(Lack::Failed(why @ Unread::Gone(_))), _) => return Err(why.into()),
+            (Some(Lack::Cold(wanted)), Some(_)) => {
+                self.cold.orders.push_back(Order::Upkeep(wanted));
+            }
+            (_, fetched) => self.cold.upkeep = fetched.map(|_| Default::default()),
+        }
         let sequence = if self.state().access().is_enabled() { MEMBER } else { ANONYMOUS };
         for (data, mode, level) in commands {
             let draft = Draft {

@@ -432,7 +432,7 @@ impl<D: Disk> Engine<D> {
         // Everything that was reported about the discarded log is now void, even if it arrives
         // late.
         self.start = super::mix(self.start.wrapping_add(super::GOLDEN));
-        let mut executor = self.machine.create();
+        let mut executor = self.machine.create(self.cold.log.clone());
         executor.listen(self.listening);
         #[cfg(feature = "planted-bugs")]
         executor.plant(self.options.bug);

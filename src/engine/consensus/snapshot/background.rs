@@ -88,7 +88,7 @@ pub(in crate::consensus) struct Background {
     applied: u64,
     load: Load,
     /// The time of the last poll, and that at which the state was last frozen.
-    now: Duration,
+    pub(in crate::consensus) now: Duration,
     frozen_at: Duration,
     /// Bytes of held entries released since then. A few small deletes may free much of the log.
     pub(in crate::consensus) released: u64,
@@ -140,6 +140,9 @@ impl<D: Disk> Engine<D> {
     /// Returns the next job for another thread, or `None` if there is nothing to do or a job is
     /// still running.
     pub fn work(&mut self) -> Option<Work<D>> {
+        if let Some(job) = self.paused.take() {
+            return Some(Work::Compact(job));
+        }
         if self.background.busy || self.discard {
             return None;
         }
@@ -236,6 +239,13 @@ impl<D: Disk> Engine<D> {
         now: crate::Now,
         worked: Worked<D>,
     ) -> Result<(), Fatal> {
+        let worked = match worked {
+            Worked::Compacted(part) => match self.resume_compaction(part) {
+                Some(all) => Worked::Compacted(all),
+                None => return Ok(()),
+            },
+            other => other,
+        };
         self.background.busy = false;
         let void = std::mem::take(&mut self.background.void);
         match worked {
@@ -264,10 +274,10 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Handles the failure of a snapshot or a compaction. It is tried again when there is a new
-    /// reason, unless that is of no use: a damaged entry makes all later ones fail, and the log
-    /// would grow until the disk is full. This server then stops, and its next start gets the log
-    /// back from the others. But if they are no majority without it, it goes on: they could not
-    /// give the log back, and the only good copy of that entry may be in its memory.
+    /// reason, unless that is of no use: damage that is not repaired makes all later ones fail, and
+    /// the log would grow until the disk is full. This server then stops, and its next start gets
+    /// the log back from the others. But if they are no majority without it, it goes on: they could
+    /// not give the log back, and its state may be the only good one.
     pub(super) fn work_has_failed(
         &mut self,
         what: &'static str,
@@ -278,7 +288,9 @@ impl<D: Disk> Engine<D> {
         }
         self.background.failed = Some(Failed { is_full: error.is_full() });
         match error {
-            WorkError::Corrupt(damage) if self.is_dispensable() => Err(damage.into()),
+            WorkError::Corrupt(damage) if !self.tries_repair(&damage) && self.is_dispensable() => {
+                Err(damage.into())
+            }
             error => {
                 self.complain(what, error);
                 Ok(())

@@ -65,7 +65,7 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns whether the disk cannot wait for the snapshot's usual time.
-    pub(super) fn is_pressed(&self) -> bool {
+    pub(in crate::consensus) fn is_pressed(&self) -> bool {
         let bytes = self.background.backlog.recent.bytes();
         bytes >= self.storage.options().segment_size.into() && bytes >= self.headroom() / 2
     }

@@ -122,6 +122,18 @@ impl<D: Disk> Engine<D> {
         self.storage.stuck_bytes() >= ample.min(self.headroom() / 2).max(segment)
     }
 
+    /// Takes a part of a compaction's result, and lets the job go on. Returns a complete result.
+    pub(super) fn resume_compaction(&mut self, part: Compacted<D>) -> Option<Compacted<D>> {
+        let (copied, laggards) = (part.bytes(), self.laggards().collect());
+        match self.storage.resume(part) {
+            Ok(job) => self.paused = Some(job),
+            Err(all) => return Some(all),
+        }
+        self.background.rounds.copied += copied;
+        self.report_left_behind(laggards);
+        None
+    }
+
     /// Handles the result of a compaction.
     pub(super) fn compacted(&mut self, compacted: Compacted<D>) -> Result<(), Fatal> {
         let (is_cut, segments) = (compacted.is_cut(), compacted.segments());
@@ -130,7 +142,8 @@ impl<D: Disk> Engine<D> {
         }
         let laggards = self.laggards().collect();
         let ended = self.storage.compacted(compacted);
-        self.background.erasure.note_compacted(ended.is_ok() && !is_cut);
+        let has_erased = self.background.erasure.note_compacted(ended.is_ok() && !is_cut);
+        self.unpin(self.background.now, has_erased || is_cut);
         self.report_left_behind(laggards);
         self.background.rounds.after = self.storage.write_sequence();
         match ended {

@@ -1,8 +1,8 @@
 //! Damage that a server finds in what it is to send.
 //!
 //! A server that the others can do without stops, and gets the log back from them. Any other goes
-//! on, because the only good copy may be in its memory. The member then waits for a snapshot that
-//! does not need the damaged bytes.
+//! on, because its state may be the only good one. The member then waits for a repair, or for a
+//! snapshot that does not need the damaged bytes.
 
 use crate::consensus::{Engine, Fatal};
 use copycat_protocol::Index;

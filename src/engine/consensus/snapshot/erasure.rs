@@ -30,11 +30,13 @@ pub(super) struct Erasure {
 }
 
 impl Erasure {
-    /// Records the end of any compaction.
-    pub(super) fn note_compacted(&mut self, is_complete: bool) {
-        if std::mem::take(&mut self.is_compacting) && is_complete {
+    /// Records the end of any compaction. Returns whether it has completed an erasure.
+    pub(super) fn note_compacted(&mut self, is_complete: bool) -> bool {
+        let has_erased = std::mem::take(&mut self.is_compacting) && is_complete;
+        if has_erased {
             self.done = self.target;
         }
+        has_erased
     }
 }
 

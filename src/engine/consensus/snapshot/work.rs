@@ -135,6 +135,10 @@ impl<D: Disk> Work<D> {
             },
             Self::Compact(mut job) => loop {
                 match job.step(slice) {
+                    // The old files of a large log must not all wait for the end.
+                    Ok(false) if job.is_major() && job.can_pause() => {
+                        break Worked::Compacted(job.pause());
+                    }
                     Ok(false) if rest() => {}
                     Ok(false) => return None,
                     Ok(true) => break Worked::Compacted(job.finish()),

@@ -13,7 +13,7 @@
 //! applied yet, and the leader may have been deposed. It therefore reports that a session has ended
 //! or never existed only after the same check as for a linearizable read.
 
-use super::apply::reads::Task;
+use super::apply::reads::{Checked, Task};
 use super::{AppendError, Engine, Fatal, Kind, Refusal, Reply, RoleState, Unserved, encode};
 use crate::machine::CompactionMode;
 use crate::message::WireEntry;
@@ -132,14 +132,13 @@ impl<D: Disk> Engine<D> {
         self.lacks_level(level).map_or(Ok(mode), Err)
     }
 
-    /// Handles a submission. `looked` is true if a check has confirmed that this server leads,
-    /// so that it may report an unknown session or a missing right.
+    /// Handles a submission.
     pub(super) fn submit(
         &mut self,
         now: Now,
         id: RequestId,
         submit: Submit,
-        looked: bool,
+        checked: Checked,
     ) -> Result<(), Fatal> {
         if submit.lacks_session() {
             self.decline(id, Refusal::Session(SessionError::NotFound));
@@ -157,9 +156,9 @@ impl<D: Disk> Engine<D> {
             && let Err(error) =
                 self.state().authorize(&submit, self.is_repeat(submit.inner(), time), time)
         {
-            match looked {
+            match checked.office {
                 true => self.decline(id, Refusal::Access(error)),
-                false => self.look(id, Task::Submit(submit)),
+                false => self.look(id, Task::Submit(submit, Checked { office: true, ..checked })),
             }
             return Ok(());
         }
@@ -175,21 +174,25 @@ impl<D: Disk> Engine<D> {
             && !self.state().sessions().is_open(session)
             && !self.repeats_release(submit.inner(), time)
         {
-            if looked {
+            if checked.office {
                 let error = self.state().sessions().missing(session, self.applied());
                 self.decline(id, Refusal::Session(error));
             } else {
-                self.look(id, Task::Submit(submit));
+                self.look(id, Task::Submit(submit, Checked { office: true, ..checked }));
             }
             return Ok(());
         }
-        if self.can_check_sessions()
-            && !self.is_repeat(submit.inner(), time)
-            && self.declines_for_memory(id, submit.inner())
-        {
-            return Ok(());
+        let is_new = self.can_check_sessions() && !self.is_repeat(submit.inner(), time);
+        let submit = match is_new && !checked.values {
+            true => self.when_warm(now, id, submit)?,
+            false => Some(submit),
+        };
+        match submit {
+            Some(submit) if !is_new || !self.declines_for_space(id, submit.inner()) => {
+                self.accept(now, id, submit, mode)
+            }
+            _ => Ok(()),
         }
-        self.accept(now, id, submit, mode)
     }
 
     /// Appends a submission that has passed all checks, unless it is a repeat or must wait.

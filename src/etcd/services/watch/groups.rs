@@ -4,9 +4,10 @@ use super::page::Page;
 use super::{Stream, Watch, reason};
 use crate::messages::WatchResponse;
 use crate::services::context::PAUSE;
-use crate::services::errors::{is_transient, of_error, of_refusal, unexpected};
+use crate::services::errors::{is_transient, of_error, of_refusal, unexpected, unread};
+use crate::services::held::Held;
 use crate::services::outgoing::CHUNK;
-use crate::services::rows::{self, Cost, Held};
+use crate::services::rows::{self, Cost};
 use crate::services::{Protocol, Result};
 use copycat_extension::etcd::{Error, Found, Keys, Query};
 use copycat_protocol::code::Code;
@@ -121,14 +122,14 @@ impl Stream {
         let Some(number) = self.due.pop_front() else { return Ok(()) };
         let mut share = self.cx.call.replies.share();
         while let Some(page) = self.read(number).await? {
-            let (events, is_last) = (&*page.events.0, page.through == self.position);
+            let (events, is_last) = (&*page.events.rows, page.through == self.position);
             let sizes = (rows::memory(events), events.bytes());
             let whole = self.cx.protocol == Protocol::Json && sizes.1 <= WHOLE_BYTES;
             let cost = Cost::new(sizes, whole, &self.cx.call.replies);
             if share.fit(cost.bytes(), !is_last) {
                 cost.divide(&mut share, &mut self.output);
                 self.output.chunk = if whole { usize::MAX } else { CHUNK };
-                self.deliver(number, page).await;
+                self.deliver(number, page).await?;
                 self.output.reserved.give_back(usize::MAX);
                 break;
             }
@@ -152,7 +153,7 @@ impl Stream {
             && let Some(Found::Events { events, through }) =
                 self.feed.events(&subject.keys, subject.prev_kv, indexes, PAGE_BYTES).await
         {
-            return Ok(Some(Page { events: Held(events), through }));
+            return Ok(Some(Page { events: Held::new(events), through }));
         }
         let query = subject.events(after + 1, PAGE_BYTES);
         self.read_history(number, after, query).boxed().await
@@ -171,7 +172,7 @@ impl Stream {
             Ok((Ok(Found::Events { events, through }), revision)) => {
                 let through =
                     if through < revision { through.min(self.position) } else { self.position };
-                return Ok(Some(Page { events: Held(events), through }));
+                return Ok(Some(Page { events: Held::new(events), through }));
             }
             Ok((Ok(Found::Kv(_)), _)) => return Err(unexpected()),
             // The other watches may still find their events.
@@ -195,18 +196,19 @@ impl Stream {
         Ok(None)
     }
 
-    async fn deliver(&mut self, number: u64, mut page: Page) {
+    async fn deliver(&mut self, number: u64, mut page: Page) -> Result<()> {
         let (reached, mut head) = (page.through, self.response(0));
-        let Some(group) = self.groups.get_mut(&number) else { return };
+        let Some(group) = self.groups.get_mut(&number) else { return Ok(()) };
         self.revision = self.revision.max(page.last());
         (page.through, group.is_due) = (reached.min(self.revision), reached < self.position);
-        let is_light = page.events.0.count() * group.watches.len() <= SINGLE_RESPONSES;
+        let is_light = page.events.rows.count() * group.watches.len() <= SINGLE_RESPONSES;
         for watch in &mut group.watches {
             head.watch_id = watch.id;
-            watch.is_idle &=
-                !page.send(watch, is_light && watch.is_live, &head, &mut self.output).await;
+            let sent = page.send(watch, is_light && watch.is_live, &head, &mut self.output);
+            watch.is_idle &= !sent.await.map_err(unread)?;
             watch.after = watch.after.max(reached);
             watch.is_live |= !group.is_due;
         }
+        Ok(())
     }
 }

@@ -2,9 +2,11 @@
 
 use super::Watch;
 use crate::messages::WatchResponse;
+use crate::services::held::Held;
 use crate::services::outgoing::{frame, to_json};
-use crate::services::rows::{self, Held, field_length, open_field};
+use crate::services::rows::{self, field_length, open_field};
 use crate::services::{Outgoing, Protocol};
+use copycat_extension::etcd::Unread;
 use copycat_runtime::yield_now;
 use std::ops::Range;
 
@@ -21,12 +23,12 @@ pub(super) struct Page {
 
 impl Page {
     fn revision(&self, at: usize) -> i64 {
-        self.events.0.row(at).mod_revision
+        self.events.rows.row(at).mod_revision
     }
 
     /// Returns the position of the first event after a revision.
     fn position_after(&self, revision: i64) -> usize {
-        let (mut low, mut high) = (0, self.events.0.count());
+        let (mut low, mut high) = (0, self.events.rows.count());
         while low < high {
             let middle = low.midpoint(high);
             if self.revision(middle) <= revision { low = middle + 1 } else { high = middle }
@@ -41,7 +43,7 @@ impl Page {
 
     /// Returns the size of an event as protobuf, if a watch wants it.
     fn length(&self, at: usize, watch: &Watch) -> Option<usize> {
-        let (row, previous) = (self.events.0.row(at), self.events.0.previous(at));
+        let (row, previous) = (self.events.rows.row(at), self.events.rows.previous(at));
         let rows = previous.iter().chain([&row]).map(|it| field_length(rows::length(it)));
         match row.version {
             0 => watch.wants_deletes.then(|| DELETE.len() + rows.sum::<usize>()),
@@ -52,12 +54,12 @@ impl Page {
     /// Sends a watch the events that it wants, in one response or in one for each revision. Returns
     /// whether there were any.
     pub(super) async fn send(
-        &self,
+        &mut self,
         watch: &Watch,
         by_revision: bool,
         head: &WatchResponse,
         output: &mut Outgoing,
-    ) -> bool {
+    ) -> Result<bool, Unread> {
         let (mut first, end) =
             (self.position_after(watch.after), self.position_after(self.through));
         let (mut head, mut has_sent) = (head.clone(), false);
@@ -78,21 +80,23 @@ impl Page {
             }
             if size > 0 {
                 (head.fragment, has_sent) = (next < behind, true);
-                self.respond((first..next, size), watch, &head, output).await;
+                self.respond((first..next, size), watch, &head, output).await?;
             }
             first = next;
         }
-        has_sent
+        Ok(has_sent)
     }
 
     /// Adds one response, whose events have this size as protobuf.
     async fn respond(
-        &self,
+        &mut self,
         (events, size): (Range<usize>, usize),
         watch: &Watch,
         head: &WatchResponse,
         output: &mut Outgoing,
-    ) {
+    ) -> Result<(), Unread> {
+        // A failure should not leave half of a response.
+        self.events.load(events.start).await?;
         let (is_grpc, mut opening) = (output.protocol == Protocol::Grpc, ",\"events\":[{");
         if is_grpc {
             frame(&mut output.buffer, head, size);
@@ -102,7 +106,7 @@ impl Page {
         }
         for at in events {
             let Some(length) = self.length(at, watch) else { continue };
-            let row = self.events.0.row(at);
+            let (row, previous) = self.events.whole(at).await?;
             if is_grpc {
                 open_field(EVENTS, length, &mut output.buffer);
                 output.buffer.extend_from_slice(if row.version == 0 { DELETE } else { &[] });
@@ -110,12 +114,13 @@ impl Page {
             output.text(std::mem::replace(&mut opening, "},{"));
             output.text(if row.version == 0 { "\"type\":\"DELETE\",\"kv\":" } else { "\"kv\":" });
             output.row(2, row).await;
-            if let Some(previous) = self.events.0.previous(at) {
+            if let Some(previous) = previous {
                 output.text(",\"prev_kv\":");
                 output.row(3, previous).await;
             }
         }
         output.text("}]}}\n");
         output.end_message().await;
+        Ok(())
     }
 }

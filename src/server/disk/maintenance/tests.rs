@@ -87,10 +87,13 @@ impl Alone {
 
     /// Does all work that is due. Returns the number of major compactions.
     fn work_all(&mut self) -> usize {
-        let mut majors = 0;
+        let (mut majors, mut was_major) = (0, false);
         for _ in 0..100 {
             let Some(work) = self.engine.work() else { return majors };
-            majors += usize::from(matches!(&work, Work::Compact(job) if job.is_major()));
+            // It comes back after each file that it has written.
+            let is_major = matches!(&work, Work::Compact(job) if job.is_major());
+            majors += usize::from(is_major && !was_major);
+            was_major = is_major;
             self.finish(work);
         }
         panic!("it never has enough");

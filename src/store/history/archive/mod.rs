@@ -3,13 +3,15 @@
 //! Only queries read it. So it may differ on a server that has shed changes, which passes them on
 //! earlier than the others.
 
-mod stored;
+pub(crate) mod stored;
 mod trie;
 
+use super::uses::Ledger;
 use super::{History, Kept, OVERHEAD};
 use crate::keys::record::Author;
 use crate::{ChangeKind, Record, Store};
 use copycat_engine::Index;
+use copycat_engine::machine::values::Location;
 use copycat_protocol::internal::Feature;
 use trie::Trie;
 
@@ -25,7 +27,7 @@ const BUDGET: (u64, u64) = (8, 32 << 20);
 /// A version, and the change that has replaced or removed it.
 #[derive(Clone, Debug)]
 pub(super) struct Old {
-    /// It holds no entry, whatever it says.
+    /// It holds no entry, whatever it says, but it is a use of a large value.
     pub(super) record: Record,
     pub(super) index: Index,
     /// The number of the change among all, which cursors refer to.
@@ -45,64 +47,83 @@ impl Old {
 
 /// The old versions of all keys. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Archive(Trie);
+pub(crate) struct Archive {
+    trie: Trie,
+    /// The changes of its uses and of those of the history. Each trim empties it.
+    pub(super) ledger: Ledger,
+}
 
 impl Archive {
     /// Returns the size that counts towards its budget.
     pub(crate) fn bytes(&self) -> u64 {
-        self.0.bytes
+        self.trie.bytes
     }
 
-    pub(super) fn len(&self) -> u64 {
-        self.0.len
+    pub(crate) fn len(&self) -> u64 {
+        self.trie.len
     }
 
-    /// Returns the approximate size in a snapshot.
+    /// Returns the approximate size in a snapshot and in the log.
     pub(super) fn snapshot_size(&self) -> u64 {
         self.bytes() - self.len() * (OVERHEAD - super::snapshot::FRAMING)
     }
 
     /// Returns the versions of a key, the oldest first.
     pub(super) fn of<'a>(&'a self, key: &[u8]) -> impl Iterator<Item = &'a Old> {
-        self.0.near(key).iter().filter(move |old| old.record.key() == key)
+        self.trie.near(key).iter().filter(move |old| old.record.key() == key)
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &Old> {
-        self.0.leaves().flatten()
+        self.trie.leaves().flatten()
     }
 
     fn add(&mut self, old: Old, budget: u64) {
         if old.bytes() <= budget {
-            self.0.insert(old, VERSIONS);
+            self.ledger.begun.extend(old.record.location());
+            self.trie.insert(old, VERSIONS, &mut self.ledger.ended);
             self.shrink(budget);
         }
     }
 
     fn shrink(&mut self, budget: u64) {
         if budget == 0 && self.len() > 0 {
-            *self = Self::default();
+            self.retain(&|_| false);
         }
         while self.bytes() > budget {
-            self.0.evict();
+            self.trie.evict(&mut self.ledger.ended);
         }
     }
 
     /// Returns whether some versions are due to expire at a log time.
     pub(crate) fn is_due(&self, time: u64) -> bool {
-        self.0.oldest.is_some_and(|oldest| oldest + LIFETIME + DAY <= time)
+        self.trie.oldest.is_some_and(|oldest| oldest + LIFETIME + DAY <= time)
     }
 
     /// Drops what exceeds a budget, and what has expired at a log time.
     pub(super) fn trim(&mut self, budget: u64, time: u64) {
         self.shrink(budget);
         if self.is_due(time) {
-            self.0.retain(&|old| old.time + LIFETIME > time);
+            self.retain(&|old| old.time + LIFETIME > time);
         }
     }
 
     /// Drops the versions that have ended through an index.
-    pub(super) fn erase(&mut self, through: Index) {
-        self.0.retain(&|old| old.index > through);
+    pub(crate) fn erase(&mut self, through: Index) {
+        self.retain(&|old| old.index > through);
+    }
+
+    /// Drops the versions with some of the values in the log.
+    pub(crate) fn erase_values(&mut self, goes: &impl Fn(Location) -> bool) {
+        self.retain(&|old| !old.record.location().is_some_and(goes));
+    }
+
+    fn retain(&mut self, stays: &impl Fn(&Old) -> bool) {
+        self.trie.retain(stays, &mut self.ledger.ended);
+    }
+
+    /// Returns its uses of the values in the log.
+    pub(crate) fn uses(&self) -> impl Iterator<Item = Location> {
+        self.all().filter_map(|old| old.record.location())
     }
 }
 
@@ -129,11 +150,16 @@ impl History {
     }
 
     /// Puts the archive of a snapshot before the versions that were shed while reading that. Their
-    /// numbers lack the `stubs` that the snapshot had.
+    /// numbers lack the `stubs` that the snapshot had. A load cannot hold or release an entry, so
+    /// it leaves out those with large values, and evicts none before the next trim.
     pub(crate) fn prepend_archive(&mut self, older: Archive, stubs: u64) {
-        let budget = self.archive_budget(Feature::OldVersions.level());
-        for old in std::mem::replace(&mut self.archive, older).all() {
-            self.archive.add(Old { number: old.number + stubs, ..old.clone() }, budget);
+        let later = std::mem::replace(&mut self.archive, older);
+        for old in later.all().filter(|old| old.record.location().is_none()) {
+            let old = Old { number: old.number + stubs, ..old.clone() };
+            let has_uses =
+                self.archive.of(old.record.key()).any(|it| it.record.location().is_some());
+            let most = if has_uses { usize::MAX } else { VERSIONS };
+            self.archive.trie.insert(old, most, &mut Vec::new());
         }
     }
 }

@@ -1,8 +1,13 @@
-//! The encoding of the archive in a snapshot: a list of versions with their values.
+//! The encoding of the archive in a snapshot: a list of versions with their values, and one of
+//! the locations of the large ones.
 
-use super::{Archive, Old, VERSIONS};
+use super::{Archive, Old};
 use crate::keys::record::{Author, Authors, Contents};
+use crate::snapshot::records::logged;
+use crate::values::reader::Moves;
 use crate::{ChangeKind, Expiry, Meta, Record};
+use copycat_engine::machine::values::Location;
+use copycat_engine::machine::{SnapshotError, SnapshotReader};
 use copycat_engine::{Index, Payload};
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -11,6 +16,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 struct Stored<'a> {
     #[serde(with = "serde_bytes")]
     key: &'a [u8],
+    /// Empty if it has a location.
     #[serde(with = "serde_bytes")]
     value: &'a [u8],
     content_type: &'a str,
@@ -32,7 +38,7 @@ impl<'a> Stored<'a> {
         let Meta { version, created_index, expiry, .. } = record.meta();
         Self {
             key: record.key(),
-            value: record.value(),
+            value: record.value_mark().unwrap_or_default(),
             content_type: record.content_type(),
             author: record.author(),
             version,
@@ -61,7 +67,9 @@ impl<'a> Stored<'a> {
 
 impl PartialEq for Archive {
     fn eq(&self, other: &Self) -> bool {
-        self.all().map(Stored::of).eq(other.all().map(Stored::of))
+        let [this, that] =
+            [self, other].map(|it| it.all().map(|it| (Stored::of(it), it.record.value_mark())));
+        this.eq(that)
     }
 }
 
@@ -79,7 +87,38 @@ impl<'de> Deserialize<'de> for Archive {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let (mut archive, mut authors) = (Self::default(), Authors::default());
         for stored in Vec::<Stored<'de>>::deserialize(from)? {
-            archive.0.insert(stored.restore(&mut authors), VERSIONS);
+            archive.trie.insert(stored.restore(&mut authors), usize::MAX, &mut Vec::new());
+        }
+        Ok(archive)
+    }
+}
+
+/// The locations of an archive's large values, by the positions of their versions in its list.
+pub(crate) type Locations = Vec<(u64, Location)>;
+
+impl Archive {
+    pub(crate) fn locations(&self, moves: &Moves) -> Locations {
+        let all = (0..).zip(self.all());
+        all.filter_map(|(at, old)| Some((at, moves.resolve(old.record.location()?)))).collect()
+    }
+
+    /// Returns the archive of a snapshot with its large values, which it may have to `copy`.
+    pub(crate) fn located(
+        self,
+        locations: Locations,
+        reader: &SnapshotReader<'_>,
+        copy: bool,
+    ) -> Result<Self, SnapshotError> {
+        if locations.is_empty() {
+            return Ok(self);
+        }
+        let (mut archive, mut locations) = (Self::default(), locations.into_iter().peekable());
+        for (position, old) in (0..).zip(self.all()) {
+            let mut old = old.clone();
+            if let Some((_, at)) = locations.next_if(|it| it.0 == position) {
+                old.record = old.record.with_value(logged(at, reader, copy)?, old.record.meta());
+            }
+            archive.trie.insert(old, usize::MAX, &mut Vec::new());
         }
         Ok(archive)
     }

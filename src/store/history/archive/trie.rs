@@ -6,6 +6,7 @@
 //! Invariant: only the root can be empty.
 
 use super::Old;
+use copycat_engine::machine::values::Location;
 use std::sync::Arc;
 
 /// The number of bytes at the beginning of a key that place it. A checksum of the whole key
@@ -105,20 +106,28 @@ impl Trie {
         })
     }
 
-    /// Adds the newest version of a key, and keeps at `most` so many.
-    pub(super) fn insert(&mut self, old: Old, most: usize) {
+    /// Adds the newest version of a key, and keeps at `most` so many. Here and below, `gone` gets
+    /// the uses of values that end.
+    pub(super) fn insert(&mut self, old: Old, most: usize, gone: &mut Vec<Location>) {
         let (path, near) = (Path::of(old.record.key()), self.near(old.record.key()).first());
         let shared = near.map_or(BITS, |near| path.shared(&Path::of(near.record.key())));
-        self.insert_at((&path, shared), old, most);
+        self.insert_at((&path, shared), old, most, gone);
     }
 
-    fn insert_at(&mut self, place @ (path, shared): (&Path, usize), old: Old, most: usize) {
+    fn insert_at(
+        &mut self,
+        place @ (path, shared): (&Path, usize),
+        old: Old,
+        most: usize,
+        gone: &mut Vec<Location>,
+    ) {
         match Arc::make_mut(&mut self.node) {
             Node::Fork(bit, sides) if *bit < shared => {
-                sides[path.side(*bit)].insert_at(place, old, most);
+                sides[path.side(*bit)].insert_at(place, old, most, gone);
             }
             Node::Leaf(all) if shared == BITS => {
-                all.drain(..(all.len() + 1).saturating_sub(most));
+                let excess = all.drain(..(all.len() + 1).saturating_sub(most));
+                gone.extend(excess.filter_map(|old| old.record.location()));
                 all.push(old);
             }
             _ => {
@@ -131,21 +140,22 @@ impl Trie {
     }
 
     /// Removes the oldest version of a key in the largest part.
-    pub(super) fn evict(&mut self) {
+    pub(super) fn evict(&mut self, gone: &mut Vec<Location>) {
         match Arc::make_mut(&mut self.node) {
             Node::Leaf(all) => {
-                all.remove(0);
+                gone.extend(all.remove(0).record.location());
                 all.shrink_to(2 * all.len());
             }
-            Node::Fork(_, sides) => sides[usize::from(sides[1].bytes > sides[0].bytes)].evict(),
+            Node::Fork(_, sides) => sides[usize::from(sides[1].bytes > sides[0].bytes)].evict(gone),
         }
         self.settle();
     }
 
-    pub(super) fn retain(&mut self, stays: &impl Fn(&Old) -> bool) {
+    pub(super) fn retain(&mut self, stays: &impl Fn(&Old) -> bool, gone: &mut Vec<Location>) {
         match Arc::make_mut(&mut self.node) {
-            Node::Leaf(all) => all.retain(stays),
-            Node::Fork(_, sides) => sides.iter_mut().for_each(|side| side.retain(stays)),
+            Node::Leaf(all) => gone
+                .extend(all.extract_if(.., |it| !stays(it)).filter_map(|it| it.record.location())),
+            Node::Fork(_, sides) => sides.iter_mut().for_each(|side| side.retain(stays, gone)),
         }
         self.settle();
     }

@@ -144,6 +144,39 @@ impl Log {
         self.changes.push(Linked { change, previous, far });
     }
 
+    /// Gives a change the same replaced record with its value in another place.
+    pub(super) fn replace_before(&mut self, at: usize, record: Record) {
+        if let Some(previous) = self.previous(at) {
+            self.replace_after(previous, &record);
+        }
+        self.changes[at].change.before = Some(record);
+        self.refresh(at);
+    }
+
+    /// Does the same with the new record of the last change of a key.
+    pub(crate) fn replace_latest(&mut self, like: &Record) {
+        if let Some(at) = self.keys.get(like.key()).and_then(|it| self.position(it.stamps[CHANGED]))
+        {
+            self.replace_after(at, like);
+            self.refresh(at);
+        }
+    }
+
+    fn replace_after(&mut self, at: usize, like: &Record) {
+        let after = &mut self.changes[at].change.after;
+        *after = after.take().map(|it| it.with_value(like.contents(), it.meta()));
+    }
+
+    /// Makes the index drop an earlier record of a change.
+    fn refresh(&mut self, at: usize) {
+        let (record, number) = (self[at].record().clone(), self.number(at));
+        if let Some(&Latest { stamps, .. }) = self.keys.get(record.key())
+            && stamps[CHANGED] == number
+        {
+            self.keys.insert(Latest { record, stamps });
+        }
+    }
+
     /// Removes the oldest change.
     pub(crate) fn pop(&mut self) -> Option<Kept> {
         let Linked { change, .. } = self.changes.pop()?;

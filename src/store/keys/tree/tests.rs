@@ -72,7 +72,8 @@ proptest! {
                 0 => keys = of_sorted(plain.values().cloned()),
                 1..8 => frozen = (keys.clone(), plain.clone()),
                 8..14 => {
-                    let some = keys.between(&key, None).filter(|it| it.value()[0] % 8 > 0);
+                    let some = keys.between(&key, None);
+                    let some = some.filter(|it| it.resident().unwrap()[0] % 8 > 0);
                     let some: Vec<_> = some.cloned().collect();
                     keys.remove_all(&some);
                     plain.retain(|_, record| !some.contains(record));

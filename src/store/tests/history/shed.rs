@@ -24,7 +24,7 @@ fn pair() -> [Logged; 2] {
 fn it_knows_exactly_what_it_cannot_read() {
     let [_, m] = pair();
     let history = &m.executor.machine().history;
-    assert_eq!(history.bytes_kept_and_shed(), (2 * 1257, 6 * 1257));
+    assert_eq!(history.memory_kept_and_shed(false), (2 * 1257, 6 * 1257));
     assert_eq!(
         (m.get("other", 10), history.revisions().lost),
         (Err(Error::Trimmed { oldest: 11 }), 11)
@@ -74,6 +74,6 @@ fn it_keeps_the_newest_change_and_a_large_index_like_the_others() {
         m.write(&put("c", 1));
         m.run(Command::SetBudget(Some(budget)));
         let shed = if budget == 514 { 514 } else { 0 };
-        assert_eq!(m.executor.machine().history.bytes_kept_and_shed(), (257, shed));
+        assert_eq!(m.executor.machine().history.memory_kept_and_shed(false), (257, shed));
     }
 }

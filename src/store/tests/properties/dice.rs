@@ -13,6 +13,8 @@ pub(super) const CLIENT: &str = "client";
 pub(super) struct Dice {
     state: u64,
     applied: u64,
+    /// True if half of the values are large enough to stay only in the log.
+    pub(super) has_large: bool,
     pub(super) sessions: Vec<SessionId>,
     /// The held locks with their fencing tokens.
     grants: Vec<(Vec<u8>, u64)>,
@@ -20,7 +22,7 @@ pub(super) struct Dice {
 
 impl Dice {
     pub(super) fn new(seed: u64) -> Self {
-        Self { state: seed, ..Self::default() }
+        Self { state: seed, has_large: seed % 4 == 3, ..Self::default() }
     }
 
     /// Learns the current facts.
@@ -78,6 +80,9 @@ impl Dice {
     }
 
     pub(super) fn value(&mut self) -> Vec<u8> {
+        if self.has_large && self.flip() {
+            return self.pick(&["p", "q", "pq"]).repeat(1100).into();
+        }
         self.pick(&["1", "2", crate::tests::LARGE[0]]).into()
     }
 

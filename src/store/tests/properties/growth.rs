@@ -6,7 +6,7 @@
 use super::rights::{etcd_command, outcome, text};
 use super::*;
 use crate::quotas::Weight;
-use crate::{Command, Operation};
+use crate::{Command, Operation, Output};
 use copycat_engine::machine::decode_operation;
 use copycat_extension::quotas::{Exceeded, Quota};
 use copycat_extension::{self as extension, etcd, history};
@@ -28,8 +28,8 @@ impl Measure {
             {
                 0
             }
-            Self::Bytes | Self::PrefixBytes(_) => (it.key().len() + it.value().len()) as u64,
-            Self::Memory => Weight::of(it).memory,
+            Self::Bytes | Self::PrefixBytes(_) => (it.key().len() + it.value_len()) as u64,
+            Self::Memory => Weight::of(it).memory(true),
             Self::PrefixKeys(_) => 1,
         });
         each.sum()
@@ -101,7 +101,7 @@ fn quota_declines_exactly_the_commands_that_would_exceed_it() {
                 "seed {seed}, {measure:?}: {}",
                 text::<Command, extension::Command>(&entry.data)
             );
-            let (_, growth) = measure.attempt(&world, 1 << 30, &entry);
+            let (unlimited, growth) = measure.attempt(&world, 1 << 30, &entry);
             if let Some(less) = growth.checked_sub(1) {
                 let (outcome, growth) = measure.attempt(&world, less, &entry);
                 assert_eq!(growth, 0, "{what}");
@@ -119,7 +119,12 @@ fn quota_declines_exactly_the_commands_that_would_exceed_it() {
             ];
             let claims =
                 matches!(measure, Measure::Memory) && claims.iter().any(|it| what.contains(it));
-            if !claims && !decode_operation(&entry.data).is_some_and(|it| is_estimated(&it)) {
+            // A put that fails for the size of its result counts as if it succeeded.
+            let fails = unlimited == Outcome::Output(encode_operation(&Output::ResultTooLarge));
+            if !claims
+                && !fails
+                && !decode_operation(&entry.data).is_some_and(|it| is_estimated(&it))
+            {
                 assert!(!is_declined(&measure.attempt(&world, growth, &entry).0), "{what}");
             }
             world.apply(&entry);

@@ -15,7 +15,7 @@ fn small_copy(world: &World) -> World {
 }
 
 fn has_shed(world: &World) -> bool {
-    world.executor.machine().history.bytes_kept_and_shed().1 > 0
+    world.executor.machine().history.memory_kept_and_shed(false).1 > 0
 }
 
 /// Calls `check` after each random entry.
@@ -53,7 +53,11 @@ fn small_server_applies_like_the_others_or_stops() {
                 return;
             }
             small.time = large.time;
-            assert_eq!(format!("{:?}", small.apply(entry)), format!("{applied:?}"), "seed {seed}");
+            // Old versions keep large values in the log, and the two have different ones.
+            let [own, other] = [&small.apply(entry), applied].map(|it| {
+                format!("{:?}", (it.index, &it.answers, it.held, &it.overflowed, &it.unheld))
+            });
+            assert_eq!(own, other, "seed {seed}");
             assert_eq!(small.executor.digest(), large.executor.digest(), "seed {seed}");
             shed += u32::from(has_shed(&small));
             if !has_shed(&small) {

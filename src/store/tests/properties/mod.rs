@@ -7,6 +7,7 @@ mod etcd_rights;
 mod extended;
 mod growth;
 mod lean;
+mod logged;
 mod permits;
 mod released;
 mod rights;

@@ -27,7 +27,7 @@ fn generators_lack_only_the_commands_of_leaders() {
     assert_eq!(missing::<Command>(text), "Inline Resync BoundEvents");
     assert_eq!([missing::<Operation>(text), missing::<Predicate>(text)], [""; 2]);
     let text = &sample(|dice| (dice.extended_command(7), dice.admin_command()));
-    assert_eq!(missing::<extension::Command>(text), "SetMemory");
+    assert_eq!(missing::<extension::Command>(text), "SetMemory Values");
     assert_eq!(missing::<history::Command>(text), "SetDefaultBudget SetLag Clear Forget");
     assert_eq!([missing::<history::Scope>(text), missing::<etcd::Command>(text)], [""; 2]);
     assert_eq!([missing::<etcd::Operation>(text), missing::<etcd::Target>(text)], [""; 2]);

@@ -75,10 +75,10 @@ fn applying_the_first_entry_behind_a_snapshot_is_no_load() {
 
 #[test]
 fn value_is_not_loaded_from_the_put_of_another_key() {
-    let lab = &mut started("cluster 1 leader=1; large 1 a 100; settle");
+    let lab = &mut started("cluster 1 leader=1; large 1 a 99; settle");
     let (bytes, _) = lab.running(1).executor::<Store>().expect("it is here").freeze().write();
     for key in ["a", "b"] {
-        let put = put(key, &"x".repeat(100), 0, Condition::Always);
+        let put = put(key, &"x".repeat(99), 0, Condition::Always);
         for command in [put.clone(), Command::Batch(vec![put])] {
             let resolve = |_| Some(encode_operation(&command));
             let loaded = Executor::new(Store::default()).install(&bytes, &resolve);

@@ -7,6 +7,7 @@ use crate::simulation::model::{DRIFT, Model};
 use crate::simulation::oracles::Oracles;
 use crate::simulation::server::Server;
 use crate::simulation::workload::BRIEF;
+use copycat_engine::machine::values::{self, Unread};
 use copycat_engine::machine::{
     Executor, Outcome, decode_operation, decode_query_output, encode_operation,
 };
@@ -367,7 +368,15 @@ impl Invariants {
         match server.executor().filter(|_| self.checks.is_multiple_of(8)) {
             Some(state) => {
                 let snapshot = engine.storage().snapshot().map_or(0, |snapshot| snapshot.index);
-                self.history.check(state, snapshot, &mut Rng::new(self.checks))
+                let check = || self.history.check(state, snapshot, &mut Rng::new(self.checks));
+                match values::waiting(check) {
+                    Ok(checked) => checked,
+                    Err(Unread::Damaged(_)) if server.flipped => Ok(()),
+                    Err(why @ Unread::Gone(_)) => {
+                        Err(format!("VALUE OUTLIVES ITS SEGMENT: server {id}: {why}"))
+                    }
+                    Err(why) => Err(format!("UNREADABLE: server {id}: {why}")),
+                }
             }
             None => Ok(()),
         }

@@ -26,7 +26,8 @@ pub(crate) const OWN: &str = "own-";
 pub(crate) const EPHEMERAL: &str = "ephemeral-";
 
 /// The commands that leaders log by themselves, as counted in reports.
-pub(crate) const UPKEEP: [&str; 3] = ["upkeep: inline", "upkeep: resync", "upkeep: bound"];
+pub(crate) const UPKEEP: [&str; 4] =
+    ["upkeep: inline", "upkeep: resync", "upkeep: bound", "upkeep: move"];
 
 /// Maximum difference between the speeds of two clocks in percent, from the simulator's drift and
 /// the slewing of log time.
@@ -310,6 +311,10 @@ impl Model {
         };
         let (operation, ticket) = match copycat_extension::decode(&operation) {
             Some(copycat_extension::Command::Wait { ticket, request }) => (request, Some(ticket)),
+            Some(copycat_extension::Command::Values(_)) => {
+                *self.upkeep.entry(UPKEEP[3]).or_default() += 1;
+                return Ok(());
+            }
             Some(other) => {
                 self.requests.iter_mut().for_each(|requests| requests.end_by(&other));
                 return Ok(());

@@ -18,7 +18,7 @@ use copycat_protocol::{Index, Now, ServerId, Term};
 use copycat_storage::{
     Disk, Incoming, InstallError, Refused, SnapshotInfo, SnapshotStream, Staged, Storage,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use window::{Position, Window};
 
@@ -52,6 +52,8 @@ struct Outgoing<D: Disk> {
     asked: Duration,
     /// The time until which the link counts as busy with the answer.
     excused: Duration,
+    /// The requests for entries that are not answered yet.
+    wanted: VecDeque<Vec<Index>>,
 }
 
 /// A snapshot that this server is fetching.
@@ -124,6 +126,8 @@ impl<D: Disk> Receiving<D> {
 /// The snapshot transfers under way.
 pub(in crate::consensus) struct Installing<D: Disk> {
     outgoing: BTreeMap<ServerId, Outgoing<D>>,
+    /// The members for which a job reads entries.
+    reading: BTreeSet<ServerId>,
     receiving: Option<Receiving<D>>,
     /// True while a job makes the received snapshot durable.
     staging: bool,
@@ -147,6 +151,7 @@ impl<D: Disk> Default for Installing<D> {
     fn default() -> Self {
         Self {
             outgoing: BTreeMap::new(),
+            reading: BTreeSet::new(),
             receiving: None,
             staging: false,
             staged: None,
@@ -189,6 +194,14 @@ impl<D: Disk> Installing<D> {
 }
 
 impl<D: Disk> Engine<D> {
+    /// Returns the sender of the snapshot that is being fetched, its sizes, and the bytes and the
+    /// entries that are here.
+    #[doc(hidden)]
+    pub fn fetching(&self) -> Option<(ServerId, SnapshotInfo, u64, u64)> {
+        let Receiving { from, incoming, .. } = self.installing.receiving.as_ref()?;
+        incoming.as_ref().map(|it| (*from, it.info(), it.received(), it.entries()))
+    }
+
     pub(in crate::consensus) fn is_receiving(&self) -> bool {
         self.installing.receiving.is_some()
             || self.installing.staging
@@ -513,7 +526,11 @@ mod explore {
     {
         fn clone(&self) -> Self {
             assert!(self.load.is_none(), "a lent executor cannot be copied");
-            let outgoing = |o: &Outgoing<D>| Outgoing { stream: o.stream.clone(), ..*o };
+            let outgoing = |o: &Outgoing<D>| Outgoing {
+                stream: o.stream.clone(),
+                wanted: o.wanted.clone(),
+                ..*o
+            };
             Self {
                 outgoing: self.outgoing.iter().map(|(&to, o)| (to, outgoing(o))).collect(),
                 receiving: self.receiving.as_ref().map(|r| Receiving {
@@ -521,6 +538,7 @@ mod explore {
                     window: r.window.clone(),
                     ..*r
                 }),
+                reading: self.reading.clone(),
                 staging: self.staging,
                 staged: self.staged.clone(),
                 load: None,

@@ -1,9 +1,11 @@
 //! The side that has the snapshot.
 
 use super::{ENTRIES, Engine, Fatal, KEPT, Outgoing};
+use crate::consensus::cold::{Entries, Order};
 use crate::message::{Message, SnapshotId, Want, WireEntry};
 use copycat_protocol::{Index, Now, ServerId};
-use copycat_storage::{Corrupt, Disk, SnapshotStream};
+use copycat_storage::{Corrupt, Disk, Entry, SnapshotStream, Unread};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Number of election timeouts after which the snapshot of an idle transfer is offered again. A
@@ -11,6 +13,8 @@ use std::time::Duration;
 const SILENT: u32 = 2;
 /// Number of election timeouts that a member has to flush and install what it has fetched.
 const INSTALL: u32 = 600;
+/// Maximum number of a member's requests that wait for the disk.
+const WANTED: usize = 256;
 
 impl<D: Disk> Engine<D> {
     /// Returns whether a member that has the log before `next` can be sent entries. Otherwise, it
@@ -71,7 +75,8 @@ impl<D: Disk> Engine<D> {
             self.installing.outgoing.remove(&from);
             match self.storage.stream().filter(wanted) {
                 Some(stream) => {
-                    let outgoing = Outgoing { stream, asked, excused: Duration::ZERO };
+                    let (excused, wanted) = (Duration::ZERO, VecDeque::new());
+                    let outgoing = Outgoing { stream, asked, excused, wanted };
                     self.installing.outgoing.insert(from, outgoing);
                 }
                 None => {
@@ -82,37 +87,104 @@ impl<D: Disk> Engine<D> {
         }
         let Some(outgoing) = self.installing.outgoing.get_mut(&from) else { return Ok(()) };
         outgoing.asked = asked;
-        let message = match want {
+        match want {
             Want::Bytes(offset) => {
                 let bytes = outgoing.stream.chunk(offset, self.options.piece_bytes)?.to_vec();
-                Message::Piece { snapshot, offset, bytes }
+                self.send(from, Message::Piece { snapshot, offset, bytes });
             }
-            Want::Entries(indexes) => {
-                let (mut entries, mut bytes) = (Vec::new(), 0);
-                for index in indexes.into_iter().take(ENTRIES) {
-                    let Some(entry) = self.storage.get(index)? else {
-                        // The log was replaced after the stream began, so the snapshot is no longer
-                        // available here.
-                        if entries.is_empty() {
-                            self.installing.outgoing.remove(&from);
-                            self.offer(now, from, 0);
-                            return Ok(());
-                        }
-                        break;
-                    };
-                    bytes += entry.data.len();
-                    entries.push(WireEntry::from(entry.to_owned()));
-                    if bytes >= self.options.piece_bytes {
-                        break;
-                    }
+            Want::Entries(mut indexes) => {
+                indexes.truncate(ENTRIES);
+                if self.cold.elsewhere().is_none() {
+                    let entries = self.read_pieces(&indexes);
+                    return self.answer_with(now, from, snapshot, entries);
                 }
-                if let Some((first, last)) = entries.first().zip(entries.last()) {
-                    self.storage.release_memory_between(first.index, last.index);
+                // A member repeats the requests that are late.
+                if outgoing.wanted.len() < WANTED && !outgoing.wanted.contains(&indexes) {
+                    outgoing.wanted.push_back(indexes);
                 }
-                Message::Pieces { snapshot, entries }
+                self.order_pieces(from);
             }
-        };
-        self.send(from, message);
+        }
+        Ok(())
+    }
+
+    /// Reads entries for a piece on this thread.
+    fn read_pieces(&self, indexes: &[Index]) -> Vec<Result<Entry, Unread>> {
+        let mut left = self.options.piece_bytes;
+        let entries = indexes.iter().map_while(|&index| {
+            let entry = (left > 0).then(|| self.storage.get(index))?.map_err(Unread::Damaged);
+            let entry = entry.and_then(|found| found.ok_or(Unread::Gone(index)));
+            left = left.saturating_sub(entry.as_ref().map_or(0, |it| it.data.len()));
+            Some(entry.map(|it| it.to_owned()))
+        });
+        let entries = entries.collect();
+        if let Some((&first, &last)) = indexes.first().zip(indexes.last()) {
+            self.storage.release_memory_between(first, last);
+        }
+        entries
+    }
+
+    /// Has the next entries for a member read. One job at a time keeps the answers in order.
+    fn order_pieces(&mut self, to: ServerId) {
+        if let Some(outgoing) = self.installing.outgoing.get(&to)
+            && let Some(indexes) = outgoing.wanted.front().cloned()
+            && let Some(log) = self.cold.elsewhere().cloned()
+            && self.installing.reading.insert(to)
+        {
+            let entries = Entries { log, indexes, bytes: self.options.piece_bytes };
+            self.cold.orders.push_back(Order::Pieces(to, outgoing.stream.info().into(), entries));
+        }
+    }
+
+    /// Sends the entries that a job has read.
+    pub(in crate::consensus) fn send_pieces(
+        &mut self,
+        now: Now,
+        to: ServerId,
+        snapshot: SnapshotId,
+        entries: Vec<Result<Entry, Unread>>,
+    ) -> Result<(), Fatal> {
+        self.installing.reading.remove(&to);
+        if let Some(outgoing) = self.installing.outgoing.get_mut(&to)
+            && SnapshotId::from(outgoing.stream.info()) == snapshot
+        {
+            outgoing.wanted.pop_front();
+            if let Err(found) = self.answer_with(now, to, snapshot, entries) {
+                self.note_damage(now)?;
+                // The member asks again.
+                if self.cold.repairs.has_failed(found.index) {
+                    self.installing.outgoing.remove(&to);
+                    self.cannot_send(found)?;
+                }
+            }
+        }
+        self.order_pieces(to);
+        Ok(())
+    }
+
+    fn answer_with(
+        &mut self,
+        now: Now,
+        to: ServerId,
+        snapshot: SnapshotId,
+        read: Vec<Result<Entry, Unread>>,
+    ) -> Result<(), Corrupt> {
+        let mut entries = Vec::new();
+        for entry in read {
+            match entry {
+                Ok(entry) => entries.push(WireEntry::from(entry)),
+                Err(Unread::Damaged(found)) => return Err(found),
+                // The log was replaced after the stream began, so the snapshot is no longer
+                // available here.
+                Err(_) if entries.is_empty() => {
+                    self.installing.outgoing.remove(&to);
+                    self.offer(now, to, 0);
+                    return Ok(());
+                }
+                Err(_) => break,
+            }
+        }
+        self.send(to, Message::Pieces { snapshot, entries });
         Ok(())
     }
 

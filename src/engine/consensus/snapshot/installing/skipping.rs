@@ -44,6 +44,7 @@ impl<D: Disk> Engine<D> {
         if std::mem::take(&mut self.discard) || has_failed {
             return false;
         }
+        self.unpin(now.monotonic, true);
         self.complain("its log was given up", "the disk has no space for a snapshot beside it");
         (self.room.refused, self.installing.cramped) = (None, None);
         self.installing.cleared = self.storage.write_sequence();
@@ -52,7 +53,7 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns whether the files of a log that was given up still take the snapshot's space.
-    pub(super) fn is_clearing(&self) -> bool {
+    pub(in crate::consensus) fn is_clearing(&self) -> bool {
         self.storage.durable_sequence() < self.installing.cleared
     }
 

@@ -1,0 +1,34 @@
+//! Reads of large values outside the engine, from copies of the store.
+
+use crate::engine::machine::values::{self, Fetched, Lack, Reading, Unread};
+use copycat_extension::etcd::REPAIR;
+use copycat_runtime as runtime;
+
+/// Returns the result of `work`, which is repeated when other threads have read its values.
+///
+/// # Errors
+/// If the log has dropped a value, or a damaged one is not repaired in time.
+pub(super) async fn with_values<T>(work: impl Fn() -> T) -> Result<T, Unread> {
+    let (mut fetched, mut pauses) = (Fetched::default(), REPAIR);
+    loop {
+        let lack = match values::attempt(Reading::Cached(Some(&mut fetched)), &work) {
+            (result, None) => return Ok(result),
+            (_, Some(lack)) => lack,
+        };
+        fetched = match lack {
+            Lack::Cold(wanted) => {
+                let is_bulk = wanted.is_bulk();
+                let fetch = move || {
+                    wanted.fetch(&mut fetched);
+                    fetched
+                };
+                runtime::read_disk(is_bulk, fetch).await
+            }
+            Lack::Failed(why @ Unread::Damaged(_)) => {
+                runtime::sleep(pauses.next().ok_or(why)?).await;
+                Fetched::default()
+            }
+            Lack::Failed(why) => return Err(why),
+        };
+    }
+}

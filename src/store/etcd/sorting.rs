@@ -1,0 +1,32 @@
+//! The order of records by their values, of which only a part fits into memory.
+
+use crate::Record;
+use crate::values::reader::Reader;
+
+/// The bytes of values that are in memory at a time, and the least of each.
+const PARTS: (usize, usize) = (if cfg!(test) { 4096 } else { 16 << 20 }, 32);
+
+/// Returns the rank of each record's value. Equal values have the same.
+///
+/// It sorts by the first bytes of each value, and those that agree in them by the next ones.
+pub(super) fn ranks(records: &[&Record], values: &Reader) -> Vec<usize> {
+    let mut ranks = vec![0; records.len()];
+    let mut open = vec![(Vec::from_iter(0..records.len()), 0)];
+    while let Some((alike, depth)) = open.pop() {
+        let (width, mut rank) = ((PARTS.0 / alike.len().max(1)).max(PARTS.1), 0);
+        let part = |at: usize| -> (Vec<u8>, usize) {
+            let value = values.value(records[at]);
+            (value[depth..value.len().min(depth + width)].into(), at)
+        };
+        let mut parts: Vec<_> = alike.into_iter().map(part).collect();
+        parts.sort_unstable();
+        for same in parts.chunk_by(|a, b| a.0 == b.0) {
+            same.iter().for_each(|&(_, at)| ranks[at] += rank);
+            rank += same.len();
+            if same.len() > 1 && same[0].0.len() == width {
+                open.push((same.iter().map(|&(_, at)| at).collect(), depth + width));
+            }
+        }
+    }
+    ranks
+}

@@ -1,0 +1,155 @@
+//! The values that a command will probably read, so that the engine can have them read first. A
+//! wrong guess only costs time.
+
+use super::reader::Comparer;
+use crate::command::entry::Entry;
+use crate::keys::{list, puts};
+use crate::{Command, KeyRange, Operation, Predicate, Record, Scan, Store, etcd};
+use copycat_extension::etcd::{self as api, SortTarget, Target};
+use copycat_extension::history::{self, Undo};
+use copycat_extension::{Command as Extended, is_extended};
+
+/// The number of records after which a guess ends, which takes a few milliseconds.
+const EXAMINED: usize = 32 * 1024;
+
+/// Returns false if a command reads no large value in any state. It does not decode the command.
+pub(crate) fn may_read(command: &[u8]) -> bool {
+    match is_extended(command) {
+        true => etcd::PlainPut::of(command).is_none() && puts::rewritten(command).is_none(),
+        false => puts::borrowed(command).is_none(),
+    }
+}
+
+struct Guess<'a> {
+    store: &'a Store,
+    /// The number of records that it may still examine.
+    left: usize,
+}
+
+impl<'a> Guess<'a> {
+    fn records(&mut self, records: impl IntoIterator<Item = &'a Record>) {
+        for record in records.into_iter().take(self.left) {
+            self.left -= 1;
+            if !self.store.values.reader().touch(record) {
+                self.left = 0;
+                break;
+            }
+        }
+    }
+
+    fn key(&mut self, key: &[u8]) {
+        self.records(self.store.keys.get(key));
+    }
+
+    /// Touches the first records, up to a limit on their number and one on their bytes.
+    fn page(&mut self, records: impl Iterator<Item = &'a Record>, limit: u64, mut bytes: u64) {
+        self.records((0..limit).zip(records).map_while(|(_, record)| {
+            let fits = bytes > 0;
+            bytes = bytes.saturating_sub(record.bytes());
+            fits.then_some(record)
+        }));
+    }
+
+    fn predicate(&mut self, predicate: &Predicate) {
+        match predicate {
+            Predicate::All(all) | Predicate::Any(all) => {
+                all.iter().for_each(|it| self.predicate(it));
+            }
+            Predicate::Not(not) => self.predicate(not),
+            Predicate::Value { key, .. } | Predicate::ValueBetween { key, .. } => self.key(key),
+            _ => {}
+        }
+    }
+
+    fn operation(&mut self, operation: &Operation) {
+        match operation {
+            Operation::Get { key } => self.key(key),
+            Operation::List(scan @ Scan { values: true, .. }) => {
+                let records = list::between(&self.store.keys, &list::span_of(scan));
+                self.page(list::directed(records, scan.descending), scan.limit, scan.max_bytes);
+            }
+            _ => {}
+        }
+    }
+
+    fn command(&mut self, command: &Command) {
+        let keys = &self.store.keys;
+        match command {
+            Command::Batch(all) => all.iter().for_each(|it| self.command(it)),
+            Command::Guarded { command, .. } => self.command(command),
+            Command::Transaction { condition, then, otherwise, .. } => {
+                self.predicate(condition);
+                then.iter().chain(otherwise).for_each(|it| self.operation(it));
+            }
+            Command::Returning { command, max_bytes } => match &**command {
+                Command::Put { key, .. } | Command::Delete { key, .. } => self.key(key),
+                Command::DeleteRange { range, limit } => {
+                    self.page(list::within(keys, range), *limit, *max_bytes);
+                }
+                Command::DeletePrefix { prefix, limit } => {
+                    let range = KeyRange::of_prefix(prefix.clone());
+                    self.page(list::within(keys, &range), *limit, *max_bytes);
+                }
+                _ => {}
+            },
+            _ => {}
+        }
+    }
+
+    fn etcd_range(&mut self, range: &api::Range) {
+        if range.count_only || range.keys_only && range.sort_target != SortTarget::Value {
+            return;
+        }
+        let is_limited = range.limit > 0 && !etcd::reads_all(range);
+        let limit = if is_limited { range.limit.cast_unsigned() + 1 } else { u64::MAX };
+        let at = if range.revision > 0 { range.revision.cast_unsigned() } else { u64::MAX };
+        let span = range.keys.range().span();
+        self.page(self.store.records_at(&span, at, etcd::is_backwards(range)), limit, u64::MAX);
+    }
+
+    fn etcd(&mut self, whole: &api::Operation) {
+        let all = &self.store.keys;
+        whole.visit(&mut |operation| match operation {
+            api::Operation::Range(range) => self.etcd_range(range),
+            api::Operation::Put(put) if put.prev_kv || put.ignore_value => self.key(&put.key),
+            api::Operation::Delete { keys, prev_kv: true } => self.records(etcd::select(all, keys)),
+            api::Operation::Txn { compare, .. } => {
+                for it in compare.iter().filter(|it| matches!(it.target, Target::Value(_))) {
+                    self.records(etcd::select(all, &it.keys));
+                }
+            }
+            api::Operation::Put(_) | api::Operation::Delete { .. } => {}
+        });
+    }
+
+    /// An undo compares values, and watches may want those that it restores.
+    fn undo(&mut self, undo: &Undo) {
+        let (store, last) = (self.store, undo.scope.indexes().last().copied().unwrap_or(0));
+        let last = if matches!(undo.scope, history::Scope::To { .. }) { u64::MAX } else { last };
+        let changes = store.history.after(crate::history::undo::base(&undo.scope));
+        let changes = changes.take(EXAMINED).take_while(|it| it.index <= last);
+        let comparer = Comparer::new(store.values.reader(), 0);
+        for old in changes.filter_map(|it| it.before.as_ref()) {
+            if old.location().is_none() || !undo.range.contains(old.key()) {
+                continue;
+            }
+            let alike = store.keys.get(old.key()).filter(|it| comparer.known([old, it]).is_none());
+            if alike.is_some() || store.watches.effort(old.key()) > 0 {
+                self.records([old].into_iter().chain(alike));
+            }
+        }
+    }
+}
+
+impl Store {
+    /// Touches the values that an encoded command would probably read if it came next.
+    pub(crate) fn read_ahead(&self, command: &[u8]) {
+        let mut guess = Guess { store: self, left: EXAMINED };
+        match may_read(command).then(|| Entry::new(command)).flatten() {
+            Some(Entry::Released(command)) => guess.command(&command),
+            Some(Entry::Extended(Extended::Etcd(api::Command::Kv(it)))) => guess.etcd(&it),
+            Some(Entry::Extended(Extended::History(history::Command::Undo(it)))) => guess.undo(&it),
+            _ => {}
+        }
+    }
+}

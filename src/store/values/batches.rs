@@ -1,0 +1,184 @@
+//! The entries that have more than one large value, or much beside it. One live value holds all of
+//! such an entry, so the leader moves the last ones out of it.
+
+use copycat_engine::Index;
+use copycat_engine::machine::values::Location;
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// A value of a batch that some records use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Slot {
+    offset: u32,
+    length: u32,
+    checksum: u32,
+    uses: u32,
+}
+
+/// The facts about a batch that its live values do not tell. Snapshots contain this type.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Shape {
+    /// The size of the command in bytes, and its offset in the entry.
+    pub(super) bytes: u32,
+    pub(super) start: u32,
+    pub(super) puts: u32,
+    /// True if a compact waits for its end.
+    pub(super) is_doomed: bool,
+}
+
+/// The reasons to empty a batch, the most urgent first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Urge {
+    Doomed,
+    /// More than half of it is dead.
+    Sparse,
+    /// An eighth is, which is worth it only on a full disk.
+    Worn,
+}
+
+/// Invariants: the slots are sorted by offset, and `live` is the sum of their lengths.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Batch {
+    shape: Shape,
+    live: u32,
+    slots: Vec<Slot>,
+}
+
+impl Batch {
+    fn dead(&self) -> u32 {
+        self.shape.bytes - self.live
+    }
+
+    fn urge(&self) -> Option<Urge> {
+        match self.dead() {
+            _ if self.shape.is_doomed => Some(Urge::Doomed),
+            dead if dead > self.live => Some(Urge::Sparse),
+            dead => (self.is_partial() && dead >= self.shape.bytes / 8).then_some(Urge::Worn),
+        }
+    }
+
+    /// Returns whether it may contain a value that nothing uses.
+    fn is_partial(&self) -> bool {
+        self.slots.len() < self.shape.puts as usize
+    }
+
+    fn waste(&self) -> u64 {
+        if self.urge() == Some(Urge::Sparse) { self.dead().into() } else { 0 }
+    }
+
+    fn slot(&self, offset: u32) -> Result<usize, usize> {
+        self.slots.binary_search_by_key(&offset, |slot| slot.offset)
+    }
+}
+
+/// The batches by their indexes. Cloning is cheap.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Shapes(OrdMap<Index, Arc<Batch>>);
+
+impl Shapes {
+    pub(super) fn list(&self) -> Vec<(Index, Shape)> {
+        self.0.iter().map(|(&index, batch)| (index, batch.shape)).collect()
+    }
+}
+
+/// The batches with a value in use. Invariant: `urgent` and `waste` follow from `all`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Batches {
+    pub(super) all: Shapes,
+    urgent: BTreeSet<(Urge, Index)>,
+    /// The dead bytes of the sparse ones.
+    pub(super) waste: u64,
+}
+
+impl Batches {
+    /// Changes a batch, if the entry is one. It is forgotten with its last value.
+    fn change<T>(&mut self, index: Index, change: impl FnOnce(&mut Batch) -> T) -> Option<T> {
+        let batch = Arc::make_mut(self.all.0.get_mut(&index)?);
+        if !batch.slots.is_empty() {
+            self.waste -= batch.waste();
+            batch.urge().map(|urge| self.urgent.remove(&(urge, index)));
+        }
+        let result = change(batch);
+        if batch.slots.is_empty() {
+            self.all.0.remove(&index);
+        } else {
+            self.waste += batch.waste();
+            self.urgent.extend(batch.urge().map(|urge| (urge, index)));
+        }
+        Some(result)
+    }
+
+    /// Makes an entry a batch, unless it is one. A use of one of its values must follow.
+    pub(super) fn open(&mut self, index: Index, shape: Shape) {
+        let empty = || Arc::new(Batch { shape, live: 0, slots: Vec::new() });
+        self.all.0.entry(index).or_insert_with(empty);
+    }
+
+    pub(super) fn add(&mut self, Location { index, offset, length, checksum, .. }: Location) {
+        self.change(index, |batch| match batch.slot(offset) {
+            Ok(at) => batch.slots[at].uses += 1,
+            Err(at) => {
+                batch.slots.insert(at, Slot { offset, length, checksum, uses: 1 });
+                batch.live += length;
+            }
+        });
+    }
+
+    pub(super) fn remove(&mut self, at: Location) {
+        self.change(at.index, |batch| {
+            let at = batch.slot(at.offset).expect("a value in use has a slot");
+            batch.slots[at].uses -= 1;
+            if batch.slots[at].uses == 0 {
+                batch.live -= batch.slots.remove(at).length;
+            }
+        });
+    }
+
+    /// Takes out the value that is at an offset and equals another. Returns the number of its uses.
+    pub(super) fn take(&mut self, (index, offset): (Index, u32), like: Location) -> Option<u32> {
+        self.change(index, |batch| {
+            let at = batch.slot(offset).ok()?;
+            let Slot { length, checksum, uses, .. } = batch.slots[at];
+            ((length, checksum) == (like.length, like.checksum)).then(|| {
+                batch.live -= batch.slots.remove(at).length;
+                uses
+            })
+        })?
+    }
+
+    /// Dooms all batches that may contain a dead value.
+    pub(super) fn doom(&mut self) {
+        let partial = self.all.0.iter().filter(|(_, batch)| batch.is_partial());
+        for index in partial.map(|(&index, _)| index).collect::<Vec<_>>() {
+            self.change(index, |batch| batch.shape.is_doomed = true);
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.all.0.len()
+    }
+
+    pub(super) fn is_doomed(&self, index: Index) -> bool {
+        self.urgent.contains(&(Urge::Doomed, index))
+    }
+
+    pub(super) fn has_doomed(&self) -> bool {
+        self.urgent.first().is_some_and(|&(urge, _)| urge == Urge::Doomed)
+    }
+
+    /// Returns the live values of the batches with at least this urge.
+    pub(super) fn survivors(&self, least: Urge) -> impl Iterator<Item = Location> {
+        self.urgent.range(..=(least, Index::MAX)).flat_map(|&(_, index)| {
+            let Batch { shape: Shape { start, .. }, ref slots, .. } = *self.all.0[&index];
+            slots.iter().map(move |&Slot { offset, length, checksum, .. }| Location {
+                index,
+                start,
+                offset,
+                length,
+                checksum,
+            })
+        })
+    }
+}

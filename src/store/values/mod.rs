@@ -1,0 +1,180 @@
+//! The large values, which stay only in the log from feature level 7 on.
+//!
+//! A record has the location at which its value was first logged. Each record among the keys, the
+//! replaced ones of the history, its stubs and its archive is one *use* of that value.
+//!
+//! # Invariants
+//! - Each use retains the entry in which the value now is, once.
+//! - A value is moved at most once, since it then has an entry of its own.
+//! - No outcome depends on the uses, which differ with the archive between servers.
+
+pub(crate) mod ahead;
+mod batches;
+pub(crate) mod command;
+pub(crate) mod incoming;
+pub(crate) mod reader;
+pub(crate) mod upkeep;
+
+use crate::history::removed::Local;
+use crate::keys::record::Contents;
+use crate::{Context, Event, Record};
+use batches::{Batches, Shape, Shapes};
+use copycat_engine::Index;
+use copycat_engine::machine::values::{Location, ValueReader};
+use incoming::Incoming;
+use reader::{Moves, Reader};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The uses of the values in the log.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Values {
+    /// True once the feature level is in use.
+    pub(crate) is_on: bool,
+    reader: Local<Reader>,
+    uses: u64,
+    batches: Batches,
+    /// The index of the compact that waits for the doomed batches.
+    erasing: Option<Index>,
+    incoming: Local<Incoming>,
+    adoption: Local<upkeep::Adoption>,
+}
+
+/// The part of that state which the records do not tell. Snapshots contain this type.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredValues {
+    batches: Vec<(Index, Shape)>,
+    erasing: Option<Index>,
+}
+
+/// That state at the time of a snapshot.
+#[derive(Clone)]
+pub(crate) struct FrozenValues {
+    pub(crate) moves: Moves,
+    batches: Shapes,
+    erasing: Option<Index>,
+}
+
+impl FrozenValues {
+    pub(crate) fn stored(&self) -> StoredValues {
+        StoredValues { batches: self.batches.list(), erasing: self.erasing }
+    }
+}
+
+impl Values {
+    /// Returns an empty state with this one's log.
+    pub(crate) fn restarted(&self) -> Self {
+        let mut empty = Self::default();
+        empty.reader.0.log.clone_from(&self.reader.0.log);
+        empty
+    }
+
+    /// Returns a state that can only read the present values, for a copy of the store.
+    pub(crate) fn view(&self) -> Self {
+        Self { reader: Local(self.reader.0.pinned()), uses: self.uses, ..Self::default() }
+    }
+
+    pub(crate) fn reader(&self) -> &Reader {
+        &self.reader.0
+    }
+
+    pub(crate) fn read_from(&mut self, log: ValueReader) {
+        self.reader.0.log = Some(log);
+    }
+
+    /// Returns whether records must keep their values, because there is no log to read.
+    pub(crate) fn keeps_copies(&self) -> bool {
+        self.reader.0.log.is_none()
+    }
+
+    /// Returns whether any record lacks its value.
+    pub(crate) fn any_unread(&self) -> bool {
+        self.uses > 0 && !self.keeps_copies()
+    }
+
+    /// Returns the number of batches.
+    pub(crate) fn batches(&self) -> u64 {
+        self.batches.len() as u64
+    }
+
+    /// Sets the large values of the command that is applied next.
+    pub(crate) fn expect(&mut self, incoming: Incoming) {
+        self.incoming.0 = incoming;
+    }
+
+    /// Returns the location of the value of a put of that command, if it can stay there.
+    fn locate(&self, place: u32, value: &[u8], context: &Context<Event>) -> Option<Location> {
+        let offset = self.incoming.0.offsets.get(place as usize).copied().flatten();
+        let offset = offset.filter(|_| value.len() >= copycat_engine::machine::values::LOGGED)?;
+        let (index, start) = (context.index(), context.command_start());
+        let (length, checksum) = (value.len().try_into().ok()?, crc32c::crc32c(value));
+        Some(Location { index, start, offset, length, checksum })
+    }
+
+    /// Returns the contents for a record, if the value of a put can stay in the log. The record
+    /// must be [added](Self::add).
+    pub(crate) fn log(
+        &mut self,
+        place: u32,
+        value: &[u8],
+        context: &Context<Event>,
+    ) -> Option<Contents<'static>> {
+        let (at, shape) = (self.locate(place, value, context)?, self.incoming.0.shape);
+        if shape.puts > 1 || shape.bytes / 2 > at.length {
+            self.batches.open(at.index, Shape { start: at.start, ..shape });
+        }
+        Some(Contents::Logged(at, self.keeps_copies().then(|| context.share(value))))
+    }
+
+    /// Adds a use of a record's value, if that is in the log.
+    pub(crate) fn add(&mut self, record: &Record, context: &mut Context<Event>) {
+        record.location().into_iter().for_each(|at| self.add_at(at, context));
+    }
+
+    /// Takes that back.
+    pub(crate) fn remove(&mut self, record: &Record, context: &mut Context<Event>) {
+        record.location().into_iter().for_each(|at| self.remove_at(at, context));
+    }
+
+    pub(crate) fn add_at(&mut self, at: Location, context: &mut Context<Event>) {
+        self.uses += 1;
+        if let Some(forward) = self.reader.0.moves.0.get_mut(&(at.index, at.offset)) {
+            forward.uses += 1;
+            return context.retain(forward.index);
+        }
+        self.batches.add(at);
+        context.retain(at.index);
+    }
+
+    pub(crate) fn remove_at(&mut self, at: Location, context: &mut Context<Event>) {
+        self.uses -= 1;
+        let (moves, old) = (&mut self.reader.0.moves.0, (at.index, at.offset));
+        let Some(forward) = moves.get_mut(&old) else {
+            self.batches.remove(at);
+            return context.let_go(at.index);
+        };
+        context.let_go(forward.index);
+        forward.uses -= 1;
+        if forward.uses == 0 {
+            moves.remove(&old);
+        }
+    }
+
+    pub(crate) fn freeze(&self) -> FrozenValues {
+        let (moves, batches) = (self.reader.0.moves.clone(), self.batches.all.clone());
+        FrozenValues { moves, batches, erasing: self.erasing }
+    }
+
+    /// Completes the state of a snapshot with all uses.
+    pub(crate) fn thaw(&mut self, stored: StoredValues, uses: impl Iterator<Item = Location>) {
+        let shapes = BTreeMap::from_iter(stored.batches);
+        self.erasing = stored.erasing;
+        for at in uses {
+            self.uses += 1;
+            if let Some(&shape) = shapes.get(&at.index) {
+                self.batches.open(at.index, shape);
+                self.batches.add(at);
+            }
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! The way from a record to its value in the log.
+
+use crate::Record;
+use copycat_engine::Index;
+use copycat_engine::machine::values::{Location, ValueReader};
+use imbl::OrdMap;
+use std::borrow::Cow;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The entry to which a value was moved.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Forward {
+    pub(super) index: Index,
+    pub(super) offset: u32,
+    pub(super) uses: u32,
+}
+
+/// The values that were moved since their records were made, by their old entries and offsets. A
+/// snapshot has the new locations, so servers differ in this. Cloning is cheap.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Moves(pub(super) OrdMap<(Index, u32), Forward>);
+
+impl Moves {
+    /// Returns the present location of a value, which is the same on all servers.
+    pub(crate) fn resolve(&self, at: Location) -> Location {
+        match self.0.get(&(at.index, at.offset)) {
+            Some(&Forward { index, offset, .. }) => Location { index, start: 0, offset, ..at },
+            None => at,
+        }
+    }
+}
+
+/// The reader of a store's values, or of those of a copy.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Reader {
+    /// `None` if there is no log, so that records keep their values.
+    pub(super) log: Option<ValueReader>,
+    pub(crate) moves: Moves,
+    /// The store's moves as of its last one, for copies that have outlived their files.
+    latest: Arc<Mutex<Moves>>,
+    is_copy: bool,
+}
+
+impl Reader {
+    /// Returns a reader for records that leave the store.
+    pub(crate) fn pinned(&self) -> Self {
+        Self { log: self.log.as_ref().map(ValueReader::pinned), is_copy: true, ..self.clone() }
+    }
+
+    /// Returns whether this copy finds all values that a later one does.
+    pub(crate) fn covers(&self, later: &Self) -> bool {
+        Arc::ptr_eq(&self.latest, &later.latest)
+            && self.log.as_ref().zip(later.log.as_ref()).is_some_and(|(a, b)| a.pins_like(b))
+    }
+
+    /// Shows the moves so far to the copies.
+    pub(super) fn publish(&self) {
+        *self.latest.lock().unwrap_or_else(PoisonError::into_inner) = self.moves.clone();
+    }
+
+    /// Returns the log and the place of a value that its record lacks.
+    fn find(&self, record: &Record) -> Option<(&ValueReader, Location)> {
+        let first = record.location().filter(|_| record.resident().is_none())?;
+        let log = self.log.as_ref().expect("a record without its value has a log");
+        let mut at = self.moves.resolve(first);
+        if self.is_copy && !log.has(&at) {
+            at = self.latest.lock().unwrap_or_else(PoisonError::into_inner).resolve(first);
+        }
+        Some((log, at))
+    }
+
+    /// Returns a record's value, as [`ValueReader::read`] does.
+    pub(crate) fn value<'a>(&self, record: &'a Record) -> Cow<'a, [u8]> {
+        record.resident().map_or_else(|| self.lacking(record).into(), Cow::Borrowed)
+    }
+
+    /// Returns a record's value if the record lacks it, or else no bytes.
+    pub(crate) fn lacking(&self, record: &Record) -> Vec<u8> {
+        self.find(record).map_or_else(Vec::new, |(log, at)| log.read(&at))
+    }
+
+    /// Returns whether a record has this value.
+    pub(crate) fn equals(&self, record: &Record, value: &[u8]) -> bool {
+        record.value_len() == value.len()
+            && record.location().is_none_or(|at| at.checksum == crc32c::crc32c(value))
+            && *self.value(record) == *value
+    }
+
+    /// See [`ValueReader::touch`].
+    pub(crate) fn touch(&self, record: &Record) -> bool {
+        self.find(record).is_none_or(|(log, at)| log.touch(&at))
+    }
+}
+
+/// Compares values, and counts the bytes of the log that this reads. Its results do not depend on
+/// whether this server keeps a copy of a value.
+pub(crate) struct Comparer<'a> {
+    reader: &'a Reader,
+    pub(crate) read: u64,
+    /// The bytes after which values that it would have to read count as different.
+    most: u64,
+}
+
+impl<'a> Comparer<'a> {
+    pub(crate) fn new(reader: &'a Reader, most: u64) -> Self {
+        Self { reader, read: 0, most }
+    }
+
+    /// Returns whether two values are equal, if that is known without reading the log.
+    pub(crate) fn known(&self, both: [&Record; 2]) -> Option<bool> {
+        match both.map(|it| it.location().map(|at| self.reader.moves.resolve(at))) {
+            _ if both[0].value_len() != both[1].value_len() => Some(false),
+            [None, None] => Some(both[0].resident() == both[1].resident()),
+            [Some(a), Some(b)] if a == b || a.checksum != b.checksum => Some(a == b),
+            _ => None,
+        }
+    }
+
+    /// Returns whether a key has the same value and media type in two states, or is in neither.
+    pub(crate) fn is_same(&mut self, records: [Option<&Record>; 2]) -> bool {
+        let [Some(a), Some(b)] = records else { return records.iter().all(Option::is_none) };
+        a.content_type() == b.content_type()
+            && self.known([a, b]).unwrap_or_else(|| {
+                self.read < self.most && {
+                    self.read += 2 * a.value_len() as u64;
+                    self.reader.value(a) == self.reader.value(b)
+                }
+            })
+    }
+}

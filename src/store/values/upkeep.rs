@@ -1,0 +1,121 @@
+//! A leader's choice of the values that it logs again.
+
+use super::batches::Urge;
+use crate::{Record, Store};
+use copycat_engine::machine::Upkeep;
+use copycat_extension::values::{Command, Owner};
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The maximum number of values of one upkeep.
+const VALUES: usize = 1024;
+/// The number of records that one upkeep searches, in about a millisecond.
+const SEARCHED: usize = 8192;
+/// The bytes that a command takes beside its key and value, at most.
+const FRAMING: u64 = 32;
+/// The pause after a search that has found nothing to log, in milliseconds.
+const PAUSE: u64 = 60_000;
+
+/// The position of a search for large values in memory. It passes the keys, and then the history.
+#[derive(Debug)]
+struct Search {
+    next: Owner,
+    has_found: bool,
+    /// The log time before which it does not go on.
+    at: u64,
+}
+
+impl Default for Search {
+    fn default() -> Self {
+        Self { next: Owner::Key(Vec::new()), has_found: false, at: 0 }
+    }
+}
+
+/// That position on a leader. It is no part of the state, so an upkeep may change it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Adoption(Arc<Mutex<Search>>);
+
+/// The room that is left for the commands of one upkeep.
+struct Room {
+    bytes: u64,
+    values: usize,
+}
+
+impl Room {
+    /// Takes room for a value, unless there is none left.
+    fn take(&mut self, bytes: usize) -> bool {
+        let has_room = self.bytes > 0 && self.values > 0;
+        self.bytes = self.bytes.saturating_sub(bytes as u64);
+        self.values = self.values.saturating_sub(1);
+        has_room
+    }
+}
+
+impl Store {
+    /// Returns the commands that a leader should log for the large values.
+    pub(crate) fn wanted_values(&self, upkeep: &Upkeep<'_>) -> Vec<Command> {
+        let values = &self.values;
+        if let Some(compact) = values.erasing.filter(|_| !values.batches.has_doomed()) {
+            return vec![Command::Moved(compact)];
+        }
+        let mut room = Room { bytes: upkeep.move_bytes, values: VALUES };
+        let mut commands = self.wanted_moves(upkeep, &mut room);
+        if values.is_on && !upkeep.is_full && self.sizes.unlogged + self.history.unlogged > 0 {
+            self.adopt_some(upkeep, &mut room, &mut commands);
+        }
+        commands
+    }
+
+    fn wanted_moves(&self, upkeep: &Upkeep<'_>, room: &mut Room) -> Vec<Command> {
+        let (batches, log) = (&self.values.batches, &self.values.reader.0.log);
+        let least = match batches.waste > upkeep.dead_bytes {
+            _ if upkeep.is_full => Urge::Worn,
+            true => Urge::Sparse,
+            false => Urge::Doomed,
+        };
+        let fitting = batches
+            .survivors(least)
+            .filter(|at| u64::from(at.length) + FRAMING <= upkeep.largest_command);
+        let moves = fitting.take_while(|at| room.take(at.length as usize)).filter_map(|at| {
+            let value = match log {
+                Some(log) => log.try_read(&at)?,
+                None => {
+                    let (first, command) = (at.offset as usize, upkeep.operation(at.index)?);
+                    command.get(first..first + at.length as usize)?.to_vec()
+                }
+            };
+            Some(Command::Move { from: at.index, offset: at.offset, value })
+        });
+        moves.collect()
+    }
+
+    /// Goes on with the search for the values that an earlier release has kept in memory.
+    fn adopt_some(&self, upkeep: &Upkeep<'_>, room: &mut Room, commands: &mut Vec<Command>) {
+        let search = &mut *self.values.adoption.0.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if upkeep.time < search.at {
+            return;
+        }
+        let (key, number) = match &search.next {
+            Owner::Key(key) => (Some(key.clone()), 0),
+            Owner::Change(number) => (None, *number),
+        };
+        let keys = key.iter().flat_map(|key| self.keys.between(key, None)).map(|it| (None, it));
+        let changes = self.history.replaced_from(number).map(|(number, it)| (Some(number), it));
+        let owner = |number: Option<u64>, record: &Record| {
+            number.map_or_else(|| Owner::Key(record.key().to_vec()), Owner::Change)
+        };
+        for (searched, (number, record)) in keys.chain(changes).enumerate() {
+            let fits = record.bytes() + FRAMING <= upkeep.largest_command;
+            let value = record.resident().filter(|_| record.is_unlogged() && fits);
+            if searched >= SEARCHED || value.is_some_and(|value| !room.take(value.len())) {
+                search.next = owner(number, record);
+                return;
+            }
+            search.has_found |= value.is_some();
+            let adopt =
+                |value: &[u8]| Command::Adopt { owner: owner(number, record), value: value.into() };
+            commands.extend(value.map(adopt));
+        }
+        let at = if search.has_found { 0 } else { upkeep.time + PAUSE };
+        *search = Search { at, ..Search::default() };
+    }
+}
