@@ -15,10 +15,12 @@ fn wait_for_line(shape: &Shape, line: &str) {
 fn only_voter_outlives_damage_that_it_finds_while_sending() {
     let _turn = beside();
     let mut shape = Shape::start(1, &[]);
-    let (at, value) = (shape.http(1), [7; 100_000]);
+    // Memory has a copy of a value of this size.
+    let (at, value) = (shape.http(1), [7; 1000]);
     put(at, "key", &value);
-    let log = File::options().write(true).open(shape.data(1) + "/0000000001-0001.log").unwrap();
-    log.write_all_at(b"!", 50_000).unwrap();
+    let path = shape.data(1) + "/0000000001-0001.log";
+    let place = std::fs::read(&path).unwrap().windows(1000).position(|it| it == value).unwrap();
+    File::options().write(true).open(path).unwrap().write_all_at(b"!", place as u64).unwrap();
     shape.join(2, &[1], "passive");
     wait_for_line(&shape, "cannot be sent what it lacks");
     assert!(get(at, "/v1/kv/key").body == value);

@@ -1,10 +1,10 @@
 //! Servers whose data is at the memory quota have enough memory for everything else.
 
-use crate::harness::{Cluster, Directory, Server, ask, binary, copycat, get, long, turn, wait_for};
+use crate::harness::{Cluster, Directory, Server, ask, copycat, get, long, turn, wait_for};
 use crate::insistent::{Insistent, STEADY, set_election_timeout};
+use crate::values::wrapped;
+use copycat::engine::LEVEL;
 use serde_json::Value;
-use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::thread;
 use std::time::Duration;
 
@@ -33,22 +33,16 @@ fn back_up(server: &Server) {
 /// Runs servers that may allocate 1 GiB, and whose quota is that for `memory` bytes.
 fn survives(memory: usize, value: usize) {
     let directory = Directory::new();
-    let limited = directory.join("limited");
-    fs::write(
-        &limited,
-        format!("#!/bin/sh\nulimit -d 1048576\nexec '{binary}' \"$@\"\n", binary = binary()),
-    )
-    .unwrap();
-    fs::set_permissions(&limited, fs::Permissions::from_mode(0o755)).unwrap();
-    // Another test's new child process may still have the script open for writing.
-    wait_for("the script", || std::process::Command::new(&limited).arg("--version").output().ok());
-    let flags = ["--available-memory", &memory.to_string()];
-    let mut cluster = Cluster::start_as(limited.to_str().unwrap(), 3, &flags, |_, _, _| {});
+    let limited = wrapped(&directory, "ulimit -d 1048576; exec");
+    // Only up to level 6 can large values fill the quota.
+    let level = if value < 1024 { LEVEL } else { 6 }.to_string();
+    let flags = ["--available-memory", &memory.to_string(), "--hold-level", &level];
+    let mut cluster = Cluster::start_as(&limited, 3, &flags, |_, _, _| {});
     set_election_timeout(&cluster.addresses(), STEADY);
     let leader = cluster.leader();
     let (at, behind) = (cluster.servers[leader].http, (leader + 1) % 3);
     let mut c = Insistent::new(&[at], 0).levelled();
-    let batch = MIB / value;
+    let batch = (MIB / value).min(1000);
     let write = |number: &usize| {
         let value = "x".repeat(value);
         let put =
@@ -96,11 +90,7 @@ fn survives(memory: usize, value: usize) {
 #[test]
 fn full_servers_survive_backups_an_undo_an_install_and_a_restart() {
     let _turn = turn();
-    if long() {
-        // The history shares only large values with the keys.
-        survives(1024 * MIB, 100_000);
-        survives(1024 * MIB, 3000);
-    } else {
-        survives(192 * MIB, 100_000);
+    for value in [1020, 100_000] {
+        survives(if long() { 1024 * MIB } else { 192 * MIB }, value);
     }
 }

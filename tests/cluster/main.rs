@@ -87,6 +87,7 @@ mod ttl;
 mod undo;
 mod upgrade;
 mod upkeep;
+mod values;
 mod volumes;
 mod waiting;
 mod waits;

@@ -397,6 +397,7 @@ fn initial_member_that_starts_late_follows_a_leader_that_joined() {
 #[test]
 fn small_passive_member_stops_no_write_and_is_reported() {
     use crate::harness::{Cluster, beside, copycat};
+    use crate::values::heavy;
     let _turn = beside();
     // Server 1 has a quota of 4 MiB, and server 2 of 6.5 MiB.
     let cluster = Cluster::start_some(2, &["--available-memory", "{id}6MiB"], |_, _, _| {});
@@ -410,9 +411,9 @@ fn small_passive_member_stops_no_write_and_is_reported() {
         (ask(http, "POST", "/v1/cluster/members/1", &[], body.as_bytes()).status < 300)
             .then_some(())
     });
-    (0..5).for_each(|key| succeeds("PUT", &format!("/v1/kv/{key}"), &vec![0; 1 << 20]));
+    (0..5).for_each(|key| succeeds("POST", "/v1/transactions", heavy(key).as_bytes()));
     wait_for("a finding", || {
         let said = copycat(&["doctor", "--endpoint", &http.to_string()]);
-        said.out.contains("passive member at server 1: 5.0 MiB of 4.0 MiB").then_some(())
+        said.out.contains("passive member at server 1: 5.1 MiB of 4.0 MiB").then_some(())
     });
 }

@@ -5,6 +5,8 @@ use crate::full::{Mounts, SMALL, cluster_of};
 use crate::harness::{
     Cluster, Directory, Process, ask, beside, copycat, get, is_ready, json, peek, wait_for,
 };
+use crate::insistent::Insistent;
+use crate::values::heavy;
 use std::fs;
 use std::net::SocketAddr;
 
@@ -45,16 +47,21 @@ fn backup_has_no_replaced_values() {
 #[test]
 fn server_with_less_memory_starts_or_says_what_it_needs() {
     let _turn = beside();
-    for keys in [1, 300] {
+    for fits in [true, false] {
         let mut cluster = Cluster::start_some(1, &["--available-memory", "8GiB"], |_, _, _| {});
         let (server, directory) = (&mut cluster.servers[0], Directory::new());
-        (0..300).for_each(|it| put(server.http, &format!("k{}", it % keys), &vec![1; 1 << 20]));
+        let mut c = Insistent::new(&[server.http], 0).levelled();
+        if fits {
+            (0..300).for_each(|it| put(server.http, &format!("k{}", it % 200), &vec![1; 1 << 20]));
+        } else {
+            (0..160).for_each(|it| _ = c.ok("POST /v1/transactions", &heavy(it)));
+        }
         server.kill();
         let arguments = server.arguments().iter().map(|it| it.replace("8GiB", "256MiB"));
         let limited = ["prlimit", "--data=268435456"];
         let mut small =
             Process::start_within(&limited, directory.join("log"), &Vec::from_iter(arguments));
-        if keys == 1 {
+        if fits {
             wait_for("the start", || is_ready(server.http).then_some(()));
             assert_eq!(get(server.http, "/v1/kv/k0").body.len(), 1 << 20);
             let history = || peek(server.http, "/v1/history")?["bytes"].as_u64();

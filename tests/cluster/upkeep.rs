@@ -2,36 +2,55 @@
 
 use crate::compaction::bytes;
 use crate::full::SMALL;
-use crate::harness::{Cluster, Server, get, json, turn, wait_for};
+use crate::harness::{Cluster, Server, copycat, get, json, turn, wait_for};
 use crate::insistent::Insistent;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 
 const SEGMENT: u64 = 2 << 20;
 
-fn value(batch: u64) -> String {
-    format!("{batch:03000}")
+fn value(batch: u64, bytes: usize) -> String {
+    format!("{batch:0bytes$}")
 }
 
 /// Writes batches of 150 kB, and deletes all keys except the first of each.
 pub(crate) fn thin_out(servers: &[SocketAddr], batches: u64) {
+    thin_out_values(servers, batches, 3000);
+}
+
+fn thin_out_values(servers: &[SocketAddr], batches: u64, bytes: usize) {
     let mut c = Insistent::new(servers, 0);
     for batch in 0..batches {
         let put = |n| {
             let key = if n == 0 { format!("kept/{batch}") } else { format!("gone/{batch}/{n}") };
-            json!({"command": {"put": {"key": key, "value": value(batch)}}})
+            json!({"command": {"put": {"key": key, "value": value(batch, bytes)}}})
         };
-        c.ok("POST /v1/commands", &(0..50).map(put).collect::<Value>().to_string());
+        let puts: Value = (0..150_000 / bytes).map(put).collect();
+        c.ok("POST /v1/commands", &puts.to_string());
     }
     while c.ok("DELETE /v1/kv?prefix=gone/", "")["more"] == true {}
 }
 
 #[test]
 fn disk_follows_deletes_out_of_batches() {
+    follows_deletes(1000, |_| {});
+}
+
+#[test]
+fn disk_follows_deletes_out_of_batches_of_large_values() {
+    // The history would keep them in the log, where it keeps small ones in the snapshot.
+    follows_deletes(3000, |at| {
+        let line = ["cluster", "settings", "--history-bytes", "0", "--endpoint", &at.to_string()];
+        wait_for("no history", || copycat(&line).status.success().then_some(()));
+    });
+}
+
+fn follows_deletes(value_bytes: usize, prepare: impl Fn(SocketAddr)) {
     let _turn = turn();
     let mut cluster = Cluster::start_with(&SMALL, |_, _, _| {});
     let servers = cluster.addresses();
-    thin_out(&servers, 200);
+    prepare(servers[0]);
+    thin_out_values(&servers, 200, value_bytes);
     let meta = |at| json(&get(at, "/v1/kv/kept/7?meta"));
     let before = meta(servers[0]);
     for server in &cluster.servers {
@@ -44,7 +63,7 @@ fn disk_follows_deletes_out_of_batches() {
     cluster.wait_until_ready();
     for (batch, &at) in (0..200).zip(servers.iter().cycle()) {
         let path = format!("/v1/kv/kept/{batch}?consistency=sequential");
-        assert_eq!(get(at, &path).text(), value(batch));
+        assert_eq!(get(at, &path).text(), value(batch, value_bytes));
     }
     assert_eq!(meta(servers[0]), before);
 }
@@ -142,8 +161,8 @@ fn events_of_one_entry_are_bounded() {
 #[test]
 fn idle_server_returns_the_memory_of_deleted_keys() {
     let _turn = turn();
-    // A snapshot would give the allocator work.
-    let flags = ["--changes", "65536", "--snapshot-bytes", "1000000000"];
+    // A snapshot would give the allocator work. At this level, large values are in memory.
+    let flags = ["--changes", "65536", "--snapshot-bytes", "1000000000", "--hold-level", "6"];
     let cluster = Cluster::start_some(1, &flags, |_, _, _| {});
     let mut c = Insistent::new(&cluster.addresses(), 0);
     let memory = || cluster.servers[0].process().usage().1;

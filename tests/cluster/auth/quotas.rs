@@ -109,7 +109,7 @@ fn the_smallest_member_limits_the_data() {
         let is_known = || caller.done("GET /v1/quotas")["memory"]["limit"] == 4 << 20;
         wait_for("the lowest limit", || is_known().then_some(()));
     }
-    let put = |key| format!("PUT /v1/kv/{key} {}", "x".repeat(1 << 20));
+    let put = |key| format!("POST /v1/transactions {}", crate::values::heavy(key));
     for key in 0..3 {
         callers[0].done(&put(key));
     }

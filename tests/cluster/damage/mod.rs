@@ -212,6 +212,8 @@ impl Lane {
             }
             let (http, first) =
                 (lane.cluster.servers[0].http, u32::try_from(start).unwrap() * keys);
+            // A start reads this entry, and not that of a large value.
+            put(http, &format!("held/{start}"), &[b'7'; 500]);
             put(http, &format!("large/{start}"), &[b'7'; 900_000]);
             put_many(http, first..first + keys);
             if start == 1 || start == 2 {

@@ -181,7 +181,12 @@ fn data_that_does_not_fit_is_refused_before_anything_is_written() {
     }
     let client = Grpc::connect(old.address).unwrap();
     (0..13).for_each(|n| _ = put(&client, &[0x1b, b'a' + n], 1_400_000, 0));
-    refused(&["--available-memory", "64MiB"], "the memory quota is 16777216");
+    // Large values take no memory, but long keys do.
+    save(old.address, &file);
+    let small = ["--available-memory", "16MiB"];
+    done(restore(&file, (1, &files.join("fits"), "1=127.0.0.1:1"), &small));
+    (0..520).for_each(|n| _ = put(&client, format!("{n:04096}").as_bytes(), 0, 0));
+    refused(&small, "the memory quota is 4194304");
     refused(&["--largest-entry", "1MiB"], r#"the key "\x1ba" has 14000"#);
     put(&client, &[b'x'; 4097], 0, 0);
     refused(&[], "xxx\" has a name of 4097 bytes, and the limit is 4096");
