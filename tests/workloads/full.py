@@ -146,7 +146,12 @@ def fill_state(server):
     server.fill("answers", lambda n: (line.format(ids[n]), read, "Copycat-Sequence: 1"), len(ids))
     line = "PUT /v1/kv/e0?return"
     assert server.fill("saved responses", lambda n: (line, LARGE[:50_000], f"Idempotency-Key: {n}"))
-    assert server.fill("data", put) == "memory"
+    # Only values below 1 KiB take memory.
+    def small(n):
+        puts = [{"put": {"key": f"small/{n}/{it}", "value": "x" * 1000}} for it in range(10)]
+        return "POST /v1/transactions", {"then": puts}
+
+    assert server.fill("data", small) == "memory"
     session = {"timeout": "1h", "name": "n" * 100}
     assert server.fill("sessions", lambda _: ("POST /v1/sessions", session)) == "sessions"
 

@@ -1,4 +1,4 @@
-"""Overwrites a little data until three times the disk's size is written, on each server shape."""
+"""Overwrites a little data for three times the disk's size, and much data once."""
 
 import argparse
 import shutil

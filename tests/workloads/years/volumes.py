@@ -1,8 +1,10 @@
 """A cluster whose servers each have a small volume.
 
 The volumes are tmpfs mounts. A cgroup would count their pages as memory, but RLIMIT_DATA does not.
+Much data gets ext4 on loop devices instead, if the user may make them.
 """
 
+import os
 import shutil
 import subprocess
 from pathlib import Path
@@ -12,7 +14,7 @@ from years.shapes import Shape
 
 
 class ClusterOnVolumes(Cluster):
-    INIT_OPTIONS = "--data volume/data --backup-to saved --backup-every 10s"
+    INIT_OPTIONS = "--data volume/data --backup-to saved"
 
     def __init__(self, binary: str, shape: Shape) -> None:
         super().__init__(binary, has_etcd_api=False)
@@ -22,8 +24,13 @@ class ClusterOnVolumes(Cluster):
     def mount(self, n: int) -> None:
         if not (volume := self.volumes[n]).is_mount():
             volume.mkdir(exist_ok=True)
-            line = ["mount", "-t", "tmpfs", "-o", f"size={self.disk}", "volume", volume]
-            subprocess.run(line, check=True)
+            source = ["-t", "tmpfs", "-o", f"size={self.disk}", "volume"]
+            if self.shape.is_much and os.access("/dev/loop-control", os.W_OK):
+                (image := volume.with_suffix(".image")).unlink(missing_ok=True)
+                line = ["mkfs.ext4", "-qm0", str(image), f"{self.disk >> 10}k"]
+                subprocess.run(line, check=True, stdout=subprocess.DEVNULL)
+                source = ["-o", "loop,discard", str(image)]
+            subprocess.run(["mount", *source, volume], check=True)
 
     def discard(self, n: int) -> None:
         if self.volumes[n].is_mount():
@@ -35,7 +42,8 @@ class ClusterOnVolumes(Cluster):
     def spawn(self, n: int, *more: str) -> None:
         self.mount(n)
         # `init` gives all servers the same path, which on one machine is the same volume.
-        super().spawn(n, "--backup-to", self.backups(n), *more)
+        backups = ["--backup-to", self.backups(n), "--backup-every", self.shape.backup_every]
+        super().spawn(n, *backups, *more)
 
     def destroy(self, n: int) -> None:
         self.kill(n)

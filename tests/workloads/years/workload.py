@@ -1,6 +1,7 @@
 """The phases of a cluster's long life."""
 
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Callable, Iterator
 
 import checks
 import faults
@@ -17,7 +18,11 @@ SMALL_PUTS = 500_000
 # The largest backup as a multiple of the data. It holds whole transactions, if some keys of
 # them are still current.
 BACKUP = 5
+# The number of keys that are loaded and compared at a time.
+FOLDER = 20_000
 Failures = Iterator[tuple[str, str]]
+# A name, the writes and their bytes, and a step that is taken meanwhile.
+Phase = tuple[str, list[Pattern], int, Callable[[], None]]
 
 
 class Years:
@@ -28,27 +33,47 @@ class Years:
         self.figures = Figures(cluster, self.writers.writes)
 
     def add_keys(self, name: str, share: float, size: int) -> Pattern:
-        keys = [f"{name}/{n}" for n in range(int(self.shape.data * share / size))]
+        keys = [f"{name}/{n // FOLDER}/{n}" for n in range(int(self.shape.data * share / size))]
         self.values.update({key: new_value(size) for key in keys})
         return Pattern(keys, size, puts=1)
 
-    def run(self) -> Failures:
-        """Yields wrong values and oversized backups. It ends early if there are `outages`."""
+    def folders(self) -> dict[str, dict[str, str]]:
+        found = defaultdict[str, dict[str, str]](dict)
+        for key, value in self.values.items():
+            found[key[:key.rindex("/") + 1]][key] = value
+        return found
+
+    def one_overwrite(self) -> list[Phase]:
+        large, third = self.add_keys("large", 1, self.shape.large_value), self.shape.data // 3
+        batch = large._replace(puts=20)
+        return [
+            ("single puts", [large], third, lambda: None),
+            ("transactions", [batch], third, lambda: None),
+            ("new member", [large, batch], third, lambda: faults.replace_follower(self.cluster)),
+        ]
+
+    def long_life(self) -> list[Phase]:
         large = self.add_keys("large", 0.8, self.shape.large_value)
         small = self.add_keys("small", 0.15, SMALL_VALUE)
         # These keys are never overwritten, so they have to survive every compaction.
         self.add_keys("quiet", 0.05, 1000)
-        self.cluster.load(self.values)
-
         large_batch, small_batch = large._replace(puts=3), small._replace(puts=100)
         mixed, disk = [large, large_batch, small], self.shape.disk
-        for name, patterns, amount, step in [
+        return [
             ("single puts", [large], disk, lambda: None),
             ("transactions", [large_batch], disk, lambda: None),
             ("small values", [small, small_batch], SMALL_PUTS * SMALL_VALUE, lambda: None),
             ("less memory", mixed, disk // 2, self.lower_memory),
             ("new member", mixed, disk // 2, lambda: faults.replace_follower(self.cluster)),
-        ]:
+        ]
+
+    def run(self) -> Failures:
+        """Yields wrong values and oversized backups. It ends early if there are `outages`."""
+        phases = self.one_overwrite() if self.shape.is_much else self.long_life()
+        with self.figures.phase("load"):
+            for values in self.folders().values():
+                self.cluster.load(values)
+        for name, patterns, amount, step in phases:
             with self.figures.phase(name):
                 self.writers.run(patterns, amount, step)
             if any(self.outages()):
@@ -57,7 +82,7 @@ class Years:
             if (size := self.figures.rows[name]["backup MiB"]) * MIB > BACKUP * self.shape.data:
                 yield "backup too large", f"{size:.1f} MiB during '{name}'"
         with self.figures.phase("last backup"):
-            file = eventually(self.last_backup, "an automatic backup with the last write")
+            file = eventually(self.last_backup, "an automatic backup with the last write", 300)
         if any(self.outages()):
             return  # The restore would replace these processes, and hide the exit.
         with self.figures.phase("restore"):
@@ -85,8 +110,11 @@ class Years:
     def compare(self, phase: str) -> Failures:
         for n in range(3):
             self.cluster.page("prefix=&count", n)  # This waits for a server that lags.
-            found = self.cluster.contents("", n)
-            for key in sorted(found.keys() | self.values.keys()):
-                if (value := found.get(key)) != (expected := self.values.get(key)):
-                    evidence = f"{key} at server {n + 1} is {value!s:.16}, not {expected!s:.16}"
-                    yield f"wrong value after '{phase}'", evidence
+            for key in self.cluster.contents("", n, "&values=none").keys() - self.values.keys():
+                yield f"wrong value after '{phase}'", f"server {n + 1} has the key {key}"
+            for folder, values in self.folders().items():
+                found = self.cluster.contents(folder, n)
+                for key, expected in values.items():
+                    if (value := found.get(key)) != expected:
+                        evidence = f"{key} at server {n + 1} is {value!s:.16}, not {expected!s:.16}"
+                        yield f"wrong value after '{phase}'", evidence
