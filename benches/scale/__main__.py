@@ -3,13 +3,15 @@
 import argparse
 import asyncio
 import signal
+import sys
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
+from testkit import Cluster
 from testkit.etcd import ETCD
 
-from . import distant, footprint, idle, leases, ranges, table, watches
-from .servers import cluster
+from . import capacity, distant, footprint, idle, leases, ranges, table, watches
+from .servers import Limited, cluster
 from .trial import REFUSALS, Result, Trial
 
 
@@ -20,6 +22,7 @@ class Load(NamedTuple):
     memory: str = ""  # What Copycat derives its budgets from, instead of the machine's memory.
     is_native: bool = False
     patience: int = 180
+    kind: type[Cluster] = Cluster
 
 
 LOADS = {
@@ -44,12 +47,17 @@ LOADS = {
     "native": Load(ranges.native, [10_000, 100_000], is_native=True),
     "restart": Load(footprint.restart, [1_000_000], patience=1800),
     "small-data": Load(footprint.small_data, [2_000_000], is_native=True, patience=3600),
+    "capacity": Load(
+        capacity.capacity, [160_000, 1_600_000], is_native=True, patience=3600, kind=Limited
+    ),
+    "large-restart": Load(capacity.restart, [200_000], patience=1800),
+    "warm-reads": Load(capacity.warm_reads, [5000, 100_000], is_native=True),
 }
 
 
 async def measure(program: str, load: Load, size: int) -> dict[str, Result]:
     flags = f"--available-memory {load.memory}" if load.memory else ""
-    async with cluster(program, load.servers, flags) as servers:
+    async with cluster(program, load.servers, flags, load.kind) as servers:
         trial = Trial(servers)
         try:
             await asyncio.wait_for(load.drive(trial, size), load.patience)
@@ -57,6 +65,9 @@ async def measure(program: str, load: Load, size: int) -> dict[str, Result]:
             trial.refuse("The unmeasured steps", error)
         except asyncio.TimeoutError:
             trial.results["The whole load"] = f"over {load.patience} s"
+        finally:
+            if any(it.poll() is not None for it in servers[0].cluster.processes.values()):
+                print("A server has exited:", servers[0].cluster.log(), file=sys.stderr)
         return trial.results
 
 

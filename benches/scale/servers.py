@@ -14,10 +14,18 @@ from .client import Client, Refused, grpc, rpc
 ETCD_FLAGS = "--experimental-watch-progress-notify-interval 5s"  # That is Copycat's interval.
 
 
+class Limited(Cluster):
+    """Its servers cannot allocate more than 1 GiB."""
+
+    def line(self, n: int) -> list[str]:
+        return ["prlimit", f"--data={1 << 30}", *super().line(n)]
+
+
 class Server:
     def __init__(self, cluster: Cluster, n: int) -> None:
         self.cluster, self.n, self.address = cluster, n, cluster.etcd[n]
-        self.program, self.client = cluster.line(n)[0], Client(self.address)
+        self.program = ETCD if isinstance(cluster, Etcd) else cluster.binary
+        self.client = Client(self.address)
 
     @property
     def pid(self) -> int:
@@ -64,9 +72,11 @@ class Server:
 
 
 @asynccontextmanager
-async def cluster(program: str, count: int, flags: str) -> AsyncIterator[list[Server]]:
-    """Yields the servers, with the leader first. Only Copycat gets the flags."""
-    kind, flags = (Etcd, ETCD_FLAGS) if program == ETCD else (Cluster, flags)
+async def cluster(
+    program: str, count: int, flags: str, own: type[Cluster]
+) -> AsyncIterator[list[Server]]:
+    """Yields the servers, the leader first. Only Copycat gets the flags and its `own` kind."""
+    kind, flags = (Etcd, ETCD_FLAGS) if program == ETCD else (own, flags)
     async with AsyncExitStack() as stack:
         stack.push(members := kind(program, count, etcd=True, flags=flags))
         servers = [Server(members, n) for n in members.servers]

@@ -1,0 +1,93 @@
+"""Loads with large values, which stay only in the log."""
+
+import json
+import random
+import subprocess
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from testkit import Cluster
+from testkit.etcd import ETCD
+
+from .client import Refused, keys
+from .servers import Server
+from .trial import Trial
+
+VALUE = 5000
+
+
+def disk_bytes(server: Server) -> int:
+    total = 0
+    for file in (server.cluster.path / f"server-{server.n + 1}").iterdir():
+        try:
+            total += file.stat().st_size
+        except FileNotFoundError:
+            continue
+    return total
+
+
+@contextmanager
+def peaks(trial: Trial, data: int) -> Iterator[None]:
+    """Records the most memory that the server has allocated, and the most disk."""
+    server, is_over, memory, disk = trial.leader, threading.Event(), [0.0], [0]
+
+    def sample() -> None:
+        while not is_over.wait(0.1):
+            memory.append(server.megabytes("RssAnon"))
+            disk.append(disk_bytes(server))
+
+    (sampler := threading.Thread(target=sample)).start()
+    try:
+        yield
+    finally:
+        is_over.set()
+        sampler.join()
+    history = server.cluster.call("GET history", server.n)["bytes"]
+    trial.results["Peak of anonymous memory, MB"] = max(memory)
+    trial.results["Peak of the disk, as a multiple of data and history"] = max(disk) / (
+        data + history
+    )
+
+
+def discard_output(server: Server, line: str) -> None:
+    words = [server.program, *line.split(), "--endpoint", server.cluster.urls[server.n]]
+    done = subprocess.run(words, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
+    if done.returncode:
+        raise Refused(done.stderr)
+
+
+async def capacity(trial: Trial, n: int) -> None:
+    server, names = trial.leader, keys("k" * 16, n)
+    with peaks(trial, n * VALUE):
+        with trial.cpu("N values of 5 kB, in transactions of 100"):
+            await trial.client.load(names, VALUE)
+        random.Random(0).shuffle(names)
+        with trial.cpu("All overwritten in random order"):
+            await trial.client.load(names, VALUE)
+        with trial.cpu("An export"):
+            discard_output(server, "export -")
+        with trial.cpu("A backup"):
+            discard_output(server, "snapshot save -")
+    await server.restart()
+    trial.results["A restart after kill -9, CPU ms"] = server.cpu() * 1000
+
+
+async def restart(trial: Trial, n: int) -> None:
+    server = trial.leader
+    await trial.client.load(keys("k" * 25, n), VALUE)
+    if server.program != ETCD:
+        server.command("snapshot take")
+    await server.restart()
+    trial.results["A restart with N values of 5 kB, CPU ms"] = server.cpu() * 1000
+
+
+async def warm_reads(trial: Trial, n: int) -> None:
+    """Compares a server with one at feature level 6, which has all values in memory."""
+    load = f"bench --operations get --clients 64 --keys 1000 --value-size {n} --output json"
+    with Cluster(trial.leader.program, flags="--hold-level 6") as resident:
+        def rate(cluster: Cluster) -> float:
+            return float(json.loads(cluster.command(load))["rows"][0]["requests"])
+
+        ratios = sorted(rate(trial.leader.cluster) / rate(resident) for _ in range(5))
+    trial.results["Reads of N bytes, relative to values in memory"] = ratios[len(ratios) // 2]
