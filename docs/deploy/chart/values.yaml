@@ -42,7 +42,7 @@ storage:
   # Empty means the default class.
   className: ""
 
-# The data may take a quarter of the memory limit. A CPU limit can delay heartbeats.
+# Keys and small values may take a quarter of the memory limit. A CPU limit can delay heartbeats.
 resources:
   requests:
     cpu: 500m
