@@ -16,7 +16,7 @@ from years.workload import Years
 
 def run_on(shape: str, program: str, logs: Path) -> list[tuple[str, str]]:
     """Prints a run's report, and returns its failed checks."""
-    report.say(title := f"years on a {shape}")
+    report.say(title := f"years ({shape})")
     logs.mkdir(parents=True, exist_ok=True)
     with (
         ClusterOnVolumes(program, SHAPES[shape]) as cluster,
