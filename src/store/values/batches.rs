@@ -93,6 +93,27 @@ pub(super) struct Batches {
 }
 
 impl Batches {
+    /// Returns the batches with these shapes, which are sorted, and their part of all uses.
+    pub(super) fn of(shapes: Vec<(Index, Shape)>, uses: impl Iterator<Item = Location>) -> Self {
+        let mut found = vec![Vec::new(); shapes.len()];
+        for Location { index, offset, length, checksum, .. } in uses {
+            if let Ok(at) = shapes.binary_search_by_key(&index, |it| it.0) {
+                found[at].push(Slot { offset, length, checksum, uses: 1 });
+            }
+        }
+        let mut all = Self::default();
+        for ((index, shape), mut each) in shapes.into_iter().zip(found) {
+            each.sort_unstable_by_key(|slot| slot.offset);
+            let joined =
+                |same: &[Slot]| Slot { uses: same.iter().map(|it| it.uses).sum(), ..same[0] };
+            let slots: Vec<_> = each.chunk_by(|a, b| a.offset == b.offset).map(joined).collect();
+            let live = slots.iter().map(|slot| slot.length).sum();
+            all.open(index, shape);
+            all.change(index, |batch| *batch = Batch { shape, live, slots });
+        }
+        all
+    }
+
     /// Changes a batch, if the entry is one. It is forgotten with its last value.
     fn change<T>(&mut self, index: Index, change: impl FnOnce(&mut Batch) -> T) -> Option<T> {
         let batch = Arc::make_mut(self.all.0.get_mut(&index)?);

@@ -24,7 +24,6 @@ use copycat_engine::machine::values::{Location, ValueReader};
 use incoming::Incoming;
 use reader::{Moves, Reader};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// The uses of the values in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -167,14 +166,7 @@ impl Values {
 
     /// Completes the state of a snapshot with all uses.
     pub(crate) fn thaw(&mut self, stored: StoredValues, uses: impl Iterator<Item = Location>) {
-        let shapes = BTreeMap::from_iter(stored.batches);
         self.erasing = stored.erasing;
-        for at in uses {
-            self.uses += 1;
-            if let Some(&shape) = shapes.get(&at.index) {
-                self.batches.open(at.index, shape);
-                self.batches.add(at);
-            }
-        }
+        self.batches = Batches::of(stored.batches, uses.inspect(|_| self.uses += 1));
     }
 }
