@@ -57,6 +57,8 @@ pub struct FrozenExecutor {
     level: u32,
     digests: VecDeque<(Index, u32)>,
     live: Live,
+    /// False only for a planted bug, which this check would stop before it does any harm.
+    checks_references: bool,
     timers: Timers,
     sessions: FrozenSessions,
     writers: Writers,
@@ -185,7 +187,8 @@ impl FrozenExecutor {
         self.write_front(&mut to);
         let machine = std::mem::replace(&mut self.machine, FrozenMachine::Entries(OrdMap::new()));
         if let FrozenMachine::Whole(machine) = machine {
-            let write = |to| SnapshotWriter::write_machine(to, machine, &self.live);
+            let held = self.checks_references.then_some(&self.live);
+            let write = |to| SnapshotWriter::write_machine(to, machine, held);
             if let Some(length) = length {
                 to.put(&length);
                 to = write(to);
@@ -256,6 +259,7 @@ impl<M: StateMachine> Executor<M> {
             level: self.context.level,
             digests: self.digests.clone(),
             live: self.live.clone(),
+            checks_references: !planted_here!(self.context, ValueOutlivesSegment),
             timers: if planted { Timers::default() } else { self.timers.clone() },
             sessions: self.context.sessions.freeze(),
             writers: self.context.sessions.keys.writers.clone(),

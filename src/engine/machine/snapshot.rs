@@ -72,7 +72,7 @@ enum Purpose {
     #[default]
     Standalone,
     /// They are ignored.
-    Measuring,
+    Unchecked,
     /// They must be among these held entries.
     Snapshot(Live),
 }
@@ -93,16 +93,21 @@ impl SnapshotWriter {
     /// Appends a machine to an encoder, and returns that.
     ///
     /// # Panics
-    /// If the machine refers to an entry that is not held.
-    pub(super) fn write_machine(to: Encoder, machine: Box<dyn Frozen>, held: &Live) -> Encoder {
-        let mut writer = Self { to, purpose: Purpose::Snapshot(held.clone()), ..Self::new() };
+    /// If the machine refers to an entry that is not among the `held` ones.
+    pub(super) fn write_machine(
+        to: Encoder,
+        machine: Box<dyn Frozen>,
+        held: Option<&Live>,
+    ) -> Encoder {
+        let purpose = held.cloned().map_or(Purpose::Unchecked, Purpose::Snapshot);
+        let mut writer = Self { to, purpose, ..Self::new() };
         machine.write_and_drop(&mut writer);
         writer.to
     }
 
     /// Appends a machine to an encoder that counts, and returns that.
     pub(super) fn measure_machine(to: Encoder, machine: &dyn Frozen) -> Encoder {
-        let mut writer = Self { to, purpose: Purpose::Measuring, ..Self::new() };
+        let mut writer = Self { to, purpose: Purpose::Unchecked, ..Self::new() };
         machine.write(&mut writer);
         writer.to
     }
@@ -128,7 +133,7 @@ impl SnapshotWriter {
     pub fn write_reference(&mut self, held: &Held) {
         match &self.purpose {
             Purpose::Standalone => self.references.push(held.index),
-            Purpose::Measuring => {}
+            Purpose::Unchecked => {}
             Purpose::Snapshot(live) => assert!(
                 live.has(held.index),
                 "the machine refers to entry {}, which it does not hold",

@@ -287,7 +287,7 @@ fn snapshot_rests_all_along_and_lets_the_machine_drop_its_parts() {
     let to = copycat_protocol::codec::Encoder::resting(Vec::new(), move || {
         rests.fetch_add(1, Ordering::Relaxed);
     });
-    assert!(SnapshotWriter::write_machine(to, machine, &Live::default()).finish().len() > 4 << 20);
+    assert!(SnapshotWriter::write_machine(to, machine, None).finish().len() > 4 << 20);
 }
 
 #[test]
