@@ -582,7 +582,7 @@ impl Driver {
 
     fn publish(&mut self, now: Now) -> Result<(), Stopped> {
         if now.monotonic >= self.state.released_at + RELEASE
-            && self.state.released_to != self.engine.applied()
+            && (self.state.released_to != self.engine.applied() || self.engine.fetching().is_some())
         {
             (self.state.released_at, self.state.released_to) =
                 (now.monotonic, self.engine.applied());

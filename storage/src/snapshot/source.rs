@@ -47,6 +47,13 @@ pub(crate) fn referred<'a, F: DiskFile>(
 ) -> Result<Option<EntryRef<'a>>, Corrupt> {
     let begun = segments.partition_point(|segment| segment.first() <= index);
     let Some(segment) = segments[..begun].last() else { return Ok(None) };
+    // A load goes through the log in order, which may be larger than the memory.
+    let last = hint.checked_sub(1).filter(|&at| at < snapshot.references());
+    if let Some(last) = last.map(|at| snapshot.reference(at).index)
+        && last < segment.first()
+    {
+        segments[..begun].iter().rfind(|it| it.first() <= last).inspect(|it| it.release_memory());
+    }
     match snapshot.reference_to(index, hint).map(|known| segment.described(&known)) {
         Some(Some(entry)) => Ok(Some(entry)),
         // The entry's own checksum tells damage from another entry.

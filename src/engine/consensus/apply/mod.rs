@@ -30,7 +30,7 @@ impl<D: Disk> Engine<D> {
             return Ok(false);
         }
         let until = self.commit.min(self.applied() + self.options.apply_batch);
-        let mut left = BYTES;
+        let (first, mut left) = (self.applied() + 1, BYTES);
         while self.applied() < until && left > 0 {
             let index = self.applied() + 1;
             if self.cold.lent == index {
@@ -65,6 +65,10 @@ impl<D: Disk> Engine<D> {
             left = left.saturating_sub(bytes + applied.work.max(effort * (BYTES / GREAT_EFFORT)));
             self.note_applied(bytes, &applied);
             self.answer_commands(applied);
+        }
+        if left == 0 && self.recent.get(first).is_none() {
+            // A replay would otherwise map all of the log's tail.
+            self.storage.release_memory_between(first, self.applied());
         }
         Ok(self.applied() < self.commit)
     }

@@ -113,12 +113,15 @@ impl<D: Disk> Receiving<D> {
     fn copy(&mut self, storage: &mut Storage<D>, piece: u64) -> Result<bool, InstallError> {
         let whole = self.incoming.as_mut().filter(|it| it.received() == it.info().size);
         let (Some(incoming), mut bytes) = (whole, 0) else { return Ok(false) };
+        let mut copied = None;
         while bytes < piece
             && let Some(next) = incoming.next()
             && storage.stage_own(incoming, 1)? > 0
         {
             bytes += weight(next.length as usize);
+            copied.get_or_insert([next.index; 2])[1] = next.index;
         }
+        copied.inspect(|&[first, last]| storage.release_memory_between(first, last));
         Ok(bytes > 0)
     }
 }
