@@ -18,7 +18,15 @@ pub(in crate::cli) type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), Failur
 pub(in crate::cli) fn write<T>(
     produce: impl FnOnce(Sink<'_>) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let (queue, queued) = mpsc::sync_channel::<Vec<u8>>(CHUNKS);
+    write_within(CHUNKS, produce)
+}
+
+/// Does the same for a producer that can wait, and so needs to be only a few chunks ahead.
+pub(in crate::cli) fn write_within<T>(
+    chunks: usize,
+    produce: impl FnOnce(Sink<'_>) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let (queue, queued) = mpsc::sync_channel::<Vec<u8>>(chunks);
     let writer = thread::spawn(|| queued.into_iter().try_for_each(|chunk| out::raw(&chunk)));
     let mut pending = Vec::new();
     let produced = produce(&mut |bytes| {

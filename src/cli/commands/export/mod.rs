@@ -224,7 +224,7 @@ impl Export {
             return self.write_as(kind, saved.index(), next);
         }
         let Some(part) = part else {
-            let (keys, left_out) = ahead::write(|to| write(next, to))?;
+            let (keys, left_out) = ahead::write_within(4, |to| write(next, to))?;
             out::note(counted(keys, left_out));
             return Ok(());
         };
