@@ -35,7 +35,9 @@ impl<D: Disk> Engine<D> {
         let segment = u64::from(self.storage.options().segment_size);
         let all = self.storage.file_bytes().saturating_add(self.free_space().unwrap_or(0));
         let is_behind = (1..id.index).contains(&self.storage.last_index());
-        if self.discard || !is_behind || all < needed + segment || !self.is_dispensable() {
+        // Its configuration is outdated, so the next election may need its vote after all.
+        let is_spare = self.is_dispensable() && self.hears_leader(now);
+        if self.discard || !is_behind || all < needed + segment || !is_spare {
             return false;
         }
         self.discard = true;
