@@ -24,7 +24,10 @@ impl<D: Disk> Engine<D> {
         message: Message,
     ) -> Result<(), Fatal> {
         let removed = self.configurations.committed().1.has_removed(identity);
-        let own = cluster != 0 && cluster == self.cluster() && message.is_for_followers();
+        // The id in its log may have been committed while this server was away.
+        let known = Some(self.cluster()).filter(|&id| id != 0);
+        let is_same = cluster != 0 && cluster == known.unwrap_or(self.configuration().cluster);
+        let own = is_same && message.is_for_followers();
         if removed || !(own || self.configuration().admits(from, identity)) {
             self.outputs.push(Output::Refused { peer: from, identity, removed });
             return Ok(());

@@ -228,7 +228,10 @@ impl Door {
             if known.cluster != hello.cluster {
                 return Err(Rejection::Cluster);
             }
-        } else if hello.digest != self.me.digest && matches!(hello.purpose, Purpose::Peer { .. }) {
+        } else if hello.digest != self.me.digest
+            && matches!(hello.purpose, Purpose::Peer { .. })
+            && !known.shares(hello.cluster)
+        {
             return Err(Rejection::InitialList);
         }
         if hello.purpose != Purpose::Look {
@@ -291,8 +294,10 @@ impl Door {
 }
 
 impl Known {
+    /// Returns whether an id is this cluster's, also before this server has seen it committed.
     fn shares(&self, cluster: u128) -> bool {
-        cluster != 0 && cluster == self.cluster
+        cluster != 0
+            && cluster == if self.cluster == 0 { self.configuration.cluster } else { self.cluster }
     }
 }
 
@@ -315,6 +320,20 @@ mod tests {
         let mut door = door(id, cluster);
         door.me.given.set(Setting::ElectionTimeout, ms);
         door
+    }
+
+    #[test]
+    fn founder_knows_a_later_member_by_the_id_in_its_log() {
+        let ours = door(1, 0);
+        let mut logged = ours.lock().configuration.as_ref().clone();
+        logged.cluster = 7;
+        ours.update(0, &logged, &logged);
+        for (cluster, is_admitted) in [(7, true), (8, false), (0, false)] {
+            let mut later = door(3, cluster);
+            later.me.digest ^= 1;
+            assert_eq!(ours.judge(&later.hello(to(1))).is_ok(), is_admitted);
+            assert_eq!(ours.knows(3, cluster, 30), is_admitted);
+        }
     }
 
     #[test]
