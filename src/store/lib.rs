@@ -2,8 +2,8 @@
 //!
 //! # Invariants
 //! - A key's version is the log index of its last change, so a version is never used twice.
-//! - Each key with a value above [`INLINE`] holds the log entry of its last put, until it is
-//!   inlined. The history takes that hold over. The large [`values`] have their own rules.
+//! - Each key with a value above 64 bytes holds the log entry of its last put, until it is
+//!   inlined. The history takes that hold over. Large values have their own rules.
 //! - A key that was put with a TTL has one timer, which removes it. A key without a TTL has none.
 //! - The session of an ephemeral key is open, and its part has the same record as `keys`.
 //! - A session without keys, watches, locks and a lock delay has no part, unless it has subscribed.

@@ -4,7 +4,7 @@
 //! to an older one, and no guess between clusters: the newest may be an empty one that was started
 //! by mistake.
 
-use crate::cli::output::progress::{Counted, LARGE};
+use crate::cli::output::counted::{Counted, LARGE};
 use crate::cli::{Failure, input};
 use copycat::backup::SavedKeys;
 use copycat::backup::archive::{Archive, Location, Name};

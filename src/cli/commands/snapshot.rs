@@ -5,7 +5,7 @@ use super::from_etcd::{self, Room};
 use crate::cli::config::{self, Setting, addresses, values};
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client};
-use crate::cli::output::{destination, out, progress::Counted};
+use crate::cli::output::{counted::Counted, destination, out};
 use crate::cli::{Failure, Format, Target};
 use clap::{Args, Subcommand};
 use copycat::backup::{BackupError, Contents, Header, Reader, Restore as Job, Restored};

@@ -1,6 +1,7 @@
 //! Output to terminals, logs and files.
 
 pub(super) mod ahead;
+pub(super) mod counted;
 pub(super) mod destination;
 pub(super) mod difference;
 pub(super) mod items;

@@ -60,7 +60,8 @@ use super::message::{Message, WireEntry};
 use super::options::Options;
 use super::sessions::Submit;
 use apply::executor_slot::ExecutorSlot;
-use apply::reads::{Checked, Reads};
+use apply::reads::Reads;
+use apply::waiting::Checked;
 use clock::LogClock;
 use copycat_protocol::internal::Placement;
 use copycat_protocol::{

@@ -1,13 +1,11 @@
 //! The rows of a response. Their large values are read from the log a few at a time.
 
-use super::rows::TURN;
+use super::rows::{BATCH, TURN};
 use copycat_extension::etcd::{KeyValue, Lacking, List, REPAIR, Row, Rows, Unread};
 use copycat_runtime as runtime;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The bytes of values from which no more are read at a time.
-pub(super) const BATCH: usize = 128 * 1024;
 /// The number of rows whose values are few enough to share the disk with single reads.
 const FEW: usize = 4;
 

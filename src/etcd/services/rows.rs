@@ -1,6 +1,5 @@
 //! Encodes keys and events straight from the store's records, a chunk at a time.
 
-use super::held::BATCH;
 use super::outgoing::CHUNK;
 use super::{Outgoing, Protocol};
 use base64::Engine;
@@ -10,6 +9,8 @@ use copycat_runtime::budget::{Budget, FREE, Share};
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, int64};
 use std::io::Write;
 
+/// The bytes of values from which no more are read at a time.
+pub(super) const BATCH: usize = 128 * 1024;
 /// The number of rows that are measured or freed without holding up other tasks.
 pub(super) const TURN: usize = 8192;
 /// The bytes of a long response that are encoded and not sent at a time.

@@ -1,7 +1,5 @@
 //! A key with its value and all that is known of it, in one allocation.
 
-use crate::Item;
-use crate::values::reader::Reader;
 use copycat_engine::machine::values::{LOGGED, Location};
 use copycat_engine::machine::{Held, TimerId};
 use copycat_engine::{Payload, SessionId};
@@ -390,20 +388,6 @@ impl Record {
             (kind & IN_LOG != 0, (ttl_ms > 0).then_some(Expiry { ttl_ms, timer }));
         let (place, lease) = (narrow(place), lease.cast_signed());
         Meta { version, created_index, in_log, place, session, expiry, rewrites, lease }
-    }
-
-    /// Returns the key for an answer, with its value if there is a reader for that.
-    pub(crate) fn item(&self, values: Option<&Reader>) -> Item {
-        let Meta { version, created_index, session, expiry, .. } = self.meta();
-        Item {
-            key: self.key().to_vec(),
-            value: values.map_or_else(Vec::new, |it| it.value(self).into_owned()),
-            content_type: self.content_type().into(),
-            version,
-            created_index,
-            ttl_ms: expiry.map_or(0, |e| e.ttl_ms),
-            session,
-        }
     }
 }
 

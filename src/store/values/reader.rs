@@ -1,6 +1,6 @@
 //! The way from a record to its value in the log.
 
-use crate::Record;
+use crate::{Item, Meta, Record};
 use copycat_engine::Index;
 use copycat_engine::machine::values::{Location, ValueReader};
 use imbl::OrdMap;
@@ -89,6 +89,22 @@ impl Reader {
     /// See [`ValueReader::touch`].
     pub(crate) fn touch(&self, record: &Record) -> bool {
         self.find(record).is_none_or(|(log, at)| log.touch(&at))
+    }
+}
+
+impl Record {
+    /// Returns the key for an answer, with its value if there is a reader for that.
+    pub(crate) fn item(&self, values: Option<&Reader>) -> Item {
+        let Meta { version, created_index, session, expiry, .. } = self.meta();
+        Item {
+            key: self.key().to_vec(),
+            value: values.map_or_else(Vec::new, |it| it.value(self).into_owned()),
+            content_type: self.content_type().into(),
+            version,
+            created_index,
+            ttl_ms: expiry.map_or(0, |e| e.ttl_ms),
+            session,
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 mod users;
 
 use crate::cli::config::values::{size, size_in};
-use crate::cli::output::{out, progress::LARGE};
+use crate::cli::output::{counted::LARGE, out};
 use crate::cli::{Failure, Format};
 use clap::Args;
 use copycat::backup::etcd::{self, Converted, Limits, Report};

@@ -1,6 +1,6 @@
 //! The queries and commands that wait for values from the disk, or for their repair.
 
-use super::reads::{Checked, Task, Waiting};
+use super::waiting::{Checked, Task, Waiting};
 use crate::consensus::cold::Order;
 use crate::consensus::{Engine, Fatal, Refusal};
 use crate::machine::values::{self, Fetched, Lack, Unread, Wanted};

@@ -7,7 +7,7 @@
 //! it is out, nothing is applied, queried, frozen, replaced or discarded here. Work that needs the
 //! executor waits. Entries count as applied only when it is back.
 
-use super::reads::Checked;
+use super::waiting::Checked;
 use crate::consensus::{Applied, Engine, Fatal, RoleState};
 use crate::machine::values::{self, Unread};
 use crate::machine::{Executor, Live, Replica, StateMachine, changed_access, operation_in};

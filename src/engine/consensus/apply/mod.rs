@@ -7,6 +7,7 @@ pub(super) mod expiry;
 pub(super) mod reads;
 mod stale;
 pub(super) mod upkeep;
+pub(super) mod waiting;
 
 use super::{Applied, Engine, Event, Fatal, Output, RoleState, Unserved};
 use crate::machine::{GREAT_EFFORT, values};

@@ -10,11 +10,11 @@
 //! one round and then for the whole of the next.
 
 use super::cold::Aside;
+use super::waiting::{Task, Waiting};
 use crate::consensus::{Engine, Fatal, Output, Query, Refusal, Reply, RoleState, Unserved};
 use crate::machine::values::{self, Fetched};
 use crate::machine::{Ask, GREAT_EFFORT, Outcome, Replica, StateMachine};
 use crate::options::planted;
-use crate::sessions::Submit;
 use copycat_protocol::access::TokenId;
 use copycat_protocol::limits::Limit;
 use copycat_protocol::{Consistency, Index, Now, RequestId};
@@ -32,42 +32,6 @@ const STEP: u64 = ANSWER_BYTES / GREAT_EFFORT;
 const GAP: Duration = Duration::from_millis(2);
 /// The maximum number of rounds that queries wait for.
 const ROUNDS: u32 = 16;
-
-/// A task to perform once the state is fresh enough.
-#[derive(Debug)]
-#[cfg_attr(feature = "planted-bugs", derive(Clone))]
-pub(in crate::consensus) enum Task {
-    /// Answer a question.
-    Ask(Ask),
-    /// Judge a submission again, because its session was not known, its caller not allowed, or its
-    /// values not in the cache.
-    Submit(Submit, Checked),
-}
-
-/// The waits that a submission has behind it.
-#[derive(Clone, Copy, Debug, Default)]
-pub(in crate::consensus) struct Checked {
-    /// A check has confirmed that this server leads, so it may report an unknown session or a
-    /// missing right.
-    pub(in crate::consensus) office: bool,
-    /// The values that it reads were brought into the cache.
-    pub(in crate::consensus) values: bool,
-}
-
-#[derive(Debug)]
-#[cfg_attr(feature = "planted-bugs", derive(Clone))]
-pub(super) struct Waiting {
-    pub(super) id: RequestId,
-    pub(super) consistency: Consistency,
-    pub(super) task: Task,
-    pub(super) fetched: Fetched,
-}
-
-impl Waiting {
-    pub(super) fn new(id: RequestId, consistency: Consistency, task: Task) -> Self {
-        Self { id, consistency, task, fetched: Fetched::default() }
-    }
-}
 
 /// Linearizable queries that wait for a round to be confirmed, and then for an index to be applied.
 /// Invariant: they arrived before that round began.

@@ -13,7 +13,7 @@
 //! applied yet, and the leader may have been deposed. It therefore reports that a session has ended
 //! or never existed only after the same check as for a linearizable read.
 
-use super::apply::reads::{Checked, Task};
+use super::apply::waiting::{Checked, Task};
 use super::{AppendError, Engine, Fatal, Kind, Refusal, Reply, RoleState, Unserved, encode};
 use crate::machine::CompactionMode;
 use crate::message::WireEntry;
