@@ -127,7 +127,7 @@ impl Authors {
 #[derive(Clone, Debug)]
 pub(crate) struct Record(ThinArc<Option<Arc<Outside>>, u8>);
 
-/// Where a logged value lies differs between servers that have the same state.
+/// Ignores the location of a logged value, which differs between servers with the same state.
 impl PartialEq for Record {
     fn eq(&self, other: &Self) -> bool {
         let [this, that] = [self, other]
