@@ -4,11 +4,12 @@
 //! backups of earlier releases. Neither has the history in memory at any time, and the result has
 //! the format of the input, so the release that wrote the snapshot can read it.
 
+use super::thin::{self, Thinned};
 use super::{BackupError, Header, Part};
 use crate::engine::internal::{Holds, cut_payload};
-use crate::store::cut_history;
+use crate::store::{Uses, cut_history};
 use copycat_protocol::internal::skim::{Piece, Skimmer};
-use copycat_storage::{DiskFile, Layout, SnapshotInfo, SnapshotStream};
+use copycat_storage::{DiskFile, Entry, Layout, SnapshotInfo, SnapshotStream};
 use std::io::{self, Error};
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,6 +19,8 @@ const STEP: u64 = 10 * 1024 * Layout::REFERENCE as u64;
 
 /// A function that reads a part of the original file.
 type Original = Arc<dyn Fn(Range<u64>) -> io::Result<Vec<u8>> + Send + Sync>;
+/// A function that reads an entry of a server's log.
+type Log<'a> = &'a dyn Fn(u64) -> Option<Entry>;
 /// A function that returns the next part of a backup.
 pub(super) type Parts<'a> = &'a mut dyn FnMut() -> Result<Option<Part>, BackupError>;
 
@@ -29,21 +32,56 @@ fn steps(original: Original, range: Range<u64>) -> impl Iterator<Item = io::Resu
     range.clone().step_by(size(STEP)).map(move |at| original(at..range.end.min(at + STEP)))
 }
 
-/// The result of a pass over a payload: its pieces, and the held entries if anything was cut.
-type Cut = (Vec<Piece>, Option<Holds>);
+/// What is left of a payload from which something was cut.
+struct Left {
+    holds: Holds,
+    uses: Uses,
+    thinned: Thinned,
+}
 
-/// Makes that pass. A state that this version cannot read stays as it is.
+impl Left {
+    /// Returns what becomes of some references of the original.
+    fn references(&self, bytes: &[u8]) -> Vec<u8> {
+        let mut kept = Vec::new();
+        for mut reference in Layout::decode_references(bytes) {
+            if let Some(&thinned) = self.thinned.get(&reference.index) {
+                (reference.length, reference.digest) = thinned;
+            }
+            if self.holds.has(reference.index) {
+                kept.extend(Layout::encode_reference(&reference));
+            }
+        }
+        kept
+    }
+}
+
+/// Returns a reader of the original payload in which the values have their new offsets.
+fn relocated(old: Layout, original: Original, left: Arc<Left>) -> Original {
+    Arc::new(move |range| {
+        let (begin, mut bytes) = (range.start - old.payload().start, original(range)?);
+        left.uses.relocate(begin, &mut bytes);
+        Ok(bytes)
+    })
+}
+
+/// Passes over a payload, and returns its pieces. A state that this version cannot read stays as it
+/// is. A server has a `log`. Without one, the input cannot be read again, and no entry is thinned.
 fn skim<E: From<Error>>(
     input: impl Iterator<Item = Result<Vec<u8>, E>>,
-    copies: bool,
-) -> Result<Cut, E> {
-    let mut error = None;
+    log: Option<Log<'_>>,
+) -> Result<(Vec<Piece>, Option<Left>), E> {
+    let (mut error, mut uses, mut thinned) = Default::default();
     let mut input = input.map_while(|it| it.map_err(|e| error = Some(e)).ok()).fuse();
-    let mut bytes = Skimmer::new(&mut input, copies);
-    let holds = cut_payload(&mut bytes, cut_history);
+    let mut bytes = Skimmer::new(&mut input, log.is_none());
+    let holds = cut_payload(&mut bytes, |state| {
+        let thinned = &mut thinned;
+        let mut choose = log.map(|log| move |uses: &mut Uses| *thinned = thin::choose(uses, log));
+        cut_history(state, choose.as_mut().map(|it| it as _)).map(|left| uses = left)
+    });
     let (holds, pieces) = (bytes.has_cut().then_some(holds), bytes.finish());
     error.map_or(Ok(()), Err)?;
-    Ok((pieces, holds.transpose().map_err(Error::other)?))
+    let holds = holds.transpose().map_err(Error::other)?;
+    Ok((pieces, holds.map(|holds| Left { holds, uses, thinned })))
 }
 
 /// A snapshot file, to be read piece by piece, and the entries that it needs.
@@ -51,23 +89,28 @@ pub(crate) struct Lean {
     pub(crate) info: SnapshotInfo,
     pub(crate) file: Box<dyn Iterator<Item = io::Result<Vec<u8>>> + Send + Sync>,
     /// `None` if those are all that the original refers to.
-    holds: Option<Arc<Holds>>,
+    left: Option<Arc<Left>>,
 }
 
 impl Lean {
     /// Prepares the backup of a server's snapshot. If that `has_keys`, this reads all of it.
-    pub(crate) fn of<F: DiskFile>(stream: SnapshotStream<F>, has_keys: bool) -> io::Result<Self> {
+    pub(crate) fn of<F: DiskFile>(
+        stream: SnapshotStream<F>,
+        log: Log<'_>,
+        has_keys: bool,
+    ) -> io::Result<Self> {
         let info = stream.info();
         let original: Original = Arc::new(move |Range { start, end }| {
             stream.chunk(start, size(end - start)).map(Vec::from).map_err(Error::other)
         });
         let layout = Layout::read(&original(0..Layout::HEADER as u64)?, info.size);
         if let Some(layout) = layout.filter(|_| has_keys)
-            && let (pieces, Some(holds)) = skim(steps(original.clone(), layout.payload()), false)?
+            && let (pieces, Some(left)) =
+                skim(steps(original.clone(), layout.payload()), Some(log))?
         {
-            return Self::assemble(layout, original, pieces, holds);
+            return Self::assemble(layout, &original, pieces, left);
         }
-        Ok(Self { info, file: Box::new(steps(original, 0..info.size)), holds: None })
+        Ok(Self { info, file: Box::new(steps(original, 0..info.size)), left: None })
     }
 
     /// Reads the snapshot at the beginning of a backup. Its entries are the next parts.
@@ -89,57 +132,60 @@ impl Lean {
             }
         };
         let begun = front.split_off(size(layout.payload().start));
-        let (pieces, holds) = skim([Ok(begun)].into_iter().chain(input), true)?;
+        let (pieces, left) = skim([Ok(begun)].into_iter().chain(input), None)?;
         let original: Original =
             Arc::new(move |it| Ok(front[size(it.start)..size(it.end)].to_vec()));
-        if let Some(holds) = holds {
-            return Ok(Self::assemble(layout, original, pieces, holds)?);
+        if let Some(left) = left {
+            return Ok(Self::assemble(layout, &original, pieces, left)?);
         }
         let file = steps(original.clone(), 0..layout.payload().start);
         let file = Box::new(file.chain(payload(layout, original, pieces)));
-        Ok(Self { info: layout.info(), file, holds: None })
+        Ok(Self { info: layout.info(), file, left: None })
     }
 
     /// Gives a payload its header and tables.
     fn assemble(
         old: Layout,
-        original: Original,
+        original: &Original,
         pieces: Vec<Piece>,
-        holds: Holds,
+        left: Left,
     ) -> io::Result<Self> {
         // New checksums must not vouch for damaged bytes.
         let before = steps(original.clone(), Layout::HEADER as u64..old.payload().start);
         if checksum(before)? != old.info().checksum {
             return Err(Error::other("the checksum of the snapshot's tables is wrong"));
         }
-        let (holds, mut sums) = (Arc::new(holds), BlockSums::default());
+        let (left, mut sums) = (Arc::new(left), BlockSums::default());
+        let relocated = relocated(old, original.clone(), left.clone());
         for piece in &pieces {
             match piece {
                 Piece::New(bytes) => sums.add(bytes),
-                Piece::Old(_) => payload(old, original.clone(), vec![piece.clone()])
+                Piece::Old(_) => payload(old, relocated.clone(), vec![piece.clone()])
                     .try_for_each(|bytes| bytes.map(|bytes| sums.add(&bytes)))?,
             }
         }
         let tables = || {
-            let holds = holds.clone();
-            let references = steps(original.clone(), old.references()).map(move |bytes| {
-                let is_held = |it: &&[u8]| {
-                    it.first_chunk().is_some_and(|&at| holds.has(u64::from_le_bytes(at)))
-                };
-                Ok(bytes?.chunks(Layout::REFERENCE).filter(is_held).flatten().copied().collect())
-            });
+            let left = left.clone();
+            let references = steps(original.clone(), old.references())
+                .map(move |bytes| Ok(left.references(&bytes?)));
             let runs = steps(original.clone(), Layout::HEADER as u64..old.references().start);
             runs.chain(references).chain([Ok(sums.encode())])
         };
-        let new = old.with(sums.bytes, holds.count(), checksum(tables())?);
+        let new = old.with(sums.bytes, left.holds.count(), checksum(tables())?);
         let file =
-            [Ok(new.encode())].into_iter().chain(tables()).chain(payload(old, original, pieces));
-        Ok(Self { info: new.info(), file: Box::new(file), holds: Some(holds) })
+            [Ok(new.encode())].into_iter().chain(tables()).chain(payload(old, relocated, pieces));
+        Ok(Self { info: new.info(), file: Box::new(file), left: Some(left) })
     }
 
     /// Returns whether it needs an entry that the original refers to.
     pub(crate) fn needs(&self, index: u64) -> bool {
-        self.holds.as_ref().is_none_or(|holds| holds.has(index))
+        self.left.as_ref().is_none_or(|left| left.holds.has(index))
+    }
+
+    /// Returns what it has in place of such an entry, if that differs.
+    pub(crate) fn thinned(&self, entry: &Entry) -> Option<Entry> {
+        let left = self.left.as_ref().filter(|left| left.thinned.contains_key(&entry.index))?;
+        thin::thinned(&left.uses, entry)
     }
 
     /// Reads the whole file into memory, with space for a restore's changes.

@@ -33,6 +33,7 @@ mod recover;
 mod restore;
 mod saved;
 mod target;
+mod thin;
 
 pub use contents::{Contents, has_state};
 #[doc(hidden)]

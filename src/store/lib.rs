@@ -46,9 +46,9 @@ pub use history::past::RangeView;
 #[doc(hidden)]
 pub use history::window::{Journal, Window};
 pub use locks::wait_topic;
-#[doc(hidden)]
-pub use snapshot::cut_history;
 pub use snapshot::keys as keys_in_snapshot;
+#[doc(hidden)]
+pub use snapshot::{cut::cut_history, thinning::Uses};
 
 use command::entry::Entry;
 use copycat_engine::SessionId;

@@ -28,6 +28,21 @@ fn backup_has_no_replaced_values() {
         put(at, key, "hunter2".repeat(length).as_bytes());
         put(at, key, &[b'x'; 100]);
     }
+    // The last two outlive the first, and come with an idempotency key.
+    let mut survivors = Vec::new();
+    for round in 0..50 {
+        let (dead, kept) = ("hunter2".repeat(10_000), format!("{round:02}"));
+        let puts = [("replaced".into(), dead), (format!("small/{kept}"), kept.repeat(99))];
+        let large = (format!("large/{kept}"), kept.repeat(999));
+        survivors.extend([puts[1].1.clone(), large.1.clone()]);
+        let then = puts.into_iter().chain([large]);
+        let then =
+            then.map(|(key, value)| serde_json::json!({"put": {"key": key, "value": value}}));
+        let body = serde_json::json!({"then": Vec::from_iter(then)}).to_string();
+        let headers = [("Idempotency-Key", kept.as_str())];
+        assert_eq!(ask(at, "POST", "/v1/transactions", &headers, body.as_bytes()).status, 200);
+    }
+    put(at, "replaced", b"");
     output(at, &format!("snapshot save {file}"));
     let index = json(&ask(at, "PUT", "/v1/kv/end", &[], b""))["version"].as_u64().unwrap();
     let automatic = wait_for("an automatic backup", || {
@@ -41,6 +56,8 @@ fn backup_has_no_replaced_values() {
         assert!(!fs::read(&file).unwrap().windows(7).any(|it| it == b"hunter2"));
         let keys = copycat(&["export", "--from-backup", &file]).out;
         assert_eq!(keys.matches(&"x".repeat(100)).count(), 2, "{keys}");
+        assert!(survivors.iter().all(|it| keys.contains(&format!("\"{it}\""))), "{keys}");
+        assert!(fs::metadata(&file).unwrap().len() < 200_000);
     }
 }
 

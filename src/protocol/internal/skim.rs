@@ -128,6 +128,12 @@ impl<'a> Skimmer<'a> {
         Ok((value, place))
     }
 
+    /// Returns the number of bytes of the input that were read.
+    #[must_use]
+    pub fn offset(&self) -> u64 {
+        self.offset
+    }
+
     /// Begins a new piece, and returns its place.
     pub fn split(&mut self) -> usize {
         self.begin_piece();

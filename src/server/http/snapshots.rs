@@ -93,10 +93,11 @@ impl ServerBackend {
     pub(super) async fn back_up(&self, timeout: Duration) -> Result<Option<Backup>, Refusal> {
         let stream = self.port.hear(timeout, |reply| Event::Backup { reply }).await?;
         let Some((stream, log)) = stream else { return Ok(None) };
-        let (whole, has_keys) = (stream.clone(), self.has_store);
+        let (whole, reader, has_keys) = (stream.clone(), log.clone(), self.has_store);
         // One at a time, because it takes a core.
         let turn = self.picking.lock().await;
-        let lean = runtime::spawn_blocking(move || Lean::of(whole, has_keys)).await;
+        let read = move |index| reader.entry(index, true).ok();
+        let lean = runtime::spawn_blocking(move || Lean::of(whole, &read, has_keys)).await;
         drop(turn);
         let lean = lean.map_err(|e| broken(&e))?;
         let info = lean.info;
@@ -179,7 +180,7 @@ impl Job {
                 entry.index
             )));
         }
-        Ok(self.encoder.entry(found))
+        Ok(self.encoder.entry(self.lean.thinned(entry).as_ref().map_or(found, Entry::borrow)))
     }
 }
 

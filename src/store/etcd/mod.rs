@@ -15,7 +15,7 @@ mod writes;
 
 pub(crate) use alarms::Alarms;
 pub(crate) use leases::Leases;
-pub(crate) use puts::{PUT, each_put, load, operation_in};
+pub(crate) use puts::{PUT, change_values, each_put, load, operation_in};
 pub(crate) use ranges::{is_backwards, reads_all, select};
 pub(crate) use writes::PlainPut;
 

@@ -22,6 +22,17 @@ pub(crate) fn each_put(operation: &Operation, mut visit: impl FnMut(&Put)) {
     });
 }
 
+/// Visits their values in the same order.
+pub(crate) fn change_values(operation: &mut Operation, change: &mut dyn FnMut(&mut Vec<u8>)) {
+    match operation {
+        Operation::Put(put) => change(&mut put.value),
+        Operation::Txn { success, failure, .. } => {
+            success.iter_mut().chain(failure).for_each(|it| change_values(it, change));
+        }
+        Operation::Range(_) | Operation::Delete { .. } => {}
+    }
+}
+
 /// Returns the number of puts, and the size of their keys and values in bytes.
 pub(crate) fn load(operation: &Operation) -> (u32, u64) {
     let (mut count, mut bytes) = (0, 0);

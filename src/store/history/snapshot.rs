@@ -221,8 +221,7 @@ pub(crate) fn cut(
     }
     state.bytes.cut(true);
     for _ in 0..replaced {
-        let held = state.read(|it| records::skip(it, format))?;
-        held.iter().flatten().for_each(|held| state.release(held));
+        state.read(|it| records::skip(it, format))?.held().for_each(|held| state.release(&held));
     }
     let mut last = (0_u64, 0_u64);
     for _ in 0..count {

@@ -160,6 +160,46 @@ pub(crate) fn carried(operation: &[u8], index: u64) -> Option<(Load, Pairs)> {
     Some((load, pairs))
 }
 
+/// Returns an encoded command with empty values in its puts, except for those that are live. They
+/// are told by their numbers and values.
+pub(crate) fn emptied(operation: &[u8], is_live: impl Fn(u32, &[u8]) -> bool) -> Option<Vec<u8>> {
+    let mut places = 0..;
+    let mut empty = |value: &mut Vec<u8>| {
+        if !places.next().is_some_and(|place| is_live(place, value)) {
+            value.clear();
+        }
+    };
+    if let Some(mut operation) = etcd::operation_in(operation) {
+        etcd::change_values(&mut operation, &mut empty);
+        let command = copycat_extension::etcd::Command::Kv(operation);
+        return Some(copycat_extension::encode(&copycat_extension::Command::Etcd(command)));
+    }
+    let mut command = decode_operation(operation)?;
+    change_values(&mut command, &mut empty);
+    Some(crate::encode_operation(&command))
+}
+
+/// Works like [`each_value`], with the right to change them.
+fn change_values(command: &mut Command, change: &mut dyn FnMut(&mut Vec<u8>)) {
+    match command {
+        Command::Put { value, .. } | Command::Create { value, .. } => change(value),
+        Command::Transaction { then, otherwise, .. } => {
+            for operation in then.iter_mut().chain(otherwise) {
+                if let Operation::Put { value, .. } | Operation::PutEphemeral { value, .. } =
+                    operation
+                {
+                    change(value);
+                }
+            }
+        }
+        Command::Batch(commands) => commands.iter_mut().for_each(|it| change_values(it, change)),
+        Command::Guarded { command, .. } | Command::Returning { command, .. } => {
+            change_values(command, change);
+        }
+        _ => {}
+    }
+}
+
 /// Collects the key and value of each put of the command at an index, in the order of their
 /// numbers.
 fn values(command: Command, index: u64, to: &mut Pairs) {

@@ -10,7 +10,9 @@
 //! During an upgrade, servers of the release before read these snapshots. So the state that only
 //! newer commands create comes last, and the version says whether there is any.
 
+pub(crate) mod cut;
 pub(crate) mod records;
+pub(crate) mod thinning;
 
 use super::Target;
 use super::locks::{Lock, More, Wait, nesting::Nesting, sessions::LockSession};
@@ -23,8 +25,7 @@ use crate::history::snapshot::FrozenHistory;
 use crate::quotas::Quotas;
 use crate::values::{FrozenValues, StoredValues};
 use copycat_engine::SessionId;
-use copycat_engine::machine::{Frozen, Held, SnapshotError, SnapshotReader, SnapshotWriter};
-use copycat_engine::{DecodeError, internal::Cutter};
+use copycat_engine::machine::{Frozen, SnapshotError, SnapshotReader, SnapshotWriter};
 use copycat_protocol::internal::fields::Fields;
 use imbl::OrdMap;
 use serde_bytes::{ByteBuf, Bytes};
@@ -321,31 +322,4 @@ fn read_coordination(
         store.watches.resyncs.bound = Some(reader.read()?);
     }
     Ok(())
-}
-
-/// Cuts the history out of an encoded store, which is then only fit for a restore.
-pub fn cut_history(state: &mut Cutter<'_, '_>) -> Result<(), DecodeError> {
-    let (version, _, _, keys): (u8, u64, u64, u64) = state.take()?;
-    if !(6..=VERSION).contains(&version) {
-        return Ok(());
-    }
-    (0..keys).try_for_each(|_| state.read(|it| records::skip(it, version)).map(drop))?;
-    state.read(|it| read_coordination(it, version, &mut Store::default()))?;
-    crate::history::snapshot::cut(state, version, |state| {
-        if version < 9 {
-            return Ok(0);
-        }
-        state.read(|it| read_leases(it, version, &mut Store::default()))?;
-        let place = state.bytes.split();
-        let mut fields: StoreFields = state.take()?;
-        let (shed, archive) = (take(&mut fields.shed), take(&mut fields.archive));
-        let archived = take(&mut fields.archived).into_iter().map(|(_, at)| Held::at(at.index));
-        shed.held().chain(archived).for_each(|held| state.release(&held));
-        match shed.count + archive.len() {
-            0 => drop(state.bytes.split()),
-            _ => state.bytes.cut(false),
-        }
-        state.bytes.replace(place, copycat_engine::encode(&fields));
-        Ok(shed.count)
-    })
 }

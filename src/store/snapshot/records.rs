@@ -61,6 +61,8 @@ struct Stored<'a> {
     meta: Meta,
     author: Option<&'a str>,
     location: Option<Location>,
+    /// The bytes from the location's `start` on.
+    at_start: &'a [u8],
 }
 
 /// Returns the contents for a value in the log. A store that cannot read that needs a `copy`.
@@ -96,13 +98,19 @@ impl<'a> Stored<'a> {
         if in_log && reader.read_reference()?.index() != version {
             return Err(SnapshotError::Malformed("a value is not of its key's version".into()));
         }
-        let location = (bits & IS_LOGGED != 0).then(|| reader.read()).transpose()?;
+        let (mut location, mut at_start) = (None, &[][..]);
+        if bits & IS_LOGGED != 0 {
+            let index = reader.read()?;
+            at_start = reader.rest();
+            let (start, offset, length, checksum) = reader.read()?;
+            location = Some(Location { index, start, offset, length, checksum });
+        }
         let value: &[u8] = if bits == 0 { reader.read()? } else { &[] };
         let expiry = expiry.map(|(ttl_ms, timer)| Expiry { ttl_ms, timer });
         let place = reader.read()?;
         let (rewrites, lease) = if format >= REWRITES { reader.read()? } else { (0, 0) };
         let meta = Meta { version, created_index, in_log, place, session, expiry, rewrites, lease };
-        Ok((Self { key, content_type, meta, author, location }, value))
+        Ok((Self { key, content_type, meta, author, location, at_start }, value))
     }
 
     /// Returns the contents for the record, unless they are in the entry of its version.
@@ -166,13 +174,42 @@ const PIECE: u64 = if cfg!(any(test, feature = "planted-bugs")) { 4 } else { 409
 /// Things with their positions in the order of the keys.
 type Placed<T> = Vec<(usize, T)>;
 
-/// Passes over a record. Returns the entries that it holds.
-pub(crate) fn skip(
-    reader: &mut SnapshotReader<'_>,
-    format: u8,
-) -> Result<[Option<Held>; 2], SnapshotError> {
-    let (Stored { meta, location, .. }, _) = Stored::read(reader, format)?;
-    Ok([meta.held(), location.map(|at| Held::at(at.index))])
+/// The place in a record of its location's `start` and `offset`, and the bytes that each takes.
+#[derive(Clone, Copy)]
+pub(crate) struct Written {
+    pub(crate) at: u64,
+    pub(crate) widths: [u8; 2],
+}
+
+/// What a record needs of the log.
+pub(crate) struct Skipped {
+    /// The entry and the number of the put that has its small value.
+    pub(crate) put: Option<(u64, u32)>,
+    pub(crate) location: Option<(Location, Written)>,
+}
+
+impl Skipped {
+    /// Returns the entries that it holds.
+    pub(crate) fn held(&self) -> impl Iterator<Item = Held> {
+        let large = self.location.map(|(at, _)| at.index);
+        self.put.map(|(index, _)| index).into_iter().chain(large).map(Held::at)
+    }
+}
+
+/// Passes over a record.
+pub(crate) fn skip(reader: &mut SnapshotReader<'_>, format: u8) -> Result<Skipped, SnapshotError> {
+    let before = reader.rest().len();
+    let (Stored { meta, location, at_start, .. }, _) = Stored::read(reader, format)?;
+    let location = location.map(|location| {
+        let width = |at: u8| match at_start[usize::from(at)] {
+            251 => 3,
+            252 => 5,
+            _ => 1,
+        };
+        let (at, widths) = ((before - at_start.len()) as u64, [width(0), width(width(0))]);
+        (location, Written { at, widths })
+    });
+    Ok(Skipped { put: meta.in_log.then_some((meta.version, meta.place)), location })
 }
 
 /// Reads a single record. It has no copy of a large value.

@@ -19,11 +19,11 @@ struct Slot {
 
 /// The facts about a batch that its live values do not tell. Snapshots contain this type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Shape {
+pub(crate) struct Shape {
     /// The size of the command in bytes, and its offset in the entry.
-    pub(super) bytes: u32,
-    pub(super) start: u32,
-    pub(super) puts: u32,
+    pub(crate) bytes: u32,
+    pub(crate) start: u32,
+    pub(crate) puts: u32,
     /// True if a compact waits for its end.
     pub(super) is_doomed: bool,
 }

@@ -9,7 +9,7 @@ use memchr::memmem;
 const HEAD: usize = 32;
 
 /// Returns the offset of the first value in `bytes` that is encoded like this one.
-fn find(bytes: &[u8], value: &[u8]) -> Option<usize> {
+pub(crate) fn find(bytes: &[u8], value: &[u8]) -> Option<usize> {
     let mut wanted = encode_operation(&(value.len() as u64));
     let prefix = wanted.len();
     wanted.extend(&value[..HEAD]);

@@ -42,7 +42,7 @@ pub(crate) struct Values {
 /// The part of that state which the records do not tell. Snapshots contain this type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredValues {
-    batches: Vec<(Index, Shape)>,
+    pub(crate) batches: Vec<(Index, Shape)>,
     erasing: Option<Index>,
 }
 

@@ -96,6 +96,11 @@ impl Reference {
         out
     }
 
+    pub(crate) fn decode(bytes: &[u8]) -> Self {
+        let (index, term) = (u64_at(bytes, 0), u64_at(bytes, 8));
+        Self { index, term, length: u32_at(bytes, 16), digest: u32_at(bytes, 20) }
+    }
+
     /// Returns whether this refers to `entry`.
     pub(crate) fn describes(&self, entry: EntryRef<'_>) -> bool {
         (entry.index, entry.term) == (self.index, self.term) && entry.digest() == self.digest
@@ -356,14 +361,7 @@ impl<F: DiskFile> SnapshotFile<F> {
     }
 
     pub(crate) fn reference(&self, i: usize) -> Reference {
-        let place = self.reference_at(i);
-        let bytes = self.file.bytes();
-        Reference {
-            index: u64_at(bytes, place),
-            term: u64_at(bytes, place + 8),
-            length: u32_at(bytes, place + 16),
-            digest: u32_at(bytes, place + 20),
-        }
+        Reference::decode(&self.file.bytes()[self.reference_at(i)..])
     }
 
     /// Counts the references below the first index of each segment in advance. Monitoring and the

@@ -1,6 +1,6 @@
 //! The places of a snapshot file's parts, for a program that writes a changed copy as a stream.
 
-use super::file::{self, Head, NAME, SnapshotInfo};
+use super::file::{self, Head, NAME, Reference, SnapshotInfo};
 use std::ops::Range;
 
 /// The header of a snapshot file.
@@ -10,7 +10,7 @@ pub struct Layout(Head);
 impl Layout {
     /// The bytes of the header.
     pub const HEADER: usize = file::HEADER;
-    /// The bytes of a reference, which begins with the index of its entry.
+    /// The bytes of a reference.
     pub const REFERENCE: usize = file::REFERENCE;
     /// The bytes of the payload that one checksum covers.
     pub const BLOCK: usize = file::BLOCK;
@@ -29,6 +29,17 @@ impl Layout {
     pub fn references(&self) -> Range<u64> {
         let start = (file::HEADER + file::RUN * self.0.runs) as u64;
         start..start + self.0.info.references * file::REFERENCE as u64
+    }
+
+    /// Decodes a whole number of references.
+    pub fn decode_references(bytes: &[u8]) -> impl Iterator<Item = Reference> {
+        bytes.chunks_exact(Self::REFERENCE).map(Reference::decode)
+    }
+
+    /// Encodes one.
+    #[must_use]
+    pub fn encode_reference(reference: &Reference) -> [u8; Self::REFERENCE] {
+        reference.encode()
     }
 
     /// Returns the place of the payload.

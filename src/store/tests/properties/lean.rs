@@ -102,7 +102,7 @@ fn state_without_its_history_restores_to_the_same() {
             let payload = [&[0; 4], &whole[..]].concat();
             let mut input = payload.chunks(7).map(Vec::from);
             let mut bytes = Skimmer::new(&mut input, dice.flip());
-            cut_payload(&mut bytes, crate::cut_history).unwrap();
+            cut_payload(&mut bytes, |state| crate::cut_history(state, None).map(drop)).unwrap();
             let lean = bytes.finish().into_iter().flat_map(|piece| match piece {
                 Piece::Old(range) => {
                     range.map(|at| payload[usize::try_from(at).unwrap()]).collect()
@@ -116,4 +116,62 @@ fn state_without_its_history_restores_to_the_same() {
         });
     }
     assert!(cuts > 100, "{cuts}");
+}
+
+/// Returns the state and the commands of a backup, and the number of those that were thinned.
+fn back_up(world: &World) -> (Vec<u8>, BTreeMap<u64, Vec<u8>>, usize) {
+    let payload = [&[0; 4], &world.executor.freeze().write().0[..]].concat();
+    let (mut input, mut held) = (payload.chunks(7).map(Vec::from), world.held.clone());
+    let (mut bytes, mut uses, mut count) = (Skimmer::new(&mut input, false), None, 0);
+    let mut thin = |uses: &mut crate::Uses| {
+        for index in uses.candidates() {
+            let thin = uses.thin(index, &world.held[&index]);
+            count += usize::from(thin.is_some());
+            held.extend(thin.map(|thin| (index, thin)));
+        }
+    };
+    let holds = cut_payload(&mut bytes, |state| {
+        crate::cut_history(state, Some(&mut thin)).map(|it| uses = Some(it))
+    });
+    let (holds, uses, mut payload) = (holds.unwrap(), uses.unwrap(), payload.clone());
+    held.retain(|&index, _| holds.has(index));
+    for (index, thin) in held.iter().filter(|(index, it)| **it != world.held[index]) {
+        assert_eq!(uses.thinned(*index, &world.held[index]).as_ref(), Some(thin));
+    }
+    (0..).step_by(3).zip(payload.chunks_mut(3)).for_each(|(at, some)| uses.relocate(at, some));
+    let lean = bytes.finish().into_iter().flat_map(|piece| match piece {
+        Piece::Old(range) => range.map(|at| payload[usize::try_from(at).unwrap()]).collect(),
+        Piece::New(bytes) => bytes,
+    });
+    (lean.skip(4).collect(), held, count)
+}
+
+#[test]
+fn thinned_entries_restore_to_the_same_keys_and_have_no_other_values() {
+    let values = |world: &World| {
+        let keys = world.executor.machine().keys.iter();
+        Vec::from_iter(keys.map(|it| (it.key().to_vec(), it.resident().unwrap().to_vec())))
+    };
+    let mut thinned = 0;
+    for (seed, level) in (3..160).step_by(2).zip([5, LEVEL, LEVEL].into_iter().cycle()) {
+        run(seed, level, |dice, world, _, _| {
+            if !dice.one_in(4) {
+                return;
+            }
+            let (state, held, count) = back_up(world);
+            let mut new = World { held, ..World::new(1) };
+            new.executor.install(&state, &|index| new.held.get(&index).cloned()).unwrap();
+            let live = values(world);
+            assert_eq!(values(&new), live, "seed {seed}");
+            for (&index, command) in
+                new.held.iter().filter(|_| world.executor.machine().is_extended)
+            {
+                let (_, puts) = crate::keys::puts::carried(command, index).unwrap_or_default();
+                let is_live = |value: &Vec<u8>| live.iter().any(|it| it.1 == *value);
+                assert!(puts.iter().all(|it| it.1.is_empty() || is_live(&it.1)), "seed {seed}");
+            }
+            thinned += count;
+        });
+    }
+    assert!(thinned > 200, "{thinned}");
 }

@@ -1,0 +1,167 @@
+//! The replaced values of batches and transactions, which a backup leaves out.
+//!
+//! One live value needs the whole entry of its put, with all values that only the history uses, or
+//! nothing. A backup has such a command with those values emptied. Its puts keep their numbers, by
+//! which small values are found. Large values get new offsets, which overwrite the old ones in the
+//! snapshot.
+
+use super::records::Skipped;
+use crate::keys::puts;
+use crate::values::{StoredValues, incoming::find};
+use copycat_engine::Index;
+use std::collections::{BTreeSet, HashSet};
+
+/// A live value that is found by the number of its put.
+#[derive(Clone, Copy, Debug)]
+struct Small {
+    index: Index,
+    place: u32,
+}
+
+/// A live value that is found by its location.
+#[derive(Clone, Copy, Debug)]
+struct Large {
+    index: Index,
+    offset: u32,
+    length: u32,
+    /// The place in the snapshot's payload of the command's start and of that offset, and the
+    /// bytes that each of the two numbers takes.
+    written: u64,
+    widths: [u8; 2],
+}
+
+/// The live values that a snapshot has in the log, sorted by their entries.
+#[derive(Debug, Default)]
+pub struct Uses {
+    small: Vec<Small>,
+    large: Vec<Large>,
+    pub(super) values: StoredValues,
+    thinned: BTreeSet<Index>,
+    /// The large values of the thinned commands, with their new offsets.
+    moved: Vec<Large>,
+}
+
+/// Returns the part of a sorted list that belongs to an entry.
+fn of<T>(sorted: &[T], index: Index, key: fn(&T) -> Index) -> &[T] {
+    let rest = &sorted[sorted.partition_point(|it| key(it) < index)..];
+    &rest[..rest.partition_point(|it| key(it) == index)]
+}
+
+/// Encodes a number like bincode, but in a given number of bytes, which may be more than it needs.
+fn padded(number: u32, width: u8) -> impl Iterator<Item = u8> {
+    let mark = (width > 1).then_some(if width == 3 { 251 } else { 252 });
+    mark.into_iter().chain(number.to_le_bytes()).take(width.into())
+}
+
+impl Uses {
+    /// Adds a record that begins at this place of the payload.
+    pub(super) fn add(&mut self, record: &Skipped, begin: u64) {
+        self.small.extend(record.put.map(|(index, place)| Small { index, place }));
+        self.large.extend(record.location.map(|(at, written)| Large {
+            index: at.index,
+            offset: at.offset,
+            length: at.length,
+            written: begin + written.at,
+            widths: written.widths,
+        }));
+    }
+
+    /// Ends the adding.
+    pub(super) fn sort(&mut self) {
+        self.small.sort_unstable_by_key(|it| it.index);
+        self.large.sort_unstable_by_key(|it| (it.index, it.offset));
+    }
+
+    /// Returns the entries that may have dead values. Those with large values come first, and
+    /// among them the emptiest.
+    #[must_use]
+    pub fn candidates(&self) -> Vec<Index> {
+        let mut batches =
+            Vec::from_iter(self.values.batches.iter().filter_map(|(index, shape)| {
+                let large = of(&self.large, *index, |it| it.index);
+                let slots = large.chunk_by(|a, b| a.offset == b.offset);
+                let live: u64 = slots.clone().map(|same| u64::from(same[0].length)).sum();
+                let count = slots.count() + of(&self.small, *index, |it| it.index).len();
+                let share = (live << 20) / u64::from(shape.bytes.max(1));
+                (1..shape.puts as usize).contains(&count).then_some((share, *index))
+            }));
+        batches.sort_unstable();
+        let others = self.small.chunk_by(|a, b| a.index == b.index).map(|same| same[0].index);
+        let others = others.filter(|index| {
+            self.values.batches.binary_search_by_key(index, |batch| batch.0).is_err()
+        });
+        batches.into_iter().map(|(_, index)| index).chain(others).collect()
+    }
+
+    /// Returns an entry's command without its dead values, and its large values in their new
+    /// places. Returns `None` if it has no dead ones.
+    fn emptied(&self, index: Index, command: &[u8]) -> Option<(Vec<u8>, Vec<Large>)> {
+        if puts::single(command).is_some() {
+            return None;
+        }
+        let value = |it: &Large| command.get(it.offset as usize..)?.get(..it.length as usize);
+        let places: HashSet<u32> =
+            of(&self.small, index, |it| it.index).iter().map(|it| it.place).collect();
+        let mut large = of(&self.large, index, |it| it.index).to_vec();
+        let lengths: HashSet<usize> = large.iter().map(|it| it.length as usize).collect();
+        let sums = large.iter().map(|it| value(it).map(crc32c::crc32c));
+        let sums = sums.collect::<Option<HashSet<u32>>>()?;
+        let thin = puts::emptied(command, |place, value| {
+            places.contains(&place)
+                || lengths.contains(&value.len()) && sums.contains(&crc32c::crc32c(value))
+        })?;
+        // The values keep their order, so each search begins at the last result.
+        let mut from = 0;
+        for same in large.chunk_by_mut(|a, b| a.offset == b.offset) {
+            let wanted = value(&same[0])?;
+            let offset = from + find(&thin[from..], wanted)?;
+            from = offset + wanted.len();
+            // A higher one might not fit into the bytes of the old one.
+            let offset = u32::try_from(offset).ok().filter(|&it| it <= same[0].offset)?;
+            same.iter_mut().for_each(|it| it.offset = offset);
+        }
+        (thin.len() < command.len()).then_some((thin, large))
+    }
+
+    /// Returns the data of the entry that replaces one with this command, if it has dead values.
+    /// The snapshot then needs that entry.
+    pub fn thin(&mut self, index: Index, command: &[u8]) -> Option<Vec<u8>> {
+        let (thin, large) = self.emptied(index, command)?;
+        if let Ok(at) = self.values.batches.binary_search_by_key(&index, |batch| batch.0) {
+            let shape = &mut self.values.batches[at].1;
+            (shape.start, shape.bytes) = (0, thin.len().try_into().ok()?);
+        }
+        self.moved.extend(large);
+        self.thinned.insert(index);
+        Some(thin)
+    }
+
+    /// Ends the thinning. Returns whether it has changed anything.
+    pub(super) fn finish(&mut self) -> bool {
+        self.small.retain(|it| self.thinned.contains(&it.index));
+        self.large.retain(|it| self.thinned.contains(&it.index));
+        self.small.shrink_to_fit();
+        self.large.shrink_to_fit();
+        self.moved.sort_unstable_by_key(|it| it.written);
+        !self.thinned.is_empty()
+    }
+
+    /// Returns again the data that [`thin`](Self::thin) has returned.
+    #[must_use]
+    pub fn thinned(&self, index: Index, command: &[u8]) -> Option<Vec<u8>> {
+        self.emptied(index, command).map(|(thin, _)| thin)
+    }
+
+    /// Writes the new offsets into the bytes of the original payload from `begin` on.
+    pub fn relocate(&self, begin: u64, bytes: &mut [u8]) {
+        let end = |it: &Large| it.written + u64::from(it.widths[0] + it.widths[1]);
+        let rest = &self.moved[self.moved.partition_point(|it| end(it) <= begin)..];
+        let range = begin..begin + bytes.len() as u64;
+        for value in rest.iter().take_while(|it| it.written < range.end) {
+            let new = padded(0, value.widths[0]).chain(padded(value.offset, value.widths[1]));
+            for (at, byte) in (value.written..).zip(new).filter(|(at, _)| range.contains(at)) {
+                bytes[usize::try_from(at - begin).expect("it is in the slice")] = byte;
+            }
+        }
+    }
+}
