@@ -46,12 +46,19 @@ impl<D: Disk> Engine<D> {
         self.room.reports.retain(|id, _| members.contains_key(id));
     }
 
+    /// Lets the disk count as no larger than this for the quota, in bytes.
+    #[doc(hidden)]
+    pub fn limit_capacity(&mut self, bytes: u64) {
+        self.room.most_capacity = Some(bytes);
+    }
+
     /// Updates this server's capacity. A snapshot that is being written or received would falsify
     /// it. A disk that another program has suddenly filled must not cost the cluster its history.
     pub(super) fn measure_capacity(&mut self) {
         let fixed = FIXED_SEGMENTS * u64::from(self.storage.options().segment_size);
         let own = self.storage.file_bytes();
         let seen = self.free_space().map(|free| free.saturating_add(own).saturating_sub(fixed));
+        let seen = seen.map(|bytes| bytes.min(self.room.most_capacity.unwrap_or(u64::MAX)));
         let is_exact = !self.room.is_full && !self.is_working() && !self.is_receiving();
         self.room.capacity = if is_exact { seen } else { seen.max(self.room.capacity) };
     }

@@ -48,6 +48,8 @@ pub(super) struct Room {
     pub(super) skip_at: Duration,
     /// See [`Report::capacity`].
     pub(super) capacity: Option<u64>,
+    /// The most that this server reports as that.
+    pub(super) most_capacity: Option<u64>,
     /// The last report of each other member.
     pub(super) reports: BTreeMap<ServerId, Report>,
     /// The memory limit that each member has reported, in bytes.

@@ -74,8 +74,7 @@ impl<M: StateMachine> Builder<M> {
         let settings = Settings {
             id,
             storage: None,
-            memory: super::process_memory()
-                .map_or(MEMORY, |all| (all / 2).clamp(MEMORY / 4, MEMORY)),
+            memory: MEMORY,
             durability: Durability::Always,
             segment_size: copycat_storage::Options::default().segment_size,
             snapshot_bytes: None,
@@ -134,9 +133,8 @@ impl<M: StateMachine> Builder<M> {
     }
 
     /// Sets the maximum size of the data of a server in [memory](Storage::Memory), in bytes. The
-    /// default is half of the process's memory, from 256 MiB to 1 GiB. The limit covers the log
-    /// files, of which there are always two, and the snapshots. When too little is left for these,
-    /// client writes are refused as with a full disk.
+    /// default is 1 GiB. The limit covers the log files, of which there are always two, and the
+    /// snapshots. When too little is left for these, client writes are refused as with a full disk.
     pub fn memory_limit(self, bytes: u64) -> Self {
         self.with(|s| s.memory = bytes)
     }

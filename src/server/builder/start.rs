@@ -359,6 +359,10 @@ fn engine(
         lose_unflushed(settings, &mut engine)?;
     }
     engine.read_elsewhere();
+    if let (Some(super::Storage::Memory), Some(memory)) = (&settings.storage, memory) {
+        // This disk is memory, and the large values must not take more of that than small ones may.
+        engine.limit_capacity(memory / 2);
+    }
     if !initial.members.is_empty() && !engine.configuration().same_members(initial) {
         tracing::warn!(
             "server {}: {} knows other members or addresses than --bootstrap lists: the members \

@@ -6,6 +6,7 @@ mod host;
 mod http;
 mod life;
 mod members;
+mod memory;
 mod panic;
 mod slow;
 mod tally;
