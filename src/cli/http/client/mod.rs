@@ -9,6 +9,7 @@ mod retry;
 mod schedule;
 #[cfg(test)]
 pub(in crate::cli) mod tests;
+mod watched;
 mod writer;
 
 use super::answer::{Answer, UNKNOWN};

@@ -2,6 +2,7 @@
 
 use super::exchange::{Cause, Limits, Miss, exchange};
 use super::schedule::Schedule;
+use super::watched::watched;
 use super::{Call, Client};
 use crate::cli::Failure;
 use crate::cli::http::answer::{Answer, UNKNOWN};
@@ -83,7 +84,7 @@ impl Client {
             let total = limits.total;
             let limits = if mode == Mode::Once { Limits { silence: total, total } } else { limits };
             let endpoint = &self.endpoints[at];
-            let miss = match cleared.and_then(|_| exchange(&self.agent, endpoint, call, limits)) {
+            let miss = match cleared.and_then(|_| watched(&self.agent, endpoint, call, limits)) {
                 // Idempotency keys belong to a token, so another one could repeat a write in doubt.
                 Ok(answer)
                     if answer.status == 401

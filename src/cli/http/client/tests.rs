@@ -52,6 +52,25 @@ fn maintenance_gets_the_longest_timeout_of_new_and_old_servers() {
 }
 
 #[test]
+fn maintenance_leaves_a_server_that_freezes_meanwhile() {
+    let freezing = replying(2, |request| {
+        while !request.contains("/livez") {
+            std::thread::park();
+        }
+        ("200 OK".into(), "{}".into())
+    });
+    let endpoints = vec![freezing, serving(2, "201 Created", "{}")];
+    let client = Client::new(&Endpoints { endpoints, ..Endpoints::default() });
+    let client = client.with_timeout(Duration::from_secs(2));
+    let (sender, result) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        drop(sender.send(client.maintain(&Call::new("POST", "/v1/snapshots"))))
+    });
+    let answer = result.recv_timeout(Duration::from_mins(2)).expect("it does not wait for ever");
+    assert_eq!(answer.expect("an answer").status, 201);
+}
+
+#[test]
 fn write_without_a_key_moves_on_only_if_it_was_not_applied() {
     let problem = |outcome| format!(r#"{{"code":"a","retryable":true,"outcome":"{outcome}"}}"#);
     for (status, body, expected) in [
