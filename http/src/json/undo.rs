@@ -20,7 +20,7 @@ with_range! {
         key_encoding: Option<Encoding>,
         /// The index whose changes are reverted.
         index: Option<u64>,
-        /// Several indexes, which are all reverted or none. It needs feature level 6.
+        /// Several indexes, which are all reverted or none.
         #[schema(min_items = 1, max_items = 10_000)]
         indexes: Option<Vec<u64>>,
         /// The index of the state to return to. It needs a key or a range; an empty prefix is all.

@@ -456,8 +456,8 @@ pub(super) fn header(name: &str, operation: &str) -> Value {
              combined with `Copycat-Sequence`. The cluster remembers a limited number of keys for \
              each caller. Without tokens, it tells callers apart by the text before the first \
              colon, so start the key with your program's name. A busy writer should send one write \
-             at a time with `NAME:RANDOM;copycat-seq=N`, where N counts up from 1. From feature \
-             level 6, each such write frees the response to the one before, whose late copies get \
+             at a time with `NAME:RANDOM;copycat-seq=N`, where N counts up from 1. Each \
+             such write frees the response to the one before, whose late copies get \
              409 `sequence_acknowledged`.",
             json!({ "type": "string", "minLength": 1, "maxLength": 255, "pattern": "^[!-~]*$" }),
         ),

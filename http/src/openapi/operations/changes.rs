@@ -11,8 +11,7 @@ pub(super) fn follow() -> Operation {
             "Every change of a key, below a prefix or in a range after the index `after`, in \
              order. Go on with the answer's `index` as `after`, at any server. The changes of one \
              index are never split. A `touch` is no change.\n\nThey come from the history. \
-             Below feature level 5, each server has its own, which begins at its snapshot when it \
-             is started. If it does not reach back to `after` and a change may have been missed, \
+             If it does not reach back to `after` and a change may have been missed, \
              the cluster has not reached `after` or was restored since, or a single index has more \
              than 16 MiB of changes, the answer is 410: list the keys again, and go on from the \
              `index` of the list. A connected stream that keeps up needs no history.\n\nWith \

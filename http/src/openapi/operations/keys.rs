@@ -13,9 +13,7 @@ const WRITE: &[&str] =
 
 const PUT: &str = "The body is the value, at most 1 MiB, and its `Content-Type` is kept. The type \
                    that curl sends for forms counts as none: `text/plain; charset=utf-8` if the \
-                   value is UTF-8, else `application/octet-stream`. With `return` and an \
-                   `Idempotency-Key`, a previous value above 64 KiB needs feature level 5: \
-                   otherwise 413, and nothing is changed.";
+                   value is UTF-8, else `application/octet-stream`.";
 const CHANGE: &str = "With `add`, adds to a key whose value is a decimal integer of 64 bits; a key \
                       that does not exist counts as 0. An existing key keeps its media type, \
                       lifetime and session. With `touch`, gives the key a new lifetime; its value \
@@ -91,9 +89,8 @@ pub(super) fn keys() -> Vec<Operation> {
                  application/x-ndjson`, all items of one state, one a line; the last line is \
                  `{\"end\": true, \"index\": N}`, or `{\"error\": …}` with a problem. A server \
                  keeps that state for 32 streams, 15 minutes each. Beyond that, and at a reserve \
-                 or lagging member, the stream reads the history and fails if that is trimmed; \
-                 below feature level 5 it reads current pages, and may end with `\"consistent\": \
-                 false`. With `count`, only the number of keys, which above a million is of one \
+                 or lagging member, the stream reads the history and fails if that is trimmed. \
+                 With `count`, only the number of keys, which above a million is of one \
                  state only while the history has it. With `key`, the parameters and answers are \
                  those of `/v1/kv/{key}`.",
             )
@@ -117,7 +114,7 @@ pub(super) fn keys() -> Vec<Operation> {
             "All at one index. If `more` is true, keys remain, so send the request again. With \
              `return`, it deletes no more than it can return: 4 MiB of keys and values, or 64 KiB \
              with an `Idempotency-Key`, whose answer is kept. Where the first key alone is larger, \
-             it is returned alone; below feature level 5, that is 413, and nothing is deleted.",
+             it is returned alone.",
         )
         .takes(kv::DELETE_NAMED, WRITE)
         .answers(

@@ -22,8 +22,7 @@ pub(super) fn all() -> Vec<Operation> {
                  nobody has the lock, with `Copycat-Index` to go on from as `after`; 304 is the \
                  end of the wait. After the restart of a server, an answer may come although \
                  nothing has changed. Changes of the queue alone end no wait, and leave the `ETag` \
-                 as it is, except below feature level 5 for a waiter that brings the lock's first \
-                 value.",
+                 as it is.",
             )
             .takes(locks::READ, &["If-None-Match", "Copycat-Index"])
             .answers(200, "The lock.", vec![(JSON, shape("Lock"))])
@@ -44,7 +43,7 @@ pub(super) fn all() -> Vec<Operation> {
                  ends. The sole holder of a shared lock can upgrade it to an exclusive one, with a \
                  new token, ahead of all waiters. The token is higher than any given before, over \
                  all locks: writes that name the lock and the token are carried out only while it \
-                 holds. With `limit`, the lock is a semaphore.\n\nFrom feature level 5 on, each \
+                 holds. With `limit`, the lock is a semaphore.\n\nEach \
                  request of a session has its own mode, value and end, and the place lasts as long \
                  as any of them. A wait that ends with its connection also ends when its server \
                  stops, restarts or becomes unavailable. Every grant from the queue sends \

@@ -19,8 +19,7 @@ pub(super) fn acknowledge() -> Operation {
         .about(
             "A writer sends its last numbered `Idempotency-Key` when it becomes idle or exits, \
              with the token of its writes. Retries up to that number then get 409 \
-             `sequence_acknowledged`. Keys that are unknown or have no number are ignored. \
-             Feature level 6 must be in use.",
+             `sequence_acknowledged`. Keys that are unknown or have no number are ignored.",
         )
         .takes(cluster::CHANGE, &[])
         .body(JSON, shape("Acknowledgement"))
