@@ -132,10 +132,12 @@ def hold(server, line, over):
 
 
 def fill_state(server):
-    def put(n):
-        return f"PUT /v1/kv/data/{n}", os.urandom(5000)
+    # Only values below 1 KiB take memory.
+    def small(n):
+        puts = [{"put": {"key": f"small/{n}/{it}", "value": "x" * 1000}} for it in range(10)]
+        return "POST /v1/transactions", {"then": puts}
 
-    server.fill("history", lambda n: put(n % 100), server.mib * 40)
+    server.fill("history", lambda n: small(n % 50), server.mib * 20)
     ids = [server.ask("POST /v1/sessions", {"timeout": "1h"}) for _ in range(server.mib // 4)]
     ids = [it["session"] for it in ids if "session" in it]
     for n, session in enumerate(ids):
@@ -146,11 +148,6 @@ def fill_state(server):
     server.fill("answers", lambda n: (line.format(ids[n]), read, "Copycat-Sequence: 1"), len(ids))
     line = "PUT /v1/kv/e0?return"
     assert server.fill("saved responses", lambda n: (line, LARGE[:50_000], f"Idempotency-Key: {n}"))
-    # Only values below 1 KiB take memory.
-    def small(n):
-        puts = [{"put": {"key": f"small/{n}/{it}", "value": "x" * 1000}} for it in range(10)]
-        return "POST /v1/transactions", {"then": puts}
-
     assert server.fill("data", small) == "memory"
     session = {"timeout": "1h", "name": "n" * 100}
     assert server.fill("sessions", lambda _: ("POST /v1/sessions", session)) == "sessions"
