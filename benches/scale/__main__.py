@@ -47,6 +47,8 @@ LOADS = {
     "native": Load(ranges.native, [10_000, 100_000], is_native=True),
     "restart": Load(footprint.restart, [1_000_000], patience=1800),
     "small-data": Load(footprint.small_data, [2_000_000], is_native=True, patience=3600),
+    "footprint": Load(footprint.footprint, [100, 100_000], patience=3600),
+    "fill": Load(capacity.fill, [256, 5000], patience=3600, kind=Limited),
     "capacity": Load(
         capacity.capacity, [160_000, 1_600_000], is_native=True, patience=3600, kind=Limited
     ),

@@ -1,5 +1,6 @@
 """Loads with large values, which stay only in the log."""
 
+import asyncio
 import json
 import random
 import subprocess
@@ -10,21 +11,13 @@ from contextlib import contextmanager
 from testkit import Cluster
 from testkit.etcd import ETCD
 
-from .client import Refused, keys
+from .client import Refused, grpc, in_parallel, keys
 from .servers import Server
 from .trial import Trial
 
 VALUE = 5000
-
-
-def disk_bytes(server: Server) -> int:
-    total = 0
-    for file in (server.cluster.path / f"server-{server.n + 1}").iterdir():
-        try:
-            total += file.stat().st_size
-        except FileNotFoundError:
-            continue
-    return total
+# The most keys and bytes that `fill` writes, and the bytes of each of its transactions.
+MOST_KEYS, MOST_BYTES, TRANSACTION = 4_000_000, 4_000_000_000, 25_600
 
 
 @contextmanager
@@ -35,7 +28,7 @@ def peaks(trial: Trial, data: int) -> Iterator[None]:
     def sample() -> None:
         while not is_over.wait(0.1):
             memory.append(server.megabytes("RssAnon"))
-            disk.append(disk_bytes(server))
+            disk.append(server.disk_bytes())
 
     (sampler := threading.Thread(target=sample)).start()
     try:
@@ -71,6 +64,24 @@ async def capacity(trial: Trial, n: int) -> None:
             discard_output(server, "snapshot save -")
     await server.restart()
     trial.results["A restart after kill -9, CPU ms"] = server.cpu() * 1000
+
+
+async def fill(trial: Trial, n: int) -> None:
+    """Adds keys of 32 bytes with values of N, until the server refuses them or exits."""
+    count, held, end = TRANSACTION // n, 0, "takes all"
+
+    async def write(number: int) -> None:
+        nonlocal held
+        await trial.client.load(keys(f"{number:025}", count), n)
+        held += count * (32 + n)
+
+    try:
+        await in_parallel(write, range(min(MOST_KEYS, MOST_BYTES // n) // count), 8)
+    except grpc.RpcError:
+        await asyncio.sleep(5)
+        end = "refuses" if trial.leader.cluster.processes[0].poll() is None else "exits"
+    trial.results["Keys and values of N bytes that fit with 1 GiB, MB"] = held / 1e6
+    trial.results["The server then"] = end
 
 
 async def restart(trial: Trial, n: int) -> None:

@@ -37,14 +37,39 @@ async def small_data(trial: Trial, n: int) -> None:
     trial.results["A restart then, CPU ms"] = server.cpu() * 1000
 
 
+async def compact(trial: Trial) -> None:
+    revision = max(1, await trial.client.put(b"end") - KEPT)
+    await trial.client.kv.Compact(rpc.CompactionRequest(revision=revision, physical=True))
+
+
+async def footprint(trial: Trial, n: int) -> None:
+    """Makes a million puts to N keys. etcd is compacted after each 100,000."""
+    server, names = trial.leader, keys("k" * 25, n)
+    for _ in range(10):
+        await trial.client.load(names * max(1, 100_000 // n), VALUE)
+        if server.program == ETCD:
+            await compact(trial)
+    for moment, rest in ("N keys after a million puts", REST), ("15 minutes later", 0):
+        trial.results[f"{moment}: resident MB"] = server.megabytes()
+        trial.results[f"{moment}: disk MB"] = server.disk_bytes() / 1e6
+        await asyncio.sleep(rest)
+    if server.program == ETCD:
+        pieces = trial.client.maintenance.Snapshot(rpc.SnapshotRequest())
+        size = sum([len(it.blob) async for it in pieces])
+    else:
+        size = backup_size(server)
+    trial.results["A backup, MB"] = size / 1e6
+    await server.restart()
+    trial.results["A restart after kill -9, CPU ms"] = server.cpu() * 1000
+
+
 async def restart(trial: Trial, n: int) -> None:
     server, names = trial.leader, keys("k" * 25, n)
     await trial.client.load(names, VALUE)
     random.Random(0).shuffle(names)
     await trial.client.load(names, VALUE)
     if server.program == ETCD:
-        revision = max(1, await trial.client.put(b"end") - KEPT)
-        await trial.client.kv.Compact(rpc.CompactionRequest(revision=revision, physical=True))
+        await compact(trial)
     else:
         server.command("snapshot take")
     await server.restart()

@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
 
 from testkit import Cluster
@@ -19,6 +19,15 @@ class Limited(Cluster):
 
     def line(self, n: int) -> list[str]:
         return ["prlimit", f"--data={1 << 30}", *super().line(n)]
+
+
+class LimitedEtcd(Etcd):
+    """The same for etcd, tuned for little memory and much data."""
+
+    def line(self, n: int) -> list[str]:
+        tuning = ["--snapshot-count=1000", f"--quota-backend-bytes={8 << 30}"]
+        limits = ["env", "GOMEMLIMIT=600MiB", "prlimit", f"--data={1 << 30}", "--core=0"]
+        return [*limits, *super().line(n), *tuning]
 
 
 class Server:
@@ -45,6 +54,14 @@ class Server:
 
     def megabytes(self, name: str = "VmRSS") -> float:
         return self.figure("status", name) * 1024 / 1e6
+
+    def disk_bytes(self) -> int:
+        folder = f"{'etcd' if self.program == ETCD else 'server'}-{self.n + 1}"
+        total = 0
+        for file in (self.cluster.path / folder).rglob("*"):
+            with suppress(FileNotFoundError):
+                total += file.stat().st_size
+        return total
 
     def reset_peak(self) -> None:
         Path(f"/proc/{self.pid}/clear_refs").write_text("5")
@@ -75,8 +92,9 @@ class Server:
 async def cluster(
     program: str, count: int, flags: str, own: type[Cluster]
 ) -> AsyncIterator[list[Server]]:
-    """Yields the servers, the leader first. Only Copycat gets the flags and its `own` kind."""
-    kind, flags = (Etcd, ETCD_FLAGS) if program == ETCD else (own, flags)
+    """Yields the servers, the leader first. Only Copycat gets the flags."""
+    etcd = LimitedEtcd if own is Limited else Etcd
+    kind, flags = (etcd, ETCD_FLAGS) if program == ETCD else (own, flags)
     async with AsyncExitStack() as stack:
         stack.push(members := kind(program, count, etcd=True, flags=flags))
         servers = [Server(members, n) for n in members.servers]
