@@ -3,6 +3,8 @@
 
 #[path = "../upgrade/formats.rs"]
 mod formats;
+#[path = "../upgrade/history.rs"]
+mod history;
 
 use crate::chaos::watched;
 use crate::full::SMALL;

@@ -163,3 +163,8 @@ fn data_of_level_5_opens_whole() {
 fn data_of_level_6_opens_whole() {
     directories_and_backup_open("a062f6e");
 }
+
+#[test]
+fn data_of_level_7_opens_whole() {
+    directories_and_backup_open("c180bbf");
+}
