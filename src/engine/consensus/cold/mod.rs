@@ -7,6 +7,7 @@
 //!
 //! Without [`Engine::read_elsewhere`], all these reads wait on the caller's thread.
 
+mod lagging;
 pub(super) mod repair;
 mod scrub;
 
@@ -16,6 +17,7 @@ use crate::message::SnapshotId;
 use copycat_protocol::{Index, Now, RequestId, ServerId};
 use copycat_storage::{Disk, Entry, LogReader};
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// The time for which readers keep the files that compaction has replaced: without a read, and at
@@ -32,6 +34,8 @@ pub(super) enum Order {
     Upkeep(Wanted),
     /// Read entries for a member that fetches a snapshot.
     Pieces(ServerId, SnapshotId, Entries),
+    /// Bring those of a member that lags into the cache, from an index on.
+    Lagging(ServerId, Index, Entries),
     Scrub(Entries),
 }
 
@@ -64,6 +68,7 @@ enum Done {
     Command(RequestId, bool, Option<Index>),
     Upkeep(Fetched),
     Pieces(ServerId, SnapshotId, Vec<Result<Entry, Unread>>),
+    Lagging(ServerId, RangeInclusive<Index>),
     /// The last index that was read, and the cost of all in bytes.
     Scrub(Index, u64),
 }
@@ -95,6 +100,7 @@ impl ReadJob {
             Order::Pieces(to, snapshot, entries) => {
                 Done::Pieces(to, snapshot, entries.read().map(|(_, read)| read).collect())
             }
+            Order::Lagging(to, first, entries) => Done::Lagging(to, lagging::run(first, entries)),
             Order::Scrub(entries) => {
                 let (last, bytes) = scrub::run(entries);
                 Done::Scrub(last, bytes)
@@ -119,6 +125,7 @@ pub(super) struct Cold {
     at: Duration,
     pub(super) repairs: repair::Repairs,
     scrub: scrub::Scrub,
+    warmed: lagging::Warmed,
 }
 
 impl Cold {
@@ -173,6 +180,7 @@ impl<D: Disk> Engine<D> {
             Done::Command(id, is_bulk, damaged) => self.warmed(now, id, is_bulk, damaged)?,
             Done::Upkeep(fetched) => self.cold.upkeep = Some(fetched),
             Done::Pieces(to, snapshot, entries) => self.send_pieces(now, to, snapshot, entries)?,
+            Done::Lagging(to, read) => drop(self.cold.warmed.insert(to, Some(read))),
             Done::Scrub(last, bytes) => self.cold.scrub.note_read(now.monotonic, last, bytes),
         }
         Ok(())

@@ -113,7 +113,8 @@ impl<D: Disk> Engine<D> {
                 {
                     break;
                 }
-                self.send_feed(id, true)?;
+                let Some(count) = self.entries_at_hand(id, next) else { break };
+                self.send_feed(id, count)?;
                 sent = true;
             }
             if sent && let Some(fed) = self.feeding.fed.get_mut(&id) {
@@ -134,7 +135,7 @@ impl<D: Disk> Engine<D> {
                     .get(&id)
                     .is_some_and(|fed| fed.progress.match_index < self.commit)
             {
-                self.send_feed(id, false)?;
+                self.send_feed(id, 0)?;
             }
         }
         Ok(())
@@ -179,7 +180,8 @@ impl<D: Disk> Engine<D> {
         }
     }
 
-    fn send_feed(&mut self, to: ServerId, with_entries: bool) -> Result<(), Fatal> {
+    /// Sends a feed with up to `count` entries.
+    fn send_feed(&mut self, to: ServerId, count: usize) -> Result<(), Fatal> {
         let commit = self.commit;
         let Some(fed) = self.feeding.fed.get(&to) else { return Ok(()) };
         let previous_index = (fed.progress.next - 1).min(commit).max(self.storage.resumed_at());
@@ -189,10 +191,8 @@ impl<D: Disk> Engine<D> {
         let previous_term =
             self.storage.term(previous_index).ok_or(Fatal::Missing(previous_index))?;
         let mut entries: Vec<WireEntry> = Vec::new();
-        if with_entries {
-            let room = usize::try_from(commit - previous_index)
-                .unwrap_or(usize::MAX)
-                .min(self.options.append_entries);
+        if count > 0 {
+            let room = usize::try_from(commit - previous_index).unwrap_or(usize::MAX).min(count);
             entries = self.entries_from(previous_index + 1, room)?;
         }
         if let Some(fed) = self.feeding.fed.get_mut(&to) {

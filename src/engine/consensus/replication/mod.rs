@@ -41,10 +41,11 @@ impl<D: Disk> Engine<D> {
             next_due = next_due.into_iter().chain(held_until).min();
             let mut told = false;
             for _ in 0..APPENDS_A_POLL {
-                if !votes || held_until.is_some() || !self.may_send_entries(id) {
+                if !votes || held_until.is_some() {
                     break;
                 }
-                told |= self.send_append(now, id, true)?;
+                let Some(count) = self.next_entries(id) else { break };
+                told |= self.send_append(now, id, count)?;
             }
             let commit = self.commit;
             let Some(leader) = self.leading() else { return Ok(()) };
@@ -55,7 +56,7 @@ impl<D: Disk> Engine<D> {
                 self.configure(id);
             }
             if !told && (unsent || awaited) {
-                self.send_append(now, id, false)?;
+                self.send_append(now, id, 0)?;
             }
             // The entries that the member lacks are no longer in the log. The offer must follow the
             // append, which turns the member back into a follower. The member knows only an older
@@ -112,17 +113,20 @@ impl<D: Disk> Engine<D> {
         Some(progress.match_index)
     }
 
-    fn may_send_entries(&self, id: ServerId) -> bool {
-        let RoleState::Leader(leader) = &self.role else { return false };
-        leader.progress.get(&id).is_some_and(|p| {
+    /// Returns the most entries that a member can be sent now, unless that is none.
+    fn next_entries(&mut self, id: ServerId) -> Option<usize> {
+        let RoleState::Leader(leader) = &self.role else { return None };
+        let progress = leader.progress.get(&id).filter(|p| {
             p.next <= self.storage.last_index()
                 && self.has_entries_from(p.next)
                 && p.is_free(&self.options)
-        })
+        })?;
+        self.entries_at_hand(id, progress.next)
     }
 
-    /// Sends an append. Returns whether it tells the commit index.
-    fn send_append(&mut self, now: Now, to: ServerId, with_entries: bool) -> Result<bool, Fatal> {
+    /// Sends an append with up to `count` entries. Returns whether it tells the commit index.
+    fn send_append(&mut self, now: Now, to: ServerId, count: usize) -> Result<bool, Fatal> {
+        let with_entries = count > 0;
         let (term, commit, digest, global) = (self.term(), self.commit, self.agreed, self.global);
         let votes = self.configuration().is_voter(to);
         let needs_full = with_entries && self.needs_full(now, to);
@@ -133,7 +137,6 @@ impl<D: Disk> Engine<D> {
         let previous_index = if votes { next - 1 } else { 0 };
         let previous_term =
             self.storage.term(previous_index).ok_or(Fatal::Missing(previous_index))?;
-        let count = self.options.append_entries;
         let entries = if with_entries { self.entries_from(next, count)? } else { Vec::new() };
         let RoleState::Leader(leader) = &mut self.role else { return Ok(false) };
         let Some(p) = leader.progress.get_mut(&to) else { return Ok(false) };

@@ -107,3 +107,20 @@ fn leader_that_has_handed_over_appends_no_tick_and_no_change() {
         assert_eq!((status.commit, status.last_index), (3, 3), "{before}");
     }
 }
+
+#[test]
+fn old_entries_wait_for_a_read_on_another_thread_and_heartbeats_do_not() {
+    let lab = &mut three();
+    lab.running(3).read_elsewhere();
+    lab.run("crash 1; put 3 a 1; put 3 a 2");
+    (0..30).for_each(|_| drop(lab.run("beat")));
+    let trace = lab.run("start 1; beat; beat; beat");
+    assert_has(&trace, "3 -> 1  Append");
+    assert_eq!(lab.running(1).storage().last_index(), 2, "{trace}");
+    let (now, leader) = (lab.now(), lab.running(3));
+    while let Some(job) = leader.read_job() {
+        leader.has_read(now, job.run()).expect("it goes on");
+    }
+    lab.run("poll 3; settle");
+    assert!(lab.running(1).storage().last_index() >= 4, "{}", lab.trace);
+}
