@@ -186,3 +186,23 @@ fn member_gets_no_vote_that_a_late_append_could_take_away() {
     lab.run("beat; beat; beat; beat");
     assert!(lab.running(3).configuration().is_voter(1));
 }
+
+#[test]
+fn founder_follows_a_later_member_before_it_sees_the_id_committed() {
+    let lab = &mut started("cluster 1 2 3; crash 1; crash 2");
+    lab.sleep(2000);
+    lab.run("start 1; poll 3");
+    for _ in 0..9 {
+        if lab.running(1).configuration().cluster == 0 {
+            lab.run("deliver 1 3; flush 3; deliver 3 1; flush 1");
+        }
+    }
+    let cluster = lab.running(1).configuration().cluster;
+    assert!(cluster != 0 && lab.cluster(1) == 0, "{}", lab.trace);
+    lab.sleep(20_000);
+    let message = super::append(2, (lab.running(1).storage().last_index(), 1), &[], 0);
+    let of = |cluster| Input::Message { from: 7, identity: 77, cluster, message: message.clone() };
+    assert_has(&lab.input(1, of(cluster ^ 2)), "1 refuses 7");
+    let trace = lab.input(1, of(cluster));
+    assert_eq!(lab.running(1).status().leader, Some(7), "{trace}");
+}
