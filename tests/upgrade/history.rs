@@ -72,10 +72,11 @@ fn full_history_survives_the_upgrade_and_the_way_back() {
         let (mistake, endpoint) = (write(&mut c, 151), cluster.servers[0].http.to_string());
         let finalize = || copycat(&["cluster", "level", "--finalize", "--endpoint", &endpoint]);
         wait_for("the level to be finalized", || finalize().status.success().then_some(()));
-        wait_for("the large values to leave the memory", || {
+        wait_for("the quota to leave out the large values", || {
             let used = c.ok("GET /v1/quotas", "")["memory"]["used"].as_u64();
             used.filter(|&bytes| bytes < 15 << 20).map(drop)
         });
+        // The leader may still be logging them again.
         roll(cluster, binary(), |cluster| assert_state(cluster, mistake, 151));
         let undone = c.index("POST /v1/undo", &json!({"index": mistake}).to_string());
         assert_state(cluster, undone, 150);
