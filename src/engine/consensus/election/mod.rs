@@ -81,7 +81,7 @@ impl<D: Disk> Engine<D> {
 
     /// Returns whether a leader was heard within T. A leader counts as heard by itself while it
     /// hears a quorum.
-    pub(in crate::consensus) fn hears_leader(&self, now: Now) -> bool {
+    pub(super) fn hears_leader(&self, now: Now) -> bool {
         match &self.role {
             RoleState::Leader(_) => self.quorum_heard(now),
             _ => self.heard.is_some_and(|at| now.monotonic < at + self.vote_timeout()),

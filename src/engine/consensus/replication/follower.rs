@@ -80,6 +80,7 @@ impl<D: Disk> Engine<D> {
             f.round = f.round.max(round);
         }
         self.check_committed(previous_index, previous_term, commit)?;
+        self.watch_commit(now, commit);
         if let Err((term, index)) = self.agree(previous_index, previous_term) {
             self.learn_commit(commit);
             // No append matches while this server fetches a snapshot, and it must not vote

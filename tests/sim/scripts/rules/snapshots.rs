@@ -103,19 +103,19 @@ fn log_time_continues_from_an_installed_snapshot() {
 }
 
 #[test]
-fn full_member_gives_up_its_log_only_while_it_hears_a_leader() {
-    for (silence, gives_up) in [(0, true), (2000, false)] {
-        let lab = &mut three();
-        (0..80).for_each(|_| drop(lab.run("fill 3 10; settle")));
-        lab.trace.clear();
-        write_past(lab);
-        lab.run("wait 100ms; drop 3 1; settle; free 1 10000; wait 100ms; crash 3");
-        let offer = offer(lab, 2);
-        lab.wire.clear();
-        lab.sleep(silence);
-        lab.send(2, 1, offer);
-        lab.run("deliver 1 2; deliver 2 1; deliver 1 2; deliver 2 1");
-        assert_eq!(lab.trace.contains("its log was given up"), gives_up, "{}", lab.trace);
-        assert_eq!(lab.trace.contains("was not taken"), !gives_up, "{}", lab.trace);
-    }
+fn full_member_gives_up_its_log_only_when_the_others_commit_without_it() {
+    let lab = &mut three();
+    (0..80).for_each(|_| drop(lab.run("fill 3 10; settle")));
+    lab.run("crash 1; fill 3 10; settle; fill 3 10; settle; free 1 10000; start 1; crash 2");
+    let offer = offer(lab, 3);
+    lab.wire.clear();
+    lab.trace.clear();
+    lab.send(3, 1, offer);
+    (0..10).for_each(|_| drop(lab.run("beat")));
+    assert_has(&lab.trace, "it needs 1 MiB of free space beside the old log");
+    assert!(lab.leads(3) && !lab.running(1).status().lost_log, "{}", lab.trace);
+    // No client writes.
+    lab.run("start 2");
+    (0..150).for_each(|_| drop(lab.run("beat")));
+    assert_has(&lab.trace, "its log was given up");
 }

@@ -148,6 +148,7 @@ pub(in crate::consensus) struct Installing<D: Disk> {
     cramped: Option<(u64, Duration)>,
     /// The write with which the log was last given up for a snapshot's sake, or 0.
     cleared: u64,
+    wish: Option<skipping::Wish>,
 }
 
 impl<D: Disk> Default for Installing<D> {
@@ -163,6 +164,7 @@ impl<D: Disk> Default for Installing<D> {
             offered_in: 0,
             cramped: None,
             cleared: 0,
+            wish: None,
         }
     }
 }
@@ -370,8 +372,10 @@ impl<D: Disk> Engine<D> {
             // A duplicate: the next piece is on its way, or is requested again if it does not
             // arrive.
             Err(InstallError::Offset { .. } | InstallError::Order { .. }) => {}
-            Err(InstallError::NoRoom(needed)) if self.clear_for_snapshot(now, needed) => {}
             Err(e) => {
+                if let InstallError::NoRoom(needed) = e {
+                    self.wish_to_clear(needed);
+                }
                 let until = now.monotonic + self.election_timeout() * CRAMPED;
                 let is_known = match e {
                     InstallError::NoRoom(needed) => self
@@ -392,6 +396,7 @@ impl<D: Disk> Engine<D> {
     /// Advances the transfers: requests late pieces again, copies own entries, and drops snapshots
     /// that are no longer fetched. Returns whether there is more to do at once.
     pub(in crate::consensus) fn install_on(&mut self, now: Now) -> Result<bool, Fatal> {
+        self.clear_for_snapshot(now);
         if let Some(staged) = self.installing.staged.take() {
             self.install(now, staged)?;
         }
@@ -549,6 +554,7 @@ mod explore {
                 offered_in: self.offered_in,
                 cramped: self.cramped,
                 cleared: self.cleared,
+                wish: self.wish,
             }
         }
     }
@@ -563,6 +569,7 @@ mod explore {
             {
                 write!(f, "{id:?} {from} {incoming:?} {asked:?} {got:?} {excused:?} {window:?}")?;
             }
+            write!(f, "{:?} ", self.wish)?;
             write!(f, "{} {:?} {} {:?}", self.staging, self.staged, self.stalls, self.cramped)
         }
     }

@@ -81,6 +81,7 @@ impl<D: Disk> Engine<D> {
                 }
                 None => {
                     self.offer(now, from, 0);
+                    self.show_commit(now);
                     return Ok(());
                 }
             }

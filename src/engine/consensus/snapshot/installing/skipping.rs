@@ -3,55 +3,111 @@
 //! The deletes that would free its space are behind those entries. So it asks for a snapshot
 //! instead. If that fits only without its old log, it gives the log up, and counts as a member that
 //! has lost it. A majority without it has committed the snapshot, so no write loses a needed copy.
+//!
+//! Its configuration is outdated, and does not tell whether other voters have lost their logs. So
+//! it first waits until it sees the leader commit without it, which proves that it can be spared.
 
-use crate::consensus::Engine;
+use crate::consensus::{Engine, RoleState};
+use crate::machine::CompactionMode;
 use crate::message::{Message, SnapshotId, Want};
-use copycat_protocol::Now;
+use copycat_protocol::{Index, Kind, Now, ServerId, Term};
 use copycat_storage::Disk;
+use std::time::Duration;
 
 /// The number of election timeouts for which it waits before each request.
 const WAIT: u32 = 4;
 
+/// A snapshot that would fit without the log.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Wish {
+    from: ServerId,
+    id: SnapshotId,
+    /// The free bytes that it needs, and the end of the log.
+    needed: u64,
+    last: Index,
+    /// The leader's term and highest commit index since then, and the time of its last append.
+    seen: Option<(Term, Index, Duration)>,
+    /// True if that index has just risen beyond this log.
+    is_granted: bool,
+}
+
 impl<D: Disk> Engine<D> {
     /// Asks for a snapshot if the next entry does not fit, and no compaction can change that.
     pub(in crate::consensus) fn ask_to_skip(&mut self, now: Now) {
-        let (Some((index, since)), Some(leader)) = (self.room.refused, self.leader) else { return };
         let wait = self.election_timeout() * WAIT;
-        let is_stuck = index > self.storage.last_index() && !self.is_receiving();
-        if is_stuck && leader != self.id && now.monotonic >= self.room.skip_at.max(since + wait) {
+        let is_stuck = self.room.refused.is_some_and(|(index, since)| {
+            index > self.storage.last_index() && now.monotonic >= since + wait
+        });
+        let is_waiting = self.installing.wish.is_some_and(|wish| wish.seen.is_some());
+        if let Some(leader) = self.leader.filter(|&leader| leader != self.id)
+            && (is_stuck || is_waiting)
+            && !self.is_receiving()
+            && now.monotonic >= self.room.skip_at
+        {
             self.room.skip_at = now.monotonic + wait;
             // A server answers the request for a snapshot that it lacks by offering its own.
+            let index = self.room.refused.map_or(self.storage.last_index() + 1, |it| it.0);
             let snapshot = SnapshotId { index, term: self.term(), checksum: 0 };
             self.send(leader, Message::Fetch { snapshot, want: Want::Bytes(0) });
         }
     }
 
-    /// Gives up the log if that frees the `needed` bytes for the snapshot that is being received,
-    /// and begins its transfer again. Returns whether it did.
-    pub(super) fn clear_for_snapshot(&mut self, now: Now, needed: u64) -> bool {
-        let Some((from, id)) = self.installing.receiving.as_ref().map(|r| (r.from, r.id)) else {
-            return false;
-        };
+    /// Lets an idle leader commit an entry, for which the sender of such a request may wait.
+    pub(super) fn show_commit(&mut self, now: Now) {
+        if matches!(self.role, RoleState::Leader(_)) && self.commit == self.storage.last_index() {
+            // The request is repeated.
+            let _ = self.append_own(now, Kind::Tick, CompactionMode::Release, Vec::new());
+        }
+    }
+
+    /// Notes whether giving up the log would free the `needed` bytes for the snapshot that is
+    /// being received.
+    pub(super) fn wish_to_clear(&mut self, needed: u64) {
         let segment = u64::from(self.storage.options().segment_size);
         let all = self.storage.file_bytes().saturating_add(self.free_space().unwrap_or(0));
-        let is_behind = (1..id.index).contains(&self.storage.last_index());
-        // Its configuration is outdated, so the next election may need its vote after all.
-        let is_spare = self.is_dispensable() && self.hears_leader(now);
-        if self.discard || !is_behind || all < needed + segment || !is_spare {
-            return false;
+        let receiving = self.installing.receiving.as_ref().filter(|_| all >= needed + segment);
+        let (last, seen) = (self.storage.last_index(), self.installing.wish.and_then(|it| it.seen));
+        let wish = |from, id| Wish { from, id, needed, last, seen, is_granted: false };
+        self.installing.wish = receiving.map(|it| wish(it.from, it.id));
+        if self.installing.wish.is_some() && seen.is_none() {
+            self.room.skip_at = Duration::ZERO;
+        }
+    }
+
+    /// Takes note of the commit index in an append. A full member may be told 0 instead.
+    pub(in crate::consensus) fn watch_commit(&mut self, now: Now, commit: Index) {
+        let (term, last, t) = (self.term(), self.storage.last_index(), self.election_timeout());
+        let Some(wish) = self.installing.wish.as_mut().filter(|_| commit > 0) else { return };
+        let before = wish.seen.filter(|&(of, _, at)| of == term && now.monotonic < at + t);
+        let before = before.map(|(_, index, _)| index);
+        wish.is_granted |= before.is_some_and(|before| commit > before.max(last));
+        wish.seen = Some((term, commit.max(before.unwrap_or(0)), now.monotonic));
+    }
+
+    /// Gives up the log once that wish is granted, and begins the transfer again.
+    pub(super) fn clear_for_snapshot(&mut self, now: Now) {
+        let (last, free) = (self.storage.last_index(), self.free_space().unwrap_or(0));
+        let stands =
+            |it: &Wish| it.last == last && (1..it.id.index).contains(&last) && free < it.needed;
+        self.installing.wish = self.installing.wish.filter(stands);
+        let is_granted = |wish: &mut Wish| std::mem::take(&mut wish.is_granted).then_some(*wish);
+        let Some(Wish { from, id, .. }) = self.installing.wish.as_mut().and_then(is_granted) else {
+            return;
+        };
+        if self.discard || self.is_receiving() {
+            return;
         }
         self.discard = true;
         // A storage that has failed stops the server at its next write.
         let has_failed = self.discard_state().is_err();
         if std::mem::take(&mut self.discard) || has_failed {
-            return false;
+            return;
         }
         self.unpin(now.monotonic, true);
         self.complain("its log was given up", "the disk has no space for a snapshot beside it");
-        (self.room.refused, self.installing.cramped) = (None, None);
+        (self.room.refused, self.installing.cramped, self.installing.wish) = (None, None, None);
         self.installing.cleared = self.storage.write_sequence();
         self.on_offer(now, from, id);
-        true
     }
 
     /// Returns whether the files of a log that was given up still take the snapshot's space.
