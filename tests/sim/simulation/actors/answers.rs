@@ -134,10 +134,12 @@ impl Actors {
                     if s == sequence)
                 };
                 let twins = actor.open.iter().filter(|&(id, i)| *id != request && twin(i)).count();
-                if twins == 0 && !actor.answered.contains(sequence) && *sequence > actor.contiguous
-                {
+                // Two leaders in turn may each hold one of them, and refuse the other.
+                let is_used = actor.answered.contains(sequence) || actor.twice.contains(sequence);
+                if twins == 0 && !is_used && *sequence > actor.contiguous {
                     return wrong("MISTAKEN FOR ANOTHER");
                 }
+                actor.twice.insert(*sequence);
                 actor.open.remove(&request);
                 self.count("numbers used twice");
                 Ok(Next::Done)

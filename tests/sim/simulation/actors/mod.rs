@@ -68,6 +68,8 @@ pub(crate) struct Actor {
     next: u64,
     /// The sequence numbers that were answered.
     answered: BTreeSet<u64>,
+    /// Those that it used twice, and for which one command was refused.
+    twice: BTreeSet<u64>,
     /// All numbers up to this one were answered.
     contiguous: u64,
     acknowledged: u64,
