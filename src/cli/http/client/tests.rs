@@ -64,7 +64,7 @@ fn maintenance_leaves_a_server_that_freezes_meanwhile() {
     let client = client.with_timeout(Duration::from_secs(2));
     let (sender, result) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
-        drop(sender.send(client.maintain(&Call::new("POST", "/v1/snapshots"))))
+        drop(sender.send(client.maintain(&Call::new("POST", "/v1/snapshots"))));
     });
     let answer = result.recv_timeout(Duration::from_mins(2)).expect("it does not wait for ever");
     assert_eq!(answer.expect("an answer").status, 201);
