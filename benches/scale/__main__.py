@@ -69,7 +69,9 @@ async def measure(program: str, load: Load, size: int) -> dict[str, Result]:
             trial.results["The whole load"] = f"over {load.patience} s"
         finally:
             if any(it.poll() is not None for it in servers[0].cluster.processes.values()):
-                print("A server has exited:", servers[0].cluster.log(), file=sys.stderr)
+                # etcd ends its log with the stack of each goroutine.
+                log = "etcd" if program == ETCD else servers[0].cluster.log()
+                print("A server has exited:", log, file=sys.stderr)
         return trial.results
 
 
