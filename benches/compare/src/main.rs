@@ -250,8 +250,8 @@ impl Common {
 }
 
 async fn peers(arguments: Arguments) -> io::Result<()> {
-    let machine =
-        format!("{} {}.", machine(&arguments.common.copycat), first_line("etcd", &["--version"]));
+    let etcd = first_line("etcd-3.5", &["--version"]);
+    let machine = format!("{} {etcd}.", machine(&arguments.common.copycat));
     let mut report = Report { machine, ..Report::default() };
     arguments.common.run(measure(&arguments, &mut report)).await?;
     let text = report.markdown();

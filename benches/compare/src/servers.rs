@@ -76,7 +76,7 @@ impl Kind {
             Self::Copycat | Self::Yardstick | Self::EtcdPort | Self::Bare if !program.is_file() => {
                 Some(format!("{} is not built", program.display()))
             }
-            Self::Etcd if !on_path("etcd") => Some("etcd is not installed".into()),
+            Self::Etcd if !on_path("etcd-3.5") => Some("etcd 3.5 is not installed".into()),
             Self::ZooKeeper
                 if !on_path("java") || !Path::new("/usr/share/java/zookeeper.jar").exists() =>
             {
