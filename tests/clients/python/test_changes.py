@@ -106,6 +106,17 @@ class Both(Fixture):
         await self.fails(client.add(self.key), "unauthenticated", outcome="unknown")
         self.assertEqual(seen, ["t", "tt", "tt"])
 
+    async def test_wait_goes_on_if_the_token_is_revoked_while_its_grant_is_in_doubt(self):
+        proxy, queue = self.proxy(), self.key + "/"
+        client = self.connect(proxy.url)
+        await self.client.push(queue, "job")
+        for path in ("/locks", "/transactions"):
+            proxy.inject(path, lose_reply, refuse(401, "unauthenticated"))
+        async with client.lock(self.key, ttl=3) as lock:
+            self.assertTrue(lock.token)
+        self.assertEqual((await soon(client.claim(queue, ttl=3, wait=None))).value, b"job")
+        self.assertEqual(proxy.pending, [])
+
 
 class Sync(Both, unittest.IsolatedAsyncioTestCase):
     flavour = "sync"

@@ -122,6 +122,25 @@ test("a new token is used, but not for open sessions or writes in doubt", async 
   assert.deepEqual((await client.list("done/q/")).map(textOf), ["done"]);
 });
 
+test("a wait goes on if the token is revoked while its grant is in doubt", async () => {
+  let writes = 0;
+  using proxy = await serve((request, response) => {
+    const turn = request.headers["idempotency-key"] && ++writes;
+    if (turn === 2) {
+      const problem = { code: "unauthenticated", retryable: false, outcome: "not_applied" };
+      response.writeHead(401, { "content-type": "application/problem+json" });
+      response.end(JSON.stringify(problem));
+    } else forward(server.url, [request, response], () => turn === 1 && response.destroy());
+  });
+  await using client = new Client(proxy.url);
+  await (await client.lock("doubt", { ttlMs: 3000 })).release();
+  assert.ok(writes >= 2);
+  await direct.push("doubt/", "job");
+  writes = 0;
+  assert.equal(textOf(await client.claim("doubt/", { ttlMs: 3000, waitMs: Infinity })), "job");
+  assert.ok(writes >= 3);
+});
+
 test("a new CA is trusted, and a dropped one is not", async () => {
   await using secure = await cluster("--tls");
   const other = join(dirname(secure.ca), "../other");

@@ -2,7 +2,7 @@ import { CopycatError, LockHeld, SessionLost } from "./errors.js";
 import { Keys } from "./keys.js";
 import { Lease } from "./lease.js";
 import { loaded, ownerName } from "./platform.js";
-import { isUnsupported } from "./reply.js";
+import { isCutOff, isUnsupported } from "./reply.js";
 import { awhile, endOf, now, sleep } from "./time.js";
 import type { Call, Transport } from "./transport.js";
 import { checked, type Data, percent } from "./values.js";
@@ -105,8 +105,9 @@ async function waitFor(
     await own.close();
   } catch (error) {
     const isFull = error instanceof CopycatError && error.code === "overloaded";
-    const waits = now() < end && (error instanceof LockHeld || transport.isOutage(error));
-    if (!(waits || isFull || isUnsupported(error, "ttl"))) throw error;
+    // If the lock was granted after all, it expires.
+    const mayPass = error instanceof LockHeld || transport.isOutage(error) || isCutOff(error);
+    if (!((mayPass && now() < end) || isFull || isUnsupported(error, "ttl"))) throw error;
   }
   // A wait needs its session beforehand, to keep its place and to be withdrawn.
   let lease = await Lease.open(transport, session, end);

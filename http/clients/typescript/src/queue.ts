@@ -6,6 +6,7 @@ import { type CallOptions, transactionOf } from "./keys.js";
 import { warn } from "./platform.js";
 import { readPages } from "./reads.js";
 import { DEFAULT_TTL_MS, patienceFor } from "./renewed.js";
+import { isCutOff } from "./reply.js";
 import type { Retries, RetryOptions } from "./retries.js";
 import { attemptsOf, fitted, leaseOf, leasesOf, resultOf, retriesOf } from "./retries.js";
 import { NO_SPACE_PAUSE_MS, take } from "./take.js";
@@ -57,7 +58,8 @@ export async function claim(
       const held = await leasing.catch(async (error) => {
         const isFull = error instanceof CopycatError && error.status === 507;
         // If the lease was created after all, it expires.
-        if (!(isFull || transport.isOutage(error)) || now() >= wait.end) throw error;
+        const mayPass = isFull || transport.isOutage(error) || isCutOff(error);
+        if (!mayPass || now() >= wait.end) throw error;
         await sleep(Math.min(NO_SPACE_PAUSE_MS, wait.end - now()), [signal, transport.closing]);
         return null;
       });

@@ -36,6 +36,11 @@ export function isUnsupported(error: unknown, parameter: string): boolean {
   return isUnknown || error.code === "level_too_low";
 }
 
+/** Returns whether a write stays in doubt because the token that could repeat it has ended. */
+export function isCutOff(error: unknown): boolean {
+  return error instanceof CopycatError && error.status === 401 && error.outcome === "unknown";
+}
+
 /** Parses JSON. Sums become strings, because a number cannot hold 64 bits. */
 function parse(json: string) {
   try {

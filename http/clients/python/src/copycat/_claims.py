@@ -5,7 +5,7 @@ import random
 from typing import Any, Generic, TypeVar
 
 from . import txn
-from ._errors import ClaimLost, CopycatError, Unavailable
+from ._errors import ClaimLost, CopycatError, Unavailable, is_cut_off
 from ._jobs import BaseJob, drop_lease
 from ._keys import PAGE, Keys
 from ._plan import Expiry, Plan, Sleep, Undo, now
@@ -66,7 +66,9 @@ class Search(Generic[J]):
                     yield Undo(None)
                     spread = min(spread * 8, PAGE)
             except CopycatError as error:
-                yield from self._transport.endure(error, self._end, if_full=True)
+                # If the lease was created after all, it expires.
+                if not (is_cut_off(error) and now() < self._end):
+                    yield from self._transport.endure(error, self._end, if_full=True)
 
     def _free_jobs(self, limit: int) -> Plan[tuple[list[bytes], int]]:
         """Returns the oldest jobs without leases, and the index to wait from (0: it has waited)."""

@@ -54,6 +54,11 @@ def is_unsupported(error: CopycatError, parameter: str) -> bool:
     return is_unknown or error.code == "level_too_low"
 
 
+def is_cut_off(error: CopycatError) -> bool:
+    """Returns whether a write stays in doubt because the token that could repeat it has ended."""
+    return error.status == 401 and error.outcome == "unknown"
+
+
 BY_CODE: dict[str, type[CopycatError]] = {
     "version_mismatch": ConditionFailed,
     "lock_held": LockHeld,

@@ -3,7 +3,15 @@
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
-from ._errors import CopycatError, LockHeld, LockLost, SessionLost, Unavailable, is_unsupported
+from ._errors import (
+    CopycatError,
+    LockHeld,
+    LockLost,
+    SessionLost,
+    Unavailable,
+    is_cut_off,
+    is_unsupported,
+)
 from ._keys import Keys, end_of, if_version
 from ._nesting import lock_session_name, note_held
 from ._plan import Expiry, Plan, Sleep, Undo, now, operation
@@ -151,7 +159,8 @@ class BaseLock(Lease[E], Keys):
                 note_held(endpoints, self._session, self.lost)
                 return
         except CopycatError as error:
-            waits = isinstance(error, LockHeld) and now() < end
+            # If the lock was granted after all, it expires.
+            waits = (isinstance(error, LockHeld) or is_cut_off(error)) and now() < end
             if not (waits or error.code == "overloaded" or is_unsupported(error, "ttl")):
                 yield from self._transport.endure(error, end)
         # A wait needs its session beforehand, to keep its place and to be withdrawn.
