@@ -102,9 +102,10 @@ fn log_time_continues_from_an_installed_snapshot() {
     assert!(first.time >= storage.snapshot().expect("a snapshot").time);
 }
 
-#[test]
-fn full_member_gives_up_its_log_only_when_the_others_commit_without_it() {
-    let lab = &mut three();
+/// Server 1 has no room for a snapshot beside its log, and server 2 is down.
+fn cramped() -> Lab {
+    let mut cramped = three();
+    let lab = &mut cramped;
     (0..80).for_each(|_| drop(lab.run("fill 3 10; settle")));
     lab.run("crash 1; fill 3 10; settle; fill 3 10; settle; free 1 10000; start 1; crash 2");
     let offer = offer(lab, 3);
@@ -114,8 +115,28 @@ fn full_member_gives_up_its_log_only_when_the_others_commit_without_it() {
     (0..10).for_each(|_| drop(lab.run("beat")));
     assert_has(&lab.trace, "it needs 1 MiB of free space beside the old log");
     assert!(lab.leads(3) && !lab.running(1).status().lost_log, "{}", lab.trace);
+    cramped
+}
+
+#[test]
+fn full_member_gives_up_its_log_only_when_the_others_commit_without_it() {
+    let lab = &mut cramped();
     // No client writes.
     lab.run("start 2");
     (0..150).for_each(|_| drop(lab.run("beat")));
     assert_has(&lab.trace, "its log was given up");
+}
+
+#[test]
+fn member_keeps_its_log_if_its_disk_has_just_got_room() {
+    let (full, freed) = (&mut cramped(), &mut cramped());
+    full.run("start 2");
+    let beats = (0..150).position(|_| full.run("beat").contains("its log was given up"));
+    freed.run("start 2");
+    (0..beats.expect("it is given up")).for_each(|_| drop(freed.run("beat")));
+    // The room comes after the member's regular look at its disk, and before the heartbeat.
+    freed.run("wait 100ms; free 1 100000000; settle");
+    (0..50).for_each(|_| drop(freed.run("beat")));
+    assert_lacks(&freed.trace, "its log was given up");
+    assert_eq!(freed.running(1).commit_index(), freed.running(3).commit_index());
 }

@@ -91,10 +91,10 @@ impl<D: Disk> Engine<D> {
             |it: &Wish| it.last == last && (1..it.id.index).contains(&last) && free < it.needed;
         self.installing.wish = self.installing.wish.filter(stands);
         let is_granted = |wish: &mut Wish| std::mem::take(&mut wish.is_granted).then_some(*wish);
-        let Some(Wish { from, id, .. }) = self.installing.wish.as_mut().and_then(is_granted) else {
-            return;
-        };
-        if self.discard || self.is_receiving() {
+        let Some(wish) = self.installing.wish.as_mut().and_then(is_granted) else { return };
+        // The last look at the disk may be a heartbeat old, and this step is final.
+        let has_room = self.storage.available().is_ok_and(|free| free >= wish.needed);
+        if has_room || self.discard || self.is_receiving() {
             return;
         }
         self.discard = true;
@@ -107,7 +107,7 @@ impl<D: Disk> Engine<D> {
         self.complain("its log was given up", "the disk has no space for a snapshot beside it");
         (self.room.refused, self.installing.cramped, self.installing.wish) = (None, None, None);
         self.installing.cleared = self.storage.write_sequence();
-        self.on_offer(now, from, id);
+        self.on_offer(now, wish.from, wish.id);
     }
 
     /// Returns whether the files of a log that was given up still take the snapshot's space.
