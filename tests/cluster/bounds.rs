@@ -202,6 +202,10 @@ fn five_thousand_keyed_puts_a_second_go_on_beyond_the_window() {
             // It fills its share at once, and then replaces each key as that expires.
             let due = n.checked_sub(SHARE).map_or(Duration::ZERO, |old| replies[old] + WINDOW);
             thread::sleep(due.saturating_sub(begin.elapsed()));
+            if n == SHARE {
+                // The server closes a connection that was idle for two minutes.
+                c = http::Client::new(c.server(), PATIENCE);
+            }
             let key = format!("{client:04}-{n:031}");
             let answer = c.request("PUT", "/v1/kv/k", &[("Idempotency-Key", &key)], b"x").unwrap();
             assert!(answer.status < 300, "put {n}: {}", answer.text());
