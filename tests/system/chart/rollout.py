@@ -88,6 +88,9 @@ start(
 )
 kube.helm(f"install kv {CHART} --set image=old,tls.secretName=tls,auth.secretName=token")
 run(0, 1, 2)
+# A pod is ready a moment before it votes. minReadySeconds covers that, but `report` skips it.
+printed = Path("kv-0-exec.log")
+wait("three voters", lambda: copycat(0, "status") and "can lose 1" in printed.read_text())
 
 pods[0].stop()
 report(0, False)
