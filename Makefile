@@ -101,7 +101,7 @@ verify: style ## style, and docs, dependencies, imports in circles, the patch of
 		.ci/skip "verify: cargo-deny is not installed (make tools)"
 	fi
 
-compat: build ## the library, routes, fields, flags and client packages against those of the releases
+compat: build ## routes, fields, flags and client packages against those of the last release
 	@tests/compat/check $(PROGRAM)
 
 build: ## the program that the tests run, lightly optimised
@@ -166,10 +166,9 @@ workloads: build ## applications (also across zones), Kubernetes and service dis
 	done
 	exit $$status
 
-upgrade: build ## rolling upgrades from the commits in tests/upgrade, and back, under load
+upgrade: build ## rolling upgrades from the commit in tests/upgrade/previous, and back, under load
 	@COPYCAT_PREVIOUS=$$(tests/upgrade/build "$$(<tests/upgrade/previous)")
-	COPYCAT_LATEST=$$(tests/upgrade/build "$$(<tests/upgrade/latest)")
-	export COPYCAT_PREVIOUS COPYCAT_LATEST
+	export COPYCAT_PREVIOUS
 	$(CLUSTER) --ignored upgrade::
 
 SIMULATE = $(CARGO) test --profile dist -p copycat-sim --features planted-bugs -- --nocapture

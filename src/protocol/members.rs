@@ -14,8 +14,6 @@ pub const MEMBERS: usize = 64;
 /// entries, commands, and their parts. Nothing of a level is logged before all members support it.
 /// The first release that adds something raises this number, and the version of the peer protocol
 /// with it. `internal/feature.rs` lists what each level adds.
-///
-/// `tests/upgrade/previous` names a commit of the level before.
 pub const LEVEL: u32 = 7;
 
 /// The feature level that the store's upkeep needs.

@@ -26,8 +26,10 @@ use std::thread;
 const ARCHIVE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/upgrade/0.1.0.tar.gz");
 /// A command that version 0.1.0 does not know.
 const NEW: &str = "/v1/kv/counter?add=1";
-/// The feature level of the commit in `tests/upgrade/latest`.
-const LATEST_LEVEL: u32 = 6;
+/// The feature level of the commit in `tests/upgrade/previous`.
+const PREVIOUS_LEVEL: u32 = 7;
+/// Without a new level, there is nothing to lower or finalize, and the way back stays open.
+const ADDS_LEVEL: bool = LEVEL != PREVIOUS_LEVEL;
 
 fn unpack(id: u64, data: &Path, _: &str) {
     let mut tar = Command::new("tar");
@@ -136,26 +138,49 @@ fn set_level(cluster: &Cluster, level: u32) -> u16 {
     caller.until_sure("PUT", "/v1/cluster/level", &[], body.as_bytes()).status
 }
 
-fn up_down_and_up(cluster: &mut Cluster, previous: &str) {
-    wait_for_level(cluster, LEVEL - 1);
-    roll(cluster, binary());
-    wait_for_level(cluster, LEVEL);
-    // Neither the load nor the upkeep of these batches uses the new level.
-    thin_out(&cluster.addresses(), 10);
-    assert_eq!(set_level(cluster, LEVEL - 1), 200);
-    wait_for_level(cluster, LEVEL - 1);
-    roll(cluster, previous);
-    roll(cluster, binary());
+fn previous_release() -> String {
+    std::env::var("COPYCAT_PREVIOUS").expect("the path of the previous release")
+}
+
+/// Prepares an upgraded cluster for the way back.
+fn lower_level(cluster: &Cluster) {
+    if ADDS_LEVEL {
+        assert_eq!(set_level(cluster, PREVIOUS_LEVEL), 200);
+    }
+    wait_for_level(cluster, PREVIOUS_LEVEL);
+}
+
+fn raise_level(cluster: &Cluster) {
     wait_for("the level to be raised", || (set_level(cluster, LEVEL) == 200).then_some(()));
     wait_for_level(cluster, LEVEL);
+}
+
+fn finalize(cluster: &Cluster) {
     let endpoint = cluster.servers[0].http.to_string();
     let finalize = || copycat(&["cluster", "level", "--finalize", "--endpoint", &endpoint]);
     wait_for("the level to be finalized", || finalize().status.success().then_some(()));
-    wait_for("the level to be used", || {
-        let feed = peek(cluster.servers[0].http, "/v1/cluster/events?after=0")?;
-        feed.to_string().contains(&format!("level {LEVEL} are in use")).then_some(())
-    });
-    assert_eq!(set_level(cluster, LEVEL - 1), 409, "there is no way back now");
+    if ADDS_LEVEL {
+        wait_for("the level to be used", || {
+            let feed = peek(cluster.servers[0].http, "/v1/cluster/events?after=0")?;
+            feed.to_string().contains(&format!("level {LEVEL} are in use")).then_some(())
+        });
+    }
+    assert_eq!(set_level(cluster, LEVEL - 1), 409, "a finalized level cannot be lowered");
+}
+
+fn up_down_and_up(cluster: &mut Cluster, previous: &str) {
+    wait_for_level(cluster, PREVIOUS_LEVEL);
+    // Each release reads the commands by which the other has freed these batches.
+    thin_out(&cluster.addresses(), 10);
+    roll(cluster, binary());
+    wait_for_level(cluster, LEVEL);
+    // Neither the load nor this upkeep uses a new level.
+    thin_out(&cluster.addresses(), 10);
+    lower_level(cluster);
+    roll(cluster, previous);
+    roll(cluster, binary());
+    raise_level(cluster);
+    finalize(cluster);
 }
 
 /// Makes changes to a cluster while clients use it, and checks what the clients saw.
@@ -183,62 +208,46 @@ fn under_load(cluster: &mut Cluster, change: impl FnOnce(&mut Cluster)) {
 }
 
 #[test]
-#[ignore = "it needs a build of the latest release: make upgrade"]
-fn latest_release_is_upgraded_and_returned_to_under_load() {
-    let _turn = alone();
-    let latest = std::env::var("COPYCAT_LATEST").expect("the path of the latest release");
-    let level = LATEST_LEVEL.to_string();
-    let flags = [&SMALL[..], &["--hold-level", &level]].concat();
-    let mut cluster = Cluster::start_as(&latest, 3, &flags, |_, _, _| {});
-    wait_for_level(&cluster, LATEST_LEVEL);
-    under_load(&mut cluster, |cluster| {
-        for program in [binary(), &latest] {
-            // The leader frees these batches by commands of level 4, which the other release reads.
-            thin_out(&cluster.addresses(), 10);
-            roll(cluster, program);
-        }
-    });
-    assert_eq!(set_level(&cluster, LATEST_LEVEL - 1), 409, "the release's level was used");
-}
-
-#[test]
 #[ignore = "it needs a build of the previous release: make upgrade"]
 fn cluster_is_upgraded_and_downgraded_under_load() {
     let _turn = alone();
-    let previous = std::env::var("COPYCAT_PREVIOUS").expect("the path of the previous release");
+    let previous = previous_release();
     let mut cluster = Cluster::start_as(&previous, 3, &SMALL, |_, _, _| {});
     under_load(&mut cluster, |cluster| up_down_and_up(cluster, &previous));
 
-    // The previous release must not misread what it does not know.
     cluster.wait_until_caught_up();
     let server = &mut cluster.servers[0];
     assert!(server.stop().success());
     server.program = previous;
     server.start();
-    wait_for("the previous release to end", || server.has_ended().then_some(()));
-    assert!(server.process().output().contains("a later release has written it"));
-    server.kill();
-    server.program = binary().to_string();
-    server.start();
+    if ADDS_LEVEL {
+        // The previous release must not misread what it does not know.
+        wait_for("the previous release to end", || server.has_ended().then_some(()));
+        assert!(server.process().output().contains("a later release has written it"));
+        server.kill();
+        server.program = binary().to_string();
+        server.start();
+    }
     cluster.wait_until_ready();
 }
 
 #[test]
 #[ignore = "it needs a build of the previous release: make upgrade"]
-fn member_that_missed_the_lowering_follows_the_previous_release() {
+fn member_that_missed_the_rollback_follows_the_previous_release() {
     let _turn = beside();
-    let previous = std::env::var("COPYCAT_PREVIOUS").expect("the path of the previous release");
+    let previous = previous_release();
     let mut cluster =
-        Cluster::start_with(&["--hold-level", &(LEVEL - 1).to_string()], |_, _, _| {});
-    wait_for("the level to be raised", || (set_level(&cluster, LEVEL) == 200).then_some(()));
-    wait_for_level(&cluster, LEVEL);
+        Cluster::start_with(&["--hold-level", &PREVIOUS_LEVEL.to_string()], |_, _, _| {});
+    raise_level(&cluster);
     assert!(cluster.servers[2].stop().success());
-    assert_eq!(set_level(&cluster, LEVEL - 1), 200);
+    if ADDS_LEVEL {
+        assert_eq!(set_level(&cluster, PREVIOUS_LEVEL), 200);
+    }
     for server in &mut cluster.servers[..2] {
         assert!(server.stop().success());
         server.program.clone_from(&previous);
     }
     cluster.servers.iter_mut().for_each(Server::start);
     cluster.wait_until_ready();
-    wait_for_level(&cluster, LEVEL - 1);
+    wait_for_level(&cluster, PREVIOUS_LEVEL);
 }

@@ -48,10 +48,6 @@ def breaks(old: set[Fact], new: set[Fact]) -> Facts:
         if not fact.startswith("requires "):
             yield subject, f"lost: {fact}"
     for subject, fact in new - old:
-        # A pattern binds only strings, so it restricts nobody where those are new.
-        had_only_numbers = (subject, "integer") in old and (subject, "string") not in old
-        if fact == "requires pattern" and had_only_numbers:
-            continue
         is_duty = fact.startswith("requires ")
         if is_duty and subject in released and not is_relaxed(subject, fact, old):
             yield subject, f"new: {fact}"

@@ -8,5 +8,6 @@
 mod client;
 mod embedded;
 mod examples;
+mod futures;
 
 use copycat_testkit::turn::{Turn, turn};

@@ -1,7 +1,10 @@
-//! An upgrade with a full history and the default budget, and the way back before finalizing.
+//! An upgrade with a full history, and the way back before finalizing.
 
-use super::{LEVEL, set_level, under_load, wait_for_level};
-use crate::harness::{Cluster, alone, binary, copycat, wait_for};
+use super::{
+    LEVEL, PREVIOUS_LEVEL, finalize, lower_level, previous_release, raise_level, under_load,
+    wait_for_level,
+};
+use crate::harness::{Cluster, alone, binary, copycat};
 use crate::insistent::Insistent;
 use serde_json::{Value, json};
 
@@ -46,10 +49,13 @@ fn roll(cluster: &mut Cluster, program: &str, check: impl Fn(&Cluster)) {
 #[ignore = "it needs a build of the previous release: make upgrade"]
 fn full_history_survives_the_upgrade_and_the_way_back() {
     let _turn = alone();
-    let previous = std::env::var("COPYCAT_PREVIOUS").expect("the path of the previous release");
+    let previous = previous_release();
     let flags = ["--available-memory", "1GiB"];
     let mut cluster = Cluster::start_as(&previous, 3, &flags, |_, _, _| {});
-    wait_for_level(&cluster, LEVEL - 1);
+    wait_for_level(&cluster, PREVIOUS_LEVEL);
+    let endpoint = cluster.servers[0].http.to_string();
+    let set = copycat(&["cluster", "settings", "--history-bytes=128MiB", "--endpoint", &endpoint]);
+    assert!(set.status.success(), "{}", set.err);
     let mut c = Insistent::new(&cluster.addresses(), 0);
     let constant = "c".repeat(1 << 20);
     (0..30).for_each(|key| _ = c.ok(&format!("PUT /v1/kv/constant/{key}"), &constant));
@@ -63,20 +69,12 @@ fn full_history_survives_the_upgrade_and_the_way_back() {
         roll(cluster, binary(), check);
         wait_for_level(cluster, LEVEL);
         assert_state(cluster, write(&mut c, 150), 150);
-        assert_eq!(set_level(cluster, LEVEL - 1), 200);
-        wait_for_level(cluster, LEVEL - 1);
+        lower_level(cluster);
         roll(cluster, &previous, check);
         roll(cluster, binary(), check);
-        wait_for("the level to be raised", || (set_level(cluster, LEVEL) == 200).then_some(()));
-        wait_for_level(cluster, LEVEL);
-        let (mistake, endpoint) = (write(&mut c, 151), cluster.servers[0].http.to_string());
-        let finalize = || copycat(&["cluster", "level", "--finalize", "--endpoint", &endpoint]);
-        wait_for("the level to be finalized", || finalize().status.success().then_some(()));
-        wait_for("the quota to leave out the large values", || {
-            let used = c.ok("GET /v1/quotas", "")["memory"]["used"].as_u64();
-            used.filter(|&bytes| bytes < 15 << 20).map(drop)
-        });
-        // The leader may still be logging them again.
+        raise_level(cluster);
+        let mistake = write(&mut c, 151);
+        finalize(cluster);
         roll(cluster, binary(), |cluster| assert_state(cluster, mistake, 151));
         let undone = c.index("POST /v1/undo", &json!({"index": mistake}).to_string());
         assert_state(cluster, undone, 150);

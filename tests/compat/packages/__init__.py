@@ -74,10 +74,10 @@ class Package:
         return {(subject, fact.replace(" | ", "|")) for subject, fact in lines}
 
 
-def build(source: Path, work: Path) -> list[Package]:
-    """Returns the packages of a workspace. Any that is missing has been reported as a skip."""
+def build(work: Path) -> list[Package]:
+    """Returns this tree's packages. Any that is missing has been reported as a skip."""
     built = work / "current"
-    subprocess.check_call([str(source / ".ci/packages"), str(built)], stdout=subprocess.DEVNULL)
+    subprocess.check_call([str(ROOT / ".ci/packages"), str(built)], stdout=subprocess.DEVNULL)
     return [
         Package(language, built, work)
         for language in (PYTHON, TYPESCRIPT)

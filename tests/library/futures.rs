@@ -1,4 +1,4 @@
-//! The futures of released functions stay `Send`, so that programs can spawn them. Their signatures
+//! The futures of public functions are `Send`, so that programs can spawn them. Their signatures
 //! do not show this, so the compiler checks it here. Nothing in this file runs.
 #![expect(dead_code)]
 
@@ -26,11 +26,6 @@ fn servers(server: &Server<Store>, cluster: &Cluster, member: &ClusterMember) {
     send(member.demote());
     send(member.remove());
     send(member.lead());
-}
-
-#[expect(deprecated)]
-fn deprecated(member: &ClusterMember) {
-    send(member.turn_into(any()));
 }
 
 fn clients(client: &Client<Store>) {

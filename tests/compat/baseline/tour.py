@@ -1,4 +1,4 @@
-"""A program for version 0.3.0 that calls every public method of both clients: tour.py URL"""
+"""A program for version 0.5.0 that calls every public method of both clients: tour.py URL"""
 
 import asyncio
 import inspect
@@ -129,6 +129,14 @@ class Tour:
         async with entered(await done(client.claim("work/", ttl=LONG, wait=LONG))) as job:
             await done(job.finish())
         same(await done(client.get(job.key)), None)
+
+        key = await done(client.push("work/", "poison"))
+        rules = {"ttl": LONG, "retry_delay": 0, "max_attempts": 2, "dead": "gone/"}
+        for attempt in (1, 2):
+            async with entered(await done(client.claim("work/", **rules))) as job:
+                same(job.attempt, attempt)
+        same(await done(client.claim("work/", **rules)), None)
+        same((await done(client.pop(b"gone/"))).key, b"gone/" + key)
 
     async def run(self, url):
         async with self.entered(self.kind(url, timeout=LONG, attempt_timeout=LONG)) as client:

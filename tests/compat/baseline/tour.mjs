@@ -1,4 +1,4 @@
-// A program for version 0.3.0 that calls every public method: tour.mjs URL
+// A program for version 0.5.0 that calls every public method: tour.mjs URL
 
 import { ok, rejects, deepEqual as same } from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -98,9 +98,34 @@ async function renewal(client) {
   throw new Error("keep-alives do not renew a lock");
 }
 
+async function jobs(client) {
+  await client.put("text", "a");
+  await client.update("text", (entry) => `${text(entry.value)}b`);
+  same(text((await client.get("text", { consistency: "sequential" })).value), "ab");
+  await client.delete("text");
+  await client.push("work/", "job");
+  const first = await client.claim("work/", { ttlMs, waitMs: ttlMs });
+  same([text(first.value), first.lost.aborted], ["job", false]);
+  await first.release();
+  const second = await client.claim("work/", { ttlMs, waitMs: ttlMs });
+  await second.finish();
+  await second[Symbol.asyncDispose]();
+  same(await client.get(second.key), null);
+
+  const key = await client.push("work/", "poison");
+  const rules = { ttlMs, retryDelayMs: 0, maxAttempts: 2, dead: "gone/" };
+  for (const attempt of [1, 2]) {
+    const job = await client.claim("work/", rules);
+    same(job.attempt, attempt);
+    await job.release();
+  }
+  same(await client.claim("work/", rules), undefined);
+  same(text((await client.pop("gone/")).key), `gone/${text(key)}`);
+}
+
 const options = { timeoutMs: ttlMs, attemptTimeoutMs: ttlMs };
 const [client, other] = [0, 1].map(() => new copycat.Client(process.argv[2], options));
-for (const part of [keys, changes, leases, renewal]) await part(client);
+for (const part of [keys, changes, leases, jobs, renewal]) await part(client);
 await client.close();
 same(await other.leader("pool"), null);
 await other[Symbol.asyncDispose]();
