@@ -4,16 +4,18 @@
 # README.md explains COPYCAT, COPYCAT_TOKEN, COPYCAT_CA and TTL.
 usage() { echo "usage: $0 ELECTION NAME" >&2 && exit 2; }
 [ $# -eq 2 ] || usage
-case $1 in *[!A-Za-z0-9._:@%~=-]*) usage ;; esac
+case $1 in '' | *[!A-Za-z0-9._:@%~=-]*) usage ;; esac
 : "${COPYCAT:=$(echo "${COPYCAT_ENDPOINT:-http://127.0.0.1:8700}" | tr , ' ')}" "${TTL:=15}"
 lock=$1 name=$2 session='' leads='' tries=30 tenth=$((TTL / 10)).$((TTL % 10)) reply=$(mktemp) || exit
 
 # ask SECONDS METHOD PATH [CURL-OPTION...]: sets $status, or fails and turns to the next server.
 ask() {
     server=${COPYCAT%% *} limit=$1 method=$2 path=$3 && shift 3
+    secure=$COPYCAT_CA$COPYCAT_TOKEN # Without a scheme, a token leaves this machine only over TLS.
+    case $server in localhost:* | 127.0.0.1:* | '[::1]':*) secure=$COPYCAT_CA ;; esac
     echo "${COPYCAT_TOKEN:+oauth2-bearer = $COPYCAT_TOKEN}" |
         curl -sS -K - ${COPYCAT_CA:+--cacert "$COPYCAT_CA"} -m "$limit" -w '\n%{http_code}' \
-            -X "$method" "$@" "$server/v1/$path" >"$reply" &
+            --proto-default "http${secure:+s}" -X "$method" "$@" "$server/v1/$path" >"$reply" &
     wait $! && status=$(tail -n 1 "$reply") && [ "$status" -lt 429 ] && return
     COPYCAT="${COPYCAT#* } $server" && return 1
 }

@@ -2,7 +2,7 @@
 # Keeps ADDRESS at the key services/SERVICE/INSTANCE for as long as this script runs.
 # README.md explains COPYCAT, COPYCAT_TOKEN, COPYCAT_CA and TTL.
 usage() { echo "usage: $0 SERVICE INSTANCE ADDRESS" >&2 && exit 2; }
-[ $# -eq 3 ] || usage
+[ $# -eq 3 ] && [ "$1" ] && [ "$2" ] && [ "$3" ] || usage
 case $1$2 in *[!A-Za-z0-9/._:@%~=-]*) usage ;; esac
 : "${COPYCAT:=$(echo "${COPYCAT_ENDPOINT:-http://127.0.0.1:8700}" | tr , ' ')}" "${TTL:=15}"
 key=services/$1/$2 session='' tries=30 fifth=$((TTL / 5)).$((TTL % 5 * 2)) reply=$(mktemp) || exit
@@ -10,9 +10,11 @@ key=services/$1/$2 session='' tries=30 fifth=$((TTL / 5)).$((TTL % 5 * 2)) reply
 # ask SECONDS METHOD PATH [CURL-OPTION...]: sets $status, or fails and turns to the next server.
 ask() {
     server=${COPYCAT%% *} limit=$1 method=$2 path=$3 && shift 3
+    secure=$COPYCAT_CA$COPYCAT_TOKEN # Without a scheme, a token leaves this machine only over TLS.
+    case $server in localhost:* | 127.0.0.1:* | '[::1]':*) secure=$COPYCAT_CA ;; esac
     echo "${COPYCAT_TOKEN:+oauth2-bearer = $COPYCAT_TOKEN}" |
         curl -sS -K - ${COPYCAT_CA:+--cacert "$COPYCAT_CA"} -m "$limit" -w '\n%{http_code}' \
-            -X "$method" "$@" "$server/v1/$path" >"$reply" &
+            --proto-default "http${secure:+s}" -X "$method" "$@" "$server/v1/$path" >"$reply" &
     wait $! && status=$(tail -n 1 "$reply") && [ "$status" -lt 429 ] && return
     COPYCAT="${COPYCAT#* } $server" && return 1
 }

@@ -4,6 +4,8 @@
 """
 
 import os
+import re
+import shutil
 import signal
 import socket
 import subprocess
@@ -11,13 +13,15 @@ import sys
 import time
 import unittest
 from contextlib import suppress
+from datetime import datetime
 from pathlib import Path
 
 from testkit import ENVIRONMENT, HOST, PATIENCE, Cluster, eventually, free_port
 from testkit.proxy import Proxy, hang, lose_reply, refuse, relay
 
 PROGRAM = sys.argv.pop(1)
-EXAMPLES = Path(__file__).resolve().parents[2] / "examples/curl"
+ROOT = Path(__file__).resolve().parents[2]
+EXAMPLES = ROOT / "examples/curl"
 # A child of the job does the work, and ignores SIGTERM.
 JOB = ["sh", "-c", "(trap '' TERM; while :; do echo $0 works; sleep 0.1; done) & wait"]
 
@@ -124,16 +128,64 @@ class Scripts(unittest.TestCase):
             self.assertLess(out.rindex(f"A{n} works"), out.index(f"B{n} works"))
             self.assertLess(out.index(f"A{n} leads no more"), out.index(f"B{n} leads"))
 
-    def test_cron_job_runs_once_although_clocks_differ(self):
+    def fake(self, name: str, line: str) -> None:
+        """Replaces a command that the scripts call."""
+        (self.cluster.path / name).write_text(f"#!/bin/sh\n{line}\n")
+        (self.cluster.path / name).chmod(0o755)
+        self.variables["PATH"] = f"{self.cluster.path}:{os.environ['PATH']}"
+
+    def test_cron_job_runs_once_in_each_period_whatever_the_clocks_do(self) -> None:
         cluster = self.use(Cluster(PROGRAM))
-        (cluster.path / "date").write_text('#!/bin/sh\necho "$NOW"\n')
-        (cluster.path / "date").chmod(0o755)
-        path = f"{cluster.path}:{os.environ['PATH']}"
-        self.variables |= {"COPYCAT": cluster.urls[0], "PATH": path}
-        for now in (3580, 3600, 3625, 7199, 7201):
-            host = self.start("once-per-period", "a", "3600", "echo", str(now), NOW=str(now))
-            self.assertEqual(host.wait(PATIENCE), 0)
-        self.assertEqual(self.out.read_text().split(), ["3580", "7199"])
+        self.variables |= {"COPYCAT": cluster.urls[0]}
+        self.fake("date", f'exec {shutil.which("date")} -d "@$NOW" "$@"')
+        london, chile = "GMT0BST,M3.5.0/1,M10.5.0", "CLT4CLST,M9.1.6/24,M4.1.6/24"
+        newfoundland, day = "NST3:30NDT,M3.2.0,M11.1.0", 86400
+        # The starts that must run the job have a star.
+        for n, (zone, period, starts) in enumerate([
+            ("UTC0", 3600, "*01-01T00:59:40Z 01-01T01:00Z 01-01T01:00:25Z *01-01T01:59:59Z"),
+            (london, 3600, "*10-31T01:00+01:00 *10-31T01:00Z *10-31T02:00Z"),
+            (london, day, "*03-28T00:00Z *03-28T23:59:57+01:00 03-29T00:00:04+01:00"),
+            (london, day, "*10-30T01:30+01:00 *10-31T01:30+01:00 10-31T01:30Z *11-01T01:30Z"),
+            (london, 7 * day, "*03-25T00:00Z *04-01T00:00+01:00 04-01T00:00:09+01:00"),
+            (chile, day, "*04-03T23:30-03:00 04-03T23:30-04:00 *04-04T23:30-04:00"),
+            (newfoundland, day, "*03-13T20:30-03:30 *03-14T20:30-02:30 *03-15T00:00-02:30"),
+            ("JST-9", day, "*01-01T23:59+09:00 *01-02T00:00+09:00 01-02T09:00+09:00"),
+        ]):
+            self.out.write_text("")
+            for start in starts.split():
+                at = datetime.fromisoformat("2027-" + start.lstrip("*").replace("Z", "+00:00"))
+                job, now = [str(n), str(period), "echo", start], str(int(at.timestamp()))
+                host = self.start("once-per-period", *job, NOW=now, TZ=zone)
+                self.assertEqual(host.wait(PATIENCE), 0)
+            self.assertEqual(self.out.read_text().split(), re.findall(r"\*\S+", starts))
+
+    def test_lock_recipe_gives_each_job_its_own_grant(self) -> None:
+        cluster, page = self.use(Cluster(PROGRAM, level=7)), (ROOT / "docs/recipes.md").read_text()
+        self.fake("date", "echo 1")
+        number, recipe = re.findall(r"^number\(\).*?$|^SENT=.*?(?=^```)", page, re.M | re.S)
+        job = f'job() {{\n{{ {recipe} }} >/dev/null; echo "$HELD" | number token; }}'
+        script = f"{number}\n{job}\njob & job & wait; job; job"
+        variables = ENVIRONMENT | self.variables | {"C": cluster.urls[0]}
+        tokens = subprocess.check_output(["sh", "-c", script], env=variables, timeout=PATIENCE)
+        self.assertEqual(len(set(tokens.split())), 4)
+
+    def test_bare_address_gets_no_token_in_clear_and_empty_names_are_refused(self) -> None:
+        self.use(Cluster(PROGRAM))
+        # This curl sends nothing, and its refusal ends each script.
+        self.fake("curl", 'echo "$*" >&2; printf "{}\\n403"')
+        for name, *arguments in [
+            ("exactly-once", "a", "1"), ("leader-election", "a", "b"), ("watch-loop", "a"),
+            ("lock-around-a-job", "a", "true"), ("once-per-period", "a", "60", "true"),
+            ("service-registration", "a", "b", "c"),
+        ]:
+            for server, token, scheme in [
+                ("db.test:1", "t", "https"), ("db.test:1", "", "http"), ("localhost:1", "t", "http")
+            ]:
+                self.out.write_text("")
+                self.start(name, *arguments, COPYCAT=server, COPYCAT_TOKEN=token).wait(PATIENCE)
+                self.assertIn(f"--proto-default {scheme} ", self.out.read_text())
+            if name != "watch-loop":
+                self.assertEqual(self.start(name, "", *arguments[1:]).wait(PATIENCE), 2)
 
 
 unittest.main()
