@@ -14,7 +14,7 @@ from copycat import txn
 from fixture import Fixture, cluster, soon
 from flavours import in_thread
 from testkit import PATIENCE, eventually
-from testkit.proxy import hang, lose_reply, refuse
+from testkit.proxy import Exchange, hang, lose_reply, refuse, relay
 
 
 class Both(Fixture):
@@ -35,6 +35,12 @@ class Both(Fixture):
         for prefix, ttl in (("", 1), ("leases/", 1), ("d", 1), ("q/", 0)):
             with self.assertRaises(ValueError):
                 await client.claim(prefix, ttl=ttl)
+
+    async def test_empty_prefix_deletes_nothing(self) -> None:
+        await self.client.put(self.key, "a")
+        await self.fails(self.client.delete_prefix(""), "bad_request")
+        await self.fails(self.client.pop(""), "bad_request")
+        self.assertEqual(cluster.values(self.key), {self.key: "a"})
 
     async def test_waiting_worker_notices_each_kind_of_free_job(self):
         async def claim_after(action):
@@ -189,6 +195,26 @@ class Asyncio(Both, unittest.IsolatedAsyncioTestCase):
                 kept = {"value": "a", "ttl_ms": 300_000, "content_type": "text/x-job"}
                 self.assertLessEqual(kept.items(), cluster.call(f"GET kv/{self.key}?meta").items())
                 self.assertEqual(cluster.values("leases/" + self.key), {})
+
+    async def test_cancelled_claim_is_no_attempt(self) -> None:
+        await self.client.push(self.key, "a")
+        for attempt in (1, 2):
+            proxy, counted = self.proxy(), threading.Event()
+
+            def stall(exchange: Exchange, counted: threading.Event = counted) -> None:
+                exchange.forward()
+                counted.set()
+                hang(exchange)
+
+            # The first transaction takes the lease, and the second counts the attempt.
+            proxy.inject("transactions", relay, stall)
+            client = self.connect(proxy.url, attempt_timeout=30)
+            task = asyncio.create_task(client.claim(self.key, ttl=300, max_attempts=2))
+            await soon(in_thread(counted.wait))
+            task.cancel()
+            await client.aclose()
+            async with await self.client.claim(self.key, ttl=300, max_attempts=2) as job:
+                self.assertEqual(job.attempt, attempt)
 
     async def test_pop_can_be_cancelled_at_each_step(self):
         for steps in range(40):

@@ -206,6 +206,28 @@ test("an aborted pop waits for space, and warns if it cannot put its item back",
   assert.match(`${await warned}`, new RegExp(key));
 });
 
+test("an aborted claim is no attempt", async () => {
+  await direct.push("uncounted/", "x");
+  const options = { ttlMs: 300_000, maxAttempts: 2 };
+  for (const attempt of [1, 2]) {
+    const stop = new AbortController();
+    let transactions = 0;
+    const client = new Client(server.url, {
+      async fetch(url, init) {
+        const response = await fetch(url, init);
+        // The first one takes the lease, and the second counts the attempt.
+        if (url.includes("transactions") && ++transactions === 2) stop.abort();
+        return response;
+      },
+    });
+    const claim = client.claim("uncounted/", { ...options, signal: stop.signal });
+    await assert.rejects(claim, { code: "aborted" });
+    await client.close();
+    await using job = await claimed("uncounted/", options);
+    assert.equal(job.attempt, attempt);
+  }
+});
+
 test("a failing job waits behind the others, and is then set aside", async () => {
   const bad = "failing/".padEnd(4094, "a");
   for (const key of [bad, "failing/b"]) await direct.put(key, "x", { contentType: "text/x-job" });

@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { after, test } from "node:test";
-import { Client, LockLost } from "copycat-client";
+import { Client, LockLost, txn } from "copycat-client";
 import { cli, cluster, forward, script, serve, textOf, until } from "./harness.js";
 
 const server = await cluster();
@@ -64,10 +63,17 @@ test("update loses no increment, keeps the key's attributes, and is fenced", asy
   await assert.rejects(direct.update("count", () => undefined as never), TypeError);
 });
 
-test("an undefined version is not silently taken as no condition", async () => {
-  const warned = once(process, "warning", { signal: AbortSignal.timeout(30_000) });
-  await direct.put("absent", "", { version: (await direct.get("absent"))?.version });
-  assert.match(`${await warned}`, /DeprecationWarning.*update\(\)/);
+test("a version that would set no condition is refused, as is an empty prefix", async () => {
+  const version = (await direct.get("absent"))?.version;
+  await assert.rejects(direct.put("absent", "", { version }), /TypeError.*update\(\)/);
+  await assert.rejects(direct.put("absent", "", 7 as never), TypeError);
+  assert.equal(await direct.get("absent"), null);
+  assert.throws(() => txn.put("absent", "", { version: 0 } as never), /versionIs/);
+  await direct.put("kept", "1");
+  await assert.rejects(direct.delete("kept", { version }), TypeError);
+  await assert.rejects(direct.deletePrefix(""), { code: "bad_request" });
+  await assert.rejects(direct.pop(""), { code: "bad_request" });
+  assert.equal(textOf(await direct.get("kept")), "1");
 });
 
 test("update outlives the session of its key", async () => {

@@ -27,8 +27,8 @@ export function count(job: Uint8Array, version: number, attempt: number): txn.Op
 
 /** Its requests name the lease's version, so they are harmless to repeat. */
 export class Claim extends Renewed {
-  /** The operations that end the claim after a failed attempt. */
-  failure?: txn.Operation[];
+  /** The operations that end the claim, where deleting the lease is not enough. */
+  ending?: txn.Operation[];
 
   constructor(
     transport: Transport,
@@ -63,7 +63,7 @@ export class Claim extends Renewed {
   }
 
   protected remove(call: Call): Promise<unknown> {
-    if (this.failure) return this.record(this.failure, call);
+    if (this.ending) return this.record(this.ending, call);
     const { params, headers } = writeOf({ key: leaseOf(this.job) }, { version: this.version });
     return this.transport.request("DELETE", "kv", { ...call, params, headers });
   }
@@ -126,7 +126,7 @@ export class Job {
       const [{ job }, ttlMs] = [this.#claim, delayAfter(this.attempt, this.#retries)];
       // The delay is a lease, which every kind of worker respects.
       const end = ttlMs ? txn.put(leaseOf(job), "", { ttlMs }) : txn.delete(leaseOf(job));
-      this.#claim.failure = [count(job, this.#version, this.attempt), end];
+      this.#claim.ending = [count(job, this.#version, this.attempt), end];
     }
     if (!this.#isFinished) await this.#claim.close();
   }

@@ -1,5 +1,4 @@
 import { ConditionFailed, CopycatError, SessionLost } from "./errors.js";
-import { deprecate } from "./platform.js";
 import { type ReadOptions, readKey, readPages, readPrefix } from "./reads.js";
 import { isUnsupported } from "./reply.js";
 import { asBefore, putBack, take, warnOfLoss } from "./take.js";
@@ -21,7 +20,7 @@ export interface CallOptions {
 export interface WriteOptions extends CallOptions {
   /**
    * The call throws `ConditionFailed` if the key has another version. A missing key has 0, so pass
-   * `item?.version ?? 0`, or use `update`. Passing `undefined` sets no condition and is deprecated.
+   * `item?.version ?? 0`, or use `update`. Passing `undefined` throws a `TypeError`.
    */
   version?: number;
 }
@@ -32,14 +31,15 @@ export interface PutOptions extends WriteOptions {
 }
 
 export function writeOf(params: Params, options: PutOptions, body?: Data): Call {
+  if (typeof options !== "object") throw new TypeError("expected options such as `{ version }`");
   const { version, contentType, signal } = options;
   const headers: Record<string, string> = {};
   if (version === 0) headers["if-none-match"] = "*";
   else if (version !== undefined) headers["if-match"] = `"${digits(version)}"`;
-  else if (typeof options !== "object" || "version" in options) {
-    deprecate(
-      "a write whose `version` is undefined has no condition. Use update() or " +
-        "`{ version: item?.version ?? 0 }`, or leave `version` out to overwrite the key.",
+  else if ("version" in options) {
+    throw new TypeError(
+      "`version` is undefined: use update() or `{ version: item?.version ?? 0 }`, " +
+        "or leave `version` out to overwrite the key",
     );
   }
   if (contentType) {

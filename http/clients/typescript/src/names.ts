@@ -1,5 +1,5 @@
 // With one dead name server, each lookup takes 5 s and then succeeds. That is longer than an
-// attempt. So a lookup outlives its callers, and while it is slow, they get the result before it.
+// attempt. So a lookup outlives its callers, who get the last result while it is slow or fails.
 
 import dns, { type LookupAddress } from "node:dns";
 import { isIP, type LookupFunction } from "node:net";
@@ -22,7 +22,7 @@ export class Names {
       void this.#resolve(host).then(({ found, error }) => {
         const first = failures % found.length;
         const one = found[first];
-        if (error || !one) done(error ?? new Error(`${host} has no address`), "");
+        if (!one) done(error ?? new Error(`${host} has no address`), "");
         else if (all) done(null, [...found.slice(first), ...found.slice(0, first)]);
         else done(null, one.address, one.family);
       });

@@ -48,16 +48,7 @@ export function beforeExit(task: () => void, isWanted: boolean): void {
   if (!lastTasks.size) process.off("beforeExit", runLastTasks);
 }
 
-const warned = new Set<string>();
-
-/** Warns once of each message. */
-export function deprecate(message: string): void {
-  if (warned.has(message)) return;
-  warned.add(message);
-  warn(message, "DeprecationWarning");
-}
-
-export function warn(message: string, type = "Warning"): void {
-  if (isNode) process.emitWarning(`copycat-client: ${message}`, type);
+export function warn(message: string): void {
+  if (isNode) process.emitWarning(`copycat-client: ${message}`);
   else console.warn(`copycat-client: ${message}`);
 }

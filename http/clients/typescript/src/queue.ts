@@ -7,7 +7,7 @@ import { warn } from "./platform.js";
 import { readPages } from "./reads.js";
 import { DEFAULT_TTL_MS, patienceFor } from "./renewed.js";
 import { isCutOff } from "./reply.js";
-import type { Retries, RetryOptions } from "./retries.js";
+import { REMEMBERED_MS, type Retries, type RetryOptions } from "./retries.js";
 import { attemptsOf, fitted, leaseOf, leasesOf, resultOf, retriesOf } from "./retries.js";
 import { NO_SPACE_PAUSE_MS, take } from "./take.js";
 import { awhile, endOf, now, onAbort, sleep } from "./time.js";
@@ -137,10 +137,15 @@ async function open({ held, counted }: Leased, retries: Retries, wait: Wait) {
     const attempt = 1 + (earlier?.[1] === `${body?.version}` ? Number(earlier[2]) : 0);
     // With a limit, an attempt counts even if it kills its worker.
     if (body && retries.maxAttempts < Infinity) {
+      // Until a worker has the job, the end of the claim takes the count back.
+      const key = attemptsOf(held.job);
+      const reset = counted ? txn.put(key, counted, { ttlMs: REMEMBERED_MS }) : txn.delete(key);
+      held.ending = [reset, txn.delete(leaseOf(held.job))];
       await held.record([count(held.job, body.version, attempt)], wait);
     }
     if (wait.signal?.aborted) throw held.transport.aborted(wait.signal);
     if (!body || held.lost.aborted) return undefined;
+    held.ending = undefined;
     job = new Job(held, body.value, body.version, attempt, retries);
     if (attempt <= retries.maxAttempts) return job;
     await bury(job, held, fitted(retries.dead, held.job), body.contentType);

@@ -41,7 +41,7 @@ export function settingsOf(given: string | readonly string[] | undefined, option
   if (!names.length) throw new TypeError("expected at least one endpoint");
   const needsTls = ca && (token || tokenFile);
   const endpoints = names
-    .map((name) => endpointOf(name.trim(), ca ? "https" : "http"))
+    .map((name) => endpointOf(name.trim(), Boolean(ca), Boolean(token || tokenFile)))
     .filter((endpoint) => !needsTls || endpoint.startsWith("https:"));
   if (!endpoints.length) {
     throw new TypeError("with a CA, the token is sent only to https:// endpoints");
@@ -49,11 +49,19 @@ export function settingsOf(given: string | readonly string[] | undefined, option
   return { endpoints, token, tokenFile, ca, tls, fetch, timeoutMs, attemptTimeoutMs };
 }
 
-function endpointOf(name: string, scheme: string): string {
+/** Adds a missing scheme, such that a token never leaves the machine in clear text. */
+function endpointOf(name: string, hasCa: boolean, hasToken: boolean): string {
+  const plain = urlOf(name, "http");
+  const isLocal = /^(localhost|127(\.\d+){3}|\[::1\])$/.test(plain.hostname);
+  const url = hasCa || (hasToken && !isLocal) ? urlOf(name, "https") : plain;
+  return url.href.replace(/\/+$/, "");
+}
+
+function urlOf(name: string, scheme: string): URL {
   if (name.includes("@")) throw new TypeError("an endpoint cannot hold credentials: use `token`");
   const whole = name.includes("://") ? name : `${scheme}://${name}`;
   if (!/^https?:\/\/[^/\s?#][^\s?#]*$/i.test(whole) || !URL.canParse(whole)) {
     throw new TypeError(`expected an endpoint like http://host:8700, not ${JSON.stringify(name)}`);
   }
-  return new URL(whole).href.replace(/\/+$/, "");
+  return new URL(whole);
 }

@@ -1,6 +1,5 @@
 // Conditions and operations for `transaction`. They hold JSON as text, which keeps all 64 bits.
 
-import { deprecate } from "./platform.js";
 import { base64, type Data, decodeItem, digits, duration } from "./values.js";
 import type { Item, WireItem } from "./values.js";
 
@@ -60,7 +59,7 @@ export function get(key: Data): Operation<Item | null> {
 
 /** Sets a key. The result is its version. */
 export function put(key: Data, value: Data, options: { ttlMs?: number } = {}): Operation<number> {
-  if ("version" in options) deprecate("txn.put() ignores `version`. Use txn.versionIs().");
+  if ("version" in options) throw new TypeError("txn.put() takes no `version`: use txn.versionIs()");
   const ttl = JSON.stringify(duration(options.ttlMs) ?? null);
   return {
     operation: `{"put":{${keyFields(key)},${valueFields(value)},"ttl":${ttl}}}`,

@@ -10,7 +10,7 @@ from ._jobs import BaseJob, drop_lease
 from ._keys import PAGE, Keys
 from ._plan import Expiry, Plan, Sleep, Undo, now
 from ._process import process_name
-from ._queues import KEPT, LEASES, RESULTS, Retries, attempts_of, lease_of
+from ._queues import KEPT, LEASES, REMEMBERED, RESULTS, Retries, attempts_of, lease_of
 from ._transport import Transport, log
 from ._undoable import undoable
 from ._values import Json, item_of, key_of, value_of
@@ -28,6 +28,10 @@ _LONGEST_WAIT = 60
 # no more, and looks at the queue after a pause instead.
 _SPARE_POLLS = 8
 _PAUSE = 0.2
+
+
+def _earlier_count(leased: Json) -> bytes:
+    return value_of(leased["results"][1]["get"]["item"] or {})
 
 
 class Search(Generic[J]):
@@ -92,8 +96,13 @@ class Search(Generic[J]):
 
     def _take(self, key: bytes) -> Plan[J | None]:
         def revert(transport: Transport, done: Json) -> Plan[None]:
-            if done["succeeded"]:
-                yield from drop_lease(transport, key, done["index"], self._ttl)
+            if not done["succeeded"]:
+                return
+            # No worker has got the job, so the count of its attempts goes back.
+            earlier, counter = _earlier_count(done), attempts_of(key)
+            reset = txn.put(counter, earlier, ttl=REMEMBERED) if earlier else txn.delete(counter)
+            then = [reset] if self._retries.most else []
+            yield from drop_lease(transport, key, done["index"], self._ttl, *then)
 
         lease = lease_of(key)
         body = {
@@ -114,7 +123,7 @@ class Search(Generic[J]):
                 yield from revert(self._transport, done)
                 return None
             job = self._job(self._keys._transports, item_of(found), done["index"], self._ttl)
-            yield from job._count(self._retries, value_of(done["results"][1]["get"]["item"] or {}))
+            yield from job._count(self._retries, _earlier_count(done))
             yield from job._start(sent)
             if not self._retries.allow(job.attempt):
                 yield from job._bury()

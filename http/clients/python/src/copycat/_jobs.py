@@ -15,13 +15,14 @@ from ._transport import Connected, Transport, log
 from ._values import Data, Item, Json, duration
 
 
-def drop_lease(transport: Transport, key: bytes, version: int, ttl: float) -> Plan[None]:
+def drop_lease(
+    transport: Transport, key: bytes, version: int, ttl: float, *then: Json
+) -> Plan[None]:
+    """Deletes a job's lease and runs further operations, unless the lease is gone."""
+    lease, timeout = lease_of(key), min(ttl, transport.settings.timeout)
+    body = {"if": txn.version_is(lease, version), "then": [*then, txn.delete(lease)]}
     try:
-        with suppress(ConditionFailed):
-            yield from transport.request(
-                "DELETE", "kv", {"key": lease_of(key)}, headers=if_version(version),
-                timeout=min(ttl, transport.settings.timeout),
-            )
+        yield from transport.request("POST", "transactions", body=body, timeout=timeout)
     except CopycatError as error:
         log.info("the claim of %r is left to expire: %s", key, error)
 

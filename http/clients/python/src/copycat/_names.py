@@ -1,7 +1,7 @@
 """Lookups of host names that outlive their callers, and connections to their addresses.
 
 With one dead name server, each lookup takes 5 s and then succeeds. That is longer than an attempt.
-So it runs on a thread of its own, and while it is slow, callers get the result of the one before.
+So it runs on a thread of its own, and while it is slow or fails, callers get the last result.
 """
 
 import asyncio
@@ -63,7 +63,7 @@ class _Name:
             if now() >= end:
                 raise httpcore.ConnectTimeout("its name is not resolved yet")
             yield min(now() - began + 0.001, 0.05)
-        if self._error:
+        if self._error and not self._found:
             raise httpcore.ConnectError(str(self._error))
 
     def addresses(self) -> list[Address]:

@@ -1,5 +1,6 @@
 """Connection settings, from arguments and the environment."""
 
+import ipaddress
 import os
 import re
 import ssl
@@ -31,7 +32,7 @@ class Settings:
             endpoints = os.environ.get("COPYCAT_ENDPOINT") or "127.0.0.1:8700"
         if isinstance(endpoints, str):
             endpoints = endpoints.replace(",", " ").split()
-        urls = [_url(endpoint, "https" if tls else "http") for endpoint in endpoints]
+        urls = [_choose_url(endpoint, bool(tls), bool(self.token())) for endpoint in endpoints]
         if not urls:
             raise ValueError("the list of endpoints is empty")
         secure = [url for url in urls if url.scheme == "https"]
@@ -49,6 +50,19 @@ def _default_tls(is_used: bool) -> Callable[[], ssl.SSLContext]:
     # Loading the system's CAs is slow.
     context = ssl.create_default_context() if is_used else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     return lambda: context
+
+
+def _choose_url(endpoint: str, has_ca: bool, has_token: bool) -> httpx.URL:
+    """Adds a missing scheme, such that a token never leaves the machine in clear text."""
+    plain = _url(endpoint, "http")
+    return _url(endpoint, "https") if has_ca or (has_token and not _is_local(plain.host)) else plain
+
+
+def _is_local(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
 
 
 def _url(endpoint: str, scheme: str) -> httpx.URL:
