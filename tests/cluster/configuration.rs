@@ -129,7 +129,8 @@ fn exports_are_imported_unchanged_and_stay_data() {
         assert!(desk.0.fails(1, &export).contains(key) && !desk.1.join("out").exists());
         desk.0.fine(&["delete", key]);
     }
-    desk.0.fails(1, &["export", &desk.path("in"), "--format", "dir", "--force"]);
+    desk.0.fails(1, &["export", &desk.path("in"), "--format", "dir"]);
+    desk.0.fails(2, &["export", &desk.path("in"), "--format", "dir", "--force"]);
 }
 
 #[test]

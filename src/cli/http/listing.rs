@@ -25,7 +25,8 @@ const FRUITLESS: u32 = 3;
 
 type Lines = BufReader<ureq::BodyReader<'static>>;
 
-fn decoded(text: &Value, encoding: &Value) -> Vec<u8> {
+/// Returns the bytes of a text that has an encoding beside it.
+pub(in crate::cli) fn decoded(text: &Value, encoding: &Value) -> Vec<u8> {
     let text = text.as_str().unwrap_or_default();
     if encoding == "base64" {
         return STANDARD.decode(text).unwrap_or_default();

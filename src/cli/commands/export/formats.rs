@@ -1,6 +1,6 @@
 //! Exports as a configuration file, or as a folder of files.
 
-use super::{Export, counted, create};
+use super::{Export, create};
 use crate::cli::Failure;
 use crate::cli::http::listing;
 use crate::cli::output::items::{name, shown};
@@ -18,6 +18,8 @@ use std::path::Path;
 
 /// The maximum length of a file's name in bytes.
 const FILE_NAME: usize = 255;
+/// The name of an empty file that marks a folder until its export is complete.
+pub(in crate::cli) const UNFINISHED: &str = ".copycat-unfinished";
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Kind {
@@ -109,7 +111,9 @@ fn write_folder(
     let new: Vec<_> = root.ancestors().take_while(|it| !it.exists()).collect();
     let (mut files, mut folders) = (BTreeSet::new(), DirBuilder::new());
     folders.recursive(true).mode(0o700);
-    folders.create(root).map_err(|e| Failure::new(format!("{}: {e}", root.display())))?;
+    let failed = |e| Failure::new(format!("{}: {e}", root.display()));
+    let marker = root.join(UNFINISHED);
+    folders.create(root).and_then(|()| create(&marker)).map_err(failed)?;
     let written = items.try_for_each(|item| {
         let item = item?;
         let Some(path) = path_of(&item, skip, &mut files)? else { return Ok(()) };
@@ -122,11 +126,12 @@ fn write_folder(
     });
     if written.is_err() {
         take_back(root, &files);
+        let _ = fs::remove_file(&marker);
         for folder in new {
             let _ = fs::remove_dir(folder);
         }
     }
-    written
+    written.and_then(|()| fs::remove_file(&marker).map_err(failed))
 }
 
 impl Export {
@@ -159,10 +164,9 @@ impl Export {
         let text = document(kind, &items.collect::<Result<Vec<_>, _>>()?, skip)?;
         if self.file == Path::new("-") {
             out::raw(text.as_bytes())?;
-            out::note(counted(keys, left_out));
-            return Ok(());
+        } else {
+            self.write_file(&text)?;
         }
-        self.write_file(&text)?;
         self.report(index, keys, left_out)
     }
 }

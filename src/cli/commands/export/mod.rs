@@ -1,38 +1,37 @@
 //! `copycat export`
 
 mod formats;
+mod lines;
 
 use super::backup_source::Source;
 use crate::cli::http::client::Client;
 use crate::cli::http::lease::PATIENCE;
-use crate::cli::http::listing::{self, Listing, Wanted, key};
+use crate::cli::http::listing::{self, Listing, Wanted};
 use crate::cli::http::moment::At;
 use crate::cli::http::range;
-use crate::cli::output::ahead::{self, Sink};
+use crate::cli::output::ahead;
 use crate::cli::output::items::shown;
 use crate::cli::output::{destination, out};
-use crate::cli::{Failure, Target};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use crate::cli::{Failure, Format, Target};
 use clap::Args;
 use copycat::store::Item;
-use indicatif::{ProgressBar, ProgressStyle};
+pub(super) use formats::UNFINISHED;
+use lines::Lines;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, BufWriter, Seek, Write};
+use std::io::{BufWriter, Seek, Write};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-/// The size in bytes up to which text is always written as text.
-const LONG: usize = 4096;
-
 #[derive(Args)]
 #[command(after_help = "Each key is one line of JSON, as `copycat import` and the `put` of POST \
                   /v1/commands take it: key, value, content_type and ttl (the original TTL, not \
-                  the remaining time). Ephemeral keys are left out, since they are deleted with \
+                  the remaining time). The last line also has the field end, by which `copycat \
+                  import --prune` knows that the export is complete. \
+                  Ephemeral keys are left out, since they are deleted with \
                   their sessions. All keys are of one state; to save locks and sessions as well, \
                   use `copycat snapshot save`.\n\nThe keys are written to FILE.part, which is \
                   renamed at the end. If the export is interrupted, --resume continues after the \
@@ -50,8 +49,9 @@ pub(in crate::cli) struct Export {
     #[arg(default_value = "-", hide_default_value = true)]
     file: PathBuf,
     /// Read a backup instead of a cluster: a file, or the newest in a directory or at
-    /// s3://BUCKET/PREFIX
+    /// s3://BUCKET/PREFIX; `-` is standard input
     #[arg(long, value_name = "FILE", conflicts_with_all = ["resume", "at"])]
+    #[arg(conflicts_with_all = ["endpoints", "ca", "tls", "token", "token_file"])]
     from_backup: Option<PathBuf>,
     /// Export only keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
@@ -79,40 +79,6 @@ struct State {
     is_chosen: bool,
 }
 
-/// Returns the line for an item of a list, or `None` for a key that belongs to a session.
-fn line(item: &Value) -> Option<String> {
-    if !item["session"].is_null() {
-        return None;
-    }
-    let mut put = Map::new();
-    for field in ["key", "key_encoding", "value", "encoding", "content_type"] {
-        // UTF-8 is the default.
-        if let Some(value) =
-            item.get(field).filter(|value| !field.ends_with("encoding") || *value != "utf-8")
-        {
-            put.insert(field.into(), value.clone());
-        }
-    }
-    // JSON takes six bytes for a control character, which may be too many for an import.
-    if let Some(text) = item["value"].as_str().filter(|text| text.len() > LONG)
-        && item["value"].to_string().len() > 2 * text.len()
-    {
-        put.insert("value".into(), STANDARD.encode(text).into());
-        put.insert("encoding".into(), "base64".into());
-    }
-    if let Some(ms) = item["ttl_ms"].as_u64() {
-        let ttl = if ms % 1000 == 0 { format!("{}s", ms / 1000) } else { format!("{ms}ms") };
-        put.insert("ttl".into(), ttl.into());
-    }
-    let mut put = Value::Object(put);
-    let mut line = put.to_string();
-    if line.len() as u64 >= crate::cli::input::JSON_BYTES {
-        put["large"] = true.into();
-        line = put.to_string();
-    }
-    Some(line + "\n")
-}
-
 /// Returns the fields of a key that an export needs, as the HTTP API lists them.
 fn listed(item: Item) -> Value {
     let mut listed = listing::item(item.key, item.value);
@@ -120,24 +86,6 @@ fn listed(item: Item) -> Value {
     listed["ttl_ms"] = (item.ttl_ms > 0).then_some(item.ttl_ms).into();
     listed["session"] = (item.session != 0).then_some(item.session).into();
     listed
-}
-
-/// Opens the file of an interrupted export, behind its last complete line. Returns that line's key.
-fn reopen(part: &Path) -> std::io::Result<(File, Option<Vec<u8>>)> {
-    let mut file = File::options().read(true).write(true).open(part)?;
-    let (mut end, mut last, mut line) = (0, None, Vec::new());
-    let mut lines = BufReader::new(&file);
-    while lines.read_until(b'\n', &mut line)? > 0 {
-        match serde_json::from_slice::<Value>(&line) {
-            Ok(item) if line.ends_with(b"\n") => last = Some(key(&item)),
-            _ => break,
-        }
-        end += line.len() as u64;
-        line.clear();
-    }
-    file.set_len(end)?;
-    file.seek(std::io::SeekFrom::End(0))?;
-    Ok((file, last))
 }
 
 /// Creates a file that only its owner can read.
@@ -169,11 +117,11 @@ impl Export {
         &self,
         client: &'a Client,
         file: &mut File,
-        last: Option<Vec<u8>>,
+        done: &mut Lines,
         noted: &Path,
     ) -> Result<Listing<'a>, Failure> {
         let at = self.at.index(client)?;
-        if let Some(last) = last {
+        if let Some(last) = done.last_key() {
             let state = fs::read(noted).ok().and_then(|it| serde_json::from_slice(&it).ok());
             if let Some(State { index, is_chosen }) = state
                 && at.is_none_or(|at| at == index)
@@ -190,6 +138,7 @@ impl Export {
             }
             out::note("starting over, since the keys so far are of another state");
         }
+        *done = Lines::default();
         let listing = self.start(client, at)?;
         let state = json!(State { index: listing.index, is_chosen: at.is_some() }).to_string();
         // No crash may leave keys of one state beside the note of another.
@@ -217,29 +166,34 @@ impl Export {
             });
         let part = part.transpose()?;
         let saved = source.keys()?;
-        let mut items = saved.try_items(self.prefix.as_bytes());
+        let (prefix, lines) = (self.prefix.as_bytes(), Lines::default());
+        let mut items = saved.try_items(prefix);
         let unread = |e| Failure::new(format!("{name}: {e}"));
         let next = || Ok(items.next().transpose().map_err(unread)?.map(listed));
         if let Some(kind) = self.format {
             return self.write_as(kind, saved.index(), next);
         }
         let Some(part) = part else {
-            let (keys, left_out) = ahead::write_within(4, |to| write(next, to))?;
-            out::note(counted(keys, left_out));
-            return Ok(());
+            let (keys, left_out) = ahead::write_within(4, |to| lines.write(prefix, next, to))?;
+            return self.report(saved.index(), keys, left_out);
         };
         let failed = |e: std::io::Error| Failure::new(format!("{}: {e}", part.display()));
         let mut to = BufWriter::new(create(&part).map_err(failed)?);
-        let written =
-            write(next, &mut |line| to.write_all(line).map_err(failed)).and_then(|counts| {
-                to.flush().and_then(|()| to.get_ref().sync_all()).map(|()| counts).map_err(failed)
-            });
+        let written = lines.write(prefix, next, &mut |line| to.write_all(line).map_err(failed));
+        let written = written.and_then(|counts| {
+            to.flush().and_then(|()| to.get_ref().sync_all()).map(|()| counts).map_err(failed)
+        });
         let (keys, left_out) = written.inspect_err(|_| drop(fs::remove_file(&part)))?;
         destination::publish(&part, &self.file, self.force).map_err(failed)?;
         self.report(saved.index(), keys, left_out)
     }
 
     pub(in crate::cli) fn run(mut self) -> Result<(), Failure> {
+        let is_folder = self.format == Some(formats::Kind::Dir);
+        if self.force && (is_folder || self.file == Path::new("-")) {
+            let text = "--force replaces a file, but neither a folder nor standard output";
+            return Err(Failure::with_code(text, 2));
+        }
         if self.format.is_some() {
             self.prefix = OsString::from_vec(range::folder(&self.prefix));
         }
@@ -256,9 +210,9 @@ impl Export {
                 return Err(Failure::with_code("--resume needs a file that it can continue", 2));
             }
             let mut listing = self.start(&client, self.at.index(&client)?)?;
-            let (keys, left_out) = ahead::write(|to| write(|| listing.next(), to))?;
-            out::note(counted(keys, left_out));
-            return Ok(());
+            let (keys, left_out) =
+                ahead::write(|to| Lines::default().write(prefix, || listing.next(), to))?;
+            return self.report(listing.index, keys, left_out);
         }
         let place = self.file.display();
         let failed = |e: std::io::Error| Failure::new(format!("{place}: {e}"));
@@ -272,13 +226,13 @@ impl Export {
         }
         // The keys so far do not tell a wider prefix, whose first keys would be left out.
         let noted = part.with_added_extension("prefix");
-        let (mut file, last) = if self.resume && part.exists() {
-            reopen(&part).map_err(failed)?
+        let (mut file, mut done) = if self.resume && part.exists() {
+            Lines::reopen(&part).map_err(failed)?
         } else {
             note(&noted, prefix).map_err(failed)?;
-            (create(&part).map_err(failed)?, None)
+            (create(&part).map_err(failed)?, Lines::default())
         };
-        if last.as_ref().is_some_and(|last| !last.starts_with(prefix))
+        if done.last_key().is_some_and(|last| !last.starts_with(prefix))
             || fs::read(&noted).is_ok_and(|noted| noted != prefix)
         {
             let text = format!(
@@ -288,9 +242,10 @@ impl Export {
             return Err(Failure::with_code(text, 2));
         }
         let state = part.with_added_extension("state");
-        let written = self.rest(&client, &mut file, last, &state).and_then(|mut listing| {
+        let written = self.rest(&client, &mut file, &mut done, &state).and_then(|mut listing| {
             let (index, mut to) = (listing.index, BufWriter::new(&file));
-            let counts = write(|| listing.next(), &mut |line| to.write_all(line).map_err(failed))?;
+            let next = || listing.next();
+            let counts = done.write(prefix, next, &mut |it| to.write_all(it).map_err(failed))?;
             to.flush().map(|()| (index, counts)).map_err(failed)
         });
         let (index, (keys, left_out)) = written.map_err(|failure| {
@@ -311,7 +266,13 @@ impl Export {
     fn report(&self, index: u64, keys: u64, left_out: u64) -> Result<(), Failure> {
         let name = self.file.to_string_lossy();
         let told = json!({ "file": name, "keys": keys, "left_out": left_out, "index": index });
-        self.target.print_done(&told, |_| format!("{name}: {}", counted(keys, left_out)))
+        let text = counted(keys, left_out);
+        if name != "-" {
+            return self.target.print_done(&told, |_| format!("{name}: {text}"));
+        }
+        // Standard output has the keys.
+        out::note(if self.target.output == Format::Json { told.to_string() } else { text });
+        Ok(())
     }
 }
 
@@ -321,63 +282,5 @@ fn counted(keys: u64, left_out: u64) -> String {
         _ => {
             format!("exported keys: {keys}; left out, because they belong to sessions: {left_out}")
         }
-    }
-}
-
-/// Passes the lines of all keys to `to`. Returns their number, and that of the keys that were left
-/// out.
-fn write(
-    mut next: impl FnMut() -> Result<Option<Value>, Failure>,
-    to: Sink<'_>,
-) -> Result<(u64, u64), Failure> {
-    let style = ProgressStyle::with_template("{spinner} {pos} keys, {per_sec}");
-    let bar = ProgressBar::new_spinner()
-        .with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
-    let (mut keys, mut left_out) = (0, 0);
-    while let Some(item) = next()? {
-        let Some(line) = line(&item) else {
-            left_out += 1;
-            continue;
-        };
-        to(line.as_bytes())?;
-        keys += 1;
-        bar.set_position(keys);
-    }
-    bar.finish_and_clear();
-    Ok((keys, left_out))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_line_is_a_put() {
-        let item = json!({ "key": "a", "value": "b", "encoding": "utf-8", "content_type": "text/x",
-            "version": 7, "created_index": 7, "ttl_ms": 30_000, "session": null });
-        let put = r#"{"key":"a","value":"b","content_type":"text/x","ttl":"30s"}"#;
-        assert_eq!(line(&item), Some(format!("{put}\n")));
-        let item = json!({ "key": "/w==", "key_encoding": "base64", "value": "", "ttl_ms": 1500 });
-        let put = r#"{"key":"/w==","key_encoding":"base64","value":"","ttl":"1500ms"}"#;
-        assert_eq!(line(&item), Some(format!("{put}\n")));
-        assert_eq!(key(&item), [0xff]);
-        assert_eq!(line(&json!({ "key": "a", "value": "", "session": 9 })), None);
-    }
-
-    #[test]
-    fn an_interrupted_export_continues_behind_its_last_complete_line() {
-        let part = std::env::temp_dir().join(format!("copycat-export-{}", std::process::id()));
-        for (text, kept, last) in [
-            ("{\"key\":\"a\"}\n{\"key\":\"b\"}\n{\"key\":\"c", 24, Some(b"b".to_vec())),
-            ("{\"key\":\"a\"}", 0, None),
-            ("", 0, None),
-        ] {
-            fs::write(&part, text).expect("a file");
-            let (mut file, found) = reopen(&part).expect("it opens");
-            assert_eq!((file.metadata().expect("a file").len(), found), (kept, last), "{text}");
-            file.write_all(b"x").expect("it is writable");
-            assert_eq!(fs::read_to_string(&part).expect("text").len() as u64, kept + 1);
-        }
-        fs::remove_file(&part).expect("it is there");
     }
 }

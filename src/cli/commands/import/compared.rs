@@ -3,7 +3,7 @@
 use super::Import;
 use super::files::{self, Kind};
 use super::plan::{Plan, Puts};
-use super::record::{Record, Sink};
+use super::record::{Extent, Record, Sink};
 use crate::cli::http::{listing, range};
 use crate::cli::output::out;
 use crate::cli::{Failure, input};
@@ -29,7 +29,7 @@ impl Import {
         is_document || self.prefix.is_some() || self.dry_run || self.prune
     }
 
-    fn read_any(&self, prefix: &[u8], sink: Sink<'_>) -> Result<(), Failure> {
+    fn read_any(&self, prefix: &[u8], sink: Sink<'_>) -> Result<Extent, Failure> {
         let named = self.format.or_else(|| Kind::of_path(&self.file));
         if named == Some(Kind::Dir) {
             return files::folder(&self.file, prefix, sink);
@@ -43,17 +43,18 @@ impl Import {
             (None, None) => return Err(Failure::with_code("name its format with --format", 2)),
         };
         if let Some(format) = kind.document() {
-            return files::document((format, &text), prefix, sink);
+            return files::document((format, &text), prefix, sink).map(|()| Extent::default());
         }
         let summary = self.read(&text[..], sink)?;
         summary.warning.inspect(|warning| out::note(format_args!("warning: {warning}")));
-        Ok(())
+        Ok(summary.extent)
     }
 
     fn puts(&self, prefix: &[u8]) -> Result<Puts, Failure> {
         let (mut puts, usual) = (Puts::new(), HttpConfig::default());
         let unit = if self.file.is_dir() { "file" } else { self.unit() };
-        self.read_any(prefix, &mut |record: Record| {
+        let mut repeated = None;
+        let extent = self.read_any(prefix, &mut |record: Record| {
             let key = listing::key(&record.put);
             let checked =
                 check_put(&record.put, &usual).and_then(|()| match key.starts_with(prefix) {
@@ -61,9 +62,20 @@ impl Import {
                     false => Err("an export has whole keys, and this one lacks the prefix".into()),
                 });
             checked.map_err(|why| Failure::new(format!("{}: {why}", record.place(unit))))?;
+            if puts.contains_key(&key) {
+                repeated.get_or_insert_with(|| record.place(unit));
+            }
             puts.insert(key, record.put);
             Ok(())
         })?;
+        if self.prune {
+            extent.require(prefix)?;
+            if let Some(place) = repeated {
+                return Err(Failure::new(format!(
+                    "{place} occurs twice: --prune takes one export"
+                )));
+            }
+        }
         if puts.is_empty() && self.prune && !self.allow_empty {
             return Err(Failure::new("it has no keys; to prune all, give --allow-empty"));
         }
@@ -72,7 +84,6 @@ impl Import {
 
     pub(super) fn run_compared(self) -> Result<(), Failure> {
         let prefix = range::folder(self.prefix.as_deref().unwrap_or_default());
-        // It may come from a variable that is not set.
         if self.prune && prefix.is_empty() {
             return Err(Failure::with_code("--prune needs a --prefix; nothing was sent", 2));
         }

@@ -1,6 +1,7 @@
 //! Configuration files, and folders of files, as keys.
 
-use super::record::{Record, Sink};
+use super::record::{Extent, Record, Sink};
+use crate::cli::commands::export::UNFINISHED;
 use crate::cli::http::listing::item;
 use crate::cli::output::items::shown;
 use crate::cli::output::out;
@@ -94,7 +95,8 @@ pub(super) fn document(
 }
 
 /// Passes on a key for each file below `root`. A link counts only if it leads to a file there.
-pub(super) fn folder(root: &Path, prefix: &[u8], sink: Sink<'_>) -> Result<(), Failure> {
+pub(super) fn folder(root: &Path, prefix: &[u8], sink: Sink<'_>) -> Result<Extent, Failure> {
+    let mut extent = Extent::default();
     let named = |path: &Path| shown(&path.to_string_lossy().into());
     let failed = |path: &Path, why: String| Failure::new(format!("{}: {why}", named(path)));
     let (inside, mut count) = (root.canonicalize().map_err(Failure::new)?, 0);
@@ -105,6 +107,10 @@ pub(super) fn folder(root: &Path, prefix: &[u8], sink: Sink<'_>) -> Result<(), F
             let (path, name) = (entry.path(), entry.file_name().into_encoded_bytes());
             // Kubernetes keeps the files of a volume behind links, in folders such as `..data`.
             if name == b".git" || name.starts_with(b"..") && path.is_dir() {
+                continue;
+            }
+            if name == UNFINISHED.as_bytes() {
+                extent = Extent::Partial(format!("{} marks an unfinished export", named(&path)));
                 continue;
             }
             let key = [&prefix[..], &name].concat();
@@ -126,5 +132,5 @@ pub(super) fn folder(root: &Path, prefix: &[u8], sink: Sink<'_>) -> Result<(), F
             }
         }
     }
-    Ok(())
+    Ok(extent)
 }

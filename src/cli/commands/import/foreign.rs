@@ -1,6 +1,6 @@
 //! The exports of etcd and Consul. Each is one JSON document, which is read a key at a time.
 
-use super::record::{Record, Sink, Summary};
+use super::record::{Extent, Record, Sink, Summary};
 use crate::cli::Failure;
 use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -156,7 +156,8 @@ pub(super) fn etcd(
         ));
     }
     let warning = (found < count).then(|| format!("the export has {found} of {count} keys"));
-    Ok(Summary { warning, ..items.summary })
+    let extent = warning.clone().map(Extent::Partial).unwrap_or_default();
+    Ok(Summary { warning, extent, ..items.summary })
 }
 
 /// Passes on the keys of `consul kv export` behind the first `skip`.

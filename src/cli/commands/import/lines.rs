@@ -1,7 +1,8 @@
 //! The lines of `copycat export`, and those of a list from the API.
 
-use super::record::{Record, Sink, Summary};
+use super::record::{Extent, Record, Sink, Summary};
 use crate::cli::Failure;
+use crate::cli::http::listing::decoded;
 use crate::cli::input::JSON_BYTES;
 use copycat_protocol::LARGEST_ENTRY;
 use serde_json::{Map, Value};
@@ -16,8 +17,10 @@ pub(super) fn read(mut from: impl BufRead, skip: u64, sink: Sink<'_>) -> Result<
     while summary.lines < skip && from.skip_until(b'\n').map_err(Failure::new)? > 0 {
         summary.lines += 1;
     }
-    // Unlike an export, a list has a last line that says it is complete.
+    // The lines of a list have versions. Unlike an export, a cut one is not even imported.
     let mut is_cut = false;
+    // The number of keys, and the first field `end` with the number of keys up to it.
+    let (mut keys, mut end) = (0, None);
     loop {
         let number = summary.lines + 1;
         let line = match copycat_text::line(&mut from, number, 2 * LARGEST_ENTRY) {
@@ -47,7 +50,13 @@ pub(super) fn read(mut from: impl BufRead, skip: u64, sink: Sink<'_>) -> Result<
         }
         is_cut = put.remove("version").is_some();
         if put.get("end") == Some(&true.into()) && !put.contains_key("key") {
+            end.get_or_insert((Value::Bool(put.get("more") != Some(&true.into())), keys));
             continue;
+        }
+        keys += 1;
+        if let Some(mark) = put.get("end").filter(|mark| mark.is_object()).cloned() {
+            put.remove("end");
+            end.get_or_insert((mark, keys));
         }
         if put.remove("session").is_some_and(|session| !session.is_null()) {
             summary.of_sessions += 1;
@@ -63,7 +72,23 @@ pub(super) fn read(mut from: impl BufRead, skip: u64, sink: Sink<'_>) -> Result<
     if is_cut {
         return Err(Failure::new(r#"the list is incomplete: it lacks {"end":true}"#));
     }
-    Ok(summary)
+    Ok(Summary { extent: extent(end, keys), ..summary })
+}
+
+/// Returns the extent of lines with this many keys, from their first end and its position.
+fn extent(end: Option<(Value, u64)>, keys: u64) -> Extent {
+    Extent::Partial(match end {
+        None | Some((Value::Bool(false), _)) => {
+            "it may be cut, since its last line has no field `end`: export again, or add the line \
+             {\"end\":true} if you know that it is complete"
+                .into()
+        }
+        Some((_, before)) if before < keys => "more keys follow the end of its export".into(),
+        Some((end, _)) if end.is_object() && end["keys"] != keys => {
+            format!("it has {keys} keys, and its export had {}", end["keys"])
+        }
+        Some((end, _)) => return Extent::Whole(decoded(&end["prefix"], &end["prefix_encoding"])),
+    })
 }
 
 /// Returns whether a first line begins JSON that is laid out for people.

@@ -63,8 +63,9 @@ pub(in crate::cli) struct Import {
     /// Only print the difference
     #[arg(long, conflicts_with = "skip")]
     dry_run: bool,
-    /// Also delete the keys with the prefix that the file lacks, except ephemeral ones
-    #[arg(long, requires = "prefix")]
+    /// Also delete the keys with the prefix that the file lacks, except ephemeral ones; an export
+    /// must be complete
+    #[arg(long, requires = "prefix", conflicts_with = "skip")]
     prune: bool,
     /// Read the output of `etcdctl get -w json`; keys with a lease are left out
     #[arg(long, conflicts_with = "from_consul")]
@@ -257,7 +258,7 @@ impl Import {
         let unread = |e| input::failure(&self.file, e);
         let file = input::open(&self.file, "the list of keys")?;
         let mut source = Source::new(file).map_err(unread)?;
-        let Summary { lines, of_sessions, warning } =
+        let Summary { lines, of_sessions, warning, .. } =
             with_bar("{spinner} validating, {binary_bytes}", 0, |bar| {
                 self.validate(bar.wrap_read(&mut source), &client)
             })?;

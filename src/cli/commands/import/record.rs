@@ -30,6 +30,34 @@ pub(super) struct Summary {
     /// The number of keys that are left out, since they would outlive their session or lease.
     pub(super) of_sessions: u64,
     pub(super) warning: Option<String>,
+    pub(super) extent: Extent,
+}
+
+/// The keys for which a file speaks: those that it lacks may be pruned.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Extent {
+    /// The file is complete for the keys with this prefix.
+    Whole(Vec<u8>),
+    /// Keys may be missing, for this reason.
+    Partial(String),
+}
+
+impl Default for Extent {
+    fn default() -> Self {
+        Self::Whole(Vec::new())
+    }
+}
+
+impl Extent {
+    /// Fails with the reason unless the file is complete for a prefix.
+    pub(super) fn require(&self, prefix: &[u8]) -> Result<(), Failure> {
+        let why = match self {
+            Self::Whole(own) if prefix.starts_with(own) => return Ok(()),
+            Self::Whole(own) => &format!("it has only those under {}", own.escape_ascii()),
+            Self::Partial(why) => why,
+        };
+        Err(Failure::new(format!("--prune needs all keys of the prefix, but {why}")))
+    }
 }
 
 impl Record {
