@@ -174,7 +174,8 @@ impl Target {
 
 #[derive(Args, Clone, Default)]
 struct Endpoints {
-    /// HTTP address of a server; with several, the next one is tried when one is down
+    /// HTTP address of a server; with several, the next one is tried when one is down. Without a
+    /// scheme, it means https:// if a token goes to another machine
     #[arg(long = "endpoint", env = "COPYCAT_ENDPOINT", value_delimiter = ',',
         default_value = DEFAULT_ENDPOINT,
           value_parser = client::checked)]
@@ -191,19 +192,32 @@ struct Endpoints {
 }
 
 impl Endpoints {
+    /// Returns whether an endpoint means https only because the token would leave this machine.
+    fn guards_token(&self, endpoint: &str) -> bool {
+        let is_open = !endpoint.contains("://") && self.trust.scheme() == "http";
+        is_open && self.secret().is_some() && !http::token::stays_local(endpoint)
+    }
+
     /// Returns the endpoints, each with a scheme.
     fn urls(&self) -> Vec<String> {
-        let scheme = self.trust.scheme();
-        let url =
-            |at: &String| if at.contains("://") { at.clone() } else { format!("{scheme}://{at}") };
+        let url = |at: &String| match at.contains("://") {
+            true => at.clone(),
+            false if self.guards_token(at) => format!("https://{at}"),
+            false => format!("{}://{at}", self.trust.scheme()),
+        };
         self.endpoints.iter().map(url).collect()
     }
 
     /// Returns the way to the member of the same cluster that is at `HOST:PORT`.
     fn member(&self, address: &str) -> Result<Self, String> {
-        let is_secure = self.urls().iter().any(|url| url.starts_with("https://"));
-        let url = format!("{}://{address}", if is_secure { "https" } else { "http" });
-        Ok(Self { endpoints: vec![client::checked(&url)?], ..self.clone() })
+        let is_written = |scheme| self.endpoints.iter().any(|at| at.starts_with(scheme));
+        let scheme = match self.urls().iter().any(|url| url.starts_with("https://")) {
+            true => "https://",
+            false if is_written("http://") => "http://",
+            false => "",
+        };
+        let endpoint = client::checked(&format!("{scheme}{address}"))?;
+        Ok(Self { endpoints: vec![endpoint], ..self.clone() })
     }
 
     /// Returns the variables with which another `copycat` calls the same cluster.
@@ -211,7 +225,11 @@ impl Endpoints {
         let token = self.secret().unwrap_or_default();
         // The file may be a pipe, or relative to another directory. An empty variable is unset.
         let file = ("COPYCAT_TOKEN_FILE", String::new());
-        [("COPYCAT_ENDPOINT", self.endpoints.join(",")), ("COPYCAT_TOKEN", token), file]
+        // curl takes an address without a scheme for http.
+        let endpoint =
+            |(at, url): (&String, _)| if self.guards_token(at) { url } else { at.clone() };
+        let endpoints = Vec::from_iter(self.endpoints.iter().zip(self.urls()).map(endpoint));
+        [("COPYCAT_ENDPOINT", endpoints.join(",")), ("COPYCAT_TOKEN", token), file]
     }
 
     /// Returns the reason why nothing may be sent to an `http://` endpoint, if there is one.
@@ -410,6 +428,29 @@ mod tests {
         rows.sort();
         commands.sort();
         assert_eq!(rows, commands, "tests/cluster/commands.txt");
+    }
+
+    #[test]
+    fn token_leaves_the_machine_in_clear_text_only_if_http_is_written() {
+        let cluster = |endpoint: &str, token: &str| Endpoints {
+            endpoints: vec![endpoint.into()],
+            token: Some(token.into()),
+            ..Endpoints::default()
+        };
+        for remote in ["192.0.2.1:1", "[2001:db8::1]:1", "db", "localhost.example:1", "127.0.0.1.x"]
+        {
+            let [plain, secure] = ["http", "https"].map(|it| format!("{it}://{remote}"));
+            assert_eq!(cluster(remote, "ct_a").urls(), [&*secure]);
+            assert_eq!(cluster(remote, "ct_a").variables()[0].1, secure);
+            assert_eq!(cluster(remote, "").urls(), [&*plain]);
+            assert_eq!(cluster(&plain, "ct_a").urls(), [&*plain]);
+            let member = |of| cluster(of, "ct_a").member(remote).expect("an address").urls();
+            assert_eq!(member(DEFAULT_ENDPOINT), [secure]);
+            assert_eq!(member("http://db"), [plain]);
+        }
+        for local in ["127.0.0.2:1", "LocalHost:1/path", "[::1]:1", "[::1]", "0.0.0.0:1"] {
+            assert_eq!(cluster(local, "ct_a").urls(), [format!("http://{local}")]);
+        }
     }
 
     fn without_example(command: &clap::Command, path: &str) -> Vec<String> {

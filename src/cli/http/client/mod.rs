@@ -16,7 +16,7 @@ use super::answer::{Answer, UNKNOWN};
 use crate::cli::{Endpoints, Failure};
 pub(in crate::cli) use call::{Call, Query, encode, number, segment};
 pub(in crate::cli) use connect::checked;
-use exchange::{Cause, Limits, exchange};
+use exchange::{Cause, Limits, Miss, exchange};
 use retry::Mode;
 pub(in crate::cli) use schedule::Pauses;
 use std::path::PathBuf;
@@ -43,6 +43,8 @@ pub(in crate::cli) struct Client {
     patience: Duration,
     writer: Mutex<writer::Writer>,
     token_file: Option<PathBuf>,
+    /// True if an endpoint uses TLS only because of the token.
+    guards_token: bool,
 }
 
 impl Client {
@@ -58,6 +60,7 @@ impl Client {
             patience: PATIENCE,
             writer: Mutex::default(),
             token_file: cluster.token_file.clone(),
+            guards_token: cluster.endpoints.iter().any(|at| cluster.guards_token(at)),
         }
     }
 
@@ -140,6 +143,7 @@ impl Client {
             if miss.cause == Cause::Throttled {
                 std::thread::sleep(miss.retry_after.min(time.saturating_sub(begun.elapsed())));
             }
+            let miss = self.explained(miss);
             Failure::with_code(miss.text, if miss.is_in_doubt { UNKNOWN } else { 1 })
         })
     }
@@ -171,6 +175,15 @@ impl Client {
             }
             self.leave(self.position());
         }
+    }
+
+    /// Adds to a failed connection why it used TLS, if the user has not asked for that.
+    fn explained(&self, mut miss: Miss) -> Miss {
+        if self.guards_token && !miss.has_reply() && !self.was_answered.load(Ordering::Relaxed) {
+            miss.text += " (a token goes to another machine over https: name the CA with --ca, or \
+                          write http:// in --endpoint to send it in clear text)";
+        }
+        miss
     }
 
     /// Moves on to the next server.

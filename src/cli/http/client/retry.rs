@@ -130,7 +130,7 @@ impl Client {
                 Mode::Insist => is_wrong_place && !self.was_answered.load(Relaxed),
             };
             let Some((next, pause)) = schedule.next(self.position(), now).filter(|_| !ends) else {
-                return Err(miss);
+                return Err(self.explained(miss));
             };
             let is_outage = now + pause >= begun + call.held() + OUTAGE && begun + LONG < until;
             if is_outage && !std::mem::replace(&mut is_reported, true) {
