@@ -14,8 +14,9 @@ use std::ffi::OsString;
 
 #[derive(Args)]
 #[command(
-    after_help = "Each key is one line; with --values, a tab and the value follow. JSON has \
-                        everything about each key. All keys are of one state.\n\n\
+    after_help = "Each key is one line; with --values, a tab and the value follow. Backslashes \
+                        and control characters are escaped, and base64: marks what is not text. \
+                        JSON has everything about each key. All keys are of one state.\n\n\
                         Examples:\n  copycat list config/\n  copycat \
                         list --prefix config/ --values\n  copycat list --start 2026-01 --end \
                         2026-02 --desc --limit 10\n  copycat list jobs/ --count --at 10m"

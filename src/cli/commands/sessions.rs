@@ -4,7 +4,7 @@ use super::cluster::cell;
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client};
 use crate::cli::http::lease;
-use crate::cli::output::items::shown;
+use crate::cli::output::items::{shown, word};
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target};
 use clap::{Args, Subcommand};
@@ -133,8 +133,8 @@ impl One {
 
     fn show(self) -> Result<(), Failure> {
         let view = get(&self.path(""), Vec::new(), &self.target.client())?;
-        let names = |list: &str, field: &str| {
-            let names = view[list].as_array().into_iter().flatten().map(|item| shown(&item[field]));
+        let names = |list: &str, format: fn(&Value) -> String| {
+            let names = view[list].as_array().into_iter().flatten().map(format);
             let names: Vec<String> = names.collect();
             if names.is_empty() { "-".into() } else { names.join(" ") }
         };
@@ -153,8 +153,8 @@ impl One {
                     "events",
                     format!("{}, acknowledged {}", view["event_index"], view["acknowledged_index"]),
                 ),
-                ("locks", names("locks", "lock")),
-                ("keys", names("ephemeral_keys", "key")),
+                ("locks", names("locks", |it| shown(&it["lock"]))),
+                ("keys", names("ephemeral_keys", word)),
             ];
             rows.map(|(name, value)| format!("{name:<11} {value}").trim_end().to_string())
                 .join("\n")

@@ -2,7 +2,7 @@
 
 use super::keys::Writer;
 use crate::cli::http::client::Call;
-use crate::cli::output::items::{line as item_line, name, value};
+use crate::cli::output::items::{line as item_line, value, word};
 use crate::cli::{Failure, Target, input};
 use clap::Args;
 use serde_json::Value;
@@ -63,7 +63,7 @@ fn line(result: &Value) -> String {
         return format!("list {}{}", items.len(), lines.collect::<String>());
     }
     let item = if kind == "get" { &done["item"] } else { done };
-    let mut line = format!("{kind} {}", name(done));
+    let mut line = format!("{kind} {}", word(done));
     if item["version"].is_u64() {
         line.push_str(&format!(" {}", item["version"]));
     }
@@ -91,7 +91,7 @@ mod tests {
             { "list": { "items": [{ "key": "a", "value": "x" }, { "prefix": "b/" }],
                 "next": null } },
         ] });
-        let lines = "the condition held at index 9\nput a b 9\ndelete none\nget c 7 x\\ny\n\
+        let lines = "the condition held at index 9\nput a\\u{20}b 9\ndelete none\nget c 7 x\\ny\n\
                      get base64:/w==\nadd n 9 -3\ndeleted keys: 2\nlist 2\n  a\tx\n  b/";
         assert_eq!(text(&answer), lines);
     }

@@ -1,7 +1,6 @@
 //! The difference between two states of a key, as text.
 
-use super::items::{line, name, shown};
-use copycat_text::escape;
+use super::items::{escaped, line, name, shown};
 use serde_json::Value;
 use similar::TextDiff;
 use std::time::Duration;
@@ -19,7 +18,7 @@ fn hunks(from: &Value, to: &Value) -> Option<String> {
     [from, to].into_iter().find(|text| text.len() > SHORT && text.trim_end().contains('\n'))?;
     let hunks =
         TextDiff::configure().timeout(SEARCH).diff_lines(from, to).unified_diff().to_string();
-    Some(hunks.split_terminator('\n').map(|it| format!("  {}\n", escape::field(it))).collect())
+    Some(hunks.split_terminator('\n').map(|it| format!("  {}\n", escaped(it))).collect())
 }
 
 /// Formats the change from one item to another. Either may be null.
