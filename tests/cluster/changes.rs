@@ -118,8 +118,8 @@ fn the_window_leaves_a_late_follower_behind_but_not_a_waiting_one() {
     }
     c.ok(&format!("GET /v1/kv?prefix=b/&after={start}&wait=1m"), "");
     let line = ["watch", "a/1", "--after", &start, "--endpoint", &server.to_string()];
-    let watch = Program::start(binary(), &line, &[]);
-    wait_for("a warning", || watch.err().contains("may have been missed").then_some(()));
+    let said = Program::start(binary(), &line, &[]).said();
+    assert!(said.status.code() == Some(1) && said.err.contains("missed"), "{}", said.err);
 }
 
 #[test]

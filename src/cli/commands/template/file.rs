@@ -2,10 +2,10 @@
 
 use crate::cli::output::{destination, out};
 use crate::cli::{Failure, platform};
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 /// The number of symbolic links that are followed.
@@ -13,13 +13,20 @@ const LINKS: usize = 40;
 
 pub(in crate::cli) struct Rendered {
     path: PathBuf,
+    /// The permissions that the user has chosen.
+    mode: Option<u32>,
     /// An empty file that exists from before a change until the command has succeeded, so that a
     /// restart does not lose a reload. `None` if there is no command.
     marker: Option<PathBuf>,
 }
 
 impl Rendered {
-    pub(in crate::cli) fn new(to: &Path, template: &Path, reloads: bool) -> Result<Self, Failure> {
+    pub(in crate::cli) fn new(
+        to: &Path,
+        template: &Path,
+        mode: Option<u32>,
+        reloads: bool,
+    ) -> Result<Self, Failure> {
         // The target of a link is replaced, not the link, even if the target does not exist yet.
         let mut path = to.to_owned();
         for _ in 0..LINKS {
@@ -35,7 +42,7 @@ impl Rendered {
         // The name itself might match a pattern by which a server includes files.
         let hash = crc32c::crc32c(path.file_name().unwrap_or_default().as_bytes());
         let marker = reloads.then(|| path.with_file_name(format!(".copycat-{hash:08x}.pending")));
-        Ok(Self { path, marker })
+        Ok(Self { path, mode, marker })
     }
 
     /// Returns true if the command has not succeeded since the file changed.
@@ -48,9 +55,12 @@ impl Rendered {
         let _ = self.marker.as_ref().map(fs::remove_file);
     }
 
-    /// Replaces the file atomically, unless it has this text. Returns true if it did.
+    /// Replaces the file atomically, unless it has this text and mode. Returns true if it did.
     pub(in crate::cli) fn write(&self, text: &str) -> Result<bool, Failure> {
-        if fs::read(&self.path).is_ok_and(|there| there == text.as_bytes()) {
+        let has_mode = |mode| fs::metadata(&self.path).is_ok_and(|it| it.mode() & 0o7777 == mode);
+        if fs::read(&self.path).is_ok_and(|there| there == text.as_bytes())
+            && self.mode.is_none_or(has_mode)
+        {
             return Ok(false);
         }
         let random = getrandom::u32().map_err(Failure::new)?;
@@ -64,12 +74,13 @@ impl Rendered {
     fn replace(&self, draft: &Path, text: &str) -> io::Result<()> {
         self.path.parent().map_or(Ok(()), fs::create_dir_all)?;
         let old = fs::metadata(&self.path).ok();
-        // Nobody may open the draft who could not open the old file.
-        let mode = if old.is_some() { 0o600 } else { 0o666 };
-        let mut file = File::options().write(true).create_new(true).mode(mode).open(draft)?;
+        let mut file = File::options().write(true).create_new(true).mode(0o600).open(draft)?;
         file.write_all(text.as_bytes())?;
         if let Some(old) = &old {
             self.inherit(&file, old)?;
+        }
+        if let Some(mode) = self.mode {
+            file.set_permissions(Permissions::from_mode(mode))?;
         }
         file.sync_all()?;
         if let Some(marker) = self.marker.as_ref().filter(|marker| !marker.exists()) {
@@ -84,9 +95,14 @@ impl Rendered {
         let _ = fchown(draft, None, Some(old.gid()));
         let _ = fchown(draft, Some(old.uid()), None);
         platform::copy_attributes(&self.path, draft);
-        let _ = draft.set_permissions(old.permissions());
-        let [old, new] = [old, &draft.metadata()?]
-            .map(|it| format!("{}:{} {:o}", it.uid(), it.gid(), it.mode() & 0o7777));
+        // Another group gets no more than everybody has.
+        let others = old.mode() & 0o7;
+        let group = if draft.metadata()?.gid() == old.gid() { 0o7 } else { others };
+        let mode = self.mode.unwrap_or(old.mode() & (0o7707 | group << 3));
+        let _ = draft.set_permissions(Permissions::from_mode(mode));
+        let [old, new] = [old, &draft.metadata()?].map(|it| {
+            format!("{}:{} {:o}", it.uid(), it.gid(), self.mode.unwrap_or(it.mode() & 0o7777))
+        });
         if old != new {
             let place = self.path.display();
             out::note(format_args!(

@@ -3,7 +3,7 @@
 mod file;
 mod jinja;
 
-use crate::cli::Failure;
+use crate::cli::{Failure, input};
 pub(in crate::cli) use file::Rendered;
 use jinja::{Keys, Lookups};
 use minijinja::{Environment, Error, ErrorKind, context};
@@ -31,8 +31,9 @@ pub(in crate::cli) struct Source {
 impl Source {
     pub(in crate::cli) fn read(path: &Path) -> Result<Self, Failure> {
         let name = path.display().to_string();
-        let text = copycat_text::read_to_string(path, LIMIT).map_err(|e| wrong(&name, e))?;
-        Ok(Self { name, text })
+        let text = input::read_text(path, LIMIT, "a template")
+            .map_err(|failure| Failure::with_code(format!("--template {}", failure.text), 2))?;
+        Ok(Self { name, text: String::from_utf8_lossy(&text).into() })
     }
 
     /// Returns the stack in bytes that a thread needs for this template. MiniJinja recurses without

@@ -5,7 +5,7 @@ mod reactor;
 use super::keys::Consistency;
 use super::template::{Rendered, Source, Template};
 use crate::cli::http::follow::{Followed, Follower};
-use crate::cli::output::items::{name, value};
+use crate::cli::output::items::{value, word};
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target, duration, signals};
 use clap::{ArgGroup, Args};
@@ -14,7 +14,7 @@ use serde_json::Value;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -25,7 +25,8 @@ use std::time::Duration;
     after_help = "Each change is one line: `put KEY VERSION [VALUE]`, `delete KEY VERSION` or \
                   `expire KEY VERSION` (the version that was deleted); with --output json, one \
                   object with the log index. Changes come in order, each once, none left out; if \
-                  the servers no longer keep some, a line on standard error says so.\n\nA template \
+                  the servers no longer keep some, the watch fails with exit code 1. Only with \
+                  --template does it read all keys again, and go on.\n\nA template \
                   is in Jinja's syntax. `keys` has the values by key, without the prefix: {{ \
                   keys.port }}, or {% for name, value in keys.items() %}. The filters tojson and \
                   fromjson write and read JSON. While a key that it needs is missing, the file \
@@ -35,7 +36,8 @@ use std::time::Duration;
                   too. If the last run of --count or --once fails, the exit code is 1. A command \
                   that still runs when the watch ends gets SIGTERM, with its children, and SIGKILL \
                   3 s later.\n\nCtrl-C and SIGTERM end the watch, with exit \
-                  code 0; a closed output pipe ends it with 141.\n\nExamples:\n  copycat watch \
+                  code 0, or with 128 plus the signal's number if --count or --once is not done; \
+                  a closed output pipe ends it with 141.\n\nExamples:\n  copycat watch \
                   config --values\n  copycat watch --prefix app/ --output json\n  copycat watch \
                   deploy/go --count 1 && ./deploy.sh\n  copycat watch --prefix web/ --template \
                   web.j2 --to web.conf --exec 'nginx -s reload'"
@@ -65,12 +67,17 @@ pub(in crate::cli) struct Watch {
     /// End once the template has rendered and the command has run
     #[arg(long, requires = "template", conflicts_with_all = ["count", "key", "after"])]
     once: bool,
-    /// Template to render with the values below the prefix, at the start and after changes
+    /// Template to render with the values below the prefix, at the start and after changes; `-`
+    /// is standard input
     #[arg(long, value_name = "FILE", requires = "to", conflicts_with = "key")]
     template: Option<PathBuf>,
-    /// File that the rendered template replaces, atomically; it keeps its owner, group and mode
-    #[arg(long, value_name = "FILE", requires = "template")]
+    /// File that the rendered template replaces, atomically; it keeps its owner and group. `-` is
+    /// standard output, which then gets no changes
+    #[arg(long, value_name = "FILE", requires = "template", conflicts_with_all = ["key", "after"])]
     to: Option<PathBuf>,
+    /// Permissions of that file in octal, such as 644 [default: those that it has, else 600]
+    #[arg(long, value_parser = mode, requires = "to", conflicts_with_all = ["key", "after"])]
+    mode: Option<u32>,
     /// Required consistency; with sequential, the watch starts even without a quorum
     #[arg(long, value_enum)]
     consistency: Option<Consistency>,
@@ -78,22 +85,39 @@ pub(in crate::cli) struct Watch {
     target: Target,
 }
 
+fn mode(text: &str) -> Result<u32, &'static str> {
+    let mode = u32::from_str_radix(text, 8).ok().filter(|&mode| mode <= 0o777 && text.len() >= 3);
+    mode.ok_or("give three octal digits, such as 640")
+}
+
 impl Watch {
+    fn renders_to_output(&self) -> bool {
+        self.to.as_deref() == Some(Path::new("-"))
+    }
+
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
+        let is_json = self.target.output == Format::Json;
+        if self.renders_to_output() && (self.values || is_json || self.mode.is_some()) {
+            let text = "--to - prints only the rendered text: leave out --values, --output and \
+                        --mode";
+            return Err(Failure::with_code(text, 2));
+        }
         let source = self.template.as_deref().map(Source::read).transpose()?;
-        let paths = self.to.as_ref().zip(self.template.as_ref());
-        let file = paths.map(|(to, from)| Rendered::new(to, from, self.exec.is_some()));
+        let paths =
+            self.to.as_ref().zip(self.template.as_ref()).filter(|_| !self.renders_to_output());
+        let file = paths.map(|(to, from)| Rendered::new(to, from, self.mode, self.exec.is_some()));
         let reactor = Reactor {
             file: file.transpose()?,
             command: self.exec.clone(),
             timeout: self.exec_timeout,
+            has_goal: self.once || self.count.is_some(),
             cluster: self.target.cluster.clone(),
         };
         let inbox = Arc::new(Inbox::default());
         let (of_signals, of_changes) = (Arc::clone(&inbox), Arc::clone(&inbox));
         let ending = vec![signals::SIGINT, signals::SIGTERM];
         let ending = if self.exec.is_some() { signals::heeded(&ending) } else { ending };
-        signals::on_each(&ending, move |_| of_signals.interrupt())?;
+        signals::on_each(&ending, move |signal| of_signals.interrupt(signal))?;
         let mut thread = thread::Builder::new();
         if let Some(source) = &source {
             thread = thread.stack_size(source.stack());
@@ -133,10 +157,13 @@ impl Watch {
             let followed = follower.next(!is_due)?;
             let index = follower.after.unwrap_or(0);
             match followed {
-                Followed::Gap(since) => {
-                    out::note(format_args!(
-                        "warning: changes between index {since} and {index} may have been missed"
-                    ));
+                Followed::Gap(since) if template.is_none() && left > 0 => {
+                    return Err(Failure::new(format!(
+                        "changes after index {since} may have been missed, since the cluster does \
+                         not have them: read the keys again, and watch from there"
+                    )));
+                }
+                Followed::Gap(_) => {
                     if let Some(template) = &mut template {
                         template.reset(&follower.list()?);
                     }
@@ -164,6 +191,9 @@ impl Watch {
     }
 
     fn print(&self, mut change: Value) -> Result<(), Failure> {
+        if self.renders_to_output() {
+            return Ok(());
+        }
         // Values that were fetched for a template may be secrets.
         if let (false, Value::Object(fields)) = (self.values, &mut change) {
             fields.retain(|name, _| !matches!(&**name, "value" | "encoding" | "content_type"));
@@ -188,8 +218,9 @@ impl Watch {
                 Ok(true)
             }
             Err(why) => {
-                let to = self.to.clone().unwrap_or_default();
-                out::note(format_args!("warning: {why}; {} stays as it is", to.display()));
+                let to = self.to.as_deref().filter(|_| !self.renders_to_output());
+                let to = to.unwrap_or(Path::new("the output")).display();
+                out::note(format_args!("warning: {why}; {to} stays as it is"));
                 Ok(false)
             }
         }
@@ -198,7 +229,7 @@ impl Watch {
 
 fn line(event: &Value) -> String {
     let kind = event["type"].as_str().unwrap_or("?");
-    let mut line = format!("{kind} {} {}", name(event), event["version"]);
+    let mut line = format!("{kind} {} {}", word(event), event["version"]);
     if let Some(value) = value(event) {
         line.push_str(&format!(" {value}"));
     }

@@ -25,7 +25,8 @@ pub(super) struct Update {
 struct News {
     update: Option<Update>,
     end: Option<Result<(), Failure>>,
-    is_interrupted: bool,
+    /// The signal that ends the watch.
+    signal: Option<i32>,
 }
 
 /// The news for the main thread. An update replaces one that still waits.
@@ -52,23 +53,26 @@ impl Inbox {
     }
 
     /// Stops the command and ends the watch.
-    pub(super) fn interrupt(&self) {
-        self.news().is_interrupted = true;
+    pub(super) fn interrupt(&self, signal: i32) {
+        self.news().signal = Some(signal);
         self.arrived.notify_one();
     }
 
     fn take(&self, wait: Duration) -> News {
         let is_empty =
-            |it: &mut News| it.update.is_none() && it.end.is_none() && !it.is_interrupted;
+            |it: &mut News| it.update.is_none() && it.end.is_none() && it.signal.is_none();
         let waited = self.arrived.wait_timeout_while(self.news(), wait, is_empty);
         std::mem::take(&mut *waited.unwrap_or_else(PoisonError::into_inner).0)
     }
 }
 
 pub(super) struct Reactor {
+    /// Without a file, a rendered text goes to standard output.
     pub(super) file: Option<Rendered>,
     pub(super) command: Option<OsString>,
     pub(super) timeout: Option<Duration>,
+    /// True if the watch is to end by itself, so that a signal is no success.
+    pub(super) has_goal: bool,
     pub(super) cluster: Endpoints,
 }
 
@@ -76,15 +80,23 @@ impl Reactor {
     pub(super) fn run(&self, inbox: &Inbox) -> Result<(), Failure> {
         let (mut index, mut due, mut pause) = (0, None::<Instant>, PAUSES.0);
         let mut is_owed = self.file.as_ref().is_some_and(Rendered::awaits_reload);
+        let mut printed = None;
         loop {
             let wait = due.map_or(PAUSES.1, |due| due.saturating_duration_since(Instant::now()));
-            let News { update, end, is_interrupted: false } = inbox.take(wait) else {
-                return Ok(());
-            };
+            let News { update, end, signal } = inbox.take(wait);
+            if let Some(signal) = signal {
+                return self.interrupted(signal);
+            }
             if let Some(update) = update {
                 index = update.index;
-                let rendered = self.file.as_ref().zip(update.text);
-                let has_changed = rendered.map_or(Ok(true), |(file, text)| file.write(&text))?;
+                let has_changed = match (&self.file, update.text) {
+                    (_, None) => true,
+                    (Some(file), Some(text)) => file.write(&text)?,
+                    (None, text) if text == printed => false,
+                    (None, Some(text)) => {
+                        out::raw(printed.insert(text).as_bytes()).map(|()| true)?
+                    }
+                };
                 if std::mem::take(&mut is_owed) || has_changed {
                     (due, pause) = (Some(Instant::now()), PAUSES.0);
                 }
@@ -93,8 +105,8 @@ impl Reactor {
                 && let Some(command) = &self.command
                 && let Err(why) = self.execute(command, index, inbox)
             {
-                if inbox.news().is_interrupted {
-                    return Ok(());
+                if let Some(signal) = inbox.news().signal {
+                    return self.interrupted(signal);
                 }
                 out::note(format_args!("warning: the command of --exec failed ({why})"));
                 (due, pause) = (Some(Instant::now() + pause), (pause * 2).min(PAUSES.1));
@@ -104,6 +116,11 @@ impl Reactor {
                 return result.and(due.map_or(Ok(()), failed));
             }
         }
+    }
+
+    fn interrupted(&self, signal: i32) -> Result<(), Failure> {
+        let code = u8::try_from(128 + signal).unwrap_or(1);
+        if self.has_goal { Err(Failure::with_code("", code)) } else { Ok(()) }
     }
 
     /// Runs the command once. Returns the reason if it fails.
@@ -116,7 +133,7 @@ impl Reactor {
         let (begun, mut was_stopped) = (Instant::now(), false);
         let code = run_supervised(&invocation, || {
             let is_late = self.timeout.is_some_and(|timeout| begun.elapsed() >= timeout);
-            was_stopped = is_late || inbox.news().is_interrupted;
+            was_stopped = is_late || inbox.news().signal.is_some();
             was_stopped
         });
         match code.map_err(|failure| failure.text)? {
