@@ -1,6 +1,7 @@
 //! The command line, with one file for each subcommand.
 
 mod allocator;
+mod arguments;
 mod build;
 mod commands;
 mod config;
@@ -293,11 +294,16 @@ impl From<ServerError> for Failure {
 pub(crate) fn run() -> ExitCode {
     allocator::fit_data_limit();
     let given = config::tokens::sort_out(std::env::args_os().collect());
-    let line = match config::complete(config::command(), given) {
+    let line = match config::complete(config::command(), given.clone()) {
         Ok(line) => line,
         Err(failure) => return report(failure),
     };
-    let matches = line.command.try_get_matches_from(line.words);
+    let matches = line.command.clone().try_get_matches_from(line.words);
+    if let Some(failure) =
+        matches.as_ref().ok().and_then(|all| arguments::check(&line.command, &given, all).err())
+    {
+        return report(failure);
+    }
     let is_missing = |e: &clap::Error| e.kind() == ErrorKind::MissingRequiredArgument;
     // What is missing is seen in the list.
     if line.print && matches.as_ref().err().is_none_or(is_missing) {

@@ -71,6 +71,7 @@ mod rebuilt;
 mod recover;
 mod requests;
 mod scheduled;
+mod scripts;
 mod service;
 mod sessions;
 mod settings;

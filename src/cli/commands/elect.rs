@@ -36,6 +36,10 @@ pub(in crate::cli) struct Elect {
 impl Elect {
     pub(in crate::cli) fn run(self) -> Result<u8, Failure> {
         let value = self.value.map_or_else(|| host().into_bytes(), OsString::into_vec);
+        if value == b"-" {
+            let text = "--value cannot read standard input, which belongs to CMD: give the value";
+            return Err(Failure::with_code(text, 2));
+        }
         if value.len() > LOCK_VALUE_BYTES {
             let text = format!("a value has at most {LOCK_VALUE_BYTES} bytes; nothing was sent");
             return Err(Failure::with_code(text, 2));

@@ -3,12 +3,12 @@
 use super::history::Deletion;
 use super::list;
 use crate::cli::http::answer::UNKNOWN;
-use crate::cli::http::client::{Call, Query, number};
-use crate::cli::http::listing::Wanted;
+use crate::cli::http::client::{Call, Client, Query, number, segment};
+use crate::cli::http::listing::{self, Wanted};
 use crate::cli::http::moment::At;
 use crate::cli::http::range::PATH;
 use crate::cli::http::{lease, range};
-use crate::cli::output::items::{line, name, value};
+use crate::cli::output::items::{line, name};
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target, duration, input};
 use clap::{ArgGroup, Args, ValueEnum};
@@ -65,7 +65,7 @@ copycat put state done --lock NAME --lock-token $COPYCAT_LOCK_TOKEN"
 pub(in crate::cli) struct Put {
     #[arg(required_unless_present = "prefix")]
     key: Option<OsString>,
-    /// Value to set; read from standard input if left out
+    /// Value to set; read from standard input if it is `-` or left out
     #[arg(allow_negative_numbers = true)]
     value: Option<OsString>,
     /// Generate a unique key under this prefix; give only the value
@@ -127,11 +127,11 @@ pub(in crate::cli) struct Delete {
     /// Delete at most this many keys, the first ones
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
-    /// Only print the keys that would be deleted; the right to write, --session and --lock are not
-    /// checked
+    /// Only print the keys that would be deleted; this needs no right to write
     #[arg(long)]
     dry_run: bool,
-    /// Print the deleted keys with their values
+    /// Print the deleted keys with their values: escaped as by `copycat list`, but the exact bytes
+    /// for one key or --limit 1
     #[arg(long = "return")]
     returns: bool,
     #[command(flatten)]
@@ -178,6 +178,19 @@ impl Writer {
         let token = self.lock_token.map(|token| ("token", number(token)));
         session.into_iter().chain(lock).chain(token).collect()
     }
+
+    /// Fails as a change would if the session has ended, or the token does not hold the lock.
+    fn verify(&self, client: &Client) -> Result<(), Failure> {
+        if let Some(session) = self.session {
+            client.call(&Call::new("GET", &format!("/v1/sessions/{session}")))?.expect(&[200])?;
+        }
+        if let Some((lock, token)) = self.lock.as_ref().zip(self.lock_token) {
+            let path = format!("/v1/locks/{}/verify", segment(lock.as_bytes()));
+            let call = Call { query: vec![number("token", token)], ..Call::new("GET", &path) };
+            client.call(&call)?.expect(&[200])?;
+        }
+        Ok(())
+    }
 }
 
 /// The maximum number of keys that one call deletes.
@@ -189,14 +202,20 @@ pub(in crate::cli) fn key(key: OsString) -> (&'static str, Vec<u8>) {
     ("key", key.into_vec())
 }
 
-/// Formats what a key was before a change, which the answer has if that was asked for.
-fn before(answer: &Value) -> String {
-    match answer.get("previous") {
-        None => String::new(),
-        Some(item) => match value(item) {
-            Some(value) => format!("\nbefore: {value}"),
-            None => "\nthere was no such key before".into(),
-        },
+/// Prints a text, the bytes of an item's value and a line end. Nothing may follow, since the value
+/// can have line ends of its own.
+fn print_exactly(text: &str, item: &Value) -> Result<(), Failure> {
+    out::of_change(out::raw(&[text.as_bytes(), &listing::value(item), b"\n"].concat()))
+}
+
+/// Prints what was done to a key, and its previous value if that was asked for.
+fn print_change(target: &Target, answer: &Value, done: &str) -> Result<(), Failure> {
+    match answer.get("previous").filter(|_| target.output == Format::Text) {
+        None => target.print_done(answer, |_| done.into()),
+        Some(item) if item["value"].is_string() => {
+            print_exactly(&format!("{done}\nbefore: "), item)
+        }
+        Some(_) => target.print_done(answer, |_| format!("{done}\nthere was no such key before")),
     }
 }
 
@@ -219,7 +238,7 @@ impl Put {
             Some(prefix) => (("prefix", prefix.into_vec()), self.key),
             None => (key(self.key.unwrap_or_default()), self.value),
         };
-        let body = match value {
+        let body = match value.filter(|value| value != "-") {
             Some(value) => value.into_vec(),
             None => input::read_standard(VALUE_BYTES, "a value")?,
         };
@@ -237,10 +256,9 @@ impl Put {
         let method = if creates { "POST" } else { "PUT" };
         let call = Call { query, headers, body: Some(body), ..Call::new(method, PATH) };
         let answer = self.target.client().call(&call)?.expect(&[200, 201])?.json()?;
-        self.target.print_done(&answer, |json| match creates {
-            true => self::name(json),
-            false => format!("version {}{}", json["version"], before(json)),
-        })
+        let done =
+            if creates { self::name(&answer) } else { format!("version {}", answer["version"]) };
+        print_change(&self.target, &answer, &done)
     }
 }
 
@@ -253,15 +271,16 @@ impl Delete {
         query.extend(self.returns.then(|| ("return", b"true".to_vec())));
         let call = Call { query, headers, ..Call::new("DELETE", PATH) };
         let answer = self.target.client().call(&call)?.expect(&[200])?.json()?;
-        self.target.print_done(&answer, |json| match json["deleted"] == true {
-            true => format!("deleted{}", before(json)),
-            false => "there was no such key".into(),
-        })
+        match answer["deleted"] == true {
+            true => print_change(&self.target, &answer, "deleted"),
+            false => self.target.print_done(&answer, |_| "there was no such key".into()),
+        }
     }
 
     /// Prints the keys that a delete would remove.
     fn preview(&self, bounds: Query) -> Result<(), Failure> {
         let (client, values, limit) = (self.target.client(), self.returns, self.limit);
+        self.writer.verify(&client)?;
         let mut listing = Wanted { bounds, values, limit, ..Wanted::default() }.open(&client)?;
         if self.target.output == Format::Text {
             return out::line(format_args!("would delete keys: {}", list::print(listing)?));
@@ -274,11 +293,6 @@ impl Delete {
 
     /// Deletes the keys with a prefix or in a range, or all.
     fn many(self) -> Result<(), Failure> {
-        // It may come from a variable that is not set.
-        if self.prefix.as_ref().is_some_and(|prefix| prefix.is_empty()) {
-            let text = "--prefix is empty: pass --all to delete every key; nothing was sent";
-            return Err(Failure::with_code(text, 2));
-        }
         let bounds = range::bounds([&self.prefix, &self.start, &self.end].map(Clone::clone));
         let mut deletion = Deletion { bounds, steps: Vec::new(), is_in_doubt: false };
         let takes_from_queue = self.returns && self.limit.is_some();
@@ -339,6 +353,9 @@ impl Delete {
         // A shell then gets nothing, not an empty line.
         if items.is_empty() && self.target.output == Format::Text {
             return ended;
+        }
+        if let (Some(1), [item], Format::Text) = (self.limit, &items[..], self.target.output) {
+            return print_exactly(&format!("{}\t", name(item)), item);
         }
         // These are printed after a failure, too: there is no other copy.
         answer["items"] = Value::Array(items);

@@ -40,7 +40,7 @@ pub(in crate::cli) fn size_in<T: TryFrom<u64>>(
     }
 }
 
-pub(super) fn is_path(arg: &Arg) -> bool {
+pub(in crate::cli) fn is_path(arg: &Arg) -> bool {
     arg.get_value_parser().type_id() == ValueParser::path_buf().type_id()
 }
 

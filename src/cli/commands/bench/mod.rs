@@ -306,17 +306,16 @@ impl Bench {
 
     /// Fails if the clean-up would delete keys of somebody else.
     fn check_prefix(&self) -> Result<(), Failure> {
-        let wrong = |why| Err(Failure::with_code(format!("--prefix {why}"), 2));
-        if self.prefix.is_empty() {
-            return wrong("is empty, and its keys are deleted at the end: name one");
-        }
         if self.prefix == PREFIX || self.keep {
             return Ok(());
         }
         let query = vec![("prefix", self.prefix.clone().into_bytes()), ("limit", b"1".to_vec())];
         let page = self.target.client().call(&Call { query, ..Call::new("GET", "/v1/kv") })?;
         match page.expect(&[200])?.json()?["items"].get(0) {
-            Some(_) => wrong("has keys, which would be deleted at the end: name another one"),
+            Some(_) => {
+                let text = "--prefix has keys, which would be deleted at the end: name another one";
+                Err(Failure::with_code(text, 2))
+            }
             None => Ok(()),
         }
     }

@@ -5,6 +5,7 @@ use crate::cli::commands::keys::{STEP, key};
 use crate::cli::http::answer::{Answer, UNKNOWN};
 use crate::cli::http::client::Client;
 use crate::cli::http::lease::{ATTEMPT, PATIENCE};
+use crate::cli::http::listing;
 use crate::cli::http::moment::Moment;
 use crate::cli::http::range;
 use crate::cli::output::items::{name, shown};
@@ -59,7 +60,7 @@ pub(in crate::cli) struct Undo {
     /// With --to, revert every key
     #[arg(long, conflicts_with_all = ["key", "prefix", "start", "end", "indexes"])]
     all: bool,
-    /// Only print the effect, with up to 1,000 keys
+    /// Only print the effect
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -116,6 +117,23 @@ fn effect(answer: Answer) -> Result<Value, Failure> {
     answer.ok_or_else(|| Failure::with_code("the server's answer is no object", UNKNOWN))
 }
 
+/// Completes the keys of a dry run, of which one answer names only the first page.
+fn with_all_keys(client: &Client, body: &Value, mut total: Value) -> Result<Value, Failure> {
+    let mut body = body.clone();
+    while total["more"] == true
+        && let Some(last) = items(&total["keys"]).last().map(listing::key)
+    {
+        (body["start"], body["start_encoding"]) = (STANDARD.encode(&last).into(), "base64".into());
+        let page = effect(send(client, &body)?)?;
+        let new = items(&page["keys"]).iter().filter(|it| listing::key(it) > last);
+        let Some(keys) = total["keys"].as_array_mut() else { break };
+        let before = keys.len();
+        keys.extend(new.cloned());
+        total["more"] = (keys.len() > before && page["more"] == true).into();
+    }
+    Ok(total)
+}
+
 /// Returns whether a cluster below feature level 6 leaves several indexes to its client. Servers of
 /// earlier releases cannot read the request.
 fn wants_one_by_one(answer: &Answer) -> bool {
@@ -137,14 +155,10 @@ fn check_space(client: &Client, preview: &Value) -> Result<(), Failure> {
 
 impl Undo {
     /// Returns the body of a request, without its index or state.
-    fn body(&self) -> Result<Value, Failure> {
+    fn body(&self) -> Value {
         let mut body = json!({ "dry_run": self.dry_run });
         let bounds = range::bounds([&self.prefix, &self.start, &self.end].map(Clone::clone));
         for (field, bytes) in bounds.into_iter().chain(self.key.clone().map(key)) {
-            // It may come from a variable that is not set.
-            if bytes.is_empty() {
-                return Err(Failure::with_code(format!("--{field} is empty; nothing was sent"), 2));
-            }
             body[field] = STANDARD.encode(bytes).into();
             body[format!("{field}_encoding")] = "base64".into();
         }
@@ -157,7 +171,7 @@ impl Undo {
         if let Some(index) = self.unchanged_since {
             body["unchanged_since"] = index.into();
         }
-        Ok(body)
+        body
     }
 
     /// Adds to a failure how many of the indexes were undone before it.
@@ -177,7 +191,7 @@ impl Undo {
 
     /// Sends a request for each index, and adds up their effects.
     fn one_by_one(&self, client: &Client, dry_run: bool) -> Result<Value, Failure> {
-        let (mut body, mut total) = (self.body()?, Value::Null);
+        let (mut body, mut total) = (self.body(), Value::Null);
         body["dry_run"] = dry_run.into();
         for (done, &index) in self.indexes.iter().enumerate() {
             body["index"] = index.into();
@@ -195,7 +209,7 @@ impl Undo {
                 format!("give at most {UNDO_INDEXES} indexes, or use --to; nothing was sent");
             return Err(Failure::with_code(text, 2));
         }
-        let (client, mut body) = (self.target.client(), self.body()?);
+        let (client, mut body) = (self.target.client(), self.body());
         match (&self.to, &self.indexes[..]) {
             (Some(to), _) => body["to"] = to.index(&client)?.into(),
             (None, &[index]) => body["index"] = index.into(),
@@ -217,7 +231,11 @@ impl Undo {
                 let done = restore::version(&client, name.as_encoded_bytes(), &body);
                 done.map_err(|e| self.failed(e, 0))?
             }
-            answer => answer.and_then(effect).map_err(|e| self.failed(e, 0))?,
+            answer => {
+                let whole =
+                    answer.and_then(effect).and_then(|it| with_all_keys(&client, &body, it));
+                whole.map_err(|e| self.failed(e, 0))?
+            }
         };
         if let (true, Some(to), Some(seen)) =
             (self.dry_run, body["to"].as_u64(), total["index"].as_u64())

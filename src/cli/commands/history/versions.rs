@@ -65,8 +65,6 @@ impl History {
             let mut query = vec![("prefix", key)];
             query.extend((self.target.output == Format::Text).then(|| ("values", "none".into())));
             (if self.deleted { "/v1/deleted" } else { HISTORY }, query)
-        } else if key.is_empty() {
-            return Err(Failure::with_code("the key is empty; nothing was sent", 2));
         } else {
             (HISTORY, vec![("key", key)])
         };

@@ -1,0 +1,83 @@
+//! The rules for the arguments of all commands that clap cannot express.
+//!
+//! They judge only what is written on the line, so that no variable makes a command fail.
+
+use super::config::{environment, values};
+use super::{Endpoints, Failure};
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Command, FromArgMatches};
+use std::ffi::OsString;
+
+/// Returns whether an empty value is data, or only widens a read. Any other may come from an unset
+/// variable, and must not stand for "all" or "none". The options of servers have their own parsers.
+fn may_be_empty(command: &str, arg: &Arg) -> bool {
+    arg.is_last_set()
+        || matches!(
+            (command, arg.get_id().as_str()),
+            ("put" | "elect", "value")
+                | ("list", "prefix" | "named" | "start")
+                | ("diff", "prefix" | "start")
+                | ("history" | "watch" | "export", "prefix")
+                | ("session create", "name")
+                | ("completions", "line")
+                | ("server" | "dev", _)
+        )
+}
+
+/// Returns whether a file's name may be a dash, which its help then explains.
+fn takes_dash(arg: &Arg) -> bool {
+    arg.get_help().is_some_and(|help| help.to_string().contains("`-`"))
+}
+
+fn name(arg: &Arg) -> String {
+    match (arg.get_long(), arg.get_value_names()) {
+        (Some(long), _) => format!("--{long}"),
+        (None, Some([name, ..])) => name.to_string(),
+        (None, _) => arg.get_id().as_str().to_uppercase(),
+    }
+}
+
+/// Returns the fault of a command's own arguments. `given` has those on the line, and `all` also
+/// those from variables and files.
+fn fault(path: &str, command: &Command, given: &ArgMatches, all: &ArgMatches) -> Option<String> {
+    let is_given = |id: &str| {
+        given.ids().any(|it| it == id) && given.value_source(id) == Some(ValueSource::CommandLine)
+    };
+    for arg in command.get_arguments().filter(|arg| is_given(arg.get_id().as_str())) {
+        let (id, name) = (arg.get_id().as_str(), name(arg));
+        let has = |text: &str| given.get_raw(id).into_iter().flatten().any(|it| it == text);
+        // With --prefix, the first word of a put is its value.
+        let is_value = (path, id) == ("put", "key") && is_given("prefix");
+        if has("") && !is_value && !may_be_empty(path, arg) {
+            let has_all = matches!(path, "delete" | "undo") && id != "lock" && id != "token";
+            let advice = if has_all { ", or pass --all for every key" } else { "" };
+            return Some(format!("{name} is empty: give it a value{advice}; nothing was sent"));
+        }
+        if has("-") && values::is_path(arg) && !takes_dash(arg) {
+            return Some(format!(
+                "{name} cannot be standard input or output: for the name -, write ./-"
+            ));
+        }
+    }
+    if is_given("token") && is_given("token_file") {
+        return Some("give either --token or --token-file".into());
+    }
+    let calls = command.get_arguments().any(|arg| arg.get_id() == "endpoints");
+    let trust = ["ca", "tls"].into_iter().find(|id| calls && is_given(id))?;
+    let is_plain = |url: &String| url.starts_with("http://");
+    let is_unused = Endpoints::from_arg_matches(all).ok()?.urls().iter().all(is_plain);
+    is_unused.then(|| format!("--{trust} is for https://, but http:// is in clear text"))
+}
+
+/// Checks a line that clap has accepted as `all`.
+pub(super) fn check(root: &Command, line: &[OsString], all: &ArgMatches) -> Result<(), Failure> {
+    let Some(given) = environment::flags(root, line) else { return Ok(()) };
+    let (mut path, mut command, mut given, mut all) = (Vec::new(), root, &given, all);
+    while let Some((name, below)) = given.subcommand()
+        && let Some(parts) = command.find_subcommand(name).zip(all.subcommand_matches(name))
+    {
+        path.push(name);
+        (given, (command, all)) = (below, parts);
+    }
+    fault(&path.join(" "), command, given, all).map_or(Ok(()), |it| Err(Failure::with_code(it, 2)))
+}
