@@ -178,6 +178,11 @@ describe("configuration", { timeout: 900_000 }, () => {
     const exported = file(download.suggestedFilename(), readFileSync(await download.path()));
     await cluster.call(1, "DELETE", "/v1/kv/in/img/a");
     await choose("in/", "Import");
+    await page.getByLabel("Delete the keys").check();
+    const cut = readFileSync(exported, "utf8").split("\n")[0];
+    await page.getByLabel("A file").setInputFiles(file("cut.ndjson", cut));
+    await says("dialog", "not known to be a complete export");
+    await inspect(page, "import-cut");
     await page.getByLabel("A file").setInputFiles(exported);
     await says("dialog", /creates 1 key, overwrites 0/);
     await confirm("Import");

@@ -115,10 +115,10 @@ describe("details of the pages", { timeout: 600_000 }, () => {
           !(await grid.innerText()).includes("folder"),
       );
     await one();
-    assert.equal(await page.getByPlaceholder("prefix: app/config/").inputValue(), "%FF%2F");
+    assert.equal(await page.getByPlaceholder("prefix: app/config/").inputValue(), "‹FF›/");
     await page.getByRole("button", { name: "Find" }).click();
     await one();
-    await page.locator(".crumbs").getByRole("button", { name: "%FF" }).click();
+    await page.locator(".crumbs").getByRole("button", { name: "‹FF›" }).click();
     await one();
     await visit(page, "tail?source=keys&prefix=%25FF");
     await until("its change", async () => {
@@ -228,13 +228,20 @@ describe("details of the pages", { timeout: 600_000 }, () => {
     }
   });
 
-  test("a backup is saved from a server that allows only a minute for it", async () => {
-    const { index } = await cluster.put("backed/up", "y");
+  test("a backup that is cut or damaged on its way is not saved", async () => {
+    await cluster.put("backed/up", "y");
     const { page } = await look(1, "#/log");
-    const json = { code: "bad_duration" };
-    await page.route(/timeout=15m/, (route) => route.fulfill({ status: 400, json }));
-    const [file] = await Promise.all([page.waitForEvent("download"), press(page, "Backup")]);
-    assert.ok(Number(file.suggestedFilename().match(/\d+/)) >= index);
+    const flipped = (body) => body.fill(body[100] ^ 1, 100, 101);
+    for (const spoil of [(body) => body.subarray(0, -32), flipped]) {
+      await page.route(/snapshots\/latest/, async (route) => {
+        const response = await route.fetch();
+        const headers = { "copycat-index": response.headers()["copycat-index"] };
+        await route.fulfill({ headers, body: spoil(await response.body()) });
+      });
+      await press(page, "Backup");
+      await page.getByText("The download is cut or damaged").waitFor();
+      await page.keyboard.press("Escape");
+    }
   });
 
   test("a deletion spares a version that came while it asked", async () => {

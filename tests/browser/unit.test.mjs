@@ -18,6 +18,7 @@ import { dump, parse, plain } from "../../web-ui/lib/hex.js";
 globalThis.location ??= { origin: "http://127.0.0.1:8700", hash: "" };
 const { curl, fromTyped, nameOf, percent, typedOf, unpercent } =
   await import("../../web-ui/lib/api.js");
+const { exported, imported } = await import("../../web-ui/pages/keys/folder/lines.js");
 const { fold, withWholeDeletes } = await import("../../web-ui/pages/keys/writes.js");
 
 const member = (id, more = {}) => ({
@@ -115,12 +116,28 @@ test("bytes stand in a URL and come back", () => {
   assert.deepEqual(nameOf(Uint8Array.from([255])), { text: "/w==", id: "%FF", isText: false });
 });
 
-test("what is typed is text, unless it stands for bytes that are none", () => {
-  for (const id of ["app%2F", "%FF%2F%01", "100%25", "%FF"])
-    assert.equal(fromTyped(typedOf(id)), id);
-  assert.equal(fromTyped("100%"), "100%25");
-  assert.equal(fromTyped("a%20b"), "a%2520b", "text as it stands there");
-  assert.equal(typedOf("%FF%2F"), "%FF%2F");
+test("what is typed is text, unless it marks a byte", () => {
+  const ids = ["app%2F", "%FF%2F%01", "100%25", "%FF%25FF", "50%25fee", encodeURIComponent("‹FF›")];
+  for (const id of ids) assert.equal(fromTyped(typedOf(id)), id);
+  for (const text of ["100%", "a%20b", "50%fee", "%FF", "C:\\xfe", "‹a›"])
+    assert.equal(fromTyped(text), encodeURIComponent(text));
+  assert.equal(typedOf("%FF%2F"), "‹FF›/");
+});
+
+test("only a complete export of the folder may prune", () => {
+  const items = ["a/1", "a/2", "a/3"].map((key) => ({ key, value: "x" }));
+  const [one, two, last] = exported(items, "a%2F");
+  assert.deepEqual(JSON.parse(last).end, { keys: 3, prefix: "a/" });
+  const end = '{"end":true}\n';
+  for (const lines of [[one, two, last], [one, end]])
+    assert.ok(imported(lines.join(""), "a%2F", true).size);
+  for (const lines of [
+    [one, two], [one, last], [one, one, last], [one, last, two], [one, two, last, end],
+    [one, one, end], [one, '{"end":true,"more":true}'], exported(items.slice(0, 1), "a%2F1"),
+  ]) {
+    assert.throws(() => imported(lines.join(""), "a%2F", true), /complete export/);
+    assert.ok(imported(lines.join(""), "a%2F", false).size);
+  }
 });
 
 test("a curl line is one command, whatever is in it", () => {

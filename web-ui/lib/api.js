@@ -227,22 +227,26 @@ export function unpercent(text) {
   return Uint8Array.from(bytes);
 }
 
+/** A byte in a typed name. Names are full of percent signs and backslashes, but not of these. */
+const BYTE = /‹([0-9A-F]{2})›/;
+
 /**
- * Returns a name as a user types it: as text, or percent-encoded if it is not text.
+ * Returns a name as a user types it. One that is not text has bytes such as `‹FF›`.
  * @param {string} id
  */
 export function typedOf(id) {
-  return utf8(unpercent(id)) ?? percent(unpercent(id));
+  const text = utf8(unpercent(id));
+  if (text !== null && !BYTE.test(text)) return text;
+  const typed = (/** @type {number} */ byte) =>
+    byte >= 32 && byte < 127 ? String.fromCharCode(byte) : `‹${percent(Uint8Array.of(byte))}›`;
+  return Array.from(unpercent(id), typed).join("").replaceAll("‹%", "‹");
 }
 
-/**
- * Returns a typed name as it stands in a URL. Percent signs stand for themselves, unless they
- * encode bytes that are not text.
- * @param {string} typed
- */
+/** Returns a typed name as it stands in a URL. @param {string} typed */
 export function fromTyped(typed) {
-  const bytes = unpercent(typed);
-  return percent(utf8(bytes) === null ? bytes : toBytes(typed));
+  const bytesOf = (/** @type {string} */ part, /** @type {number} */ at) =>
+    at % 2 ? Uint8Array.of(parseInt(part, 16)) : toBytes(part);
+  return typed.split(BYTE).map(bytesOf).map(percent).join("");
 }
 
 /**
@@ -304,13 +308,6 @@ export async function getAll(kind, signal) {
 }
 
 /** Sends a request with `timeout=15m`, for a snapshot or a compaction. @param {Call} call */
-export async function maintain(call) {
-  try {
-    return await ask(call, { patience: 15 * 60000 + PATIENCE });
-  } catch (error) {
-    if (!(error instanceof Problem && error.code === "bad_duration")) throw error;
-    // Servers before 0.4.0 allow a minute.
-    const path = call.path.replace("timeout=15m", "timeout=60s");
-    return ask({ ...call, path }, { patience: 60000 + PATIENCE });
-  }
+export function maintain(call) {
+  return ask(call, { patience: 15 * 60000 + PATIENCE });
 }

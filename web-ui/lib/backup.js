@@ -6,6 +6,7 @@ import { Dialog } from "./dialog.js";
 import { number } from "./format.js";
 import { html, useState } from "./html.js";
 import { saveFile } from "./incident.js";
+import { isIntact } from "./intact.js";
 import { Trouble } from "./parts.js";
 import { ROOT } from "./root.js";
 import { bearer, token } from "./token.js";
@@ -31,7 +32,10 @@ async function download(least) {
     const detail = "another server answered with an older snapshot: open a single server's page";
     throw new Problem(0, { code: "behind", detail });
   }
-  saveFile(await response.blob(), `copycat-${index}.backup`);
+  const file = await response.blob();
+  if (!(await isIntact(file)))
+    throw new Problem(0, { code: "incomplete", detail: "the download is cut or damaged" });
+  saveFile(file, `copycat-${index}.backup`);
   return index;
 }
 

@@ -111,7 +111,7 @@ export function New({ start, say, onChanged }) {
           maxlength="4096"
         />
         ${id !== percent(toBytes(name)) && html`
-          <p class="caution" role="status">Each %XX in this name is stored as one byte.</p>
+          <p class="caution" role="status">Each ‹XX› in this name is stored as one byte.</p>
         `}
         <${Area} ...${{ language, content, caret: flaw }} label="Value" start="" onInput=${input} />
         <${Invalid} flaw=${flaw} verb="Create" onForce=${() => save(true)} />

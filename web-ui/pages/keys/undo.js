@@ -55,7 +55,8 @@ export function Undo({ change, write, prefix = "", onClose, onDone }) {
   const isExpiry = kind === "expired";
   const [scope, setScope] = useState(!isExpiry ? "all" : isOneKey ? "key" : "prefix");
   const name = named(change, "key");
-  const range = scope !== "all" && fields(scope, scope === "key" ? name.id : prefix);
+  const narrowed = scope === "key" ? name.id : scope === "prefix" && prefix;
+  const range = narrowed && fields(scope, narrowed);
   const body = { ...(isOneStep ? { index } : { indexes }), ...range };
   const dryRun = callOf({ ...body, dry_run: true, limit: NAMED });
   const { data, problem } = useAsked(

@@ -8,7 +8,8 @@ import { html, useEffect, useMemo, useState } from "../../../lib/html.js";
 import { saveFile } from "../../../lib/incident.js";
 import { Curl, Field, NameText, Trouble } from "../../../lib/parts.js";
 import { excerpt } from "../value.js";
-import { exported, valuesOf } from "./files.js";
+import { valuesOf } from "./files.js";
+import { exported } from "./lines.js";
 import { apply, calls, copies, deletes, puts, read, refusal } from "./plan.js";
 
 /** @typedef {import("./plan.js").Change} Change */
@@ -163,7 +164,7 @@ export function Import({ prefix, ...rest }) {
   const [prunes, setPrunes] = useState(false);
   const plan = async () => {
     if (files.length === 0) return null;
-    const values = await valuesOf(files, prefix);
+    const values = await valuesOf(files, prefix, prunes);
     if (values.size === 0) throw refusal("it has no keys");
     return { changes: puts(values, await read(prefix), prunes) };
   };
@@ -192,7 +193,7 @@ export function Import({ prefix, ...rest }) {
 export function Export({ prefix, onClose }) {
   const { data, problem } = useAsked(async () => {
     const [items, note] = lasting(await read(prefix, "&at=now"));
-    return { items, note, file: new Blob(exported(items)) };
+    return { items, note, file: new Blob(exported(items, prefix)) };
   }, [prefix]);
   const save = () => {
     const name = typedOf(prefix).replace(/[^\w.-]+/g, "-").replace(/^[.-]+|-$/g, "") || "keys";

@@ -1,10 +1,11 @@
-// The keys in files that a user has chosen, and a folder as the file of `copycat export`.
+// The keys in files that a user has chosen.
 
-import { base64, named, percent, toBytes, utf8 } from "../../../lib/api.js";
+import { base64, percent, toBytes, utf8 } from "../../../lib/api.js";
 import { bytes as size, visible } from "../../../lib/format.js";
 import { parsed } from "../syntax.js";
 import { EDITABLE } from "../value.js";
-import { contentsOf, refusal } from "./plan.js";
+import { imported } from "./lines.js";
+import { refusal } from "./plan.js";
 
 /** The formats by the endings of their files. @type {[RegExp, string][]} */
 const FORMATS = [
@@ -20,12 +21,6 @@ const BYTES = 64 * 1024 * 1024;
 
 const formatOf = (/** @type {File} */ file) => FORMATS.find(([it]) => it.test(file.name))?.[1];
 
-/** Returns the lines for `copycat import`. @param {any[]} items */
-export function exported(items) {
-  const put = (/** @type {any} */ it) => ({ key: it.key, key_encoding: it.key_encoding });
-  return items.map((it) => `${JSON.stringify({ ...put(it), ...contentsOf(it) })}\n`);
-}
-
 /** @param {File} file */
 async function textOf(file) {
   const bytes = new Uint8Array(await file.arrayBuffer());
@@ -33,23 +28,6 @@ async function textOf(file) {
   const text = wide ? new TextDecoder(wide).decode(bytes) : utf8(bytes);
   if (text === null) throw refusal(`${visible(file.name)} is not text: save it as UTF-8`);
   return text.replace(/^\ufeff/, "");
-}
-
-/** @param {string} text @param {string} prefix @returns {[string, any][]} */
-function fromLines(text, prefix) {
-  return text.split("\n").flatMap((line, at) => {
-    if (!line.trim()) return [];
-    let [id, put] = ["", /** @type {any} */ (null)];
-    try {
-      put = JSON.parse(line);
-      if (typeof put.key === "string" && typeof put.value === "string") id = named(put, "key").id;
-    } catch {
-      // It gets the error below.
-    }
-    if (!id) throw refusal(`line ${at + 1} is no line of an export`);
-    if (!id.startsWith(prefix)) throw refusal(`line ${at + 1}: its key is in another folder`);
-    return [[id, { ...contentsOf(put), ttl: put.ttl }]];
-  });
 }
 
 /** @param {File} file @param {string} prefix @returns {Promise<[string, any]>} */
@@ -65,9 +43,10 @@ async function whole(file, prefix) {
 
 /**
  * Returns the values by key. A single configuration file has many keys, and any other file is one.
- * @param {File[]} files @param {string} prefix @returns {Promise<Map<string, any>>}
+ * @param {File[]} files @param {string} prefix @param {boolean} prunes
+ * @returns {Promise<Map<string, any>>}
  */
-export async function valuesOf(files, prefix) {
+export async function valuesOf(files, prefix, prunes) {
   const wanted = files.filter((file) => !/\/\.git(\/|$)/.test(file.webkitRelativePath));
   if (wanted.reduce((sum, file) => sum + file.size, 0) > BYTES)
     throw refusal(`this has more than ${size(BYTES)}: use the command line`);
@@ -75,7 +54,7 @@ export async function valuesOf(files, prefix) {
   const format = files.length === 1 && !file.webkitRelativePath && formatOf(file);
   if (!format) return new Map(await Promise.all(wanted.map((it) => whole(it, prefix))));
   const text = await textOf(file);
-  if (format === "ndjson") return new Map(fromLines(text, prefix));
+  if (format === "ndjson") return imported(text, prefix, prunes);
   const { keys, error } = await parsed({ format, text });
   if (error) throw refusal(`line ${error.line}: ${visible(error.message)}`);
   const entry = (/** @type {any} */ { key, ...put }) => [prefix + percent(toBytes(key)), put];

@@ -1,0 +1,63 @@
+// The JSON lines of `copycat export`. The last one has the field `end`, which shows that none is
+// missing.
+
+import { fields, named } from "../../../lib/api.js";
+import { contentsOf, refusal } from "./plan.js";
+
+/** Returns the lines of a folder's export. @param {any[]} items @param {string} prefix */
+export function exported(items, prefix) {
+  return items.map((item, at) => {
+    const put = { key: item.key, key_encoding: item.key_encoding, ...contentsOf(item) };
+    const isLast = at === items.length - 1;
+    const end = isLast ? { keys: items.length, ...fields("prefix", prefix) } : undefined;
+    return `${JSON.stringify({ ...put, end })}\n`;
+  });
+}
+
+/** Returns the key of a line, or "" if it is the end of a list. @param {any} line */
+function idOf(line) {
+  if (line.end === true && line.key === undefined) return "";
+  if (!line.key || typeof line.key !== "string" || typeof line.value !== "string")
+    throw new TypeError("expected a key and a value");
+  return named(line, "key").id;
+}
+
+/**
+ * Returns true if the lines are known to have all keys of a folder.
+ * @param {any[]} lines @param {number} keys the number of different keys @param {string} prefix
+ */
+function isComplete(lines, keys, prefix) {
+  const last = lines.at(-1);
+  if (!last || lines.find((line) => line.end !== undefined) !== last) return false;
+  if (last.key === undefined) return last.more !== true && keys === lines.length - 1;
+  if (keys !== lines.length || last.end?.keys !== keys) return false;
+  return typeof last.end.prefix === "string" && prefix.startsWith(named(last.end, "prefix").id);
+}
+
+/**
+ * Returns the values by key. Only a complete export may prune.
+ * @param {string} text @param {string} prefix @param {boolean} prunes
+ */
+export function imported(text, prefix, prunes) {
+  /** @type {Map<string, any>} */
+  const values = new Map();
+  const lines = text.split("\n").flatMap((written, at) => {
+    if (!written.trim()) return [];
+    let [id, line] = ["", /** @type {any} */ (null)];
+    try {
+      line = JSON.parse(written);
+      id = idOf(line);
+    } catch {
+      throw refusal(`line ${at + 1} is no line of an export`);
+    }
+    if (id && !id.startsWith(prefix)) throw refusal(`line ${at + 1}: its key is in another folder`);
+    const contents = contentsOf(line);
+    if (id) values.set(id, { ...contents, ttl: line.ttl ?? contents.ttl });
+    return [line];
+  });
+  if (prunes && !isComplete(lines, values.size, prefix)) {
+    const cause = "this file is not known to be a complete export of the folder";
+    throw refusal(`${cause}, so it cannot delete keys: export it again, or only import it`);
+  }
+  return values;
+}
