@@ -12,7 +12,7 @@ after='' tries=30 reply=$(mktemp) || exit
 ask() {
     server=${COPYCAT%% *} limit=$1 method=$2 path=$3 && shift 3
     secure=$COPYCAT_CA$COPYCAT_TOKEN # Without a scheme, a token leaves this machine only over TLS.
-    case $server in localhost:* | 127.0.0.1:* | '[::1]':*) secure=$COPYCAT_CA ;; esac
+    case $server in localhost:* | 127.0.0.1:* | 0.0.0.0:* | '[::1]':*) secure=$COPYCAT_CA ;; esac
     echo "${COPYCAT_TOKEN:+oauth2-bearer = $COPYCAT_TOKEN}" |
         curl -sS -K - ${COPYCAT_CA:+--cacert "$COPYCAT_CA"} -m "$limit" -w '\n%{http_code}' \
             --proto-default "http${secure:+s}" -X "$method" "$@" "$server/v1/$path" >"$reply" &

@@ -52,7 +52,7 @@ export function settingsOf(given: string | readonly string[] | undefined, option
 /** Adds a missing scheme, such that a token never leaves the machine in clear text. */
 function endpointOf(name: string, hasCa: boolean, hasToken: boolean): string {
   const plain = urlOf(name, "http");
-  const isLocal = /^(localhost|127(\.\d+){3}|\[::1\])$/.test(plain.hostname);
+  const isLocal = /^(localhost|127(\.\d+){3}|0\.0\.0\.0|\[::1?\])$/.test(plain.hostname);
   const url = hasCa || (hasToken && !isLocal) ? urlOf(name, "https") : plain;
   return url.href.replace(/\/+$/, "");
 }

@@ -60,9 +60,10 @@ def _choose_url(endpoint: str, has_ca: bool, has_token: bool) -> httpx.URL:
 
 def _is_local(host: str) -> bool:
     try:
-        return ipaddress.ip_address(host).is_loopback
+        address = ipaddress.ip_address(host)
     except ValueError:
         return host == "localhost"
+    return address.is_loopback or address.is_unspecified
 
 
 def _url(endpoint: str, scheme: str) -> httpx.URL:
