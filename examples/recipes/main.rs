@@ -30,18 +30,23 @@ async fn items(keys: &Keys, prefix: &str) -> Result<Vec<Item>, Error> {
 
 /// Work queue: does the oldest job that nobody has. Returns whether its result counts. A task
 /// that may take a minute must `touch` its lease. Pause before the next call if there was no job.
-async fn work(keys: &Keys, queue: &str, task: fn(&[u8]) -> Vec<u8>) -> Result<bool, Error> {
-    for Item { key, value, content_type, .. } in items(keys, queue).await? {
+async fn work(
+    keys: &Keys,
+    queue: &str,
+    task: impl AsyncFn(&[u8]) -> Vec<u8>,
+) -> Result<bool, Error> {
+    for Item { key, value, content_type, version, .. } in items(keys, queue).await? {
         let [lease, done] = ["leases/", "done/"].map(|prefix| [prefix.as_bytes(), &key].concat());
-        let version = match keys.put(&lease, "").ttl(MINUTE).if_absent().await {
+        let claim = match keys.put(&lease, "").ttl(MINUTE).if_absent().await {
             Err(Error::ConditionFailed { .. }) => continue,
             claimed => claimed?.version,
         };
         let ours = Predicate::All(vec![
-            Predicate::Version { key: lease, version },
-            Predicate::Exists { key: key.clone(), exists: true },
+            Predicate::Version { key: lease, version: claim },
+            Predicate::Version { key: key.clone(), version },
         ]);
-        let result = Operation::Put { key: done, value: task(&value), content_type, ttl_ms: 0 };
+        let value = task(&value).await;
+        let result = Operation::Put { key: done, value, content_type, ttl_ms: 0 };
         let then = vec![Operation::Delete { key }, result];
         return Ok(keys.transaction(ours, then, Vec::new()).await?.succeeded);
     }
@@ -83,9 +88,14 @@ pub async fn run() -> Result<(), Box<dyn std::error::Error>> {
     assert_eq!(late.await, Err(Error::TokenStale));
 
     a.create("jobs/", "paint").await?;
-    let shout = <[u8]>::to_ascii_uppercase;
+    let shout = async |job: &[u8]| job.to_ascii_uppercase();
     let (by_a, by_b) = try_zip(work(&a, "jobs/", shout), work(&b, "jobs/", shout)).await?;
     assert!(by_a != by_b && items(&a, "done/").await?[0].value == b"PAINT");
+
+    // A job that is replaced during its task stays in the queue.
+    a.put("edited/1", "old").await?;
+    let replace = async |_: &[u8]| format!("{:?}", b.put("edited/1", "new").await).into_bytes();
+    assert!(!work(&a, "edited/", replace).await? && items(&a, "edited/").await?[0].value == b"new");
 
     let permits = a.semaphore("downloads", 2).permits(2).await?;
     assert!(matches!(b.semaphore("downloads", 2).try_once().await, Err(Error::LockHeld)));
