@@ -44,8 +44,7 @@
 //!   queue may change without it, so a `GET` without `wait` always sends the lock.
 //! - An event stream acknowledges the events up to the position where it starts, and no later ones:
 //!   bytes that a connection accepted may not have arrived. `Last-Event-ID` and `after` may be
-//!   given together, because a browser that reconnects sends both; the larger one counts. `wait`
-//!   has no effect on a stream.
+//!   given together, because a browser that reconnects sends both; the larger one counts.
 
 mod app;
 mod backend;

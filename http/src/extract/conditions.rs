@@ -114,6 +114,9 @@ pub(crate) fn refuse(headers: &HeaderMap, detail: &str) -> Result<(), Problem> {
 /// The reason for refusing a precondition on anything else.
 pub(crate) const KEYS_ONLY: &str = "supported only on a single key, at /v1/kv/{key}";
 
+/// The reason for refusing one on a wait for more than a single key or lock.
+pub(crate) const NO_POSITION: &str = "only a single key or lock has an ETag: wait with after=N";
+
 /// Refuses the preconditions of a read that names no single key. A cache may still revalidate with
 /// its ETags, because a full response to that is never wrong.
 pub(crate) fn refuse_for_read(headers: &HeaderMap) -> Result<(), Problem> {

@@ -64,6 +64,11 @@ impl Params {
             if found.iter().any(|(other, _)| *other == known) {
                 return Err(Problem::bad_request(known, "given twice"));
             }
+            if known == "prefix" && value.ends_with('*') {
+                let detail = "* is not a wildcard: a prefix already covers all names that begin \
+                              with it; if the names have a star, write %2A";
+                return Err(Problem::bad_request(known, detail));
+            }
             found.push((known, decode(known, value)?));
         }
         Ok(Self(found))

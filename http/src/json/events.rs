@@ -186,8 +186,10 @@ impl<'a> From<&'a backend::Batch<Told<backend::Event>>> for Batch<'a> {
 pub(crate) struct Events<'a> {
     /// One batch per index, in order. Empty if the wait timed out.
     pub(crate) batches: Vec<Batch<'a>>,
-    /// The index of the session's last event; 0 before the first.
+    /// The index up to which you now have all events. Pass it as the next `after`.
     pub(crate) event_index: u64,
+    /// True if the page is full, and further events are already queued.
+    pub(crate) more: bool,
     pub(crate) session: u64,
 }
 

@@ -10,10 +10,10 @@ mod cors;
 pub(crate) mod crowding;
 mod guard;
 mod headers;
-mod hints;
 mod limit;
 pub(crate) mod observe;
 mod panic;
+mod restarted;
 mod unsupported;
 pub(crate) mod visit;
 
@@ -77,17 +77,18 @@ async fn respond(visitor: &Visitor, mut request: Box<Request>) -> Response {
             break 'response redirect;
         }
         let visit = Visit::begin(visitor, &mut request);
-        let (is_stream, hint) = (sse::is_event_source(&request), hints::of(&request));
+        let stream =
+            sse::is_event_source(&request).then(|| sse::position(request.uri(), request.headers()));
         let record = app.backend.auth().is_audited().then(|| audit::Pending::new(&visit));
         let mut response = admit(&visit, request).await.into_response();
         if let Some(record) = record {
             record.end(&response);
         }
-        hints::add(&visit, hint, &mut response);
+        restarted::explain(&visit, &mut response);
         app.account(&visit, &mut response).await;
         // The errors of streams become events after they have been counted.
-        if is_stream {
-            response = Box::pin(sse::survivable(app, response)).await;
+        if let Some(position) = stream {
+            response = Box::pin(sse::survivable(app, position, response)).await;
         }
         visitor.api.sign(&mut response, visit.id.clone(), visit.is_api());
         response

@@ -51,7 +51,8 @@ const ABOUT: &str = "You can send any request to any server. A request that chan
                      document lists them in `x-alternatives`. A browser's `EventSource` stops \
                      reconnecting after an error status. A request for an event stream with \
                      `Last-Event-ID` or `Cache-Control: no-cache` therefore gets 200 and `event: \
-                     error` instead of 429, 503 or 504.";
+                     error` instead of 429, 503 or 504. Every message of a stream has an `id`, and \
+                     that of an error repeats your position.";
 
 const ABOUT_MACHINE: &str = "This server runs a custom state machine. Its commands and queries are \
                              the JSON that serde produces for their Rust types. You can send any \

@@ -152,9 +152,10 @@ fn of_keys(name: &str, operation: &str) -> Option<Meaning> {
              it lives if this creates it.",
             duration(),
         ),
-        ("prefix", _) => {
-            ("Only keys with this prefix.", json!({ "type": "string", "maxLength": 4096 }))
-        }
+        ("prefix", _) => (
+            "Only keys with this prefix. There are no wildcards: write a final `*` as `%2A`.",
+            json!({ "type": "string", "maxLength": 4096 }),
+        ),
         ("max_bytes", _) => (
             "Limits the bytes of keys and values in a page, such as `64KiB`. The first item is \
              returned even if it is larger. The default is 1 MiB.",
@@ -242,7 +243,8 @@ fn of_waits(name: &str, operation: &str) -> Option<Meaning> {
         ),
         ("wait", "poll_events" | "poll_feed" | "poll_changes") => (
             "If there is nothing to return yet, waits up to this long (at most 5m). By default, \
-             the server answers at once. If it shortens the wait, it says so in `Copycat-Wait`.",
+             the server answers at once. If it shortens the wait, it says so in `Copycat-Wait`. \
+             An event stream takes no `wait`.",
             duration(),
         ),
         ("wait", "list_keys") => (
@@ -366,7 +368,8 @@ fn of_all(name: &str) -> Meaning {
         ),
         "index" => (
             "Makes a sequential read see at least this index. Pass the `Copycat-Index` of your \
-             last response to read your own writes at any server.",
+             last response to read your own writes at any server. To wait for changes since an \
+             index, use `after`.",
             number(),
         ),
         "timeout" => (
@@ -466,9 +469,11 @@ pub(super) fn header(name: &str, operation: &str) -> Value {
              another site.",
             text(),
         ),
+        "Last-Event-ID" if operation == "get_dashboard" => {
+            ("Sent by a browser that reconnects. It gets the whole state again.", number())
+        }
         "Last-Event-ID" => (
-            "Resumes an event stream after this id, like `after`. If you send both, the larger one \
-             applies.",
+            "Resumes after this id, like `after`. If you send both, the larger one applies.",
             number(),
         ),
         _ => ("", text()),
@@ -489,8 +494,6 @@ pub(super) fn answer_headers() -> Value {
             "description": "For a session's command, the index of the last event that the session \
                             got before it.", "schema": number(),
         },
-        "Copycat-Hint": { "description": "Advice on a request that is valid, but probably not what \
-                                          you meant.", "schema": text() },
         "Location": { "description": "The path of the new resource.", "schema": text() },
         "Copycat-Wait": { "description": "The wait that was used, if shorter than asked.",
         "schema": duration() },
@@ -527,7 +530,6 @@ pub(super) fn headers_of(status: u16, stamped: &[&str], is_api: bool) -> Value {
         "Location" => status == 201,
         _ => true,
     }));
-    names.extend(stamped.contains(&"Copycat-Wait").then_some("Copycat-Hint"));
     let one =
         |name: &str| (name.to_string(), json!({ "$ref": format!("#/components/headers/{name}") }));
     names.into_iter().map(one).collect::<Map<_, _>>().into()

@@ -1,7 +1,7 @@
 //! `GET /v1/changes`: the changes of keys after an index, as a long poll or as a stream.
 
 use super::sse::{self, Said};
-use super::{Acting, App, accept, stamped, wait};
+use super::{Acting, App, stamped, wait};
 use crate::backend::{Changes, Consistency, Follow, KeyChange, Read, Refusal, Reply};
 use crate::extract::params::Params;
 use crate::extract::scan::{LARGEST_PAGE, Wanted, key_or_range};
@@ -89,7 +89,12 @@ impl Page {
         let consistency =
             if self.changes.is_empty() { asked.consistency } else { Consistency::Sequential };
         let read = Read { consistency, index: self.from.index, ..asked };
-        (sse::message(self.index, "changes", &self.json()), Some((self.index, read)))
+        (sse::message(self.index, "changes", &self.json()), (self.index, read))
+    }
+
+    /// Returns the reply for the headers, whose index is as safe to go on from as the page's.
+    fn stamp(&self) -> Reply<()> {
+        Reply { index: self.index, ..self.from.clone() }
     }
 }
 
@@ -98,33 +103,35 @@ pub(super) async fn changes(Acting(app): Acting, request: Request) -> Result<Res
     let params = Params::parse(request.uri().query(), PARAMS)?;
     let (mut follow, read) = (parse(&params)?, params.read(headers)?);
     app.note_range(&follow.range);
-    if let Some(after) = &mut follow.after {
-        *after = app.keys()?.position(*after);
+    follow.after = sse::begins_at_index(&app, follow.after, headers)?;
+    if follow.after.is_none() && params.bytes("index").is_some() {
+        return Err(wait::index_is_no_position());
     }
     let asked = params.wait()?.unwrap_or_default();
-    let mut response = if accept::names(headers, sse::KIND) {
-        follow.after = sse::begins_at_index(&app, follow.after, headers)?;
+    let mut response = if sse::is_chosen(&params, headers)? {
         let first = Page::read(&app, follow.clone(), Duration::ZERO, read).await?;
         let begun = (follow.after.map(|after| (after, read)), first.said(read));
-        let stream = sse::response(&app.clone(), begun, move |(after, step)| {
-            let (app, follow) = (app.clone(), Follow { after: Some(after), ..follow.clone() });
-            async move {
-                let page = Page::further(&app, follow, step);
-                // The backend takes a sequential step for a caller that accepts stale answers.
-                let outage = async {
-                    match step.consistency == read.consistency {
-                        true => std::future::pending().await,
-                        false => app.keys()?.outage().await,
-                    }
-                    Err(Problem::of_query(Refusal::NoLeader))
-                };
-                match or(page, outage).await {
-                    Ok(page) => page.said(read),
-                    Err(problem) => (sse::ending(&problem), None),
+        let stream = sse::response(
+            &app.clone(),
+            begun,
+            |it| Some(it.0),
+            move |(after, step)| {
+                let (app, follow) = (app.clone(), Follow { after: Some(after), ..follow.clone() });
+                async move {
+                    let page = Page::further(&app, follow, step);
+                    // The backend takes a sequential step for a caller that accepts stale answers.
+                    let outage = async {
+                        match step.consistency == read.consistency {
+                            true => std::future::pending().await,
+                            false => app.keys()?.outage().await,
+                        }
+                        Err(Problem::of_query(Refusal::NoLeader))
+                    };
+                    Ok(or(page, outage).await?.said(read))
                 }
-            }
-        });
-        stamped(stream, &first.from)
+            },
+        );
+        stamped(stream, &first.stamp())
     } else {
         let (used, after, begun) = (asked.min(app.config.wait), follow.after, Instant::now());
         let page = Page::read(&app, follow, used, read).await?;
@@ -133,7 +140,7 @@ pub(super) async fn changes(Acting(app): Acting, request: Request) -> Result<Res
             response.extensions_mut().insert(Again(first.index.saturating_sub(1)));
         }
         wait::tell(&mut response, asked, wait::held(&app, begun, used));
-        stamped(response, &page.from)
+        stamped(response, &page.stamp())
     };
     response.headers_mut().insert(header::VARY, HeaderValue::from_static("Accept"));
     Ok(response)

@@ -42,9 +42,12 @@ pub(super) async fn dashboard(Acting(app): Acting, request: Request) -> Result<R
         let state = serde_json::to_value(&snapshot.state).unwrap_or_default();
         let told = Told { state, event: last_event, point: snapshot.last_point };
         let first = sse::message(last_event, "snapshot", &snapshot);
-        sse::response(&app.clone(), (None, (first, Some(told))), move |told| {
-            next(app.clone(), told)
-        })
+        sse::response(
+            &app.clone(),
+            (None, (first, told)),
+            |told| Some(told.event),
+            move |told| next(app.clone(), told),
+        )
     } else {
         json::response(StatusCode::OK, &snapshot)
     };
@@ -77,17 +80,15 @@ async fn events(
 }
 
 /// Waits until there is something to report.
-async fn next(app: Shared, mut told: Told) -> Said<Told> {
+async fn next(app: Shared, mut told: Told) -> Result<Said<Told>, Problem> {
     while !app.backend.is_stopping() {
         let recorded = async {
             app.tape.passed(told.point).await;
             // This also checks the token.
             events(&app, Some(told.event), Duration::ZERO).await
         };
-        let (last, found) = match events(&app, Some(told.event), LOOK).or(recorded).await {
-            Ok(found) => found,
-            Err(failure) => return (sse::ending(&Problem::of_query(failure)), None),
-        };
+        let found = events(&app, Some(told.event), LOOK).or(recorded).await;
+        let (last, found) = found.map_err(Problem::of_query)?;
         told.event = found
             .as_ref()
             .map_or(last, |events| events.last().map_or(told.event, |event| event.id));
@@ -108,8 +109,8 @@ async fn next(app: Shared, mut told: Told) -> Said<Told> {
             || !delta.events.is_empty()
             || !delta.points.is_empty()
         {
-            return (sse::message(told.event, "delta", &delta), Some(told));
+            return Ok((sse::message(told.event, "delta", &delta), told));
         }
     }
-    sse::at_stop()
+    Err(Problem::of_query(Refusal::ShuttingDown))
 }

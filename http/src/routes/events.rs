@@ -1,9 +1,9 @@
 //! `GET /v1/sessions/{session}/events`: the events of a session, as a long poll or as a stream.
 
 use super::sse::{self, Said};
-use super::{Acting, App, Shared, accept, sessions, stamped, wait};
+use super::{Acting, App, Shared, sessions, stamped, wait};
 use crate::app::Crowded;
-use crate::backend::{Batch, Event, EventPage, Poll, Refusal, Told};
+use crate::backend::{Batch, Event, EventPage, Poll, Refusal, Reply, Told};
 use crate::extract::caller::Claims;
 use crate::extract::params::Params;
 use crate::json;
@@ -24,12 +24,11 @@ pub(super) async fn events(Acting(app): Acting, request: Request) -> Result<Resp
     Claims::parse(&params, headers)?.in_path(session)?;
     let (after, wait, timeout) =
         (params.number("after")?, params.wait()?.unwrap_or_default(), params.timeout()?);
-    let mut response = if accept::names(headers, sse::KIND) {
-        let after = sse::begins_at_index(&app, after, headers)?;
+    let after = sse::begins_at_index(&app, after, headers)?;
+    let mut response = if sse::is_chosen(&params, headers)? {
         Box::pin(stream(app, session, after, timeout)).await?
     } else {
         let crowded = request.extensions().get().copied().filter(|_| !wait.is_zero());
-        let after = after.map(|it| app.backend.index_of(it));
         poll(&app, session, after, (wait, crowded), timeout).await?
     };
     response.headers_mut().insert(header::VARY, HeaderValue::from_static("Accept"));
@@ -66,11 +65,16 @@ async fn poll(
     if let (Some(Crowded(limit)), []) = (crowded, &batches[..]) {
         return Err(Problem::of_limit(limit));
     }
+    // A client acknowledges with any index of the response, so none may lie beyond its batches.
+    let cut = batches.last().map(|last| last.index).filter(|last| last < event_index);
+    let cursor = |index: u64| cut.unwrap_or(index).max(after.unwrap_or(0));
     let batches = batches.iter().map(json::Batch::from).collect();
-    let body = json::Events { batches, event_index: *event_index, session };
+    let body =
+        json::Events { batches, event_index: cursor(*event_index), more: cut.is_some(), session };
     let mut response = json::response(StatusCode::OK, &body);
     wait::tell(&mut response, asked, *wait);
-    Ok(stamped(response, &answer))
+    let (index, event_index) = (cursor(answer.index), answer.event_index.map(cursor));
+    Ok(stamped(response, &Reply { index, event_index, ..answer }))
 }
 
 /// Streams events. Only the events that the client has when it connects are acknowledged, and none
@@ -93,22 +97,27 @@ async fn stream(
     let answer = app.backend.events(step(after, after, Duration::ZERO), timeout).await;
     let answer = answer.map_err(|it| refused(it, after))?;
     let first = said(&answer.output, after);
-    let response = sse::response(&app.clone(), (Some(after), first), move |after| {
-        let app = app.clone();
-        async move {
-            match app.backend.events(step(None, after, app.config.comment), timeout).await {
-                Ok(answer) => said(&answer.output, after),
-                Err(failure) => (sse::ending(&Problem::of_query(failure)), None),
+    let next = app.clone();
+    let response = sse::response(
+        &app,
+        (Some(after), first),
+        |after| *after,
+        move |after| {
+            let app = next.clone();
+            async move {
+                let answer =
+                    app.backend.events(step(None, after, app.config.comment), timeout).await;
+                Ok(said(&answer.map_err(Problem::of_query)?.output, after))
             }
-        }
-    });
+        },
+    );
     Ok(stamped(response, &answer))
 }
 
 /// Returns one message per batch, and the index after which the next step continues.
 fn said(page: &EventPage, after: Option<u64>) -> Said<Option<u64>> {
-    let Some(last) = page.batches.last() else { return (sse::COMMENT.into(), Some(after)) };
+    let Some(last) = page.batches.last() else { return (sse::COMMENT.into(), after) };
     let message =
         |batch: &Batch<Told<Event>>| sse::message(batch.index, "events", &json::Batch::from(batch));
-    (page.batches.iter().flat_map(message).collect(), Some(Some(last.index)))
+    (Vec::from_iter(page.batches.iter().map(message)).concat(), Some(last.index))
 }

@@ -1,7 +1,7 @@
 //! `GET /v1/cluster/events`: the events that this server saw, as a long poll or as a stream.
 
 use super::sse::{self, Said};
-use super::{Acting, accept, of_server, wait};
+use super::{Acting, of_server, wait};
 use crate::backend::{ClusterEvent, Feed, Refusal};
 use crate::extract::params::Params;
 use crate::json;
@@ -18,27 +18,30 @@ pub(super) async fn feed(Acting(app): Acting, request: Request) -> Result<Respon
     let headers = request.headers();
     let params = Params::parse(request.uri().query(), PARAMS)?;
     params.timeout()?;
-    let (after, asked) = (kept(params.number("after")?), params.wait()?.unwrap_or_default());
-    let mut response = if accept::names(headers, sse::KIND) {
-        let after = kept(sse::begins(after, headers)?);
+    let (after, asked) = (params.number("after")?, params.wait()?.unwrap_or_default());
+    let after = kept(sse::begins(after, headers)?);
+    let mut response = if sse::is_chosen(&params, headers)? {
         let first = match app.backend.feed(after, Duration::ZERO).await {
             // A restart empties the feed, which must not end an `EventSource` for good.
             Ok(Feed::Trimmed { resume }) if sse::is_reconnecting_browser(headers) => {
                 let gap = sse::message(resume, Code::FeedTrimmed.name(), &trimmed(resume).json());
-                (gap, Some(Some(resume)))
+                (gap, Some(resume))
             }
             feed => read(feed).map(|(events, last)| said(&events, last, after))?,
         };
         let next = app.clone();
-        sse::response(&app, (None, first), move |after| {
-            let app = next.clone();
-            async move {
-                match read(app.backend.feed(after, app.config.comment).await) {
-                    Ok((events, last)) => said(&events, last, after),
-                    Err(problem) => (sse::ending(&problem), None),
+        sse::response(
+            &app,
+            (None, first),
+            |after| *after,
+            move |after| {
+                let app = next.clone();
+                async move {
+                    let (events, last) = read(app.backend.feed(after, app.config.comment).await)?;
+                    Ok(said(&events, last, after))
                 }
-            }
-        })
+            },
+        )
     } else {
         let (used, begun) = (asked.min(app.config.wait), Instant::now());
         let (events, last) = read(app.backend.feed(after, used).await)?;
@@ -73,9 +76,9 @@ fn trimmed(resume: u64) -> Problem {
 /// Returns one message per event, and the number after which the next step continues.
 fn said(events: &[ClusterEvent], last: u64, after: Option<u64>) -> Said<Option<u64>> {
     let Some(newest) = events.last() else {
-        return (sse::COMMENT.into(), Some(after.or(Some(last))));
+        return (sse::COMMENT.into(), after.or(Some(last)));
     };
     let message =
         |event: &ClusterEvent| sse::message(event.id, "event", &json::FeedEvent::from(event));
-    (events.iter().flat_map(message).collect(), Some(Some(newest.id)))
+    (Vec::from_iter(events.iter().map(message)).concat(), Some(newest.id))
 }

@@ -4,6 +4,7 @@ use super::listing::Listing;
 use super::{App, Shared, accept, count, item, stamped, stream, wait};
 use crate::backend::{Changes, Consistency, Follow, Read, Reply, Scan};
 use crate::extract::at::At;
+use crate::extract::conditions;
 use crate::extract::params::Params;
 use crate::extract::scan::{self, Wanted};
 use crate::json;
@@ -19,12 +20,14 @@ pub(super) async fn list(
     headers: &HeaderMap,
 ) -> Result<Response, Problem> {
     let (read, at) = (params.read(headers)?, At::parse(params)?);
-    let (after, Some(asked)) = (params.number("after")?, params.wait()?) else {
+    let Some(asked) = params.wait()? else {
         if params.bytes("after").is_some() {
             return Err(Problem::bad_request("after", "needs wait"));
         }
         return Box::pin(at_once(app, params, headers, at, read)).await;
     };
+    conditions::refuse(headers, conditions::NO_POSITION)?;
+    let after = wait::seen(params, headers)?;
     if params.flag("count")? {
         count::check(params)?;
     }

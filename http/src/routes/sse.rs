@@ -2,16 +2,17 @@
 
 use super::{App, accept, of_server};
 use crate::budget;
-use crate::extract::params;
+use crate::extract::params::{self, Params};
 use crate::problem::Problem;
 use axum::body::Body;
 use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::Response;
 use copycat_protocol::{Code, Refusal};
 use futures_lite::{StreamExt, future, stream};
 use serde::Serialize;
 use std::convert::Infallible;
+use std::fmt::Display;
 use std::io::Write;
 use std::time::Duration;
 
@@ -27,8 +28,9 @@ const BULK: usize = 256 * 1024;
 /// The longest silence of a stream, by which its client can tell a dead server from a quiet one.
 const HEARTBEAT: Duration = Duration::from_secs(2);
 
-/// A comment that shows that an idle connection is alive.
-pub(super) const COMMENT: &[u8] = b":\n\n";
+/// A comment that shows that an idle connection is alive. No blank line follows it, because some
+/// clients, such as httpx-sse, would dispatch an empty event.
+pub(super) const COMMENT: &[u8] = b":\n";
 
 /// Returns a message. JSON contains no line breaks here, so it fits on one line.
 pub(super) fn message(id: u64, event: &str, data: &impl Serialize) -> Vec<u8> {
@@ -40,9 +42,15 @@ pub(super) fn message(id: u64, event: &str, data: &impl Serialize) -> Vec<u8> {
     text
 }
 
-/// Returns the last message of a stream that fails, because the status has already been sent. It
-/// has no id: a client that reconnects continues after the last id that it has.
-pub(super) fn ending(problem: &Problem) -> Vec<u8> {
+/// Returns the message of an error. It repeats the client's position, because a client may take a
+/// message without an id for a reset. The id is empty if the client has no position yet.
+fn failure(position: Option<u64>, event: &str, problem: impl Display) -> Vec<u8> {
+    let id = position.map(|it| it.to_string()).unwrap_or_default();
+    format!("id: {id}\nevent: {event}\ndata: {problem}\n\n").into_bytes()
+}
+
+/// Returns the last message of a stream that fails after its status was sent.
+fn ending(position: Option<u64>, problem: &Problem) -> Vec<u8> {
     let event = match problem.code() {
         code @ (Code::SessionExpired
         | Code::Superseded
@@ -51,11 +59,24 @@ pub(super) fn ending(problem: &Problem) -> Vec<u8> {
         | Code::ChangesTrimmed) => code.name(),
         _ => "error",
     };
-    format!("event: {event}\ndata: {}\n\n", problem.json()).into_bytes()
+    failure(position, event, problem.json())
 }
 
 pub(crate) fn is_asked(headers: &HeaderMap) -> bool {
     accept::names(headers, KIND)
+}
+
+/// Returns true if a request that could also be a long poll asks for a stream.
+pub(super) fn is_chosen(params: &Params, headers: &HeaderMap) -> Result<bool, Problem> {
+    if is_asked(headers) && params.bytes("wait").is_some() {
+        return Err(Problem::bad_request("wait", "an event stream does not end: leave wait out"));
+    }
+    Ok(is_asked(headers))
+}
+
+/// Returns the position from which a client asks for a stream.
+pub(crate) fn position(uri: &Uri, headers: &HeaderMap) -> Option<u64> {
+    begins(None, headers).ok()?.or_else(|| params::raw(uri, "after")?.parse().ok())
 }
 
 /// Returns true if a request for a stream may come from an `EventSource`. Other programs rely on
@@ -76,14 +97,14 @@ fn bypasses_caches(headers: &HeaderMap) -> bool {
 
 /// Turns a transient error into a stream of one `error` event. An `EventSource` reconnects after
 /// the end of a stream, but never after a status other than 200.
-pub(crate) async fn survivable(app: &App, response: Response) -> Response {
+pub(crate) async fn survivable(app: &App, position: Option<u64>, response: Response) -> Response {
     if !matches!(response.status().as_u16(), 429 | 503 | 504) {
         return response;
     }
     let (head, problem) = response.into_parts();
     // A problem is one line, which is in memory.
     let problem = axum::body::to_bytes(problem, usize::MAX).await.unwrap_or_default();
-    let message = [b"event: error\ndata: ", problem.trim_ascii_end(), b"\n\n"].concat();
+    let message = failure(position, "error", String::from_utf8_lossy(problem.trim_ascii_end()));
     let mut response = Response::from_parts(head, message.into());
     *response.status_mut() = StatusCode::OK;
     response.headers_mut().remove(header::CONTENT_LENGTH);
@@ -112,44 +133,42 @@ pub(super) fn begins_at_index(
     Ok(after.into_iter().chain(begins(None, headers)?).map(|it| app.backend.index_of(it)).max())
 }
 
-/// The output of one step of a stream, and the state for the next step. `None` after the last step.
-pub(super) type Said<S> = (Vec<u8>, Option<S>);
-
-/// Returns the last step of a stream at a stopping server, on which clients reconnect.
-pub(super) fn at_stop<S>() -> Said<S> {
-    (ending(&Problem::of_query(Refusal::ShuttingDown)), None)
-}
+/// The output of one step of a stream, and the state for the next step.
+pub(super) type Said<S> = (Vec<u8>, S);
 
 /// Streams the output of the first step, which began with the state `start`, and of those that
-/// follow. A step runs when the connection asks for more of the body, which it does once the client
-/// has accepted what was there. One whose output has to wait for memory runs again, unless it is a
-/// first one without a `start`.
+/// follow, until one fails. A step runs when the connection asks for more of the body, which it does
+/// once the client has accepted what was there. One whose output has to wait for memory runs again,
+/// unless it is a first one without a `start`. `position` returns the id that leads to a state.
 pub(super) fn response<S, F>(
     app: &App,
     (start, first): (Option<S>, Said<S>),
+    position: fn(&S) -> Option<u64>,
     next: impl Fn(S) -> F + Send + 'static,
 ) -> Response
 where
     S: Clone + Send + 'static,
-    F: Future<Output = Said<S>> + Send + 'static,
+    F: Future<Output = Result<Said<S>, Problem>> + Send + 'static,
 {
     let backend = app.backend.clone();
     let next = move |state| (!backend.is_stopping()).then(|| next(state));
     let all = (start, Some(first), next, app.budget.answers.clone());
-    let steps = stream::unfold(all, |(state, mut said, next, budget)| async move {
+    let steps = stream::unfold(all, move |(state, mut said, next, budget)| async move {
         let mut share = budget.share();
         loop {
-            let (text, then) = if let Some(said) = said.take() {
-                said
+            let (text, then) = if let Some((text, then)) = said.take() {
+                (text, Some(then))
             } else {
                 let state = state.clone()?;
+                let id = position(&state);
                 // This sends the last message, and lets the other streams that the same change has
                 // woken send theirs, before any of them begins to wait again.
                 future::yield_now().await;
-                match next(state) {
+                let step = match next(state) {
                     Some(step) => step.await,
-                    None => at_stop(),
-                }
+                    None => Err(Problem::of_query(Refusal::ShuttingDown)),
+                };
+                step.map_or_else(|it| (ending(id, &it), None), |(text, then)| (text, Some(then)))
             };
             let bytes = text.len();
             if share.fit(bytes, bytes > BULK) || state.is_none() {

@@ -1,7 +1,7 @@
 //! `GET /v1/kv/{key}?wait=…`: waits until the key changes.
 
 use super::{App, item};
-use crate::backend::Read;
+use crate::backend::{Consistency, Read};
 use crate::extract::conditions;
 use crate::extract::duration;
 use crate::extract::params::Params;
@@ -47,8 +47,20 @@ pub(super) fn seen(params: &Params, headers: &HeaderMap) -> Result<Option<u64>, 
         (Some(a), Some(b)) if a != b => {
             Err(Problem::bad_request("after", "it and If-None-Match differ"))
         }
+        // Only a local read has a use for `index`.
+        (None, None)
+            if params.bytes("index").is_some()
+                && params.read(headers)?.consistency != Consistency::Sequential =>
+        {
+            Err(index_is_no_position())
+        }
         (a, b) => Ok(a.or(b)),
     }
+}
+
+/// Returns the error for `index` in place of `after`, as Consul's blocking queries have it.
+pub(super) fn index_is_no_position() -> Problem {
+    Problem::bad_request("index", "not a position to wait from: for changes since N, use after=N")
 }
 
 /// Returns the wait that a request has had since `begun`. A stopping server cuts it short.

@@ -107,7 +107,8 @@ fn told() -> Vec<Operation> {
         )
         .about(
             "The request waits until there are events after the index `after`, or until `wait` \
-             ends. It returns one batch for each index. It reads this server's state, which may \
+             ends. It returns one batch for each index, up to about 1 MiB, and says `more` if \
+             others are queued. Poll again with its `event_index` as `after`. It reads this server's state, which may \
              lag: to get the events of a write, give a `wait`. A poll keeps the session alive \
              once, when it arrives, and is held for at most half of the session's timeout; the \
              newest one ends the others. If that keep-alive fails, so does a poll without events: \
@@ -117,8 +118,8 @@ fn told() -> Vec<Operation> {
              keep-alives to acknowledge its events and to keep the session alive. There is a \
              comment every 2 seconds while nothing happens. The stream ends instead if no leader \
              answers within `timeout`: connect to another server. An error is the last message, \
-             `event: session_expired`, `superseded`, `events_gap` or `error`, with a problem. A \
-             stream takes no notice of `wait`. A poll by a browser that does not say for which \
+             `event: session_expired`, `superseded`, `events_gap` or `error`, with a problem. \
+             A poll by a browser that does not say for which \
              page it asks, as over plain HTTP, needs one of the headers `Copycat-Client`, \
              `Copycat-Session` and `Authorization: Bearer …`: 403 `foreign_origin` without.",
         )

@@ -154,7 +154,7 @@ pub(super) fn all() -> Vec<Operation> {
              `Accept: text/event-stream`, Server-Sent Events: each event is one message with \
              `event: event` and its number as `id`; `Last-Event-ID` resumes; a comment while \
              nothing happens; an error is the last message, `event: feed_trimmed` or `event: \
-             error`, with a problem. An `EventSource` resumes past a gap. A stream ignores `wait`.",
+             error`, with a problem. An `EventSource` resumes past a gap.",
         )
         .takes(feed::PARAMS, &["Last-Event-ID"])
         .answers(
@@ -209,7 +209,7 @@ pub(super) fn all() -> Vec<Operation> {
                  The last message is `event: error` with a problem. A stream \
                  that is opened again begins anew.",
         )
-        .takes(cluster::READ, &[])
+        .takes(cluster::READ, &["Last-Event-ID"])
         .answers(200, "The snapshot.", vec![(JSON, shape("Dashboard")), (STREAM, messages())])
         .fails(&[BACKEND, TIMED]),
         Operation::new("get", "/v1/log", "get_log", "This server's log, file by file")
