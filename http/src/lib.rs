@@ -11,8 +11,8 @@
 //! - An unknown or repeated query parameter is a `bad_request`, so that typos do not pass silently.
 //!   So is a `%` that is not followed by two hexadecimal digits.
 //! - A plus sign is a space in a query string, as in forms, and a plus sign in a path.
-//! - A list that is streamed line by line consists of pages. `limit` and `max_bytes` apply to each
-//!   page. `Copycat-Index` is the index of the state that they show.
+//! - A list without `limit` and `max_bytes` is whole. So is one that is streamed line by line, where
+//!   those two size the steps in which it is read.
 //! - `wait` takes one version in `If-None-Match`, and no `If-Match`. ETags that this API did not
 //!   issue name no version.
 //! - In JSON, `"if": {"version": 0}` means that the key does not exist, as in a transaction;

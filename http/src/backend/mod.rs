@@ -490,16 +490,21 @@ pub trait Backend: Send + Sync + 'static {
     /// Sets the JSON that this server's reports have as their `sample`.
     fn publish(&self, _sample: String) {}
 
-    /// Returns the id of the token that registered each session, or nothing if that is not known
-    /// at this index or a later one.
-    async fn owners(&self, _sessions: Vec<u64>, _index: u64) -> Vec<u64> {
-        Vec::new()
+    /// Returns the id of the token that registered each session, from this server's own state.
+    /// Returns nothing if the server keeps no such state.
+    async fn owners(&self, _sessions: Vec<u64>, _read: Read) -> Result<Vec<u64>, Refusal> {
+        Ok(Vec::new())
     }
 
-    /// Returns the log time at which this version of a key expires, if this server knows it
-    /// at this index or a later one. A touch changes the time, and not the version.
-    async fn expiry(&self, _key: Vec<u8>, _version: u64, _index: u64) -> Option<u64> {
-        None
+    /// Returns the log time at which this version of a key expires, from this server's own state.
+    /// A touch changes the time, and not the version.
+    async fn expiry(
+        &self,
+        _key: Vec<u8>,
+        _version: u64,
+        _read: Read,
+    ) -> Result<Option<u64>, Refusal> {
+        Ok(None)
     }
 
     /// Returns the feature level in use, below which the cluster cannot go back, if it is known.

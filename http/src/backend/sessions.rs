@@ -28,12 +28,17 @@ pub struct SessionView {
     pub info: SessionInfo,
     /// Milliseconds since the last keep-alive.
     pub keep_alive_age_ms: u64,
-    /// Locks that the session holds, at most 100 of them.
+    /// The first locks that the session holds: one more than are [shown](Self::SHOWN).
     pub locks: Vec<Vec<u8>>,
-    /// The session's ephemeral keys, at most 100 of them.
+    /// The session's first ephemeral keys, as many.
     pub ephemeral_keys: Vec<Vec<u8>>,
     /// If the session expires, its locks are given to nobody for this long, in milliseconds.
     pub lock_delay_ms: u64,
+}
+
+impl SessionView {
+    /// The maximum number of locks, and of keys, that a response shows.
+    pub const SHOWN: usize = 100;
 }
 
 /// A page of sessions, in the order of their ids.

@@ -7,7 +7,7 @@ use super::{at, cursor};
 use crate::backend::{KeyRange, Scan};
 use crate::problem::Problem;
 
-/// Default number of items in a page.
+/// Default number of items where no list can be streamed, as in a transaction.
 pub(crate) const PAGE: u64 = 100;
 /// Maximum number of items in a page.
 pub(crate) const LARGEST_PAGE: u64 = 1000;

@@ -159,7 +159,8 @@ pub(crate) struct Key<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     size: Option<usize>,
-    /// The log time at which the key expires. Only in a preview, if this server has the version.
+    /// The log time at which the key expires. Only in a preview of its current version, and not at
+    /// a reserve member.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     expires_at_ms: Option<u64>,
@@ -232,7 +233,7 @@ impl<'a> ListItem<'a> {
     }
 }
 
-/// A page of keys, in order.
+/// A list of keys, or one page of it, in order.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Page<'a> {
     pub(crate) items: Vec<ListItem<'a>>,

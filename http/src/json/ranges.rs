@@ -122,12 +122,13 @@ with_range! {
         /// `desc`: the last key first.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub(super) order: Option<Order>,
-        /// Maximum number of items; 100 by default.
+        /// Maximum number of items. Without it and `max_bytes`, a query returns all. A list in a
+        /// transaction has 100 by default.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(minimum = 1, maximum = 1000)]
         pub(super) limit: Option<u64>,
-        /// Maximum size of keys and values in bytes; 1 MiB by default. The first item is always
-        /// included.
+        /// Maximum size of the keys and values of a page in bytes; 1 MiB by default. The first item
+        /// is always included.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(minimum = 1, maximum = 1_048_576)]
         pub(super) max_bytes: Option<u64>,
@@ -145,6 +146,11 @@ with_range! {
 }
 
 impl ListQuery {
+    /// Returns whether it has `limit`, and whether it has `max_bytes`.
+    pub(crate) fn bounds(&self) -> (bool, bool) {
+        (self.limit.is_some(), self.max_bytes.is_some())
+    }
+
     /// Takes the index that the cursor carries.
     pub(crate) fn take_pin(&mut self) -> Option<u64> {
         let cursor = self.cursor.as_mut()?;

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use utoipa::ToSchema;
 
+/// The maximum number of locks, and of keys, that are shown of a session.
+const SHOWN: usize = SessionView::SHOWN;
+
 /// The parameters of a new session.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -129,7 +132,8 @@ pub(crate) struct Session<'a> {
     /// The server that the client contacted last.
     #[schema(required)]
     server: Option<u64>,
-    /// The name of the token that registered the session, if this server knows it.
+    /// The name of the token that registered the session. Left out while tokens are off, if that
+    /// token is gone, and by a reserve member.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     principal: Option<String>,
@@ -141,6 +145,10 @@ pub(crate) struct Session<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     ephemeral_keys: Option<Vec<KeyOf<'a>>>,
+    /// True if the session has more locks or keys than are shown. Left out in a list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    more: Option<bool>,
     /// If the session expires, its locks are given to nobody for this long, in milliseconds. Left
     /// out in a list.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -172,6 +180,7 @@ impl<'a> Session<'a> {
             principal: None,
             locks: None,
             ephemeral_keys: None,
+            more: None,
             lock_delay_ms: None,
         }
     }
@@ -187,8 +196,9 @@ impl<'a> Session<'a> {
             KeyOf { key, key_encoding }
         };
         Self {
-            locks: Some(view.locks.iter().map(lock).collect()),
-            ephemeral_keys: Some(view.ephemeral_keys.iter().map(key).collect()),
+            locks: Some(view.locks.iter().take(SHOWN).map(lock).collect()),
+            ephemeral_keys: Some(view.ephemeral_keys.iter().take(SHOWN).map(key).collect()),
+            more: Some(view.locks.len().max(view.ephemeral_keys.len()) > SHOWN),
             lock_delay_ms: Some(view.lock_delay_ms),
             ..Self::listed(view)
         }

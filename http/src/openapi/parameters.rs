@@ -157,8 +157,8 @@ fn of_keys(name: &str, operation: &str) -> Option<Meaning> {
             json!({ "type": "string", "maxLength": 4096 }),
         ),
         ("max_bytes", _) => (
-            "Limits the bytes of keys and values in a page, such as `64KiB`. The first item is \
-             returned even if it is larger. The default is 1 MiB.",
+            "Returns one page with at most this many bytes of keys and values, such as `64KiB`. \
+             The first item is returned even if it is larger. With `limit`, the default is 1 MiB.",
             json!({ "type": ["integer", "string"], "minimum": 1, "maximum": 1_048_576 }),
         ),
         ("separator", _) => (
@@ -214,8 +214,8 @@ fn of_pages(name: &str, operation: &str) -> Option<Meaning> {
             ("At most this many entries; 100 if left out.", between(1, 1000))
         }
         ("limit", "list_keys") => (
-            "At most this many items in a page; 100 if left out. A stream of lines reads pages of \
-             this size.",
+            "Returns one page of at most this many items, instead of all. A stream of lines always \
+             has all items, and reads pages of this size.",
             between(1, 1000),
         ),
         ("limit", "acquire") => (
@@ -223,7 +223,9 @@ fn of_pages(name: &str, operation: &str) -> Option<Meaning> {
              request with a different limit gets 422. Cannot be combined with `mode`.",
             between(1, 1_000_000),
         ),
-        ("limit", _) => ("At most this many items in a page; 100 if left out.", between(1, 1000)),
+        ("limit", _) => {
+            ("Returns one page of at most this many items, instead of all.", between(1, 1000))
+        }
         ("cursor", "list_keys") => {
             ("To get the next page, pass the previous page's `next`, with the same prefix.", text())
         }

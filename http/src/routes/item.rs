@@ -1,8 +1,8 @@
 //! Responses about a single key.
 
 use super::submit::at;
-use super::{App, empty, stamped};
-use crate::backend::{Item, Reply};
+use super::{App, empty, paging, stamped};
+use crate::backend::{Item, Read, Reply};
 use crate::extract::conditions::etag;
 use crate::extract::value::default_type;
 use crate::json;
@@ -67,8 +67,8 @@ pub(super) async fn preview(
     app: &App,
     mut item: Item,
     changed_by: Option<String>,
-    from: &Reply<()>,
-) -> Response {
+    (from, read): (&Reply<()>, Read),
+) -> Result<Response, Problem> {
     let size = item.value.len();
     item.value.truncate(PREVIEW);
     // Text that is cut within a character stays text.
@@ -80,10 +80,14 @@ pub(super) async fn preview(
     }
     let end = match item.ttl_ms {
         0 => None,
-        _ => app.backend.expiry(item.key.clone(), item.version, from.index).await,
+        _ => {
+            let read = paging::after(read, from.index);
+            let end = app.backend.expiry(item.key.clone(), item.version, read).await;
+            end.map_err(Problem::of_query)?
+        }
     };
     let body = json::Key::from(&item).by(changed_by).previewed(size, end);
     let mut response = json::response(StatusCode::OK, &body);
     response.headers_mut().insert(header::ETAG, etag(item.version));
-    stamped(response, from)
+    Ok(stamped(response, from))
 }

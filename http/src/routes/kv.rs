@@ -220,7 +220,9 @@ async fn get(
             at(conditions::explained(mismatch(Some(item.version)), headers), &from).into_response()
         }
         Found::NotModified => item::not_modified(Some(item.version), &from),
-        Found::Send if preview => Box::pin(item::preview(app, item, changed_by, &from)).await,
+        Found::Send if preview => {
+            Box::pin(item::preview(app, item, changed_by, (&from, read))).await?
+        }
         Found::Send => item::found(item, meta, changed_by, &from),
     })
 }

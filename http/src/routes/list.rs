@@ -1,7 +1,7 @@
-//! `GET /v1/kv?prefix=…`: keys in order, page by page, or all of them line by line.
+//! `GET /v1/kv?prefix=…`: keys in order, all of them or page by page.
 
 use super::listing::Listing;
-use super::{App, Shared, accept, count, item, stamped, stream, wait};
+use super::{App, Shared, accept, count, item, stamped, wait, whole};
 use crate::backend::{Changes, Consistency, Follow, Read, Reply, Scan};
 use crate::extract::at::At;
 use crate::extract::conditions;
@@ -89,12 +89,17 @@ async fn at_once(
         let body = json::Count { count: answer.output, index: answer.index };
         return Ok(stamped(json::response(StatusCode::OK, &body), &answer));
     }
-    let listing = Listing(Wanted::parse(params)?, at);
+    let mut listing = Listing(Wanted::parse(params)?, at);
+    let given = |name| params.bytes(name).is_some();
+    let is_whole = listing.widen(given("limit"), given("max_bytes"));
     app.note_range(&listing.0.range);
-    let streamed = accept::names(headers, stream::KIND);
+    let streamed = accept::names(headers, whole::LINES);
     let found = listing.read(app, read).await?;
     let mut response = if streamed {
-        Box::pin(stream::lines(app.clone(), listing, read, found)).await?
+        Box::pin(whole::lines(app.clone(), listing, read, found)).await?
+    } else if is_whole && found.next.is_some() {
+        let empty = |index| json::Page { items: Vec::new(), next: None, index };
+        Box::pin(whole::document(app.clone(), listing, (read, found), empty)).await?
     } else {
         let next = found.cursor;
         let link = next

@@ -6,7 +6,7 @@ use crate::backend::{Answer, Listed, Query, Read, Reply, Scan};
 use crate::extract::at::{self, At};
 use crate::extract::cursor;
 use crate::extract::params::Params;
-use crate::extract::scan::PAGE_BYTES;
+use crate::extract::scan::{LARGEST_PAGE, PAGE_BYTES};
 use crate::json;
 use crate::problem::Problem;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
@@ -16,6 +16,14 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 pub(super) struct Listing(pub(super) Scan, pub(super) At);
 
 impl Listing {
+    /// Drops the limit that the caller has not asked for. Returns true if it asks for no pages.
+    pub(super) fn widen(&mut self, has_limit: bool, has_max_bytes: bool) -> bool {
+        if !has_limit {
+            self.0.limit = LARGEST_PAGE;
+        }
+        !has_limit && !has_max_bytes
+    }
+
     /// Reads one page.
     pub(super) async fn read(&self, app: &App, read: Read) -> Result<Found, Problem> {
         self.found(past::query(app, Query::list(self.0.clone()), self.1.index(), read).await?)

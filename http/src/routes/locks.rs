@@ -2,6 +2,7 @@
 
 use super::holders::{lock_not_found, stale};
 use super::paging::{self, Page};
+use super::stream::{self, Part};
 use super::submit::{at, internal, submit};
 use super::{Acting, App, item, sessions, stamped, wait};
 use crate::backend::{
@@ -107,6 +108,22 @@ pub(super) async fn dismiss(
     Ok(stamped(json::response(StatusCode::OK, &body), &answer))
 }
 
+/// A page of locks, and the name after which the next one begins.
+type States = (Vec<LockState>, Option<Vec<u8>>);
+
+async fn states(
+    app: &App,
+    after: Option<Vec<u8>>,
+    limit: u64,
+    read: Read,
+) -> Result<Reply<States>, Problem> {
+    let reply = app.keys()?.query(Query::LockStates { after, limit }, read).await;
+    match reply.map_err(Problem::of_query)?.split() {
+        (Answer::LockStates { locks, next }, from) => Ok(from.with((locks, next))),
+        _ => Err(Problem::internal()),
+    }
+}
+
 pub(super) async fn list(
     Acting(app): Acting,
     uri: Uri,
@@ -114,10 +131,20 @@ pub(super) async fn list(
 ) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), LIST)?;
     let page = Page::parse(&params, &headers)?;
-    let query = Query::LockStates { after: page.after.clone(), limit: page.limit };
-    let (output, from) =
-        app.keys()?.query(query, page.read).await.map_err(Problem::of_query)?.split();
-    let Answer::LockStates { locks, next } = output else { return Err(Problem::internal()) };
+    let ((locks, next), from) =
+        states(&app, page.after.clone(), page.limit, page.read).await?.split();
+    if paging::is_whole(&params) && next.is_some() {
+        let part =
+            |(locks, next): States| Part::of(locks.iter().map(json::Lock::listed), next.map(Some));
+        let (shared, read) = (app.clone(), paging::after(page.read, from.index));
+        let empty = json::Locks { locks: Vec::new(), next: None, index: from.index };
+        let begun = (page.after, Some(part((locks, next))));
+        let response = stream::document(&app, &empty, begun, move |after| {
+            let app = shared.clone();
+            async move { Ok(part(states(&app, after, page.limit, read).await?.output)) }
+        });
+        return Ok(stamped(response, &from));
+    }
     let locks = locks.iter().map(json::Lock::listed).collect();
     let body =
         json::Locks { locks, next: next.map(|name| cursor::encode(&name)), index: from.index };

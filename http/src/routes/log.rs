@@ -1,10 +1,11 @@
 //! `GET /v1/log` and `GET /v1/log/entries`: this server's own log, read without asking others.
 
-use super::paging::limit;
+use super::paging;
 use super::{Acting, App, cluster, of_server};
 use crate::backend::{EntryView, Refusal, Told};
 use crate::extract::key;
 use crate::extract::params::Params;
+use crate::extract::scan::PAGE;
 use crate::json;
 use crate::problem::Problem;
 use axum::http::{StatusCode, Uri};
@@ -44,7 +45,9 @@ pub(super) async fn log(Acting(app): Acting, uri: Uri) -> Result<Response, Probl
 
 pub(super) async fn entries(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), ENTRIES)?;
-    let (limit, timeout) = (limit(&params)?, params.timeout()?);
+    // The log has no end at which a list could be whole.
+    let limit = if params.bytes("limit").is_some() { paging::limit(&params)? } else { PAGE };
+    let timeout = params.timeout()?;
     let key = params.bytes("key").map(|key| key::checked(key.to_vec())).transpose()?;
     let from = params.number("from")?;
     let response = within(timeout, async {

@@ -42,6 +42,7 @@ mod submit;
 pub(crate) mod top;
 mod wait;
 pub(crate) mod watches;
+mod whole;
 
 use crate::app::{Acting, App, Shared};
 use crate::backend::Reply;

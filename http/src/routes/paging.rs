@@ -1,9 +1,9 @@
-//! Pages of sessions and of locks.
+//! Pages of lists other than those of keys.
 
 use crate::backend::{Consistency, Read};
 use crate::extract::cursor;
 use crate::extract::params::Params;
-use crate::extract::scan::{LARGEST_PAGE, PAGE};
+use crate::extract::scan::LARGEST_PAGE;
 use crate::problem::Problem;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
@@ -18,10 +18,20 @@ pub(super) struct Page {
     pub(super) read: Read,
 }
 
-/// Returns the caller's `limit`, or the default.
+/// Returns the read of a page that follows one at this index.
+pub(super) fn after(read: Read, index: u64) -> Read {
+    Read { consistency: Consistency::Sequential, index, ..read }
+}
+
+/// Returns true if the caller wants the whole list, and not one page.
+pub(super) fn is_whole(params: &Params) -> bool {
+    params.bytes("limit").is_none()
+}
+
+/// Returns the number of items to read at a time.
 pub(super) fn limit(params: &Params) -> Result<u64, Problem> {
     match params.number("limit")? {
-        None => Ok(PAGE),
+        None => Ok(LARGEST_PAGE),
         Some(limit @ 1..=LARGEST_PAGE) => Ok(limit),
         Some(_) => Err(Problem::bad_request("limit", format!("give 1 to {LARGEST_PAGE}"))),
     }

@@ -1,7 +1,7 @@
 //! `POST /v1/queries`: queries as JSON.
 
 use super::listing::Listing;
-use super::{Acting, count, machine, past, stamped};
+use super::{Acting, count, machine, past, stamped, whole};
 use crate::backend::{Answer, Query};
 use crate::extract::params::Params;
 use crate::extract::value::read_json;
@@ -42,11 +42,17 @@ pub(super) async fn queries(Acting(app): Acting, request: Request) -> Result<Res
         }
         json::Query::List(mut list) => {
             let at = at.with_cursor(list.take_pin())?;
+            let (has_limit, has_max_bytes) = list.bounds();
             let scan = decode::list(list).map_err(|fault| fault.within("query.list"))?;
             app.note_range(&scan.range);
             app.meter.samples.count_keys(|need| need(Need::Part(&scan.range)));
-            let listing = Listing(scan, at);
+            let mut listing = Listing(scan, at);
+            let is_whole = listing.widen(has_limit, has_max_bytes);
             let found = listing.read(&app, read).await?;
+            if is_whole && found.next.is_some() {
+                let empty = |index| QueryAnswer::listed(Vec::new(), None, index);
+                return Box::pin(whole::document(app, listing, (read, found), empty)).await;
+            }
             let body =
                 QueryAnswer::listed(listing.items(&found.items), found.cursor, found.from.index);
             Ok(stamped(json::response(StatusCode::OK, &body), &found.from))

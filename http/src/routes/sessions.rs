@@ -1,8 +1,9 @@
 //! `/v1/sessions`: registers, lists, keeps alive and ends sessions.
 
 use super::paging::{self, Page};
-use super::{Acting, locate, number_in_path, stamped};
-use crate::backend::SessionView;
+use super::stream::{self, Part};
+use super::{Acting, App, locate, number_in_path, stamped};
+use crate::backend::{Read, Reply, SessionPage, SessionView};
 use crate::extract::caller::{Claims, real};
 use crate::extract::cursor;
 use crate::extract::duration::parse_duration;
@@ -115,13 +116,44 @@ fn session_timeout(field: &str, given: Option<&str>) -> Result<Duration, Problem
 }
 
 /// Returns the name of each session's token, or nothing while tokens are off.
-async fn principals(app: &super::App, sessions: &[SessionView], index: u64) -> Vec<Option<String>> {
+async fn principals(
+    app: &App,
+    sessions: &[SessionView],
+    read: Read,
+) -> Result<Vec<Option<String>>, Problem> {
     if app.token.is_none() {
-        return Vec::new();
+        return Ok(Vec::new());
     }
-    let owners = app.backend.owners(sessions.iter().map(|s| s.info.session).collect(), index).await;
-    let (access, _) = app.backend.auth().table();
-    owners.into_iter().map(|id| Some(access.token(id)?.name.to_string())).collect()
+    let owners = app.backend.owners(sessions.iter().map(|s| s.info.session).collect(), read).await;
+    let (owners, (access, _)) = (owners.map_err(Problem::of_query)?, app.backend.auth().table());
+    Ok(owners.into_iter().map(|id| Some(access.token(id)?.name.to_string())).collect())
+}
+
+/// A page of sessions with the names of their tokens.
+struct Named {
+    page: SessionPage,
+    names: Vec<Option<String>>,
+}
+
+impl Named {
+    async fn read(app: &App, after: u64, limit: u64, read: Read) -> Result<Reply<Self>, Problem> {
+        let reply = app.backend.sessions(after, limit, read).await;
+        let (page, from) = reply.map_err(Problem::of_query)?.split();
+        let names = principals(app, &page.sessions, paging::after(read, from.index)).await?;
+        Ok(from.with(Self { page, names }))
+    }
+
+    fn items(&self) -> impl Iterator<Item = json::Session<'_>> {
+        let mut names = self.names.iter().cloned();
+        self.page
+            .sessions
+            .iter()
+            .map(move |it| json::Session::listed(it).of(names.next().flatten()))
+    }
+
+    fn part(&self) -> Part<u64> {
+        Part::of(self.items(), self.page.next)
+    }
 }
 
 pub(super) async fn list(
@@ -136,13 +168,19 @@ pub(super) async fn list(
         Some(Ok(id)) => u64::from_be_bytes(id),
         Some(Err(_)) => return Err(Problem::bad_request("cursor", "it belongs to another list")),
     };
-    let answer =
-        app.backend.sessions(after, page.limit, page.read).await.map_err(Problem::of_query)?;
-    let next = answer.output.next.map(|id| cursor::encode(&id.to_be_bytes()));
-    let sessions: &[SessionView] = &answer.output.sessions;
-    let mut names = principals(&app, sessions, answer.index).await.into_iter();
-    let sessions =
-        sessions.iter().map(|s| json::Session::listed(s).of(names.next().flatten())).collect();
+    let answer = Named::read(&app, after, page.limit, page.read).await?;
+    let next = answer.output.page.next.map(|id| cursor::encode(&id.to_be_bytes()));
+    if paging::is_whole(&params) && next.is_some() {
+        let (shared, read) = (app.clone(), paging::after(page.read, answer.index));
+        let empty = json::Sessions { sessions: Vec::new(), next: None, index: answer.index };
+        let begun = (after, Some(answer.output.part()));
+        let response = stream::document(&app, &empty, begun, move |after| {
+            let app = shared.clone();
+            async move { Ok(Named::read(&app, after, page.limit, read).await?.output.part()) }
+        });
+        return Ok(stamped(response, &answer));
+    }
+    let sessions = answer.output.items().collect();
     let body = json::Sessions { sessions, next, index: answer.index };
     let mut response = json::response(StatusCode::OK, &body);
     page.link(&mut response, PATH, &params, (body.next.as_deref(), answer.index))?;
@@ -157,7 +195,7 @@ pub(super) async fn one(
     let read = Params::parse(uri.query(), READ)?.read(&headers)?;
     let answer = app.backend.session(in_path(&uri)?, read).await.map_err(Problem::of_query)?;
     let found = std::slice::from_ref(&answer.output);
-    let name = principals(&app, found, answer.index).await.pop().flatten();
+    let name = principals(&app, found, paging::after(read, answer.index)).await?.pop().flatten();
     Ok(stamped(
         json::response(StatusCode::OK, &json::Session::whole(&answer.output).of(name)),
         &answer,

@@ -1,125 +1,138 @@
-//! `Accept: application/x-ndjson`: a whole list, line by line, over as many pages as it takes.
+//! Whole lists, which are sent while their pages are read.
+//!
+//! The next page is read when the connection asks for more of the body, which it does once the
+//! client has accepted what was there.
 
-use super::listing::{Found, Listing};
-use super::{Shared, stamped};
-use crate::backend::{Consistency, KeyView, Read, Reply};
+use super::App;
 use crate::budget;
-use crate::extract::at::At;
 use crate::json;
 use crate::problem::Problem;
 use axum::body::Body;
 use axum::http::{HeaderValue, header};
 use axum::response::Response;
-use bytes::Bytes;
-use copycat_protocol::Code;
 use futures_lite::stream;
-use serde_json::json;
-use std::convert::Infallible;
+use serde::Serialize;
+use std::io;
 
-pub(super) const KIND: &str = "application/x-ndjson";
-
-/// The next step of the stream.
-enum Step {
-    Items(Found),
-    Read,
-    End,
-    Over,
+/// The text of a page, and the position of the next one.
+pub(super) struct Part<P> {
+    pub(super) text: Vec<u8>,
+    pub(super) next: Option<P>,
 }
 
-/// The pages of one state. They come from a view while there is one, and else from the history.
-struct Pages {
-    app: Shared,
-    listing: Listing,
-    view: Option<Box<dyn KeyView>>,
-    /// The read of the next page, which is no older than the one before it.
-    read: Read,
-    /// The reply of the first page.
-    from: Reply<()>,
-}
-
-impl Pages {
-    async fn page(&mut self) -> Result<Found, Problem> {
-        if let Some(view) = &self.view
-            && let Some(page) = view.read(self.listing.0.clone()).await
-        {
-            // A fast client never makes this task wait.
-            copycat_runtime::yield_now().await;
-            return self.listing.found(self.from.clone().with(page.map_err(Problem::of_query)?));
+impl<P> Part<P> {
+    /// Creates a page of a JSON array: its items with commas between them.
+    pub(super) fn of(items: impl IntoIterator<Item: Serialize>, next: Option<P>) -> Self {
+        let mut text = Vec::new();
+        for item in items {
+            // Neither a vector nor the shapes of this crate can fail.
+            let _ = serde_json::to_writer(&mut text, &item);
+            text.push(b',');
         }
-        match self.listing.read(&self.app, self.read).await {
-            // Lists must keep working during an upgrade. The last line tells if the state moved.
-            Err(problem) if problem.code() == Code::LevelTooLow => {
-                self.listing.1 = At::Current;
-                self.listing.read(&self.app, self.read).await
-            }
-            found => found,
-        }
+        text.pop();
+        Self { text, next }
     }
+}
 
-    /// Works like [`step`](Self::step) within the budget. A page that has to wait is read again.
-    async fn piece(&mut self, mut step: Step) -> Option<(Bytes, Step)> {
-        let (mut share, from) = (self.app.budget.answers.share(), self.listing.0.from.clone());
+/// Streams the pages from the position `start` on, of which `first` may have been read already. A
+/// page that has to wait for memory is read again. An error closes the connection before the end of
+/// the body.
+pub(super) fn pages<P, F>(
+    app: &App,
+    kind: HeaderValue,
+    (start, first): (P, Option<Part<P>>),
+    read: impl Fn(P) -> F + Send + 'static,
+) -> Response
+where
+    P: Clone + Send + 'static,
+    F: Future<Output = Result<Part<P>, Problem>> + Send + 'static,
+{
+    let all = (Some(start), first, read, app.budget.answers.clone());
+    let pieces = stream::try_unfold(all, |(position, mut first, read, budget)| async move {
+        let Some(position) = position else { return Ok::<_, io::Error>(None) };
+        let mut share = budget.share();
         loop {
-            let (text, next) = self.step(step).await?;
+            let Part { text, next } = match first.take() {
+                Some(first) => first,
+                None => read(position.clone()).await.map_err(|it| interrupted(&it))?,
+            };
             let bytes = text.len();
             if share.fit(bytes, true) {
-                return Some((budget::piece(text, share), next));
+                return Ok(Some((budget::piece(text, share), (next, None, read, budget))));
             }
             drop(text);
             share.wait_to_fit(bytes, true).await;
-            (self.listing.0.from, step) = (from.clone(), Step::Read);
         }
-    }
-
-    /// Returns the text of a step, and the step after it.
-    async fn step(&mut self, step: Step) -> Option<(Vec<u8>, Step)> {
-        let found = match step {
-            Step::Items(found) => found,
-            Step::Read => match self.page().await {
-                Ok(found) => found,
-                // The status has already been sent.
-                Err(it) => return Some((json::line(&json!({ "error": it.json() })), Step::Over)),
-            },
-            Step::End => {
-                let mut end = json!({ "end": true, "index": self.read.index });
-                if self.read.index != self.from.index {
-                    end["consistent"] = false.into();
-                }
-                return Some((json::line(&end), Step::Over));
-            }
-            Step::Over => return None,
-        };
-        let text = self.listing.items(&found.items).iter().flat_map(json::line).collect();
-        let next = if found.next.is_some() { Step::Read } else { Step::End };
-        (self.listing.0.from, self.read.index) = (found.next, found.from.index);
-        Some((text, next))
-    }
+    });
+    let mut response = Response::new(Body::from_stream(pieces));
+    response.headers_mut().insert(header::CONTENT_TYPE, kind);
+    response
 }
 
-/// Streams the list from this page on. The next page is read when the connection asks for more of
-/// the body, which it does once the client has accepted what was there.
-pub(super) async fn lines(
-    app: Shared,
-    mut listing: Listing,
-    read: Read,
-    first: Found,
-) -> Result<Response, Problem> {
-    let mut from = first.from.clone();
-    let read = Read { consistency: Consistency::Sequential, index: from.index, ..read };
-    let view = match first.next {
-        Some(_) => app.keys()?.view(listing.0.range.clone(), listing.1.index(), read).await,
-        None => None,
+fn interrupted(problem: &Problem) -> io::Error {
+    tracing::warn!("a list was interrupted: {}", problem.detail());
+    io::Error::other(problem.detail().to_string())
+}
+
+/// The progress of a JSON document with an array.
+#[derive(Clone, Copy, PartialEq)]
+enum Written {
+    Nothing,
+    Head,
+    Items,
+}
+
+/// Streams one JSON document, like [`pages`]. It is `empty` with the items of all pages in its first
+/// array. A document that is interrupted is not valid JSON.
+pub(super) fn document<P, F>(
+    app: &App,
+    empty: &impl Serialize,
+    (start, first): (P, Option<Part<P>>),
+    read: impl Fn(P) -> F + Send + 'static,
+) -> Response
+where
+    P: Clone + Send + 'static,
+    F: Future<Output = Result<Part<P>, Problem>> + Send + 'static,
+{
+    let empty = bytes::Bytes::from(json::line(empty));
+    let first = first.map(|first| framed(&empty, Written::Nothing, first));
+    pages(app, json::MEDIA_TYPE, ((Written::Nothing, start), first), move |(written, position)| {
+        let (empty, part) = (empty.clone(), read(position));
+        async move { Ok(framed(&empty, written, part.await?)) }
+    })
+}
+
+/// Adds the parts of a document that surround a page.
+fn framed<P>(empty: &[u8], written: Written, Part { text, next }: Part<P>) -> Part<(Written, P)> {
+    let (head, tail) = empty.split_at(empty.iter().position(|&b| b == b']').unwrap_or(0));
+    let before = match written {
+        Written::Nothing => head,
+        Written::Items if !text.is_empty() => b",",
+        Written::Head | Written::Items => b"",
     };
-    // The first page is read again if the view is of a later state.
-    from.index = view.as_ref().map_or(from.index, |view| view.index());
-    let step = if from.index == first.from.index { Step::Items(first) } else { Step::Read };
-    listing.1 = At::Index(from.index);
-    let pages = Pages { app, listing, view, read, from: from.clone() };
-    let pages = stream::unfold((pages, step), |(mut pages, step)| async move {
-        let (text, next) = pages.piece(step).await?;
-        Some((Ok::<_, Infallible>(text), (pages, next)))
-    });
-    let mut response = Response::new(Body::from_stream(pages));
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(KIND));
-    Ok(stamped(response, &from))
+    let has_items = written == Written::Items || !text.is_empty();
+    let written = if has_items { Written::Items } else { Written::Head };
+    let text = [before, &text, if next.is_none() { tail } else { b"" }].concat();
+    Part { text, next: next.map(|next| (written, next)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pages_make_one_array_wherever_they_are_empty() {
+        for filled in 0..16 {
+            let (mut text, mut written, mut all) = (Vec::new(), Written::Nothing, Vec::new());
+            for page in 0..4 {
+                let items = if filled >> page & 1 == 1 { vec![page, page] } else { Vec::new() };
+                let part = Part::of(&items, (page < 3).then_some(()));
+                let part = framed(br#"{"a":[],"b":1}"#, written, part);
+                written = part.next.map_or(written, |next| next.0);
+                text.extend(part.text);
+                all.extend(items);
+            }
+            assert_eq!(text, serde_json::json!({ "a": all, "b": 1 }).to_string().as_bytes());
+        }
+    }
 }

@@ -20,7 +20,6 @@ use std::time::Duration;
 const LIFETIME: Duration = Duration::from_secs(15 * 60);
 /// The time for which a list waits for a free view, and for a server that lags or is busy.
 const PATIENCE: Duration = Duration::from_secs(3);
-const RETRY: Duration = Duration::from_millis(20);
 
 struct Frozen {
     port: Typed<Store>,
@@ -72,15 +71,13 @@ impl StoreKeys {
         read: Read,
     ) -> Option<Box<dyn KeyView>> {
         self.port.view().status.member_type.filter(|&kind| kind != MemberType::Reserve)?;
-        let take = async {
-            let permit = self.views.acquire_arc().await;
-            loop {
-                match self.try_view(range.clone(), at, read).await {
-                    Some(taken) => return (permit, taken),
-                    None => runtime::sleep(RETRY).await,
-                }
-            }
+        let view = move |store: &Executor<Store>| {
+            let index = at.unwrap_or(store.applied());
+            let view = store.machine().view(&range, index, store.applied());
+            (view.ok(), index, store.access().clone())
         };
+        let take =
+            async { (self.views.acquire_arc().await, self.port.inspect_soon(read, view).await) };
         let (permit, (view, index, access)) =
             runtime::timeout(read.timeout.min(PATIENCE), take).await.ok()?;
         let (owned, (in_use, unused)) = (Arc::new(view?), async_channel::bounded(1));
@@ -91,21 +88,5 @@ impl StoreKeys {
             runtime::compute(move || drop((owned, permit))).await;
         }));
         Some(Box::new(Frozen { port: self.port.clone(), view, index, access, _in_use: in_use }))
-    }
-
-    /// Returns a view, unless its state is trimmed, with its index and the current roles. Returns
-    /// `None` if this server cannot answer the read itself at the moment.
-    async fn try_view(
-        &self,
-        range: KeyRange,
-        at: Option<u64>,
-        read: Read,
-    ) -> Option<(Option<RangeView>, u64, Arc<Access>)> {
-        let take = move |store: &Executor<Store>| {
-            let index = at.unwrap_or(store.applied());
-            let view = store.machine().view(&range, index, store.applied());
-            (view.ok(), index, store.access().clone())
-        };
-        self.port.inspect(read, take).await
     }
 }

@@ -1,14 +1,12 @@
 //! Reads of this server's own state for monitoring. They need no leader, and check no rights.
 
 use super::{LOOK, ServerBackend, feed, views};
-use crate::engine::Engine;
 use crate::engine::machine::Executor;
 use crate::engine::sessions::Sessions;
+use crate::engine::{Engine, MemberType};
 use crate::server::inbox::{Event, Inspector};
 use crate::store::Store;
-use copycat_http::{
-    Consistency, EntryView, Feed, Inspection, Read, Refusal, SessionNote, Troubles,
-};
+use copycat_http::{EntryView, Feed, Inspection, Read, Refusal, SessionNote, Troubles};
 use copycat_runtime as runtime;
 use copycat_storage::{AnyDisk, Entry, Storage};
 use std::sync::atomic::Ordering;
@@ -78,17 +76,17 @@ impl ServerBackend {
             .ok()?
     }
 
-    /// Reads the store for an addition to the answer at an index, which the leader may have given.
-    /// Also returns `None` if this server does not reach that index soon.
-    pub(super) async fn in_store_from<T: Send + 'static>(
+    /// Reads the store for an addition to an answer, which the leader may have given. It waits for
+    /// a server that is busy or behind. Returns `None` if this server keeps no keys.
+    pub(super) async fn in_own_store<T: Send + 'static>(
         &self,
-        index: u64,
-        read: impl FnOnce(&Executor<Store>) -> T + Send + Sync + 'static,
-    ) -> Option<T> {
-        // Any query that needs no rights makes this server catch up, unless it is far behind.
-        let catch_up = Read { consistency: Consistency::Sequential, index, timeout: BRIEF };
-        self.keys.as_ref()?.lock_delay(0, catch_up).await.ok()?;
-        self.in_store(move |store| (store.applied() >= index).then(|| read(store))).await?
+        read: Read,
+        take: impl FnOnce(&Executor<Store>) -> T + Clone + Send + Sync + 'static,
+    ) -> Result<Option<T>, Refusal> {
+        let is_reserve = self.port.view().status.member_type == Some(MemberType::Reserve);
+        let Some(keys) = self.keys.as_ref().filter(|_| !is_reserve) else { return Ok(None) };
+        let taken = runtime::timeout(read.timeout, keys.port.inspect_soon(read, take)).await;
+        taken.map(Some).map_err(|_| Refusal::Timeout { maybe_applied: false })
     }
 
     async fn troubles(&self) -> Option<Troubles> {

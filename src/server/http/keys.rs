@@ -12,7 +12,7 @@ use copycat_extension::locks::{Locked, NewSession};
 use copycat_extension::{self as extension, Failure};
 use copycat_http::{
     Answer, Caller, Command, Consistency, KeyRange, KeyView, Keys, LockOutput, LockRequest, Output,
-    Query, Read, Refusal, Reply, Told, Watched, WatchedLock,
+    Query, Read, Refusal, Reply, SessionView, Told, Watched, WatchedLock,
 };
 use copycat_protocol::access::{Right, Rights, Space};
 use serde::de::DeserializeOwned;
@@ -21,8 +21,6 @@ use std::time::Duration;
 
 /// The maximum number of views for lists. A list without a view reads the history.
 const VIEWS: usize = 32;
-/// The maximum number of locks, and of keys, in the view of a session.
-const SHOWN: u64 = 100;
 /// The size in bytes from which a value costs more than a second query.
 const LONG_VALUE: usize = 4096;
 
@@ -44,8 +42,8 @@ impl StoreKeys {
         session: u64,
         read: Read,
     ) -> Result<(Vec<Vec<u8>>, Vec<Vec<u8>>), Refusal> {
-        let (_, holdings) =
-            self.port.look(&Query::Holdings { session, limit: SHOWN }, read).await?;
+        let limit = SessionView::SHOWN as u64 + 1;
+        let (_, holdings) = self.port.look(&Query::Holdings { session, limit }, read).await?;
         let Answer::Holdings { locks, keys } = holdings else { return Err(Refusal::Internal) };
         Ok((locks, keys))
     }

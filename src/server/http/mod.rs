@@ -267,15 +267,16 @@ impl Backend for ServerBackend {
         *self.sample.lock().unwrap_or_else(PoisonError::into_inner) = sample;
     }
 
-    async fn owners(&self, sessions: Vec<u64>, index: u64) -> Vec<u64> {
+    async fn owners(&self, sessions: Vec<u64>, read: Read) -> Result<Vec<u64>, Refusal> {
         let owners = self
-            .in_store_from(index, move |store| sessions.iter().map(|&s| store.owner(s)).collect());
-        owners.await.unwrap_or_default()
+            .in_own_store(read, move |store| sessions.iter().map(|&s| store.owner(s)).collect());
+        Ok(owners.await?.unwrap_or_default())
     }
 
-    async fn expiry(&self, key: Vec<u8>, version: u64, index: u64) -> Option<u64> {
-        self.in_store_from(index, move |store| store.due(store.machine().timer_of(&key, version)?))
-            .await?
+    async fn expiry(&self, key: Vec<u8>, version: u64, read: Read) -> Result<Option<u64>, Refusal> {
+        let end = self
+            .in_own_store(read, move |store| store.due(store.machine().timer_of(&key, version)?));
+        Ok(end.await?.flatten())
     }
 
     async fn segments(&self) -> Result<Vec<SegmentView>, Refusal> {

@@ -294,7 +294,7 @@ fn lock_delay_that_cannot_be_read_is_not_taken_for_none() {
 
 /// The leader answers the sequential queries of a server that is far behind.
 #[test]
-fn older_state_adds_nothing_to_an_answer() {
+fn answer_fails_rather_than_lack_what_an_older_state_cannot_add() {
     let driver = Arc::<Shared>::default();
     let _busy = driver.lock().expect("nobody has it");
     let (stage, empty) = (Stage::new(&driver), engine());
@@ -307,7 +307,10 @@ fn older_state_adds_nothing_to_an_answer() {
         (inspector.0)(&empty);
         std::future::pending().await
     };
-    assert_eq!(block_on(or(backend.in_store_from(1, |_| ()), servers)), None);
+    let timeout = Duration::from_millis(100);
+    let read = Read { consistency: Consistency::Sequential, index: 1, timeout };
+    let added = block_on(or(backend.in_own_store(read, |_| ()), servers));
+    assert_eq!(added, Err(Refusal::Timeout { maybe_applied: false }));
 }
 
 /// Runs a test at a server that has a leader and no state.

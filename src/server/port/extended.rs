@@ -151,6 +151,21 @@ impl Typed<Store> {
         self.hear(read.timeout, event).await.ok()?
     }
 
+    /// Works like [`inspect`](Self::inspect), but tries until this server can answer by itself.
+    pub(crate) async fn inspect_soon<T: Send + 'static>(
+        &self,
+        read: Read,
+        take: impl FnOnce(&Executor<Store>) -> T + Clone + Send + Sync + 'static,
+    ) -> T {
+        const PAUSE: Duration = Duration::from_millis(20);
+        loop {
+            match self.inspect(read, take.clone()).await {
+                Some(taken) => return taken,
+                None => copycat_runtime::sleep(PAUSE).await,
+            }
+        }
+    }
+
     /// Answers an extended query.
     pub(crate) async fn query_extended(
         &self,

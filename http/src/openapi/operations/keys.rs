@@ -84,20 +84,22 @@ pub(super) fn keys() -> Vec<Operation> {
     vec![
         Operation::new("get", PATH, "list_keys", "Lists keys in order; with `key`, reads that one")
             .about(
-                "Returns one page. `next` is the cursor of the next page, and `Link` has its URL. \
-                 Each page is one consistent read; with `at`, all are of one state. With `Accept: \
-                 application/x-ndjson`, all items of one state, one a line; the last line is \
-                 `{\"end\": true, \"index\": N}`, or `{\"error\": …}` with a problem. A server \
-                 keeps that state for 32 streams, 15 minutes each. Beyond that, and at a reserve \
-                 or lagging member, the stream reads the history and fails if that is trimmed. \
-                 With `count`, only the number of keys, which above a million is of one \
-                 state only while the history has it. With `key`, the parameters and answers are \
-                 those of `/v1/kv/{key}`.",
+                "Returns all keys of the range, from one state. A long list is streamed. If it \
+                 fails midway, the connection closes before the JSON ends.\n\nWith `limit` or \
+                 `max_bytes`, it returns one page. `next` is the cursor of the next page, and \
+                 `Link` has its URL. Each page is one consistent read; with `at`, all are of one \
+                 state.\n\nWith `Accept: application/x-ndjson`, it returns all items, one a line; \
+                 the last line is `{\"end\": true, \"index\": N}`, or `{\"error\": …}` with a \
+                 problem. A server keeps the state of 32 streamed lists, for 15 minutes each. \
+                 Beyond that, and at a reserve or lagging member, a list reads the history and \
+                 fails if that is trimmed.\n\nWith `count`, it returns only the number of keys, \
+                 which above a million is of one state only while the history has it. With `key`, \
+                 the parameters and answers are those of `/v1/kv/{key}`.",
             )
             .takes(kv::READ_NAMED, &["If-Match", "If-None-Match", "Copycat-Index"])
             .answers(
                 200,
-                "A page; with `key`, the value.",
+                "The list or a page; with `key`, the value.",
                 vec![(JSON, page), (LINES, text()), (ANY, bytes())],
             )
             .answers(304, "The caller has this version already.", vec![])

@@ -10,9 +10,12 @@ pub(super) fn all() -> Vec<Operation> {
     const PATH: &str = "/v1/locks/{name}";
     vec![
         Operation::new("get", "/v1/locks", "list_locks", "Lists locks in the order of their names")
-            .about("A lock exists only while somebody holds it or waits for it.")
+            .about(
+                "A lock exists only while somebody holds it or waits for it. A long list is read \
+                 in steps, so it may show changes after its `index`.",
+            )
             .takes(locks::LIST, &["Copycat-Index"])
-            .answers(200, "A page.", vec![(JSON, shape("Locks"))])
+            .answers(200, "The list or a page.", vec![(JSON, shape("Locks"))])
             .stamped(&["Copycat-Consistency", "Link"])
             .fails(&[BACKEND, TIMED, READ]),
         Operation::new("get", PATH, "get_lock", "Shows who has a lock, and who waits for it")

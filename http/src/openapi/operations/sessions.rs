@@ -29,8 +29,9 @@ fn lives() -> Vec<Operation> {
             .stamped(&["Location"])
             .fails(&[BACKEND, TIMED, KEYED, LEVELLED, JSON_BODY]),
         Operation::new("get", PATH, "list_sessions", "Lists sessions in the order of their ids")
+            .about("A long list is read in steps, so it may show changes after its `index`.")
             .takes(sessions::LIST, &["Copycat-Index"])
-            .answers(200, "A page.", vec![(JSON, shape("Sessions"))])
+            .answers(200, "The list or a page.", vec![(JSON, shape("Sessions"))])
             .stamped(&["Copycat-Consistency", "Link"])
             .fails(&[BACKEND, TIMED, READ]),
         Operation::new("get", ONE, "get_session", "Shows a session, and what it holds")

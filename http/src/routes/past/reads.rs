@@ -1,17 +1,18 @@
 //! `/v1/history`, `/v1/deleted`, `/v1/undoable` and `/v1/diff`.
 
 use super::ask;
-use crate::app::{Acting, App};
-use crate::backend::KeyRange;
+use crate::app::{Acting, App, Shared};
+use crate::backend::{KeyRange, Read, Reply};
 use crate::extract::at::{self, At};
 use crate::extract::params::Params;
 use crate::extract::{cursor, key, scan};
 use crate::json::{self, past as shapes};
 use crate::problem::Problem;
+use crate::routes::stream::{self, Part};
 use crate::routes::{paging, stamped};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
-use copycat_extension::history::{Answer, Diff, Query, Versions};
+use copycat_extension::history::{Answer, Diff, Difference, Query, Version, Versions};
 
 pub(crate) const HISTORY: &[&str] = &[
     "time",
@@ -110,8 +111,24 @@ pub(crate) async fn undoable(
     Ok(stamped(json::response(StatusCode::OK, &body), &reply))
 }
 
-async fn versions(
+/// A page of versions, the cursor of the next one, and the oldest readable index.
+type VersionsFound = (Vec<Version>, Option<u64>, u64);
+
+async fn read_versions(
     app: &App,
+    query: Versions,
+    read: Read,
+) -> Result<Reply<VersionsFound>, Problem> {
+    match ask(app, Query::Versions(query), read, "cursor").await?.split() {
+        (Answer::Versions { versions, next, oldest }, from) => {
+            Ok(from.with((versions, next, oldest)))
+        }
+        _ => Err(Problem::internal()),
+    }
+}
+
+async fn versions(
+    app: &Shared,
     range: KeyRange,
     only_deleted: bool,
     params: &Params,
@@ -119,16 +136,37 @@ async fn versions(
 ) -> Result<Response, Problem> {
     app.note_range(&range);
     let (limit, values) = (paging::limit(params)?, scan::wants_values(params)?);
-    let cursor = params.number("cursor")?;
-    let query = Query::Versions(Versions { range, cursor, limit, values, only_deleted });
-    let reply = ask(app, query, params.read(headers)?, "cursor").await?;
-    let Answer::Versions { ref versions, next, oldest } = reply.output else {
-        return Err(Problem::internal());
-    };
-    let versions = versions.iter().map(|it| shapes::KeyVersion::new(it, values)).collect();
-    let next = next.map(|next| next.to_string());
-    let body = shapes::VersionPage { versions, next, oldest, index: reply.index };
-    Ok(stamped(json::response(StatusCode::OK, &body), &reply))
+    let (cursor, read) = (params.number("cursor")?, params.read(headers)?);
+    let query = Versions { range, cursor, limit, values, only_deleted };
+    let ((versions, next, oldest), from) = read_versions(app, query.clone(), read).await?.split();
+    let mut body =
+        shapes::VersionPage { versions: Vec::new(), next: None, oldest, index: from.index };
+    if paging::is_whole(params) && next.is_some() {
+        let part = move |(versions, next, _): VersionsFound| {
+            Part::of(versions.iter().map(|it| shapes::KeyVersion::new(it, values)), next.map(Some))
+        };
+        let (shared, read) = (app.clone(), paging::after(read, from.index));
+        let begun = (cursor, Some(part((versions, next, oldest))));
+        let response = stream::document(app, &body, begun, move |cursor| {
+            let (app, query) = (shared.clone(), Versions { cursor, ..query.clone() });
+            async move { Ok(part(read_versions(&app, query, read).await?.output)) }
+        });
+        return Ok(stamped(response, &from));
+    }
+    body.versions = versions.iter().map(|it| shapes::KeyVersion::new(it, values)).collect();
+    body.next = next.map(|next| next.to_string());
+    Ok(stamped(json::response(StatusCode::OK, &body), &from))
+}
+
+/// A page of differences, and the key at which the next one begins.
+type DiffFound = (Vec<Difference>, Option<Vec<u8>>);
+
+async fn read_diff(app: &App, query: Diff, read: Read) -> Result<Reply<DiffFound>, Problem> {
+    let field = if query.to > Some(query.from) { "to" } else { "from" };
+    match ask(app, Query::Diff(query), read, field).await?.split() {
+        (Answer::Diff { differences, next }, from) => Ok(from.with((differences, next))),
+        _ => Err(Problem::internal()),
+    }
 }
 
 pub(crate) async fn diff(
@@ -147,13 +185,28 @@ pub(crate) async fn diff(
         range.start = range.start.max(cursor::decode(position, &range.prefix)?);
         to = to.map_or(At::Now, At::Index).with_cursor(pinned)?.index();
     }
-    let field = if to > Some(from) { "to" } else { "from" };
-    let reply =
-        ask(&app, Query::Diff(Diff { range, from, to, limit, values }), read, field).await?;
-    let Answer::Diff { differences, next } = &reply.output else { return Err(Problem::internal()) };
+    let query = Diff { range, from, to, limit, values };
+    let ((differences, next), reply) = read_diff(&app, query.clone(), read).await?.split();
     let to = to.unwrap_or(reply.index);
-    let next = next.as_ref().map(|next| at::pin(&cursor::encode(next), to));
-    let differences = differences.iter().filter_map(|it| shapes::KeyDifference::new(it, values));
-    let body = shapes::DiffPage { differences: differences.collect(), next, from, to };
+    let mut body = shapes::DiffPage { differences: Vec::new(), next: None, from, to };
+    if paging::is_whole(&params) && next.is_some() {
+        let part = move |(differences, next): DiffFound| {
+            Part::of(
+                differences.iter().filter_map(|it| shapes::KeyDifference::new(it, values)),
+                next,
+            )
+        };
+        let (shared, read) = (app.clone(), paging::after(read, reply.index));
+        let begun = (query.range.start.clone(), Some(part((differences, next))));
+        let response = stream::document(&app, &body, begun, move |start| {
+            let range = KeyRange { start, ..query.range.clone() };
+            let (app, query) = (shared.clone(), Diff { range, from, to: Some(to), limit, values });
+            async move { Ok(part(read_diff(&app, query, read).await?.output)) }
+        });
+        return Ok(stamped(response, &reply));
+    }
+    body.next = next.as_ref().map(|next| at::pin(&cursor::encode(next), to));
+    body.differences
+        .extend(differences.iter().filter_map(|it| shapes::KeyDifference::new(it, values)));
     Ok(stamped(json::response(StatusCode::OK, &body), &reply))
 }

@@ -1,0 +1,139 @@
+//! All keys of a range in one state, as one JSON document or line by line.
+
+use super::listing::{Found, Listing};
+use super::stream::{self, Part};
+use super::{Shared, stamped};
+use crate::backend::{KeyView, Read, Reply};
+use crate::extract::at::At;
+use crate::json;
+use crate::problem::Problem;
+use axum::http::HeaderValue;
+use axum::response::Response;
+use copycat_protocol::Code;
+use serde::Serialize;
+use serde_json::json;
+use std::sync::Arc;
+
+pub(super) const LINES: &str = "application/x-ndjson";
+
+/// The key at which a page begins, and the index of the page before it.
+type Position = (Option<Vec<u8>>, u64);
+
+/// The pages of one state. They come from a view while there is one, and else from the history.
+struct Pages {
+    app: Shared,
+    listing: Listing,
+    view: Option<Box<dyn KeyView>>,
+    read: Read,
+    /// The reply of the first page.
+    from: Reply<()>,
+}
+
+impl Pages {
+    /// Fixes the state of a list. Returns its first page again if that is of this state.
+    async fn open(
+        app: Shared,
+        mut listing: Listing,
+        read: Read,
+        first: Found,
+    ) -> Result<(Arc<Self>, Option<Found>), Problem> {
+        let (mut from, read) = (first.from.clone(), super::paging::after(read, first.from.index));
+        let view = match first.next {
+            Some(_) => app.keys()?.view(listing.0.range.clone(), listing.1.index(), read).await,
+            None => None,
+        };
+        from.index = view.as_ref().map_or(from.index, |view| view.index());
+        listing.1 = At::Index(from.index);
+        let first = Some(first).filter(|first| first.from.index == from.index);
+        Ok((Arc::new(Self { app, listing, view, read, from }), first))
+    }
+
+    fn start(&self) -> Position {
+        (self.listing.0.from.clone(), self.from.index)
+    }
+
+    /// Reads a page. Only a cluster whose feature level has no history can give a later state.
+    async fn page(&self, (key, index): Position) -> Result<Found, Problem> {
+        let (mut listing, read) = (self.listing.clone(), Read { index, ..self.read });
+        listing.0.from = key;
+        if let Some(view) = &self.view
+            && let Some(page) = view.read(listing.0.clone()).await
+        {
+            // A fast client never makes this task wait.
+            copycat_runtime::yield_now().await;
+            return listing.found(self.from.clone().with(page.map_err(Problem::of_query)?));
+        }
+        match listing.read(&self.app, read).await {
+            Err(problem) if problem.code() == Code::LevelTooLow => {
+                Listing(listing.0, At::Current).read(&self.app, read).await
+            }
+            found => found,
+        }
+    }
+
+    fn items(&self, found: Found) -> Result<Part<Position>, Problem> {
+        if found.from.index != self.from.index {
+            let detail = "the keys have changed, and the cluster keeps no history";
+            return Err(Problem::new(Code::LevelTooLow, detail));
+        }
+        let next = found.next.map(|key| (Some(key), found.from.index));
+        Ok(Part::of(self.listing.items(&found.items), next))
+    }
+
+    /// Returns the lines of a page. The last line of a list is its end or its error.
+    fn lines(&self, found: Result<Found, Problem>) -> Part<Position> {
+        let Found { items, next, from, .. } = match found {
+            Ok(found) => found,
+            Err(it) => {
+                return Part { text: json::line(&json!({ "error": it.json() })), next: None };
+            }
+        };
+        let mut text = Vec::new();
+        for item in self.listing.items(&items) {
+            // Neither a vector nor the shapes of this crate can fail.
+            let _ = serde_json::to_writer(&mut text, &item);
+            text.push(b'\n');
+        }
+        if next.is_none() {
+            let mut end = json!({ "end": true, "index": from.index });
+            if from.index != self.from.index {
+                end["consistent"] = false.into();
+            }
+            text.extend(json::line(&end));
+        }
+        Part { text, next: next.map(|key| (Some(key), from.index)) }
+    }
+}
+
+/// Streams a list from its first page on, with a line for each item.
+pub(super) async fn lines(
+    app: Shared,
+    listing: Listing,
+    read: Read,
+    first: Found,
+) -> Result<Response, Problem> {
+    let (pages, first) = Pages::open(app.clone(), listing, read, first).await?;
+    let (begun, from) = ((pages.start(), first.map(|it| pages.lines(Ok(it)))), pages.from.clone());
+    let response = stream::pages(&app, HeaderValue::from_static(LINES), begun, move |position| {
+        let pages = pages.clone();
+        async move { Ok(pages.lines(pages.page(position).await)) }
+    });
+    Ok(stamped(response, &from))
+}
+
+/// Streams a list from its first page on, in the document that `empty` returns for an index.
+pub(super) async fn document<T: Serialize>(
+    app: Shared,
+    listing: Listing,
+    (read, first): (Read, Found),
+    empty: fn(u64) -> T,
+) -> Result<Response, Problem> {
+    let (pages, first) = Pages::open(app.clone(), listing, read, first).await?;
+    let (first, from) = (first.map(|it| pages.items(it)).transpose()?, pages.from.clone());
+    let begun = (pages.start(), first);
+    let response = stream::document(&app, &empty(from.index), begun, move |position| {
+        let pages = pages.clone();
+        async move { pages.items(pages.page(position).await?) }
+    });
+    Ok(stamped(response, &from))
+}
