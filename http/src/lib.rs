@@ -40,6 +40,8 @@
 //! - Errors and answers of lock requests describe holders and waiters as of the answer: their
 //!   names, permits and values. An answer that is kept for repeats lacks these, because its repeats
 //!   must be equal even if the sessions have ended.
+//! - A request whose repeats are recognised reports a grant or a new session only after a lease read
+//!   has confirmed it, because its reply may be a saved one.
 //! - The `ETag` of a lock is the index at which it last changed hands, or a holder its value. The
 //!   queue may change without it, so a `GET` without `wait` always sends the lock.
 //! - An event stream acknowledges the events up to the position where it starts, and no later ones:

@@ -227,7 +227,7 @@ pub(crate) struct Held<'a> {
     /// The fencing token. It is higher than any token given before, over all locks.
     token: u64,
     mode: Mode,
-    /// With `ttl`: the timeout of the new session, which began with the grant.
+    /// With `ttl`: the timeout of the new session, which began with the grant, or with this retry.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     ttl_ms: Option<u64>,

@@ -44,7 +44,8 @@ const ABOUT: &str = "You can send any request to any server. A request that chan
                      body.\n\n\
                      To retry a command safely, send it again with the same `Idempotency-Key`, or \
                      with the same session and `Copycat-Sequence`. It is applied once, and the \
-                     retry gets the original response. The response to a session's command has \
+                     retry gets the original response, unless that names a lock or a session that \
+                     has been lost since. The response to a session's command has \
                      `Copycat-Event-Index`, the index of the last event that the session got \
                      before it.\n\n\
                      If a parameter or `Accept` can select other response types, the OpenAPI \

@@ -56,12 +56,17 @@ pub(super) fn query(name: &str, operation: &str) -> Value {
         "schema": schema })
 }
 
-/// Returns the parameters of a request for a lock that choose its session.
+/// Returns the parameters of requests that open a session, or choose that of a lock.
 fn of_lock_sessions(name: &str, operation: &str) -> Option<Meaning> {
     Some(match (name, operation) {
         ("ttl", "acquire") => (
             "Opens a session for this lock, with this timeout (1s to 24h). The timeout begins with \
              the grant. Cannot be combined with `session` or `queue`.",
+            duration(),
+        ),
+        ("timeout", "register") => (
+            "How long this request may take, from 1ms to 60s; the default is 10s. It needs the \
+             session's `timeout` in the body, so that it cannot be mistaken for that.",
             duration(),
         ),
         ("lock_delay", _) => {

@@ -1,6 +1,7 @@
 //! `PUT /v1/locks/{name}`: requests for a lock.
 
 use super::holders::{described, held, limit_mismatch, would_deadlock};
+use super::saved::Check;
 use super::submit::{at, internal};
 use super::{Acting, App, sessions, stamped, wait};
 use crate::backend::{Caller, LockMode, LockOutput, LockRequest, Permits, Reply};
@@ -15,7 +16,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use copycat_extension::Failure;
 use copycat_extension::locks::{Locked, NewSession};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 pub(crate) const PARAMS: &[&str] = &[
     "ttl",
@@ -111,6 +112,7 @@ pub(super) async fn ask(
     let most = if known { Duration::MAX } else { app.config.wait };
     let wait = request.wait.map(|wait| wait.min(most)).filter(|wait| !wait.is_zero());
     let (request, session) = (LockRequest { wait, ..request }, caller.session);
+    let (lock, opens, arrived) = (request.lock.clone(), new.is_some(), Instant::now());
     let answer = match new {
         Some(new) => app.keys()?.acquire_with_session((request, new), caller, timeout).await,
         None => app.keys()?.acquire(request, caller, timeout).await.map(|reply| {
@@ -118,11 +120,20 @@ pub(super) async fn ask(
             from.with(Locked { session, waited_ms: 0, output })
         }),
     };
-    answer.map_err(|failure| match failure {
+    let answer = answer.map_err(|failure| match failure {
         Failure::Refused(refusal) if known => Problem::of_known_command(refusal),
         // A repeat in the same session gets the same token, or the same place in the queue.
         failure => Problem::of_failure(failure, known || session.is_some()),
-    })
+    })?;
+    if known && let LockOutput::Granted { token, .. } = answer.output.output {
+        let mut check = Check::new(app, timeout);
+        // Boxed, so that a waiting request does not carry their state.
+        Box::pin(check.grant(&lock, token, &answer)).await?;
+        if let Some(session) = answer.output.session.filter(|_| opens) {
+            Box::pin(check.session(session, arrived)).await?;
+        }
+    }
+    Ok(answer)
 }
 
 /// Returns the error of a request that was not granted. Returns `None` if the session has the lock,

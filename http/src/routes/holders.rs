@@ -2,7 +2,8 @@
 
 use super::App;
 use crate::backend::{
-    Answer, Consistency, HolderState, LockHolder, LockState, LockView, Query, Read,
+    Answer, Consistency, HolderState, Keys, LockHolder, LockMode, LockState, LockView, Query, Read,
+    Refusal, Reply,
 };
 use crate::json;
 use crate::problem::Problem;
@@ -35,6 +36,30 @@ async fn look(app: &App, lock: &[u8], index: u64) -> Option<LockState> {
     match app.keys().ok()?.query(query, read).await.ok()?.output {
         Answer::LockState { lock, .. } => lock,
         _ => None,
+    }
+}
+
+/// Reads enough of a lock to tell whether a fencing token holds it.
+pub(super) async fn for_token(
+    keys: &dyn Keys,
+    lock: &[u8],
+    token: u64,
+    read: Read,
+) -> Result<Reply<LockState>, Refusal> {
+    // Most locks have one holder, and the whole state has all who wait for it.
+    let mut most = 1;
+    loop {
+        let reply = keys.query(Query::LockState { lock: lock.to_vec(), most }, read).await?;
+        let (Answer::LockState { lock: found, .. }, from) = reply.split() else {
+            return Err(Refusal::Internal);
+        };
+        let free = || LockView { lock: lock.to_vec(), holders: Vec::new(), queue: Vec::new() };
+        let state = found.unwrap_or_else(|| free().into());
+        let shared = state.holders.first().filter(|first| first.mode == LockMode::Shared);
+        if most > 1 || shared.is_none_or(|first| first.token == token) {
+            return Ok(from.with(state));
+        }
+        most = u64::MAX;
     }
 }
 

@@ -1,13 +1,11 @@
 //! `/v1/locks`: locks, their holders and their queues.
 
-use super::holders::{lock_not_found, stale};
+use super::holders::{for_token, lock_not_found, stale};
 use super::paging::{self, Page};
 use super::stream::{self, Part};
 use super::submit::{at, internal, submit};
 use super::{Acting, App, item, sessions, stamped, wait};
-use crate::backend::{
-    Answer, Command, LockMode, LockState, Output, Query, Read, Reply, WatchedLock,
-};
+use crate::backend::{Answer, Command, LockState, Output, Query, Read, Reply, WatchedLock};
 use crate::extract::caller::Claims;
 use crate::extract::conditions::etag;
 use crate::extract::cursor;
@@ -221,21 +219,8 @@ pub(super) async fn verify(
     let token = params
         .number("token")?
         .ok_or_else(|| Problem::bad_request("token", "missing: name the token to verify"))?;
-    // Most locks have one holder, and the whole state has all who wait for it.
-    let mut most = 1;
-    let (holders, from) = loop {
-        let query = Query::LockState { lock: lock.clone(), most };
-        let reply = app.keys()?.query(query, read).await.map_err(Problem::of_query)?;
-        let (Answer::LockState { lock: found, .. }, from) = reply.split() else {
-            return Err(Problem::internal());
-        };
-        let holders = found.map(|lock| lock.holders).unwrap_or_default();
-        let shared = holders.first().filter(|first| first.mode == LockMode::Shared);
-        if most > 1 || shared.is_none_or(|first| first.token == token) {
-            break (holders, from);
-        }
-        most = u64::MAX;
-    };
+    let found = for_token(app.keys()?, &lock, token, read).await;
+    let (LockState { holders, .. }, from) = found.map_err(Problem::of_query)?.split();
     match holders.iter().find(|holder| holder.token == token) {
         Some(holder) => {
             let body = json::Held::new(&lock, holder.session, token, holder.mode, from.index);

@@ -33,6 +33,7 @@ mod precheck;
 pub(crate) mod queries;
 pub(crate) mod quotas;
 mod remove;
+mod saved;
 pub(crate) mod sessions;
 mod settings;
 pub(crate) mod snapshots;

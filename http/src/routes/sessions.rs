@@ -1,6 +1,7 @@
 //! `/v1/sessions`: registers, lists, keeps alive and ends sessions.
 
 use super::paging::{self, Page};
+use super::saved::Check;
 use super::stream::{self, Part};
 use super::{Acting, App, locate, number_in_path, stamped};
 use crate::backend::{Read, Reply, SessionPage, SessionView};
@@ -17,7 +18,7 @@ use axum::response::Response;
 use copycat_extension::locks::NewSession;
 use copycat_protocol::internal::legacy;
 use std::ops::RangeInclusive;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const PATH: &str = "/v1/sessions";
 
@@ -50,16 +51,24 @@ pub(super) fn at_place(uri: &Uri, place: usize) -> Result<u64, Problem> {
 pub(super) async fn register(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), COMMAND)?;
-    let timeout = params.timeout()?;
     let key = Claims::parse(&params, &parts.headers)?.key_alone()?;
     let body = read_json(&app.config, &parts.headers, body).await?;
     let new: json::NewSession = json::parse_or_default(&body, app.config.json_depth)?;
+    if new.timeout.is_none() && params.bytes("timeout").is_some() {
+        let detail = "in the URL, it limits this request: give the session's timeout in the body, \
+                      as {\"timeout\":\"60s\"}";
+        return Err(Problem::bad_request("timeout", detail));
+    }
     let name = short_name("name", new.name.unwrap_or_default())?;
     let (session_timeout, known) =
         (session_timeout("timeout", new.timeout.as_deref())?, key.is_some());
     let lock_delay = lock_delay(new.lock_delay.as_deref())?;
+    let (timeout, arrived) = (params.timeout()?, Instant::now());
     let answer = app.backend.open_session(session_timeout, lock_delay, name, key, timeout).await;
     let answer = answer.map_err(|failure| Problem::of_failure(failure, known))?;
+    if known {
+        Check::new(&app, timeout).session(answer.output.session, arrived).await?;
+    }
     let mut response =
         json::response(StatusCode::CREATED, &json::Begun::new(&answer.output, answer.index));
     locate(&mut response, &format!("{PATH}/{}", answer.output.session));

@@ -1,6 +1,7 @@
 //! Submission of commands to the backend, and the replies that are errors.
 
 use super::holders::{held, limit_mismatch, lock_not_found, named, stale, would_deadlock};
+use super::saved::{self, Check};
 use super::{App, stamp};
 use crate::backend::{Caller, Command, Item, LockState, Operation, Output, Refusal, Reply};
 use crate::extract::caller::is_known;
@@ -44,14 +45,26 @@ pub(super) async fn submit_as(
     }
     let (known, harmless) = (is_known(&caller), does_nothing_twice(&command));
     let lock = lock_of(&command).filter(|_| !known).map(<[u8]>::to_vec);
+    let granting: Vec<_> = match &command {
+        _ if !known => Vec::new(),
+        Command::Batch(commands) => commands.iter().map(saved::lock_of).collect(),
+        command => saved::lock_of(command).into_iter().map(Some).collect(),
+    };
     let answer = match keeps {
         true => app.keys()?.rewrite(command, caller, timeout).await,
         false => app.keys()?.execute(command, caller, timeout).await,
     };
-    let answer = answer.map_err(|failure| match failure {
+    let mut answer = answer.map_err(|failure| match failure {
         Failure::Refused(refusal) if known => Problem::of_known_command(refusal),
         failure => Problem::of_failure(failure, harmless),
     })?;
+    if granting.iter().any(Option::is_some) {
+        let outputs = match &mut answer.output {
+            Output::Batch(outputs) => outputs,
+            output => std::slice::from_mut(output),
+        };
+        Box::pin(Check::new(app, timeout).outputs(&granting, outputs)).await?;
+    }
     let problem = match &answer.output {
         Output::TokenStale { holders } => {
             Some(stale(&named(app, lock.as_deref(), holders, answer.index).await))

@@ -43,7 +43,8 @@ pub(super) fn all() -> Vec<Operation> {
                  connection closes. With `queue`, it stays, and gets the event `lock_acquired` at \
                  its turn. A retry with the same number or idempotency key says how the wait \
                  ended; such a request keeps its place when its connection closes, until the wait \
-                 ends. The sole holder of a shared lock can upgrade it to an exclusive one, with a \
+                 ends. A retry whose lock has been lost since gets 409, and one with `ttl` renews \
+                 its session. The sole holder of a shared lock can upgrade it to an exclusive one, with a \
                  new token, ahead of all waiters. The token is higher than any given before, over \
                  all locks: writes that name the lock and the token are carried out only while it \
                  holds. With `limit`, the lock is a semaphore.\n\nEach \

@@ -21,13 +21,14 @@ fn lives() -> Vec<Operation> {
             .about(
                 "It expires if it sends neither a keep-alive nor a poll for `timeout`. When it \
                  ends, its locks are released, and its ephemeral keys deleted. With `lock_delay`, \
-                 an expired session's locks stay unavailable until the delay ends.",
+                 an expired session's locks stay unavailable until the delay ends. A retry with \
+                 the same `Idempotency-Key` renews the session, or gets 410 if it has ended.",
             )
             .takes(sessions::COMMAND, &["Idempotency-Key"])
             .maybe(JSON, shape("NewSession"))
             .answers(201, "It has begun; `Location` is its own.", vec![(JSON, shape("Begun"))])
             .stamped(&["Location"])
-            .fails(&[BACKEND, TIMED, KEYED, LEVELLED, JSON_BODY]),
+            .fails(&[BACKEND, TIMED, KEYED, LEVELLED, JSON_BODY, SESSION]),
         Operation::new("get", PATH, "list_sessions", "Lists sessions in the order of their ids")
             .about("A long list is read in steps, so it may show changes after its `index`.")
             .takes(sessions::LIST, &["Copycat-Index"])
