@@ -16,7 +16,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest timeout that a request may ask for.
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same for a snapshot or a compaction, whose time grows with the data.
-const LONGEST_MAINTENANCE: Duration = Duration::from_secs(15 * 60);
+pub(crate) const LONGEST_MAINTENANCE: Duration = Duration::from_secs(15 * 60);
 /// Longest time that a caller may ask to wait for a change.
 pub(crate) const LONGEST_WAIT: Duration = Duration::from_secs(300);
 

@@ -90,6 +90,14 @@ pub(super) const AT: &str = "Reads the state as it was at this index. Your curre
 fn of_past(name: &str, operation: &str) -> Option<Meaning> {
     Some(match (name, operation) {
         ("at", _) => (AT, json!({ "type": "string", "pattern": "^([0-9]+|now)$" })),
+        ("stored", _) => (
+            "Returns this server's last snapshot, however old it is, or 404 if there is none. It \
+             needs no leader.",
+            flag(),
+        ),
+        ("timeout", "get_backup") => {
+            ("How long the snapshot may take; at most, and by default, 15m.", duration())
+        }
         ("time", _) => ("A time in RFC 3339.", json!({ "type": "string", "format": "date-time" })),
         ("age", _) => ("A past time, given as an age: `10m` means ten minutes ago.", duration()),
         ("from", "diff") => ("The index of the first state.", number()),

@@ -4,7 +4,7 @@ use super::{Acting, INDEX, TERM, locate, of_server};
 use crate::app::App;
 use crate::backend::Refusal;
 use crate::budget;
-use crate::extract::params::Params;
+use crate::extract::params::{LONGEST_MAINTENANCE, Params};
 use crate::extract::value::read_json;
 use crate::json;
 use crate::problem::Problem;
@@ -15,8 +15,10 @@ use axum::response::Response;
 use copycat_protocol::Code;
 use futures_lite::{StreamExt, stream};
 use std::io;
+use std::time::{Duration, Instant};
 
 pub(crate) const PARAMS: &[&str] = &["timeout"];
+pub(crate) const BACKUP: &[&str] = &["stored", "timeout"];
 pub(crate) const LATEST: &str = "/v1/snapshots/latest";
 pub(crate) const KIND: &str = "application/octet-stream";
 
@@ -50,17 +52,37 @@ pub(super) async fn take(Acting(app): Acting, request: Request) -> Result<Respon
 /// The usual size of a piece of a backup, in bytes.
 const PIECE: usize = 256 * 1024;
 
+/// The number of attempts at a snapshot with all writes. Each waits a second for a leader.
+const ATTEMPTS: usize = 3;
+
+/// Takes a snapshot that has all writes that were acknowledged before the call.
+async fn take_current(app: &App, timeout: Duration) -> Result<(), Problem> {
+    let end = Instant::now() + timeout;
+    for _ in 0..ATTEMPTS {
+        let left = end.saturating_duration_since(Instant::now());
+        let taken = app.backend.take_snapshot(left).await.map_err(|it| problem(app, it))?;
+        if taken.caught_up {
+            return Ok(());
+        }
+    }
+    let detail = "this server cannot catch up with a leader, so its backup could lack writes: ask \
+                  another, or get its last snapshot with ?stored";
+    Err(Problem::of_query(Refusal::NoLeader).about(detail))
+}
+
 /// Streams the backup as fast as the client reads it.
 /// If the backup fails midway, the connection is closed, and the backup lacks its end.
 pub(super) async fn latest(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
-    let timeout = Params::parse(request.uri().query(), PARAMS)?.timeout()?;
-    app.await_room(timeout).await?;
-    let missing = || {
-        Problem::new(
-            Code::NoSuchEndpoint,
-            "no snapshot was taken here yet: POST /v1/snapshots takes one",
-        )
+    let params = Params::parse(request.uri().query(), BACKUP)?;
+    let timeout = match params.bytes("timeout") {
+        Some(_) => params.maintenance_timeout()?,
+        None => LONGEST_MAINTENANCE,
     };
+    if !params.flag("stored")? {
+        take_current(&app, timeout).await?;
+    }
+    app.await_room(timeout).await?;
+    let missing = || Problem::new(Code::NoSuchEndpoint, "this server has not taken a snapshot yet");
     let backup =
         app.backend.backup(timeout).await.map_err(Problem::of_query)?.ok_or_else(missing)?;
     let state = (backup.pieces, app.budget.answers.clone());

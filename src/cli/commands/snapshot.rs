@@ -232,7 +232,14 @@ impl Save {
     fn fetch(&self, to: File, name: &Path) -> Result<Saved, Failure> {
         let mut client = self.target.client();
         let least = if self.latest { 0 } else { Self::take_current(&mut client)? };
-        copy(client.download("/v1/snapshots/latest", least)?, to, name)
+        let body = match client.download("/v1/snapshots/latest?stored", least) {
+            // In a rolling upgrade, a server of the previous release sends its stored one unasked.
+            Err(refused) if refused.text.contains("stored: no such parameter") => {
+                client.download("/v1/snapshots/latest", least)
+            }
+            body => body,
+        };
+        copy(body?, to, name)
     }
 
     fn download(&self, part: &Path) -> Result<Saved, Failure> {

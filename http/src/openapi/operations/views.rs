@@ -254,18 +254,17 @@ pub(super) fn all() -> Vec<Operation> {
             "get",
             snapshots::LATEST,
             "get_backup",
-            "A backup: this server's latest snapshot, complete",
+            "Downloads a backup with all acknowledged writes",
         )
         .about(
-            "With every entry that it refers to, each part with its checksum, and one over \
-                 everything at the end: without it, the backup is not whole. `copycat snapshot \
-                 save` writes it to a file, `restore` makes a new cluster of it; \
-                 `docs/file-format.md` has its bytes. 404 `no_such_endpoint` if no snapshot was \
-                 taken yet.",
+            "The server catches up with the leader and takes a snapshot, or answers 503. The \
+             backup has that snapshot and every entry that it refers to, each with a checksum. \
+             `copycat snapshot verify` checks that the file is whole, and `copycat snapshot \
+             restore` makes a new cluster of it.",
         )
-        .takes(snapshots::PARAMS, &[])
+        .takes(snapshots::BACKUP, &[])
         .answers(200, "The backup.", vec![(snapshots::KIND, bytes())])
-        .fails(&[BACKEND, TIMED, BY_PATH]),
+        .fails(&[BACKEND, TIMED, BY_PATH, READY]),
     ]
 }
 
