@@ -33,6 +33,25 @@ pub(crate) fn name(field: &str, name: String) -> Result<String, Problem> {
     if access::is_name(&name) { Ok(name) } else { Err(Problem::bad_request(field, hint())) }
 }
 
+/// Refuses the prefix of a rule or a quota that looks like a pattern or a slip. It would match
+/// nothing, and so neither deny nor limit anything.
+pub(super) fn check_literal(prefix: &[u8]) -> Result<(), String> {
+    let Ok(text) = str::from_utf8(prefix) else { return Ok(()) };
+    let is_blank = |c: char| {
+        c.is_whitespace() || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
+    };
+    match (text.split_once('*'), text.trim_matches(is_blank)) {
+        (Some((meant, _)), _) => Err(format!(
+            "* is not a wildcard in {text:?}: the prefix {meant:?} covers all names that begin \
+             with it"
+        )),
+        (None, meant) if meant != text => {
+            Err(format!("the prefix {text:?} begins or ends with white space: write {meant:?}"))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// A request to turn tokens on or off.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -100,7 +119,8 @@ alike!(access::ClusterRight => ClusterRight: None, Read, Admin);
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct Rule {
-    /// The prefix of keys and of names of locks; empty for all.
+    /// The prefix of keys and of names of locks; empty for all. It has no `*`, and no white space
+    /// at either end.
     prefix: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     prefix_encoding: Option<Encoding>,
@@ -143,6 +163,7 @@ impl NewRole {
             if prefix.len() > PREFIX_BYTES {
                 return Err(wrong(&format!("a prefix has at most {PREFIX_BYTES} bytes")));
             }
+            check_literal(&prefix).map_err(|why| wrong(&why))?;
             if keys.is_none() && locks.is_none() {
                 return Err(wrong("name a right for keys, for locks, or both"));
             }

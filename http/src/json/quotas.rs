@@ -1,6 +1,6 @@
 //! Shapes of `/v1/quotas`.
 
-use super::auth::token_name;
+use super::auth::{check_literal, token_name};
 use super::text::{self, Encoding};
 use crate::extract::key::KEY_BYTES;
 use crate::extract::size::{self, Size};
@@ -125,7 +125,10 @@ impl NewQuota {
             (None, ..) if keys.is_some() => bad("keys", "needs a prefix; an empty one means all"),
             (None, ..) => Ok(Quota::Bytes(bytes)),
             (Some(prefix), ..) => match text::bytes(prefix, prefix_encoding) {
-                Ok(prefix) => of_prefix(prefix, bytes, keys),
+                Ok(prefix) => {
+                    check_literal(&prefix).map_err(|why| Problem::bad_request("prefix", why))?;
+                    of_prefix(prefix, bytes, keys)
+                }
                 Err(why) => bad("prefix", why),
             },
         }
