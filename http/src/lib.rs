@@ -26,10 +26,10 @@
 //!   It is `false` if the outcome is `unknown`, unless a repeat is recognised by its sequence
 //!   number or idempotency key, or the request is idempotent by itself: keep-alives, the end of a
 //!   session, watches, and lock requests.
-//! - Sessions, sequence numbers and idempotency keys belong to commands; reads ignore them.
-//!   Keep-alives and the end of a session need neither number nor key, and refuse both. On a path
-//!   that names a session, `Copycat-Session` must name the same one. Values given more than once,
-//!   in parameters, headers or a body, must match.
+//! - Sessions, sequence numbers and idempotency keys belong to commands. A read refuses the first
+//!   two. Keep-alives and the end of a session need neither number nor key, and refuse both. On a
+//!   path that names a session, `Copycat-Session` must name the same one. Values given more than
+//!   once, in parameters, headers or a body, must match.
 //! - A batch is one command: its objects name one session or none, and the first carries the
 //!   sequence number. `lock` and `token` of the request apply to each of its commands. If they stop
 //!   all of them, the response is 412.

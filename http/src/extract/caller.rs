@@ -115,29 +115,9 @@ impl Claims {
         }
     }
 
-    /// Returns the idempotency key of a request that begins a session, and so cannot name one.
-    pub(crate) fn key_alone(self) -> Result<Option<String>, Problem> {
-        match self.0 {
-            Caller { session: None, sequence: None, idempotency_key } => Ok(idempotency_key),
-            Caller { session: Some(_), .. } => {
-                Err(Problem::bad_request(SESSION, "not allowed when registering a session"))
-            }
-            Caller { .. } => {
-                Err(Problem::bad_request(SEQUENCE, "not allowed when registering a session"))
-            }
-        }
-    }
-
-    /// Checks a request that is harmless to repeat, and so takes neither a sequence number nor an
-    /// idempotency key.
-    pub(crate) fn unnumbered(self) -> Result<(), Problem> {
-        let refused =
-            |field| Err(Problem::bad_request(field, "not needed: this request is safe to retry"));
-        match self.0 {
-            Caller { sequence: Some(_), .. } => refused(SEQUENCE),
-            Caller { idempotency_key: Some(_), .. } => refused(KEY),
-            Caller { .. } => Ok(()),
-        }
+    /// Returns the idempotency key of a request that takes no other claim.
+    pub(crate) fn key(self) -> Option<String> {
+        self.0.idempotency_key
     }
 }
 

@@ -45,6 +45,16 @@ pub(crate) async fn read_nothing(
     read(0, || Problem::bad_request("body", detail), headers, body).await.map(drop)
 }
 
+/// Refuses the body of a request that takes none. Some clients always send an empty JSON object,
+/// which asks for nothing.
+pub(crate) async fn read_no_arguments(headers: &HeaderMap, body: Body) -> Result<(), Problem> {
+    const EMPTY_BYTES: usize = 16;
+    let refused =
+        || Problem::bad_request("body", "this request takes none: put parameters in the URL");
+    let body = read(EMPTY_BYTES, refused, headers, body).await?;
+    if matches!(body.trim_ascii(), b"" | b"{}") { Ok(()) } else { Err(refused()) }
+}
+
 /// Reads the value of a lock, which is the whole body of a request.
 pub(crate) async fn read_lock_value(headers: &HeaderMap, body: Body) -> Result<LockValue, Problem> {
     let too_large = || {

@@ -413,6 +413,7 @@ pub(crate) enum Freshness {
     Linearizable,
     Lease,
     Sequential,
+    Stale,
 }
 
 /// A query as a caller sends it.

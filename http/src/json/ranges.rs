@@ -72,7 +72,7 @@ with_range! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(minimum = 1, maximum = 10_000)]
         pub(super) limit: Option<u64>,
-        /// True to confirm that every key is meant. Needed without any bound.
+        /// True to confirm that every key is meant. Needed with an empty prefix, or no bound.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub(super) all: bool,
         /// True to get the deleted keys in the result.
@@ -95,7 +95,7 @@ with_range! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(minimum = 1, maximum = 10_000)]
         pub(super) limit: Option<u64>,
-        /// True to confirm that every key is meant. Needed without any bound.
+        /// True to confirm that every key is meant. Needed with an empty prefix, or no bound.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub(super) all: bool,
     }

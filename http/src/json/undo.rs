@@ -23,8 +23,11 @@ with_range! {
         /// Several indexes, which are all reverted or none.
         #[schema(min_items = 1, max_items = 10_000)]
         indexes: Option<Vec<u64>>,
-        /// The index of the state to return to. It needs a key or a range; an empty prefix is all.
+        /// The index of the state to return to. It needs a key, a range or `all`.
         to: Option<u64>,
+        /// True to confirm that every key is meant. Needed with an empty prefix.
+        #[serde(default)]
+        all: bool,
         /// With `to`: a change in the range after this index, such as a dry run's, is a conflict.
         unchanged_since: Option<u64>,
         /// With `index`: deleted ephemeral keys return to their sessions, if those are still open.
@@ -33,7 +36,7 @@ with_range! {
         /// True to see the effect without changing anything.
         #[serde(default)]
         dry_run: bool,
-        /// The most keys that a dry run names; 100 by default. It never limits the undo itself.
+        /// The most keys that a dry run names; 100 by default. Only with `dry_run`.
         #[schema(maximum = 1000)]
         limit: Option<u64>,
     }
@@ -42,6 +45,9 @@ with_range! {
 impl UndoRequest {
     /// Returns the number of keys to name, if this is a dry run.
     pub(crate) fn preview(&self) -> Result<Option<u64>, Problem> {
+        if self.limit.is_some() && !self.dry_run {
+            return Err(Problem::bad_request("limit", "needs dry_run: an undo is always whole"));
+        }
         match self.limit.unwrap_or(PAGE) {
             limit @ ..=LARGEST_PAGE => Ok(self.dry_run.then_some(limit)),
             _ => Err(Problem::bad_request("limit", format!("give at most {LARGEST_PAGE}"))),
@@ -71,16 +77,23 @@ impl UndoRequest {
             (Some(_), Some(_), _) => return bad("to", "cannot be combined with index"),
             (Some(_), None, Some(_)) => return bad("unchanged_since", "needs to"),
             (Some(scope), None, None) => scope,
-            (None, ..) if !has_range && self.key.is_none() => {
-                return bad("prefix", "missing: to needs a key or a range; an empty prefix is all");
+            (None, ..) if !has_range && self.key.is_none() && !self.all => {
+                return bad("prefix", "missing: to needs a key, a range, or all");
             }
             (None, Some(index), unchanged_since) => Scope::To { index, unchanged_since },
         };
-        let key_encoding = self.key_encoding;
+        let (key_encoding, has_prefix) = (self.key_encoding, self.prefix.is_some());
+        let bounds = decode::range(self.take_range())?;
         let range = match self.key.take() {
             Some(_) if has_range => return bad("key", "cannot be combined with a range"),
+            Some(_) if self.all => return bad("all", "cannot be combined with key"),
             Some(key) => KeyRange::of_key(decode::key_of(KeyName { key, key_encoding })?),
-            None => decode::range(self.take_range())?,
+            None => {
+                decode::unencoded("key", key_encoding)?;
+                // Without a range, `index` alone names the keys.
+                decode::confirm(&bounds, has_prefix, self.all || !has_range)?;
+                bounds
+            }
         };
         Ok(Undo { range, scope })
     }

@@ -14,6 +14,7 @@ mod limit;
 pub(crate) mod observe;
 mod panic;
 mod restarted;
+mod unlisted;
 mod unsupported;
 pub(crate) mod visit;
 
@@ -39,6 +40,7 @@ pub(crate) struct Api {
     pub(crate) app: Shared,
     router: Router,
     guard: Guard,
+    listed: unlisted::Listed,
     ids: Numbers,
     /// The slots of running requests.
     slots: Slots,
@@ -48,7 +50,8 @@ impl Api {
     pub(crate) fn new(app: Shared, local: SocketAddr) -> Self {
         let slots = app.meter.slots(Limit::HttpRequests, app.config.requests);
         let (guard, router) = (Guard::new(local, &app.config), routes::router(app.clone()));
-        Self { guard, router, ids: Numbers::default(), slots, app }
+        let listed = unlisted::Listed::new(app.backend.keys().is_some());
+        Self { guard, listed, router, ids: Numbers::default(), slots, app }
     }
 }
 
@@ -121,6 +124,7 @@ async fn admit(visit: &Visit<'_>, mut request: Box<Request>) -> Result<Response,
 /// Passes the request of a recognised caller to the router.
 async fn route(visit: &Visit<'_>, mut request: Box<Request>) -> Result<Response, Problem> {
     auth::authorize(visit, &mut request).await?;
+    visit.api.listed.check(visit, &mut request).await?;
     crowding::check(visit, &mut request)?;
     let mut routed =
         std::pin::pin!(AssertUnwindSafe(visit.api.router.clone().call(*request)).catch_unwind());

@@ -5,7 +5,7 @@
 //! document with what the server does.
 
 mod errors;
-mod operations;
+pub(crate) mod operations;
 mod parameters;
 mod shapes;
 
@@ -39,7 +39,9 @@ const ABOUT: &str = "You can send any request to any server. A request that chan
                      `application/octet-stream`, a value may have any media type.\n\n\
                      Write durations as `1500ms`, `30s` or `5m`. An operation that takes JSON \
                      ignores the `Content-Type`. Unknown or duplicate fields and query parameters \
-                     are refused, as are preconditions that the operation does not list. The \
+                     are refused, as are a body, a precondition or a `Copycat-` header that the \
+                     operation does not list. Only `Copycat-Index` on a command and \
+                     `Idempotency-Key` on a read are always fine. The \
                      server echoes a `Request-Id` header, and answers HEAD like GET, without the \
                      body.\n\n\
                      To retry a command safely, send it again with the same `Idempotency-Key`, or \

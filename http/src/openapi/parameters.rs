@@ -134,8 +134,8 @@ fn of_keys(name: &str, operation: &str) -> Option<Meaning> {
             ("Returns the value and its metadata as JSON, instead of the raw value.", flag())
         }
         ("prefix", "delete_keys") => (
-            "Deletes the keys with this prefix. Without a prefix, `start` or `end`, you must \
-             confirm with `all`.",
+            "Deletes the keys with this prefix. If it is empty, or there is no prefix, `start` or \
+             `end`, you must confirm with `all`.",
             text(),
         ),
         ("prefix", "create_key") => {
@@ -324,7 +324,7 @@ fn of_commands(name: &str, operation: &str) -> Option<Meaning> {
         ("precheck", _) => (
             "For workers that compete for one job. Fails with 412, without a log entry, if this \
              server sees that the range to delete is empty, or that an `exists` condition at the \
-             top of the transaction fails. That view may be stale. The check ignores idempotency \
+             top of the transaction fails; it must have one. That view may be stale. The check ignores idempotency \
              keys, so leave it out when you retry a request that may have been applied.",
             flag(),
         ),

@@ -47,15 +47,7 @@ fn role_in_path(uri: &Uri) -> Result<String, Problem> {
     shapes::name("role", String::from_utf8_lossy(&name).into())
 }
 
-/// Refuses an idempotency key on a request that creates a token.
-fn check_unkeyed(request: &Request) -> Result<(), Problem> {
-    const KEY: &str = "Idempotency-Key";
-    let why = "not possible here: the secret is not kept, so a retry could not return it";
-    if request.headers().contains_key(KEY) { Err(Problem::bad_request(KEY, why)) } else { Ok(()) }
-}
-
 pub(super) async fn switch(Acting(app): Acting, request: Request) -> Answered {
-    check_unkeyed(&request)?;
     let (timeout, Object(shapes::AuthSwitch { enabled })) = read(&app, request).await?;
     app.note(|subjects| subjects.add("enabled", enabled.to_string().as_bytes()));
     let (secret, hash) = app.backend.auth().new_secret().map_err(Problem::of_query)?;
@@ -110,7 +102,6 @@ pub(super) async fn token(Acting(app): Acting, uri: Uri) -> Answered {
 }
 
 pub(super) async fn create_token(Acting(app): Acting, request: Request) -> Answered {
-    check_unkeyed(&request)?;
     let (timeout, Object(new)) = read::<Object<shapes::NewToken>>(&app, request).await?;
     let (token, hash) = app.backend.auth().new_secret().map_err(Problem::of_query)?;
     let new = new.checked(hash)?;

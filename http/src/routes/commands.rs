@@ -99,6 +99,9 @@ pub(super) async fn transactions(
     let command = decode::transaction(shape, bounds, bounds.read_bytes)?;
     let names = Names::of(&command);
     let needs = if prechecks { precheck::needs_of(&command) } else { Vec::new() };
+    if prechecks && needs.is_empty() {
+        return Err(Problem::bad_request("precheck", "needs an exists condition at the top of if"));
+    }
     let turn = precheck::check(&app, needs).await?;
     let answer =
         submit(&app, Fence::around(fence, command)?, caller, timeout).await.map_err(large)?;

@@ -196,6 +196,9 @@ async fn get(
     let (read, index) = (params.read(headers)?, At::parse(params)?.index());
     let preview = params.flag("preview")?;
     let meta = params.flag("meta")? || preview;
+    if preview && params.bytes("meta") == Some(b"false") {
+        return Err(Problem::bad_request("meta", "a preview always has the metadata"));
+    }
     if preview && params.bytes("wait").is_some() {
         return Err(Problem::bad_request("preview", "cannot be combined with wait"));
     }

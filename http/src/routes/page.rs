@@ -62,7 +62,7 @@ fn kind(path: &str) -> Option<&'static str> {
 }
 
 /// Returns true if the caller is a browser that asks for a page.
-pub(super) fn wants_page(headers: &HeaderMap) -> bool {
+pub(crate) fn wants_page(headers: &HeaderMap) -> bool {
     accept::names(headers, "text/html")
 }
 

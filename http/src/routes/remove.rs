@@ -22,7 +22,8 @@ pub(super) async fn remove(
     let range = scan::range_of(params).map_err(scan::refused)?;
     let (fence, caller) = (Fence::parse(params)?, Claims::parse(params, headers)?.caller()?);
     let needs = Vec::from_iter(params.flag("precheck")?.then(|| (range.clone(), true)));
-    let command = decode::delete_range(range, params.number("limit")?, params.flag("all")?)?;
+    decode::confirm(&range, params.bytes("prefix").is_some(), params.flag("all")?)?;
+    let command = decode::delete_range(range, params.number("limit")?)?;
     let (returns, max_bytes) = (params.flag("return")?, decode::read_bytes(&caller));
     let command = decode::returning(command, returns, max_bytes);
     let turn = precheck::check(app, needs).await?;

@@ -51,7 +51,7 @@ pub(super) fn at_place(uri: &Uri, place: usize) -> Result<u64, Problem> {
 pub(super) async fn register(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), COMMAND)?;
-    let key = Claims::parse(&params, &parts.headers)?.key_alone()?;
+    let key = Claims::parse(&params, &parts.headers)?.key();
     let body = read_json(&app.config, &parts.headers, body).await?;
     let new: json::NewSession = json::parse_or_default(&body, app.config.json_depth)?;
     if new.timeout.is_none() && params.bytes("timeout").is_some() {
@@ -216,7 +216,7 @@ pub(super) async fn one(
 fn unnumbered(uri: &Uri, headers: &HeaderMap) -> Result<(u64, Duration), Problem> {
     let params = Params::parse(uri.query(), COMMAND)?;
     let session = in_path(uri)?;
-    Claims::parse(&params, headers)?.in_path(session)?.unnumbered()?;
+    Claims::parse(&params, headers)?.in_path(session)?;
     Ok((session, params.timeout()?))
 }
 

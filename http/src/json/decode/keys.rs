@@ -10,7 +10,7 @@ use crate::extract::scan::{self, Wanted};
 use crate::json::command::{AddCommand, AddOp, CreateCommand, Put, TouchCommand};
 use crate::json::cond::{Bound, ValueBetween};
 use crate::json::ranges::{DeleteOp, DeletePrefix, ListQuery, Order, RangeFields};
-use crate::json::text;
+use crate::json::text::{self, Encoding};
 
 /// Maximum number of items in all lists of a transaction or a batch together.
 pub(super) const LISTED_KEYS: u64 = 10_000;
@@ -23,11 +23,27 @@ const OWN_NAME: usize = 27;
 /// Decodes a range.
 pub(crate) fn range(fields: RangeFields) -> Result<KeyRange, Fault> {
     let bytes = |name: &str, (given, encoding)| -> Result<Option<Vec<u8>>, Fault> {
-        let Some(given) = given else { return Ok(None) };
+        let Some(given) = given else { return unencoded(name, encoding).map(|()| None) };
         text::bytes(given, encoding).map(Some).map_err(|detail| Fault::bad(name, detail))
     };
     let prefix = bytes("prefix", fields.prefix)?.unwrap_or_default();
     scan::range(prefix, bytes("start", fields.start)?, bytes("end", fields.end)?).map_err(wrong)
+}
+
+/// Refuses the encoding of a field that is left out.
+pub(crate) fn unencoded(field: &str, encoding: Option<Encoding>) -> Result<(), Fault> {
+    let stray = |_| Err(Fault::bad(&format!("{field}_encoding"), format!("there is no {field}")));
+    encoding.map_or(Ok(()), stray)
+}
+
+/// Checks that a write to many keys is confirmed with `all` if it has no bound, or a prefix that is
+/// given but empty. That may come from a variable that is not set.
+pub(crate) fn confirm(range: &KeyRange, has_prefix: bool, all: bool) -> Result<(), Fault> {
+    if !all && range.prefix.is_empty() && (has_prefix || *range == KeyRange::default()) {
+        let detail = "an empty prefix, or none, matches every key: confirm with all=true";
+        return Err(Fault::bad("all", detail));
+    }
+    Ok(())
 }
 
 fn wrong((name, detail): (&'static str, String)) -> Fault {
@@ -49,28 +65,17 @@ pub(crate) fn list(mut query: ListQuery) -> Result<Scan, Fault> {
     wanted.scan().map_err(wrong)
 }
 
-/// Checks that a deletion without any bound is confirmed with `all`, and returns its limit.
-fn confirmed(range: &KeyRange, limit: u64, all: bool) -> Result<u64, Fault> {
-    if *range == KeyRange::default() && !all {
-        return Err(Fault::bad(
-            "all",
-            "an empty prefix, or none, deletes every key: confirm with all=true",
-        ));
-    }
+/// Checks the limit of a deletion.
+fn deleted(limit: u64) -> Result<u64, Fault> {
     match limit {
         1..=DELETED_KEYS => Ok(limit),
         _ => Err(Fault::bad("limit", format!("give 1 to {DELETED_KEYS}"))),
     }
 }
 
-/// Creates a command that deletes the first keys in a range. Deleting every key must be confirmed
-/// with `all`.
-pub(crate) fn delete_range(
-    range: KeyRange,
-    limit: Option<u64>,
-    all: bool,
-) -> Result<backend::Command, Fault> {
-    let limit = confirmed(&range, limit.unwrap_or(DELETED_KEYS), all)?;
+/// Creates a command that deletes the first keys in a range that was [confirmed](confirm).
+pub(crate) fn delete_range(range: KeyRange, limit: Option<u64>) -> Result<backend::Command, Fault> {
+    let limit = deleted(limit.unwrap_or(DELETED_KEYS))?;
     // Members of the previous release know this command, too.
     if range.is_prefix() {
         return Ok(backend::Command::DeletePrefix { prefix: range.prefix, limit });
@@ -82,7 +87,9 @@ pub(super) fn delete_prefix(
     mut shape: DeletePrefix,
     max_bytes: u64,
 ) -> Result<backend::Command, Fault> {
-    let command = delete_range(range(shape.take_range())?, shape.limit, shape.all)?;
+    let (has_prefix, range) = (shape.prefix.is_some(), range(shape.take_range())?);
+    confirm(&range, has_prefix, shape.all)?;
+    let command = delete_range(range, shape.limit)?;
     Ok(returning(command, shape.returns, max_bytes))
 }
 
@@ -97,8 +104,10 @@ pub(super) fn delete_op(mut shape: DeleteOp) -> Result<Operation, Fault> {
         }
         return Ok(Operation::Delete { key: key(name, encoding)? });
     }
-    let range = range(shape.take_range())?;
-    let limit = confirmed(&range, shape.limit.unwrap_or(DELETED_BY_OP), shape.all)?;
+    unencoded("key", encoding)?;
+    let (has_prefix, range) = (shape.prefix.is_some(), range(shape.take_range())?);
+    confirm(&range, has_prefix, shape.all)?;
+    let limit = deleted(shape.limit.unwrap_or(DELETED_BY_OP))?;
     Ok(Operation::DeleteRange { range, limit })
 }
 
@@ -172,6 +181,9 @@ pub(super) fn value_between(is: ValueBetween, bounds: Bounds<'_>) -> Result<Pred
     };
     let (above, below) = (number(&is.value.gt), number(&is.value.lt));
     if above.is_some() || below.is_some() {
+        if is.encoding.is_some() {
+            return Err(Fault::bad("encoding", "only bounds that are text have one"));
+        }
         return Ok(Predicate::NumberBetween { key, above, below });
     }
     let bytes = |bound| match bound {

@@ -3,7 +3,7 @@
 mod keys;
 mod locks;
 
-pub(crate) use keys::{create_prefix, delete_range, list, range};
+pub(crate) use keys::{confirm, create_prefix, delete_range, list, range, unencoded};
 pub(crate) use locks::{Alone, alone, permits};
 
 use super::command::{
@@ -391,9 +391,14 @@ pub(crate) fn watch(shape: Watch) -> Result<backend::Command, Fault> {
     let target = match (name, prefix) {
         (Some(_), Some(_)) => return Err(Fault::bad("prefix", "cannot be combined with key")),
         (Some(_), None) if all => return Err(Fault::bad("all", "cannot be combined with key")),
-        (Some(name), None) => Target::Key(key(name, key_encoding)?),
+        (Some(name), None) => {
+            unencoded("prefix", prefix_encoding)?;
+            Target::Key(key(name, key_encoding)?)
+        }
         (None, prefix) => {
             let given = prefix.is_some();
+            unencoded("key", key_encoding)?;
+            unencoded("prefix", prefix_encoding.filter(|_| !given))?;
             let prefix = short("prefix", prefix.unwrap_or_default(), prefix_encoding)?;
             match prefix.is_empty() && !all {
                 true if given => {
@@ -444,6 +449,9 @@ pub(crate) fn transaction(
         return Err(Fault::new(Code::TooManyOperations, "then", detail));
     }
     let condition = match condition {
+        None if !otherwise.is_empty() => {
+            return Err(Fault::bad("else", "needs if: it would never run"));
+        }
         None => Predicate::All(Vec::new()),
         Some(condition) => {
             let mut left = limit;

@@ -33,16 +33,16 @@ const OF_READ: &[&str] = &["Copycat-Consistency"];
 type Content = Vec<(&'static str, Value)>;
 
 /// A method of a path.
-pub(super) struct Operation {
-    pub(super) path: &'static str,
-    pub(super) method: &'static str,
+pub(crate) struct Operation {
+    pub(crate) path: &'static str,
+    pub(crate) method: &'static str,
     pub(super) id: &'static str,
     pub(super) summary: &'static str,
     pub(super) description: &'static str,
     /// The query parameters: the same list that the route checks against.
-    pub(super) query: &'static [&'static str],
-    pub(super) headers: &'static [&'static str],
-    pub(super) body: Option<(&'static str, Value)>,
+    pub(crate) query: &'static [&'static str],
+    pub(crate) headers: &'static [&'static str],
+    pub(crate) body: Option<(&'static str, Value)>,
     /// True if the body may be left out.
     pub(super) bare: bool,
     /// The successful responses: status, description and content.
@@ -128,7 +128,7 @@ fn text() -> Value {
 }
 
 /// Returns the operations of a server with keys and locks, or of one with another state machine.
-pub(super) fn all(has_keys: bool) -> Vec<Operation> {
+pub(crate) fn all(has_keys: bool) -> Vec<Operation> {
     let mut all = keys::one_key();
     all.extend(keys::keys());
     all.push(changes::follow());

@@ -79,6 +79,9 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
         if caller.sequence.is_some() {
             return Err(Problem::bad_request("Copycat-Sequence", "a dry run is no command"));
         }
+        if caller.session.is_some() {
+            return Err(Problem::bad_request("Copycat-Session", "a dry run is no command"));
+        }
         app.await_room(timeout).await?;
         let reply = ask(&app, Query::Preview(undo, limit), fresh(timeout), field).await?;
         let Answer::Preview(undone, steps) = &reply.output else { return Err(Problem::internal()) };
