@@ -187,13 +187,6 @@ impl Auth {
                 lines(&[Vec::from_iter(token), each(&own["rights"], role_line)].concat())
             }),
             Command::Role(Role::Put(Put { name, keys, locks, sessions, cluster, target })) => {
-                for (prefix, _) in keys.iter().chain(&locks).filter(|it| it.0.ends_with('*')) {
-                    let meant = prefix.trim_end_matches('*');
-                    out::note(format_args!(
-                        "warning: * is not a wildcard: {prefix:?} covers only names that begin \
-                         with exactly that. Did you mean the prefix {meant:?}?"
-                    ));
-                }
                 let keys = keys.iter().map(|(at, right)| json!({ "prefix": at, "keys": right }));
                 let locks = locks.iter().map(|(at, right)| json!({ "prefix": at, "locks": right }));
                 let rules: Value = keys.chain(locks).collect();

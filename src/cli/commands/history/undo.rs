@@ -163,7 +163,7 @@ impl Undo {
             body[format!("{field}_encoding")] = "base64".into();
         }
         if self.all {
-            body["prefix"] = "".into();
+            body["all"] = true.into();
         }
         if self.dry_run {
             body["limit"] = PAGE.into();
