@@ -3,7 +3,7 @@
 
 use super::visit::Visit;
 use crate::extract::conditions;
-use crate::extract::params::Params;
+use crate::extract::params::{self, Params};
 use crate::extract::value::read_no_arguments;
 use crate::openapi::operations;
 use crate::problem::Problem;
@@ -87,9 +87,10 @@ impl Takes {
         if self.headers.iter().any(is_it) {
             return Ok(());
         }
+        let waits = || visit.kind == Some(Kind::Wait) || params::waits(&visit.uri);
         let refused = |field, detail| Err(Problem::bad_request(field, detail));
         match OURS.into_iter().find(is_it) {
-            None if name == header::IF_NONE_MATCH && visit.kind == Some(Kind::Wait) => {
+            None if name == header::IF_NONE_MATCH && waits() => {
                 refused("If-None-Match", conditions::NO_POSITION)
             }
             None if name.as_str().starts_with("copycat-") => {

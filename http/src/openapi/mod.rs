@@ -144,7 +144,7 @@ fn described(operation: &Operation) -> Value {
     if is_traced(operation) {
         parameters.push(parameters::query(TRACE, id));
     }
-    parameters.extend(operation.headers.iter().map(|name| parameters::header(name, id)));
+    parameters.extend(operation.headers.iter().map(|name| parameters::header(name, operation)));
     let segments = operation.path.split('/').rev();
     for name in segments.filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}')) {
         parameters.insert(0, parameters::path(name));

@@ -1,5 +1,6 @@
 //! Descriptions and schemas of parameters and headers.
 
+use super::operations::Operation;
 use serde_json::{Map, Value, json};
 
 fn text() -> Value {
@@ -434,8 +435,13 @@ pub(super) fn path(name: &str) -> Value {
         "schema": schema })
 }
 
-pub(super) fn header(name: &str, operation: &str) -> Value {
+pub(super) fn header(name: &str, of: &Operation) -> Value {
+    let operation = of.id;
     let (description, schema) = match name {
+        "Idempotency-Key" if of.is_safe_to_retry() => (
+            "Not needed, because a retry of this request does no harm. No response is saved.",
+            text(),
+        ),
         "If-Match" => (
             "Proceeds only if the key has one of these versions, each in quotes: `\"17\"`. With \
              `*`, the key only has to exist. Otherwise, the response is 412.",

@@ -51,6 +51,7 @@ pub(super) fn at_place(uri: &Uri, place: usize) -> Result<u64, Problem> {
 pub(super) async fn register(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), COMMAND)?;
+    let timeout = params.timeout()?;
     let key = Claims::parse(&params, &parts.headers)?.key();
     let body = read_json(&app.config, &parts.headers, body).await?;
     let new: json::NewSession = json::parse_or_default(&body, app.config.json_depth)?;
@@ -63,7 +64,7 @@ pub(super) async fn register(Acting(app): Acting, request: Request) -> Result<Re
     let (session_timeout, known) =
         (session_timeout("timeout", new.timeout.as_deref())?, key.is_some());
     let lock_delay = lock_delay(new.lock_delay.as_deref())?;
-    let (timeout, arrived) = (params.timeout()?, Instant::now());
+    let arrived = Instant::now();
     let answer = app.backend.open_session(session_timeout, lock_delay, name, key, timeout).await;
     let answer = answer.map_err(|failure| Problem::of_failure(failure, known))?;
     if known {

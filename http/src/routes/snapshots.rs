@@ -82,7 +82,7 @@ pub(super) async fn latest(Acting(app): Acting, request: Request) -> Result<Resp
         take_current(&app, timeout).await?;
     }
     app.await_room(timeout).await?;
-    let missing = || Problem::new(Code::NoSuchEndpoint, "this server has not taken a snapshot yet");
+    let missing = || Problem::new(Code::NoSuchEndpoint, "no snapshot was taken here yet");
     let backup =
         app.backend.backup(timeout).await.map_err(Problem::of_query)?.ok_or_else(missing)?;
     let state = (backup.pieces, app.budget.answers.clone());

@@ -1,6 +1,6 @@
 //! The operations on roles and tokens.
 
-use super::{JSON, Operation, shape};
+use super::{JSON, ONCE, Operation, shape};
 use crate::openapi::errors::{AUTH, BACKEND, JSON_BODY, NO_ROLE, NO_TOKEN, TIMED};
 use crate::routes::cluster;
 
@@ -59,6 +59,7 @@ pub(super) fn all() -> Vec<Operation> {
                 "No command of the token takes effect after the response's index. Its sessions \
                  cannot be kept alive, and expire.",
             )
+            .takes(cluster::CHANGE, ONCE)
             .answers(200, "Revoked.", vec![(JSON, shape("AuthChanged"))])
             .fails(&[NO_TOKEN]),
     ]

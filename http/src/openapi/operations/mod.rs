@@ -26,6 +26,8 @@ const STREAM: &str = "text/event-stream";
 
 /// The headers of commands, of their responses, and of the responses to reads.
 const COMMAND: &[&str] = &["Copycat-Session", "Copycat-Sequence", "Idempotency-Key"];
+/// The header of a change that cannot apply twice anyway, for clients that send it on every write.
+const ONCE: &[&str] = &["Idempotency-Key"];
 const OF_COMMAND: &[&str] = &["Copycat-Event-Index"];
 const OF_READ: &[&str] = &["Copycat-Consistency"];
 
@@ -53,6 +55,11 @@ pub(crate) struct Operation {
 }
 
 impl Operation {
+    /// Returns true if its only header is an idempotency key that it does not need.
+    pub(super) fn is_safe_to_retry(&self) -> bool {
+        self.headers == ONCE && self.id != "register"
+    }
+
     fn new(
         method: &'static str,
         path: &'static str,

@@ -1,6 +1,6 @@
 //! The operations on the history of keys.
 
-use super::{COMMAND, JSON, OF_READ, Operation, shape};
+use super::{COMMAND, JSON, OF_READ, ONCE, Operation, shape};
 use crate::openapi::errors::{
     BACKEND, BY_PATH, CONDITIONAL, JSON_BODY, LEVELLED, MISSING, NUMBERED, PAST, READ, TIMED,
 };
@@ -61,7 +61,7 @@ pub(super) fn all() -> Vec<Operation> {
             .fails(&[PAST, NUMBERED, MISSING, CONDITIONAL]),
         write("/v1/compact", "compact_history", "Forgets the states before an index")
             .about("Their values stay on disk until each server compacts its log.")
-            .takes(cluster::CHANGE, &[])
+            .takes(cluster::CHANGE, ONCE)
             .body(JSON, shape("CompactRequest"))
             .answers(200, "Forgotten.", vec![(JSON, shape("CompactResult"))]),
     ]

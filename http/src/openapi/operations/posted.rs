@@ -4,7 +4,7 @@ use super::super::errors::{
     BACKEND, CONDITIONAL, FENCED, HELD, JSON_BODY, LEVELLED, MISSING, NO_LOCK, NUMBERED, NUMBERS,
     OPERATIONS, PAST, READ, TIMED,
 };
-use super::{COMMAND, JSON, OF_COMMAND, OF_READ, Operation, shape};
+use super::{COMMAND, JSON, OF_COMMAND, OF_READ, ONCE, Operation, shape};
 use crate::routes::{acknowledgements, cluster, commands, machine, queries};
 use serde_json::{Value, json};
 
@@ -21,7 +21,7 @@ pub(super) fn acknowledge() -> Operation {
              with the token of its writes. Retries up to that number then get 409 \
              `sequence_acknowledged`. Keys that are unknown or have no number are ignored.",
         )
-        .takes(cluster::CHANGE, &[])
+        .takes(cluster::CHANGE, ONCE)
         .body(JSON, shape("Acknowledgement"))
         .answers(200, "The responses are freed.", vec![(JSON, shape("AcknowledgementResult"))])
         .fails(&[BACKEND, TIMED, JSON_BODY, LEVELLED])

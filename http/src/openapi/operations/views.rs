@@ -3,7 +3,7 @@
 use super::super::errors::{
     API, BACKEND, BY_PATH, FEED, JSON_BODY, LEVELLED, MEMBERS, READY, SETTINGS, TIMED,
 };
-use super::{HTML, JSON, Operation, STREAM, TEXT, bytes, shape, text};
+use super::{HTML, JSON, ONCE, Operation, STREAM, TEXT, bytes, shape, text};
 use crate::routes::{cluster, feed, health, history, log, monitoring, snapshots};
 use serde_json::{Value, json};
 
@@ -56,7 +56,7 @@ pub(super) fn all() -> Vec<Operation> {
              Until then it is passive, with `becoming` set to `active`. A change that would leave \
              too few reachable voters is refused, unless forced.",
         )
-        .takes(cluster::CHANGE, &[])
+        .takes(cluster::CHANGE, ONCE)
         .body(JSON, shape("NewMemberType"))
         .answers(200, "The cluster after it.", vec![(JSON, shape("ClusterView"))])
         .fails(&[BACKEND, TIMED, JSON_BODY, MEMBERS]),
@@ -70,7 +70,7 @@ pub(super) fn all() -> Vec<Operation> {
             "Leadership goes to the voter with the highest priority as soon as that is in step. A \
              member with priority 0 leads only while no other can.",
         )
-        .takes(cluster::CHANGE, &[])
+        .takes(cluster::CHANGE, ONCE)
         .body(JSON, shape("NewPriority"))
         .answers(200, "The cluster after it.", vec![(JSON, shape("ClusterView"))])
         .fails(&[BACKEND, TIMED, JSON_BODY, MEMBERS, LEVELLED]),
@@ -105,7 +105,7 @@ pub(super) fn all() -> Vec<Operation> {
             "The removed server stops, and can rejoin only with an empty directory. A server can \
              also remove itself.",
         )
-        .takes(cluster::REMOVE, &[])
+        .takes(cluster::REMOVE, ONCE)
         .answers(200, "The cluster after it.", vec![(JSON, shape("ClusterView"))])
         .fails(&[BACKEND, TIMED, MEMBERS]),
         Operation::new(
@@ -128,7 +128,7 @@ pub(super) fn all() -> Vec<Operation> {
              `configuration` that it names is still current. Running servers use the new values at \
              once. A server refuses to start with a flag that contradicts them.",
         )
-        .takes(cluster::CHANGE, &[])
+        .takes(cluster::CHANGE, ONCE)
         .body(JSON, shape("NewSettings"))
         .answers(200, "The settings after it.", vec![(JSON, shape("SettingsView"))])
         .fails(&[BACKEND, TIMED, JSON_BODY, SETTINGS]),
@@ -231,7 +231,7 @@ pub(super) fn all() -> Vec<Operation> {
                  or below the server's latest snapshot. 503 `overloaded` while a snapshot or \
                  another compaction is under way. The work continues if the request times out.",
             )
-            .takes(snapshots::PARAMS, &[])
+            .takes(snapshots::PARAMS, ONCE)
             .body(JSON, shape("NewCompaction"))
             .answers(200, "What was done.", vec![(JSON, shape("Compaction"))])
             .fails(&[BACKEND, TIMED, JSON_BODY]),
@@ -245,7 +245,7 @@ pub(super) fn all() -> Vec<Operation> {
             "The work continues if the request times out. 503 `not_ready` on a reserve member, \
              which keeps no state.",
         )
-        .takes(snapshots::PARAMS, &[])
+        .takes(snapshots::PARAMS, ONCE)
         .answers(201, "It was taken, and is durable.", vec![(JSON, shape("Snapshot"))])
         .answers(200, "There is one as new.", vec![(JSON, shape("Snapshot"))])
         .stamped(&["Location"])
