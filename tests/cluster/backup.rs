@@ -234,7 +234,7 @@ fn a_damaged_backup_is_refused_with_its_place() {
     let cluster = Cluster::start();
     let servers = cluster.addresses();
     let server = at(servers[0]);
-    let none = get(servers[0], "/v1/snapshots/latest");
+    let none = get(servers[0], "/v1/snapshots/latest?stored");
     assert_eq!(
         (none.status, &json(&none)["code"]),
         (404, &"no_such_endpoint".into()),

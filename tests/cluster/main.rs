@@ -60,6 +60,7 @@ mod moved;
 mod narrow;
 mod native;
 mod next_start;
+mod obvious;
 mod outdated;
 mod outputs;
 mod owner;

@@ -62,7 +62,12 @@ fn near_misses_get_their_cause() {
     let (_cluster, at, _) = single(&[]);
     for (path, headers, cause) in [
         ("/v1/kv/a?index=1&wait=1ms", "", "use after=N"),
+        ("/v1/kv?prefix=a&index=1&wait=1ms", "", "use after=N"),
+        ("/v1/locks/a?index=1&wait=1ms", "", "use after=N"),
         ("/v1/changes?index=1", "", "use after=N"),
+        ("/v1/changes?index=1&consistency=stale", "", "use after=N"),
+        ("/v1/changes", "If-None-Match: \"1\"\r\n", "after=N"),
+        ("/v1/kv?prefix=a&wait=1ms", "If-None-Match: \"1\"\r\n", "after=N"),
         ("/v1/kv?prefix=app/*", "", "not a wildcard"),
         ("/v1/locks/jobs/nightly", "", "%2F"),
         ("/v1/kv/my key", "", "%20"),
@@ -70,9 +75,15 @@ fn near_misses_get_their_cause() {
         ("/v1/kv/a", "Origin: https://app.example\r\n", "--allow-origin"),
     ] {
         let text = rest(open(at, path, headers));
-        assert!(text.contains(cause), "{path}: {text}");
+        assert!(text.starts_with("HTTP/1.1 4") && text.contains(cause), "{path}: {text}");
     }
-    assert_eq!(get(at, "/v1/changes?index=1&after=1").header("copycat-hint"), None);
+    for path in [
+        "changes?index=1&after=1",
+        "kv?prefix=app/%2A",
+        "kv?wait=1ms&index=1&consistency=sequential",
+    ] {
+        assert_eq!(get(at, &format!("/v1/{path}")).status, 200, "{path}");
+    }
 }
 
 #[test]

@@ -88,12 +88,12 @@ fn a_repeat_of_a_wait_for_a_lock_is_answered_as_the_first() {
             granted.text()
         );
         same(&granted, &twin);
-        // The replies stay the same, whoever holds the lock since.
+        // A refusal stays the same, whoever holds the lock since. A grant lasts as long as the lock.
         assert_eq!(ask(a, "DELETE", &format!("{lock}?session={waiter}"), &[], b"").status, 200);
         assert_eq!(put(a, &format!("{lock}?session={holder}")).status, 200);
         for server in [a, b, c] {
             same(&refused, &ask(server, "PUT", &brief, &one, b""));
-            same(&granted, &ask(server, "PUT", long, &two, b""));
+            assert_eq!(code(&ask(server, "PUT", long, &two, b"")), (409, "lock_held".into()));
         }
         assert_eq!(json(&get(b, &lock))["queue"], value!([]), "a repeat takes no place");
     }

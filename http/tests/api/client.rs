@@ -116,9 +116,18 @@ impl Client {
 
     /// Reads the next response, to a request with this method.
     pub(crate) fn answer(&mut self, method: &str) -> Response {
-        let mut response = self.head();
-        let bare =
-            method == "HEAD" || matches!(response.status, 204 | 304) || response.status < 200;
+        let response = self.head();
+        if method == "HEAD" { response } else { self.with_body(response) }
+    }
+
+    /// Reads the next response, but not the body of a stream that `is_endless`.
+    pub(crate) fn answer_unless(&mut self, is_endless: bool) -> Response {
+        let response = self.head();
+        if is_endless && response.status == 200 { response } else { self.with_body(response) }
+    }
+
+    fn with_body(&mut self, mut response: Response) -> Response {
+        let bare = matches!(response.status, 204 | 304) || response.status < 200;
         if !bare && response.header("transfer-encoding") == Some("chunked") {
             response.body = self.chunks();
         } else if !bare {

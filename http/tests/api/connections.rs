@@ -74,7 +74,7 @@ fn early_response_closes_connection() {
         ("PATCH", "/v1/kv/a", vec![], 405),
         ("PUT", "/v1/kv/a", vec![foreign], 403),
         ("PUT", "/v1/kv/a", vec![("If-Match", "seven")], 400),
-        ("DELETE", "/v1/kv/a", vec![], 200),
+        ("DELETE", "/v1/kv/a", vec![], 400),
         ("POST", "/v1/nothing", vec![("Expect", "100-continue")], 404),
     ] {
         for sent in [0, 10, 4 << 20] {

@@ -108,7 +108,7 @@ fn files_are_cached_and_compressed() {
 
 /// Returns the name and the data of the next message in a stream.
 fn message(client: &mut Client) -> Option<(String, Value)> {
-    let chunk = std::iter::from_fn(|| client.chunk()).find(|it| it != b":\n\n")?;
+    let chunk = std::iter::from_fn(|| client.chunk()).find(|it| it != b":\n")?;
     let chunk = String::from_utf8(chunk).expect("text");
     let field = |name: &str| {
         chunk.lines().find_map(|line| line.strip_prefix(name)).expect("a field").to_string()

@@ -65,7 +65,7 @@ fn messages(text: &str) -> Vec<(Option<u64>, String, Value)> {
         let data = serde_json::from_str(field("data").expect("data")).expect("JSON");
         assert!(text.lines().count() <= 3, "each field on one line: {text:?}");
         (
-            field("id").map(|id| id.parse().expect("a number")),
+            field("id").expect("an id").parse().ok(),
             field("event").expect("a name").to_string(),
             data,
         )
@@ -107,11 +107,11 @@ fn every_kind_of_event() {
     });
     let gone = json!({"type": "delete", "watch": watch, "key": "a", "version": 6});
     let expected = json!({
-        "batches": [batch(6, 0, put), batch(7, 6, odd), batch(8, 7, gone)], "event_index": 11,
-        "session": session,
+        "batches": [batch(6, 0, put), batch(7, 6, odd), batch(8, 7, gone)], "event_index": 8,
+        "more": true, "session": session,
     });
     assert_eq!((first.status, first.json()), (200, expected));
-    assert_eq!((first.header("copycat-index"), first.header("vary")), (Some("11"), Some("Accept")));
+    assert_eq!((first.header("copycat-index"), first.header("vary")), (Some("8"), Some("Accept")));
     let expired = json!({"type": "expire", "watch": watch, "key": "/w==", "key_encoding": "base64",
         "version": 7});
     let granted = json!({
@@ -189,7 +189,10 @@ fn poll_waits_for_events() {
     assert_eq!(answer.header("copycat-wait"), None);
     let start = Instant::now();
     let empty = server.events(session, "?after=3&wait=150ms");
-    assert_eq!(empty.json(), json!({"batches": [], "event_index": 3, "session": session}));
+    assert_eq!(
+        empty.json(),
+        json!({"batches": [], "event_index": 3, "more": false, "session": session})
+    );
     assert!((Duration::from_millis(150)..SOON).contains(&start.elapsed()));
     assert_eq!(server.fake.state().polls[1].acknowledge, Some(3));
     for bad in ["301s", "30", "", "soon"] {
@@ -242,11 +245,7 @@ fn odd_polls_are_refused() {
     let path = format!("/v1/sessions/{session}/events");
     server.call("GET", &path, &[("Copycat-Session", "99")], b"").bad("Copycat-Session");
     assert_eq!(server.call("GET", &path, &[("Copycat-Session", "1")], b"").status, 200);
-    assert_eq!(
-        server.call("GET", &path, &[("Last-Event-ID", "x")], b"").status,
-        200,
-        "of streams alone"
-    );
+    server.call("GET", &path, &[("Last-Event-ID", "x")], b"").bad("Last-Event-ID");
     server.fake.state().end(session, EndReason::QueueFull);
     assert_eq!(
         server.events(session, "?wait=10s").problem(410, "session_expired")["reason"],
@@ -259,6 +258,7 @@ fn odd_polls_are_refused() {
     streamed(&path, &[]).problem(410, "session_expired");
     streamed("/v1/sessions/99/events", &[]).problem(404, "session_not_found");
     streamed(&path, &[("Last-Event-ID", "x")]).bad("Last-Event-ID");
+    streamed(&format!("{path}?wait=1s"), &[]).bad("wait");
     streamed(&format!("{path}?wait=soon"), &[]).problem(400, "bad_duration");
     server.fake.state().failure = Some(Refusal::NoLeader);
     assert_eq!(streamed(&path, &[]).header("retry-after"), Some("1"));
@@ -342,13 +342,13 @@ fn idle_stream_sends_comments() {
     let server = Server::start(HttpConfig { comment, ..HttpConfig::default() });
     let (session, _) = watching(&server, false);
     let start = Instant::now();
-    let (mut client, first) = stream(&server, session, "?wait=5m", &[]);
-    assert_eq!(first, ":\n\n");
-    assert_eq!(said(&mut client).expect("a comment"), ":\n\n");
+    let (mut client, first) = stream(&server, session, "", &[]);
+    assert_eq!(first, ":\n");
+    assert_eq!(said(&mut client).expect("a comment"), ":\n");
     assert!((comment..SOON).contains(&start.elapsed()));
-    assert_eq!(said(&mut client).expect("a comment"), ":\n\n");
+    assert_eq!(said(&mut client).expect("a comment"), ":\n");
     server.put("/v1/kv/a", b"x");
-    let next = std::iter::from_fn(|| said(&mut client)).find(|text| text != ":\n\n");
+    let next = std::iter::from_fn(|| said(&mut client)).find(|text| text != ":\n");
     assert_eq!(ids(&next.expect("a message")), [3]);
     let polls = server.fake.state().polls.clone();
     assert_eq!((polls[0].wait, polls[1].wait), (Duration::ZERO, comment));
@@ -366,7 +366,7 @@ fn stream_ends_with_error_message() {
         let text = said(&mut client).expect("an end");
         let (id, event, problem) = messages(&text)[0].clone();
         assert_eq!(schema::fault(&json!({"$ref": "#/components/schemas/Problem"}), &problem), None);
-        assert_eq!((id, said(&mut client)), (None, None), "the last message");
+        assert_eq!((id, said(&mut client)), (Some(3), None), "the last message");
         (event, problem)
     };
     let (event, problem) =

@@ -59,6 +59,17 @@ impl Fake {
         Self { keyless: true, ..Self::default() }
     }
 
+    /// Records a call, if calls are recorded.
+    pub(crate) fn note(&self, call: impl std::fmt::Debug) {
+        self.state().calls.iter_mut().for_each(|calls| calls.push(format!("{call:?}")));
+    }
+
+    /// Works like [`note`](Self::note) for a command, which fails if it was recorded.
+    pub(crate) fn note_command(&self, call: impl std::fmt::Debug) -> Result<(), Refusal> {
+        self.note(call);
+        if self.state().calls.is_some() { Err(Refusal::NoLeader) } else { Ok(()) }
+    }
+
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("nobody panics with it")
     }
@@ -72,6 +83,10 @@ impl Backend for Fake {
 
     fn layout(&self) -> Arc<Layout> {
         self.layout.lock().expect("nobody panics with it").clone()
+    }
+
+    fn used_level(&self) -> Option<u64> {
+        self.state().calls.as_ref().map(|_| u64::MAX)
     }
 
     fn keys(&self) -> Option<&dyn Keys> {
@@ -110,6 +125,14 @@ impl Backend for Fake {
         idempotency_key: Option<String>,
         timeout: Duration,
     ) -> Result<Reply<Registered>, Refusal> {
+        self.note_command((
+            "register",
+            &session_timeout,
+            &lock_delay,
+            &name,
+            &idempotency_key,
+            &timeout,
+        ))?;
         let mut state = self.state();
         state.timeouts.push(timeout);
         state.failing().map_or(Ok(()), Err)?;
@@ -123,6 +146,7 @@ impl Backend for Fake {
         event_index: Option<u64>,
         timeout: Duration,
     ) -> Result<Reply<KeptAlive>, Refusal> {
+        self.note_command(("keep_alive", &session, &sequence, &event_index, &timeout))?;
         let mut state = self.state();
         state.timeouts.push(timeout);
         state.failing().map_or(Ok(()), Err)?;
@@ -130,6 +154,7 @@ impl Backend for Fake {
     }
 
     async fn unregister(&self, session: u64, timeout: Duration) -> Result<Reply<()>, Refusal> {
+        self.note_command(("unregister", &session, &timeout))?;
         let mut state = self.state();
         state.timeouts.push(timeout);
         state.failing().map_or(Ok(()), Err)?;
@@ -137,6 +162,7 @@ impl Backend for Fake {
     }
 
     async fn session(&self, session: u64, read: Read) -> Result<Reply<SessionView>, Refusal> {
+        self.note(("session", &session, &read));
         let mut state = self.state();
         state.reads.push(read);
         state.failing().map_or(Ok(()), Err)?;
@@ -150,6 +176,7 @@ impl Backend for Fake {
         limit: u64,
         read: Read,
     ) -> Result<Reply<SessionPage>, Refusal> {
+        self.note(("sessions", &after, &limit, &read));
         let mut state = self.state();
         state.reads.push(read);
         state.failing().map_or(Ok(()), Err)?;
@@ -157,7 +184,9 @@ impl Backend for Fake {
         Ok(Reply { consistency: Some(read.consistency), ..state.answer(output) })
     }
 
-    async fn events(&self, poll: Poll, _: Duration) -> Result<Reply<EventPage>, Refusal> {
+    async fn events(&self, poll: Poll, timeout: Duration) -> Result<Reply<EventPage>, Refusal> {
+        // The number of a stream is random.
+        self.note(("events", Poll { stream: poll.stream.and(Some(0)), ..poll.clone() }, timeout));
         self.state().failing().map_or(Ok(()), Err)?;
         let (me, wait) = self.state().arrive(&poll)?;
         let _waiting = Waiting::new(self);
@@ -176,6 +205,7 @@ impl Backend for Fake {
     }
 
     async fn feed(&self, after: Option<u64>, wait: Duration) -> Result<Feed, Refusal> {
+        self.note(("feed", &after, &wait));
         self.state().waits.push((after, wait));
         let _waiting = Waiting::new(self);
         let start = Instant::now();
@@ -198,6 +228,7 @@ impl Backend for Fake {
         limit: u64,
         max_bytes: u64,
     ) -> Result<Vec<EntryView>, Refusal> {
+        self.note(("entries", &from, &limit, &max_bytes));
         if self.state().log_is_silent {
             std::future::pending::<()>().await;
         }
@@ -217,6 +248,7 @@ impl Backend for Fake {
     }
 
     async fn entries_down(&self, from: u64) -> Result<(Vec<EntryView>, Option<u64>), Refusal> {
+        self.note(("entries_down", &from));
         let entry = self.state().log.iter().rfind(|entry| entry.index <= from).cloned();
         let next = entry.as_ref().map(|entry| entry.index - 1);
         Ok((entry.into_iter().collect(), next))
@@ -246,6 +278,7 @@ impl Backend for Fake {
     }
 
     async fn compact(&self, major: bool, timeout: Duration) -> Result<Compaction, Refusal> {
+        self.note(("compact", &major, &timeout));
         let mut state = self.state();
         state.timeouts.push(timeout);
         state.failing().map_or(Ok(()), Err)?;
@@ -253,15 +286,24 @@ impl Backend for Fake {
     }
 
     async fn take_snapshot(&self, timeout: Duration) -> Result<SnapshotTaken, Refusal> {
+        self.note(("take_snapshot", &timeout));
         let mut state = self.state();
         state.timeouts.push(timeout);
         state.failing().map_or(Ok(()), Err)?;
         let new = !state.has_snapshot;
         state.has_snapshot = true;
-        Ok(SnapshotTaken { new, caught_up: true, index: 8, term: 3, bytes: 200, references: 2 })
+        Ok(SnapshotTaken {
+            new,
+            caught_up: !state.is_cut_off,
+            index: 8,
+            term: 3,
+            bytes: 200,
+            references: 2,
+        })
     }
 
-    async fn backup(&self, _timeout: Duration) -> Result<Option<Backup>, Refusal> {
+    async fn backup(&self, timeout: Duration) -> Result<Option<Backup>, Refusal> {
+        self.note(("backup", &timeout));
         let mut state = self.state();
         state.failing().map_or(Ok(()), Err)?;
         if !state.has_snapshot {
@@ -279,8 +321,9 @@ impl Backend for Fake {
     async fn change_member(
         &self,
         change: Change,
-        _timeout: Duration,
+        timeout: Duration,
     ) -> Result<Reply<ClusterView>, Refusal> {
+        self.note_command(("change_member", &change, &timeout))?;
         if let Some(failure) = self.state().failing() {
             return Err(failure);
         }
@@ -322,6 +365,7 @@ impl Backend for Fake {
         configuration: u64,
         timeout: Duration,
     ) -> Result<Reply<SettingsView>, Refusal> {
+        self.note(("change_settings", &named, &configuration, &timeout));
         self.state().timeouts.push(timeout);
         if let Some(failure) = self.state().failing() {
             return Err(failure);
@@ -342,7 +386,8 @@ impl Backend for Fake {
         Ok(self.state().answer(after))
     }
 
-    async fn transfer(&self, member: u64, _timeout: Duration) -> Result<Reply<u64>, Refusal> {
+    async fn transfer(&self, member: u64, timeout: Duration) -> Result<Reply<u64>, Refusal> {
+        self.note_command(("transfer", &member, &timeout))?;
         if let Some(failure) = self.state().failing() {
             return Err(failure);
         }

@@ -31,7 +31,8 @@ impl Auth for Fake {
         (self.access.lock().expect("no panic").clone(), 0)
     }
 
-    async fn change(&self, change: AccessChange, _: Duration) -> Result<Reply<()>, Refusal> {
+    async fn change(&self, change: AccessChange, timeout: Duration) -> Result<Reply<()>, Refusal> {
+        self.note_command(("change", &change, &timeout))?;
         assert!(change.is_valid(), "{change:?}");
         let mut access = self.access.lock().expect("no panic");
         let index = access.index() + 1;
@@ -67,11 +68,19 @@ fn roles_and_tokens_are_checked_and_read_back() {
         (r#"{"rules":[{"keys":"write"}]}"#, "rules[0].prefix"),
         (r#"{"rules":[{"prefix":""}]}"#, "rules[0]"),
         (r#"{"rules":[{"prefix":"","keys":"none"},{"prefix":"","keys":"read"}]}"#, "rules[1]"),
+        (r#"{"rules":[{"prefix":"app/secret/*","keys":"none"}]}"#, "rules[0]"),
+        (r#"{"rules":[{"prefix":"app/*/secret","locks":"none"}]}"#, "rules[0]"),
+        (r#"{"rules":[{"prefix":"YS8q","prefix_encoding":"base64","keys":"none"}]}"#, "rules[0]"),
+        (r#"{"rules":[{"prefix":" app/secret/","keys":"none"}]}"#, "rules[0]"),
+        (r#"{"rules":[{"prefix":"app/secret/\u00a0","keys":"none"}]}"#, "rules[0]"),
+        (r#"{"rules":[{"prefix":"app/secret/\u200b","keys":"none"}]}"#, "rules[0]"),
         (r#"{"cluster":"write"}"#, "cluster"),
         (r#"{"name":"b"}"#, "name"),
     ] {
         assert_eq!(call("PUT", "/roles/a", body).json()["field"], field, "{body}");
     }
+    let spaced = r#"{"rules":[{"prefix":"my app/","keys":"read"}]}"#;
+    assert_eq!(call("PUT", "/roles/a", spaced).status, 200);
     call("PUT", "/roles/a%20b", "{}").problem(400, "bad_request");
     call("POST", "/tokens", r#"{"name":"t","roles":["b"]}"#).problem(404, "role_not_found");
     call("POST", "/tokens", r#"{"name":"t","roles":[],"ttl":"0s"}"#).problem(400, "bad_duration");

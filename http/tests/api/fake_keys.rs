@@ -4,7 +4,8 @@ use crate::fake::{Fake, STEP, Waiting};
 use crate::state::State;
 use async_std::task;
 use async_trait::async_trait;
-use copycat_extension::{self as extension, Failure};
+use copycat_extension::locks::{Locked, NewSession};
+use copycat_extension::{self as extension, Failure, history};
 use copycat_http::{
     Answer, Caller, Changes, Command, Follow, Item, KeyRange, Keys, Listed, LockOutput,
     LockRequest, Operation, OperationOutput, Output, Predicate, Query, Read, Refusal, Reply, Scan,
@@ -21,6 +22,7 @@ impl Keys for Fake {
         caller: Caller,
         timeout: Duration,
     ) -> Result<Reply<Output>, Refusal> {
+        self.note_command(("command", &command, &caller, &timeout))?;
         if let Command::Put { key, .. } = &command {
             assert_ne!(key, b"panic", "as asked");
         }
@@ -45,9 +47,10 @@ impl Keys for Fake {
     async fn execute_extended(
         &self,
         command: extension::Command,
-        _: Caller,
-        _: Duration,
+        caller: Caller,
+        timeout: Duration,
     ) -> Result<Reply<extension::Output>, Failure> {
+        self.note_command(("execute_extended", &command, &caller, &timeout))?;
         let extension::Command::SetQuota(quota) = &command else {
             let error = copycat_http::ConfigurationError::LevelTooLow(Feature::Extension.level());
             return Err(Refusal::Configuration(error).into());
@@ -61,13 +64,38 @@ impl Keys for Fake {
         Ok(state.answer(extension::Output::Done))
     }
 
+    async fn acquire_with_session(
+        &self,
+        request: (LockRequest, NewSession),
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<Locked<LockOutput>>, Failure> {
+        self.note_command(("acquire_with_session", &request, &caller, &timeout))?;
+        Err(Feature::Extension.missing().into())
+    }
+
+    async fn rewrite(
+        &self,
+        put: Command,
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<Output>, Failure> {
+        self.note_command(("rewrite", &put, &caller, &timeout))?;
+        Err(Feature::Extension.missing().into())
+    }
+
     async fn query_extended(
         &self,
         query: extension::Query,
         read: Read,
     ) -> Result<Reply<extension::Answer>, Refusal> {
+        self.note(("query_extended", &query, &read));
         let mut state = self.state();
         if let extension::Query::History(query) = query {
+            if let (history::Query::Past(_, query), Some(_)) = (&query, &state.calls) {
+                let answer = history::Answer::Past(state.ask(query.clone()));
+                return Ok(state.answer(extension::Answer::History(Ok(answer))));
+            }
             state.past_queries.push((query, read));
             let none = extension::Answer::History(Err(extension::history::Error::NotFinalized));
             let answer = state.past_answers.pop_front().unwrap_or(none);
@@ -83,6 +111,7 @@ impl Keys for Fake {
         caller: Caller,
         timeout: Duration,
     ) -> Result<Reply<LockOutput>, Refusal> {
+        self.note_command(("lock", &request, &caller, &timeout))?;
         self.state().timeouts.push(timeout);
         self.state().failing().map_or(Ok(()), Err)?;
         let begun = self.state().ask_for_lock(&request, &caller)?;
@@ -104,6 +133,7 @@ impl Keys for Fake {
     }
 
     async fn query(&self, query: Query, read: Read) -> Result<Reply<Answer>, Refusal> {
+        self.note(("query", &query, &read));
         if matches!(&query, Query::Get { key } if key == b"hang") {
             let _waiting = Waiting::new(self);
             task::sleep(read.timeout).await;
@@ -128,6 +158,7 @@ impl Keys for Fake {
         wait: Duration,
         read: Read,
     ) -> Result<Reply<Watched>, Refusal> {
+        self.note(("watch", &key, &after, &wait, &read));
         self.state().waits.push((after, wait));
         self.state().looks.push(read);
         let _waiting = Waiting::new(self);
@@ -158,9 +189,10 @@ impl Keys for Fake {
     async fn changes(
         &self,
         follow: Follow,
-        _: Duration,
+        wait: Duration,
         read: Read,
     ) -> Result<Reply<Changes>, Refusal> {
+        self.note(("changes", &follow, &wait, &read));
         let mut state = self.state();
         state.failing().map_or(Ok(()), Err)?;
         // A window that keeps nothing. Tests with real servers cover the rest.
@@ -179,6 +211,7 @@ impl Keys for Fake {
         wait: Duration,
         read: Read,
     ) -> Result<Reply<WatchedLock>, Refusal> {
+        self.note(("watch_lock", &lock, &after, &wait, &read));
         self.state().waits.push((after, wait));
         let _waiting = Waiting::new(self);
         let start = Instant::now();

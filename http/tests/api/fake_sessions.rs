@@ -257,7 +257,13 @@ impl State {
             server: if session.keep_alives > 0 { 2 } else { 0 },
         };
         let (locks, ephemeral_keys) = (Vec::new(), Vec::new());
-        SessionView { info, keep_alive_age_ms: 5, locks, ephemeral_keys, lock_delay_ms: 0 }
+        SessionView {
+            info,
+            keep_alive_age_ms: self.session_age_ms,
+            locks,
+            ephemeral_keys,
+            lock_delay_ms: 0,
+        }
     }
 
     pub(crate) fn session_page(&self, after: u64, limit: u64) -> SessionPage {

@@ -121,13 +121,13 @@ fn feed_stream_sends_one_message_per_event() {
         None
     );
     assert_eq!((lines[4], lines[8]), ("id: 3", "id: 4"));
-    assert_eq!(said().expect("a comment"), ":\n\n");
+    assert_eq!(said().expect("a comment"), ":\n");
     server.fake.state().feed.clear();
     happened(&server, 9..=9);
-    let mut rest = std::iter::from_fn(said).filter(|text| text != ":\n\n");
+    let mut rest = std::iter::from_fn(said).filter(|text| text != ":\n");
     let end = rest.next().expect("an end");
     assert!(
-        end.starts_with("event: feed_trimmed\ndata: {") && end.contains("\"resume\":8"),
+        end.starts_with("id: 4\nevent: feed_trimmed\ndata: {") && end.contains("\"resume\":8"),
         "{end}"
     );
     assert_eq!(rest.next(), None);
@@ -153,16 +153,11 @@ fn feed_stream_can_start_on_empty_feed() {
     let server =
         Server::start(HttpConfig { comment: Duration::from_millis(50), ..HttpConfig::default() });
     let mut client = Client::connect(&server);
-    client.send(&request(
-        "GET",
-        "/v1/cluster/events?wait=30s",
-        &[("Accept", "text/event-stream")],
-        b"",
-    ));
+    client.send(&request("GET", "/v1/cluster/events", &[("Accept", "text/event-stream")], b""));
     assert_eq!(client.head().status, 200);
-    assert_eq!(client.chunk().expect("a comment"), b":\n\n");
+    assert_eq!(client.chunk().expect("a comment"), b":\n");
     happened(&server, 1..=1);
-    let next = std::iter::from_fn(|| client.chunk()).find(|text| text != b":\n\n");
+    let next = std::iter::from_fn(|| client.chunk()).find(|text| text != b":\n");
     assert!(next.expect("a message").starts_with(b"id: 1\n"));
     drop(client);
     let waits = server.fake.state().waits.clone();

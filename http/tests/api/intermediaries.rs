@@ -57,7 +57,9 @@ fn every_stream_reports_transient_errors_as_events() {
             server.call("GET", &path, &STREAM[..1], b"").problem(503, code);
             let answer = server.call("GET", &path, STREAM, b"");
             assert_eq!((answer.status, answer.header("content-type")), (200, Some(STREAM[0].1)));
-            assert_eq!(answer.body, format!("event: error\ndata: {problem}\n\n").as_bytes());
+            assert_eq!(answer.body, format!("id: \nevent: error\ndata: {problem}\n\n").as_bytes());
+            let again = server.call("GET", &path, &[STREAM[0], ("Last-Event-ID", "7")], b"");
+            assert!(again.body.starts_with(b"id: 7\nevent: error\n"), "{path}");
         }
     }
     leaderless.call("GET", "/v1/kv/events", STREAM, b"").problem(503, "no_leader");

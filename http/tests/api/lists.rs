@@ -50,19 +50,58 @@ fn pages_follow_each_other_without_gaps() {
 }
 
 #[test]
-fn a_page_has_a_hundred_keys_and_a_bound_in_bytes() {
+fn list_is_whole_unless_a_page_is_asked_for() {
     let server = server();
-    for n in 0..150 {
-        server.put(&format!("/v1/kv/n{n:03}"), b"");
+    for n in 0..2500 {
+        let key = format!("n{n:04}").into_bytes();
+        server.fake.state().put(key, Vec::new(), "a/b".into(), 0, None);
     }
-    assert_eq!(keys(&server.get("/v1/kv").json()).len(), 100);
-    assert_eq!(keys(&server.get("/v1/kv?limit=1000").json()).len(), 150);
     for n in 0..4 {
         server.put(&format!("/v1/kv/a{n}"), &[b'x'; 400_000]);
     }
-    let page = server.get("/v1/kv?prefix=a").json();
+    for query in ["", "?wait=1s", "?order=desc", "?values=none"] {
+        let all = server.get(&format!("/v1/kv{query}")).json();
+        assert_eq!((keys(&all).len(), &all["next"]), (2504, &Value::Null), "{query}");
+    }
+    let all = server.call("POST", "/v1/queries", &[], br#"{"query":{"list":{}}}"#).json();
+    assert_eq!(keys(&all["output"]["list"]).len(), 2504);
+    assert!(keys(&all["output"]["list"]).is_sorted());
+    let page = server.get("/v1/kv?limit=100").json();
     assert_eq!(keys(&page), ["a0", "a1"], "a megabyte a page");
-    assert!(page["next"].is_string());
+    let rest = server.get(&format!("/v1/kv?cursor={}", page["next"].as_str().expect("more")));
+    assert_eq!(keys(&rest.json()).len(), 2502);
+}
+
+#[test]
+fn lists_of_sessions_and_locks_are_whole() {
+    let (server, count) = (server(), 1010);
+    for n in 0..count {
+        let session = server.begin();
+        server.put(&format!("/v1/locks/{n}?session={session}"), b"");
+    }
+    for kind in ["sessions", "locks"] {
+        let all = server.get(&format!("/v1/{kind}")).json();
+        assert_eq!((all[kind].as_array().map(Vec::len), &all["next"]), (Some(count), &Value::Null));
+        assert!(server.get(&format!("/v1/{kind}?limit=1000")).json()["next"].is_string());
+    }
+}
+
+#[test]
+fn interrupted_list_is_not_json() {
+    let server = server();
+    for n in 0..4 {
+        server.put(&format!("/v1/kv/a{n}"), &[b'x'; 400_000]);
+    }
+    server.fake.state().good_reads = 1;
+    server.fake.state().failure = Some(copycat_http::Refusal::NoLeader);
+    let mut client = Client::connect(&server);
+    client.send(&request("GET", "/v1/kv", &[], b""));
+    let (mut byte, mut sent) = ([0], Vec::new());
+    while client.read_exact(&mut byte).is_ok() {
+        sent.extend(byte);
+    }
+    let sent = String::from_utf8(sent).expect("text");
+    assert!(!sent.contains("\"next\"") && !sent.ends_with("\r\n0\r\n\r\n"));
 }
 
 #[test]

@@ -251,10 +251,6 @@ fn only_documented_parameters_are_accepted() {
                 let text = String::from_utf8_lossy(&answer.body).into_owned();
                 assert!(!text.contains("no such parameter"), "{method} {path}?{name}: {text}");
             }
-            // The pages and the probes ignore unknown parameters.
-            if path.starts_with("/v1") {
-                server.call(&method, &format!("{path}?nonsense=1"), &[], b"").bad("nonsense");
-            }
         }
     }
 }

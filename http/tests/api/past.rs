@@ -92,7 +92,10 @@ fn answers_have_their_documented_shapes() {
     ];
     server.fake.state().past_answers = answers.map(|answer| History(Ok(answer))).into();
     assert_eq!(server.get("/v1/history").json()["age_ms"], 0);
-    assert_eq!(server.get("/v1/deleted").json()["versions"][0]["time"], "1970-01-01T00:00:01.500Z");
+    assert_eq!(
+        server.get("/v1/deleted?limit=1").json()["versions"][0]["time"],
+        "1970-01-01T00:00:01.500Z"
+    );
     assert_eq!(server.get("/v1/diff?from=1").json()["differences"][0]["key"], "/w==");
     let dry = server.call("POST", "/v1/undo", &[], br#"{"index":2,"dry_run":true}"#).json();
     assert_eq!((&dry["keys"][0]["key_encoding"], &dry["more"]), (&json!("base64"), &json!(false)));

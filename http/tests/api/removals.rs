@@ -48,3 +48,32 @@ fn deleting_all_keys_needs_confirmation() {
     assert_eq!(server.fake.state().index, 5, "nothing was deleted");
     assert_eq!(server.delete("/v1/kv?prefix=a&limit=10000").json()["deleted"], 4);
 }
+
+#[test]
+fn empty_prefix_needs_all_in_every_form() {
+    let server = server();
+    server.put("/v1/kv/b", b"x");
+    server.delete("/v1/kv?prefix=&start=a").bad("all");
+    for (path, body, field) in [
+        (
+            "commands",
+            r#"{"command":{"delete_prefix":{"prefix":"","end":"z"}}}"#,
+            "command.delete_prefix.all",
+        ),
+        (
+            "transactions",
+            r#"{"then":[{"delete":{"prefix":"","start":"a"}}]}"#,
+            "then[0].delete.all",
+        ),
+        ("undo", r#"{"to":1,"prefix":""}"#, "all"),
+        ("undo", r#"{"to":1,"prefix":"","start":"a"}"#, "all"),
+        ("undo", r#"{"index":1,"prefix":""}"#, "all"),
+        ("undo", r#"{"to":1}"#, "prefix"),
+    ] {
+        server.call("POST", &format!("/v1/{path}"), &[], body.as_bytes()).bad(field);
+    }
+    assert_eq!(
+        server.call("DELETE", "/v1/kv?prefix=&start=a&all", &[], b"{}").json()["deleted"],
+        1
+    );
+}

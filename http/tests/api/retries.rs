@@ -182,8 +182,8 @@ fn session_is_named_in_query_or_header() {
         server.put(&format!("/v1/kv/a?session={}", bad.replace('+', "%2B")), b"x").bad("session");
     }
     server.call("PUT", "/v1/kv/a", &[(SESSION, &id), (SESSION, &id)], b"x").bad(SESSION);
-    // Reads ignore the session.
-    assert_eq!(server.call("GET", "/v1/kv/a", &[(SESSION, "99"), (KEY, "k")], b"").status, 200);
+    server.call("GET", "/v1/kv/a", &[(SESSION, "99")], b"").bad(SESSION);
+    assert_eq!(server.call("GET", "/v1/kv/a", &[(KEY, "k")], b"").status, 200);
     server.get("/v1/kv/a?session=1").bad("session");
 }
 
@@ -453,4 +453,57 @@ fn session_0_is_a_bad_request_everywhere() {
         );
         assert_eq!(server.fake.state().index, index, "{method} {path} {headers:?}");
     }
+}
+
+#[test]
+fn retry_is_not_granted_a_lock_that_it_has_lost() {
+    let lock = json!({"command": {"lock": {"lock": "l"}}});
+    let value = json!({"command": {"set_lock_value": {"lock": "l", "value": "v"}}});
+    for (method, path, body, status) in [
+        ("PUT", "/v1/locks/l?", Value::Null, 409),
+        ("PUT", "/v1/locks/l?limit=2&", Value::Null, 409),
+        ("POST", "/v1/commands?", lock.clone(), 409),
+        ("PUT", "/v1/locks/l/value?", json!("v"), 412),
+        ("POST", "/v1/commands?", json!([lock, value]), 200),
+    ] {
+        for known in [(KEY, "k"), (SEQUENCE, "1")] {
+            let server = server();
+            let session = server.begin();
+            if status == 412 {
+                server.put(&format!("/v1/locks/l?session={session}"), b"");
+            }
+            let (path, text) = (format!("{path}session={session}"), body.to_string());
+            let send = || server.call(method, &path, &[known], text.as_bytes());
+            let first = send();
+            assert_eq!((first.status, &send().body), (200, &first.body), "{path}");
+            server.delete(&format!("/v1/locks/l/holders/{session}"));
+            let late = send();
+            assert_eq!(late.status, status, "{path}");
+            for result in late.json().as_array().into_iter().flatten() {
+                assert_eq!(result["output"]["error"]["code"], "lock_token_stale", "{result}");
+            }
+        }
+    }
+}
+
+#[test]
+fn batch_reports_a_lock_that_it_has_released_itself() {
+    let server = server();
+    let path = format!("/v1/commands?session={}", server.begin());
+    let batch = ["lock", "unlock"].map(|kind| json!({"command": {kind: {"lock": "l"}}}));
+    let done = keyed(&server, "POST", &path, "k", json!(batch).to_string().as_bytes()).json();
+    assert!(done[0]["output"]["lock"]["token"].is_u64(), "{done}");
+}
+
+#[test]
+fn retried_registration_renews_its_session_or_fails() {
+    let server = server();
+    let register = || keyed(&server, "POST", "/v1/sessions", "k", b"");
+    let session = register().json()["session"].as_u64().expect("an id");
+    assert_eq!(server.fake.state().sessions[&session].keep_alives, 0);
+    server.fake.state().session_age_ms = 20_000;
+    assert_eq!(register().json()["session"], session);
+    assert_eq!(server.fake.state().sessions[&session].keep_alives, 1);
+    server.fake.state().end(session, copycat_http::EndReason::TimedOut);
+    register().problem(410, "session_expired");
 }

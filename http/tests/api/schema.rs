@@ -10,7 +10,7 @@ pub(crate) fn fault(schema: &Value, value: &Value) -> Option<String> {
     fault.or_else(|| unknown(schema, value))
 }
 
-fn resolved<'a>(schema: &'a Value) -> &'a Value
+pub(crate) fn resolved<'a>(schema: &'a Value) -> &'a Value
 where
     'static: 'a,
 {
@@ -20,7 +20,7 @@ where
     }
 }
 
-fn list(value: &Value) -> &[Value] {
+pub(crate) fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 

@@ -48,6 +48,8 @@ fn odd_sessions_are_refused() {
     server.call("POST", "/v1/sessions", &[("Copycat-Session", "1")], b"").bad("Copycat-Session");
     server.call("POST", "/v1/sessions", &[("Copycat-Sequence", "1")], b"").bad("Copycat-Sequence");
     server.call("POST", "/v1/sessions?timeout=0s", &[], b"").problem(400, "bad_duration");
+    server.call("POST", "/v1/sessions?timeout=60s", &[], b"").bad("timeout");
+    server.post("/v1/sessions?timeout=60s", &json!({"name": "w"})).bad("timeout");
     assert!(server.fake.state().sessions.is_empty());
 }
 
@@ -63,17 +65,25 @@ fn session_view_lists_locks_and_keys() {
     let answer = server.get(&format!("/v1/sessions/{session}?consistency=lease"));
     let expected = json!({
         "session": 1, "name": "worker-1", "timeout_ms": 30_000, "keep_alive_ms": 10_000,
-        "last_keep_alive_ms": 1_700_000_000_000_u64, "keep_alive_age_ms": 5, "sequence": 0,
+        "last_keep_alive_ms": 1_700_000_000_000_u64, "keep_alive_age_ms": 0, "sequence": 0,
         "acknowledged_sequence": 0,
         "event_index": 0, "acknowledged_index": 0, "queue_depth": 0, "server": null,
         "locks": [{"lock": "l"}, {"lock": "/w==", "lock_encoding": "base64"}],
         "ephemeral_keys": [{"key": "a"}, {"key": "/g==", "key_encoding": "base64"}],
-        "lock_delay_ms": 15_000,
+        "more": false, "lock_delay_ms": 15_000,
     });
     assert_eq!((answer.status, answer.json()), (200, expected));
     assert_eq!(
         (answer.header("copycat-consistency"), answer.header("copycat-index")),
         (Some("lease"), Some("5"))
+    );
+    for n in 0..99 {
+        server.put(&format!("/v1/kv/{n}?session={session}&ephemeral"), b"x");
+    }
+    let cut = server.get(&format!("/v1/sessions/{session}")).json();
+    assert_eq!(
+        (cut["ephemeral_keys"].as_array().map(Vec::len), &cut["more"]),
+        (Some(100), &json!(true))
     );
     server.get("/v1/sessions/99").problem(404, "session_not_found");
     for bad in ["x", "-1", "1.5", "18446744073709551616", "%31"] {

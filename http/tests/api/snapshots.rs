@@ -73,9 +73,7 @@ fn snapshot_and_compaction_failures_are_retryable() {
 #[test]
 fn a_backup_comes_as_a_file() {
     let server = server();
-    let problem = server.get("/v1/snapshots/latest").problem(404, "no_such_endpoint");
-    assert!(problem["detail"].as_str().expect("text").contains("POST /v1/snapshots"));
-    server.call("POST", "/v1/snapshots", &[], b"");
+    server.get("/v1/snapshots/latest?stored").problem(404, "no_such_endpoint");
     let answer = server.get("/v1/snapshots/latest");
     assert_eq!(
         (answer.status, answer.header("content-type")),
@@ -93,6 +91,15 @@ fn a_backup_comes_as_a_file() {
         (answer.body.len(), answer.body[0], answer.body[40 * (1 << 20) - 1]),
         (40 << 20, 0, 39)
     );
+}
+
+#[test]
+fn server_without_a_leader_sends_its_stored_snapshot_only_on_request() {
+    let server = server();
+    server.fake.state().is_cut_off = true;
+    let problem = server.get("/v1/snapshots/latest").problem(503, "no_leader");
+    assert!(problem["detail"].as_str().expect("text").contains("?stored"));
+    assert_eq!(server.call("HEAD", "/v1/snapshots/latest?stored", &[], b"").status, 200);
 }
 
 #[test]

@@ -44,6 +44,11 @@ pub(crate) struct State {
     pub(crate) serves_all: bool,
     /// True if the server is not ready.
     pub(crate) unready: bool,
+    /// The time since the last keep-alive of every session.
+    pub(crate) session_age_ms: u64,
+    /// The calls of the backend with their arguments, if they are recorded. The backend then has
+    /// the newest feature level, and carries out no command.
+    pub(crate) calls: Option<Vec<String>>,
     pub(crate) timeouts: Vec<Duration>,
     pub(crate) reads: Vec<Read>,
     /// The options of the first read of each wait for a key.

@@ -108,8 +108,11 @@ fn errors_name_the_wrong_field() {
         (json!({"then": [{"put": {"key": "a"}}]}), "then[0].put.value"),
         (json!({"then": [{"put": {"key": "a", "value": 7}}]}), "then[0].put.value"),
         (json!({"then": [{"post": {"key": "a"}}]}), "then[0]"),
-        (json!({"else": [{"get": {"key": ""}}]}), "else[0].get.key"),
-        (json!({"else": [{"delete": {"key": "a".repeat(4097)}}]}), "else[0].delete.key"),
+        (json!({"if": {"all": []}, "else": [{"get": {"key": ""}}]}), "else[0].get.key"),
+        (
+            json!({"if": {"all": []}, "else": [{"delete": {"key": "a".repeat(4097)}}]}),
+            "else[0].delete.key",
+        ),
         (
             json!({"then": [{"put": {"key": "a", "value": "?", "encoding": "base64"}}]}),
             "then[0].put.value",
@@ -214,7 +217,10 @@ fn depth_and_numbers_are_bounded() {
     server.call("POST", "/v1/transactions", &[], "[".repeat(1_000_000).as_bytes()).bad("body");
     let get = json!({"get": {"key": "a"}});
     let gets = |n: usize| vec![get.clone(); n];
-    assert_eq!(server.transaction(&json!({"then": gets(100), "else": gets(28)})).status, 200);
+    assert_eq!(
+        server.transaction(&json!({"if": {"all": []}, "then": gets(100), "else": gets(28)})).status,
+        200
+    );
     let many = server.transaction(&json!({"then": gets(100), "else": gets(29)}));
     refused(&many, 413, "too_many_operations", "then");
     let leaf = json!({"key": "a", "exists": false});
