@@ -1,6 +1,7 @@
 """Calls of several requests, with a failure or another client's write between them."""
 
 import asyncio
+import json
 import threading
 import unittest
 from unittest.mock import MagicMock, patch
@@ -10,7 +11,7 @@ import recipes
 from fixture import Fixture, cluster, soon
 from flavours import in_thread
 from testkit import eventually
-from testkit.proxy import hang, lose_reply, refuse
+from testkit.proxy import Exchange, hang, lose_reply, refuse
 
 FULL = refuse(507, "storage_full")
 
@@ -27,6 +28,16 @@ class Setbacks(Fixture, unittest.IsolatedAsyncioTestCase):
         self.faults = self.proxy()
         self.worker = self.connect(self.faults.url, attempt_timeout=30)
         await self.worker.put(self.key, "a")
+
+    async def test_lock_that_ended_before_its_retry_is_taken_anew(self) -> None:
+        def revoke(exchange: Exchange) -> None:
+            cluster.call(f"DELETE sessions/{json.loads(exchange.forward()[2])['session']}")
+
+        for fault in (revoke, refuse(410, "session_expired")):
+            proxy = self.proxy()
+            proxy.inject("PUT /v1/locks", fault)
+            async with self.connect(proxy.url).lock(self.key, ttl=300) as lock:
+                await lock.put(self.key, "fenced")
 
     async def cancel_once_applied(self, call, request):
         applied = threading.Event()

@@ -76,6 +76,29 @@ test("a version that would set no condition is refused, as is an empty prefix", 
   assert.equal(textOf(await direct.get("kept")), "1");
 });
 
+test("a lock that ended before its retry is taken anew", async () => {
+  const gone = { code: "session_expired", outcome: "not_applied" };
+  for (const isRevoked of [true, false]) {
+    let puts = 0;
+    await using client = new Client(server.url, {
+      async fetch(url, init) {
+        if (init.method !== "PUT" || puts++) return fetch(url, init);
+        if (!isRevoked) return Response.json(gone, { status: 410 });
+        const { session } = await (await fetch(url, init)).json();
+        await fetch(`${server.url}/v1/sessions/${session}`, { method: "DELETE" });
+        throw new Error("cut off");
+      },
+    });
+    await using lock = await client.lock("anew", { ttlMs: 300_000 });
+    await lock.put("anew", "fenced");
+  }
+});
+
+test("a star in a prefix is text", async () => {
+  for (const key of ["star*1", "star2"]) await direct.put(key, key);
+  assert.deepEqual((await direct.list("star*")).map(textOf), ["star*1"]);
+});
+
 test("update outlives the session of its key", async () => {
   const session = await direct.session({ ttlMs: 300_000 });
   await session.put("orphan", "1");

@@ -107,7 +107,8 @@ async function waitFor(
     const isFull = error instanceof CopycatError && error.code === "overloaded";
     // If the lock was granted after all, it expires.
     const mayPass = error instanceof LockHeld || transport.isOutage(error) || isCutOff(error);
-    if (!((mayPass && now() < end) || isFull || isUnsupported(error, "ttl"))) throw error;
+    const needsSession = isFull || error instanceof SessionLost || isUnsupported(error, "ttl");
+    if (!((mayPass && now() < end) || needsSession)) throw error;
   }
   // A wait needs its session beforehand, to keep its place and to be withdrawn.
   let lease = await Lease.open(transport, session, end);

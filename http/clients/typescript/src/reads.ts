@@ -46,9 +46,10 @@ export async function readPages<T>(
   type Page = Record<typeof field, T[]> & { next: string | null };
   const found: T[] = [];
   for (let cursor: string | undefined; ; ) {
-    const params = { ...call.params, cursor, limit: Math.min(PAGE, limit - found.length) };
+    const size = limit < Infinity ? Math.min(PAGE, limit - found.length) : undefined;
+    const params = { ...call.params, cursor, limit: size };
     const page: Page = (await transport.request<Page>("GET", path, { ...call, params })).body;
-    found.push(...page[field]);
+    for (const it of page[field]) found.push(it);
     if (!page.next || found.length >= limit) return found;
     cursor = page.next;
   }

@@ -75,10 +75,13 @@ export function concat(chunks: Uint8Array[]): Uint8Array {
   return whole;
 }
 
+// Servers refuse a prefix that ends with a bare star, which may be meant as a wildcard.
+const encode = (part: string | number) => encodeURIComponent(part).replaceAll("*", "%2A");
+
 export function percent(data: Data | number): string {
-  if (typeof data !== "object") return encodeURIComponent(data);
+  if (typeof data !== "object") return encode(data);
   return Array.from(data, (byte) =>
-    byte < 128 ? encodeURIComponent(String.fromCharCode(byte)) : `%${byte.toString(16)}`,
+    byte < 128 ? encode(String.fromCharCode(byte)) : `%${byte.toString(16)}`,
   ).join("");
 }
 

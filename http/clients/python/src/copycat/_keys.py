@@ -75,7 +75,7 @@ class Keys(Connected):
     ) -> Plan[builtins.list[Json]]:
         found: builtins.list[Json] = []
         while True:
-            params["limit"] = PAGE if limit is None else min(PAGE, limit - len(found))
+            params["limit"] = None if limit is None else min(PAGE, limit - len(found))
             page = (yield from self._transport.request("GET", path, params)).body
             found += page[field]
             params["cursor"] = page["next"]

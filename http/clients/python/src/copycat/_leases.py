@@ -161,7 +161,8 @@ class BaseLock(Lease[E], Keys):
         except CopycatError as error:
             # If the lock was granted after all, it expires.
             waits = (isinstance(error, LockHeld) or is_cut_off(error)) and now() < end
-            if not (waits or error.code == "overloaded" or is_unsupported(error, "ttl")):
+            needs_session = isinstance(error, SessionLost) or error.code == "overloaded"
+            if not (waits or needs_session or is_unsupported(error, "ttl")):
                 yield from self._transport.endure(error, end)
         # A wait needs its session beforehand, to keep its place and to be withdrawn.
         while True:

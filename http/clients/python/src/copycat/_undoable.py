@@ -38,7 +38,7 @@ def undoable(
         response = done
         try:
             if response is None and write.in_doubt_since:
-                with suppress(LockLost, LockHeld):
+                with suppress(LockLost, LockHeld, SessionLost):
                     response = yield from send(via, now() + LONGEST_TIMEOUT)
         finally:
             writers.end(write)
