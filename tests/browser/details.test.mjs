@@ -220,12 +220,12 @@ describe("details of the pages", { timeout: 600_000 }, () => {
       return Number(file.suggestedFilename().match(/\d+/));
     };
     assert.ok((await save("Backup")) >= index);
-    for (const json of [{ index, caught_up: false }, { index: 1e9, caught_up: true }]) {
-      await page.route(/v1\/snapshots\?/, (route) => route.fulfill({ json }));
-      await press(page, "Backup");
-      await save("Save the old snapshot");
-      await page.getByText("may lack writes").waitFor();
-    }
+    await cluster.put("backed/up", "later");
+    const refusal = { status: 503, json: { code: "no_leader" } };
+    await page.route(/snapshots\/latest(?!.*stored)/, (route) => route.fulfill(refusal));
+    await press(page, "Backup");
+    await save("Save the old snapshot");
+    await page.getByText("may lack writes").waitFor();
   });
 
   test("a backup that is cut or damaged on its way is not saved", async () => {

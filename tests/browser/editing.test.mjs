@@ -273,9 +273,19 @@ describe("locks, keys and access", { timeout: 900_000 }, () => {
       assert.deepEqual(await role("web"), { name: "web", rules, sessions: true, cluster: "none" });
     });
 
+    test("a rule with a star is refused, and the form says why", async () => {
+      await begin("role", "starred");
+      await field("Prefix").fill("app/secret/*");
+      await field("Keys").selectOption("none");
+      await button("Create").click();
+      await says("dialog [role=alert]", "is not a wildcard");
+      await submit("Cancel");
+      assert.equal((await role("starred")).status, 404);
+    });
+
     test("a role is edited with its prefixes intact, and deleted", async () => {
       const binary = { prefix: "/wA=", prefix_encoding: "base64", locks: "none" };
-      const rules = [{ prefix: "50%fee\n", keys: "read" }, binary];
+      const rules = [{ prefix: "50%fee\n/", keys: "read" }, binary];
       await send(admin, "PUT", "/v1/auth/roles/odd", JSON.stringify({ rules }));
       const stored = await role("odd");
       await ui.choose(page, "Actions for the role odd", "Edit");

@@ -226,7 +226,7 @@ describe("the dashboard with tokens", { timeout: 1_200_000 }, () => {
     const file = await download;
     assert.match(file.suggestedFilename(), /^copycat-\d+\.backup$/);
     const headers = { Authorization: `Bearer ${tokens.admin.token}` };
-    const direct = await fetch(`${cluster.url(1)}/v1/snapshots/latest`, { headers });
+    const direct = await fetch(`${cluster.url(1)}/v1/snapshots/latest?stored`, { headers });
     assert.ok(readFileSync(await file.path()).equals(Buffer.from(await direct.arrayBuffer())));
   });
 

@@ -306,8 +306,3 @@ export async function getAll(kind, signal) {
   } while (cursor && items.length < MOST);
   return { items, more: cursor !== "" };
 }
-
-/** Sends a request with `timeout=15m`, for a snapshot or a compaction. @param {Call} call */
-export function maintain(call) {
-  return ask(call, { patience: 15 * 60000 + PATIENCE });
-}

@@ -1,7 +1,7 @@
 // The log on this server's disk, segment by segment: which entries are live, and what prevents
 // compaction.
 
-import { maintain } from "../lib/api.js";
+import { ask } from "../lib/api.js";
 import { Backup } from "../lib/backup.js";
 import { Confirm } from "../lib/dialog.js";
 import { sentence } from "../lib/events.js";
@@ -120,7 +120,7 @@ export default function Log({ moment, say }) {
     ${plan?.verb && html`
       <${Confirm}
         ...${plan}
-        send=${maintain}
+        send=${(/** @type {any} */ call) => ask(call, { patience: 16 * 60000 })}
         onClose=${() => change({ do: null })}
         onDone=${(/** @type {any} */ answer) => say(plan.done(answer.json))}
       >
