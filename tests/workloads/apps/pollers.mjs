@@ -5,10 +5,11 @@ import { note, serve } from "./kit.mjs";
 import { caller } from "./rest.mjs";
 
 async function follow(who, ask, session) {
-  for (let after = session; ; ) {
+  for (let after = 0; ; ) {
     const path = `sessions/${session}/events?wait=10s&after=${after}`;
-    for (const { index, events } of (await ask("GET", path, "", 13_000)).batches) {
-      after = index;
+    const page = await ask("GET", path, "", 13_000);
+    after = page.event_index;
+    for (const { events } of page.batches) {
       for (const { type, key, version, value } of events) {
         if (type !== "put") throw new Error(`it got ${type}`);
         note("Event", who, key, version);
