@@ -93,8 +93,9 @@ fn one(command: &backend::Command) -> Option<Command> {
         | backend::Command::Create { .. }
         | backend::Command::Touch { .. } => keys::update(command),
         backend::Command::Transaction { condition, then, otherwise, .. } => {
+            let has_condition = *condition != Predicate::All(Vec::new()) || !otherwise.is_empty();
             Some(Command::Transaction(Transaction {
-                condition: (*condition != Predicate::All(Vec::new())).then(|| cond(condition)),
+                condition: has_condition.then(|| cond(condition)),
                 then: then.iter().map(op).collect(),
                 otherwise: otherwise.iter().map(op).collect(),
             }))
