@@ -294,23 +294,29 @@ fn lock_delay_that_cannot_be_read_is_not_taken_for_none() {
 
 /// The leader answers the sequential queries of a server that is far behind.
 #[test]
-fn answer_fails_rather_than_lack_what_an_older_state_cannot_add() {
-    let driver = Arc::<Shared>::default();
-    let _busy = driver.lock().expect("nobody has it");
-    let (stage, empty) = (Stage::new(&driver), engine());
-    let backend = ServerBackend::with_keys(Arc::clone(&stage.keys.port));
-    let servers = async {
-        answer(stage.request().await.1, 1, said(&Answer::LockDelay(0)));
-        let Some(Event::InspectState(inspector)) = stage.requests.next().await else {
-            panic!("no read of the state")
+fn addition_to_an_answer_waits_for_the_own_state_or_fails() {
+    let late = Err(Refusal::Timeout { maybe_applied: false });
+    for (forwarded, timeout, expected) in [(2, LONG, Ok(Some(()))), (u32::MAX, LONG / 100, late)] {
+        let driver = Arc::<Shared>::default();
+        let _busy = driver.lock().expect("nobody has it");
+        let (stage, state) = (Stage::new(&driver), engine());
+        let backend = ServerBackend::with_keys(Arc::clone(&stage.keys.port));
+        let servers = async {
+            for _ in 0..forwarded {
+                answer(stage.request().await.1, 0, said(&Answer::LockDelay(0)));
+            }
+            let (output, event_index, consistency) = (said(&Answer::LockDelay(0)), None, None);
+            let own = Reply { index: 0, term: 1, event_index, output, consistency, served_by: 1 };
+            stage.request().await.1.answer(Ok(own));
+            let Some(Event::InspectState(inspector)) = stage.requests.next().await else {
+                panic!("no read of the state")
+            };
+            (inspector.0)(&state);
+            std::future::pending().await
         };
-        (inspector.0)(&empty);
-        std::future::pending().await
-    };
-    let timeout = Duration::from_millis(100);
-    let read = Read { consistency: Consistency::Sequential, index: 1, timeout };
-    let added = block_on(or(backend.in_own_store(read, |_| ()), servers));
-    assert_eq!(added, Err(Refusal::Timeout { maybe_applied: false }));
+        let read = Read { consistency: Consistency::Sequential, index: 0, timeout };
+        assert_eq!(block_on(or(backend.in_own_store(read, |_| ()), servers)), expected);
+    }
 }
 
 /// Runs a test at a server that has a leader and no state.
