@@ -93,3 +93,14 @@ pub(super) struct Found {
     pub(super) cursor: Option<String>,
     pub(super) from: Reply<()>,
 }
+
+impl Found {
+    /// Returns the memory that its items take.
+    pub(super) fn bytes(&self) -> usize {
+        let bytes = |listed: &Listed| match listed {
+            Listed::Key(item) => item.key.len() + item.value.len() + item.content_type.len(),
+            Listed::Prefix(prefix) => prefix.len(),
+        };
+        size_of_val(&*self.items) + self.items.iter().map(bytes).sum::<usize>()
+    }
+}

@@ -38,13 +38,16 @@ impl Pages {
         first: Found,
     ) -> Result<(Arc<Self>, Option<Found>), Problem> {
         let (mut from, read) = (first.from.clone(), super::paging::after(read, first.from.index));
-        let view = match first.next {
-            Some(_) => app.keys()?.view(listing.0.range.clone(), listing.1.index(), read).await,
-            None => None,
+        // Many lists may wait for a view at once. A page that does not fit is read again later.
+        let (is_long, mut share) = (first.next.is_some(), app.budget.answers.share());
+        let first = Some(first).filter(|first| !is_long || share.fit(first.bytes(), true));
+        let view = match is_long {
+            true => app.keys()?.view(listing.0.range.clone(), listing.1.index(), read).await,
+            false => None,
         };
         from.index = view.as_ref().map_or(from.index, |view| view.index());
         listing.1 = At::Index(from.index);
-        let first = Some(first).filter(|first| first.from.index == from.index);
+        let first = first.filter(|first| first.from.index == from.index);
         Ok((Arc::new(Self { app, listing, view, read, from }), first))
     }
 
