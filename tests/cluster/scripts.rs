@@ -142,3 +142,17 @@ fn unset_variable_widens_nothing_and_dry_runs_are_whole() {
     let steps = desk.fine(&format!("$C undo --all --to {before} --dry-run | sort -u | grep -c k/"));
     assert_eq!(steps, "2100\n");
 }
+
+#[test]
+fn session_is_shown_with_all_its_keys_and_locks() {
+    let (_turn, server) = (beside(), Alone::start());
+    let session = server.fine(&["session", "create", "--timeout", "1h"]).trim().to_string();
+    server.fine(&["put", "other", "v"]);
+    for n in 0..101 {
+        server.post("PUT", &format!("/v1/kv/{n}?ephemeral&session={session}"), "");
+        server.post("PUT", &format!("/v1/locks/{n}?session={session}"), "");
+    }
+    let view = server.parsed(&["session", "show", &session]);
+    let counts = ["ephemeral_keys", "locks"].map(|list| view[list].as_array().unwrap().len());
+    assert_eq!((counts, &view["locks"][100]), ([101; 2], &json!({ "lock": "99" })));
+}

@@ -4,6 +4,7 @@ use super::cluster::cell;
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client};
 use crate::cli::http::lease;
+use crate::cli::http::listing::Wanted;
 use crate::cli::output::items::{shown, word};
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target};
@@ -131,8 +132,33 @@ impl One {
         format!("{PATH}/{}{rest}", self.id)
     }
 
+    /// Replaces the first locks and keys of a session, which its view has, by all of them.
+    fn complete(&self, client: &Client, view: &mut Value) -> Result<(), Failure> {
+        let is_own = |it: &Value| it["session"] == self.id;
+        let name = |item: &Value, field: &str| {
+            let fields = item.as_object().into_iter().flatten();
+            let own = fields.filter(|(name, _)| name.trim_end_matches("_encoding") == field);
+            Value::from_iter(own.map(|(name, value)| (name, value.clone())))
+        };
+        let (mut listing, mut keys) = (Wanted::default().open(client)?, Vec::new());
+        while let Some(item) = listing.next()? {
+            keys.extend(is_own(&item).then(|| name(&item, "key")));
+        }
+        let locks = get("/v1/locks", Vec::new(), client)?;
+        let holds =
+            |it: &&Value| it["holders"].as_array().is_some_and(|all| all.iter().any(is_own));
+        let held = locks["locks"].as_array().into_iter().flatten().filter(holds);
+        view["locks"] = held.map(|lock| name(lock, "lock")).collect();
+        (view["ephemeral_keys"], view["more"]) = (keys.into(), false.into());
+        Ok(())
+    }
+
     fn show(self) -> Result<(), Failure> {
-        let view = get(&self.path(""), Vec::new(), &self.target.client())?;
+        let client = self.target.client();
+        let mut view = get(&self.path(""), Vec::new(), &client)?;
+        if view["more"] == true {
+            self.complete(&client, &mut view)?;
+        }
         let names = |list: &str, format: fn(&Value) -> String| {
             let names = view[list].as_array().into_iter().flatten().map(format);
             let names: Vec<String> = names.collect();
