@@ -287,7 +287,8 @@ impl Import {
                 (&failure.text, if failure.code == UNKNOWN { "at least " } else { "" });
             let text =
                 format!("{why}; {least}{done} {unit}s are done: continue with --skip {done}");
-            Failure { text, ..failure }
+            // The code 1 promises that nothing was done.
+            Failure::with_code(text, if failure.code == 1 { UNKNOWN } else { failure.code })
         })?;
         if self.from_etcd {
             crate::cli::output::out::note(
