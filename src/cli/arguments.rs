@@ -29,6 +29,19 @@ fn takes_dash(arg: &Arg) -> bool {
     arg.get_help().is_some_and(|help| help.to_string().contains("`-`"))
 }
 
+/// Returns the flags beside which an argument would be ignored. Unlike a conflict of clap, this
+/// lets the same options come from variables and files, where one takes precedence.
+fn overruling(command: &str, id: &str) -> &'static [&'static str] {
+    match (command, id) {
+        (_, "token") => &["token_file"],
+        ("server", "zone") => &["pod_zones"],
+        ("server", "pod_zones") => &["id", "bootstrap", "join"],
+        ("dev", "replay" | "http" | "config" | "print-config") => &[],
+        ("dev", _) => &["replay"],
+        _ => &[],
+    }
+}
+
 fn name(arg: &Arg) -> String {
     match (arg.get_long(), arg.get_value_names()) {
         (Some(long), _) => format!("--{long}"),
@@ -53,14 +66,15 @@ fn fault(path: &str, command: &Command, given: &ArgMatches, all: &ArgMatches) ->
             let advice = if has_all { ", or pass --all for every key" } else { "" };
             return Some(format!("{name} is empty: give it a value{advice}; nothing was sent"));
         }
-        if has("-") && values::is_path(arg) && !takes_dash(arg) {
+        if let Some(other) = overruling(path, id).iter().find(|other| is_given(other)) {
+            let other = other.replace('_', "-");
+            return Some(format!("{name} has no effect with --{other}: leave one of them out"));
+        }
+        if has("-") && (values::is_path(arg) || id == "backup_to") && !takes_dash(arg) {
             return Some(format!(
                 "{name} cannot be standard input or output: for the name -, write ./-"
             ));
         }
-    }
-    if is_given("token") && is_given("token_file") {
-        return Some("give either --token or --token-file".into());
     }
     let calls = command.get_arguments().any(|arg| arg.get_id() == "endpoints");
     let trust = ["ca", "tls"].into_iter().find(|id| calls && is_given(id))?;

@@ -21,6 +21,7 @@ use copycat::server::{ServerError, ServerErrorKind};
 use http::client;
 use output::{logging, out, progress};
 use serde_json::Value;
+use std::path::Path;
 use std::process::ExitCode;
 use ureq::http::HeaderValue;
 
@@ -170,6 +171,18 @@ impl Target {
         text: impl FnOnce(&Value) -> String,
     ) -> Result<(), Failure> {
         out::of_change(self.print(answer, text))
+    }
+
+    /// Prints the summary of a written file, to standard error if the file was standard output.
+    fn print_written(&self, file: &Path, summary: &Value, text: &str) -> Result<(), Failure> {
+        if file != Path::new("-") {
+            return self.print_done(summary, |_| format!("{}: {text}", file.display()));
+        }
+        match self.output {
+            Format::Json => out::note(summary),
+            Format::Text => out::note(text),
+        }
+        Ok(())
     }
 }
 

@@ -31,9 +31,10 @@ pub(in crate::cli) struct Recover {
     #[arg(long, value_name = "1=ADDR,2=ADDR,…", requires = "to",
         value_parser = addresses::bootstrap)]
     bootstrap: Option<Members>,
-    /// Log indexes to skip, so that the lost servers' last fencing tokens are not reissued. The
-    /// default stands for a number derived from the time
-    #[arg(long, value_name = "N", default_value_t = Restore::SKIP)]
+    /// Log indexes to skip, so that the lost servers' last fencing tokens are not reissued
+    /// [default: all up to the number of microseconds since 2025]
+    #[arg(long, value_name = "N", default_value_t = Restore::SKIP, hide_default_value = true)]
+    #[arg(requires = "to")]
     skip: u64,
     /// Output format
     #[arg(long, value_enum, default_value = "text")]

@@ -176,23 +176,23 @@ fn counted(contents: Option<Contents>) -> String {
 impl Save {
     fn run(self) -> Result<(), Failure> {
         if self.file == Path::new(STANDARD) {
-            let Saved { header, contents, bytes } = self.fetch(out::file()?, &self.file)?;
-            let counted = counted(contents);
-            out::note(format_args!(
-                "index {}, {counted}{} entries, {bytes} bytes",
-                header.index, header.entries
-            ));
-            return Ok(());
+            if self.force {
+                return Err(Failure::with_code("--force replaces a file, not standard output", 2));
+            }
+            return self.report(self.fetch(out::file()?, &self.file)?);
         }
-        let place = self.file.display();
         let part = destination::part_of(&self.file, self.force)?;
         let done = self.download(&part);
         if done.is_err() {
             let _ = fs::remove_file(&part);
         }
-        let Saved { header, contents, bytes } = done?;
+        let saved = done?;
         destination::publish(&part, &self.file, self.force)
             .map_err(|e| Failure::new(format!("{}: {e}", part.display())))?;
+        self.report(saved)
+    }
+
+    fn report(&self, Saved { header, contents, bytes }: Saved) -> Result<(), Failure> {
         let told = serde_json::json!({
             "file": self.file.to_string_lossy(),
             "index": header.index,
@@ -202,13 +202,9 @@ impl Save {
             "entries": header.entries,
             "bytes": bytes,
         });
-        self.target.print_done(&told, |_| {
-            let counted = counted(contents);
-            format!(
-                "{place}: index {}, {counted}{} entries, {bytes} bytes",
-                header.index, header.entries
-            )
-        })
+        let (Header { index, entries, .. }, counted) = (header, counted(contents));
+        let text = format!("index {index}, {counted}{entries} entries, {bytes} bytes");
+        self.target.print_written(&self.file, &told, &text)
     }
 
     /// Takes a snapshot that has all acknowledged writes, and returns its index.
@@ -271,6 +267,7 @@ impl Verify {
         if let Some(file) = source.of_etcd()? {
             return from_etcd::verify(&name, file, self.room, self.output);
         }
+        self.room.require_unused()?;
         let (header, contents) = source.read(|bytes| {
             let reader = Reader::new(BufReader::with_capacity(1 << 20, bytes));
             reader.and_then(Reader::count).map_err(|e| Failure::new(format!("{name}: {e}")))
@@ -322,8 +319,8 @@ struct Restore {
         required_unless_present = "config")]
     bootstrap: Option<addresses::Members>,
     /// Log indexes to skip, so that fencing tokens from after the backup are not reissued; the same
-    /// for each server. The default stands for a number derived from the time
-    #[arg(long, value_name = "N", default_value_t = Job::SKIP)]
+    /// for each server [default: all up to the number of microseconds since 2025]
+    #[arg(long, value_name = "N", default_value_t = Job::SKIP, hide_default_value = true)]
     skip: u64,
     #[command(flatten)]
     room: Room,
@@ -380,7 +377,10 @@ impl Restore {
                 job.check()?;
                 from_etcd::restore(from_etcd::convert(&source.name, file, room)?, &job)?
             }
-            None => source.read(|bytes| Ok(job.stream(bytes)?))?,
+            None => {
+                self.room.require_unused()?;
+                source.read(|bytes| Ok(job.stream(bytes)?))?
+            }
         };
         note_clock(&restored);
         let (place, contents) = (job.data.display(), restored.contents);

@@ -12,7 +12,7 @@ use crate::cli::http::range;
 use crate::cli::output::ahead;
 use crate::cli::output::items::shown;
 use crate::cli::output::{destination, out};
-use crate::cli::{Failure, Format, Target};
+use crate::cli::{Failure, Target};
 use clap::Args;
 use copycat::store::Item;
 pub(super) use formats::UNFINISHED;
@@ -266,13 +266,7 @@ impl Export {
     fn report(&self, index: u64, keys: u64, left_out: u64) -> Result<(), Failure> {
         let name = self.file.to_string_lossy();
         let told = json!({ "file": name, "keys": keys, "left_out": left_out, "index": index });
-        let text = counted(keys, left_out);
-        if name != "-" {
-            return self.target.print_done(&told, |_| format!("{name}: {text}"));
-        }
-        // Standard output has the keys.
-        out::note(if self.target.output == Format::Json { told.to_string() } else { text });
-        Ok(())
+        self.target.print_written(&self.file, &told, &counted(keys, left_out))
     }
 }
 

@@ -29,6 +29,13 @@ pub(super) struct Room {
 }
 
 impl Room {
+    /// Fails if a flag is given, although the file is no snapshot of etcd.
+    pub(super) fn require_unused(self) -> Result<(), Failure> {
+        let text = "--available-memory and --largest-entry are only for a snapshot of etcd";
+        let given = self.available_memory.or(self.largest_entry);
+        given.map_or(Ok(()), |_| Err(Failure::with_code(text, 2)))
+    }
+
     fn limits(self) -> Limits {
         Limits {
             memory: self.available_memory.or_else(copycat::server::process_memory),
