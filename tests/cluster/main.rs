@@ -34,6 +34,7 @@ mod etcd;
 mod examples;
 mod failing;
 mod failover;
+mod flags;
 mod frames;
 mod fresh;
 mod full;
