@@ -11,8 +11,8 @@
 //! - An unknown or repeated query parameter is a `bad_request`, so that typos do not pass silently.
 //!   So is a `%` that is not followed by two hexadecimal digits.
 //! - A plus sign is a space in a query string, as in forms, and a plus sign in a path.
-//! - A list without `limit` and `max_bytes` is whole. So is one that is streamed line by line, where
-//!   those two size the steps in which it is read.
+//! - A list without `limit` and `max_bytes` is whole. So is one that is streamed line by line,
+//!   where those two size the steps in which it is read.
 //! - `wait` takes one version in `If-None-Match`, and no `If-Match`. ETags that this API did not
 //!   issue name no version.
 //! - In JSON, `"if": {"version": 0}` means that the key does not exist, as in a transaction;
@@ -40,8 +40,8 @@
 //! - Errors and answers of lock requests describe holders and waiters as of the answer: their
 //!   names, permits and values. An answer that is kept for repeats lacks these, because its repeats
 //!   must be equal even if the sessions have ended.
-//! - A request whose repeats are recognised reports a grant or a new session only after a lease read
-//!   has confirmed it, because its reply may be a saved one.
+//! - A request whose repeats are recognised reports a grant or a new session only after a lease
+//!   read has confirmed it, because its reply may be a saved one.
 //! - The `ETag` of a lock is the index at which it last changed hands, or a holder its value. The
 //!   queue may change without it, so a `GET` without `wait` always sends the lock.
 //! - An event stream acknowledges the events up to the position where it starts, and no later ones:

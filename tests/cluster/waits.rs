@@ -88,7 +88,7 @@ fn a_repeat_of_a_wait_for_a_lock_is_answered_as_the_first() {
             granted.text()
         );
         same(&granted, &twin);
-        // A refusal stays the same, whoever holds the lock since. A grant lasts as long as the lock.
+        // A refusal stays the same, whoever holds the lock since. A lost grant is not repeated.
         assert_eq!(ask(a, "DELETE", &format!("{lock}?session={waiter}"), &[], b"").status, 200);
         assert_eq!(put(a, &format!("{lock}?session={holder}")).status, 200);
         for server in [a, b, c] {

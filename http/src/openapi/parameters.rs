@@ -325,8 +325,9 @@ fn of_commands(name: &str, operation: &str) -> Option<Meaning> {
         ("precheck", _) => (
             "For workers that compete for one job. Fails with 412, without a log entry, if this \
              server sees that the range to delete is empty, or that an `exists` condition at the \
-             top of the transaction fails; it must have one. That view may be stale. The check ignores idempotency \
-             keys, so leave it out when you retry a request that may have been applied.",
+             top of the transaction fails; it must have one. That view may be stale. The check \
+             ignores idempotency keys, so leave it out when you retry a request that may have been \
+             applied.",
             flag(),
         ),
         ("session", "release" | "set_lock_value" | "downgrade") => (

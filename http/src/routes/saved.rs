@@ -1,5 +1,5 @@
-//! Checks of a reply that may be the saved one of an earlier attempt. It says that a lock was granted
-//! or a session opened, which its caller takes for the present.
+//! Checks of a reply that may be the saved one of an earlier attempt. It says that a lock was
+//! granted or a session opened, which its caller takes for the present.
 
 use super::holders;
 use super::submit::at;

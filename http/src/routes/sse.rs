@@ -137,9 +137,10 @@ pub(super) fn begins_at_index(
 pub(super) type Said<S> = (Vec<u8>, S);
 
 /// Streams the output of the first step, which began with the state `start`, and of those that
-/// follow, until one fails. A step runs when the connection asks for more of the body, which it does
-/// once the client has accepted what was there. One whose output has to wait for memory runs again,
-/// unless it is a first one without a `start`. `position` returns the id that leads to a state.
+/// follow, until one fails. A step runs when the connection asks for more of the body, which it
+/// does once the client has accepted what was there. One whose output has to wait for memory runs
+/// again, unless it is a first one without a `start`. `position` returns the id that leads to a
+/// state.
 pub(super) fn response<S, F>(
     app: &App,
     (start, first): (Option<S>, Said<S>),

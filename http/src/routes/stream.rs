@@ -82,8 +82,8 @@ enum Written {
     Items,
 }
 
-/// Streams one JSON document, like [`pages`]. It is `empty` with the items of all pages in its first
-/// array. A document that is interrupted is not valid JSON.
+/// Streams one JSON document, like [`pages`]. It is `empty` with the items of all pages in its
+/// first array. A document that is interrupted is not valid JSON.
 pub(super) fn document<P, F>(
     app: &App,
     empty: &impl Serialize,

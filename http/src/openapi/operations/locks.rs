@@ -44,13 +44,13 @@ pub(super) fn all() -> Vec<Operation> {
                  its turn. A retry with the same number or idempotency key says how the wait \
                  ended; such a request keeps its place when its connection closes, until the wait \
                  ends. A retry whose lock has been lost since gets 409, and one with `ttl` renews \
-                 its session. The sole holder of a shared lock can upgrade it to an exclusive one, with a \
-                 new token, ahead of all waiters. The token is higher than any given before, over \
-                 all locks: writes that name the lock and the token are carried out only while it \
-                 holds. With `limit`, the lock is a semaphore.\n\nEach \
-                 request of a session has its own mode, value and end, and the place lasts as long \
-                 as any of them. A wait that ends with its connection also ends when its server \
-                 stops, restarts or becomes unavailable. Every grant from the queue sends \
+                 its session. The sole holder of a shared lock can upgrade it to an exclusive one, \
+                 with a new token, ahead of all waiters. The token is higher than any given \
+                 before, over all locks: writes that name the lock and the token are carried out \
+                 only while it holds. With `limit`, the lock is a semaphore.\n\nEach request of a \
+                 session has its own mode, value and end, and the place lasts as long as any of \
+                 them. A wait that ends with its connection also ends when its server stops, \
+                 restarts or becomes unavailable. Every grant from the queue sends \
                  `lock_acquired`. Only a `wait` without `queue` sends none if the session has no \
                  watches, and 256 unacknowledged events or a half full queue.\n\nA body is the \
                  value that the session gives the lock while it holds it, at most 4 KiB, with its \

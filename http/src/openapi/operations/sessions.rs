@@ -110,19 +110,19 @@ fn told() -> Vec<Operation> {
         .about(
             "The request waits until there are events after the index `after`, or until `wait` \
              ends. It returns one batch for each index, up to about 1 MiB, and says `more` if \
-             others are queued. Poll again with its `event_index` as `after`. It reads this server's state, which may \
-             lag: to get the events of a write, give a `wait`. A poll keeps the session alive \
-             once, when it arrives, and is held for at most half of the session's timeout; the \
-             newest one ends the others. If that keep-alive fails, so does a poll without events: \
-             try another server. With `Accept: text/event-stream`, Server-Sent Events: each batch \
-             is one message with `event: events` and its index as `id`; `Last-Event-ID` resumes, \
-             and acknowledges, as `after` does; the larger one counts. With a stream, send \
-             keep-alives to acknowledge its events and to keep the session alive. There is a \
-             comment every 2 seconds while nothing happens. The stream ends instead if no leader \
-             answers within `timeout`: connect to another server. An error is the last message, \
-             `event: session_expired`, `superseded`, `events_gap` or `error`, with a problem. \
-             A poll by a browser that does not say for which \
-             page it asks, as over plain HTTP, needs one of the headers `Copycat-Client`, \
+             others are queued. Poll again with its `event_index` as `after`. It reads this \
+             server's state, which may lag: to get the events of a write, give a `wait`. A poll \
+             keeps the session alive once, when it arrives, and is held for at most half of the \
+             session's timeout; the newest one ends the others. If that keep-alive fails, so does \
+             a poll without events: try another server. With `Accept: text/event-stream`, \
+             Server-Sent Events: each batch is one message with `event: events` and its index as \
+             `id`; `Last-Event-ID` resumes, and acknowledges, as `after` does; the larger one \
+             counts. With a stream, send keep-alives to acknowledge its events and to keep the \
+             session alive. There is a comment every 2 seconds while nothing happens. The stream \
+             ends instead if no leader answers within `timeout`: connect to another server. An \
+             error is the last message, `event: session_expired`, `superseded`, `events_gap` or \
+             `error`, with a problem. A poll by a browser that does not say for which page it \
+             asks, as over plain HTTP, needs one of the headers `Copycat-Client`, \
              `Copycat-Session` and `Authorization: Bearer …`: 403 `foreign_origin` without.",
         )
         .takes(events::PARAMS, &["Copycat-Session", "Copycat-Client", "Last-Event-ID"])
