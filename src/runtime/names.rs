@@ -1,8 +1,8 @@
 //! Lookups of host names, and connections to names with several addresses.
 //!
 //! With one dead name server, each lookup takes 5 s and then succeeds. That is longer than dialers
-//! wait. So a lookup runs on a thread of its own and outlives its callers, and while it is slow,
-//! they get the result of the one before.
+//! wait. So a lookup runs on a thread of its own and outlives its callers. While it is slow, or if it
+//! fails, they get the result of the one before.
 
 use async_lock::OnceCell;
 use async_std::net::TcpStream;
@@ -105,7 +105,7 @@ impl Names {
             lookup.wait().await.clone()
         } else {
             let prompt = crate::timeout(PROMPT.saturating_sub(began.elapsed()), lookup.wait());
-            prompt.await.cloned().unwrap_or(Ok(earlier))
+            Ok(prompt.await.ok().and_then(|found| found.clone().ok()).unwrap_or(earlier))
         };
         found.map(|all| ordered(&all, turn)).map_err(|(kind, why)| io::Error::new(kind, why))
     }
@@ -197,6 +197,20 @@ mod tests {
         assert!(BEGUN.load(SeqCst) <= 2, "only one lookup runs at a time");
         ALLOWED.store(u16::MAX, SeqCst);
         while port() == 1 {}
+    }
+
+    #[test]
+    fn failed_lookups_yield_to_the_last_result() {
+        static BEGUN: AtomicU16 = AtomicU16::new(0);
+        let names = Names::new(|_| match BEGUN.fetch_add(1, SeqCst) {
+            0 => listed("127.0.0.1:1"),
+            _ => Err(io::Error::other("the name server refuses")),
+        });
+        while BEGUN.load(SeqCst) < 3 {
+            assert_eq!(block_on(names.resolve("a:1")).expect("an address")[0].port(), 1);
+            std::thread::sleep(FRESH / 10);
+        }
+        assert!(block_on(names.resolve("b:1")).is_err(), "a new name has no earlier result");
     }
 
     #[test]

@@ -3,14 +3,15 @@
 use copycat_runtime::{self as runtime, names};
 use copycat_tls::rustls::{ClientConnection, StreamOwned};
 use copycat_tls::{Tls, explain, server_name};
-use std::io::{self, Read, Write};
+use std::io::{self, ErrorKind::PermissionDenied, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use ureq::config::Config;
 use ureq::http::Uri;
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{
-    Buffers, ConnectionDetails, LazyBuffers, NextTimeout, Transport, TransportAdapter,
+    Buffers, ConnectionDetails, Connector, DefaultConnector, LazyBuffers, NextTimeout, Transport,
+    TransportAdapter,
 };
 
 /// The places at which systems keep their CAs.
@@ -53,6 +54,28 @@ impl Resolver for Lookups {
         // The list holds no more.
         found.into_iter().take(16).for_each(|it| all.push(it));
         Ok(all)
+    }
+}
+
+/// Connects to the first address that accepts. ureq gives up at one that a firewall prohibits.
+pub fn connect(details: &ConnectionDetails<'_>) -> Result<Option<Box<dyn Transport>>, ureq::Error> {
+    let mut untried = &details.addrs[..];
+    loop {
+        let mut addrs = Lookups.empty();
+        untried.iter().for_each(|&it| addrs.push(it));
+        let rest = ConnectionDetails {
+            addrs,
+            current_time: details.current_time.clone(),
+            run_connector: details.run_connector.clone(),
+            register_shutdown: details.register_shutdown.clone(),
+            ..*details
+        };
+        match DefaultConnector::default().connect(&rest, None) {
+            Err(ureq::Error::Io(e)) if e.kind() == PermissionDenied && untried.len() > 1 => {
+                untried = &untried[1..];
+            }
+            result => return result,
+        }
     }
 }
 

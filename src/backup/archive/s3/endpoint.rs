@@ -7,7 +7,7 @@ use std::io::{self, Error, ErrorKind};
 use std::path::PathBuf;
 use std::time::Duration;
 use ureq::http::Response;
-use ureq::unversioned::transport::{ConnectionDetails, Connector, DefaultConnector, Transport};
+use ureq::unversioned::transport::{ConnectionDetails, Connector, Transport};
 use ureq::{Agent, Body};
 
 /// The maximum size of an XML response in bytes.
@@ -33,9 +33,9 @@ impl Connector for Securing {
     fn connect(
         &self,
         details: &ConnectionDetails<'_>,
-        chained: Option<()>,
+        _: Option<()>,
     ) -> Result<Option<Self::Out>, ureq::Error> {
-        match (DefaultConnector::default().connect(details, chained)?, &self.0) {
+        match (https::connect(details)?, &self.0) {
             (Some(plain), Some(tls)) => https::secure(tls.clone(), details, plain).map(Some),
             (plain, _) => Ok(plain),
         }

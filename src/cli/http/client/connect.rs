@@ -2,14 +2,14 @@
 
 use crate::cli::Endpoints;
 use crate::cli::http::trust::Trust;
-use copycat::transport::https::{Lookups, address_of, await_lookup};
+use copycat::transport::https::{self, Lookups, address_of, await_lookup};
 use copycat_runtime::names;
 use ureq::SendBody;
 use ureq::config::Config;
 use ureq::http::{Request, Uri, header::AUTHORIZATION};
 use ureq::middleware::MiddlewareNext;
 use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
-use ureq::unversioned::transport::{ConnectionDetails, Connector, DefaultConnector, NextTimeout};
+use ureq::unversioned::transport::{ConnectionDetails, Connector, NextTimeout};
 
 /// Checks an endpoint, `[http[s]://]HOST[:PORT][/PATH]`, before anything is sent. Returns it
 /// without blanks and a final slash.
@@ -50,7 +50,6 @@ fn unconnected(e: ureq::Error) -> ureq::Error {
 /// does the same for name lookups.
 #[derive(Debug)]
 struct Connecting {
-    plain: DefaultConnector,
     trust: Trust,
     refusal_of_http: Option<&'static str>,
 }
@@ -90,14 +89,14 @@ impl Connector for Connecting {
     fn connect(
         &self,
         details: &ConnectionDetails<'_>,
-        chained: Option<()>,
+        _: Option<()>,
     ) -> Result<Option<Self::Out>, ureq::Error> {
         if let Some(why) = self.refusal_of_http
             && !details.needs_tls()
         {
             return Err(unconnected(std::io::Error::other(why).into()));
         }
-        let plain = self.plain.connect(details, chained).map_err(unconnected)?;
+        let plain = https::connect(details).map_err(unconnected)?;
         plain.map(|plain| self.trust.secure(details, plain)).transpose().map_err(unconnected)
     }
 }
@@ -117,6 +116,6 @@ pub(super) fn agent(cluster: &Endpoints) -> ureq::Agent {
         .max_redirects(0)
         .build();
     let (trust, refusal_of_http) = (cluster.trust.clone(), cluster.refusal_of_http());
-    let connecting = Connecting { plain: DefaultConnector::default(), trust, refusal_of_http };
+    let connecting = Connecting { trust, refusal_of_http };
     ureq::Agent::with_parts(config, connecting, Resolving)
 }
