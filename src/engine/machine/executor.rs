@@ -220,6 +220,12 @@ impl<M: StateMachine> Executor<M> {
         self.timers.due_of(timer)
     }
 
+    /// Returns a function that tells how many milliseconds a timer has left in the present state.
+    pub fn times_left(&self) -> impl Fn(TimerId) -> u64 + Send + use<M> {
+        let (timers, time) = (self.timers.clone(), self.time());
+        move |timer| timers.due_of(timer).map_or(0, |due| due.saturating_sub(time))
+    }
+
     /// Returns a checksum over everything that was applied, answered, published, held, released and
     /// scheduled so far. It is equal on all servers at an equal index.
     pub fn digest(&self) -> u32 {

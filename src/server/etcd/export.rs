@@ -54,7 +54,7 @@ impl EtcdBackend {
         let attempts = async {
             loop {
                 let read = Read { consistency: Consistency::Sequential, index, timeout };
-                let take = |it: &Executor<Store>| it.machine().export_etcd(it.sessions());
+                let take = |it: &Executor<Store>| Store::export_etcd(it);
                 match own.inspect(read, take).await {
                     Some(list) => return list,
                     None => runtime::sleep(RETRY).await,

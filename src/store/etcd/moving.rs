@@ -6,9 +6,19 @@ use crate::keys::record::Contents;
 use crate::quotas::Weight;
 use crate::{Meta, Record, Store};
 use copycat_engine::Payload;
-use copycat_engine::machine::Sessions;
+use copycat_engine::machine::Executor;
 use copycat_extension::etcd::{Export, Row};
 use std::collections::BTreeMap;
+
+/// The bit of the leases that stand for TTLs.
+const OF_TTL: i64 = 1 << 60;
+
+/// Returns the TTL in seconds of the lease for a key with so much time left. It is rounded up by at
+/// most a 64th, so that any number of keys share fewer than 2,000 leases.
+fn lease_ttl(left_ms: u64) -> i64 {
+    let seconds = left_ms.div_ceil(1000).max(1);
+    seconds.next_multiple_of(1 << seconds.ilog2().saturating_sub(6)).cast_signed()
+}
 
 impl Store {
     /// Returns the bytes of the memory quota that a key of etcd takes.
@@ -38,16 +48,17 @@ impl Store {
     }
 
     /// Returns a function that lists all keys and leases of a frozen copy. The native session of an
-    /// ephemeral key counts as a lease, or the key would stay in etcd for ever.
+    /// ephemeral key counts as a lease, and so does a TTL, or the key would stay in etcd for ever.
     #[doc(hidden)]
-    pub fn export_etcd(&self, sessions: &Sessions) -> impl FnOnce() -> Export + Send + use<> {
-        let (keys, leases, revision) = (self.keys.clone(), self.leases.clone(), self.revision());
-        let timeout_ms = sessions.timeouts();
-        let (history, last) = (self.history.clone(), revision.cast_unsigned());
+    pub fn export_etcd(state: &Executor<Self>) -> impl FnOnce() -> Export + Send + use<> {
+        let (store, left_ms) = (state.machine(), state.times_left());
+        let (keys, leases, revision) = (store.keys.clone(), store.leases.clone(), store.revision());
+        let timeout_ms = state.sessions().timeouts();
+        let (history, last) = (store.history.clone(), revision.cast_unsigned());
         let removed: Option<Vec<_>> =
-            self.removed.since(last).map(|all| all.map(<[u8]>::to_vec).collect());
-        let bytes = usize::try_from(self.sizes.weight.bytes).unwrap_or(usize::MAX);
-        let values = self.values.any_unread().then(|| self.values.reader().pinned());
+            store.removed.since(last).map(|all| all.map(<[u8]>::to_vec).collect());
+        let bytes = usize::try_from(store.sizes.weight.bytes).unwrap_or(usize::MAX);
+        let values = store.values.any_unread().then(|| store.values.reader().pinned());
         move || {
             let mut records: Vec<Record> = keys.iter().cloned().collect();
             records.sort_by_cached_key(Record::version);
@@ -56,6 +67,18 @@ impl Store {
                 let ttl = || timeout_ms(meta.session).div_ceil(1000).cast_signed();
                 leases.entry(shown(&meta)).or_insert_with(ttl);
             }
+            let mut of_ttls = BTreeMap::new();
+            let mut lease_of = |record: &Record| match record.meta() {
+                Meta { session: 0, expiry: Some(expiry), .. } => {
+                    let ttl = lease_ttl(left_ms(expiry.timer));
+                    *of_ttls.entry(ttl).or_insert_with(|| {
+                        let free = (OF_TTL | ttl..).find(|id| !leases.contains_key(id));
+                        *leases.entry(free.unwrap_or_default()).insert_entry(ttl).key()
+                    })
+                }
+                meta => shown(&meta),
+            };
+            let given = records.iter().map(&mut lease_of).collect();
             let of_history = || {
                 let changed = history.after(last - 1).map(crate::history::Kept::key);
                 changed.filter(|&key| !keys.contains_key(key)).map(<[u8]>::to_vec).collect()
@@ -66,8 +89,20 @@ impl Store {
             let mut deleted = deleted.unwrap_or_default();
             deleted.sort_unstable();
             deleted.dedup();
-            let keys = Box::new(Selected { records, has_values: true, bytes, values });
+            let keys =
+                Box::new(Selected { records, has_values: true, bytes, values, leases: given });
             Export { revision, keys, deleted, leases: leases.into_iter().collect() }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lease_of_a_ttl_is_never_early_and_hardly_late() {
+        let all = [0, 1, 1000, 1001, 127_000, 3_600_000, 86_400_000].map(lease_ttl);
+        assert_eq!(all, [1, 1, 1, 2, 127, 3616, 87_040]);
     }
 }

@@ -27,6 +27,8 @@ pub(super) struct Selected {
     pub(super) bytes: usize,
     /// The reader of the values that the records lack, if any do.
     pub(super) values: Option<Values>,
+    /// The lease of each record in place of its own, or nothing.
+    pub(super) leases: Vec<i64>,
 }
 
 impl Rows for Selected {
@@ -35,7 +37,8 @@ impl Rows for Selected {
     }
 
     fn row(&self, at: usize) -> Row<'_> {
-        row(&self.records[at], self.has_values)
+        let own = row(&self.records[at], self.has_values);
+        Row { lease: self.leases.get(at).copied().unwrap_or(own.lease), ..own }
     }
 
     fn bytes(&self) -> usize {
@@ -171,7 +174,13 @@ impl<'a> Reader<'a> {
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
         let lacks = values && self.store.values.any_unread();
         let reader = lacks.then(|| self.store.values.reader().pinned());
-        Ok(Box::new(Selected { records, has_values: values, bytes, values: reader }))
+        Ok(Box::new(Selected {
+            records,
+            has_values: values,
+            bytes,
+            values: reader,
+            leases: Vec::new(),
+        }))
     }
 
     /// Counts a value that is compared. Commands have no such bound, but a short read must leave

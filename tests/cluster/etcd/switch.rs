@@ -143,7 +143,7 @@ fn keys_revisions_and_leases_move_from_etcd_and_back() {
 }
 
 #[test]
-fn ephemeral_key_leaves_with_a_lease_that_expires_after_a_move() {
+fn keys_with_a_session_or_a_ttl_leave_with_leases_that_expire_after_a_move() {
     let (_turn, files) = (turn(), Directory::new());
     let Some(release) = releases().pop() else { return };
     let (cluster, file) = (start(1, &[]), files.join("snapshot.db"));
@@ -151,10 +151,11 @@ fn ephemeral_key_leaves_with_a_lease_that_expires_after_a_move() {
     let session = json(&ask(http, "POST", "/v1/sessions", &[], br#"{"timeout":"8s"}"#));
     let path = format!("/v1/kv/k?ephemeral&session={}", session["session"]);
     assert_eq!(ask(http, "PUT", &path, &[], b"v").status, 201);
+    assert_eq!(ask(http, "PUT", "/v1/kv/ttl?ttl=1h", &[], b"v").status, 201);
     save(at, &file);
     let etcd = etcd_from(release, &file);
     let ((keys, leases), _) = contents(etcd.address);
-    assert_eq!(leases, [[keys[0].lease, 8]]);
+    assert_eq!(leases, [[keys[1].lease, 3616], [keys[0].lease, 8]]);
     let moved = copycat_from(&file, 1);
     let status = || get(moved.servers[0].http, "/v1/kv/k").status;
     assert_eq!(status(), 200);
