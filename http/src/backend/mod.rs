@@ -302,6 +302,10 @@ pub trait Auth: Send + Sync {
     /// Changes roles or tokens.
     async fn change(&self, change: AccessChange, timeout: Duration) -> Result<Reply<()>, Refusal>;
 
+    /// Waits until every member has applied all that this server knows to be committed, and
+    /// `index`. Returns a member that has not done so in time, and why.
+    async fn straggler(&self, index: u64, timeout: Duration) -> Option<(u64, String)>;
+
     /// Returns a new secret and its hash.
     ///
     /// # Errors

@@ -11,9 +11,13 @@ use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use copycat_protocol::access::{Access, AccessChange, AccessError};
+use copycat_protocol::code::Code;
 use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The time that the members have to catch up, before and after tokens are turned on.
+const MEMBERS_PATIENCE: Duration = Duration::from_secs(2);
 
 type Answered = Result<Response, Problem>;
 
@@ -52,7 +56,20 @@ pub(super) async fn switch(Acting(app): Acting, request: Request) -> Answered {
     app.note(|subjects| subjects.add("enabled", enabled.to_string().as_bytes()));
     let (secret, hash) = app.backend.auth().new_secret().map_err(Problem::of_query)?;
     let asked = if enabled { AccessChange::Enable(hash) } else { AccessChange::Disable };
+    let (auth, patience) = (app.backend.auth(), timeout.min(MEMBERS_PATIENCE));
+    let closes = enabled && !auth.table().0.is_enabled();
+    if closes && let Some((member, why)) = auth.straggler(0, patience).await {
+        let detail = format!(
+            "server {member} would go on serving its keys without tokens ({why}): start it or \
+             remove it, and try again"
+        );
+        return Err(Problem::new(Code::AuthConflict, detail));
+    }
     let reply = change(&app, asked, timeout).await?;
+    // The caller must get the token in any case.
+    if closes && let Some((member, why)) = auth.straggler(reply.index, patience).await {
+        tracing::warn!("server {member} may not know yet that tokens are on ({why}): check it");
+    }
     let (id, token) = enabled.then_some((reply.index, secret)).unzip();
     let body = shapes::AuthSwitched { enabled, id, token, index: reply.index };
     Ok(stamped(json::response(StatusCode::OK, &body), &reply))

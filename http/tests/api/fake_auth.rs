@@ -31,6 +31,10 @@ impl Auth for Fake {
         (self.access.lock().expect("no panic").clone(), 0)
     }
 
+    async fn straggler(&self, _: u64, _: Duration) -> Option<(u64, String)> {
+        None
+    }
+
     async fn change(&self, change: AccessChange, timeout: Duration) -> Result<Reply<()>, Refusal> {
         self.note_command(("change", &change, &timeout))?;
         assert!(change.is_valid(), "{change:?}");

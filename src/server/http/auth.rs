@@ -73,6 +73,10 @@ impl Auth for ServerBackend {
         Ok(self.port.change_access(change, timeout).await?.with(()))
     }
 
+    async fn straggler(&self, index: u64, timeout: Duration) -> Option<(u64, String)> {
+        self.await_members(index, timeout).await
+    }
+
     fn new_secret(&self) -> Result<(String, Hash), Refusal> {
         secret::generate().map_err(|e| {
             tracing::error!("no token can be made without random numbers: {e}");

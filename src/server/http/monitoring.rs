@@ -2,8 +2,8 @@
 
 use super::{ServerBackend, process, views};
 use crate::clock;
-use crate::engine::decode;
 use crate::engine::machine::HELD_BYTES;
+use crate::engine::{MemberType, decode};
 use crate::server::memory;
 use crate::server::monitor::END_REASONS;
 use crate::server::monitor::timeline::FollowerStages as Followed;
@@ -24,6 +24,9 @@ use std::time::{Duration, Instant};
 /// pause between two looks.
 const TRACE_PATIENCE: Duration = Duration::from_millis(500);
 const TRACE_PAUSE: Duration = Duration::from_millis(5);
+
+/// The pause between two questions to a member that lags.
+const ASK_AGAIN: Duration = Duration::from_millis(20);
 
 /// The difference that clock readings at different moments may make.
 const TOLERANCE: Duration = Duration::from_millis(1);
@@ -120,6 +123,36 @@ impl ServerBackend {
         let begun = Instant::now();
         let own = || read(&self.port.monitor().report(), begun);
         self.ask_all((members, timeout), Question::Report, own, |it| read(it, begun)).await
+    }
+
+    /// Implements [`Auth::straggler`](copycat_http::Auth::straggler).
+    pub(super) async fn await_members(
+        &self,
+        index: u64,
+        timeout: Duration,
+    ) -> Option<(u64, String)> {
+        let (begun, view) = (Instant::now(), self.port.view());
+        let index = index.max(view.status.commit);
+        let members: Vec<u64> = view.configuration.members.keys().copied().collect();
+        // A member without an HTTP API gives an empty report.
+        let applied = |report: &[u8]| {
+            let report: Value = serde_json::from_slice(report).unwrap_or_default();
+            Ok(report["server"]["applied_index"].as_u64().unwrap_or(index))
+        };
+        let is_reserve = |id| view.configuration.type_of(id) == Some(MemberType::Reserve);
+        loop {
+            let own = || applied(&self.port.monitor().report());
+            let all = self.ask_all((&members, timeout), Question::Report, own, applied).await;
+            let late = members.iter().zip(all).find_map(|(&id, applied)| match applied {
+                Ok(applied) if applied >= index || is_reserve(id) => None,
+                Ok(_) => Some((id, "it has not caught up".into())),
+                Err(why) => Some((id, why)),
+            });
+            if late.is_none() || begun.elapsed() >= timeout {
+                return late;
+            }
+            runtime::sleep(ASK_AGAIN).await;
+        }
     }
 
     /// Returns the traffic of members, without the keys that this port's token may not read.

@@ -386,3 +386,22 @@ fn secret_in_a_path_is_not_shown_to_others() {
         assert!(text.contains("ct_***") && !text.contains(&admin.secret), "{text}");
     }
 }
+
+#[test]
+fn tokens_are_turned_on_at_every_member_or_not_at_all() {
+    let _turn = turn();
+    let mut cluster = Cluster::start();
+    let follower = (cluster.leader() + 1) % 3;
+    let anybody = Caller::anonymous(cluster.servers[cluster.leader()].http);
+    anybody.done("PUT /v1/kv/secret x");
+    cluster.servers[follower].kill();
+    let enable = r#"POST /v1/auth {"enabled":true}"#;
+    let refused = anybody.send(enable);
+    let named = format!("server {} would go on", follower + 1);
+    assert!(refused.status == 409 && refused.text().contains(&named), "{}", refused.text());
+    cluster.servers[follower].start();
+    wait_for("tokens", || (anybody.send(enable).status == 200).then_some(()));
+    for at in cluster.addresses() {
+        assert_eq!(anybody.at(at).send("GET /v1/kv/secret?consistency=stale").status, 401);
+    }
+}

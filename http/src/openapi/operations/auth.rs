@@ -29,8 +29,8 @@ pub(super) fn all() -> Vec<Operation> {
     vec![
         change("post", "/v1/auth", "switch_auth", "Turns tokens on or off")
             .about(
-                "Turning them on creates the first token, with the role `admin`. Sessions that \
-                 were registered before belong to no token, and expire.",
+                "Turning them on needs every member, and creates the first token, with the role \
+                 `admin`. Sessions that were registered before belong to no token, and expire.",
             )
             .body(JSON, shape("AuthSwitch"))
             .answers(200, "Done.", vec![(JSON, shape("AuthSwitched"))])
