@@ -15,8 +15,6 @@ use std::time::Duration;
 const VALUE: usize = 1024 * 1024;
 /// The most keys that one command deletes by prefix. Servers refuse more.
 pub(super) const DELETED_KEYS: u64 = 10_000;
-/// The default number of keys in a page.
-const PAGE: u64 = 100;
 /// The most bytes in a page, far below the limit of a frame.
 const PAGE_BYTES: u64 = 4 * 1024 * 1024;
 /// The most bytes that a transaction may read.
@@ -151,16 +149,18 @@ impl Keys {
         Delete { keys: self, key: key.as_ref().to_vec(), condition: Condition::Always, guard: None }
     }
 
-    /// Deletes the first `limit` keys with this prefix in one step, at most 10,000. An empty prefix
-    /// matches all keys. Returns the number of deleted keys, and whether there are more.
+    /// Deletes the first `limit` keys with this prefix in one step, at most 10,000. Returns the
+    /// number of deleted keys, and whether there are more.
     ///
     /// # Errors
-    /// See [`Client::submit`].
+    /// See [`Client::submit`]. An empty prefix gives [`Error::BadName`]: to delete all keys, pass
+    /// `KeyRange::default()` to [`delete_range`](Self::delete_range).
     pub async fn delete_prefix(
         &self,
         prefix: impl AsRef<[u8]>,
         limit: u64,
     ) -> Result<(u64, bool), Error> {
+        checked(prefix.as_ref())?;
         let (prefix, limit) = (prefix.as_ref().to_vec(), limit.min(DELETED_KEYS));
         match self.command(Command::DeletePrefix { prefix, limit }).await?.output {
             Output::DeletedMany { deleted, more } => Ok((deleted, more)),
@@ -175,12 +175,12 @@ impl Keys {
             range: KeyRange::of_prefix(prefix.as_ref().to_vec()),
             from: None,
             descending: false,
-            limit: PAGE,
+            limit: u64::MAX,
             max_bytes: PAGE_BYTES,
             separator: None,
             values: true,
         };
-        List { keys: self, scan, at: None, consistency: Consistency::Linearizable }
+        List { keys: self, scan, is_page: false, at: None, consistency: Consistency::Linearizable }
     }
 
     /// Executes `then` if the condition holds, else `otherwise`, atomically.
@@ -353,6 +353,8 @@ impl<'a> IntoFuture for Delete<'a> {
 pub struct List<'a> {
     keys: &'a Keys,
     scan: Scan,
+    /// True if the caller has set a limit.
+    is_page: bool,
     at: Option<u64>,
     consistency: Consistency,
 }
@@ -376,9 +378,11 @@ impl List<'_> {
         self
     }
 
-    /// Limits the number of items: 100 by default. A page also has at most 4 MiB, or a single key.
+    /// Asks for one page of at most so many items. A page also has at most 4 MiB, or a single key.
+    /// Without a limit, the list is whole and of one state. Its later parts are read from the
+    /// history, with the errors of [`Keys::get_at`].
     pub fn limit(mut self, limit: u64) -> Self {
-        self.scan.limit = limit;
+        (self.scan.limit, self.is_page) = (limit, true);
         self
     }
 
@@ -415,11 +419,18 @@ impl<'a> IntoFuture for List<'a> {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let (answer, index) =
-                self.keys.read(Query::list(self.scan), self.at, self.consistency).await?;
-            match answer {
-                crate::store::Answer::Page { items, next } => Ok(Page { items, next, index }),
-                _ => Err(Error::Unexpected),
+            let Self { keys, mut scan, is_page, mut at, consistency } = self;
+            let mut all = Vec::new();
+            loop {
+                let (answer, index) = keys.read(Query::list(scan.clone()), at, consistency).await?;
+                let crate::store::Answer::Page { items, next } = answer else {
+                    return Err(Error::Unexpected);
+                };
+                all.extend(items);
+                if is_page || next.is_none() {
+                    return Ok(Page { items: all, next, index });
+                }
+                (scan.from, at) = (next, Some(index));
             }
         })
     }

@@ -64,6 +64,8 @@ impl Drop for Link {
 pub(super) struct Search {
     pub(super) transport: Arc<dyn Transport>,
     pub(super) token: Option<Secret>,
+    /// True if the token must not leave this machine, since it would travel in clear text.
+    pub(super) keeps_token_local: bool,
     pub(super) seeds: Vec<String>,
     pub(super) cluster: Cluster,
     pub(super) strategy: ConnectionStrategy,
@@ -209,7 +211,12 @@ impl Search {
     }
 
     async fn greet(&self, address: &str) -> io::Result<(Welcome, Reader, Writer)> {
-        let Connection { reader, mut writer, .. } = self.transport.dial(address).await?;
+        let Connection { reader, mut writer, remote } = self.transport.dial(address).await?;
+        if self.keeps_token_local && remote.is_some_and(|it| !it.to_canonical().is_loopback()) {
+            let why = "a token is not sent to another machine in clear text: give the builder \
+                       `tls`, or call `insecure`";
+            return Err(io::Error::other(why));
+        }
         let mut bytes = Vec::new();
         put(&mut bytes, &Hello { token: self.token.clone(), ..Hello::new() }, wire::HELLO_LIMIT);
         writer.write_all(&bytes).await?;

@@ -99,6 +99,7 @@ pub struct Builder<M> {
     timeout: Duration,
     transport: Arc<dyn Transport>,
     tls: Option<Tls>,
+    insecure: bool,
     machine: PhantomData<fn() -> M>,
 }
 
@@ -116,6 +117,14 @@ impl<M: StateMachine> Builder<M> {
     #[must_use]
     pub fn token(mut self, secret: impl Into<String>) -> Self {
         self.token = Some(Secret(secret.into()));
+        self
+    }
+
+    /// Lets the [token](Self::token) go to other machines without [`tls`](Self::tls), where the
+    /// network can read it.
+    #[must_use]
+    pub fn insecure(mut self) -> Self {
+        self.insecure = true;
         self
     }
 
@@ -225,6 +234,7 @@ impl<M: StateMachine> Builder<M> {
         };
         let trouble = Trouble::default();
         let search = Search {
+            keeps_token_local: self.token.is_some() && self.tls.is_none() && !self.insecure,
             transport: secured::dialing(self.transport, self.tls),
             token: self.token,
             seeds: self.servers,
@@ -322,6 +332,7 @@ impl<M: StateMachine> Client<M> {
             timeout: TIMEOUT,
             transport: Arc::new(Tcp),
             tls: None,
+            insecure: false,
             machine: PhantomData,
         }
     }

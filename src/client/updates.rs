@@ -68,8 +68,9 @@ impl Keys {
     /// `None` if there is no such key.
     ///
     /// # Errors
-    /// See [`Client::submit`](super::Client::submit).
+    /// See [`Client::submit`](super::Client::submit). An empty prefix gives [`Error::BadName`].
     pub async fn take(&self, prefix: impl AsRef<[u8]>) -> Result<Option<Item>, Error> {
+        checked(prefix.as_ref())?;
         let delete = Command::DeletePrefix { prefix: prefix.as_ref().to_vec(), limit: 1 };
         let take = Command::Returning { command: Box::new(delete), max_bytes: READ_BYTES };
         match self.command(take).await?.output {

@@ -272,7 +272,7 @@ fn rust_client_reads_the_past() {
     keys.call(|keys| keys.put("a", "1")).unwrap();
     let index = keys.call(|keys| keys.put("b", "2")).unwrap().version;
     let current = keys.call(|keys| keys.list("")).unwrap();
-    keys.call(|keys| keys.delete_prefix("", 10)).unwrap();
+    keys.call(|keys| keys.delete_range(KeyRange::default(), 10)).unwrap();
     let last = keys.call(|keys| keys.put("c", "3")).unwrap().version;
     for read in [Consistency::Linearizable, Consistency::Lease, Consistency::Sequential] {
         assert_eq!(keys.call(|keys| keys.get_at("a", index, read)).unwrap().unwrap().value, b"1");

@@ -3,11 +3,13 @@
 use super::{turn, within};
 use async_std::net::TcpStream;
 use async_std::task::block_on;
-use copycat::client::{Client, Keys};
+use copycat::client::{Client, ConnectionStrategy, Keys};
 use copycat::store::Store;
+use copycat::transport::{Connection, Listener, Tcp, Transport};
 use copycat::{Server, Storage};
 use copycat_testkit::ports::free_address;
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
+use std::io;
 
 fn server(client: Option<&str>) -> (Server<Store>, String) {
     let peer = free_address();
@@ -80,4 +82,33 @@ fn clients_find_a_separate_client_port() {
         }
     }));
     server.shutdown().unwrap();
+}
+
+/// TCP that takes every server for one on another machine.
+#[derive(Debug)]
+struct Distant;
+
+#[async_trait::async_trait]
+impl Transport for Distant {
+    async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
+        Tcp.listen(address).await
+    }
+
+    async fn dial(&self, address: &str) -> io::Result<Connection> {
+        Ok(Connection { remote: Some([192, 0, 2, 1].into()), ..Tcp.dial(address).await? })
+    }
+}
+
+#[test]
+fn token_leaves_the_machine_in_clear_text_only_on_request() {
+    let _turn = turn();
+    let (server, peer) = server(None);
+    block_on(within(60, async {
+        let token = server.enable_tokens().await.unwrap().unwrap();
+        let builder = Client::<Store>::builder([&peer]).transport(Distant).token(token);
+        builder.clone().insecure().connect().await.unwrap();
+        let once = builder.connection_strategy(ConnectionStrategy::Once);
+        let refused = once.connect().await.unwrap_err().to_string();
+        assert!(refused.contains("clear text"), "{refused}");
+    }));
 }

@@ -93,6 +93,15 @@ fn numbers_queues_and_ranges() {
         assert_eq!(keys.take("jobs/").await.unwrap().unwrap().value, b"one");
         assert_eq!(keys.delete_range(jobs, 10).await, Ok((1, false)));
         assert_eq!(keys.take("jobs/").await, Ok(None));
+        assert_eq!(keys.take("").await, Err(Error::BadName));
+        assert_eq!(keys.delete_prefix("", 10).await, Err(Error::BadName));
+        for n in 0..150 {
+            keys.put(format!("many/{n}"), vec![0; 30_000]).await.unwrap();
+        }
+        for list in [keys.list("many/"), keys.list("many/").descending()] {
+            let whole = list.await.unwrap();
+            assert_eq!((whole.items.len(), whole.next), (150, None));
+        }
     }));
 }
 
