@@ -5,7 +5,7 @@
 //! that are left are put into the command line, so that clap treats them like all others.
 
 use super::file::File;
-use super::{FILE, PRINT, SERVERS, environment, options, variables};
+use super::{FILE, PRINT, SERVERS, environment, options, unknown, variables};
 use crate::cli::Failure;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
@@ -64,6 +64,7 @@ pub(in crate::cli) fn complete(
     let Some((name, given, server)) = server else {
         return Ok(Line { command, words, settings: Vec::new(), print: false });
     };
+    unknown::check()?;
     let named = given.get_raw(FILE).and_then(|mut values| values.next().map(OsStr::to_os_string));
     let config = server.get_arguments().find(|arg| arg.get_id() == FILE);
     let named = named.or_else(|| config.and_then(variables::value)).map(PathBuf::from);

@@ -16,6 +16,7 @@ pub(super) mod ports;
 mod print;
 pub(super) mod stored;
 pub(super) mod tokens;
+mod unknown;
 pub(super) mod values;
 mod variables;
 
@@ -41,8 +42,8 @@ const SERVERS: [&str; 2] = ["server", "dev"];
 const FILE: &str = "config";
 /// The id of the flag that prints the settings instead of starting a server.
 const PRINT: &str = "print-config";
-/// The id of the flag that deletes data. In a file or a variable, it would do so at every start.
-const RESET: &str = "reset";
+/// The flags that give up data. In a file or a variable, they would do so at every start.
+const ONCE: [&str; 2] = ["reset", "new-cluster"];
 
 /// Returns the program's commands, with the flags of the file.
 pub(super) fn command() -> Command {
@@ -77,7 +78,7 @@ pub(super) fn command() -> Command {
 /// Gives an option a variable, if it has none. Lets a switch also be switched off, so that a flag
 /// can override a variable and a variable the file.
 fn everywhere(arg: Arg) -> Arg {
-    let Some(long) = arg.get_long().filter(|&long| long != RESET) else { return arg };
+    let Some(long) = arg.get_long().filter(|long| !ONCE.contains(long)) else { return arg };
     let variable = format!("COPYCAT_{}", long.to_uppercase().replace('-', "_"));
     let arg = match arg.get_env() {
         Some(_) => arg,
@@ -118,7 +119,8 @@ pub(super) fn checked(key: &str, value: &str) -> Result<String, String> {
 fn options(server: &Command) -> impl Iterator<Item = &Arg> {
     server.get_arguments().filter(|arg| {
         let id = arg.get_id().as_str();
-        arg.get_long().is_some() && !["help", "version", FILE, PRINT, RESET].contains(&id)
+        arg.get_long().is_some_and(|long| !ONCE.contains(&long))
+            && !["help", "version", FILE, PRINT].contains(&id)
     })
 }
 
