@@ -35,6 +35,16 @@ pub fn is_copy(directory: &Path) -> bool {
     Stamp::read(directory, u64::MAX).1
 }
 
+/// Returns whether a server has run on a directory. A failed start leaves an empty `LOCK` at most.
+pub(crate) fn exists(directory: &Path) -> bool {
+    fs::metadata(directory.join("LOCK")).is_ok_and(|file| file.len() > 0)
+}
+
+/// Removes the stamp of files that are gone, so that new ones do not count as an older copy.
+pub(crate) fn clear(directory: &Path) -> io::Result<()> {
+    fs::write(directory.join("LOCK"), "")
+}
+
 /// Returns whether the last server on a directory ended because a flush failed.
 pub(crate) fn has_failed(directory: &Path) -> bool {
     fs::read_to_string(directory.join("LOCK")).is_ok_and(|text| text == FAILED)

@@ -219,6 +219,11 @@ pub(crate) enum Event {
         peer: ServerId,
         refused: Refused,
     },
+    /// A server has dialed this one as a member of another cluster.
+    Claimed {
+        peer: ServerId,
+        cluster: u128,
+    },
     /// The server begins to stop, and still serves its clients.
     HandOver,
     /// The clients of a stopping server have left.

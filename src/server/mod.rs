@@ -50,6 +50,7 @@ pub use crate::durability::Durability;
 pub use crate::durability::stamp::is_copy;
 pub use crate::error::{ServerError, ServerErrorKind};
 pub use builder::Builder;
+pub use builder::founding::allow_new_cluster;
 #[doc(hidden)]
 pub use builder::places::is_in_data;
 pub use builder::plan::Storage;

@@ -74,6 +74,12 @@ impl fmt::Debug for Tls {
 }
 
 impl Tls {
+    /// Returns true if a server with these certificates refuses clients that have none.
+    #[must_use]
+    pub fn requires_clients(&self) -> bool {
+        matches!(self.0.role, Role::Server { requires_clients: true })
+    }
+
     /// Reads the files of a server. Clients need no certificate.
     ///
     /// # Errors

@@ -44,7 +44,7 @@ pub use job::{FlushJob, Persisted};
 pub use log::{
     Bounds, Compacted, CompactionJob, LogReader, Lookup, PrepareJob, Prepared, SegmentInfo, Unread,
 };
-pub use meta::Meta;
+pub use meta::{Founding, Meta};
 #[doc(hidden)]
 pub use snapshot::layout::Layout;
 pub use snapshot::{

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | 0 | 8 | magic `CCATMETA` |
 //! | 8 | 2 | format version |
-//! | 10 | 2 | flags: bit 0 lost, bit 1 clean, bit 2 the first segment was created, bit 3 copy |
+//! | 10 | 2 | flags: bit 0 lost, bit 1 clean, bit 2 born, bit 3 copy, bits 4 and 5 [`Founding`] |
 //! | 12 | 4 | CRC32C of the 512 bytes, with this field 0 |
 //! | 16 | 8 | counter: the higher one wins |
 //! | 24 | 8 | identity |
@@ -41,6 +41,20 @@ const LOST: u16 = 1;
 const CLEAN: u16 = 2;
 const BORN: u16 = 4;
 const COPY: u16 = 8;
+const FOUNDING_ALLOWED: u16 = 16;
+const FOUNDING_BARRED: u16 = 32;
+
+/// The right of a directory to found a cluster, or to stay in one that was founded empty.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Founding {
+    /// It has that right until it meets the signs of an earlier cluster.
+    #[default]
+    Usual,
+    /// An operator has given up the earlier clusters.
+    Allowed,
+    /// It has met such signs.
+    Barred,
+}
 
 /// State that a server must remember besides its log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,6 +84,8 @@ pub struct Meta {
     /// Identifies the backup that the cluster was restored from; a number defined by the caller, 0
     /// = none.
     pub origin: u32,
+    /// The right to found a cluster.
+    pub founding: Founding,
     /// Last entry at the time of a clean shutdown; 0 if there was none or the server is running. It
     /// stays while `lost` is set because the log ends before it.
     pub promised: u64,
@@ -138,6 +154,11 @@ impl Record {
                 flags |= flag;
             }
         }
+        flags |= match meta.founding {
+            Founding::Usual => 0,
+            Founding::Allowed => FOUNDING_ALLOWED,
+            Founding::Barred => FOUNDING_BARRED,
+        };
         put(&mut out, 0, MAGIC);
         put(&mut out, 8, &FORMAT.to_le_bytes());
         put(&mut out, 10, &flags.to_le_bytes());
@@ -200,6 +221,11 @@ impl Record {
                 clean: flags & CLEAN != 0,
                 starts: u64_at(bytes, 96),
                 origin: u32_at(bytes, 108),
+                founding: match flags & (FOUNDING_ALLOWED | FOUNDING_BARRED) {
+                    0 => Founding::Usual,
+                    FOUNDING_ALLOWED => Founding::Allowed,
+                    _ => Founding::Barred,
+                },
                 promised: u64_at(bytes, 112),
                 committed: u64_at(bytes, 120),
             },
@@ -363,6 +389,7 @@ mod tests {
                 clean: true,
                 starts: 3,
                 origin: 7,
+                founding: Founding::Usual,
                 promised: 9,
                 committed: 8,
             },

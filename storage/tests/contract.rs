@@ -384,6 +384,7 @@ fn meta_and_configuration_survive_a_reopen<D: Disk>(disk: &D) {
         clean: true,
         starts: 77,
         origin: 6,
+        founding: copycat_storage::Founding::Barred,
         promised: 8,
         committed: 7,
     };

@@ -2,7 +2,7 @@
 
 use crate::disks::put;
 use crate::harness::Shape;
-use crate::harness::{Directory, ask, beside, get, is_ready, json, wait_for};
+use crate::harness::{Directory, ask, beside, get, json, wait_for};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::process::Command;
@@ -31,25 +31,6 @@ fn only_voter_outlives_damage_that_it_finds_while_sending() {
     assert!(ask(at, "POST", "/v1/snapshots", &[], b"").status < 300);
     shape.wait_until_ready(2);
     shape.wait_until_caught_up(2);
-}
-
-#[test]
-fn first_server_that_has_lost_its_directory_begins_no_second_cluster() {
-    let _turn = beside();
-    let mut shape = Shape::start(1, &[]);
-    shape.join(2, &[1], "active");
-    shape.wait_until_ready(2);
-    // On a busy machine, the other may dial too late.
-    let (is_success, said) = wait_for("a refusal", || {
-        shape.kill(1);
-        shape.wipe(1);
-        shape.run(1, &["--bootstrap", &shape.bootstrap(1)]);
-        wait_for("its start or its end", || match shape.has_ended(1) {
-            None => is_ready(shape.http(1)).then_some(None),
-            ended => Some(ended),
-        })
-    });
-    assert!(!is_success && said.contains("will not bootstrap a second cluster"), "{said}");
 }
 
 /// An ext4 file system in a file.

@@ -35,6 +35,7 @@ mod examples;
 mod failing;
 mod failover;
 mod flags;
+mod founding;
 mod frames;
 mod fresh;
 mod full;

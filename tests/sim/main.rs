@@ -32,6 +32,7 @@ mod space;
 mod streaming;
 mod timeouts;
 mod upgrade;
+mod wiped;
 mod writers;
 mod zones;
 

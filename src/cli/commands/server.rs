@@ -8,6 +8,7 @@ use crate::cli::config::ports::{self, Ports};
 use crate::cli::config::tokens::Tokens;
 use crate::cli::config::{limits, stored};
 use crate::cli::output::logging::Logs;
+use crate::cli::output::out;
 use crate::cli::reload::Reload;
 use crate::cli::{Failure, allocator, duration, service, signals, size_in};
 use clap::{Args, ValueEnum};
@@ -54,6 +55,10 @@ pub(in crate::cli) struct Server {
     #[arg(long, env = "COPYCAT_BOOTSTRAP", value_name = "1=ADDR,2=ADDR,…", value_parser = bootstrap,
           required_unless_present_any = ["join", "replicas"], conflicts_with = "join")]
     bootstrap: Option<Members>,
+    /// Start nothing, but let the data directory found a cluster although there are signs of an
+    /// earlier one, such as backups. Run this once on each initial server
+    #[arg(long)]
+    new_cluster: bool,
     /// Join a running cluster: peer addresses of members, tried in turn
     #[arg(long, env = "COPYCAT_JOIN", value_name = "ADDR,ADDR,…", value_delimiter = ',',
         value_parser = addresses::reachable)]
@@ -375,7 +380,23 @@ impl Server {
         Ok((advertised, tls))
     }
 
+    fn allow_new_cluster(&self) -> Result<(), Failure> {
+        if self.bootstrap.is_none() {
+            return Err(Failure::with_code("--new-cluster is only for --bootstrap", 2));
+        }
+        self.check()?;
+        copycat::server::allow_new_cluster(&self.data)?;
+        out::line(format_args!(
+            "{} may found a new cluster. Do the same on the other initial servers, and then start \
+             all without --new-cluster.",
+            self.data.display()
+        ))
+    }
+
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
+        if self.new_cluster {
+            return self.allow_new_cluster();
+        }
         let hangups = signals::Hangups::defer()?;
         self.logs.start()?;
         limits::raise_open_files();
@@ -386,8 +407,6 @@ impl Server {
         let server = copycat::server::Server::<Store>::builder(id)
             .storage(Storage::Mapped(self.data.clone()))
             .http_address(&self.http)
-            // The flags were checked, port by port.
-            .insecure()
             .keys_and_locks()
             .peer_address(&self.peer)
             .advertise_peer(&advertised)
@@ -397,6 +416,14 @@ impl Server {
         let mut server = self.tuning.apply(server, 1);
         if let Some(tls) = &tls {
             server = server.tls(tls.clone());
+        }
+        if self.ports.are_allowed(
+            &self.http,
+            &self.peer,
+            self.client.as_deref(),
+            self.etcd.as_deref(),
+        ) {
+            server = server.insecure();
         }
         if let Some(client) = &self.client {
             server = server.client_address(client);

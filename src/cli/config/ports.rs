@@ -24,19 +24,19 @@ pub(in crate::cli) struct Ports {
     /// Refuse clients without a certificate; members always need one
     #[arg(long)]
     tls_require_client: bool,
-    /// Without TLS, allow an HTTP address that other machines can reach
+    /// Allow an HTTP address that other machines can reach, without TLS or tokens
     #[arg(long, value_name = "BOOL")]
     insecure_http: Option<bool>,
-    /// Without TLS, allow a peer address that other machines can reach
+    /// Allow a peer address that other machines can reach, without TLS or tokens
     #[arg(long, value_name = "BOOL")]
     insecure_peers: Option<bool>,
-    /// Without TLS, allow an address for native clients that other machines can reach
+    /// Allow an address for native clients that other machines can reach, without TLS or tokens
     #[arg(long, value_name = "BOOL")]
     insecure_clients: Option<bool>,
-    /// Without TLS, allow an etcd address that other machines can reach
+    /// Allow an etcd address that other machines can reach, without TLS or tokens
     #[arg(long, value_name = "BOOL")]
     insecure_etcd: Option<bool>,
-    /// Without TLS, imply each --insecure-* flag that is not set to false
+    /// Imply each --insecure-* flag that is not set to false
     #[arg(long, env = "COPYCAT_INSECURE")]
     insecure: bool,
 }
@@ -73,6 +73,17 @@ impl Ports {
             return load(files).map(Some).map_err(wrong);
         }
         self.risks(http, peer, client, etcd).map(|_| None)
+    }
+
+    /// Returns true if each address is of loopback, or may be unprotected.
+    pub(in crate::cli) fn are_allowed(
+        &self,
+        http: &str,
+        peer: &str,
+        client: Option<&str>,
+        etcd: Option<&str>,
+    ) -> bool {
+        self.risks(http, peer, client, etcd).is_ok()
     }
 
     /// Warns of the ports that are open without TLS.

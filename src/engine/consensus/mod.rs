@@ -49,6 +49,7 @@ pub use copycat_protocol::{
 pub use events::{Event, MemberChange};
 pub use io::{Fatal, Input, Output, Query, Unserved};
 pub use membership::configuration::{Configuration, FeatureLevel, Member};
+pub use membership::first_start::{FirstStart, Witness};
 pub use membership::joining::record_join;
 pub use replication::traffic::Traffic;
 pub use snapshot::background::Failed;

@@ -2,6 +2,7 @@
 
 pub(super) mod cores;
 mod etcd;
+pub(super) mod founding;
 pub(super) mod places;
 pub(super) mod plan;
 mod pods;
@@ -175,9 +176,9 @@ impl<M: StateMachine> Builder<M> {
         self.with(|s| s.tls = Some(tls))
     }
 
-    /// Allows addresses that other machines can reach without [`tls`](Self::tls). Otherwise, the
-    /// server refuses to start at them. Use this only if the network or the transport keeps
-    /// strangers out.
+    /// Allows addresses that other machines can reach without protection. Otherwise, the server
+    /// starts at them only with [`tls`](Self::tls), and with [tokens](Self::await_tokens) or client
+    /// certificates. Use this only if the network or the transport keeps strangers out.
     pub fn insecure(self) -> Self {
         self.with(|s| s.insecure = true)
     }
@@ -350,7 +351,9 @@ impl<M: StateMachine> Builder<M> {
     /// cluster, the server continues in that cluster, whatever the list says, so this call also
     /// restarts a server. The list then helps it to find members that have moved.
     ///
-    /// Blocks until the server runs. It serves requests as soon as a leader is known.
+    /// Blocks until the server runs. It serves requests as soon as a leader is known. An empty
+    /// server refuses to start, or stops, at the signs of an earlier cluster, unless you have called
+    /// [`allow_new_cluster`](super::allow_new_cluster).
     ///
     /// # Errors
     /// Returns an error if an address or the storage cannot be used, or if the list is wrong. It is

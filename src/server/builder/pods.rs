@@ -1,5 +1,6 @@
 //! The start of a server as a pod, which finds out by itself whether to found or to join.
 
+use super::founding::Backups;
 use super::plan::{Pods, Settings, Storage as Place};
 use crate::engine::{Configuration, Index};
 use crate::server::ServerError;
@@ -8,7 +9,7 @@ use crate::server::peer::greeting::Me;
 use crate::server::peer::{check_unclaimed, find_cluster};
 use crate::server::pods::FOUNDER;
 use crate::transport::Listener;
-use copycat_storage::{AnyDisk, DirectoryError, FileDisk};
+use copycat_storage::{AnyDisk, DirectoryError, FileDisk, Founding};
 
 /// Empties a directory in which a restore was interrupted, if the pod can restore again.
 pub(super) fn clear_unfinished_restore(settings: &Settings) -> Result<(), ServerError> {
@@ -21,31 +22,19 @@ pub(super) fn clear_unfinished_restore(settings: &Settings) -> Result<(), Server
     Ok(())
 }
 
-/// Fails unless the target is known to have no backups. Clients would take an empty cluster for the
-/// one that was lost.
-#[cfg(feature = "http")]
-fn require_no_backups(settings: &Settings) -> Result<(), ServerError> {
-    let Some(plan) = &settings.backups else { return Ok(()) };
-    let unknown = |e: std::io::Error| {
-        ServerError::new(format!("all pods are empty, and there may be backups to restore: {e}"))
-    };
-    let archive = plan.to.open().map_err(unknown)?;
-    if archive.list().map_err(unknown)?.is_empty() {
+/// Fails at the signs of an earlier cluster. Clients would take an empty one for it.
+fn require_no_signs(settings: &Settings, kept: &Kept) -> Result<(), ServerError> {
+    let Backups { clusters, objection } = Backups::lister(settings)();
+    let why = if clusters.is_none_or(|all| !all.is_empty()) {
+        format!("{objection}; to begin without data, give --backup-to an empty place")
+    } else if kept.storage.meta().founding == Founding::Barred {
+        "this one's volume was in use: name a backup with --restore-from; to begin without data, \
+         replace the volume"
+            .into()
+    } else {
         return Ok(());
-    }
-    let good = archive.newest_of_each(|_| true).map_err(unknown)?;
-    let advice = match good.as_slice() {
-        [] => format!("none passes verification, so check {}", plan.to),
-        [(name, _)] => format!("restore the newest with --restore-from {}", plan.to.of(name)),
-        several => format!(
-            "the newest of each cluster, latest first, are {}; name one with --restore-from",
-            plan.to.describe(several)
-        ),
     };
-    Err(ServerError::new(format!(
-        "all pods are empty, but there are backups: {advice}, or give --backup-to an empty place \
-         to begin without data"
-    )))
+    Err(ServerError::new(format!("all pods are empty, but {why}")))
 }
 
 /// Brings a pod into its cluster, unless its storage knows one. A founder gets its bootstrap list,
@@ -71,10 +60,11 @@ pub(super) fn enter(
             return Ok((kept, joined));
         }
         // There may be members beyond the pods that this one knows of.
-        check_unclaimed(me, listener, tls).map_err(ServerError::new)?;
-        #[cfg(feature = "http")]
+        if let Err(claim) = check_unclaimed(me, listener, tls) {
+            return Err(ServerError::new(format!("{claim}, so it founds none: check --replicas")));
+        }
         if pods.restore.is_none() {
-            require_no_backups(settings)?;
+            require_no_signs(settings, &kept)?;
         }
         tracing::info!("server {}: all pods are empty, so it founds the cluster", me.id);
         if let Some(restore) = &pods.restore

@@ -1,7 +1,7 @@
 //! The start of a server: its storage, its addresses, its cluster and its threads.
 
 use super::plan::{Serve, ServeEtcd, Settings};
-use super::{places, pods};
+use super::{founding, places, pods};
 use crate::durability;
 use crate::engine::consensus::record_join;
 use crate::engine::internal::Roster;
@@ -29,7 +29,7 @@ use crate::server::monitor::view::{View, Views};
 use crate::server::monitor::watchdog::Watchdog;
 use crate::server::native::Clients;
 use crate::server::peer::greeting::Me;
-use crate::server::peer::{Door, Hall, Links, check_unclaimed, join, listen};
+use crate::server::peer::{Door, Hall, Links, join, listen};
 use crate::server::port::Port;
 use crate::server::running::{Parts, stop_in_order};
 use crate::server::waiters::Waiters;
@@ -38,6 +38,7 @@ use crate::transport::{Listener, secured};
 use async_std::net::TcpListener;
 use copycat_runtime as runtime;
 use copycat_storage::{AnyDisk, Storage};
+use copycat_tls::Tls;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
@@ -82,17 +83,36 @@ impl Doors {
         })
     }
 
+    /// Returns an address that other machines can reach, among those for clients and this one.
+    fn public(&self, native: Option<&dyn Listener>) -> Option<SocketAddr> {
+        let native = self.client.as_deref().into_iter().chain(native);
+        let web = self.http.iter().chain(&self.etcd).map(|&(_, at)| at);
+        native.flat_map(|it| it.address().parse()).chain(web).find(|at| !at.ip().is_loopback())
+    }
+
     /// Fails if other machines can reach one of the addresses that give access to data.
     fn require_loopback(&self) -> Result<(), ServerError> {
-        let native = self.client.iter().chain([&self.peer]).flat_map(|it| it.address().parse());
-        let mut all = native.chain(self.http.iter().chain(&self.etcd).map(|&(_, at)| at));
-        let Some(open) = all.find(|at| !at.ip().is_loopback()) else { return Ok(()) };
+        let Some(open) = self.public(Some(&*self.peer)) else { return Ok(()) };
         let text = format!(
             "{open} is reachable from other machines: give the builder `tls`, use a loopback \
              address, or call `insecure`"
         );
         Err(ServerError::of_kind(ServerErrorKind::Parameters, text))
     }
+
+    /// Returns true if only stored tokens could keep clients on other machines out.
+    fn is_open_to_all(&self, settings: &Settings) -> bool {
+        let shared = self.client.is_none().then_some(&*self.peer);
+        let is_guarded = settings.tls.as_ref().is_some_and(Tls::requires_clients);
+        !settings.insecure && !settings.await_tokens && !is_guarded && self.public(shared).is_some()
+    }
+}
+
+fn exposed() -> ServerError {
+    let text = "other machines can reach this server, and TLS alone lets every client in: require \
+                tokens with --auth, or client certificates with --tls-require-client, or pass \
+                --insecure";
+    ServerError::of_kind(ServerErrorKind::Parameters, text)
 }
 
 /// Converts a failure to listen into a message that says what to do.
@@ -197,7 +217,8 @@ fn enter(
     settings: &Settings,
     me: &Me,
     listener: &dyn Listener,
-    storage: &Storage<AnyDisk>,
+    storage: &mut Storage<AnyDisk>,
+    traces: &mut Traces,
 ) -> Result<Option<(Index, Configuration)>, ServerError> {
     if !storage.configuration().is_empty() {
         let known = decode::<(Index, Configuration)>(storage.configuration());
@@ -216,11 +237,8 @@ fn enter(
     if settings.pods.is_some() {
         return Ok(None);
     }
-    let is_durable = matches!(settings.storage, Some(crate::Storage::Mapped(_)));
-    if is_durable && settings.bootstrap.len() == 1 && storage.last_index() == 0 {
-        // A supervisor must not try again until the members happen to be late.
-        check_unclaimed(me, listener, settings.tls.as_ref())
-            .map_err(|text| ServerError::of_kind(ServerErrorKind::Parameters, text))?;
+    if !settings.bootstrap.is_empty() {
+        founding::check(settings, me, listener, storage, traces)?;
     }
     if settings.join.is_empty() || storage.last_index() > 0 {
         return Ok(None);
@@ -418,7 +436,19 @@ pub(in crate::server) fn start(
     let audit = audit(&settings)?;
     pods::clear_unfinished_restore(&settings)?;
     let mut traces = Traces::of(&settings);
-    let kept = disks::open(&settings, &mut traces)?;
+    if traces.is_wiped && !settings.bootstrap.is_empty() {
+        let evidence = "it holds nothing but LOCK, so the files of an earlier start are gone";
+        return Err(founding::refusal(&settings, evidence));
+    }
+    let mut kept = disks::open(&settings, &mut traces)?;
+    if traces.is_wiped && settings.pods.is_some() {
+        founding::bar(&mut kept.storage, &mut traces)?;
+    }
+    let is_exposed = doors.is_open_to_all(&settings);
+    let is_joining = !settings.join.is_empty() && settings.pods.is_none();
+    if is_exposed && !is_joining && kept.storage.opened().fresh {
+        return Err(exposed());
+    }
     let http = doors.http.as_ref().map(|&(_, at)| at);
     let reachable = http.map(|at| told_http(at, &told));
     let advertised = settings.advertise_http.clone().or(reachable).unwrap_or_default();
@@ -428,7 +458,7 @@ pub(in crate::server) fn start(
     let digest = initial(&settings).digest() ^ kept.storage.meta().origin;
     let mut me = Me { id, identity, digest, http: advertised.clone(), peer: told, given };
     introduce(&settings, &me, http, &kept.storage);
-    let joined = enter(&settings, &me, &*doors.peer, &kept.storage)?;
+    let joined = enter(&settings, &me, &*doors.peer, &mut kept.storage, &mut traces)?;
     let (mut kept, admitted) =
         pods::enter(&mut settings, &mut me, &*doors.peer, kept, &mut traces)?;
     let identity = me.identity;
@@ -439,11 +469,17 @@ pub(in crate::server) fn start(
             ServerError::new(format!("{}: cannot store the configuration: {e}", place(&settings)))
         })?;
     }
+    founding::require_unbarred(&settings, &kept.storage)?;
+    // A server without a log learns the tokens from its leader.
+    settings.await_tokens |= is_exposed && kept.storage.last_index() == 0 && is_joining;
     let (cluster, stamp) = (kept.storage.meta().cluster, kept.stamp.take());
     let memory = MemoryLimit::new(settings.available_memory);
     let mut machine = machine;
     machine.limit_memory(memory.hard());
     let (engine, gate) = engine(&settings, &initial(&settings), kept, &machine, memory.bytes())?;
+    if doors.is_open_to_all(&settings) && !gate.table().0.is_enabled() {
+        return Err(exposed());
+    }
     let mut door = Door::new(me, cluster, engine.configuration().clone());
     door.tls.clone_from(&settings.tls);
     door.monitor.budgets.limit_clients(settings.client_bytes_in, settings.client_bytes_out);

@@ -1,7 +1,7 @@
 //! Opening a server's storage, and repairing it if it is damaged.
 
 use crate::durability::prepare;
-use crate::durability::stamp::Stamp;
+use crate::durability::stamp::{self, Stamp};
 use crate::engine::{Configuration, Index, ServerId, decode};
 use crate::server::builder::plan::{Settings, Storage as Place};
 use crate::server::clock;
@@ -65,8 +65,8 @@ pub(in crate::server) struct Traces {
     /// True if the directory was empty when this start locked it, so that all of its files are from
     /// this start.
     filled: bool,
-    /// True if a server had locked the directory before this start.
-    used: bool,
+    /// True if a server has stamped the directory's lock file, and all its other files are gone.
+    pub(in crate::server) is_wiped: bool,
 }
 
 impl Traces {
@@ -79,8 +79,11 @@ impl Traces {
         let ancestors = data.iter().flat_map(|data| data.ancestors());
         let made =
             ancestors.take_while(|path| !path.as_os_str().is_empty() && !path.exists()).count();
-        let used = data.as_ref().is_some_and(|data| data.join("LOCK").exists());
-        Self { data, made, filled: false, used }
+        let is_wiped = data.as_deref().is_some_and(|data| {
+            let is_empty = |disk: FileDisk| disk.list().is_ok_and(|names| names.is_empty());
+            stamp::exists(data) && FileDisk::open_read_only(data).is_ok_and(is_empty)
+        });
+        Self { data, made, filled: false, is_wiped }
     }
 
     /// Records whether the directory is empty. Must be called when this start has exclusive use of
@@ -90,7 +93,7 @@ impl Traces {
     }
 
     /// Keeps the directories, because the start has come so far that they are needed.
-    pub(in crate::server) fn stay(mut self) {
+    pub(in crate::server) fn stay(&mut self) {
         self.data = None;
     }
 }
@@ -145,15 +148,6 @@ pub(in crate::server) fn open(
                 ServerError::of_kind(kind, format!("{}: {e}", place(settings)))
             })?;
             traces.begin(&disk);
-            if traces.filled && traces.used {
-                tracing::warn!(
-                    "server {}: {} holds nothing but LOCK: the files of an earlier start are gone \
-                     (is the right disk mounted?); this server starts empty: if that is wrong, \
-                     stop it",
-                    settings.id,
-                    place(settings)
-                );
-            }
             AnyDisk::File(disk)
         }
         Some(Place::Memory) => AnyDisk::Ram(RamDisk::new(settings.memory)),
@@ -224,7 +218,7 @@ fn log_options(settings: &Settings) -> copycat_storage::Options {
     copycat_storage::Options { segment_size: settings.segment_size }
 }
 
-fn seed() -> Result<Seed, ServerError> {
+pub(in crate::server) fn seed() -> Result<Seed, ServerError> {
     Ok(Seed { identity: random()? | 1, salt: (random()? >> 32) as u32, now_ms: clock::wall_ms() })
 }
 

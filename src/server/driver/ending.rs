@@ -5,6 +5,7 @@ use super::{Driver, Stopped};
 use crate::clock;
 use crate::engine::{Configuration, Now, Role, ServerId};
 use crate::server::inbox::{Arriving, Event};
+use crate::server::peer::claim_of;
 use crate::server::peer::greeting::{Refused, Rejection};
 use copycat_runtime as runtime;
 use copycat_storage::{Corrupt, Disk};
@@ -63,6 +64,16 @@ impl Driver {
         peer: ServerId,
         refused: Refused,
     ) -> Result<(), Stopped> {
+        let evidence = match refused {
+            Refused::ByPeer(Rejection::NotAdmitted) => Some("knows another data directory for it"),
+            Refused::ByPeer(Rejection::Backups) => Some("has backups of an earlier cluster"),
+            _ => None,
+        };
+        if let Some(evidence) = evidence
+            && self.engine.meet_earlier_cluster()
+        {
+            return Err(Stopped::SecondCluster(format!("server {peer} {evidence}")));
+        }
         if refused == Refused::ByPeer(Rejection::Removed) {
             if !self.state.heard_leader {
                 return Err(Stopped::Removed { peer });
@@ -83,6 +94,14 @@ impl Driver {
             return Err(Stopped::Refused { peer, refused });
         }
         Ok(())
+    }
+
+    /// Handles a server that takes this one for a member of another cluster.
+    pub(super) fn claimed(&mut self, peer: ServerId, cluster: u128) -> Result<(), Stopped> {
+        match self.engine.meet_other_cluster(peer, cluster) {
+            true => Err(Stopped::SecondCluster(claim_of(peer, cluster))),
+            false => Ok(()),
+        }
     }
 
     /// Compares the settings that the server's flags name with the committed ones.

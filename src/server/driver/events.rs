@@ -181,6 +181,7 @@ impl Driver {
                 return Ok(());
             }
             Event::Refused { peer, refused } => return self.refused(now, peer, refused),
+            Event::Claimed { peer, cluster } => return self.claimed(peer, cluster),
             Event::HandOver => {
                 info!("server {}: shutting down", self.id);
                 self.desk.hurry();

@@ -41,6 +41,7 @@ use crate::durability::{CommitRecord, Durability, Rest};
 use crate::engine::node::Desk;
 use crate::engine::{Engine, Fatal, Input, MemberType, Now, RequestId, Role, ServerId};
 use crate::error::ServerErrorKind;
+use crate::server::builder::founding::REMEDY;
 use copycat_runtime as runtime;
 use copycat_storage::AnyDisk;
 use futures_lite::FutureExt;
@@ -72,13 +73,16 @@ pub(crate) enum Stopped {
     Removed { peer: ServerId },
     #[error("{0}")]
     Settings(String),
+    /// The text has the evidence of an earlier cluster.
+    #[error("this server will not serve a second cluster: {0}; {REMEDY}")]
+    SecondCluster(String),
 }
 
 impl Stopped {
     pub(crate) fn kind(&self) -> ServerErrorKind {
         match self {
             Self::Removed { .. } => ServerErrorKind::Removed,
-            Self::Settings(_) => ServerErrorKind::Parameters,
+            Self::Settings(_) | Self::SecondCluster(_) => ServerErrorKind::Parameters,
             Self::Fatal(_) | Self::Disk(_) | Self::Refused { .. } => ServerErrorKind::Failed,
         }
     }
@@ -170,6 +174,8 @@ fn end(
     shared.clear_poison();
     let result = match result {
         Ok(Ok(())) => Ok(driver.close(&inbox)),
+        // The next start must know the evidence.
+        Ok(Err(stopped @ Stopped::SecondCluster(_))) => Ok(driver.close(&inbox).and(Err(stopped))),
         Ok(Err(stopped)) => {
             if let Stopped::Fatal(Fatal::Corrupt(corrupt)) = &stopped {
                 driver.set_aside(corrupt);

@@ -181,6 +181,8 @@ pub(crate) enum Rejection {
     Unreachable,
     /// The dialer has shown no certificate of the server that it claims to be.
     Certificate,
+    /// Neither server has a cluster, and the refusing one has backups of an earlier one.
+    Backups,
 }
 
 impl std::fmt::Display for Rejection {
@@ -233,6 +235,7 @@ impl std::fmt::Display for Rejection {
                 "it was shown no certificate that names this server by its id, or by the address \
                  at which it is known: make one with `copycat cert server --id`",
             ),
+            Self::Backups => f.write_str("it has backups of an earlier cluster"),
             Self::Unreachable => {
                 f.write_str("it cannot reach this server at the peer address that others are given")
             }

@@ -193,6 +193,11 @@ impl Hall {
                     door.me.id, hello.from, hello.identity
                 );
             }
+            if rejection == Rejection::Cluster
+                && hello.purpose == (Purpose::Peer { to: door.me.id })
+            {
+                self.inbox.offer(Event::Claimed { peer: hello.from, cluster: hello.cluster });
+            }
             return place.keep(answer(&mut writer, Welcome::Rejected(rejection))).await;
         }
         match hello.purpose {

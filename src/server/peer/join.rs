@@ -2,7 +2,7 @@
 
 use super::greeting::{self, Greeting, Hello, Me, Purpose, Rejection, Welcome, greet};
 use super::outbound::BACKOFF_LAST;
-use crate::engine::{Configuration, ConfigurationError, Index, MemberType};
+use crate::engine::{Configuration, ConfigurationError, Index, MemberType, ServerId};
 use crate::server::pods::Standing;
 use crate::transport::{Connection, Listener, Transport, secured};
 use copycat_runtime as runtime;
@@ -19,7 +19,7 @@ use tracing::{info, warn};
 pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pause between two rounds over the members.
-pub(super) const PAUSE: Duration = Duration::from_millis(300);
+pub(crate) const PAUSE: Duration = Duration::from_millis(300);
 /// The time that a member has to say whether there is a leader.
 const LOOK: Duration = Duration::from_secs(2);
 /// The time after which a server gives up if it reaches no member, or none that finds a leader.
@@ -50,16 +50,20 @@ async fn answer_one(
     me: &Me,
     stream: Connection,
     tls: Option<&Tls>,
-    standing: &dyn Fn() -> Standing,
+    standing: &dyn Fn() -> Result<Standing, Rejection>,
 ) -> io::Result<()> {
     let (mut stream, proof) = secured::accept(tls, stream).await?;
     if let Greeting::Peer(hello) = greeting::read_greeting(&mut stream.reader).await?
         && proof.is_of_member(hello.from, &hello.peer)
     {
         let (identity, http) = (me.identity, me.http.clone());
-        let welcome = match hello.purpose {
-            Purpose::Look => Welcome::Accepted { cluster: 0, identity, http },
-            Purpose::Survey => Welcome::Standing { peer: me.peer.clone(), standing: standing() },
+        let welcome = match (hello.purpose, standing()) {
+            (Purpose::Look, _) => Welcome::Accepted { cluster: 0, identity, http },
+            (Purpose::Join { .. }, _) => Welcome::Later,
+            (Purpose::Survey, Ok(standing)) => {
+                Welcome::Standing { peer: me.peer.clone(), standing }
+            }
+            (_, Err(rejection)) if hello.cluster == 0 => Welcome::Rejected(rejection),
             _ => return Ok(()),
         };
         greeting::write(&mut stream.writer, &welcome).await?;
@@ -67,12 +71,13 @@ async fn answer_one(
     Ok(())
 }
 
-/// Answers surveys, and the members that check whether this server can be reached. Never returns.
-pub(super) async fn answer<T>(
+/// Answers surveys, and the members that check whether this server can be reached. `standing` may
+/// also give a reason to refuse all servers without a cluster. Never returns.
+pub(crate) async fn answer<T>(
     me: &Me,
     listener: &dyn Listener,
     tls: Option<&Tls>,
-    standing: &dyn Fn() -> Standing,
+    standing: &dyn Fn() -> Result<Standing, Rejection>,
 ) -> T {
     let accepted = stream::repeat(()).then(|()| listener.accept());
     let serve = async |accepted| match accepted {
@@ -105,7 +110,7 @@ pub(crate) fn join(
                 me,
                 listener,
                 tls,
-                &|| Standing::Entering,
+                &|| Ok(Standing::Entering),
             ));
             let why = match runtime::block_on(asked) {
                 Ok(Welcome::Joined { index, configuration }) => {
@@ -146,6 +151,11 @@ pub(crate) fn join(
     }
 }
 
+/// Describes a server that takes this one for a member of its cluster.
+pub(crate) fn claim_of(peer: ServerId, cluster: u128) -> String {
+    format!("server {peer} dials this server as a member of cluster {cluster:032x}")
+}
+
 /// Listens for a moment before this server begins a cluster alone.
 ///
 /// # Errors
@@ -178,11 +188,7 @@ pub(crate) fn check_unclaimed(
     let accepted = stream::repeat(()).then(|()| listener.accept());
     let mut claims = pin!(accepted.map(claim).buffer_unordered(CONNECTIONS).filter_map(ready));
     match runtime::block_on(runtime::timeout(REDIALED, claims.next())) {
-        Ok(Some((from, cluster))) => Err(format!(
-            "server {from} dials this server as a member of cluster {cluster:032x}, so it will \
-             not bootstrap a second cluster: bring its directory back, or change to --join and \
-             then remove it there"
-        )),
+        Ok(Some((from, cluster))) => Err(claim_of(from, cluster)),
         _ => Ok(()),
     }
 }

@@ -33,13 +33,13 @@ use addresses::Hints;
 use copycat_protocol::internal::legacy;
 use greeting::{Hello, Me, Purpose, Rejection, WIRE_VERSION, Welcome, speaks};
 pub(crate) use inbound::{Hall, listen};
-pub(crate) use join::{check_unclaimed, has_leader, join};
+pub(crate) use join::{PAUSE, answer, check_unclaimed, claim_of, has_leader, join};
 pub(crate) use links::Links;
 use outbound::Peer;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-pub(crate) use survey::find_cluster;
+pub(crate) use survey::{find_cluster, witnesses};
 pub(crate) use unreached::Unreached;
 
 /// The data by which greetings are judged: this server's identity, and the configuration as the
@@ -232,7 +232,10 @@ impl Door {
             && matches!(hello.purpose, Purpose::Peer { .. })
             && !known.shares(hello.cluster)
         {
-            return Err(Rejection::InitialList);
+            // The list of a restored or joined server differs from that of a wiped one.
+            let is_replaced = known.configuration.members.contains_key(&hello.from)
+                && !known.configuration.admits(hello.from, hello.identity);
+            return Err(if is_replaced { Rejection::NotAdmitted } else { Rejection::InitialList });
         }
         if hello.purpose != Purpose::Look {
             self.judge_settings(&known, hello)?;
@@ -444,6 +447,8 @@ mod tests {
         assert_eq!(ours.judge(&hello), Ok(()));
         hello.identity = 21;
         assert_eq!(ours.judge(&hello), Err(Rejection::NotAdmitted));
+        hello.digest += 1;
+        assert_eq!(ours.judge(&hello), Err(Rejection::NotAdmitted), "whatever its list");
         let mut hello = door(2, 7).hello(to(1));
         hello.identity = 20;
         let mut committed = configuration.clone();

@@ -1,9 +1,10 @@
-//! The messages of a pod without a cluster. [`crate::server::pods`] decides its steps.
+//! The messages of a server without a cluster. [`crate::server::pods`] decides the steps of a pod.
 
 use super::Door;
-use super::greeting::{Hello, Me, Purpose, Welcome};
+use super::greeting::{Hello, Me, Purpose, Rejection, Welcome};
 use super::join::{JOIN_TIMEOUT, PAUSE, answer, ask};
-use crate::engine::{Configuration, Index, MemberType, ServerId};
+use crate::engine::consensus::Witness;
+use crate::engine::{Configuration, Index, MemberType, NamedSettings, ServerId};
 use crate::server::pods::{Newcomer, Standing, Step, Survey};
 use crate::transport::{Listener, Transport};
 use copycat_runtime as runtime;
@@ -15,7 +16,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tracing::{info, warn};
 
-/// The time that a pod has to answer a survey.
+/// The time that a server has to answer a survey.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time after which a pod gives up. It exceeds a kubelet's longest pause between restarts, so
 /// that waiting pods meet.
@@ -53,6 +54,27 @@ async fn survey(me: &Me, transport: &dyn Transport, others: &BTreeMap<ServerId, 
         }
     });
     join_all(answers).await.into_iter().collect()
+}
+
+/// Asks the other servers of an initial list, and returns those that know of a cluster.
+pub(crate) async fn witnesses(
+    me: &Me,
+    transport: &dyn Transport,
+    others: &BTreeMap<ServerId, String>,
+) -> BTreeMap<ServerId, Witness> {
+    // Without its flags, a difference in the settings cannot hide the answer.
+    let hello =
+        &Hello { given: NamedSettings::default(), ..Hello::new(me, 0, None, Purpose::Survey) };
+    let answers = others.iter().map(|(&id, address)| async move {
+        match ask(transport, address, hello, ANSWER_TIMEOUT).await.ok()? {
+            Welcome::Standing { standing: Standing::Member { configuration, .. }, .. } => {
+                Some((id, Witness::Member(configuration)))
+            }
+            Welcome::Rejected(Rejection::Backups) => Some((id, Witness::Backups)),
+            _ => None,
+        }
+    });
+    join_all(answers).await.into_iter().flatten().collect()
 }
 
 /// Waits until this pod is admitted, and returns the configuration that includes it with the index
@@ -112,5 +134,5 @@ pub(crate) fn find_cluster(
         }
         Err(format!("cannot found or join a cluster: {said}"))
     };
-    runtime::block_on(steps.or(answer(me, listener, tls, &|| standing.borrow().clone())))
+    runtime::block_on(steps.or(answer(me, listener, tls, &|| Ok(standing.borrow().clone()))))
 }

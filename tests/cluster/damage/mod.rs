@@ -35,8 +35,6 @@ enum Outcome {
     Refused,
     /// They serve what the older copy has.
     Older,
-    /// They begin anew, without any data.
-    Empty,
     /// The copy is a cluster of its own.
     Apart,
 }
@@ -48,7 +46,6 @@ impl Outcome {
             Self::Repaired => "repaired",
             Self::Refused => "refused",
             Self::Older => "older state",
-            Self::Empty => "begins anew",
             Self::Apart => "two clusters",
         }
     }
@@ -58,7 +55,7 @@ impl Outcome {
 const COPIED: &str = "was copied or put back";
 
 /// Parts of the messages that report damage. `docs/troubleshooting.md` explains each.
-const SAYINGS: [&str; 18] = [
+const SAYINGS: [&str; 17] = [
     "is damaged at offset",
     "is missing (the log file",
     "the log is missing",
@@ -75,7 +72,6 @@ const SAYINGS: [&str; 18] = [
     COPIED,
     "was committed, and the leader has another one",
     "holds nothing but LOCK",
-    "it knows another data directory",
     "two servers run as server",
 ];
 
@@ -360,7 +356,6 @@ impl Lane {
                 Outcome::Served
             }
             Some(state) if state == whole => Outcome::Repaired,
-            Some(state) if state.is_empty() => Outcome::Empty,
             Some(state) if self.states.contains(state) => Outcome::Older,
             _ => panic!("{damage:?} of {count}: acknowledged writes are lost: {state:?}"),
         };

@@ -131,8 +131,8 @@ fn restarted_in_memory_server_counts_as_a_new_one() {
     let leader = three.leader();
     let gone = (1..=3).find(|&id| id != leader).unwrap();
     three.take(gone).shutdown().unwrap();
-    let stranger = three.builder(gone).bootstrap(list()).unwrap();
-    let refused = stranger.wait().unwrap_err().to_string();
+    let stranger = three.builder(gone).bootstrap(list()).and_then(copycat::Server::wait);
+    let refused = stranger.unwrap_err().to_string();
     assert!(refused.contains("another data directory"), "{refused}");
     block(three.server(leader).cluster().member(gone).unwrap().by_force().remove()).unwrap();
     let back = three.builder(gone).join([at(leader)]).unwrap();

@@ -272,7 +272,8 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
 
     /// Gives a server input, and does everything that follows from it.
     fn run(&mut self, at: ServerId, input: impl FnOnce(&mut Self) -> Result<(), Fatal>) {
-        if let Err(fatal) = input(self).and_then(|()| self.turn(at)) {
+        let turn = |it: &mut Self| if it.node(at).is_up() { it.turn(at) } else { Ok(()) };
+        if let Err(fatal) = input(self).and_then(|()| turn(self)) {
             self.kill(at);
             self.news.push_back(News::Failed(at, fatal));
         }
@@ -317,7 +318,7 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
             let now = self.now();
             self.node_mut(at).connection_refused(now, peer);
         }
-        if !self.node(peer).is_up() || self.is_paused(peer) {
+        if !self.node(peer).is_up() || self.is_paused(peer) || !self.greet(at, peer) {
             self.after(50_000, at, Step::Dial(peer));
         } else if !self.link(at, peer).seems_open {
             let link = self.link(at, peer);
@@ -326,6 +327,37 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
             self.meet(at, peer)?;
         }
         Ok(())
+    }
+
+    /// Returns whether two servers accept each other. One that learns of an earlier cluster stops.
+    fn greet(&mut self, at: ServerId, peer: ServerId) -> bool {
+        let [own, theirs] = [at, peer].map(|id| self.engine(id).cluster());
+        let is_replaced = |id, by| {
+            let known = self.engine(by).configuration();
+            known.members.contains_key(&id) && !known.admits(id, self.node(id).identity)
+        };
+        let (id, must_stop) = if own != 0 && theirs != 0 && own != theirs {
+            (peer, self.node_mut(peer).engine_mut().meet_other_cluster(at, own))
+        } else if own == 0 && is_replaced(at, peer) {
+            (at, self.node_mut(at).engine_mut().meet_earlier_cluster())
+        } else {
+            return theirs != 0 || !is_replaced(peer, at);
+        };
+        if must_stop {
+            self.stop_at_once(id);
+        }
+        false
+    }
+
+    /// Flushes a server's writes, and stops it without a word to the others.
+    fn stop_at_once(&mut self, id: ServerId) {
+        let node = self.node_mut(id);
+        let running = node.flush.take().map(|job| job.run().expect("the disk works"));
+        let storage = node.engine_mut().storage_mut();
+        running.into_iter().for_each(|persisted| _ = storage.persisted(persisted));
+        storage.flush_now().expect("the disk works");
+        self.kill(id);
+        self.news.push_back(News::Stopped(id));
     }
 
     fn meet(&mut self, at: ServerId, id: ServerId) -> Result<(), Fatal> {

@@ -79,7 +79,8 @@ spec:
             - --tls-ca=/secrets/tls/ca.crt
             - --tls-cert=/secrets/tls/tls.crt
             - --tls-key=/secrets/tls/tls.key
-            {{- else }}
+            {{- end }}
+            {{- if .Values.insecure }}
             - --insecure
             {{- end }}
             {{- if .Values.auth.secretName }}

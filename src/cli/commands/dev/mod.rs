@@ -12,7 +12,7 @@ use crate::cli::reload::Reload;
 use crate::cli::{Failure, allocator, signals};
 use clap::Args;
 use copycat::Tls;
-use copycat::server::{Server, Storage};
+use copycat::server::{Server, Storage, allow_new_cluster};
 use copycat::store::Store;
 use kept::{Kept, Moved};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
@@ -159,6 +159,8 @@ impl Dev {
         are_free(&places)?;
         if let Some(old) = old {
             old.delete(&self.data)?;
+            let allow = |it: &Place| allow_new_cluster(kept::directory(&self.data, it.id));
+            places.iter().try_for_each(allow)?;
         }
         let now: Vec<(u64, String)> =
             places.iter().map(|place| (place.id, place.peer.to_string())).collect();
@@ -175,11 +177,14 @@ impl Dev {
                 .advertise_http(self.dialled(http.port()).to_string())
                 .peer_address(peer.to_string())
                 .advertise_peer(peer.to_string())
-                // The flags were checked, port by port.
-                .insecure()
                 .keys_and_locks();
             if let Some(tls) = &tls {
                 server = server.tls(tls.clone());
+            }
+            let [http, peer] = [http, peer].map(ToString::to_string);
+            if self.ports.are_allowed(&http, &peer, None, etcd.map(|at| at.to_string()).as_deref())
+            {
+                server = server.insecure();
             }
             if let Some(at) = *etcd {
                 server =

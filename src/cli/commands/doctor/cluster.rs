@@ -148,6 +148,12 @@ fn silent(one: &Seen, all: &[Seen]) -> Option<Finding> {
     }
     let text = format!("server {id} does not answer: {why}");
     let start = "start it, or if it runs, see that it can be reached from here";
+    if one.member["identity"].is_null() {
+        let text = format!("server {id} has never been seen in this cluster");
+        let remedy = "start it; if it has run before, the others have lost their directories, and \
+                      it may have the only copy of the data";
+        return Some(Finding::fault("servers", text, remedy));
+    }
     if answering <= voters().count() / 2 {
         let remedy = format!("{start}; if a majority is gone for good: copycat recover");
         return Some(Finding::fault("servers", text, remedy));
@@ -296,7 +302,7 @@ mod tests {
 
     fn seen(id: u64, http: &str) -> Seen {
         Seen {
-            member: json!({ "id": id, "type": "active", "http": http, "lag_ms": 0 }),
+            member: json!({ "id": id, "type": "active", "identity": "1", "http": http, "lag_ms": 0 }),
             server: json!({ "version": env!("CARGO_PKG_VERSION"), "supported_level": 2 }),
             ..Seen::default()
         }
@@ -353,6 +359,15 @@ mod tests {
         let remedy = silent(&all[2], &all).and_then(|finding| finding.remedy).expect("a remedy");
         assert!(remedy.ends_with("copycat recover") && voters(&all).text.ends_with("lost 2"));
         assert_eq!(leader(&json!({ "leader": null }), &all).level, Level::Fault);
+    }
+
+    #[test]
+    fn member_that_was_never_seen_is_not_to_be_removed() {
+        let mut all = three();
+        all[0].member["identity"] = Value::Null;
+        (all[0].server, all[0].trouble) = (Value::Null, Some("unknown".into()));
+        let remedy = silent(&all[0], &all).and_then(|it| it.remedy).expect("a remedy");
+        assert!(remedy.contains("only copy") && !remedy.contains("remove"), "{remedy}");
     }
 
     #[test]

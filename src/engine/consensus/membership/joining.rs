@@ -2,7 +2,7 @@
 
 use crate::consensus::{Configuration, encode};
 use copycat_protocol::Index;
-use copycat_storage::{Disk, Meta, Storage};
+use copycat_storage::{Disk, Founding, Meta, Storage};
 use std::io;
 
 /// Stores the committed configuration that admits a new server, and the index of its entry. Blocks
@@ -18,7 +18,8 @@ pub fn record_join<D: Disk>(
     index: Index,
     configuration: &Configuration,
 ) -> io::Result<()> {
-    storage.set_meta(Meta { cluster: configuration.cluster, ..storage.meta().clone() });
+    let (cluster, founding) = (configuration.cluster, Founding::Usual);
+    storage.set_meta(Meta { cluster, founding, ..storage.meta().clone() });
     storage.set_configuration(encode(&(index, configuration.clone())));
     storage.flush_now()
 }

@@ -7,6 +7,7 @@
 
 pub(super) mod change;
 pub(crate) mod configuration;
+pub(super) mod first_start;
 mod founding;
 pub(super) mod joining;
 pub(super) mod level;
