@@ -24,6 +24,7 @@ mod copies;
 mod damage;
 mod deadlocks;
 mod dev;
+mod dialling;
 mod disks;
 mod docs;
 mod elections;
