@@ -33,25 +33,6 @@ pub(crate) fn name(field: &str, name: String) -> Result<String, Problem> {
     if access::is_name(&name) { Ok(name) } else { Err(Problem::bad_request(field, hint())) }
 }
 
-/// Refuses the prefix of a rule or a quota that looks like a pattern or a slip. It would match
-/// nothing, and so neither deny nor limit anything.
-pub(super) fn check_literal(prefix: &[u8]) -> Result<(), String> {
-    let Ok(text) = str::from_utf8(prefix) else { return Ok(()) };
-    let is_blank = |c: char| {
-        c.is_whitespace() || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
-    };
-    match (text.split_once('*'), text.trim_matches(is_blank)) {
-        (Some((meant, _)), _) => Err(format!(
-            "* is not a wildcard in {text:?}: the prefix {meant:?} covers all names that begin \
-             with it"
-        )),
-        (None, meant) if meant != text => {
-            Err(format!("the prefix {text:?} begins or ends with white space: write {meant:?}"))
-        }
-        _ => Ok(()),
-    }
-}
-
 /// A request to turn tokens on or off.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -163,7 +144,7 @@ impl NewRole {
             if prefix.len() > PREFIX_BYTES {
                 return Err(wrong(&format!("a prefix has at most {PREFIX_BYTES} bytes")));
             }
-            check_literal(&prefix).map_err(|why| wrong(&why))?;
+            access::check_literal(&prefix).map_err(|why| wrong(&why))?;
             if keys.is_none() && locks.is_none() {
                 return Err(wrong("name a right for keys, for locks, or both"));
             }

@@ -1,12 +1,13 @@
 //! Shapes of `/v1/quotas`.
 
-use super::auth::{check_literal, token_name};
+use super::auth::token_name;
 use super::text::{self, Encoding};
 use crate::extract::key::KEY_BYTES;
 use crate::extract::size::{self, Size};
 use crate::problem::Problem;
 use copycat_extension::history::Summary;
 use copycat_extension::quotas::{Gauge, Quota, Usage};
+use copycat_protocol::access::check_literal;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

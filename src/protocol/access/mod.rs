@@ -21,7 +21,7 @@ pub use error::{AccessError, ClusterRight, Right};
 pub use names::Names;
 pub use needs::Need;
 pub use rights::{Rights, Space, Visible};
-pub use role::{Role, Rule};
+pub use role::{Role, Rule, check_literal};
 pub use secrets::{SECRET_DIGITS, SECRET_PREFIX, without_secrets};
 pub use table::{Access, Token};
 

@@ -34,3 +34,25 @@ impl Role {
         Self { rules, sessions: true, cluster: ClusterRight::Admin }
     }
 }
+
+/// Refuses the prefix of a rule or a quota that looks like a pattern or a slip. It would match
+/// nothing, and so neither deny nor limit anything.
+///
+/// # Errors
+/// Returns the reason, with the prefix that was probably meant.
+pub fn check_literal(prefix: &[u8]) -> Result<(), String> {
+    let Ok(text) = str::from_utf8(prefix) else { return Ok(()) };
+    let is_blank = |c: char| {
+        c.is_whitespace() || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
+    };
+    match (text.split_once('*'), text.trim_matches(is_blank)) {
+        (Some((meant, _)), _) => Err(format!(
+            "* is not a wildcard in {text:?}: the prefix {meant:?} covers all names that begin \
+             with it"
+        )),
+        (None, meant) if meant != text => {
+            Err(format!("the prefix {text:?} begins or ends with white space: write {meant:?}"))
+        }
+        _ => Ok(()),
+    }
+}

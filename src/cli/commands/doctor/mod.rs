@@ -8,6 +8,7 @@ mod machine;
 mod network;
 mod notes;
 mod quotas;
+mod roles;
 mod space;
 
 use crate::cli::output::out;
@@ -107,7 +108,10 @@ impl Doctor {
         let client = self.target.client().with_timeout(Duration::from_secs(3));
         let checks = [quotas::finding, history::finding, space::finding, backups::finding];
         let more = checks.into_iter().filter(|_| nobody.is_none()).map(|check| check(&client));
-        let all: Vec<Finding> = machine.findings.into_iter().chain(cluster).chain(more).collect();
+        let mut all: Vec<_> = machine.findings.into_iter().chain(cluster).chain(more).collect();
+        if nobody.is_none() {
+            all.extend(roles::findings(&client));
+        }
         match self.target.output {
             Format::Json => {
                 let findings: Vec<Value> = all.iter().map(Finding::json).collect();
