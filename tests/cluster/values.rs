@@ -153,7 +153,8 @@ fn values_beyond_the_memory_quota_pass_through_an_undo_and_a_backup() {
     assert!(json(&get(at, "/v1/quotas"))["memory"]["used"].as_u64().unwrap() < 100_000);
     let [backup, files] = ["backup", "files"].map(|it| folder.join(it).display().to_string());
     assert!(run(&["snapshot", "save", &backup]).contains("saving the backup: "));
-    run(&["export", &files, "--from-backup", &backup, "--format", "dir", "--prefix", "k/"]);
+    let export = ["export", &files, "--from-backup", &backup, "--format", "dir", "--prefix", "k/"];
+    assert!(copycat(&export).status.success());
     for n in 0..200 {
         assert!(fs::read_to_string(format!("{files}/{n:03}")).unwrap() == value(n, 400_000), "{n}");
     }

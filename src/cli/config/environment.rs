@@ -99,7 +99,7 @@ mod tests {
             "bootstrap" => "1=127.0.0.1:9700",
             "join" => "127.0.0.1:9700",
             "id" | "replicas" => "3",
-            "restore_from" => "backups",
+            "restore_from" | "from_backup" => "backups",
             "member_type" => "passive",
             other => panic!("name a value for the flag {other} here, which contradicts others"),
         };

@@ -45,13 +45,15 @@ fn secure_cluster_returns_from_its_last_automatic_backup() {
     let servers = [1, 2, 3].map(start);
 
     // Two rounds, so that the newest backup differs from older ones.
-    let mut loaded = String::new();
+    let (mut puts, mut loaded) = (Vec::new(), String::new());
     for round in 0..2 {
         for n in 0..200 {
             let (key, value) = (format!("{round}/{n:03}"), n.to_string().repeat(n));
-            loaded += &json!({ "key": key, "value": value, "content_type": "text/x" }).to_string();
-            loaded.push('\n');
+            puts.push(json!({ "key": key, "value": value, "content_type": "text/x" }));
         }
+        let mut lines = puts.clone();
+        lines[puts.len() - 1]["end"] = json!({ "keys": puts.len(), "prefix": "" });
+        loaded = lines.iter().map(|line| format!("{line}\n")).collect();
         fs::write(path("keys"), &loaded).unwrap();
         insist(&["import", &path("keys")]);
         let is_saved = || run(&["export", "--from-backup", &target]).out == loaded;
