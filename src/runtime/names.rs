@@ -1,8 +1,8 @@
 //! Lookups of host names, and connections to names with several addresses.
 //!
 //! With one dead name server, each lookup takes 5 s and then succeeds. That is longer than dialers
-//! wait. So a lookup runs on a thread of its own and outlives its callers. While it is slow, or if it
-//! fails, they get the result of the one before.
+//! wait. So a lookup runs on a thread of its own and outlives its callers. While it is slow, or if
+//! it fails, they get the result of the one before.
 
 use async_lock::OnceCell;
 use async_std::net::TcpStream;

@@ -69,7 +69,8 @@ impl Listed {
             self.0.iter().find(|it| it.method.eq_ignore_ascii_case(method) && fits(it.path, path));
         let Some(takes) = found else { return Ok(()) };
         // The query of the dashboard's address is the browser's own.
-        if !takes.has_query && !(path == "/" && page::wants_page(request.headers())) {
+        let is_page = path == "/" && page::wants_page(request.headers());
+        if !takes.has_query && !is_page {
             Params::parse(visit.uri.query(), &[])?;
         }
         request.headers().keys().try_for_each(|name| takes.check_header(visit, name))?;

@@ -2,8 +2,7 @@
 //! granted or a session opened, which its caller takes for the present.
 
 use super::holders;
-use super::submit::at;
-use super::{App, paging};
+use super::{App, paging, stamp};
 use crate::backend::{Command, Consistency, LockState, Output, Read, Refusal, Reply};
 use crate::problem::Problem;
 use std::time::{Duration, Instant};
@@ -47,7 +46,9 @@ impl<'a> Check<'a> {
             "this request was granted the lock with the fencing token {token}, which no longer \
              holds it: ask again with a new idempotency key or sequence number"
         );
-        Err(at(holders::held(&state, state.queue.len() as u64 + 1).about(detail), reply))
+        let mut problem = holders::held(&state, state.queue.len() as u64 + 1).about(detail);
+        stamp(problem.headers_mut(), reply);
+        Err(problem)
     }
 
     /// Turns each grant that has been lost since into the failure of its command. `locks` has the

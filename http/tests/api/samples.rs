@@ -108,7 +108,7 @@ impl Sampler {
         };
         let is_deep = of.at.matches('/').count() >= DEEP;
         if let several @ [_, ..] = &alternatives(schema)[..] {
-            let chosen = inner(of.at.clone(), &of.name, *self.pick(several));
+            let chosen = inner(of.at.clone(), &of.name, self.pick::<&Value>(several));
             return self.value(&chosen, parts);
         }
         if let Some(items) = schema.get("items") {

@@ -7,7 +7,7 @@ use crate::engine::consensus::{FirstStart, Witness};
 use crate::engine::{Configuration, ServerId};
 use crate::server::disk::open::{Traces, place, seed};
 use crate::server::peer::greeting::{Me, Rejection};
-use crate::server::peer::{PAUSE, answer, check_unclaimed, witnesses};
+use crate::server::peer::{PAUSE, REMEDY, answer, check_unclaimed, witnesses};
 use crate::server::pods::Standing;
 use crate::server::{ServerError, ServerErrorKind};
 use crate::transport::Listener;
@@ -22,15 +22,9 @@ use std::time::{Duration, Instant};
 /// The time for which a server with backups at its target waits for a member of their cluster.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The advice for a server that must not found a cluster.
-pub(in crate::server) const REMEDY: &str = "bring its directory back (is the right disk mounted?), \
-    or remove the member and join with an empty one; if most directories are lost, use copycat \
-    recover or a backup; to give up the old data, run `copycat server --new-cluster` once on each \
-    server";
-
 /// Lets the server on a data directory found a cluster in spite of the signs of an earlier one:
 /// backups at its target, an old lock file, or a peer that knows another directory in its place. It
-/// creates the directory if necessary. Call it once for each initial member, and not at every start.
+/// creates the directory if necessary. Call it once for each initial member, never at every start.
 ///
 /// # Errors
 /// Returns an error if the directory cannot be used, or belongs to a cluster that may run already.

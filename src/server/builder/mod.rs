@@ -352,8 +352,8 @@ impl<M: StateMachine> Builder<M> {
     /// restarts a server. The list then helps it to find members that have moved.
     ///
     /// Blocks until the server runs. It serves requests as soon as a leader is known. An empty
-    /// server refuses to start, or stops, at the signs of an earlier cluster, unless you have called
-    /// [`allow_new_cluster`](super::allow_new_cluster).
+    /// server refuses to start, or stops, at the signs of an earlier cluster, unless you have
+    /// called [`allow_new_cluster`](super::allow_new_cluster).
     ///
     /// # Errors
     /// Returns an error if an address or the storage cannot be used, or if the list is wrong. It is

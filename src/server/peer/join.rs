@@ -151,6 +151,12 @@ pub(crate) fn join(
     }
 }
 
+/// The advice for a server that must not found a cluster.
+pub(crate) const REMEDY: &str = "bring its directory back (is the right disk mounted?), \
+    or remove the member and join with an empty one; if most directories are lost, use copycat \
+    recover or a backup; to give up the old data, run `copycat server --new-cluster` once on each \
+    server";
+
 /// Describes a server that takes this one for a member of its cluster.
 pub(crate) fn claim_of(peer: ServerId, cluster: u128) -> String {
     format!("server {peer} dials this server as a member of cluster {cluster:032x}")

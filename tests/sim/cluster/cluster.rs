@@ -354,7 +354,7 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
         let node = self.node_mut(id);
         let running = node.flush.take().map(|job| job.run().expect("the disk works"));
         let storage = node.engine_mut().storage_mut();
-        running.into_iter().for_each(|persisted| _ = storage.persisted(persisted));
+        running.into_iter().for_each(|persisted| storage.persisted(persisted));
         storage.flush_now().expect("the disk works");
         self.kill(id);
         self.news.push_back(News::Stopped(id));

@@ -302,7 +302,7 @@ mod tests {
 
     fn seen(id: u64, http: &str) -> Seen {
         Seen {
-            member: json!({ "id": id, "type": "active", "identity": "1", "http": http, "lag_ms": 0 }),
+            member: json!({ "id": id, "type": "active", "identity": "1", "http": http }),
             server: json!({ "version": env!("CARGO_PKG_VERSION"), "supported_level": 2 }),
             ..Seen::default()
         }

@@ -2,9 +2,9 @@
 //! their own.
 //!
 //! An empty directory looks the same at a first start and after a loss, so these rules go by
-//! evidence from elsewhere: other servers and backups. Silence is no evidence, because a first start
-//! needs only a majority. Evidence that comes after the founding stops the new cluster. A directory
-//! remembers the evidence that it has met, since its source may be down at the next start.
+//! evidence from elsewhere: other servers and backups. Silence is no evidence, because a first
+//! start needs only a majority. Evidence that comes after the founding stops the new cluster. A
+//! directory remembers the evidence that it has met, since its source may be down at a later start.
 
 use crate::consensus::{Configuration, Engine};
 use copycat_protocol::{Identity, ServerId};
@@ -71,8 +71,8 @@ impl<D: Disk> Engine<D> {
     /// Handles a server that dials this one as a member of another cluster. Returns true if this
     /// server must flush and stop.
     ///
-    /// That is so if this cluster was founded without that server, and has not had another directory
-    /// in its place since. Otherwise, that server is the outdated one.
+    /// That is so if this cluster was founded without that server, and has not had another
+    /// directory in its place since. Otherwise, that server is the outdated one.
     pub fn meet_other_cluster(&mut self, peer: ServerId, cluster: u128) -> bool {
         let known = self.configuration();
         let was_left_out = match known.members.get(&peer) {
