@@ -149,7 +149,7 @@ fn look_around(
             }
             let why = format!(
                 "{} is empty, but {}; to begin without data, run `copycat server --new-cluster` \
-                 once on each server",
+                 once on each server, or `copycat dev --reset`",
                 place(settings),
                 backups.objection
             );
