@@ -81,6 +81,9 @@ test("the dashboard and allowed sites work over https", async (t) => {
   await live(page);
   await value.waitFor();
 
+  // A member that is down would go on serving without tokens.
+  cluster.run(1);
+  await cluster.ready(1);
   const [secret] = await cluster.insist(2, "auth", "enable");
   await page.getByLabel("Token", { exact: true }).fill(secret.trim());
   await page.getByRole("button", { name: "Sign in" }).click();
