@@ -372,7 +372,9 @@ fn each_option_of_a_server_has_a_variable() {
     let help = copycat(&["server", "--help"]).out;
     let options: Vec<&str> = help.split("\n      --").skip(1).collect();
     assert!(options.len() > 25, "{help}");
-    for option in options.into_iter().filter(|option| !option.starts_with("print-config")) {
+    // These start no server, so a variable would keep every start from doing so.
+    let is_action = |it: &&str| it.starts_with("print-config") || it.starts_with("new-cluster");
+    for option in options.into_iter().filter(|option| !is_action(option)) {
         let name = option.split(|c: char| c.is_whitespace() || c == '[').next().unwrap();
         let variable = format!("[env: COPYCAT_{}=", name.to_uppercase().replace('-', "_"));
         assert!(option.contains(&variable), "--{name}: {option}");

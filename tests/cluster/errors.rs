@@ -4,6 +4,7 @@ use crate::harness::{
     Cluster, Directory, Process, Said, ask, beside, copycat, free_ports, get, local,
     server_arguments, wait_for,
 };
+use copycat::server::allow_new_cluster;
 use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
@@ -262,6 +263,7 @@ fn a_directory_of_another_cluster() {
     }
     for anew in [0, 2] {
         fs::remove_dir_all(&cluster.servers[anew].data).unwrap();
+        allow_new_cluster(&cluster.servers[anew].data).unwrap();
         cluster.servers[anew].start();
     }
     cluster.leader();

@@ -4,6 +4,7 @@ use crate::harness::{
     Cluster, Directory, Process, Server, ask, copycat, free_ports, get, local, peek,
     server_arguments, turn, wait_for,
 };
+use copycat::server::allow_new_cluster;
 use copycat_testkit::metrics::{Format, parse, value};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -33,7 +34,7 @@ fn backups_survive_failing_targets_and_dead_members_without_a_feature_level() {
     (1..=3).for_each(|id| fs::write(target(id), "").unwrap());
     let to = directory.join("to-{id}").display().to_string();
     let flags = ["--backup-to", &to, "--backup-every=1s", "--backup-keep=2", "--hold-level=4"];
-    let mut cluster = Cluster::start_with(&flags, |_, _, _| {});
+    let mut cluster = Cluster::start_with(&flags, |_, data, _| allow_new_cluster(data).unwrap());
     let servers = cluster.addresses();
     for &server in &servers {
         let found = status(server, "the alarm", |it| it["overdue"] == true);
@@ -76,6 +77,8 @@ fn hung_upload_blocks_neither_requests_nor_shutdown() {
     let env = ["env", "-i", &home, &endpoint, "AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b"];
     let mut line = server_arguments(1, &directory.join("data"), http, peer, &format!("1={peer}"));
     line.push("--backup-to=s3://bucket".into());
+    // The bucket cannot be listed.
+    allow_new_cluster(directory.join("data")).unwrap();
     let server = Process::start_within(&env, directory.join("log"), &line);
     s3.set_nonblocking(true).unwrap();
     let _upload = wait_for("an upload", || {
