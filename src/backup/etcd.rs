@@ -143,7 +143,7 @@ fn apply(state: &mut Executor<Store>, kind: Kind, data: &[u8]) {
 
 /// Returns a state with everything but the keys.
 fn found(configuration: &Configuration, summary: &Summary) -> Result<Executor<Store>, Error> {
-    let mut state = Executor::new(Store::default());
+    let mut state = Executor::of_log(Store::default());
     state.read_from(LogReader::default().into());
     // The first leader replaces these settings by its own.
     let settings =

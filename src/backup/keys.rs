@@ -39,7 +39,7 @@ impl SavedKeys {
         let state = configuration_in(&file).and(state(&file)).ok_or_else(|| {
             Error::other("this version cannot read the backup: use the version that wrote it")
         })?;
-        let (mut executor, entries) = (Executor::new(Store::default()), Arc::new(entries));
+        let (mut executor, entries) = (Executor::of_log(Store::default()), Arc::new(entries));
         let values = entries.clone();
         executor.read_from(ValueReader::of(move |at| values.value(at)));
         executor

@@ -116,8 +116,15 @@ impl<M: StateMachine> std::fmt::Debug for Executor<M> {
 }
 
 impl<M: StateMachine> Executor<M> {
-    /// Creates an executor that has applied no entries.
+    /// Creates an executor that has applied no entries, and follows the newest rules.
     pub fn new(machine: M) -> Self {
+        let mut executor = Self::of_log(machine);
+        executor.raise_level(crate::LEVEL);
+        executor
+    }
+
+    /// Creates an executor for a stored log, whose configurations say which rules it follows.
+    pub fn of_log(machine: M) -> Self {
         Self {
             freezes: machine.freeze().is_some(),
             machine,

@@ -242,7 +242,7 @@ impl MachineType {
         let make = Arc::new(make);
         Self {
             create: Arc::new(move || {
-                let mut executor = Executor::new(make());
+                let mut executor = Executor::of_log(make());
                 executor.make = Some(make.clone());
                 Box::new(executor)
             }),

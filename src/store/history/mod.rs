@@ -364,3 +364,10 @@ impl Store {
         self.trim_history(context);
     }
 }
+
+#[cfg(test)]
+impl History {
+    pub(crate) fn set_budget(&mut self, bytes: u64) {
+        self.extent.budget = Some(bytes);
+    }
+}

@@ -13,7 +13,7 @@ struct Machine(Executor<Store>);
 
 impl Machine {
     fn new() -> Self {
-        let mut executor = Executor::new(Store::default());
+        let mut executor = Executor::of_log(Store::default());
         executor.raise_level(5);
         Self(executor)
     }
@@ -38,7 +38,7 @@ impl Machine {
     }
 
     fn reloaded(&self) -> Self {
-        let mut other = Executor::new(Store::default());
+        let mut other = Executor::of_log(Store::default());
         other.install(&self.0.freeze().write().0, &|_| None).expect("its own snapshot");
         Self(other)
     }

@@ -38,14 +38,16 @@ fn pages_have_the_changes_of_their_range_and_never_split_an_index() {
 
 #[test]
 fn a_full_window_drops_whole_indexes() {
-    let mut m = Machine(Executor::new(Store::with_changes(600)), 1000);
+    let mut m = Machine::with_history(600);
     for key in ["a", "b", "c", "d"] {
         m.put(key, "x", Condition::Always);
     }
     assert_eq!(page(&m, KeyRange::default(), 1, 9), Err(2));
     assert_eq!(page(&m, KeyRange::default(), 2, 9), Ok(("3 Created c;4 Created d;".into(), None)));
     m.apply(&Command::DeletePrefix { prefix: Vec::new(), limit: 10 });
-    assert_eq!(page(&m, KeyRange::default(), 4, 9), Err(5));
+    assert_eq!(page(&m, KeyRange::default(), 3, 9), Err(4));
+    // The newest index stays, however large it is.
+    assert_eq!(page(&m, KeyRange::default(), 4, 9).unwrap().0.matches("5 Deleted").count(), 4);
 }
 
 #[test]

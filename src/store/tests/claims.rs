@@ -259,7 +259,7 @@ fn a_lock_changes_with_its_holders_and_values_only() {
 /// During an upgrade, servers of the release before read the snapshots of newer ones.
 #[test]
 fn snapshot_has_a_new_version_only_if_it_needs_one() {
-    let mut m = Machine::new();
+    let mut m = Machine::at_level(4);
     let a = m.session();
     let acquire =
         Command::Acquire { lock: LOCK.to_vec(), mode: EXCLUSIVE, wait_ms: 0, queue: false };

@@ -107,7 +107,7 @@ fn deeper_levels_are_folded_into_one_item_each() {
 
 #[test]
 fn a_prefix_is_removed_at_once_and_in_bounds() {
-    let mut m = Machine::new();
+    let mut m = Machine::with_history(0);
     for key in ["a/1", "a/2", "a/3", "b"] {
         m.put(key, LARGE[0], Condition::Always);
     }
@@ -125,7 +125,7 @@ fn a_prefix_is_removed_at_once_and_in_bounds() {
 #[test]
 fn transaction_runs_one_branch_and_reads_its_own_writes() {
     use Predicate as P;
-    let mut m = Machine::new();
+    let mut m = Machine::with_history(0);
     m.put("a", LARGE[0], Condition::Always);
     let key = || b"a".to_vec();
     let swap = || P::Value { key: key(), value: LARGE[0].into() };
@@ -239,7 +239,7 @@ fn touched_topics_are_told_to_those_who_listen() {
 
 #[test]
 fn each_key_holds_its_last_put_if_that_is_large_and_nothing_else() {
-    let mut m = Machine::new();
+    let mut m = Machine::with_history(0);
     m.put("a", LARGE[0], Condition::Always);
     m.put("b", LARGE[0], Condition::Always);
     m.put("a", LARGE[1], Condition::Always);
@@ -260,7 +260,7 @@ fn each_key_holds_its_last_put_if_that_is_large_and_nothing_else() {
 
 #[test]
 fn each_applied_entry_reports_held_and_released_entries() {
-    let mut m = Machine::new();
+    let mut m = Machine::with_history(0);
     let mut apply = |command: &Command| {
         let (index, data) = (m.0.applied() + 1, encode_operation(command));
         let (kind, mode) = (Kind::Command as u8, Store::mode(command) as u8);
@@ -371,8 +371,9 @@ fn unreadable_entries_are_answered_as_malformed_on_all_servers() {
                 "the key counts"
             );
             for kind in [Kind::KeyedCommand, Kind::Register, Kind::KeepAlive, Kind::Unregister] {
-                let garbage =
-                    if operation.is_empty() { b"\xfd\xff\xff" } else { operation.as_slice() };
+                // A registration with an unknown field is of a later release, and stops a server.
+                let is_cut = operation.is_empty() || kind == Kind::Register;
+                let garbage = if is_cut { b"\xfd\xff\xff" } else { operation.as_slice() };
                 assert_eq!(m.entry(kind, 8, garbage), Some(Outcome::Malformed), "{kind:?}");
             }
         }

@@ -82,7 +82,7 @@ fn prepared<M: StateMachine>(machine: M, has_tokens: bool) -> Executor<M> {
     let token = NewToken { name: "t".into(), roles: vec!["r".into()], ..NewToken::admin([2; 32]) };
     let (mode, access) = (LockMode::Exclusive, if has_tokens { Kind::Access } else { Kind::Tick });
     let lock = Command::Acquire { lock: vec![1], mode, wait_ms: 0, queue: false };
-    let mut executor = Executor::new(machine);
+    let mut executor = Executor::of_log(machine);
     for (kind, by, data) in [
         (access, (0, 0), encode(&AccessChange::Enable([1; 32]))),
         (access, (0, 1), encode(&role)),

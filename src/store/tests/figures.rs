@@ -10,7 +10,7 @@ fn figures(machine: &Machine) -> [u64; 5] {
 
 #[test]
 fn figures_follow_keys_values_and_queues() {
-    let mut machine = Machine::new();
+    let mut machine = Machine::with_history(0);
     let sessions = [(); 3].map(|()| machine.session());
     machine.put("a", LARGE[0], Condition::Always);
     let large = LARGE[0].len() as u64;

@@ -228,8 +228,8 @@ fn session_holds_only_locks_that_it_was_granted() {
 }
 
 #[test]
-fn dismiss_of_a_wait_only_affects_latest_wait() {
-    let mut m = Machine::new();
+fn at_level_4_dismiss_of_a_wait_only_affects_latest_wait() {
+    let mut m = Machine::at_level(4);
     let [a, b, c] = [m.session(), m.session(), m.session()];
     m.ask_for(a, EXCLUSIVE, 0);
     let held = m.0.applied();

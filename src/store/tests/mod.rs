@@ -8,6 +8,7 @@ mod encoded;
 mod figures;
 mod hidden;
 mod history;
+mod lock_sessions;
 mod locks;
 mod overload;
 mod properties;
@@ -21,6 +22,7 @@ mod snapshot;
 mod transactions;
 mod turns;
 mod updates;
+mod values;
 
 use super::*;
 use crate::queries::LISTED;
@@ -49,6 +51,19 @@ struct Machine(Executor<Store>, u64);
 impl Machine {
     fn new() -> Self {
         Self(Executor::new(Store::default()), 1000)
+    }
+
+    /// Returns a store whose history takes so many bytes. With 0, it holds no replaced value.
+    fn with_history(bytes: u64) -> Self {
+        let mut m = Self::new();
+        m.0.machine_to_fill().history.set_budget(bytes);
+        m
+    }
+
+    fn at_level(level: u32) -> Self {
+        let mut executor = Executor::of_log(Store::default());
+        executor.raise_level(level);
+        Self(executor, 1000)
     }
 
     fn entry(&mut self, kind: Kind, mode: u8, data: &[u8]) -> Option<Outcome> {

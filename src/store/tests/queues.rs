@@ -46,8 +46,7 @@ fn members(ids: &[u64]) -> Configuration {
 
 /// Returns a machine at a feature level with sessions, of which the first holds the lock.
 fn held<const N: usize>(level: u32, mode: LockMode) -> (Machine, [SessionId; N]) {
-    let mut m = Machine::new();
-    m.0.raise_level(level);
+    let mut m = Machine::at_level(level);
     let sessions = [(); N].map(|()| m.session_delaying(500));
     m.step(sessions[0], &wait(mode, 0));
     (m, sessions)

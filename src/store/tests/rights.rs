@@ -32,8 +32,7 @@ impl Machine {
 
 /// Returns a machine with two sessions in the role `user`, which may write everything.
 pub(super) fn users(level: u32) -> (Machine, [SessionId; 2]) {
-    let mut m = Machine::new();
-    m.0.raise_level(level);
+    let mut m = Machine::at_level(level);
     m.change(&AccessChange::Enable([1; 32]));
     m.allow(&[""], Right::Write);
     let new = NewToken { roles: vec!["user".into()], ..NewToken::admin([2; 32]) };
@@ -73,7 +72,6 @@ fn watch_gets_a_resync_exactly_when_it_sees_more() {
 #[test]
 fn watch_without_a_token_gets_a_resync_when_tokens_are_turned_off() {
     let mut m = Machine::new();
-    m.0.raise_level(5);
     let (session, target) = (m.session(), Target::Key("k".into()));
     m.apply_of(session, &Command::Subscribe { target, values: true, limit: 1 });
     let watch = m.0.applied();

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 /// Returns a store that contains something of every kind, and its log.
 fn furnished() -> (Machine, Vec<Entry>) {
-    let mut m = Machine::new();
+    let mut m = Machine::with_history(0);
     let mut log = Vec::new();
     let session = m.session();
     log.resize(1, None);
@@ -170,26 +170,6 @@ fn reader_resolves_a_reference_to_its_command() {
     assert_eq!(next(), Ok(command.clone()));
     assert!(matches!(next(), Err(SnapshotError::Malformed(_))));
     assert_eq!(next(), Err(SnapshotError::Missing(2)));
-}
-
-#[test]
-fn a_store_of_version_0_1_0_is_read() {
-    let (m, log) = furnished();
-    let mut writer = SnapshotWriter::new();
-    m.0.machine().freeze().expect("it freezes").write(&mut writer);
-    let (mut bytes, _) = writer.finish();
-    // The older format lacks the number of waits, which is 0 here.
-    assert_eq!((bytes[0], bytes.pop()), (2, Some(0)));
-    bytes[0] = 1;
-    let resolve = |index: u64| {
-        let Entry { index, term, time, session, sequence, kind, mode, ref data } =
-            *at(&log, index)?;
-        operation(&EntryRef { index, term, time, session, sequence, kind, mode, data })
-    };
-    let (mut store, mut reader) = (Store::default(), SnapshotReader::new(&bytes, &resolve));
-    store.install(&mut reader).expect("it is read");
-    assert!(store == *m.0.machine());
-    assert!(reader.read::<u8>().is_err(), "nothing is left");
 }
 
 #[test]

@@ -63,7 +63,7 @@ fn each_operation_sees_the_effects_of_those_before_it() {
 
 #[test]
 fn a_transaction_that_cannot_be_executed_has_no_effect() {
-    let mut m = Machine::new();
+    let mut m = Machine::with_history(0);
     m.put("text", "many", Condition::Always);
     m.put("n", "1", Condition::Always);
     let session = m.session();

@@ -4,9 +4,8 @@ use super::*;
 use LockMode::{Exclusive, Shared};
 
 fn at_both_levels(test: impl Fn(&mut Machine, [SessionId; 4])) {
-    for level in [4, 5] {
-        let mut m = Machine::new();
-        m.0.raise_level(level);
+    for level in [4, copycat_engine::LEVEL] {
+        let mut m = Machine::at_level(level);
         let sessions = [(); 4].map(|()| m.session());
         test(&mut m, sessions);
     }

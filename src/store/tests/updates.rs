@@ -105,8 +105,8 @@ fn created_keys_are_in_the_order_of_their_creation() {
     let outputs = created.map(|key| Output::Created { key }).to_vec();
     assert_eq!(m.apply(&batch), Output::Batch(outputs));
     m.put(&format!("q/{:020}", 4), "a guess", Condition::Always);
-    let taken = Output::ConditionFailed { version: Some(3) };
-    assert_eq!(m.apply(&create("q/", "never")), taken, "nothing is overwritten");
+    let behind = Output::Created { key: name(4, &format!(".{:020}", 4)) };
+    assert_eq!(m.apply(&create("q/", "behind")), behind, "nothing is overwritten");
     let last = m.apply(&create("q/", "last"));
     assert_eq!(last, Output::Created { key: name(5, "") });
     // A snapshot refers to the entries of the large values.
@@ -124,7 +124,7 @@ fn created_keys_are_in_the_order_of_their_creation() {
     {
         taken.extend(names);
     }
-    assert!(taken.len() == 6 && taken.is_sorted(), "{taken:?}");
+    assert!(taken.len() == 7 && taken.is_sorted(), "{taken:?}");
 }
 
 #[test]
@@ -211,7 +211,6 @@ fn new_items_sort_after_imported_ones_and_no_name_is_used_twice() {
         u64::MAX.to_string(),
     ] {
         let (mut m, last) = (Machine::new(), format!("q/{last}"));
-        m.0.raise_level(5);
         m.put(&last, "imported", Condition::Always);
         m.put("q/19 is no item", "", Condition::Always);
         let mut keys = vec![last.into_bytes()];
@@ -248,7 +247,7 @@ fn one_item_of_an_entry_may_exceed_a_generous_limit_at_the_fifth_level() {
         ["a", "b"].map(|key| returning(delete(key), max_bytes)),
         ["a", "b"].map(transaction),
     ] {
-        let mut m = Machine::new();
+        let mut m = Machine::at_level(4);
         m.put("a", &large, Condition::Always);
         m.put("b", &large, Condition::Always);
         assert_eq!(m.apply(&takes[0]), Output::ResultTooLarge);

@@ -216,7 +216,7 @@ fn without_history() -> Store {
     let off = copycat_extension::history::Command::SetBudget(Some(0));
     let data = copycat_extension::encode(&copycat_extension::Command::History(off));
     let entry = Entry { index: 1, kind: Kind::Command as u8, data, ..Entry::default() };
-    let mut executor = Executor::new(Store::default());
+    let mut executor = Executor::of_log(Store::default());
     executor.raise_level(Feature::Extension.level());
     executor.apply((&entry).into()).expect("a command");
     executor.machine().clone()

@@ -41,7 +41,7 @@ impl Logged {
     }
 
     fn of(store: Store, level: u32) -> Self {
-        let (executor, held) = (Executor::new(store), BTreeMap::new());
+        let (executor, held) = (Executor::of_log(store), BTreeMap::new());
         let mut m = Self { executor, held, token: ADMIN, session: 0, time: 1000 };
         m.executor.raise_level(level);
         let rule = |it: &str| Rule { prefix: it.into(), keys: Some(Right::Write), locks: None };
@@ -142,7 +142,7 @@ impl Logged {
     fn reload(&mut self) {
         let (bytes, references) = self.executor.freeze().write();
         assert!(references.iter().eq(self.held.keys()), "{references:?}");
-        let mut other = Executor::new(Store::with_changes(1));
+        let mut other = Executor::of_log(Store::with_changes(1));
         other.install(&bytes, &|at| self.held.get(&at).cloned()).expect("a state");
         assert_eq!(other.machine(), self.executor.machine());
         self.executor = other;

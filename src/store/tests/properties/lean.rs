@@ -9,7 +9,7 @@ use copycat_protocol::internal::skim::{Piece, Skimmer};
 const MEMORY: u64 = 30_000;
 
 fn small_copy(world: &World) -> World {
-    let mut small = World { executor: Executor::new(Store::within(MEMORY)), ..World::new(1) };
+    let mut small = World { executor: Executor::of_log(Store::within(MEMORY)), ..World::new(1) };
     small.load(world);
     small
 }

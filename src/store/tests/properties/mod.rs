@@ -9,6 +9,7 @@ mod growth;
 mod lean;
 mod logged;
 mod permits;
+mod pinned;
 mod released;
 mod rights;
 mod snapshots;
@@ -57,10 +58,14 @@ struct World {
 }
 
 impl World {
+    fn of_log() -> Self {
+        Self { executor: Executor::of_log(Store::default()), held: BTreeMap::new(), time: 1000 }
+    }
+
     fn new(level: u32) -> Self {
-        let mut executor = Executor::new(Store::default());
-        executor.raise_level(level);
-        Self { executor, held: BTreeMap::new(), time: 1000 }
+        let mut world = Self::of_log();
+        world.executor.raise_level(level);
+        world
     }
 
     fn apply(&mut self, &Entry { kind, session, sequence, ref data }: &Entry) -> Applied {

@@ -81,7 +81,7 @@ fn value_is_not_loaded_from_the_put_of_another_key() {
         let put = put(key, &"x".repeat(99), 0, Condition::Always);
         for command in [put.clone(), Command::Batch(vec![put])] {
             let resolve = |_| Some(encode_operation(&command));
-            let loaded = Executor::new(Store::default()).install(&bytes, &resolve);
+            let loaded = Executor::of_log(Store::default()).install(&bytes, &resolve);
             let wrong = SnapshotError::Malformed("entry 3 holds no such put".into());
             assert_eq!(loaded, if key == "a" { Ok(()) } else { Err(wrong) });
         }
@@ -90,7 +90,7 @@ fn value_is_not_loaded_from_the_put_of_another_key() {
 
 #[test]
 fn feature_level_is_loaded_with_the_state() {
-    let [mut first, mut second] = [(); 2].map(|()| Executor::new(Store::default()));
+    let [mut first, mut second] = [(); 2].map(|()| Executor::of_log(Store::default()));
     first.raise_level(5);
     let written = first.freeze().write();
     second.install(&written.0, &|_| None).expect("a snapshot");

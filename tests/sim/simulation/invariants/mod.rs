@@ -93,7 +93,7 @@ impl Invariants {
         options: &Options,
     ) -> Self {
         #[allow(unused_mut)] // only a planted bug changes it
-        let mut reference = Executor::new(Store::default());
+        let mut reference = Executor::of_log(Store::default());
         // Bugs that affect all servers alike must be found, too.
         #[cfg(feature = "planted-bugs")]
         reference.plant(options.bug);
