@@ -5,6 +5,7 @@ use crate::engine::node::Refusal;
 use crate::engine::sessions::{EndReason, SessionError};
 use crate::engine::{ConfigurationError, Consistency, Index, SessionId};
 use copycat_protocol::access::AccessError;
+use copycat_protocol::store::quotas::Exceeded;
 use std::time::Duration;
 
 /// The default timeout of a call, the same as a session's.
@@ -53,6 +54,9 @@ pub enum Error {
     /// The disks of a majority are full, or the leader's is. Not applied.
     #[error("the disks of a majority are full, or the leader's is")]
     StorageFull,
+    /// The call would exceed this quota. Not applied.
+    #[error("{0}")]
+    Quota(Exceeded),
     /// The operation exceeds a limit of the state machine, or belongs to another one. Not applied.
     #[error(
         "the servers do not accept this operation, because it exceeds a limit or they run another \
@@ -192,9 +196,12 @@ impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::NoLeader => Self::NoLeader,
-            Refusal::Overloaded | Refusal::SessionBusy | Refusal::Superseded => Self::Overloaded,
+            Refusal::Overloaded(_) | Refusal::SessionBusy(_) | Refusal::Superseded => {
+                Self::Overloaded
+            }
             Refusal::TooLarge => Self::TooLarge,
             Refusal::StorageFull => Self::StorageFull,
+            Refusal::Quota(exceeded) => Self::Quota(*exceeded),
             Refusal::Malformed => Self::Malformed,
             Refusal::Timeout { maybe_applied: false } => Self::Timeout(Outcome::NotApplied),
             Refusal::Timeout { maybe_applied: true } => Self::Timeout(Outcome::Unknown),
@@ -220,12 +227,12 @@ mod tests {
             Refusal::LeaderLost,
             Refusal::Internal,
             Refusal::ShuttingDown,
-            timeouts[0],
-            timeouts[1],
+            timeouts[0].clone(),
+            timeouts[1].clone(),
         ] {
             let expected =
                 if refusal.is_uncertain() { Outcome::Unknown } else { Outcome::NotApplied };
-            assert_eq!(Error::from(refusal).outcome(), expected, "{refusal:?}");
+            assert_eq!(Error::from(refusal.clone()).outcome(), expected, "{refusal:?}");
         }
     }
 }

@@ -12,7 +12,7 @@
 //! use copycat::prelude::*;
 //!
 //! /// A sum.
-//! #[derive(Default)]
+//! #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
 //! struct Sum(u64);
 //!
 //! impl StateMachine for Sum {
@@ -23,9 +23,9 @@
 //!     type Answer = u64;
 //!     type Event = ();
 //!
-//!     fn apply(&mut self, commit: Commit<u64>, context: &mut Context<()>) -> u64 {
-//!         // The state is all the entries that were ever applied, so they are kept.
-//!         let _held = context.hold();
+//!     const PERSISTENCE: Persistence<Self> = Persistence::SERDE;
+//!
+//!     fn apply(&mut self, commit: Commit<u64>, _: &mut Context<()>) -> u64 {
 //!         self.0 = self.0.saturating_add(commit.operation);
 //!         self.0
 //!     }
@@ -56,7 +56,6 @@ pub mod backup;
 mod calls;
 pub mod client;
 mod clock;
-mod compat;
 mod durability;
 mod error;
 mod platform;
@@ -71,15 +70,13 @@ mod wire;
 
 pub use calls::{Error, Outcome, Reply};
 pub use client::{Client, Keys};
-#[allow(deprecated)]
-pub use compat::{Answer, Refusal};
 pub use copycat_engine as engine;
 pub use copycat_protocol::access;
 pub use copycat_store as store;
 pub use copycat_tls::{Tls, TlsError, TlsFiles};
 pub use engine::machine::{
-    Bincode, Codec, Commit, CompactionMode, Context, Frozen, Held, Json, SnapshotError,
-    SnapshotReader, SnapshotWriter, StateMachine, Timer, TimerId, testing,
+    Bincode, Codec, Commit, CompactionMode, Context, Frozen, Held, Json, Persistence,
+    SnapshotError, SnapshotReader, SnapshotWriter, StateMachine, Timer, TimerId, testing,
 };
 pub use engine::{
     Consistency, Index, MemberStatus, MemberType, Role, ServerId, SessionId, Status, Term,

@@ -2,6 +2,6 @@
 
 pub use crate::{
     Bincode, Client, Commit, CompactionMode, Consistency, Context, Durability, Frozen, Held, Json,
-    Keys, LocalNetwork, MemberType, Server, SessionId, SnapshotError, SnapshotReader,
+    Keys, LocalNetwork, MemberType, Persistence, Server, SessionId, SnapshotError, SnapshotReader,
     SnapshotWriter, StateMachine, Storage, Timer, TimerId,
 };

@@ -16,9 +16,11 @@ use bincode::{Decode, Encode, error};
 use copycat_protocol::{Outcome, Refusal, Reply};
 use copycat_runtime::budget::{Budget, Share};
 
-/// The version of the protocol between clients and servers. A server replies to a client of another
-/// version with its own version.
-pub(crate) const VERSION: u16 = 1;
+/// The version of the protocol between clients and servers. A server replies to a client of an
+/// unknown version with its own version.
+pub(crate) const VERSION: u16 = 2;
+/// The version of release 0.5.0, which lacks [`Refusal::Quota`].
+pub(crate) const PREVIOUS: u16 = 1;
 /// The magic number at the start of a client's greeting.
 pub(crate) const MAGIC: u32 = u32::from_le_bytes(*b"CCLI");
 /// The maximum length of a greeting in bytes.
@@ -63,9 +65,17 @@ impl Hello {
         Self { magic: MAGIC, version: VERSION, token: None }
     }
 
-    /// Returns whether the greeting is from a client of this version.
+    /// Returns whether the greeting is from a client of a known version.
     pub(crate) fn is_ours(&self) -> bool {
-        (self.magic, self.version) == (MAGIC, VERSION)
+        self.magic == MAGIC && (PREVIOUS..=VERSION).contains(&self.version)
+    }
+
+    /// Returns a refusal as this client can read it.
+    pub(crate) fn readable(&self, refusal: Refusal) -> Refusal {
+        match refusal {
+            Refusal::Quota(_) if self.version == PREVIOUS => Refusal::StorageFull,
+            other => other,
+        }
     }
 }
 

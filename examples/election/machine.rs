@@ -1,7 +1,9 @@
 //! A leader election among sessions: the first candidate leads, and the next one follows when its
 //! session ends.
 
-use copycat::{Bincode, Commit, Context, Held, SessionId, SnapshotError, StateMachine};
+use copycat::{
+    Bincode, Commit, Context, Held, Persistence, SessionId, SnapshotError, StateMachine,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
@@ -59,6 +61,8 @@ impl StateMachine for Election {
     type Answer = Option<(SessionId, u64)>;
     type Event = Elected;
     type Codec = Bincode;
+
+    const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
 
     fn apply(&mut self, commit: Commit<Command>, context: &mut Context<Elected>) -> bool {
         let session = commit.session;

@@ -2,7 +2,8 @@
 //! the others.
 
 use copycat::{
-    Bincode, Commit, CompactionMode, Context, Held, SnapshotError, StateMachine, Timer, TimerId,
+    Bincode, Commit, CompactionMode, Context, Held, Persistence, SnapshotError, StateMachine,
+    Timer, TimerId,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -58,6 +59,8 @@ impl StateMachine for Map {
     type Answer = Answer;
     type Event = ();
     type Codec = Bincode;
+
+    const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
 
     fn mode(command: &Command) -> CompactionMode {
         match command {

@@ -1,6 +1,6 @@
 //! A register: a single value that can be set and read.
 
-use copycat::{Bincode, Commit, Context, Held, SnapshotError, StateMachine};
+use copycat::{Bincode, Commit, Context, Held, Persistence, SnapshotError, StateMachine};
 
 /// The register. Its state is the last entry that set it, the only one that the log keeps.
 #[derive(Default)]
@@ -22,6 +22,8 @@ impl StateMachine for Register {
     type Answer = Option<String>;
     type Event = ();
     type Codec = Bincode;
+
+    const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
 
     fn apply(&mut self, commit: Commit<String>, context: &mut Context<()>) -> Option<String> {
         let held = context.hold();

@@ -51,7 +51,6 @@
 mod app;
 mod backend;
 mod budget;
-mod compat;
 mod config;
 mod extract;
 mod json;
@@ -85,13 +84,12 @@ pub use backend::{
 pub use backend::{BackupFailure, BackupStatus, DiskUsage, GoodBackup, KeyView};
 pub use backend::{BudgetUse, Inspection, SessionNote, Troubles};
 pub use backend::{ChangeKind, Changes, Follow, KeyChange};
-pub use compat::*;
 pub use config::HttpConfig;
 pub use extract::duration::parse_duration;
 #[doc(hidden)]
 pub use extract::size::parse_size;
 #[doc(hidden)]
-pub use json::{cluster::Cluster, decode::check_put, show_extended};
+pub use json::{cluster::Cluster, decode::check_put};
 pub use public::PublicUrl;
 pub use serve::{Incident, serve};
 pub use status::{

@@ -4,10 +4,10 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use copycat_extension::quotas::{Exceeded, Limit};
 use copycat_protocol::access::AccessError;
 use copycat_protocol::limits;
 use copycat_protocol::sessions::SessionError;
+use copycat_protocol::store::quotas::{Exceeded, Limit};
 use copycat_protocol::{Code, CommandOutcome as Outcome, ConfigurationError, Refusal};
 use serde_json::{Map, Value, json};
 
@@ -128,12 +128,11 @@ impl Problem {
     /// Creates the error of a command that failed. With `harmless`, the request may be sent again
     /// even if its outcome is unknown, because it is idempotent or its repeat is recognised.
     pub(crate) fn of_command(refusal: Refusal, harmless: bool) -> Self {
+        let (outcome, is_fault) = (refusal.outcome(), refusal == Refusal::Internal);
         let problem = Self::of_query(refusal);
-        match refusal.outcome() {
+        match outcome {
             Outcome::NotApplied => problem,
-            Outcome::Unknown if harmless && refusal != Refusal::Internal => {
-                problem.unknown().retryable()
-            }
+            Outcome::Unknown if harmless && !is_fault => problem.unknown().retryable(),
             Outcome::Unknown => problem.unknown(),
         }
     }
@@ -181,19 +180,12 @@ impl Problem {
         }
     }
 
-    /// Works like [`of_command`](Self::of_command), but names an exceeded quota.
-    pub(crate) fn of_failure(failure: copycat_extension::Failure, harmless: bool) -> Self {
-        match failure {
-            copycat_extension::Failure::Refused(refusal) => Self::of_command(refusal, harmless),
-            copycat_extension::Failure::Exceeded(exceeded) => Self::of_quota(&exceeded),
-        }
-    }
-
     /// Creates the error of a query that failed. Its outcome is never unknown.
     pub(crate) fn of_query(refusal: Refusal) -> Self {
-        let mut problem = match copycat_runtime::meter::explained(refusal).limit {
-            Some(limit) if refusal == Refusal::Overloaded => return Self::of_limit(limit),
-            Some(limit) if refusal == Refusal::SessionBusy => {
+        let mut problem = match refusal {
+            Refusal::Overloaded(Some(limit)) => return Self::of_limit(limit),
+            Refusal::Quota(exceeded) => return Self::of_quota(&exceeded),
+            Refusal::SessionBusy(Some(limit)) => {
                 Self::new(refusal.code(), refusal.to_string()).with("limit_name", limit.row().name)
             }
             _ => Self::new(refusal.code(), refusal.to_string()),
@@ -202,11 +194,12 @@ impl Problem {
         match refusal {
             Refusal::NoLeader
             | Refusal::ShuttingDown
-            | Refusal::Overloaded
+            | Refusal::Overloaded(_)
             | Refusal::Stateless
-            | Refusal::SessionBusy
+            | Refusal::SessionBusy(_)
             | Refusal::Configuration(ConfigurationError::Busy) => problem.retry_after_a_second(),
             Refusal::StorageFull
+            | Refusal::Quota(_)
             | Refusal::Timeout { .. }
             | Refusal::LeaderLost
             | Refusal::Configuration(
@@ -357,18 +350,18 @@ mod tests {
                 (500, "internal", false, NotApplied, false),
             ),
         ] {
-            assert_eq!(told(&Problem::of_command(failure, false)), command, "{failure:?}");
-            assert_eq!(told(&Problem::of_query(failure)), query, "{failure:?}");
+            assert_eq!(told(&Problem::of_command(failure.clone(), false)), command, "{failure:?}");
+            assert_eq!(told(&Problem::of_query(failure.clone())), query, "{failure:?}");
         }
         for (failure, both) in [
             (Refusal::NoLeader, (503, "no_leader", true, NotApplied, true)),
             (Refusal::ShuttingDown, (503, "no_leader", true, NotApplied, true)),
-            (Refusal::Overloaded, (503, "overloaded", true, NotApplied, true)),
+            (Refusal::Overloaded(None), (503, "overloaded", true, NotApplied, true)),
             (Refusal::TooLarge, (413, "value_too_large", false, NotApplied, false)),
             (Refusal::StorageFull, (507, "storage_full", true, NotApplied, false)),
             (Refusal::Stateless, (503, "not_ready", true, NotApplied, true)),
             (Refusal::Malformed, (400, "bad_request", false, NotApplied, false)),
-            (Refusal::SessionBusy, (429, "too_many_requests", true, NotApplied, true)),
+            (Refusal::SessionBusy(None), (429, "too_many_requests", true, NotApplied, true)),
             (
                 Refusal::Session(SessionError::SequenceGap { expected: 3 }),
                 (409, "sequence_gap", true, NotApplied, false),
@@ -378,9 +371,9 @@ mod tests {
                 (422, "sequence_mismatch", false, NotApplied, false),
             ),
         ] {
-            assert_eq!(told(&Problem::of_command(failure, false)), both, "{failure:?}");
-            assert_eq!(told(&Problem::of_command(failure, true)), both, "{failure:?}");
-            assert_eq!(told(&Problem::of_query(failure)), both, "{failure:?}");
+            assert_eq!(told(&Problem::of_command(failure.clone(), false)), both, "{failure:?}");
+            assert_eq!(told(&Problem::of_command(failure.clone(), true)), both, "{failure:?}");
+            assert_eq!(told(&Problem::of_query(failure.clone())), both, "{failure:?}");
         }
     }
 
@@ -395,12 +388,12 @@ mod tests {
             ),
         ] {
             let known = (status, code, false, Outcome::Unknown, false);
-            assert_eq!(told(&Problem::of_known_command(failure)), known, "{failure:?}");
+            assert_eq!(told(&Problem::of_known_command(failure.clone())), known, "{failure:?}");
             let unnamed = (status, code, false, Outcome::NotApplied, false);
-            assert_eq!(told(&Problem::of_command(failure, false)), unnamed, "{failure:?}");
+            assert_eq!(told(&Problem::of_command(failure.clone(), false)), unnamed, "{failure:?}");
         }
         let overloaded = (503, "overloaded", true, Outcome::NotApplied, true);
-        assert_eq!(told(&Problem::of_known_command(Refusal::Overloaded)), overloaded);
+        assert_eq!(told(&Problem::of_known_command(Refusal::Overloaded(None))), overloaded);
     }
 
     #[test]
@@ -410,7 +403,7 @@ mod tests {
             (Refusal::LeaderLost, true),
             (Refusal::Internal, false),
         ] {
-            let problem = Problem::of_command(failure, true);
+            let problem = Problem::of_command(failure.clone(), true);
             assert_eq!(
                 (problem.0.retryable, problem.0.outcome),
                 (retryable, Outcome::Unknown),

@@ -6,19 +6,18 @@ use super::restore::{HIGHEST, Restore, Restored};
 use super::{BackupError, Header, Part};
 use crate::clock::wall_ms;
 use crate::engine::LEVEL;
-use crate::engine::machine::{CompactionMode, Executor, values::LOGGED};
+use crate::engine::machine::{CompactionMode, Executor, encode_operation, values::LOGGED};
 use crate::engine::{Configuration, FeatureLevel, Kind, Settings, encode};
 use crate::error::ServerError;
 use crate::store::Store;
 use copycat_etcd::messages::KeyValue;
 use copycat_etcd::snapshot::{Error, Snapshot, Stored, Summary};
-use copycat_extension::etcd::{Command, Row};
-use copycat_extension::quotas::share_of;
-use copycat_extension::values::{self, Owner};
-use copycat_extension::{self as extension};
 use copycat_protocol::access::{AccessChange, MEMBER, UNCLAIMED};
 use copycat_protocol::internal::sessions_for;
-use copycat_protocol::keys::limits::KEY_BYTES;
+use copycat_protocol::store::etcd::{Command, Row};
+use copycat_protocol::store::quotas::share_of;
+use copycat_protocol::store::values::{self, Owner};
+use copycat_protocol::store::{self, limits::KEY_BYTES};
 use copycat_storage::{Entry, EntryRef, LogReader, Reference, snapshot_of_entries};
 use std::fs::File;
 
@@ -154,8 +153,8 @@ fn found(configuration: &Configuration, summary: &Summary) -> Result<Executor<St
         &encode(&Configuration { settings, ..configuration.clone() }),
     );
     for (granted, (&id, &ttl)) in summary.leases.iter().enumerate() {
-        let grant = extension::Command::Etcd(Command::Grant { id, ttl });
-        apply(&mut state, Kind::Command, &extension::encode(&grant));
+        let grant = store::Command::Etcd(Command::Grant { id, ttl });
+        apply(&mut state, Kind::Command, &encode_operation(&grant));
         if state.sessions().len() == granted {
             return Err(Error::Damaged(format!("the lease {id:016x} has a TTL of {ttl} s")));
         }
@@ -169,7 +168,7 @@ fn found(configuration: &Configuration, summary: &Summary) -> Result<Executor<St
 /// Returns the entry that is the place of a large value.
 fn entry_of(index: u64, key: Vec<u8>, value: Vec<u8>) -> Entry {
     let adopt = values::Command::Adopt { owner: Owner::Key(key), value };
-    let data = extension::encode(&extension::Command::Values(adopt));
+    let data = encode_operation(&store::Command::Values(adopt));
     let (kind, mode) = (Kind::Command as u8, CompactionMode::Snapshot as u8);
     Entry { index, term: TERM, time: 0, session: 0, sequence: MEMBER, kind, mode, data }
 }

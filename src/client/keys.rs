@@ -5,7 +5,7 @@ use crate::store::{
     Command, Condition, Item, KeyRange, Listed, Operation, OperationOutput, Output, Predicate,
     Query, Scan, Store,
 };
-use copycat_protocol::keys::limits::{KEY_BYTES, is_content_type};
+use copycat_protocol::store::limits::{KEY_BYTES, is_content_type};
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
 use std::time::Duration;
@@ -197,7 +197,8 @@ impl Keys {
         for operation in then.iter().chain(&otherwise) {
             match operation {
                 Operation::Put { key, value, content_type, .. }
-                | Operation::PutEphemeral { key, value, content_type, .. } => {
+                | Operation::PutEphemeral { key, value, content_type, .. }
+                | Operation::PutKeeping { key, value, content_type, .. } => {
                     checked(key)?;
                     checked_value(value, content_type)?;
                 }
@@ -283,7 +284,8 @@ impl<'a> Put<'a> {
         checked(&key)?;
         checked_value(&value, &content_type)?;
         let ttl_ms = u64::try_from(ttl.as_micros().div_ceil(1000)).unwrap_or(u64::MAX);
-        let put = Command::Put { key, value, content_type, ttl_ms, ephemeral, condition };
+        let put =
+            Command::Put { key, value, content_type, ttl_ms, ephemeral, keep: false, condition };
         Ok((keys, put, guard))
     }
 }

@@ -48,8 +48,6 @@ mod updates;
 mod watch;
 
 pub use crate::calls::{Error, Lost, Outcome, Reply};
-#[allow(deprecated)]
-pub use crate::compat::{Answer, Fate};
 pub use crate::engine::Consistency;
 pub use events::{Event, Events, Subscription};
 pub use keys::{Delete, Keys, List, Page, Put, Transaction, Written};

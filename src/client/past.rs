@@ -1,10 +1,9 @@
 //! Reads of the keys as they were at an index.
 
-use super::core::Operation;
 use super::keys::checked;
 use super::{Consistency, Error, Keys};
 use crate::store::{Answer, Item, KeyRange, Query};
-use copycat_extension::{self as extension, history};
+use copycat_protocol::store::history;
 
 impl Keys {
     /// Reads a key as it was at an index. Returns `None` if it did not exist then.
@@ -50,15 +49,12 @@ impl Keys {
             let reply = self.client.query(query, consistency).await?;
             return Ok((reply.output, reply.index));
         };
-        let query = extension::Query::History(history::Query::Past(index, query));
+        let query = Query::History(history::Query::Past(index, query.into()));
         loop {
-            let bytes = extension::encode(&query);
-            let reply = self.client.operate(Operation::Query { consistency, bytes }).await?;
-            let Some(extension::Answer::History(answer)) = extension::decode(&reply.output) else {
-                return Err(Error::Malformed);
-            };
+            let reply = self.client.query(query.clone(), consistency).await?;
+            let Answer::History(answer) = reply.output else { return Err(Error::Unexpected) };
             return match answer {
-                Ok(history::Answer::Past(answer)) => Ok((answer, index)),
+                Ok(history::Answer::Past(answer)) => Ok((*answer, index)),
                 Err(history::Error::Trimmed { oldest }) => Err(Error::Trimmed { oldest }),
                 // This server may merely lag.
                 Err(_) if consistency == Consistency::Sequential => {

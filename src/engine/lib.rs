@@ -22,7 +22,6 @@
 
 #[cfg(feature = "planted-bugs")]
 mod bugs;
-mod compat;
 pub mod consensus;
 pub mod machine;
 mod message;
@@ -33,8 +32,6 @@ mod threads;
 
 #[cfg(feature = "planted-bugs")]
 pub use bugs::Bug;
-#[allow(deprecated)]
-pub use compat::Response;
 pub use consensus::{
     AppliedJob, ApplyJob, Configuration, Engine, Event, Failed, Fatal, FeatureLevel, Input, Member,
     MemberChange, MemberProgress, Output, Query, Status, Traffic, Unserved, Work, Worked,

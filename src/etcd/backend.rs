@@ -1,10 +1,10 @@
 //! The interface to the server.
 
 use async_trait::async_trait;
-use copycat_extension::etcd::{Found, Keys, Notice};
-use copycat_extension::{Failure, etcd};
 use copycat_http::Figures;
 use copycat_protocol::ranges::KeyRange;
+use copycat_protocol::store::etcd;
+use copycat_protocol::store::etcd::{Found, Keys, Notice};
 use copycat_protocol::{Index, Read, Refusal, Reply, ServerId, Term};
 use copycat_runtime::requests::{Times, Totals};
 use std::collections::BTreeMap;
@@ -45,13 +45,13 @@ pub trait Backend: Send + Sync + 'static {
         &self,
         command: etcd::Command,
         timeout: Duration,
-    ) -> Result<Reply<etcd::Reply>, Failure>;
+    ) -> Result<Reply<etcd::Reply>, Refusal>;
 
     /// Estimates the bytes that an operation would return now, if this server can tell.
     fn reply_bytes(&self, operation: &etcd::Operation) -> Option<u64>;
 
     /// Renews a lease. It may share its entry with others.
-    async fn renew(&self, id: i64, timeout: Duration) -> Result<Reply<etcd::Reply>, Failure>;
+    async fn renew(&self, id: i64, timeout: Duration) -> Result<Reply<etcd::Reply>, Refusal>;
 
     /// Reads any amount of keys, or of the events of a running watch, without copying them.
     async fn read(

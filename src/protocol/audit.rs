@@ -70,7 +70,7 @@ impl Subjects {
             Need::Lock(lock, right) => self.add_for(right, "lock", lock),
             Need::Range(range, right) => self.add_range(right, range),
             Need::Part(range) => self.add_range(Right::Read, range),
-            Need::Session(0) => {}
+            Need::Session(0) | Need::Sessions | Need::Admin => {}
             Need::Session(id) | Need::Holder(id) => self.add("session", id.to_string().as_bytes()),
         }
     }

@@ -10,12 +10,10 @@ pub mod changes;
 pub mod code;
 pub mod codec;
 pub mod entries;
-#[cfg(test)]
-mod golden;
+pub mod format;
 pub mod ids;
 #[doc(hidden)]
 pub mod internal;
-pub mod keys;
 pub mod limited;
 #[doc(hidden)]
 pub mod limits;
@@ -27,6 +25,7 @@ pub mod refusal;
 pub mod request;
 pub mod sessions;
 pub mod settings;
+pub mod store;
 
 pub use code::Code;
 pub use codec::{DecodeError, decode, encode};

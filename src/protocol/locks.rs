@@ -213,3 +213,29 @@ pub fn describe(holders: &mut [HolderState], later: &[HolderState]) {
         }
     }
 }
+
+/// The properties of a *lock session*, which a request for a lock opens. It lasts as long as it
+/// holds that lock or waits for it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewSession {
+    /// Its timeout, which begins with the grant.
+    pub ttl_ms: u64,
+    /// The time for which nobody gets the lock if the session expires.
+    pub lock_delay_ms: u64,
+    /// A name for people to read.
+    pub name: String,
+    /// The sessions that wait whenever this one does.
+    pub within: Vec<u64>,
+}
+
+impl NewSession {
+    /// Returns whether it is within the bounds of any other session.
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
+        const DAY_MS: u64 = 24 * 3600 * 1000;
+        (1000..=DAY_MS).contains(&self.ttl_ms)
+            && self.lock_delay_ms <= DAY_MS
+            && self.name.len() <= 255
+            && self.within.len() <= 8
+    }
+}

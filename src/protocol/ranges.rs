@@ -102,7 +102,7 @@ pub struct Scan {
     /// included.
     pub max_bytes: u64,
     /// Keys that contain this separator after the prefix are folded into one
-    /// [`Listed::Prefix`](crate::keys::Listed::Prefix), which ends with the separator.
+    /// [`Listed::Prefix`](crate::store::Listed::Prefix), which ends with the separator.
     pub separator: Option<Vec<u8>>,
     /// Include the values. They are empty otherwise.
     pub values: bool,

@@ -3,33 +3,38 @@
 
 use crate::access::AccessError;
 use crate::code::Code;
+use crate::limits::Limit;
 use crate::members::ConfigurationError;
 use crate::sessions::SessionError;
+use crate::store::quotas::Exceeded;
+use bincode::de::Decoder;
 use bincode::enc::Encoder;
-use bincode::error::EncodeError;
+use bincode::error::{DecodeError, EncodeError};
+use bincode::serde::Compat;
 use bincode::{Decode, Encode};
 
 /// The reason why a request was not carried out.
 ///
-/// The first ten variants are exchanged between servers and native clients, and are encoded in
-/// this order. The others are encoded as one of them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, thiserror::Error)]
+/// Servers and native clients exchange fewer variants, with the same outcomes.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// No leader is known. Not applied.
     #[error("no leader can be reached: a majority of the servers must run and reach each other")]
     NoLeader,
-    /// A limit is reached. Not applied.
+    /// A limit is reached, which it names if it is known. Not applied.
     #[error("a limit is reached: see the servers' logs, or run `copycat doctor`")]
-    Overloaded,
+    Overloaded(Option<Limit>),
     /// The request is larger than a log entry may be. Not applied.
     #[error("larger than a log entry may be")]
     TooLarge,
-    /// A quota is reached, or the disks of a majority are full, or the leader's is. Not applied.
+    /// The disks of a majority are full, or the leader's is. Not applied.
     #[error(
-        "a quota is reached, or the disks of a majority are full, or the leader's is: free up \
-         space there, or delete keys"
+        "the disks of a majority are full, or the leader's is: free up space there, or delete keys"
     )]
     StorageFull,
+    /// The request would exceed a quota. Not applied.
+    #[error("{0}")]
+    Quota(Box<Exceeded>),
     /// The bytes are not an operation that this state machine accepts. Not applied.
     #[error(
         "the leader does not accept this operation: it exceeds a limit, or is of another version"
@@ -49,7 +54,7 @@ pub enum Refusal {
         "the session has too many unacknowledged replies: acknowledge them with a keep-alive, or \
          raise `copycat cluster settings --session-answers` or `--session-answer-bytes`"
     )]
-    SessionBusy,
+    SessionBusy(Option<Limit>),
     /// The configuration was not changed, or leadership was not transferred.
     #[error("{0}")]
     Configuration(ConfigurationError),
@@ -113,14 +118,24 @@ impl Refusal {
         self.outcome() == CommandOutcome::Unknown
     }
 
+    /// Returns the limit or the quota that the request has met, if that is known.
+    #[must_use]
+    pub fn limit(&self) -> Option<Limit> {
+        match self {
+            Self::Overloaded(limit) | Self::SessionBusy(limit) => *limit,
+            Self::Quota(exceeded) => Some(exceeded.limit.in_table()),
+            _ => None,
+        }
+    }
+
     /// Returns the error code in the HTTP API.
     #[must_use]
     pub const fn code(&self) -> Code {
         match self {
             Self::NoLeader | Self::ShuttingDown => Code::NoLeader,
-            Self::Overloaded => Code::Overloaded,
+            Self::Overloaded(_) => Code::Overloaded,
             Self::TooLarge => Code::ValueTooLarge,
-            Self::StorageFull => Code::StorageFull,
+            Self::StorageFull | Self::Quota(_) => Code::StorageFull,
             Self::Malformed => Code::BadRequest,
             Self::Timeout { .. } | Self::LeaderLost => Code::Timeout,
             Self::Session(error) => match error {
@@ -132,7 +147,7 @@ impl Refusal {
                 SessionError::IdempotencyMismatch => Code::IdempotencyMismatch,
                 SessionError::EventsGap { .. } => Code::EventsGap,
             },
-            Self::SessionBusy => Code::TooManyRequests,
+            Self::SessionBusy(_) => Code::TooManyRequests,
             Self::Configuration(ConfigurationError::NotMember(_)) => Code::MemberNotFound,
             Self::Configuration(ConfigurationError::OutOfRange(_)) => Code::BadRequest,
             Self::Configuration(ConfigurationError::LevelTooLow(_)) => Code::LevelTooLow,
@@ -151,17 +166,45 @@ impl Encode for Refusal {
             Self::NoLeader | Self::ShuttingDown => 0_u32.encode(encoder),
             // The last two are never sent: neither polls nor operations on a server's own files are
             // forwarded.
-            Self::Overloaded | Self::Superseded | Self::Stateless => 1_u32.encode(encoder),
+            Self::Overloaded(_) | Self::Superseded | Self::Stateless => 1_u32.encode(encoder),
             Self::TooLarge => 2_u32.encode(encoder),
             Self::StorageFull => 3_u32.encode(encoder),
             Self::Malformed => 4_u32.encode(encoder),
             Self::Timeout { maybe_applied } => (5_u32, maybe_applied).encode(encoder),
             Self::LeaderLost | Self::Internal => (5_u32, true).encode(encoder),
             Self::Session(error) => (6_u32, error).encode(encoder),
-            Self::SessionBusy => 7_u32.encode(encoder),
+            Self::SessionBusy(_) => 7_u32.encode(encoder),
             Self::Configuration(error) => (8_u32, error).encode(encoder),
             Self::Access(error) => (9_u32, error).encode(encoder),
+            Self::Quota(exceeded) => (10_u32, Compat(exceeded)).encode(encoder),
         }
+    }
+}
+
+impl<C> Decode<C> for Refusal {
+    fn decode<D: Decoder<Context = C>>(from: &mut D) -> Result<Self, DecodeError> {
+        Ok(match u32::decode(from)? {
+            0 => Self::NoLeader,
+            1 => Self::Overloaded(None),
+            2 => Self::TooLarge,
+            3 => Self::StorageFull,
+            4 => Self::Malformed,
+            5 => Self::Timeout { maybe_applied: Decode::decode(from)? },
+            6 => Self::Session(Decode::decode(from)?),
+            7 => Self::SessionBusy(None),
+            8 => Self::Configuration(Decode::decode(from)?),
+            9 => Self::Access(Decode::decode(from)?),
+            10 => Self::Quota(Compat::decode(from)?.0),
+            _ => return Err(DecodeError::Other("a refusal of a later release")),
+        })
+    }
+}
+
+bincode::impl_borrow_decode!(Refusal);
+
+impl From<Limit> for Refusal {
+    fn from(limit: Limit) -> Self {
+        Self::Overloaded(Some(limit))
     }
 }
 
@@ -180,22 +223,22 @@ mod tests {
         for (refusal, bytes, told) in [
             (R::NoLeader, &[0][..], R::NoLeader),
             (R::ShuttingDown, &[0], R::NoLeader),
-            (R::Overloaded, &[1], R::Overloaded),
-            (R::Superseded, &[1], R::Overloaded),
-            (R::Stateless, &[1], R::Overloaded),
+            (Limit::Inbox.into(), &[1], R::Overloaded(None)),
+            (R::Superseded, &[1], R::Overloaded(None)),
+            (R::Stateless, &[1], R::Overloaded(None)),
             (R::TooLarge, &[2], R::TooLarge),
             (R::StorageFull, &[3], R::StorageFull),
             (R::Malformed, &[4], R::Malformed),
-            (not_applied, &[5, 0], not_applied),
-            (unknown, &[5, 1], unknown),
-            (R::LeaderLost, &[5, 1], unknown),
+            (not_applied.clone(), &[5, 0], not_applied),
+            (unknown.clone(), &[5, 1], unknown.clone()),
+            (R::LeaderLost, &[5, 1], unknown.clone()),
             (R::Internal, &[5, 1], unknown),
             (R::Session(session), &[6, 2, 251, 44, 1], R::Session(session)),
-            (R::SessionBusy, &[7], R::SessionBusy),
+            (R::SessionBusy(None), &[7], R::SessionBusy(None)),
             (R::Configuration(configuration), &[8, 4], R::Configuration(configuration)),
         ] {
             assert_eq!(encode(&refusal), bytes, "{refusal:?}");
-            assert_eq!(decode(bytes), Ok(told), "{refusal:?}");
+            assert_eq!(decode(bytes), Ok(told.clone()), "{refusal:?}");
             assert_eq!(refusal.outcome(), told.outcome(), "{refusal:?}");
         }
     }

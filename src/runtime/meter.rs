@@ -4,9 +4,7 @@ use crate::crowd::Crowd;
 use crate::requests::Requests;
 use crate::samples::Samples;
 use copycat_protocol::Refusal;
-use copycat_protocol::internal::Refused;
 use copycat_protocol::limits::{Limit, Usage};
-use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
@@ -107,28 +105,10 @@ impl Meter {
         self.gauge(limit).hits
     }
 
-    /// Works like [`hit`](Self::hit), and returns the [view](view_of) of the refusal.
+    /// Works like [`hit`](Self::hit), and returns the refusal.
     pub fn overloaded(&self, limit: Limit) -> Refusal {
-        view_of(self.hit(limit).into())
+        self.hit(limit).into()
     }
-}
-
-async_std::task_local! {
-    /// The last refusal that this task has received.
-    static REFUSED: Cell<Option<Refused>> = Cell::new(None);
-}
-
-/// Returns the released view of a refusal, which the traits of the front ends pass on. The task
-/// of the request keeps the rest for [`explained`].
-pub fn view_of(refused: Refused) -> Refusal {
-    let _ = REFUSED.try_with(|last| last.set(Some(refused)));
-    refused.refusal
-}
-
-/// Reverses this task's last [`view_of`].
-pub fn explained(refusal: Refusal) -> Refused {
-    let last = REFUSED.try_with(Cell::take).ok().flatten();
-    last.filter(|last| last.refusal == refusal).unwrap_or(refusal.into())
 }
 
 #[derive(Debug)]

@@ -87,7 +87,7 @@ pub enum Ending {
 
 impl Ending {
     /// Returns the ending of a request that was refused.
-    pub fn of(refusal: Refusal) -> Self {
+    pub fn of(refusal: &Refusal) -> Self {
         match refusal.code().status() {
             _ if refusal.is_uncertain() => Self::Unknown,
             429 | 500.. => Self::Failed,

@@ -133,7 +133,7 @@ impl Samples {
                 Need::Key(key, right) => (Used::Key, key, right),
                 Need::Range(range, right) => (Used::Range, &range.prefix[..], right),
                 Need::Part(range) => (Used::Range, &range.prefix[..], Right::Read),
-                Need::Lock(..) | Need::Session(_) | Need::Holder(_) => return,
+                _ => return,
             };
             count += 1;
             let is_write = right == Right::Write;

@@ -114,7 +114,7 @@ pub(crate) enum Event {
     ForwardReply {
         from: ServerId,
         id: RequestId,
-        result: Result<Reply, copycat_protocol::internal::Refused>,
+        result: Result<Reply, Refusal>,
     },
     /// Another member has reported the state of its disk.
     Report {
@@ -309,7 +309,7 @@ impl Inbox {
 
     /// Adds an event if there is room. Returns an error if there is none or the driver has ended.
     pub(crate) fn try_offer(&self, event: Event) -> Result<(), Refusal> {
-        let slot = self.slots.try_acquire_arc().ok_or(Refusal::Overloaded)?;
+        let slot = self.slots.try_acquire_arc().ok_or(Refusal::Overloaded(None))?;
         self.events.try_send((event, Some(slot))).map_err(|_| Refusal::ShuttingDown)
     }
 

@@ -43,8 +43,6 @@ mod values;
 mod waiters;
 
 use crate::clock;
-#[allow(deprecated)]
-pub use crate::compat::{Answer, Refusal};
 pub use crate::durability::Durability;
 #[doc(hidden)]
 pub use crate::durability::stamp::is_copy;

@@ -2,9 +2,7 @@
 
 use crate::engine::node::Caller;
 use async_channel::{Receiver, RecvError, Sender};
-use copycat_protocol::internal::Refused;
 pub(crate) use copycat_protocol::{Refusal, Reply, Request};
-use copycat_runtime::meter::view_of;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -13,12 +11,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[derive(Debug)]
 pub(crate) enum ReplyTo {
     /// The cheapest channel, for a caller that only awaits the reply.
-    Once(futures_channel::oneshot::Sender<Result<Reply, Refused>>),
+    Once(futures_channel::oneshot::Sender<Result<Reply, Refusal>>),
     /// A channel for this reply only.
-    One(Sender<Result<Reply, Refused>>),
+    One(Sender<Result<Reply, Refusal>>),
     /// The same for a client that may leave. The flag is set when it does, and the effect of its
     /// request is then undone.
-    Leaving(Sender<Result<Reply, Refused>>, Arc<AtomicBool>),
+    Leaving(Sender<Result<Reply, Refusal>>, Arc<AtomicBool>),
     /// A channel for the replies to many requests, with the number of this one. It has room for all
     /// requests in progress.
     Numbered(u64, Sender<(u64, Result<Reply, Refusal>)>),
@@ -28,21 +26,21 @@ pub(crate) enum ReplyTo {
 
 /// The caller's end of a request.
 #[derive(Clone, Debug)]
-pub(crate) struct Awaited(pub(crate) Receiver<Result<Reply, Refused>>);
+pub(crate) struct Awaited(pub(crate) Receiver<Result<Reply, Refusal>>);
 
 impl Awaited {
     /// Waits for the reply. Fails if the driver has ended.
     pub(crate) async fn recv(&self) -> Result<Result<Reply, Refusal>, RecvError> {
-        Ok(self.0.recv().await?.map_err(view_of))
+        self.0.recv().await
     }
 }
 
 impl ReplyTo {
-    pub(super) fn answer(self, result: Result<Reply, Refused>) {
+    pub(super) fn answer(self, result: Result<Reply, Refusal>) {
         match self {
             Self::One(reply) | Self::Leaving(reply, _) => drop(reply.try_send(result)),
             Self::Numbered(id, replies) => {
-                drop(replies.try_send((id, result.map_err(|why| why.refusal))));
+                drop(replies.try_send((id, result)));
             }
             Self::Once(reply) => drop(reply.send(result)),
             Self::Nobody => {}

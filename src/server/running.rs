@@ -91,7 +91,9 @@ impl<M: StateMachine> std::fmt::Debug for Server<M> {
 impl<M: StateMachine> Server<M> {
     pub(super) fn new(parts: Parts) -> Self {
         #[cfg(feature = "http")]
-        if parts.http.is_some() && M::extension().is_some() {
+        if parts.http.is_some()
+            && std::any::TypeId::of::<M>() == std::any::TypeId::of::<crate::store::Store>()
+        {
             runtime::spawn(Typed::<crate::store::Store>::new(parts.port.clone()).end_orphans());
         }
         let on = Listeners::new(parts.port.id(), parts.feeds.clone());

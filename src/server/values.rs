@@ -1,7 +1,7 @@
 //! Reads of large values outside the engine, from copies of the store.
 
 use crate::engine::machine::values::{self, Fetched, Lack, Reading, Unread};
-use copycat_extension::etcd::REPAIR;
+use copycat_protocol::store::etcd::REPAIR;
 use copycat_runtime as runtime;
 
 /// Returns the result of `work`, which is repeated when other threads have read its values.

@@ -1,7 +1,7 @@
 //! The rights that queries need. Lists leave out the names that the caller may not read.
 
-use super::{Answer, KeyRange, Query, Store};
-use copycat_protocol::access::{AccessError, Need, Right, Rights, Space, Visible};
+use super::{KeyRange, Query, history};
+use copycat_protocol::access::{AccessError, ClusterRight, Need, Right, Rights, Space, Visible};
 use copycat_protocol::audit::Subjects;
 
 /// Checks a query, and returns the names that its answer may list.
@@ -18,11 +18,18 @@ pub(super) fn visible<'a>(query: &Query, rights: Rights<'a>) -> Result<Visible<'
         Query::Lock { lock }
         | Query::Stays { lock, .. }
         | Query::Place { lock, .. }
+        | Query::Wait { lock, .. }
+        | Query::Waited { lock, .. }
         | Query::LockState { lock, .. } => one(Space::Locks, lock),
         Query::Locks { .. } | Query::LockStates { .. } => {
             rights.visible(Space::Locks, &KeyRange::default())
         }
-        Query::Holdings { .. } | Query::LockDelay { .. } => Ok(Visible::ALL),
+        Query::Quotas => rights.check_cluster(ClusterRight::Read).map(|()| Visible::ALL),
+        Query::HasOrphans(_) => rights.check_cluster(ClusterRight::Admin).map(|()| Visible::ALL),
+        // The rights for the history and for the etcd API depend on the state.
+        Query::Holdings { .. } | Query::LockDelay { .. } | Query::History(_) | Query::Etcd(_) => {
+            Ok(Visible::ALL)
+        }
     }
 }
 
@@ -37,11 +44,15 @@ pub(super) fn add_subjects(query: &Query, subjects: &mut Subjects) {
         Query::Lock { lock }
         | Query::Stays { lock, .. }
         | Query::Place { lock, .. }
+        | Query::Wait { lock, .. }
+        | Query::Waited { lock, .. }
         | Query::LockState { lock, .. } => subjects.add("lock", lock),
         Query::Holdings { session, .. } | Query::LockDelay { session } => {
             subjects.add_need(Need::Session(*session));
         }
-        Query::Locks { .. } | Query::LockStates { .. } => {}
+        Query::History(query) => history::queries::add_query_subjects(query, subjects),
+        Query::Etcd(query) => query.add_subjects(subjects),
+        Query::Locks { .. } | Query::LockStates { .. } | Query::Quotas | Query::HasOrphans(_) => {}
     }
 }
 
@@ -68,19 +79,4 @@ pub(super) fn only_visible<I: Iterator>(
         }
     });
     found.fuse()
-}
-
-impl Store {
-    /// Answers a query of a caller with these rights.
-    pub(super) fn answer_as(
-        &self,
-        query: Query,
-        rights: Rights<'_>,
-    ) -> Result<Answer, AccessError> {
-        if let Query::Holdings { session, limit } = query {
-            return Ok(self.holdings(session, limit, both(rights)));
-        }
-        let visible = visible(&query, rights)?;
-        Ok(self.answer(query, &visible))
-    }
 }

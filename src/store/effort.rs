@@ -3,10 +3,8 @@
 use super::{KeyRange, Query, Record, SessionId, Store, TimerData, access};
 use crate::keys::list;
 use copycat_engine::machine::{decode_operation, total_effort};
-use copycat_protocol::access::Rights;
+use copycat_protocol::{access::Rights, format::tags::GET};
 
-/// The first byte of an encoded [`Query::Get`], which is not decoded for an estimate.
-const GET: u8 = 0;
 /// The number of keys from which a range is taken to have as many as its query allows.
 const FEW: u64 = 32;
 /// The number of keys, holders or waiters that are counted in a step.
@@ -15,24 +13,24 @@ const COUNTED: u64 = 64;
 pub(super) const LISTED: u64 = 8;
 
 /// Returns the effort of copying a record into an answer.
-pub(super) fn of_read(record: &Record) -> u64 {
+pub(super) fn read_cost(record: &Record) -> u64 {
     1 + record.value_len() as u64 / 1024
 }
 
 impl Store {
-    pub(super) fn of_close(&self, session: SessionId) -> u64 {
+    pub(super) fn close_cost(&self, session: SessionId) -> u64 {
         let Some(part) = self.parts.get(&session) else { return 0 };
-        let locks = part.locks.iter().map(|name| self.of_release(name));
+        let locks = part.locks.iter().map(|name| self.release_cost(name));
         let others = total_effort(locks) + part.watches.len() as u64;
-        total_effort(part.keys.iter().map(|it| self.of_delete(it.key())).chain([others]))
+        total_effort(part.keys.iter().map(|it| self.delete_cost(it.key())).chain([others]))
     }
 
-    pub(super) fn of_timer(&self, data: &[u8]) -> u64 {
+    pub(super) fn timer_cost(&self, data: &[u8]) -> u64 {
         decode_operation(data).map_or(1, |timer| match timer {
-            TimerData::Key(key) => self.of_delete(&key),
-            TimerData::EndSession(session) => self.of_close(session),
+            TimerData::Key(key) => self.delete_cost(&key),
+            TimerData::EndSession(session) => self.close_cost(session),
             TimerData::GiveUp { lock, .. } | TimerData::EndDelay { lock, .. } => {
-                self.of_release(&lock)
+                self.release_cost(&lock)
             }
         })
     }
@@ -40,9 +38,6 @@ impl Store {
     pub(super) fn estimate_as(&self, query: &[u8], rights: Rights<'_>) -> u64 {
         if let [GET, ..] = query {
             return 1;
-        }
-        if let Some(query) = copycat_extension::decode(query) {
-            return self.of_extended_query(query);
         }
         let Some(query) = decode_operation(query) else { return 0 };
         let Ok(visible) = access::visible(&query, rights) else { return 0 };
@@ -56,13 +51,13 @@ impl Store {
             }
             _ => visible.gaps() as u64,
         };
-        self.of_query(query).saturating_add(hidden)
+        self.query_cost(query).saturating_add(hidden)
     }
 
-    pub(super) fn of_query(&self, query: Query) -> u64 {
+    pub(super) fn query_cost(&self, query: Query) -> u64 {
         let of_list = |range: &KeyRange, limit: u64, from: Option<Vec<u8>>| {
             let first = (0..limit.min(FEW)).zip(list::within(&self.keys, range));
-            let effort = total_effort(first.map(|(_, record)| of_read(record)));
+            let effort = total_effort(first.map(|(_, record)| read_cost(record)));
             // A later page may have larger values.
             if effort < FEW && from.is_none() { effort } else { effort.max(limit).max(FEW) }
         };
@@ -88,30 +83,32 @@ impl Store {
                 let part = self.parts.get(&session);
                 part.map_or(1, |it| limit.min((it.keys.len() + it.locks.len()) as u64))
             }
+            Query::History(query) => self.effort_of_history_query(query),
+            Query::Etcd(query) => self.effort_of_etcd_query(&query),
             _ => 1,
         }
     }
 
     /// Returns the effort of finding a session at a lock.
-    pub(super) fn of_lock(&self, name: &[u8]) -> u64 {
+    pub(super) fn lock_cost(&self, name: &[u8]) -> u64 {
         1 + self.locks.get(name).map_or(0, |lock| lock.claims() / COUNTED)
     }
 
-    pub(super) fn of_release(&self, name: &[u8]) -> u64 {
+    pub(super) fn release_cost(&self, name: &[u8]) -> u64 {
         let grants = self.locks.get(name).map(|lock| total_effort(lock.sharing_next().map(|_| 1)));
-        self.of_lock(name) + grants.unwrap_or(0)
+        self.lock_cost(name) + grants.unwrap_or(0)
     }
 
-    pub(super) fn of_key(&self, key: &[u8]) -> u64 {
+    pub(super) fn key_cost(&self, key: &[u8]) -> u64 {
         1 + self.watches.effort(key)
     }
 
-    pub(super) fn of_delete(&self, key: &[u8]) -> u64 {
-        self.of_key(key) + self.defrag.0.copies(self.keys.len())
+    pub(super) fn delete_cost(&self, key: &[u8]) -> u64 {
+        self.key_cost(key) + self.defrag.0.copies(self.keys.len())
     }
 
-    pub(super) fn of_range(&self, range: &KeyRange, limit: u64) -> u64 {
+    pub(super) fn range_cost(&self, range: &KeyRange, limit: u64) -> u64 {
         let records = (0..limit).zip(list::within(&self.keys, range));
-        1 + total_effort(records.map(|(_, record)| self.of_delete(record.key())))
+        1 + total_effort(records.map(|(_, record)| self.delete_cost(record.key())))
     }
 }

@@ -9,13 +9,12 @@
 //! - A session without keys, watches, locks and a lock delay has no part, unless it has subscribed.
 
 mod access;
-mod bounds;
 mod command;
 mod coordination;
 mod effort;
 mod etcd;
-mod extension;
 mod history;
+mod hooks;
 mod keys;
 pub mod large;
 mod locks;
@@ -24,20 +23,20 @@ mod queries;
 mod quotas;
 mod replies;
 mod snapshot;
-mod subject;
 mod values;
 mod watches;
 
 pub use copycat_protocol::changes::{ChangeKind, Changes, Follow, KeyChange};
-pub use copycat_protocol::keys::{
-    Answer, Command, Condition, Event, Item, Listed, Listing, Operation, OperationOutput, Output,
-    Predicate, Query, Target,
-};
 pub use copycat_protocol::locks::{
     DelayState, HolderState, LockHolder, LockMode, LockPlace, LockState, LockValue, LockView,
     LockWaiter, Permits, WaiterState,
 };
 pub use copycat_protocol::ranges::{KeyRange, Scan};
+pub use copycat_protocol::store::quotas::{Exceeded, Limit as QuotaLimit, Quota};
+pub use copycat_protocol::store::{
+    Answer, Command, Condition, Event, Item, Listed, Listing, Operation, OperationOutput, Output,
+    Predicate, Query, Target,
+};
 #[doc(hidden)]
 pub use etcd::EtcdView;
 pub use history::changes::{ANY_KEY, CHANGES_BYTES};
@@ -53,16 +52,15 @@ pub use snapshot::{cut::cut_history, thinning::Uses};
 use command::entry::Entry;
 use copycat_engine::SessionId;
 use copycat_engine::machine::{
-    Bincode, Commit, CompactionMode, Context, Extension, Frozen, HELD_BYTES, Sessions,
+    Bincode, Commit, CompactionMode, Context, Frozen, HELD_BYTES, Hooks, QueryContext,
     SnapshotError, SnapshotReader, StateMachine, Task, Timer, TimerId, Upkeep, decode_operation,
     encode_operation,
 };
-use copycat_protocol::access::{AccessError, Need, Right, Rights, Visible};
+use copycat_protocol::access::Rights;
 use copycat_protocol::internal::Feature;
 use history::removed::{Local, Removed};
 use imbl::{OrdMap, OrdSet};
 use keys::batches::Batches;
-use keys::puts;
 use keys::record::{Authors, Expiry, Meta, Record};
 use keys::sizes::Sizes;
 use keys::tree::Keys;
@@ -219,6 +217,10 @@ impl Store {
         Self { own_memory: Local(memory::OwnMemory(bytes)), ..Self::default() }
     }
 
+    fn snapshot_size(&self) -> u64 {
+        self.sizes.in_snapshot() + self.history.snapshot_size()
+    }
+
     fn version(&self, key: &[u8]) -> Option<u64> {
         self.keys.get(key).map(Record::version)
     }
@@ -243,73 +245,41 @@ impl StateMachine for Store {
     type Event = Event;
 
     fn accepts(command: &Command) -> bool {
-        command::Command::of(command, None).is_valid()
+        command::validity::is_valid(command)
     }
 
     fn mode(command: &Command) -> CompactionMode {
-        command::Command::of(command, None).subject().mode()
-    }
-
-    fn level(command: &Command) -> u32 {
-        command.level()
-    }
-
-    fn needs(command: &Command, need: &mut dyn FnMut(Need<'_>)) {
-        command.needs(need);
-    }
-
-    fn frees(command: &Command) -> bool {
-        command::Command::of(command, None).subject().frees()
+        command::space::mode(command)
     }
 
     fn apply(&mut self, commit: Commit<Command>, context: &mut Context<Event>) -> Output {
-        let bytes = if self.values.is_on { encode_operation(&commit.operation) } else { vec![] };
-        Entry::Released(commit.operation).run(self, (commit.session, &bytes), context).released()
-    }
-
-    fn apply_encoded(
-        &mut self,
-        commit: Commit<&[u8]>,
-        context: &mut Context<Event>,
-    ) -> Option<Output> {
-        let entry = Entry::Put(puts::borrowed(commit.operation)?);
-        Some(entry.run(self, (commit.session, commit.operation), context).released())
-    }
-
-    fn accept_encoded(command: &[u8]) -> Option<(CompactionMode, u32)> {
-        let entry = Entry::new(command)?;
-        let command = entry.command();
-        command.is_valid().then(|| (command.subject().mode(), entry.level()))
-    }
-
-    fn needs_encoded(command: &[u8], need: &mut dyn FnMut(Need<'_>)) -> bool {
-        let Some((guard, put, _)) = puts::borrowed(command) else { return false };
-        if let Some((lock, _)) = guard {
-            need(Need::Lock(lock, Right::Read));
-        }
-        need(Need::Key(put.key, Right::Write));
-        true
+        let bytes = encode_operation(&commit.operation);
+        Entry::Other(commit.operation).run(self, (commit.session, &bytes), context)
     }
 
     fn effort(&self, task: Task<'_>) -> u64 {
         match task {
-            Task::Command(bytes) => self.of_command(bytes),
+            Task::Command(bytes) => self.encoded_cost(bytes),
             Task::Query(bytes) => self.estimate_as(bytes, Rights::ALL),
-            Task::Close(session) => self.of_close(session),
-            Task::Timer(timer) => self.of_timer(&timer.data),
+            Task::Close(session) => self.close_cost(session),
+            Task::Timer(timer) => self.timer_cost(&timer.data),
         }
-    }
-
-    fn effort_as(&self, query: &[u8], rights: Rights<'_>) -> u64 {
-        self.estimate_as(query, rights)
     }
 
     fn upkeep(&self, upkeep: &Upkeep<'_>) -> Vec<Command> {
         if !Feature::Upkeep.is_in(upkeep.level) {
             return Vec::new();
         }
-        let freeing = [self.wanted_resyncs(upkeep), self.wanted_inlines(upkeep)].concat();
-        self.wanted_bound(upkeep).into_iter().chain(freeing).collect()
+        let mut all = Vec::new();
+        if self.is_extended {
+            let history =
+                self.wanted_history(upkeep).into_iter().chain(self.history.upkeep(upkeep));
+            all.extend(history.map(Command::History).chain(self.wanted_memory(upkeep)));
+            all.extend(self.wanted_values(upkeep).into_iter().map(Command::Values));
+        }
+        all.extend(self.wanted_bound(upkeep));
+        all.extend([self.wanted_resyncs(upkeep), self.wanted_inlines(upkeep)].concat());
+        all
     }
 
     fn register(&mut self, session: SessionId, context: &mut Context<Event>) {
@@ -358,8 +328,8 @@ impl StateMachine for Store {
         }
     }
 
-    fn extension() -> Option<&'static dyn Extension<Self>> {
-        Some(&extension::Extended)
+    fn hooks() -> &'static dyn Hooks<Self> {
+        &hooks::StoreHooks
     }
 
     fn figures(&self) -> Vec<(&'static str, u64)> {
@@ -377,10 +347,6 @@ impl StateMachine for Store {
             .collect()
     }
 
-    fn snapshot_size(&self) -> u64 {
-        self.sizes.in_snapshot() + self.history.snapshot_size()
-    }
-
     fn freeze(&self) -> Option<Box<dyn Frozen>> {
         Some(Box::new(FrozenStore::of(self)))
     }
@@ -396,24 +362,10 @@ impl StateMachine for Store {
     }
 
     fn query(&self, query: Query) -> Answer {
-        self.answer(query, &Visible::ALL)
-    }
-
-    fn query_with(&self, query: Query, sessions: &Sessions) -> Answer {
-        let mut answer = self.query(query);
-        locks::add_names(&mut answer, sessions);
-        answer
-    }
-
-    fn query_as(
-        &self,
-        query: Query,
-        sessions: &Sessions,
-        rights: Rights<'_>,
-    ) -> Result<Answer, AccessError> {
-        let mut answer = self.answer_as(query, rights)?;
-        locks::add_names(&mut answer, sessions);
-        Ok(answer)
+        let index = self.history.revisions().latest;
+        let answer =
+            QueryContext::detached(index, Rights::ALL, |context| self.answer(query, context));
+        answer.ok().flatten().expect("the query is valid")
     }
 }
 

@@ -2,8 +2,8 @@
 //! while it has no vote. It sheds old history, and stops with an error before it would crash.
 
 use crate::Store;
-use copycat_extension::etcd::{self, Operation};
-use copycat_extension::{Command, decode, history};
+use copycat_protocol::store::etcd::{self, Operation};
+use copycat_protocol::store::{Command, history};
 
 /// The memory limit of this server in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +47,7 @@ impl Store {
             return Some(own.too_little("keys, locks and watches", data));
         }
         let mut lacks = false;
-        match decode(&(shed > 0).then(command)??)? {
+        match crate::decode_operation(&(shed > 0).then(command)??)? {
             Command::History(history::Command::Undo(it)) => {
                 lacks = self.history.lacks_for_undo(&it.scope);
             }

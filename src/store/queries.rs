@@ -1,28 +1,13 @@
 //! The dispatch of queries to their subjects.
 
-use crate::{Answer, LockView, Query, Record, SessionId, Store, access, history, keys};
-use copycat_engine::machine::{QueryContext, decode_operation};
-use copycat_extension::{self as extension, Query as Extended};
-use copycat_protocol::access::{AccessError, ClusterRight, Right, Space, Visible};
-use copycat_protocol::audit::Subjects;
+use crate::{Answer, LockView, Query, Record, SessionId, Store, access, keys, locks};
+use copycat_engine::machine::QueryContext;
+use copycat_protocol::access::{AccessError, Visible};
 use std::sync::Arc;
 
 /// Number of holders and waiters after which a page of locks ends, so that an answer has a bounded
 /// size. The last lock of a page is complete.
 pub(crate) const LISTED: usize = 4096;
-
-/// Adds the keys and locks of an encoded query to an audit record.
-pub(crate) fn add_subjects(query: &[u8], subjects: &mut Subjects) {
-    match extension::decode(query) {
-        None => decode_operation(query).iter().for_each(|it| access::add_subjects(it, subjects)),
-        Some(Extended::History(query)) => history::queries::add_query_subjects(&query, subjects),
-        Some(Extended::Etcd(query)) => query.add_subjects(subjects),
-        Some(Extended::Wait { lock, .. } | Extended::Waited { lock, .. }) => {
-            subjects.add("lock", &lock);
-        }
-        Some(Extended::Quotas | Extended::HasOrphans(_)) => {}
-    }
-}
 
 impl Store {
     /// Returns a key with its value, for an answer.
@@ -30,9 +15,14 @@ impl Store {
         record.item(Some(self.values.reader()))
     }
 
-    /// Answers a query. Lists contain only the visible names.
-    pub(crate) fn answer(&self, query: Query, visible: &Visible<'_>) -> Answer {
-        match query {
+    /// Answers a query with the caller's rights. Returns `None` if it is not valid.
+    pub(crate) fn answer(
+        &self,
+        query: Query,
+        context: &QueryContext<'_>,
+    ) -> Result<Option<Answer>, AccessError> {
+        let visible = &access::visible(&query, context.rights)?;
+        let mut answer = match query {
             Query::Get { key } => match self.keys.get(key.as_slice()) {
                 Some(record) => {
                     Answer::Value { item: Some(self.item(record)), changed: record.version() }
@@ -55,7 +45,7 @@ impl Store {
                 self.list_locks(after.as_deref(), limit.min(keys::list::ITEMS), visible)
             }
             Query::Holdings { session, limit } => {
-                self.holdings(session, limit, [Some(Visible::ALL); 2])
+                self.holdings(session, limit, access::both(context.rights))
             }
             Query::Stays { lock, session } => Answer::Stays(
                 self.locks.get(&lock).is_some_and(|lock| lock.keeps_place_of(session)),
@@ -70,54 +60,22 @@ impl Store {
             Query::LockDelay { session } => {
                 Answer::LockDelay(self.parts.get(&session).map_or(0, |part| part.lock_delay_ms))
             }
-        }
-    }
-
-    /// Answers a query with the caller's rights. Returns `None` if it is malformed.
-    pub(crate) fn answer_extended(
-        &self,
-        query: Extended,
-        context: &QueryContext<'_>,
-    ) -> Result<Option<extension::Answer>, AccessError> {
-        Ok(Some(match query {
-            Extended::Wait { lock, session, mode, index, server, is_due } => {
-                context.rights.check(Space::Locks, &lock, Right::Read)?;
-                let place = self.place_of_wait(&lock, (session, mode), index, is_due);
-                let was_absent = self.absences.get(&server).is_some_and(|&at| at > index);
-                extension::Answer::Wait { place, was_absent }
-            }
-            Extended::Waited { lock, session } => {
-                context.rights.check(Space::Locks, &lock, Right::Read)?;
-                extension::Answer::Waited(self.waited_ms(&lock, session))
-            }
-            Extended::HasOrphans(host) => {
-                context.rights.check_cluster(ClusterRight::Admin)?;
-                extension::Answer::HasOrphans(!self.hosted(|other| host.replaces(other)).is_empty())
-            }
-            Extended::History(query) => match self.query_history(query, context)? {
-                Some(answer) => extension::Answer::History(answer),
-                None => return Ok(None),
+            Query::Wait { lock, session, mode, index, server, is_due } => Answer::Wait {
+                place: self.place_of_wait(&lock, (session, mode), index, is_due),
+                was_absent: self.absences.get(&server).is_some_and(|&at| at > index),
             },
-            Extended::Etcd(query) => match self.query_etcd(&query, context)? {
-                Some(reply) => extension::Answer::Etcd(reply),
-                None => return Ok(None),
-            },
-            Extended::Quotas => {
-                context.rights.check_cluster(ClusterRight::Read)?;
-                extension::Answer::Quotas(self.usage(context))
+            Query::Waited { lock, session } => Answer::Waited(self.waited_ms(&lock, session)),
+            Query::HasOrphans(host) => {
+                Answer::HasOrphans(!self.hosted(|other| host.replaces(other)).is_empty())
             }
-        }))
-    }
-
-    pub(crate) fn of_extended_query(&self, query: Extended) -> u64 {
-        match query {
-            Extended::History(query) => self.effort_of_history_query(query),
-            Extended::Etcd(query) => self.effort_of_etcd_query(&query),
-            Extended::Quotas
-            | Extended::Wait { .. }
-            | Extended::Waited { .. }
-            | Extended::HasOrphans(_) => 1,
-        }
+            Query::Quotas => Answer::Quotas(self.usage(context)),
+            Query::History(query) => {
+                return Ok(self.query_history(query, context)?.map(Answer::History));
+            }
+            Query::Etcd(query) => return Ok(self.query_etcd(&query, context)?.map(Answer::Etcd)),
+        };
+        locks::add_names(&mut answer, context.sessions);
+        Ok(Some(answer))
     }
 
     fn list_locks(&self, after: Option<&[u8]>, limit: u64, visible: &Visible<'_>) -> Answer {

@@ -3,7 +3,7 @@
 
 use crate::keys::list;
 use crate::{Command, KeyRange, Operation, Record, Store};
-use copycat_extension::etcd;
+use copycat_protocol::store::etcd;
 
 /// The number of keys after which an estimate assumes the worst for the others.
 const EXAMINED: u64 = 1024;

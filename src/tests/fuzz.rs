@@ -4,7 +4,7 @@
 //! another seed.
 
 use crate::access::{AccessChange, NewToken, Role};
-use crate::engine::machine::{Ask, Executor, Outcome, encode_operation, is_command, is_query};
+use crate::engine::machine::{Ask, Executor, MachineType, Outcome, encode_operation};
 use crate::engine::sessions::{
     Batch, EndReason, KeepAlive, Keyed, Limits, Register, SessionError, Submit, Unregister,
 };
@@ -64,6 +64,7 @@ fn put(key: &str) -> Command {
         content_type: "text/plain".into(),
         ttl_ms: 500,
         ephemeral: false,
+        keep: false,
         condition: Condition::Absent,
     }
 }
@@ -236,7 +237,8 @@ fn entries_of_every_kind_are_applied_or_skipped() {
 
 #[test]
 fn operations_are_read_or_refused() {
-    throw("commands", &commands(), is_command::<Store>);
+    let store = MachineType::new(Store::default);
+    throw("commands", &commands(), |command| store.traits(command).is_some());
     let mut executor = Executor::new(Store::default());
     for (index, data) in (1..).zip(&commands()) {
         let (term, time, kind) = (1, 1, Kind::Command as u8);
@@ -244,9 +246,7 @@ fn operations_are_read_or_refused() {
             .apply(EntryRef { index, term, time, session: 0, sequence: 0, kind, mode: 0, data })
             .expect("applied");
     }
-    throw("queries", &queries(), |query| {
-        is_query::<Store>(query) && executor.ask(&Ask::Machine(query.to_vec())).is_some()
-    });
+    throw("queries", &queries(), |query| executor.ask(&Ask::Machine(query.to_vec())).is_some());
 }
 
 fn messages() -> Vec<Message> {

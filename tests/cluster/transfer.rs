@@ -262,6 +262,7 @@ fn keys_of_native_clients_are_imported() {
                 content_type,
                 ttl_ms: 0,
                 ephemeral,
+                keep: false,
                 condition,
             };
             client.submit(put).await.unwrap();

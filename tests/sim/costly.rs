@@ -2,9 +2,10 @@
 
 #![allow(clippy::unwrap_used)]
 
+use copycat_engine::machine::Hooks;
 use copycat_engine::machine::{
-    Ask, Bincode, Commit, Context, GREAT_EFFORT, MachineType, StateMachine, Task, decode_operation,
-    encode_operation,
+    Ask, Bincode, Commit, Context, GREAT_EFFORT, MachineType, Persistence, StateMachine, Task,
+    decode_operation, encode_operation,
 };
 use copycat_engine::node::{Caller, Refusal, Request};
 use copycat_engine::sessions::{KeepAlive, Submit};
@@ -26,6 +27,8 @@ impl StateMachine for Busy {
     type Answer = ();
     type Event = ();
 
+    const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
+
     fn apply(&mut self, _: Commit<u64>, _: &mut Context<()>) {}
 
     fn query(&self, _: u64) {}
@@ -35,8 +38,14 @@ impl StateMachine for Busy {
         decode_operation(bytes).unwrap()
     }
 
-    fn effort_as(&self, query: &[u8], _: Rights<'_>) -> u64 {
-        self.effort(Task::Query(query)) * 2
+    fn hooks() -> &'static dyn Hooks<Self> {
+        &Self
+    }
+}
+
+impl Hooks<Self> for Busy {
+    fn query_effort(&self, machine: &Self, query: &[u8], _: Rights<'_>) -> u64 {
+        machine.effort(Task::Query(query)) * 2
     }
 }
 
@@ -154,7 +163,7 @@ fn few_repeats_are_answered_in_one_turn() {
     let (operation, key) = (encode_operation(&GREAT_EFFORT).into(), Some("k".into()));
     let keyed = Submit::Command { operation, mode: 0, session: 0, sequence: 0, key };
     log(lab, [keyed.clone()], 9);
-    assert_eq!(log(lab, repeat_n(keyed.clone(), 60), 9), [Ok(0); 60]);
+    assert_eq!(log(lab, repeat_n(keyed.clone(), 60), 9), [const { Ok(0) }; 60]);
     let (now, node) = (lab.now(), lab.node_mut(1));
     for submit in repeat_n(keyed, 60) {
         node.ask(now, Numbered(0), Request::Submit(submit), Duration::MAX).unwrap();

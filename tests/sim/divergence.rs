@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, missing_docs)]
 
 use copycat_engine::machine::{
-    Bincode, Commit, Context, MachineType, StateMachine, encode_operation,
+    Bincode, Commit, Context, MachineType, Persistence, StateMachine, encode_operation,
 };
 use copycat_engine::node::Request;
 use copycat_engine::sessions::Submit;
@@ -25,6 +25,8 @@ impl StateMachine for Counter {
     type Output = u64;
     type Answer = u64;
     type Event = ();
+
+    const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
 
     fn apply(&mut self, _: Commit<()>, _: &mut Context<()>) -> u64 {
         self.count += if self.count >= self.wrong_from { 2 } else { 1 };

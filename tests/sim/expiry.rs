@@ -165,6 +165,7 @@ fn a_timer_that_is_due_moves_time_by_one_entry() {
         content_type: String::new(),
         ttl_ms: 100,
         ephemeral: false,
+        keep: false,
         condition: Condition::Always,
     };
     server.submit(Submit::command(encode_operation(&put), Store::mode(&put)));
@@ -199,6 +200,7 @@ fn query_of_a_session_returns_its_last_event_index() {
         content_type: String::new(),
         ttl_ms: 0,
         ephemeral: false,
+        keep: false,
         condition: Condition::Always,
     };
     let watch = Command::Watch { target: Target::Key(b"a".to_vec()), values: true, limit: 1 };
@@ -272,6 +274,7 @@ fn key_ends_in_time_while_an_entry_of_great_effort_is_lent() {
         content_type: String::new(),
         ephemeral: false,
         ttl_ms: 5,
+        keep: false,
         condition: Condition::Always,
     }));
     server.submit(submit(Command::Batch(vec![delete(2, Condition::Always); 3])));
@@ -316,7 +319,7 @@ fn session_whose_keep_alive_was_answered_late_is_spared_for_a_while() {
 
 #[test]
 fn lease_whose_keep_alive_waited_for_the_disk_is_spared_for_a_while() {
-    use copycat_extension::etcd::Command::{Grant, KeepAlive};
+    use copycat_protocol::store::etcd::Command::{Grant, KeepAlive};
     let mut server = Server::start();
     server.wait(1000, true);
     let [renewed, dead] = [1, 2].map(|id| {

@@ -3,10 +3,11 @@
 #![allow(clippy::unwrap_used)]
 
 use crate::lab::{Lab, SECOND, alone, ask_history, call, command, join, node, pass, scan_all};
+use copycat_engine::machine::encode_operation;
 use copycat_engine::machine::{CompactionMode, MachineType};
 use copycat_engine::sessions::Submit;
 use copycat_engine::{Input, MemberType, Now, Options};
-use copycat_extension::history::{self, Error, Scope, Undo};
+use copycat_protocol::store::history::{self, Error, Scope, Undo};
 use copycat_sim::{Node, bootstrap};
 use copycat_storage::{Disk, MemDisk};
 use copycat_store::{Answer, Command, Condition, KeyRange, Listed, Query, Store};
@@ -25,7 +26,7 @@ pub(crate) fn value(number: u64, padding: usize) -> Vec<u8> {
 
 fn put(key: u64, value: Vec<u8>, ttl_ms: u64) -> Command {
     let (key, content_type, condition) = (key.to_string().into(), String::new(), Condition::Always);
-    Command::Put { key, value, content_type, ttl_ms, ephemeral: false, condition }
+    Command::Put { key, value, content_type, ttl_ms, ephemeral: false, keep: false, condition }
 }
 
 fn delete_all() -> Submit {
@@ -33,8 +34,8 @@ fn delete_all() -> Submit {
 }
 
 pub(crate) fn extended(command: history::Command) -> Submit {
-    let command = copycat_extension::Command::History(command);
-    Submit::command(copycat_extension::encode(&command), CompactionMode::Default)
+    let command = Command::History(command);
+    Submit::command(encode_operation(&command), CompactionMode::Default)
 }
 
 /// Retries a command until it is applied once. Returns its index.
@@ -46,9 +47,10 @@ pub(crate) fn insist(lab: &mut Lab, mut submit: Submit) -> u64 {
 }
 
 fn past(lab: &Lab, id: u64, at: u64) -> Result<State, Error> {
-    let query = history::Query::Past(at, Query::Scan(scan_all()));
+    let query = history::Query::Past(at, Query::Scan(scan_all()).into());
     let answer = ask_history(lab.engine(id).executor().unwrap(), query)?;
-    let history::Answer::Past(Answer::Page { items, .. }) = answer else { panic!("{answer:?}") };
+    let history::Answer::Past(answer) = answer else { panic!("{answer:?}") };
+    let Answer::Page { items, .. } = *answer else { panic!("{answer:?}") };
     let pair = |it| if let Listed::Key(item) = it { Some((item.key, item.value)) } else { None };
     Ok(items.into_iter().filter_map(pair).collect())
 }

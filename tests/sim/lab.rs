@@ -1,5 +1,6 @@
 //! A cluster of stores whose requests carry numbers.
 
+use copycat_engine::machine::decode_operation;
 use copycat_engine::machine::{
     Ask, CompactionMode, Executor, MachineType, Outcome, encode_operation,
 };
@@ -7,9 +8,10 @@ use copycat_engine::node::{Caller, Request};
 use copycat_engine::sessions::Submit;
 use copycat_engine::{Change, Input, MemberType};
 use copycat_engine::{Options, Refusal, Reply};
-use copycat_extension::history;
+use copycat_protocol::store::history;
 use copycat_sim::{Cluster, News, Node};
 use copycat_storage::MemDisk;
+use copycat_store::{Answer, Query};
 use copycat_store::{Command, Condition, KeyRange, Scan, Store};
 
 pub(crate) type Lab = Cluster<MemDisk, Number, ()>;
@@ -82,7 +84,15 @@ pub(crate) fn command(command: &Command) -> Submit {
 pub(crate) fn put(key: u64) -> Submit {
     let (key, value, content_type) = (key.to_be_bytes().to_vec(), vec![1], String::new());
     let (ephemeral, condition) = (false, Condition::Always);
-    command(&Command::Put { key, value, content_type, ttl_ms: 0, ephemeral, condition })
+    command(&Command::Put {
+        key,
+        value,
+        content_type,
+        ttl_ms: 0,
+        ephemeral,
+        keep: false,
+        condition,
+    })
 }
 
 /// Opens a session that outlasts a test.
@@ -96,10 +106,10 @@ pub(crate) fn ask_history(
     state: &Executor<Store>,
     query: history::Query,
 ) -> Result<history::Answer, history::Error> {
-    let query = copycat_extension::encode(&copycat_extension::Query::History(query));
+    let query = encode_operation(&Query::History(query));
     let Some(Outcome::Output(bytes)) = state.ask(&Ask::Machine(query)) else { panic!("no output") };
-    match copycat_extension::decode(&bytes) {
-        Some(copycat_extension::Answer::History(answer)) => answer,
+    match decode_operation(&bytes) {
+        Some(Answer::History(answer)) => answer,
         other => panic!("{other:?}"),
     }
 }

@@ -4,7 +4,10 @@
 #![allow(clippy::unwrap_used, missing_docs)]
 
 use copycat_engine::machine::{
-    Bincode, Commit, Context, MachineType, StateMachine, encode_operation,
+    Bincode, Commit, Context, MachineType, Persistence, StateMachine, encode_operation,
+};
+use copycat_engine::machine::{
+    CompactionMode, Decoded, Hooks, Principal, Traits, decode_operation,
 };
 use copycat_engine::sessions::Submit;
 use copycat_engine::{
@@ -12,6 +15,7 @@ use copycat_engine::{
     Options, Output, Refusal, Reply, Unserved,
 };
 use copycat_protocol::internal::legacy::LevelChange;
+use copycat_protocol::{access::AccessError, audit::Subjects};
 use copycat_sim::{Node, bootstrap};
 use copycat_storage::MemDisk;
 use std::time::Duration;
@@ -28,13 +32,42 @@ impl StateMachine for Levelled {
     type Answer = ();
     type Event = ();
 
-    fn level(command: &u32) -> u32 {
-        *command
+    const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
+
+    fn hooks() -> &'static dyn Hooks<Self> {
+        &Self
     }
 
     fn apply(&mut self, _: Commit<u32>, _: &mut Context<()>) {}
 
     fn query(&self, (): ()) {}
+}
+
+impl Hooks<Self> for Levelled {
+    fn decode<'a>(&self, command: &'a [u8]) -> Option<Box<dyn Decoded<Self> + 'a>> {
+        Some(Box::new(Level(decode_operation(command)?)))
+    }
+}
+
+struct Level(u32);
+
+impl Decoded<Levelled> for Level {
+    fn traits(&self) -> Option<Traits> {
+        let mode = CompactionMode::Default;
+        Some(Traits { mode, level: self.0, frees: false, keeps_alive: false })
+    }
+
+    fn add_subjects(&self, _: &mut Subjects) {}
+
+    fn returns_much(&self, _: &Levelled, _: u64, _: &Context<()>) -> bool {
+        false
+    }
+
+    fn authorize(&self, _: &Levelled, _: &Principal<'_>) -> Result<(), AccessError> {
+        Ok(())
+    }
+
+    fn apply(self: Box<Self>, _: &mut Levelled, _: Commit<&[u8]>, _: &mut Context<()>) {}
 }
 
 /// The only voter of a cluster that an earlier release has begun.

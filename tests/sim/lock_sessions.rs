@@ -2,11 +2,12 @@
 #![allow(clippy::unwrap_used)]
 
 use crate::lab::{Lab, Number, SECOND, command, node, pass};
+use copycat_engine::machine::decode_operation;
 use copycat_engine::machine::{CompactionMode, Outcome, StateMachine, encode_operation};
 use copycat_engine::node::Request;
 use copycat_engine::sessions::Submit;
-use copycat_extension::locks::{Locked, NewSession};
-use copycat_extension::{self as extension, Output::Locked as Answered};
+use copycat_protocol::store::Output::Locked as Answered;
+use copycat_protocol::{locks::NewSession, store::Locked};
 use copycat_store::{Answer, Command, LockMode, Output, Query, Store};
 
 const TTL_MS: u64 = 1000;
@@ -31,9 +32,9 @@ struct Client {
 impl Client {
     fn new(number: u64, wait_ms: u64, sent: u64) -> Self {
         let (lock, mode) = (b"l".to_vec(), LockMode::Exclusive);
-        let request = encode_operation(&Command::Acquire { lock, mode, wait_ms, queue: false });
+        let request = Command::Acquire { lock, mode, wait_ms, queue: false }.into();
         let session = NewSession { ttl_ms: TTL_MS, ..NewSession::default() };
-        let bytes = extension::encode(&extension::Command::Lock { session, ticket: None, request });
+        let bytes = encode_operation(&Command::LockInNewSession { session, ticket: None, request });
         let submit = keyed(Submit::command(bytes, CompactionMode::Default), 0, number);
         Self { submit, sent, wait_ms, session: None, end: None }
     }
@@ -87,7 +88,7 @@ fn run(seed: u64) -> usize {
         }
         for (number, answer) in pass(&mut lab, rng.below(SECOND / 10)) {
             let Ok(Outcome::Output(bytes)) = answer.map(|it| it.output) else { continue };
-            let Some(Answered(locked)) = extension::decode(&bytes) else { continue };
+            let Some(Answered(locked)) = decode_operation(&bytes) else { continue };
             let client = &mut clients[usize::try_from(number).unwrap()];
             if client.hear(&locked, lab.time)
                 && let Output::Granted { token, .. } = locked.output

@@ -6,7 +6,7 @@ use copycat_engine::Options;
 use copycat_engine::machine::{CompactionMode, MachineType, Outcome, encode_operation};
 use copycat_engine::node::Request;
 use copycat_engine::sessions::Submit;
-use copycat_extension::quotas::{Exceeded, Limit, Quota};
+use copycat_protocol::store::quotas::{Limit, Quota};
 use copycat_sim::{Cluster, News, Nobody, Node};
 use copycat_storage::MemDisk;
 use copycat_store::{Command, Condition, Store};
@@ -34,7 +34,10 @@ fn pass(lab: &mut Lab, time: u64) -> Vec<Option<Limit>> {
             News::Failed(id, fatal) => panic!("server {id}: {fatal}"),
             News::Answer(_, Ok(reply)) => {
                 let Outcome::Output(bytes) = reply.output else { panic!("{reply:?}") };
-                limits.push(Exceeded::decode(&bytes).map(|it| it.limit));
+                limits.push(match copycat_engine::machine::decode_operation(&bytes) {
+                    Some(copycat_store::Output::Exceeded(exceeded)) => Some(exceeded.limit),
+                    _ => None,
+                });
             }
             _ => {}
         }
@@ -53,7 +56,7 @@ fn put(key: u8, bytes: usize) -> Vec<u8> {
 
 fn put_at(key: Vec<u8>, bytes: usize) -> Command {
     let (value, content_type, condition) = (vec![0; bytes], String::new(), Condition::Always);
-    Command::Put { key, value, content_type, ttl_ms: 0, ephemeral: false, condition }
+    Command::Put { key, value, content_type, ttl_ms: 0, ephemeral: false, keep: false, condition }
 }
 
 /// Returns a batch whose long keys take 400 kB of the memory quota.
@@ -67,8 +70,8 @@ fn concurrent_writers_fill_a_quota_exactly_across_power_cuts() {
     for seed in 0..6 {
         let mut lab = start(seed);
         let quota = Quota::Prefix { prefix: Vec::new(), bytes: None, keys: Some(25) };
-        let command = copycat_extension::Command::SetQuota(quota);
-        submit(&mut lab, 1, copycat_extension::encode(&command));
+        let command = Command::SetQuota(quota);
+        submit(&mut lab, 1, encode_operation(&command));
         assert_eq!(pass(&mut lab, SECOND), [None]);
         let mut rng = lab.rng.fork();
         for round in 0..10 {

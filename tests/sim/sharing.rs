@@ -51,7 +51,15 @@ fn pass(lab: &mut Lab, time: u64) -> Option<Index> {
 /// Asks the leader for a put, and returns the command's buffer.
 fn put(lab: &mut Lab, key: u8, value: Vec<u8>) -> Payload {
     let (key, content_type, condition) = (vec![key], String::new(), Condition::Always);
-    let put = Command::Put { key, value, content_type, ttl_ms: 0, ephemeral: false, condition };
+    let put = Command::Put {
+        key,
+        value,
+        content_type,
+        ttl_ms: 0,
+        ephemeral: false,
+        keep: false,
+        condition,
+    };
     let submit = Submit::command(encode_operation(&put), Store::mode(&put));
     let Submit::Command { operation, .. } = submit.clone() else { unreachable!("a command") };
     lab.ask(lab.leader().unwrap(), Nobody, Request::Submit(submit), 2 * SECOND);

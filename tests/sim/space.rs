@@ -2,9 +2,10 @@
 
 use crate::lab::{self, Lab, Number, SECOND, pass};
 use copycat_engine::machine::CompactionMode;
+use copycat_engine::machine::encode_operation;
 use copycat_engine::sessions::Submit;
-use copycat_extension::history;
 use copycat_protocol::Request;
+use copycat_protocol::store::history;
 use copycat_storage::Disk;
 use copycat_store::{Command, Condition};
 use copycat_testkit::Rng;
@@ -31,12 +32,20 @@ fn cluster(seed: u64, disks: [u64; 3]) -> Lab {
 fn put(key: u64, value: Vec<u8>, ttl_ms: u64) -> Submit {
     let (key, content_type, condition) =
         (key.to_be_bytes().into(), String::new(), Condition::Always);
-    lab::command(&Command::Put { key, value, content_type, ttl_ms, ephemeral: false, condition })
+    lab::command(&Command::Put {
+        key,
+        value,
+        content_type,
+        ttl_ms,
+        ephemeral: false,
+        keep: false,
+        condition,
+    })
 }
 
 fn of_history(command: history::Command) -> Submit {
-    let command = copycat_extension::Command::History(command);
-    Submit::command(copycat_extension::encode(&command), CompactionMode::Default)
+    let command = Command::History(command);
+    Submit::command(encode_operation(&command), CompactionMode::Default)
 }
 
 /// Overwrites keys for some seconds, up to 400 times in each, while the members exchange their

@@ -3,7 +3,8 @@
 #![allow(clippy::unwrap_used)]
 
 use copycat_engine::machine::{
-    Bincode, Commit, Context, Frozen, MachineType, SnapshotWriter, StateMachine,
+    Bincode, Commit, Context, Frozen, MachineType, SnapshotError, SnapshotReader, SnapshotWriter,
+    StateMachine,
 };
 use copycat_engine::{Configuration, Engine, Input, Now, Options};
 use copycat_storage::{MemDisk, Seed, Storage};
@@ -28,6 +29,10 @@ impl<const GROWTH: usize> StateMachine for Growing<GROWTH> {
 
     fn freeze(&self) -> Option<Box<dyn Frozen>> {
         Some(Box::new(Self::default()))
+    }
+
+    fn install(&mut self, reader: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
+        reader.read::<String>().map(drop)
     }
 }
 

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use crate::lab::{Lab, Number, SECOND, call, command, node, pass};
+use copycat_engine::machine::encode_operation;
 use copycat_engine::machine::{CompactionMode, StateMachine};
 use copycat_engine::node::Request;
 use copycat_engine::sessions::{SessionError, Submit};
@@ -38,8 +39,8 @@ fn add(writer: u64, number: u64) -> Submit {
 }
 
 fn acknowledge(writer: u64, number: u64) -> Submit {
-    let command = copycat_extension::Command::Acknowledge { keys: vec![key(writer, number)] };
-    Submit::command(copycat_extension::encode(&command), CompactionMode::Default)
+    let command = Command::Acknowledge { keys: vec![key(writer, number)] };
+    Submit::command(encode_operation(&command), CompactionMode::Default)
 }
 
 fn sum(lab: &Lab, id: u64) -> usize {
@@ -96,7 +97,7 @@ fn full_table_admits_the_writers_that_it_has() {
     let second = call(&mut lab, add(0, 2)).unwrap().index;
     call(&mut lab, acknowledge(0, 1)).unwrap();
     assert_eq!(call(&mut lab, add(0, 2)).unwrap().index, second, "it was not acknowledged");
-    assert_eq!(call(&mut lab, add(refused, 1)), Err(Refusal::Overloaded));
+    assert_eq!(call(&mut lab, add(refused, 1)), Err(Refusal::Overloaded(None)));
     call(&mut lab, acknowledge(0, 2)).unwrap();
     call(&mut lab, add(refused, 1)).unwrap();
 }

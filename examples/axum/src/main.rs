@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
 
 /// A running sum of all numbers added.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
 struct Tally(u64);
 
 impl StateMachine for Tally {
@@ -28,6 +28,8 @@ impl StateMachine for Tally {
     type Event = ();
     type Codec = Bincode;
 
+    const PERSISTENCE: Persistence<Self> = Persistence::SERDE;
+
     fn apply(&mut self, commit: Commit<u64>, _: &mut Context<()>) -> u64 {
         self.0 = self.0.wrapping_add(commit.operation);
         self.0
@@ -35,21 +37,6 @@ impl StateMachine for Tally {
 
     fn query(&self, (): ()) -> u64 {
         self.0
-    }
-
-    fn freeze(&self) -> Option<Box<dyn Frozen>> {
-        Some(Box::new(self.clone()))
-    }
-
-    fn install(&mut self, snapshot: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
-        self.0 = snapshot.read()?;
-        Ok(())
-    }
-}
-
-impl Frozen for Tally {
-    fn write(&self, snapshot: &mut SnapshotWriter) {
-        snapshot.write(&self.0);
     }
 }
 

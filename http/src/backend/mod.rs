@@ -11,16 +11,16 @@ mod snapshots;
 pub use backups::{BackupFailure, BackupStatus, GoodBackup};
 pub use cluster::{ClusterEvent, EntryView, Feed};
 pub use copycat_protocol::changes::{ChangeKind, Changes, Follow, KeyChange};
-pub use copycat_protocol::keys::{
-    Answer, Command, Condition, Event, Item, Listed, Listing, Operation, OperationOutput, Output,
-    Predicate, Query, Target,
-};
 pub use copycat_protocol::locks::{
     DelayState, HolderState, LockHolder, LockMode, LockState, LockValue, LockView, LockWaiter,
     Permits, WaiterState,
 };
 pub use copycat_protocol::ranges::{KeyRange, Scan};
 pub use copycat_protocol::sessions::{Batch, EndReason, SessionError, SessionInfo};
+pub use copycat_protocol::store::{
+    Answer, Command, Condition, Event, Item, Listed, Listing, Operation, OperationOutput, Output,
+    Predicate, Query, Target,
+};
 pub use copycat_protocol::{
     Caller, Change, ConfigurationError, Consistency, MemberType, NamedSettings, Poll, Read,
     Refusal, Reply, Setting,
@@ -36,20 +36,15 @@ pub use snapshots::{Backup, Compaction, SnapshotTaken};
 
 use crate::status::{Checks, ClusterView, SegmentView, ServerView, SettingsView};
 use async_trait::async_trait;
-use copycat_extension::locks::{Locked, NewSession};
-use copycat_extension::{self as extension, Failure};
 use copycat_protocol::access::{Access, AccessChange, ClusterRight, Hash, Token, TokenId};
 use copycat_protocol::audit::Record;
-use copycat_protocol::internal::Feature;
 use copycat_protocol::internal::{FolderSize, Layout, Traffic};
 use copycat_protocol::limits::Usage;
+use copycat_protocol::{locks::NewSession, store::Locked};
 use copycat_runtime::meter::Meter;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The refusal of a backend that lacks the extended operations.
-const UNSUPPORTED: Refusal = Feature::Extension.missing();
 
 /// A command or an event of any state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -183,60 +178,13 @@ pub trait Keys: Send + Sync {
         std::future::pending::<()>().await;
     }
 
-    /// Works like [`command`](Self::command), but names an exceeded quota.
-    #[doc(hidden)]
-    async fn execute(
-        &self,
-        command: Command,
-        caller: Caller,
-        timeout: Duration,
-    ) -> Result<Reply<Output>, Failure> {
-        Ok(self.command(command, caller, timeout).await?)
-    }
-
-    /// Works like [`lock`](Self::lock), but names an exceeded quota.
-    #[doc(hidden)]
-    async fn acquire(
-        &self,
-        request: LockRequest,
-        caller: Caller,
-        timeout: Duration,
-    ) -> Result<Reply<LockOutput>, Failure> {
-        Ok(self.lock(request, caller, timeout).await?)
-    }
-
     /// Requests a lock for a new session, which ends when it leaves that lock.
-    #[doc(hidden)]
-    async fn acquire_with_session(
+    async fn lock_in_new_session(
         &self,
-        _request: (LockRequest, NewSession),
-        _caller: Caller,
-        _timeout: Duration,
-    ) -> Result<Reply<Locked<LockOutput>>, Failure> {
-        Err(UNSUPPORTED.into())
-    }
-
-    /// Carries out a put that keeps the key's session, and its TTL unless it names one.
-    #[doc(hidden)]
-    async fn rewrite(
-        &self,
-        _put: Command,
-        _caller: Caller,
-        _timeout: Duration,
-    ) -> Result<Reply<Output>, Failure> {
-        Err(UNSUPPORTED.into())
-    }
-
-    /// Carries out a command of feature level 5 or above.
-    #[doc(hidden)]
-    async fn execute_extended(
-        &self,
-        _command: extension::Command,
-        _caller: Caller,
-        _timeout: Duration,
-    ) -> Result<Reply<extension::Output>, Failure> {
-        Err(UNSUPPORTED.into())
-    }
+        request: (LockRequest, NewSession),
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<Locked<LockOutput>>, Refusal>;
 
     /// Returns a view at the index `at`, or else at or after that of a sequential read. Returns
     /// `None` if this server lacks that state, or has too many views.
@@ -248,16 +196,6 @@ pub trait Keys: Send + Sync {
         _read: Read,
     ) -> Option<Box<dyn KeyView>> {
         None
-    }
-
-    /// Answers a query of feature level 5 or above.
-    #[doc(hidden)]
-    async fn query_extended(
-        &self,
-        _query: extension::Query,
-        _read: Read,
-    ) -> Result<Reply<extension::Answer>, Refusal> {
-        Err(UNSUPPORTED)
     }
 }
 
@@ -351,18 +289,6 @@ pub trait Backend: Send + Sync + 'static {
         idempotency_key: Option<String>,
         timeout: Duration,
     ) -> Result<Reply<Registered>, Refusal>;
-    /// Works like [`register`](Self::register), but names an exceeded quota.
-    #[doc(hidden)]
-    async fn open_session(
-        &self,
-        session_timeout: Duration,
-        lock_delay: Duration,
-        name: String,
-        idempotency_key: Option<String>,
-        timeout: Duration,
-    ) -> Result<Reply<Registered>, Failure> {
-        Ok(self.register(session_timeout, lock_delay, name, idempotency_key, timeout).await?)
-    }
     /// Keeps a session alive. Acknowledges replies up to `sequence`, and events up to
     /// `event_index`.
     async fn keep_alive(
@@ -403,7 +329,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the files of this server's log. The future is dropped when the request's time is
     /// over.
     async fn segments(&self) -> Result<Vec<SegmentView>, Refusal>;
-    /// Compacts this server's log; with `major`, all of it. Fails with [`Refusal::Overloaded`]
+    /// Compacts this server's log; with `major`, all of it. Fails with [`Refusal::Overloaded(None)`]
     /// while other work of this kind is running.
     async fn compact(&self, major: bool, timeout: Duration) -> Result<Compaction, Refusal>;
     /// Takes a snapshot of this server's state, unless there is an equally recent one. Fails with

@@ -3,7 +3,7 @@
 use crate::problem::Problem;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_encode};
 
-pub(crate) use copycat_protocol::keys::limits::KEY_BYTES;
+pub(crate) use copycat_protocol::store::limits::KEY_BYTES;
 
 /// The path prefix of single keys.
 pub(crate) const PATH: &str = "/v1/kv/";

@@ -277,6 +277,7 @@ impl OpName {
         match operation {
             Operation::Put { key, .. }
             | Operation::PutEphemeral { key, .. }
+            | Operation::PutKeeping { key, .. }
             | Operation::Delete { key }
             | Operation::Get { key }
             | Operation::Add { key, .. } => Self::Key(key.clone()),
@@ -443,10 +444,7 @@ impl<'a> CommandOutput<'a> {
             backend::Output::Held { .. } => not_done(Code::LockHeld, None),
             backend::Output::WouldDeadlock { .. } => not_done(Code::WouldDeadlock, None),
             backend::Output::LimitMismatch { .. } => not_done(Code::LimitMismatch, None),
-            backend::Output::Batch(_)
-            | backend::Output::Returned { .. }
-            | backend::Output::Done
-            | backend::Output::NoSession => return None,
+            _ => return None,
         })
     }
 

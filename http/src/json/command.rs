@@ -45,6 +45,9 @@ pub(crate) struct Put {
     /// True to delete the key when a session ends.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) ephemeral: bool,
+    /// True to keep the session of an existing key, and its TTL unless `ttl` names one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) keep: bool,
     /// The session of an ephemeral key; by default that of the transaction.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1)]
@@ -76,6 +79,9 @@ pub(crate) struct PutCommand {
     /// True to delete the key when the session that puts it ends. Needs a session.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) ephemeral: bool,
+    /// True to keep the session of an existing key, and its TTL unless `ttl` names one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) keep: bool,
     #[serde(rename = "if", default, skip_serializing_if = "Option::is_none")]
     pub(super) condition: Option<KeyCondition>,
     /// True to get the key as it was before in the result.

@@ -1,8 +1,7 @@
 //! The writes of the etcd API as the log shows them. Lease ids are hexadecimal, as in etcdctl.
 
 use super::text;
-use copycat_extension::etcd::{Command, Compare, Keys, Operation, Relation, Target};
-use serde::Deserialize;
+use copycat_protocol::store::etcd::{Command, Compare, Keys, Operation, Relation, Target};
 use serde_json::{Value, json};
 
 fn with_bytes(mut fields: Value, name: &str, bytes: &[u8]) -> Value {
@@ -91,23 +90,4 @@ pub(super) fn command(command: &Command) -> Value {
             (name, json!({"alarm": alarm.kind.name(), "member": format!("{:x}", alarm.member)}))
         }
     }])
-}
-
-/// Returns true if a command, as it is shown, is one of these and asks to change a key.
-pub(crate) fn writes(shown: &Value, key: &[u8]) -> bool {
-    let fields = &shown["arguments"];
-    let bytes = |name: &str| {
-        let encoding = Deserialize::deserialize(&fields[format!("{name}_encoding")]).ok();
-        text::bytes(fields[name].as_str().unwrap_or_default().into(), encoding).unwrap_or_default()
-    };
-    match shown["name"].as_str() {
-        Some("etcd_put" | "etcd_delete") => {
-            Keys { key: bytes("key"), range_end: bytes("range_end") }.range().contains(key)
-        }
-        Some("etcd_txn") => {
-            let branches = ["success", "failure"].map(|name| fields[name].as_array());
-            branches.into_iter().flatten().flatten().any(|inner| writes(inner, key))
-        }
-        _ => false,
-    }
 }

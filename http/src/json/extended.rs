@@ -1,10 +1,10 @@
-//! The commands of [`copycat_extension`] as the log shows them. The form follows from the names of
-//! a command's variant and fields, so a new command needs no code here.
+//! The commands that `/v1/commands` does not take, as the log shows them. The form follows from the
+//! names of a command's variant and fields, so a new command needs no code here.
 
 use super::text;
-use copycat_extension::Command;
-use copycat_extension::history::{self, Scope, Undo};
-use copycat_extension::quotas::Quota;
+use copycat_protocol::store::Command;
+use copycat_protocol::store::history::{self, Scope, Undo};
+use copycat_protocol::store::quotas::Quota;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use utoipa::ToSchema;

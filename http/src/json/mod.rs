@@ -42,7 +42,6 @@ pub(crate) use answers::{
 pub(crate) use changes::ChangePage;
 pub(crate) use command::{CommandRequest, Query, QueryRequest, Transaction, Watch};
 pub(crate) use dashboard::{Dashboard, DashboardDelta, DashboardState};
-pub use encode::show_extended;
 pub(crate) use events::{Batch, Events, FeedEvent, FeedPage};
 pub(crate) use history::{
     Frame, FramePage, HistoryPage, HistoryPoint, MemberLag, OperationRate, TimeLag,

@@ -4,7 +4,7 @@ use super::Key;
 use super::text::{self, Encoding};
 use crate::backend::ChangeKind;
 use crate::problem::Problem;
-use copycat_extension::history::{Difference, Summary, Version};
+use copycat_protocol::store::history::{Difference, Summary, Version};
 use serde::Serialize;
 use std::borrow::Cow;
 use std::time::{Duration, UNIX_EPOCH};

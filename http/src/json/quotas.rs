@@ -5,9 +5,9 @@ use super::text::{self, Encoding};
 use crate::extract::key::KEY_BYTES;
 use crate::extract::size::{self, Size};
 use crate::problem::Problem;
-use copycat_extension::history::Summary;
-use copycat_extension::quotas::{Gauge, Quota, Usage};
 use copycat_protocol::access::check_literal;
+use copycat_protocol::store::history::Summary;
+use copycat_protocol::store::quotas::{Gauge, Quota, Usage};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -7,7 +7,7 @@ use super::text::{self, Encoding};
 use crate::backend::KeyRange;
 use crate::extract::scan::{LARGEST_PAGE, PAGE};
 use crate::problem::Problem;
-use copycat_extension::history::{Scope, Step, UNDO_INDEXES, Undo, Undone};
+use copycat_protocol::store::history::{Scope, Step, UNDO_INDEXES, Undo, Undone};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

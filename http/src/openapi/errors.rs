@@ -198,8 +198,8 @@ mod tests {
         use {ConfigurationError as C, SessionError as S};
         let Some(refusal) = refusal else { return Some(Refusal::NoLeader) };
         Some(match refusal {
-            Refusal::NoLeader => Refusal::Overloaded,
-            Refusal::Overloaded => Refusal::TooLarge,
+            Refusal::NoLeader => Refusal::Overloaded(None),
+            Refusal::Overloaded(_) => Refusal::TooLarge,
             Refusal::TooLarge => Refusal::StorageFull,
             Refusal::StorageFull => Refusal::Timeout { maybe_applied: true },
             Refusal::Timeout { maybe_applied: true } => Refusal::Timeout { maybe_applied: false },
@@ -215,9 +215,9 @@ mod tests {
                 S::SequenceAcknowledged { .. } => Refusal::Session(S::SequenceMismatch),
                 S::SequenceMismatch => Refusal::Session(S::IdempotencyMismatch),
                 S::IdempotencyMismatch => Refusal::Session(S::EventsGap { acknowledged: 1 }),
-                S::EventsGap { .. } => Refusal::SessionBusy,
+                S::EventsGap { .. } => Refusal::SessionBusy(None),
             },
-            Refusal::SessionBusy => Refusal::Superseded,
+            Refusal::SessionBusy(_) => Refusal::Superseded,
             Refusal::Superseded => Refusal::Configuration(C::NotMember(1)),
             Refusal::Configuration(error) => match error {
                 C::NotMember(_) => Refusal::Configuration(C::Stale { current: 1 }),
@@ -244,7 +244,8 @@ mod tests {
             Refusal::Access(AccessError::NoSuchToken) => Refusal::Access(AccessError::LastAdmin),
             Refusal::Access(_) => Refusal::Malformed,
             Refusal::Malformed => Refusal::Internal,
-            Refusal::Internal => return None,
+            // Only the routes that a quota limits document its code.
+            Refusal::Internal | Refusal::Quota(_) => return None,
         })
     }
 
@@ -255,11 +256,12 @@ mod tests {
             [BACKEND, SESSION, NUMBERED, KEYED, POLLED, MEMBERS, READY, AUTH, NO_ROLE, NO_TOKEN]
                 .concat();
         while let Some(one) = failure {
-            for problem in [Problem::of_command(one, false), Problem::of_query(one)] {
+            for problem in [Problem::of_command(one.clone(), false), Problem::of_query(one.clone())]
+            {
                 assert!(known.contains(&problem.code()), "{one:?}");
                 told.push(problem.code());
             }
-            failure = next(failure);
+            failure = next(Some(one));
         }
         assert!(known.iter().all(|code| told.contains(code)), "and nothing else");
     }

@@ -10,8 +10,8 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
-use copycat_extension::{ACKNOWLEDGED_KEYS, Command};
 use copycat_protocol::internal::Feature;
+use copycat_protocol::store::{ACKNOWLEDGED_KEYS, Command};
 
 pub(crate) const PATH: &str = "/v1/acknowledgements";
 
@@ -29,9 +29,8 @@ pub(super) async fn acknowledge(
         let refusal = Feature::Writers.missing();
         return Err(Problem::of_query(refusal));
     }
-    let reply =
-        app.keys()?.execute_extended(Command::Acknowledge { keys }, Caller::default(), timeout);
-    let reply = reply.await.map_err(|failure| Problem::of_failure(failure, true))?;
+    let reply = app.keys()?.command(Command::Acknowledge { keys }, Caller::default(), timeout);
+    let reply = reply.await.map_err(|refusal| Problem::of_command(refusal, true))?;
     let body = AcknowledgementResult { index: reply.index };
     Ok(stamped(json::response(StatusCode::OK, &body), &reply))
 }

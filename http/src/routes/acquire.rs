@@ -14,8 +14,7 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use copycat_extension::Failure;
-use copycat_extension::locks::{Locked, NewSession};
+use copycat_protocol::{locks::NewSession, store::Locked};
 use std::time::{Duration, Instant};
 
 pub(crate) const PARAMS: &[&str] = &[
@@ -114,16 +113,16 @@ pub(super) async fn ask(
     let (request, session) = (LockRequest { wait, ..request }, caller.session);
     let (lock, opens, arrived) = (request.lock.clone(), new.is_some(), Instant::now());
     let answer = match new {
-        Some(new) => app.keys()?.acquire_with_session((request, new), caller, timeout).await,
-        None => app.keys()?.acquire(request, caller, timeout).await.map(|reply| {
+        Some(new) => app.keys()?.lock_in_new_session((request, new), caller, timeout).await,
+        None => app.keys()?.lock(request, caller, timeout).await.map(|reply| {
             let (output, from) = reply.split();
             from.with(Locked { session, waited_ms: 0, output })
         }),
     };
-    let answer = answer.map_err(|failure| match failure {
-        Failure::Refused(refusal) if known => Problem::of_known_command(refusal),
+    let answer = answer.map_err(|refusal| match known {
+        true => Problem::of_known_command(refusal),
         // A repeat in the same session gets the same token, or the same place in the queue.
-        failure => Problem::of_failure(failure, known || session.is_some()),
+        false => Problem::of_command(refusal, session.is_some()),
     })?;
     if known && let LockOutput::Granted { token, .. } = answer.output.output {
         let mut check = Check::new(app, timeout);

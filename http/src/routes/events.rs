@@ -37,8 +37,8 @@ pub(super) async fn events(Acting(app): Acting, request: Request) -> Result<Resp
 
 /// Creates the error of a poll from this position.
 fn refused(refusal: Refusal, after: Option<u64>) -> Problem {
-    match (refusal, after) {
-        (Refusal::Session(SessionError::EventsGap { acknowledged }), Some(after))
+    match (&refusal, after) {
+        (&Refusal::Session(SessionError::EventsGap { acknowledged }), Some(after))
             if after > acknowledged =>
         {
             let detail = format!(

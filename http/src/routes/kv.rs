@@ -1,6 +1,6 @@
 //! `/v1/kv/{key}`, and `/v1/kv?key=…` for keys whose path a client would normalise: single keys.
 
-use super::submit::{at, internal, mismatch, returned, submit, submit_as};
+use super::submit::{at, internal, mismatch, returned, submit};
 use super::{Acting, App, item, list, locate, past, post, remove, stamped, wait};
 use crate::backend::{Answer, Command, Output, Query};
 use crate::extract::at::At;
@@ -142,9 +142,9 @@ async fn put(
     if ephemeral && caller.session.is_none() {
         return Err(Problem::bad_request("ephemeral", "needs a session that the key belongs to"));
     }
-    let keeps = params.flag("keep")?;
-    if keeps && (ephemeral || params.flag("return")?) {
-        return Err(Problem::bad_request("keep", "cannot be combined with ephemeral or return"));
+    let keep = params.flag("keep")?;
+    if keep && ephemeral {
+        return Err(Problem::bad_request("keep", "cannot be combined with ephemeral"));
     }
     let condition = conditions::of_write(request.headers())?;
     let (parts, body) = request.into_parts();
@@ -152,9 +152,9 @@ async fn put(
     let value = read_value(&app.config, headers, body).await?;
     let content_type = content_type(headers, &value)?;
     let command =
-        Command::Put { key: key.clone(), value, content_type, ttl_ms, ephemeral, condition };
+        Command::Put { key: key.clone(), value, content_type, ttl_ms, ephemeral, keep, condition };
     let command = returning(command, params.flag("return")?, read_bytes(&caller));
-    let answer = submit_as(app, (Fence::around(fence, command)?, keeps), caller, timeout).await;
+    let answer = submit(app, Fence::around(fence, command)?, caller, timeout).await;
     let answer = answer.map_err(|problem| conditions::explained(problem, headers))?;
     let (output, before) = returned(&answer.output);
     let Output::Put { created } = *output else { return Err(internal()) };

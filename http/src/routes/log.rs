@@ -11,6 +11,7 @@ use crate::problem::Problem;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use copycat_protocol::access::{Need, Right};
+use copycat_protocol::store::{Command, etcd};
 use copycat_runtime as runtime;
 use futures_lite::FutureExt;
 use std::time::{Duration, Instant};
@@ -80,19 +81,19 @@ async fn list(app: &App, from: u64, limit: u64) -> Result<Page, Refusal> {
 
 /// Returns true if an entry asks to change a key. Its condition may have failed.
 fn writes(entry: &EntryView, key: &[u8]) -> bool {
-    let command = match &entry.command {
-        Some(Told::Keys(command)) => command,
-        Some(Told::Other(shown)) => return json::etcd::writes(shown, key),
-        None => return false,
-    };
+    let Some(Told::Keys(command)) = &entry.command else { return false };
     let mut found = false;
-    command.needs(&mut |need| {
+    let note = &mut |need: Need<'_>| {
         found |= match need {
             Need::Key(named, Right::Write) => named == key,
             Need::Range(range, Right::Write) => range.contains(key),
             _ => false,
         };
-    });
+    };
+    match command {
+        Command::Etcd(etcd::Command::Kv(operation)) => operation.needs(note),
+        other => other.needs(note),
+    }
     found
 }
 

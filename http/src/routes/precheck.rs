@@ -6,7 +6,7 @@ use super::App;
 use crate::backend::{Answer, Command, Consistency, KeyRange, Query, Read};
 use crate::problem::Problem;
 use async_lock::MutexGuard;
-use copycat_protocol::{Code, keys::Predicate, ranges::Scan};
+use copycat_protocol::{Code, ranges::Scan, store::Predicate};
 use std::hash::{DefaultHasher, Hasher};
 use std::time::Duration;
 

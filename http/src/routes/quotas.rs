@@ -10,8 +10,8 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
-use copycat_extension::quotas::{MOST, Quota};
-use copycat_extension::{Answer, Command, Output, Query};
+use copycat_protocol::store::quotas::{MOST, Quota};
+use copycat_protocol::store::{Answer, Command, Output, Query};
 use std::time::Duration;
 
 pub(crate) const PATH: &str = "/v1/quotas";
@@ -24,7 +24,7 @@ pub(super) async fn usage(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let read = Params::parse(uri.query(), READ)?.read(&headers)?;
-    let reply = app.keys()?.query_extended(Query::Quotas, read).await.map_err(Problem::of_query)?;
+    let reply = app.keys()?.query(Query::Quotas, read).await.map_err(Problem::of_query)?;
     let Answer::Quotas(usage) = &reply.output else { return Err(Problem::internal()) };
     let body = shapes::Quotas::new(usage, past::summary(&app, reply.index).await);
     Ok(stamped(json::response(StatusCode::OK, &body), &reply))
@@ -70,8 +70,8 @@ async fn change(app: &App, quota: Quota, timeout: Duration) -> Result<Response, 
             }
         }
     });
-    let reply = app.keys()?.execute_extended(Command::SetQuota(quota), Caller::default(), timeout);
-    let reply = reply.await.map_err(|failure| Problem::of_failure(failure, true))?;
+    let reply = app.keys()?.command(Command::SetQuota(quota), Caller::default(), timeout);
+    let reply = reply.await.map_err(|refusal| Problem::of_command(refusal, true))?;
     if reply.output == Output::TooManyQuotas {
         let detail = format!("there are already {MOST} quotas of this kind: remove one");
         return Err(Problem::bad_request("body", detail));

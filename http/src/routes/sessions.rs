@@ -15,8 +15,8 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
-use copycat_extension::locks::NewSession;
 use copycat_protocol::internal::legacy;
+use copycat_protocol::locks::NewSession;
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
@@ -65,8 +65,8 @@ pub(super) async fn register(Acting(app): Acting, request: Request) -> Result<Re
         (session_timeout("timeout", new.timeout.as_deref())?, key.is_some());
     let lock_delay = lock_delay(new.lock_delay.as_deref())?;
     let arrived = Instant::now();
-    let answer = app.backend.open_session(session_timeout, lock_delay, name, key, timeout).await;
-    let answer = answer.map_err(|failure| Problem::of_failure(failure, known))?;
+    let answer = app.backend.register(session_timeout, lock_delay, name, key, timeout).await;
+    let answer = answer.map_err(|refusal| Problem::of_command(refusal, known))?;
     if known {
         Check::new(&app, timeout).session(answer.output.session, arrived).await?;
     }

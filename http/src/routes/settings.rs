@@ -8,7 +8,7 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use copycat_extension::history::Query;
+use copycat_protocol::store::history::Query;
 
 pub(super) async fn settings(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;

@@ -110,7 +110,7 @@ pub(super) async fn latest(Acting(app): Acting, request: Request) -> Result<Resp
 /// Creates the error of a failed operation. The operations are idempotent, so repeats are harmless.
 fn problem(app: &App, failure: Refusal) -> Problem {
     match failure {
-        Refusal::Overloaded => Problem::overloaded("a requested compaction is under way"),
+        Refusal::Overloaded(_) => Problem::overloaded("a requested compaction is under way"),
         Refusal::StorageFull => {
             let id = app.backend.server().id;
             let detail = match app.backend.disks().iter().find(|it| it.server == id) {

@@ -9,7 +9,6 @@ use crate::extract::conditions::etag;
 use crate::json::decode::{KEYED_READ_BYTES, READ_BYTES};
 use crate::problem::Problem;
 use axum::http::header;
-use copycat_extension::Failure;
 use copycat_protocol::Code;
 use copycat_protocol::limits::Limit;
 use copycat_runtime::budget::{REPLY_COPIES, UNKNOWN_REPLY};
@@ -19,16 +18,6 @@ use std::time::Duration;
 pub(super) async fn submit(
     app: &App,
     command: Command,
-    caller: Caller,
-    timeout: Duration,
-) -> Result<Reply<Output>, Problem> {
-    submit_as(app, (command, false), caller, timeout).await
-}
-
-/// Works like [`submit`]. With `keeps`, the command is a put that keeps the key's TTL and session.
-pub(super) async fn submit_as(
-    app: &App,
-    (command, keeps): (Command, bool),
     caller: Caller,
     timeout: Duration,
 ) -> Result<Reply<Output>, Problem> {
@@ -50,13 +39,10 @@ pub(super) async fn submit_as(
         Command::Batch(commands) => commands.iter().map(saved::lock_of).collect(),
         command => saved::lock_of(command).into_iter().map(Some).collect(),
     };
-    let answer = match keeps {
-        true => app.keys()?.rewrite(command, caller, timeout).await,
-        false => app.keys()?.execute(command, caller, timeout).await,
-    };
-    let mut answer = answer.map_err(|failure| match failure {
-        Failure::Refused(refusal) if known => Problem::of_known_command(refusal),
-        failure => Problem::of_failure(failure, harmless),
+    let answer = app.keys()?.command(command, caller, timeout).await;
+    let mut answer = answer.map_err(|refusal| match known {
+        true => Problem::of_known_command(refusal),
+        false => Problem::of_command(refusal, harmless),
     })?;
     if granting.iter().any(Option::is_some) {
         let outputs = match &mut answer.output {

@@ -290,7 +290,7 @@ fn the_log_shows_what_was_sent() {
         "live": 1,
     });
     assert_eq!(segments, expected);
-    server.fake.state().failure = Some(Refusal::Overloaded);
+    server.fake.state().failure = Some(Refusal::Overloaded(None));
     server.get("/v1/log").problem(503, "overloaded");
     server.get("/v1/log/entries").problem(503, "overloaded");
 }

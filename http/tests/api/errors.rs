@@ -99,7 +99,7 @@ fn failures_report_outcome() {
     let server = server();
     let cases = [
         (Refusal::NoLeader, 503, "no_leader", true, "not_applied", Some("1")),
-        (Refusal::Overloaded, 503, "overloaded", true, "not_applied", Some("1")),
+        (Refusal::Overloaded(None), 503, "overloaded", true, "not_applied", Some("1")),
         (Refusal::ShuttingDown, 503, "no_leader", true, "not_applied", Some("1")),
         (Refusal::TooLarge, 413, "value_too_large", false, "not_applied", None),
         (Refusal::StorageFull, 507, "storage_full", true, "not_applied", None),
@@ -110,7 +110,7 @@ fn failures_report_outcome() {
         (Refusal::Internal, 500, "internal", false, "unknown", None),
     ];
     for (failure, status, code, retryable, outcome, retry_after) in cases {
-        server.fake.state().failure = Some(failure);
+        server.fake.state().failure = Some(failure.clone());
         let answer = server.put("/v1/kv/a", b"");
         let problem = answer.problem(status, code);
         assert_eq!(

@@ -4,14 +4,14 @@ use crate::fake::{Fake, STEP, Waiting};
 use crate::state::State;
 use async_std::task;
 use async_trait::async_trait;
-use copycat_extension::locks::{Locked, NewSession};
-use copycat_extension::{self as extension, Failure, history};
 use copycat_http::{
     Answer, Caller, Changes, Command, Follow, Item, KeyRange, Keys, Listed, LockOutput,
     LockRequest, Operation, OperationOutput, Output, Predicate, Query, Read, Refusal, Reply, Scan,
     Watched, WatchedLock,
 };
 use copycat_protocol::internal::Feature;
+use copycat_protocol::store::history;
+use copycat_protocol::{locks::NewSession, store::Locked};
 use std::time::{Duration, Instant};
 
 #[async_trait]
@@ -22,6 +22,9 @@ impl Keys for Fake {
         caller: Caller,
         timeout: Duration,
     ) -> Result<Reply<Output>, Refusal> {
+        if let Some(exceeded) = self.state().exceeded.clone() {
+            return Err(Refusal::Quota(exceeded.into()));
+        }
         self.note_command(("command", &command, &caller, &timeout))?;
         if let Command::Put { key, .. } = &command {
             assert_ne!(key, b"panic", "as asked");
@@ -29,80 +32,25 @@ impl Keys for Fake {
         let mut state = self.state();
         state.timeouts.push(timeout);
         state.failing().map_or(Ok(()), Err)?;
-        state.command(command, &caller)
-    }
-
-    async fn execute(
-        &self,
-        command: Command,
-        caller: Caller,
-        timeout: Duration,
-    ) -> Result<Reply<Output>, Failure> {
-        if let Some(exceeded) = self.state().exceeded.clone() {
-            return Err(Failure::Exceeded(exceeded));
+        match &command {
+            Command::SetQuota(quota) => {
+                state.quotas.push(quota.clone());
+                state.log(&command);
+                Ok(state.answer(Output::Done))
+            }
+            _ if command.level() > 4 => Err(Feature::Extension.missing()),
+            _ => state.command(command, &caller),
         }
-        Ok(self.command(command, caller, timeout).await?)
     }
 
-    async fn execute_extended(
-        &self,
-        command: extension::Command,
-        caller: Caller,
-        timeout: Duration,
-    ) -> Result<Reply<extension::Output>, Failure> {
-        self.note_command(("execute_extended", &command, &caller, &timeout))?;
-        let extension::Command::SetQuota(quota) = &command else {
-            let error = copycat_http::ConfigurationError::LevelTooLow(Feature::Extension.level());
-            return Err(Refusal::Configuration(error).into());
-        };
-        let mut state = self.state();
-        state.failing().map_or(Ok(()), Err)?;
-        state.quotas.push(quota.clone());
-        state.log(&Command::Batch(Vec::new()));
-        state.log.last_mut().expect("an entry").command =
-            Some(copycat_http::show_extended(&command));
-        Ok(state.answer(extension::Output::Done))
-    }
-
-    async fn acquire_with_session(
+    async fn lock_in_new_session(
         &self,
         request: (LockRequest, NewSession),
         caller: Caller,
         timeout: Duration,
-    ) -> Result<Reply<Locked<LockOutput>>, Failure> {
-        self.note_command(("acquire_with_session", &request, &caller, &timeout))?;
-        Err(Feature::Extension.missing().into())
-    }
-
-    async fn rewrite(
-        &self,
-        put: Command,
-        caller: Caller,
-        timeout: Duration,
-    ) -> Result<Reply<Output>, Failure> {
-        self.note_command(("rewrite", &put, &caller, &timeout))?;
-        Err(Feature::Extension.missing().into())
-    }
-
-    async fn query_extended(
-        &self,
-        query: extension::Query,
-        read: Read,
-    ) -> Result<Reply<extension::Answer>, Refusal> {
-        self.note(("query_extended", &query, &read));
-        let mut state = self.state();
-        if let extension::Query::History(query) = query {
-            if let (history::Query::Past(_, query), Some(_)) = (&query, &state.calls) {
-                let answer = history::Answer::Past(state.ask(query.clone()));
-                return Ok(state.answer(extension::Answer::History(Ok(answer))));
-            }
-            state.past_queries.push((query, read));
-            let none = extension::Answer::History(Err(extension::history::Error::NotFinalized));
-            let answer = state.past_answers.pop_front().unwrap_or(none);
-            return Ok(state.answer(answer));
-        }
-        state.failing().map_or(Ok(()), Err)?;
-        Ok(state.answer(extension::Answer::Quotas(state.usage.clone())))
+    ) -> Result<Reply<Locked<LockOutput>>, Refusal> {
+        self.note_command(("lock_in_new_session", &request, &caller, &timeout))?;
+        Err(Feature::Extension.missing())
     }
 
     async fn lock(
@@ -143,6 +91,20 @@ impl Keys for Fake {
             assert_ne!(key, b"panic", "as asked");
         }
         let mut state = self.state();
+        if let Query::History(query) = query {
+            if let (history::Query::Past(_, query), Some(_)) = (&query, &state.calls) {
+                let answer = history::Answer::Past(state.ask((**query).clone()).into());
+                return Ok(state.answer(Answer::History(Ok(answer))));
+            }
+            state.past_queries.push((query, read));
+            let none = Answer::History(Err(history::Error::NotFinalized));
+            let answer = state.past_answers.pop_front().unwrap_or(none);
+            return Ok(state.answer(answer));
+        }
+        if query == Query::Quotas {
+            state.failing().map_or(Ok(()), Err)?;
+            return Ok(state.answer(Answer::Quotas(state.usage.clone())));
+        }
         state.reads.push(read);
         if let Some(failure) = state.failing() {
             return Err(failure);

@@ -124,7 +124,7 @@ impl State {
             None if number != session.sequence + 1 => {
                 Err(Refusal::Session(SessionError::SequenceGap { expected: session.sequence + 1 }))
             }
-            None if session.answers.len() >= ANSWERS => Err(Refusal::SessionBusy),
+            None if session.answers.len() >= ANSWERS => Err(Refusal::SessionBusy(None)),
             None => Ok(None),
         }
     }

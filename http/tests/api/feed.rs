@@ -95,7 +95,7 @@ fn trimmed_feed_gets_410() {
         server.get(&format!("/v1/cluster/events?{bad}")).bad(field);
     }
     server.get("/v1/cluster/events?wait=6m").problem(400, "bad_duration");
-    server.fake.state().failure = Some(Refusal::Overloaded);
+    server.fake.state().failure = Some(Refusal::Overloaded(None));
     server.get("/v1/cluster/events").problem(503, "overloaded");
 }
 

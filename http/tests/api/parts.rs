@@ -110,6 +110,7 @@ fn state() -> State {
             content_type,
             ttl_ms: 0,
             ephemeral: false,
+            keep: false,
             condition,
         };
         state.commit(put, None);

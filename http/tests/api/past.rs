@@ -1,11 +1,11 @@
 //! The requests and shapes of the history. `tests/cluster/history.rs` has its behaviour.
 
 use crate::fake::server;
-use copycat_extension::Answer::History;
-use copycat_extension::history::{
+use copycat_http::{ChangeKind, Consistency, Item};
+use copycat_protocol::store::Answer::History;
+use copycat_protocol::store::history::{
     Answer, Difference, Error, Query, Step, Summary, Undone, Version,
 };
-use copycat_http::{ChangeKind, Consistency, Item};
 use serde_json::json;
 
 #[test]

@@ -1,7 +1,7 @@
 //! `/v1/quotas`, and the error of a command that exceeds one.
 
 use crate::fake::server;
-use copycat_extension::quotas::{Exceeded, Gauge, Limit, PrefixUsage, Quota};
+use copycat_protocol::store::quotas::{Exceeded, Gauge, Limit, PrefixUsage, Quota};
 use serde_json::json;
 
 #[test]

@@ -56,7 +56,7 @@ fn snapshots_and_compactions_may_take_longer_than_other_requests() {
 fn snapshot_and_compaction_failures_are_retryable() {
     let server = server();
     for (failure, status, code) in [
-        (Refusal::Overloaded, 503, "overloaded"),
+        (Refusal::Overloaded(None), 503, "overloaded"),
         (Refusal::StorageFull, 507, "storage_full"),
         (Refusal::Timeout { maybe_applied: true }, 504, "timeout"),
     ] {

@@ -56,13 +56,13 @@ pub(crate) struct State {
     pub(crate) waits: Vec<(Option<u64>, Duration)>,
     pub(crate) polls: Vec<Poll>,
     /// The quotas that were set or removed, in order.
-    pub(crate) quotas: Vec<copycat_extension::quotas::Quota>,
-    pub(crate) usage: copycat_extension::quotas::Usage,
+    pub(crate) quotas: Vec<copycat_protocol::store::quotas::Quota>,
+    pub(crate) usage: copycat_protocol::store::quotas::Usage,
     /// The queries of the history, and their answers in order. After those, there is no history.
-    pub(crate) past_queries: Vec<(copycat_extension::history::Query, Read)>,
-    pub(crate) past_answers: std::collections::VecDeque<copycat_extension::Answer>,
+    pub(crate) past_queries: Vec<(copycat_protocol::store::history::Query, Read)>,
+    pub(crate) past_answers: std::collections::VecDeque<copycat_protocol::store::Answer>,
     /// The quota that commands exceed, if any.
-    pub(crate) exceeded: Option<copycat_extension::quotas::Exceeded>,
+    pub(crate) exceeded: Option<copycat_protocol::store::quotas::Exceeded>,
 }
 
 impl State {
@@ -72,7 +72,7 @@ impl State {
             self.good_reads -= 1;
             return None;
         }
-        self.failure
+        self.failure.clone()
     }
 
     pub(crate) fn item(&self, key: &[u8]) -> Option<Item> {

@@ -167,7 +167,7 @@ fn first_read_of_wait_uses_requested_consistency() {
     );
     server.fake.state().failure = Some(Refusal::LeaderLost);
     assert_eq!(server.get("/v1/kv/a?wait=1s").problem(504, "timeout")["outcome"], "not_applied");
-    server.fake.state().failure = Some(Refusal::Overloaded);
+    server.fake.state().failure = Some(Refusal::Overloaded(None));
     assert_eq!(server.get("/v1/kv/a?wait=1s").problem(503, "overloaded")["retryable"], true);
 }
 

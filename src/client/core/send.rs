@@ -108,7 +108,7 @@ impl Core {
         match refusal {
             // The server has found no leader for some time: another one may.
             Refusal::NoLeader => self.reconnect(),
-            Refusal::SessionBusy => self.hurry(),
+            Refusal::SessionBusy(None) => self.hurry(),
             _ => {}
         }
     }

@@ -1,34 +1,11 @@
-//! The usage of the engine's limits, and the names of those that refuse requests. Nothing here
-//! decides an outcome.
+//! The usage of the engine's limits. Nothing here decides an outcome.
 
-use super::{Engine, Refusal, RoleState};
+use super::{Engine, RoleState};
 use crate::sessions::Pool;
-use copycat_protocol::RequestId;
 use copycat_protocol::limits::{Limit, Usage};
 use copycat_storage::Disk;
 
 impl<D: Disk> Engine<D> {
-    /// Records the limit that refuses a request, which the released output cannot carry.
-    pub(super) fn overloaded(&mut self, id: RequestId, limit: Limit) -> Refusal {
-        self.room.reached.insert(id, limit);
-        // A driver without a desk never asks for them.
-        if self.room.reached.len() > Limit::Pending.row().default {
-            self.room.reached.pop_first();
-        }
-        Refusal::Overloaded
-    }
-
-    /// Declines a request because a limit is reached.
-    pub(super) fn decline_at(&mut self, id: RequestId, limit: Limit) {
-        let refusal = self.overloaded(id, limit);
-        self.decline(id, refusal);
-    }
-
-    /// Returns the limit for which a request was refused.
-    pub(crate) fn take_limit(&mut self, id: RequestId) -> Option<Limit> {
-        self.room.reached.remove(&id)
-    }
-
     pub(crate) fn queue_limits(&self) -> [Usage; 2] {
         let (uncommitted, keep_alives) = match &self.role {
             RoleState::Leader(it) => {

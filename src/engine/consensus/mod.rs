@@ -38,8 +38,6 @@ mod submit;
 mod tests;
 mod timing;
 
-#[allow(deprecated)]
-pub use crate::compat::Response;
 pub use apply::executor_slot::{AppliedJob, ApplyJob};
 #[doc(hidden)]
 pub use cold::{ReadDone, ReadJob};
@@ -443,7 +441,7 @@ impl<D: Disk> Engine<D> {
 
     /// Returns whether a command only frees space or renews sessions.
     pub(crate) fn frees(&self, command: &[u8]) -> bool {
-        self.machine.frees(command)
+        self.machine.traits(command).is_some_and(|it| it.frees)
     }
 
     /// Returns [`Options::large_command`].

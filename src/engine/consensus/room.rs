@@ -13,8 +13,7 @@ use super::{AppendError, CompactionMode, Engine, Event, Kind, Output, RoleState}
 use crate::message::WireEntry;
 use crate::sessions::Submit;
 use copycat_protocol::internal::Report;
-use copycat_protocol::limits::Limit;
-use copycat_protocol::{Index, Now, RequestId, ServerId};
+use copycat_protocol::{Index, Now, ServerId};
 use copycat_storage::{Disk, Keep};
 use std::collections::BTreeMap;
 use std::io;
@@ -54,8 +53,6 @@ pub(super) struct Room {
     pub(super) reports: BTreeMap<ServerId, Report>,
     /// The memory limit that each member has reported, in bytes.
     pub(super) memory: BTreeMap<ServerId, u64>,
-    /// See [`Engine::take_limit`].
-    pub(super) reached: BTreeMap<RequestId, Limit>,
 }
 
 impl<D: Disk> Engine<D> {
@@ -168,11 +165,11 @@ impl<D: Disk> Engine<D> {
 
     /// On the leader, returns whether there is no room for a submission. Submissions that free room
     /// or end ownership are always accepted.
-    pub(super) fn lacks_room(&mut self, now: Now, submit: &Submit) -> bool {
+    pub(super) fn lacks_room(&mut self, now: Now, submit: &Submit, frees: bool) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
-        let (bytes, operation) = match submit.inner() {
-            Submit::Command { operation, .. } => (operation.len(), Some(operation)),
-            Submit::Register { .. } | Submit::RegisterWithLockDelay { .. } => (0, None),
+        let bytes = match submit.inner() {
+            Submit::Command { operation, .. } => operation.len(),
+            Submit::Register { .. } | Submit::RegisterWithLockDelay { .. } => 0,
             // A token that fills the disk must be revocable.
             Submit::KeepAlive(_)
             | Submit::Unregister { .. }
@@ -180,7 +177,7 @@ impl<D: Disk> Engine<D> {
             | Submit::By(..) => return false,
         };
         let (room, fits) = (leader.room, self.storage.fits(bytes, Keep::Reserve));
-        if room && !self.room.is_full && fits || operation.is_some_and(|o| self.machine.frees(o)) {
+        if room && !self.room.is_full && fits || frees {
             return false;
         }
         if !fits {

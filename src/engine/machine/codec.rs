@@ -1,6 +1,6 @@
 //! Encodings for the operations of a state machine in the log, on the wire and in snapshots.
 
-use super::{StateMachine, decoded};
+use super::StateMachine;
 use crate::consensus::membership::configuration::Configuration;
 use crate::sessions::{KeepAlive, Keyed, Register, Unregister};
 use bincode::enc::write::SizeWriter;
@@ -115,22 +115,13 @@ pub fn decode_query_output<M: StateMachine>(bytes: &[u8]) -> Option<M::Answer> {
     M::Codec::decode(bytes)
 }
 
-/// Returns whether the bytes encode a command that this machine accepts.
-#[must_use]
-pub fn is_command<M: StateMachine>(command: &[u8]) -> bool {
-    M::accept_encoded(command).is_some()
-}
-
 /// Returns a human-readable reason why servers cannot read an entry: its data does not match its
 /// kind, or is not a command of this machine. All servers skip such an entry, unless its kind
 /// belongs to a newer version.
 #[must_use]
 pub fn unreadable<M: StateMachine>(entry: &EntryRef<'_>) -> Option<String> {
     let of = |result: Result<(), DecodeError>| result.err().map(|e| e.to_string());
-    let of_command = |command: &[u8]| match decoded::<M>(command) {
-        Some(_) => None,
-        None => M::Codec::refusal::<M::Command>(command),
-    };
+    let of_command = |command: &[u8]| M::Codec::refusal::<M::Command>(command);
     match Kind::from_byte(entry.kind) {
         None => Some(format!("kind {} is of a newer version, which it needs", entry.kind)),
         Some(Kind::Command) => of_command(entry.data),
@@ -145,13 +136,6 @@ pub fn unreadable<M: StateMachine>(entry: &EntryRef<'_>) -> Option<String> {
         Some(Kind::Access) => of(AccessEntry::decode(entry.data).map(drop)),
         Some(Kind::Initialize | Kind::Tick) => None,
     }
-}
-
-/// Returns whether the bytes encode a query of this machine.
-#[must_use]
-pub fn is_query<M: StateMachine>(query: &[u8]) -> bool {
-    M::extension().is_some_and(|it| it.is_query(query))
-        || M::Codec::decode::<M::Query>(query).is_some()
 }
 
 #[cfg(test)]

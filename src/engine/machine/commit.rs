@@ -132,8 +132,6 @@ pub struct Context<E> {
     pub(super) settings: Option<Settings>,
     /// See [`level`](Self::level).
     pub(super) level: u32,
-    /// See [`decline`](Self::decline).
-    pub(super) declined: Option<Vec<u8>>,
     /// The session of the command being applied, and the identity by which its repeats are
     /// recognised. `None` if they are not recognised.
     pub(super) repeatable: Option<(SessionId, CommandName)>,
@@ -171,7 +169,6 @@ impl<E> Context<E> {
             token: ANONYMOUS,
             settings: Some(Settings::default()),
             level: UNRECORDED_LEVEL,
-            declined: None,
             repeatable: None,
             answers: Vec::new(),
             lock_delay_ms: 0,
@@ -189,9 +186,8 @@ impl<E> Context<E> {
         (self.index, self.time, self.work, self.command_start) = (index, time, 0, 0);
     }
 
-    /// Returns bytes for the machine to keep. If they are nearly all of a large command that
-    /// [`apply_encoded`](super::StateMachine::apply_encoded) was given, they may stay in the buffer
-    /// in which that arrived. Otherwise they are copied.
+    /// Returns bytes for the machine to keep. If they are nearly all of the bytes of the command
+    /// being applied, they may stay in the buffer in which that arrived. Otherwise they are copied.
     #[must_use]
     pub fn share(&self, bytes: &[u8]) -> Payload {
         self.payload.as_ref().map_or_else(|| Payload::copied(bytes), |whole| whole.part(bytes))
@@ -251,13 +247,6 @@ impl<E> Context<E> {
     #[must_use]
     pub fn level(&self) -> u32 {
         self.level
-    }
-
-    /// Replaces the output of the command being applied, which has had no effect, by a reason that
-    /// [`Extension::is_declined`](super::Extension::is_declined) recognises.
-    #[doc(hidden)]
-    pub fn decline(&mut self, reason: Vec<u8>) {
-        self.declined = Some(reason);
     }
 
     /// Keeps the entry being applied in the log until it is released.

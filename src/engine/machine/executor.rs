@@ -9,13 +9,13 @@
 //! - Two executors that applied the same entries have the same digest, and are equal in everything
 //!   that a snapshot contains.
 
+use super::Notice;
 use super::commit::{Commit, Context, Later, TimerId, Topic};
 use super::live::{Live, Origin};
 use super::principals::{Principal, changed_access};
 use super::timers::Timers;
 use super::values::ValueReader;
 use super::{Codec, CompactionMode, StateMachine};
-use super::{Notice, decoded};
 use crate::consensus::membership::configuration::Configuration;
 use crate::planted_here;
 use crate::sessions::{Answer, Keyed, Outcome, Session, Sessions, Tails};
@@ -342,13 +342,13 @@ impl<M: StateMachine> Executor<M> {
     /// Returns the reason why this process has too little memory to apply an entry, if it has.
     #[doc(hidden)]
     pub fn shortage(&self, entry: &EntryRef<'_>) -> Option<String> {
-        M::extension()?.shortage(&self.machine, &|| super::operation(entry))
+        M::hooks().shortage(&self.machine, &|| super::operation(entry))
     }
 
     /// Lets the machine leave its large values to a reader. Otherwise it keeps them in memory.
     #[doc(hidden)]
     pub fn read_from(&mut self, reader: ValueReader) {
-        M::extension().inspect(|it| it.read_from(&mut self.machine, reader));
+        M::hooks().read_from(&mut self.machine, reader);
     }
 
     /// Works like [`apply`](Self::apply) for an entry whose data is in `payload`, which the machine
@@ -406,8 +406,7 @@ impl<M: StateMachine> Executor<M> {
     }
 
     pub(super) fn notify(&mut self, notice: Notice<'_>) {
-        let Some(extension) = M::extension() else { return };
-        extension.notify(&mut self.machine, notice, &mut self.context);
+        M::hooks().notify(&mut self.machine, notice, &mut self.context);
         self.settle();
     }
 
@@ -428,35 +427,18 @@ impl<M: StateMachine> Executor<M> {
     /// Applies an operation of the state machine.
     pub(super) fn operate(&mut self, session: SessionId, time: u64, operation: &[u8]) -> Outcome {
         let (index, next_timer) = (self.context.index(), self.context.next_timer);
-        let output = match self.execute(Commit { index, time, session, operation }) {
-            Ok(Some(output)) => output,
-            Ok(None) => return Outcome::Malformed,
-            Err(error) => return Outcome::Denied(error),
-        };
+        let Some(command) = M::hooks().decode(operation) else { return Outcome::Malformed };
+        let authorize = |caller: Principal<'_>| command.authorize(&self.machine, &caller);
+        if let Err(error) = self.caller(session).and_then(|it| it.map_or(Ok(()), authorize)) {
+            return Outcome::Denied(error);
+        }
+        let commit = Commit { index, time, session, operation };
+        let output = command.apply(&mut self.machine, commit, &mut self.context);
         if !self.freezes && !self.context.held.is_empty() {
             self.origins.insert(index, Origin { time, session, next_timer });
         }
         self.settle();
-        Outcome::Output(self.context.declined.take().unwrap_or(output))
-    }
-
-    /// Checks the rights for a command and applies it. Returns `None` if it is malformed.
-    fn execute(&mut self, commit: Commit<&[u8]>) -> Result<Option<Vec<u8>>, AccessError> {
-        let Commit { index, time, session, operation } = commit;
-        if let Some(command) = decoded::<M>(operation) {
-            self.caller(session)?.map_or(Ok(()), |it| command.authorize(&self.machine, &it))?;
-            return Ok(Some(command.apply(&mut self.machine, commit, &mut self.context)));
-        }
-        if let Ok(caller) = self.caller(session)
-            && caller.is_none_or(|caller| caller.allows::<M>(operation))
-            && let Some(output) = self.machine.apply_encoded(commit, &mut self.context)
-        {
-            return Ok(Some(M::Codec::encode(&output)));
-        }
-        let Some(operation) = M::Codec::decode(operation) else { return Ok(None) };
-        self.caller(session)?.map_or(Ok(()), |caller| caller.check::<M>(&operation))?;
-        let commit = Commit { index, time, session, operation };
-        Ok(Some(M::Codec::encode(&self.machine.apply(commit, &mut self.context))))
+        Outcome::Output(M::Codec::encode(&output))
     }
 
     /// Puts a feature level in use, as the entry of a configuration does.

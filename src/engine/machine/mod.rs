@@ -5,10 +5,11 @@ mod codec;
 mod commit;
 mod effort;
 mod executor;
-mod extension;
 mod frozen;
+pub mod hooks;
 mod leases;
 mod live;
+mod persistence;
 mod principals;
 mod queries;
 pub mod replay;
@@ -29,16 +30,16 @@ pub mod values;
 pub use crate::threads::Threads;
 pub use codec::{
     Bincode, Codec, Json, decode_operation, decode_output, decode_query_output, encode_operation,
-    is_command, is_query, unreadable,
+    unreadable,
 };
 pub use commit::{Commit, Context, Held, Later, Timer, TimerId, Topic};
 pub use effort::total_effort;
 pub(crate) use executor::DIGEST_EVERY;
 pub use executor::{Applied, ApplyError, Executor};
-#[doc(hidden)]
-pub use extension::{Capacity, Decoded, Extension, Notice, QueryContext};
 pub use frozen::{FrozenExecutor, renumber_state, sessions_and_machine};
+pub use hooks::{Capacity, Decoded, Hooks, Notice, QueryContext, Traits};
 pub(crate) use live::Live;
+pub use persistence::Persistence;
 #[doc(hidden)]
 pub use principals::Principal;
 pub(crate) use principals::changed_access;
@@ -49,8 +50,6 @@ pub use snapshot::{Frozen, Resolve, SnapshotError, SnapshotReader, SnapshotWrite
 pub use upkeep::Upkeep;
 
 pub use crate::sessions::Sessions;
-use copycat_protocol::access::{AccessError, Need, Right, Rights};
-use copycat_protocol::ranges::KeyRange;
 pub use copycat_protocol::{Ask, CompactionMode, Outcome, SessionId};
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -84,13 +83,13 @@ pub enum Task<'a> {
 ///
 /// # The log and the state
 /// The log drops entries once a snapshot is durable, except for entries that the machine *holds*
-/// ([`Context::hold`]), which stay until it releases them. A machine with [`freeze`](Self::freeze)
-/// writes its state into the snapshot. Where the state is just the content of a held entry, it may
-/// write a reference to that entry instead.
+/// ([`Context::hold`]), which stay until it releases them. [`PERSISTENCE`](Self::PERSISTENCE) says
+/// how the state gets into the snapshot. With [`freeze`](Self::freeze), a machine writes it itself.
+/// Where the state is just the content of a held entry, it may write a reference to that instead.
 ///
-/// A machine without `freeze` consists of its held entries. To rebuild it, they are applied again
-/// to a machine in its initial state, in order and each at its own log time. Their answers, events
-/// and timers are discarded, since they took effect the first time. Such a machine needs more than
+/// With [`Persistence::HELD_ENTRIES`], a machine consists of its held entries. They are applied
+/// again to a machine in its initial state, in order and each at its own log time. Their answers,
+/// events and timers are discarded, since they took effect the first time. That needs more than
 /// determinism: **its state must be a function of the entries that it holds, in their order**.
 /// - The effect of an entry must not depend on an entry that was released or was never held. A
 ///   counter that holds only the latest increment breaks this rule. So does a conditional write,
@@ -129,7 +128,7 @@ pub enum Task<'a> {
 /// # Panics
 /// A panic in any of these methods stops the server. It leaves no half-applied state behind, since
 /// the state is rebuilt from snapshot and log.
-pub trait StateMachine: Send + 'static {
+pub trait StateMachine: Sized + Send + 'static {
     /// The encoding of all the types below. It never changes. Use [`Bincode`] unless there is a
     /// reason for another one.
     type Codec: Codec;
@@ -143,6 +142,55 @@ pub trait StateMachine: Send + 'static {
     type Answer: Serialize + DeserializeOwned + Send;
     /// The events that are sent to sessions.
     type Event: Serialize + DeserializeOwned + Send;
+
+    /// The way in which the state survives a restart. A machine names [`Persistence::SERDE`] or
+    /// [`Persistence::HELD_ENTRIES`] here, or it implements both [`freeze`](Self::freeze) and
+    /// [`install`](Self::install). One that does neither does not compile:
+    ///
+    /// ```compile_fail,E0080
+    /// # use copycat_engine::machine::{testing::Driven, *};
+    /// struct Sum(u64);
+    ///
+    /// impl StateMachine for Sum {
+    /// #   type Codec = Bincode;
+    /// #   type Command = u64;
+    /// #   type Query = ();
+    /// #   type Output = ();
+    /// #   type Answer = u64;
+    /// #   type Event = ();
+    ///     fn apply(&mut self, commit: Commit<u64>, _: &mut Context<()>) {
+    ///         self.0 += commit.operation;
+    ///     }
+    ///
+    ///     fn query(&self, (): ()) -> u64 {
+    ///         self.0
+    ///     }
+    /// }
+    /// # Driven::new(Sum(0));
+    /// ```
+    ///
+    /// Nor does one that writes snapshots and cannot read them:
+    ///
+    /// ```compile_fail,E0080
+    /// # use copycat_engine::machine::*;
+    /// # struct Sum(u64);
+    /// # impl Frozen for Sum { fn write(&self, to: &mut SnapshotWriter) { to.write(&self.0) } }
+    /// impl StateMachine for Sum {
+    /// #   type Codec = Bincode;
+    /// #   type Command = u64;
+    /// #   type Query = ();
+    /// #   type Output = ();
+    /// #   type Answer = u64;
+    /// #   type Event = ();
+    /// #   fn apply(&mut self, _: Commit<u64>, _: &mut Context<()>) {}
+    /// #   fn query(&self, (): ()) -> u64 { self.0 }
+    ///     fn freeze(&self) -> Option<Box<dyn Frozen>> {
+    ///         Some(Box::new(Sum(self.0)))
+    ///     }
+    /// }
+    /// # MachineType::new(|| Sum(0));
+    /// ```
+    const PERSISTENCE: Persistence<Self> = Persistence::OWN_SNAPSHOTS;
 
     /// Returns whether clients may send this command. Others are refused before they are logged.
     ///
@@ -159,29 +207,6 @@ pub trait StateMachine: Send + 'static {
         CompactionMode::Default
     }
 
-    /// Returns the feature level that a command needs. The leader logs it only once all members
-    /// support that level. A release that adds commands of a higher level also raises
-    /// [`LEVEL`](crate::LEVEL), so machines outside of this project leave this at 1.
-    fn level(_command: &Self::Command) -> u32 {
-        1
-    }
-
-    /// Returns whether a command only frees space, or ends something that a client owns. Such
-    /// commands are accepted while the disk is full, as long as the reserve lasts; all others are
-    /// refused. By default, these are the commands logged as
-    /// [`Tombstone`](CompactionMode::Tombstone).
-    fn frees(command: &Self::Command) -> bool {
-        Self::mode(command) == CompactionMode::Tombstone
-    }
-
-    /// Calls `need` with each right that a command needs while tokens are on. By default, this is
-    /// the right to write all keys. A machine may use names of its own as keys.
-    ///
-    /// The command is judged when it is applied, so the needs of a logged command never change.
-    fn needs(_command: &Self::Command, need: &mut dyn FnMut(Need<'_>)) {
-        need(Need::Range(&KeyRange::default(), Right::Write));
-    }
-
     /// Applies a command. If the machine does not hold the entry here, the entry counts as
     /// released.
     fn apply(
@@ -189,37 +214,6 @@ pub trait StateMachine: Send + 'static {
         commit: Commit<Self::Command>,
         context: &mut Context<Self::Event>,
     ) -> Self::Output;
-
-    /// Applies a command from its bytes, which spares it the copies of decoding. Returns `None`
-    /// without any effect to leave the command to [`apply`](Self::apply). The bytes may be
-    /// malformed. A server may call either method, so both must do exactly the same.
-    fn apply_encoded(
-        &mut self,
-        _commit: Commit<&[u8]>,
-        _context: &mut Context<Self::Event>,
-    ) -> Option<Self::Output> {
-        None
-    }
-
-    /// Returns the [`mode`](Self::mode) and the [`level`](Self::level) of a command from its bytes,
-    /// or `None` to refuse it. The default decodes it and asks [`accepts`](Self::accepts). A
-    /// machine may spare itself the copies of that, or refuse a command that takes too much to
-    /// decode.
-    fn accept_encoded(command: &[u8]) -> Option<(CompactionMode, u32)> {
-        let command = Self::Codec::decode(command)?;
-        Self::accepts(&command).then(|| (Self::mode(&command), Self::level(&command)))
-    }
-
-    /// Works like [`needs`](Self::needs) on the bytes of a command, and returns true. Returns false
-    /// without a call of `need` to have the command decoded. While tokens are on, such a command
-    /// does not reach [`apply_encoded`](Self::apply_encoded).
-    fn needs_encoded(_command: &[u8], _need: &mut dyn FnMut(Need<'_>)) -> bool {
-        false
-    }
-
-    /// A hint about the commands that may be applied next. Servers do not call it.
-    #[deprecated(since = "0.3.0", note = "servers do not call it; remove the implementation")]
-    fn prefetch(&self, _commands: &[&[u8]]) {}
 
     /// Estimates the effort of a task in steps of a microsecond or two, such as changed keys and
     /// events. Counting may stop at [`GREAT_EFFORT`]. A server applies such an entry on another
@@ -229,33 +223,8 @@ pub trait StateMachine: Send + 'static {
         0
     }
 
-    /// Works like [`effort`](Self::effort) for an encoded query while tokens are on.
-    fn effort_as(&self, query: &[u8], _rights: Rights<'_>) -> u64 {
-        self.effort(Task::Query(query))
-    }
-
     /// Answers a query from the current state.
     fn query(&self, query: Self::Query) -> Self::Answer;
-
-    /// Answers a query from the current state and that of the client sessions, for example with
-    /// their names. By default, this is [`query`](Self::query).
-    fn query_with(&self, query: Self::Query, _sessions: &Sessions) -> Self::Answer {
-        self.query(query)
-    }
-
-    /// Answers a query while tokens are on. By default, it needs the right to read all keys.
-    ///
-    /// # Errors
-    /// Returns the right that the caller lacks.
-    fn query_as(
-        &self,
-        query: Self::Query,
-        sessions: &Sessions,
-        rights: Rights<'_>,
-    ) -> Result<Self::Answer, AccessError> {
-        rights.check_range(&KeyRange::default(), Right::Read)?;
-        Ok(self.query_with(query, sessions))
-    }
 
     /// Called when a timer set by [`Context::schedule`] is due.
     fn timer(&mut self, _timer: Timer, _context: &mut Context<Self::Event>) {}
@@ -283,14 +252,11 @@ pub trait StateMachine: Send + 'static {
         Vec::new()
     }
 
-    /// Returns the operations that the machine has beside its commands and queries.
-    #[doc(hidden)]
+    /// Returns the interface by which the engine reaches the rights, quotas and values of Copycat's
+    /// own store. Other machines leave it as it is.
     #[must_use]
-    fn extension() -> Option<&'static dyn Extension<Self>>
-    where
-        Self: Sized,
-    {
-        None
+    fn hooks() -> &'static dyn Hooks<Self> {
+        &hooks::NoHooks
     }
 
     /// Returns figures about the state for monitoring, each with a name like `open_orders`. A
@@ -300,23 +266,26 @@ pub trait StateMachine: Send + 'static {
         Vec::new()
     }
 
-    /// Estimates the size of a snapshot in bytes, without walking the state. If that falls far, the
-    /// next snapshot does not wait for the log to grow.
-    fn snapshot_size(&self) -> u64 {
-        0
-    }
-
     /// Returns a frozen copy of the whole state, which is written in the background. Applying
     /// entries waits for this call, so it must be cheap, as it is with persistent maps.
     ///
     /// Returning `None`, which a machine must then always do, means that the machine is rebuilt
     /// from its held entries.
     fn freeze(&self) -> Option<Box<dyn Frozen>> {
-        None
+        const {
+            assert!(
+                !Self::PERSISTENCE.needs_own_code(),
+                "this state machine would lose its state at a restart: add `const PERSISTENCE: \
+                 Persistence<Self> = Persistence::SERDE;` if it is Clone, Serialize and \
+                 Deserialize, or `= Persistence::HELD_ENTRIES;` if it is rebuilt from the entries \
+                 that it holds, or implement `freeze` and `install`"
+            );
+        }
+        Self::PERSISTENCE.freeze(self)
     }
 
-    /// Resets the machine to its initial state. Called for a machine without
-    /// [`freeze`](Self::freeze) when a snapshot replaces the entries that it has applied.
+    /// Resets the machine to its initial state. Called for a machine that is rebuilt from its held
+    /// entries, when a snapshot replaces those that it has applied.
     ///
     /// # Errors
     /// With [`SnapshotError::NotSupported`], the server creates a new machine instead. With any
@@ -331,12 +300,15 @@ pub trait StateMachine: Send + 'static {
     /// # Errors
     /// If the snapshot does not belong to this machine. The state may then be anything, so the
     /// server stops.
-    fn install(&mut self, _reader: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
-        Err(SnapshotError::NotSupported)
+    fn install(&mut self, reader: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
+        const {
+            assert!(
+                !Self::PERSISTENCE.needs_own_code(),
+                "this state machine could not read its snapshots: implement `install` beside \
+                 `freeze`, or remove `freeze` and add `const PERSISTENCE: Persistence<Self> = \
+                 Persistence::SERDE;` (or `HELD_ENTRIES`)"
+            );
+        }
+        Self::PERSISTENCE.read(reader).map(|state| *self = state)
     }
-}
-
-/// Decodes a command, if `M` has an [`Extension`].
-fn decoded<M: StateMachine>(command: &[u8]) -> Option<Box<dyn Decoded<M> + '_>> {
-    M::extension()?.decode(command)
 }

@@ -7,7 +7,6 @@
 //! - A command is judged by the table at its own index, so none takes effect behind the revocation
 //!   or the end of its token.
 
-use super::StateMachine;
 use crate::sessions::Sessions;
 use copycat_protocol::access::{
     ANONYMOUS, Access, AccessError, ClusterRight, Need, Rights, Space, TokenId,
@@ -151,11 +150,6 @@ impl Principal<'_> {
         later.filter(|&(_, &owner)| owner == self.token).map(|(&session, _)| session)
     }
 
-    /// Checks all rights that a command needs.
-    pub(super) fn check<M: StateMachine>(&self, command: &M::Command) -> Result<(), AccessError> {
-        self.check_all(|need| M::needs(command, need))
-    }
-
     /// Checks all rights that `needs` reports.
     ///
     /// # Errors
@@ -169,19 +163,14 @@ impl Principal<'_> {
         verdict
     }
 
-    /// Returns true if the bytes of a command show that the caller has all rights for it. Only the
-    /// decoded command is ever refused.
-    pub(super) fn allows<M: StateMachine>(&self, command: &[u8]) -> bool {
-        let mut has_all = true;
-        M::needs_encoded(command, &mut |need| has_all &= self.check_need(need).is_ok()) && has_all
-    }
-
     fn check_need(&self, need: Need<'_>) -> Result<(), AccessError> {
         match need {
             Need::Key(key, right) => self.rights.check(Space::Keys, key, right),
             Need::Lock(lock, right) => self.rights.check(Space::Locks, lock, right),
             Need::Range(range, right) => self.rights.check_range(range, right),
             Need::Part(range) => self.rights.visible(Space::Keys, range).map(drop),
+            Need::Sessions => self.rights.sessions().then_some(()).ok_or(AccessError::Sessions),
+            Need::Admin => self.rights.check_cluster(ClusterRight::Admin),
             Need::Holder(id) if !self.is_logged && !self.sessions.is_open(id) => {
                 self.rights.check_cluster(ClusterRight::Admin)
             }

@@ -2,10 +2,11 @@
 //! submit something.
 
 use super::executor::Executor;
-use super::{Codec, StateMachine, Task};
-use super::{QueryContext, decoded};
+use super::{Codec, QueryContext, StateMachine};
 use crate::sessions::Session;
-use copycat_protocol::access::{Access, AccessError, ClusterRight, Right, Rights, Space, TokenId};
+use copycat_protocol::access::{
+    Access, AccessError, ClusterRight, MEMBER, Right, Rights, Space, TokenId,
+};
 use copycat_protocol::codec::Encoder;
 use copycat_protocol::ranges::KeyRange;
 use copycat_protocol::{Ask, Index, Outcome, Submit};
@@ -47,13 +48,8 @@ impl<M: StateMachine> Executor<M> {
                 if is_repeat {
                     return Ok(());
                 }
-                if let Some(command) = decoded::<M>(operation).filter(|it| it.is_valid()) {
-                    command.authorize(&self.machine, &caller)?;
-                } else if !caller.allows::<M>(operation) {
-                    let command = M::Codec::decode(operation).filter(M::accepts);
-                    let Some(command) = command else { return Ok(()) };
-                    caller.check::<M>(&command)?;
-                }
+                let Some(command) = M::hooks().decode(operation) else { return Ok(()) };
+                command.authorize(&self.machine, &caller)?;
                 check_any(caller.rights)
             }
             Submit::Register { .. } | Submit::RegisterWithLockDelay { .. } => caller.check_own(0),
@@ -74,16 +70,6 @@ impl<M: StateMachine> Executor<M> {
             Ask::Machine(operation) | Ask::OfSession { operation, .. } => {
                 if let Some(session) = ask.session().filter(|_| self.access().is_enabled()) {
                     caller?.check_own(session)?;
-                }
-                if let Some(extension) = M::extension() {
-                    let (index, time, principals) =
-                        (self.applied, self.time, &self.context.principals);
-                    let rights = self.access().rights(token, time)?;
-                    let level = self.context.level();
-                    let context = QueryContext { index, time, level, rights, sessions, principals };
-                    if let Some(answer) = extension.query(&self.machine, operation, &context)? {
-                        return Ok(Some(Outcome::Output(answer)));
-                    }
                 }
                 let Some(answer) = self.typed_as(token, operation)? else { return Ok(None) };
                 Outcome::Output(M::Codec::encode(&answer))
@@ -133,34 +119,26 @@ impl<M: StateMachine> Executor<M> {
     /// Answers a query of the state machine with all rights. Returns `None` if the bytes do not
     /// encode one.
     pub fn query(&self, operation: &[u8]) -> Option<Vec<u8>> {
-        self.typed(operation).map(|answer| M::Codec::encode(&answer))
-    }
-
-    /// Works like [`query`](Self::query), but does not encode the answer.
-    fn typed(&self, operation: &[u8]) -> Option<M::Answer> {
-        Some(self.machine.query_with(M::Codec::decode(operation)?, &self.context.sessions))
+        self.typed_as(MEMBER, operation).ok()?.map(|answer| M::Codec::encode(&answer))
     }
 
     /// Returns the [effort](StateMachine::effort) of a query by the caller with this token.
     pub(crate) fn query_effort(&self, token: TokenId, operation: &[u8]) -> u64 {
-        if !self.access().is_enabled() {
-            return self.machine.effort(Task::Query(operation));
-        }
         let rights = self.access().rights(token, self.time);
-        rights.map_or(0, |rights| self.machine.effort_as(operation, rights))
+        rights.map_or(0, |rights| M::hooks().query_effort(&self.machine, operation, rights))
     }
 
-    /// Works like [`typed`](Self::typed), with the rights of a token.
+    /// Works like [`query`](Self::query) with the rights of a token. The answer is not encoded.
     pub(crate) fn typed_as(
         &self,
         token: TokenId,
         operation: &[u8],
     ) -> Result<Option<M::Answer>, AccessError> {
-        if !self.access().is_enabled() {
-            return Ok(self.typed(operation));
-        }
-        let rights = self.context.principal(token, self.time)?.rights;
-        let answer = |query| self.machine.query_as(query, self.sessions(), rights);
-        M::Codec::decode(operation).map(answer).transpose()
+        let (index, time, principals) = (self.applied, self.time, &self.context.principals);
+        let (rights, level) = (self.access().rights(token, time)?, self.context.level());
+        let Some(query) = M::Codec::decode(operation) else { return Ok(None) };
+        let sessions = self.sessions();
+        let context = QueryContext { index, time, level, rights, sessions, principals };
+        M::hooks().query(&self.machine, query, &context)
     }
 }

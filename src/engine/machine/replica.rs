@@ -1,16 +1,16 @@
 //! An executor without its machine's type. The engine and the server work on bytes, so they are
 //! compiled once, and not again for each state machine.
 
+use super::Capacity;
 use super::values::ValueReader;
 use super::{
     Applied, ApplyError, Codec, CompactionMode, Executor, FrozenExecutor, Live, Resolve,
-    SnapshotError, StateMachine, Threads, Topic, Upkeep, is_query,
+    SnapshotError, StateMachine, Threads, Topic, Traits, Upkeep,
 };
-use super::{Capacity, decoded};
 use crate::sessions::Sessions;
 use copycat_protocol::access::{Access, AccessError, TokenId};
 use copycat_protocol::audit::Subjects;
-use copycat_protocol::{Ask, Index, Outcome, Payload, Submit};
+use copycat_protocol::{Ask, Index, Outcome, Payload, Refusal, Submit};
 use copycat_storage::{EntryRef, LogReader};
 use std::any::Any;
 use std::sync::Arc;
@@ -26,18 +26,18 @@ pub(crate) trait Replica: Any + Send {
     fn applied(&self) -> Index;
     fn ask(&self, ask: &Ask) -> Option<Outcome>;
     fn authorize(&self, submit: &Submit, is_repeat: bool, time: u64) -> Result<(), AccessError>;
-    /// See [`Extension::decline_command`](super::Extension::decline_command).
+    /// See [`Hooks::decline_command`](super::Hooks::decline_command).
     fn decline_command(&self, command: &[u8], room: Capacity) -> Option<Vec<u8>>;
     fn read_from(&mut self, reader: ValueReader);
     fn has_logged_values(&self) -> bool;
-    /// See [`Extension::read_ahead`](super::Extension::read_ahead).
+    /// See [`Hooks::read_ahead`](super::Hooks::read_ahead).
     fn read_ahead(&self, command: &[u8]);
     fn digest(&self) -> u32;
     fn digest_at(&self, index: Index) -> Option<u32>;
     fn effort(&self, entry: &EntryRef<'_>) -> u64;
     fn command_effort(&self, command: &[u8]) -> u64;
     fn query_effort(&self, token: TokenId, query: &[u8]) -> u64;
-    /// See [`Extension::erased`](super::Extension::erased).
+    /// See [`Hooks::erased`](super::Hooks::erased).
     fn erased(&self) -> Index;
     fn limit_memory(&mut self, bytes: u64);
     fn shortage(&self, entry: &EntryRef<'_>) -> Option<String>;
@@ -59,12 +59,12 @@ pub(crate) trait Replica: Any + Send {
     fn listen(&mut self, listening: bool);
     fn next_due(&self) -> Option<u64>;
     fn sessions(&self) -> &Sessions;
-    /// See [`StateMachine::snapshot_size`].
+    /// See [`Hooks::snapshot_size`](super::Hooks::snapshot_size).
     fn snapshot_size(&self) -> u64;
     fn take_touched(&mut self) -> Vec<Topic>;
     fn time(&self) -> u64;
-    /// Returns the commands of [`StateMachine::upkeep`], with their modes and feature levels.
-    fn upkeep(&self, upkeep: &Upkeep<'_>) -> Vec<(Vec<u8>, CompactionMode, u32)>;
+    /// Returns the commands of [`StateMachine::upkeep`], with their modes.
+    fn upkeep(&self, upkeep: &Upkeep<'_>) -> Vec<(Vec<u8>, CompactionMode)>;
     #[cfg(feature = "planted-bugs")]
     fn plant(&mut self, bug: Option<crate::Bug>);
 }
@@ -94,7 +94,7 @@ impl<M: StateMachine> Replica for Executor<M> {
         Self::authorize(self, submit, is_repeat, time)
     }
     fn decline_command(&self, command: &[u8], room: Capacity) -> Option<Vec<u8>> {
-        M::extension()?.decline_command(self.machine(), command, room)
+        M::hooks().decline_command(self.machine(), command, room)
     }
 
     fn read_from(&mut self, reader: ValueReader) {
@@ -102,11 +102,11 @@ impl<M: StateMachine> Replica for Executor<M> {
     }
 
     fn has_logged_values(&self) -> bool {
-        M::extension().is_some_and(|it| it.has_logged_values(self.machine()))
+        M::hooks().has_logged_values(self.machine())
     }
 
     fn read_ahead(&self, command: &[u8]) {
-        M::extension().inspect(|it| it.read_ahead(self.machine(), command));
+        M::hooks().read_ahead(self.machine(), command);
     }
     fn digest(&self) -> u32 {
         Self::digest(self)
@@ -124,16 +124,11 @@ impl<M: StateMachine> Replica for Executor<M> {
         Self::query_effort(self, token, query)
     }
     fn disk_bytes(&self) -> [u64; 2] {
-        let held =
-            || self.figures().iter().find(|it| it.0 == super::HELD_BYTES).map_or(0, |it| it.1);
-        match M::extension() {
-            Some(extension) => extension.disk_bytes(self.machine()),
-            None => [self.machine().snapshot_size() + held(), 0],
-        }
+        M::hooks().disk_bytes(self.machine())
     }
 
     fn limit_memory(&mut self, bytes: u64) {
-        M::extension().inspect(|it| it.limit_memory(&mut self.machine, bytes));
+        M::hooks().limit_memory(&mut self.machine, bytes);
     }
 
     fn shortage(&self, entry: &EntryRef<'_>) -> Option<String> {
@@ -141,7 +136,7 @@ impl<M: StateMachine> Replica for Executor<M> {
     }
 
     fn erased(&self) -> Index {
-        M::extension().map_or(0, |extension| extension.erased(self.machine()))
+        M::hooks().erased(self.machine())
     }
     fn event_index(&self, ask: &Ask) -> Option<Index> {
         Self::event_index(self, ask)
@@ -182,7 +177,7 @@ impl<M: StateMachine> Replica for Executor<M> {
         Self::sessions(self)
     }
     fn snapshot_size(&self) -> u64 {
-        self.machine().snapshot_size()
+        M::hooks().snapshot_size(self.machine())
     }
     fn take_touched(&mut self) -> Vec<Topic> {
         Self::take_touched(self)
@@ -190,11 +185,9 @@ impl<M: StateMachine> Replica for Executor<M> {
     fn time(&self) -> u64 {
         Self::time(self)
     }
-    fn upkeep(&self, upkeep: &Upkeep<'_>) -> Vec<(Vec<u8>, CompactionMode, u32)> {
+    fn upkeep(&self, upkeep: &Upkeep<'_>) -> Vec<(Vec<u8>, CompactionMode)> {
         let commands = self.machine().upkeep(upkeep);
-        let released = commands.iter().map(|it| (M::Codec::encode(it), M::mode(it), M::level(it)));
-        let extended = M::extension().into_iter().flat_map(|it| it.upkeep(self.machine(), upkeep));
-        extended.map(|it| (it, CompactionMode::Snapshot, upkeep.level)).chain(released).collect()
+        commands.iter().map(|it| (M::Codec::encode(it), M::mode(it))).collect()
     }
     #[cfg(feature = "planted-bugs")]
     fn plant(&mut self, bug: Option<crate::Bug>) {
@@ -218,14 +211,14 @@ impl dyn Replica {
 #[derive(Clone)]
 pub struct MachineType {
     create: Arc<dyn Fn() -> Box<dyn Replica> + Send + Sync>,
-    mode: fn(&[u8]) -> Option<(CompactionMode, u32)>,
-    frees: fn(&[u8]) -> bool,
-    keeps_alive: fn(&[u8]) -> bool,
+    traits: fn(&[u8]) -> Option<Traits>,
     may_read: fn(&[u8]) -> bool,
     subjects: fn(&[u8], &mut Subjects),
     query_subjects: fn(&[u8], &mut Subjects),
     is_query: fn(&[u8]) -> bool,
-    is_declined: fn(&[u8]) -> bool,
+    refusal: fn(&[u8]) -> Option<Refusal>,
+    /// See [`Hooks::checks_first_snapshot`](super::Hooks::checks_first_snapshot).
+    pub(crate) checks_first_snapshot: bool,
     memory: u64,
 }
 
@@ -247,32 +240,16 @@ impl MachineType {
                 Box::new(executor)
             }),
             memory: u64::MAX,
-            mode: M::accept_encoded,
-            may_read: |command| M::extension().is_some_and(|it| it.may_read(command)),
-            keeps_alive: |command| decoded::<M>(command).is_some_and(|it| it.keeps_alive()),
-            frees: |operation| match decoded::<M>(operation) {
-                Some(command) => command.frees(),
-                None => M::Codec::decode(operation).is_some_and(|command| M::frees(&command)),
+            traits: |command| M::hooks().decode_new(command)?.traits(),
+            may_read: |command| M::hooks().may_read(command),
+            subjects: |command, subjects| {
+                let command = M::hooks().decode_new(command).filter(|it| it.traits().is_some());
+                command.inspect(|it| it.add_subjects(subjects));
             },
-            subjects: |operation, subjects| {
-                if M::accept_encoded(operation).is_none() {
-                    return;
-                }
-                if let Some(command) = decoded::<M>(operation) {
-                    command.audit(subjects);
-                } else if !M::needs_encoded(operation, &mut |need| subjects.add_need(need))
-                    && let Some(command) = M::Codec::decode(operation)
-                {
-                    M::needs(&command, &mut |need| subjects.add_need(need));
-                }
-            },
-            query_subjects: |query, subjects| {
-                if let Some(extension) = M::extension() {
-                    extension.add_query_subjects(query, subjects);
-                }
-            },
-            is_query: is_query::<M>,
-            is_declined: |output| M::extension().is_some_and(|it| it.is_declined(output)),
+            query_subjects: |query, subjects| M::hooks().add_query_subjects(query, subjects),
+            is_query: |query| M::Codec::decode::<M::Query>(query).is_some(),
+            refusal: |output| M::hooks().refusal(output),
+            checks_first_snapshot: M::hooks().checks_first_snapshot(),
         }
     }
 
@@ -292,25 +269,13 @@ impl MachineType {
         self.memory = bytes;
     }
 
-    /// Returns the compaction mode for a command's entry, and the feature level that the command
-    /// needs. Returns `None` if the bytes do not encode a command that the machine accepts.
+    /// Returns the traits of a command, or `None` if the machine does not accept these bytes.
     #[must_use]
-    pub fn mode(&self, operation: &[u8]) -> Option<(CompactionMode, u32)> {
-        (self.mode)(operation)
+    pub fn traits(&self, operation: &[u8]) -> Option<Traits> {
+        (self.traits)(operation)
     }
 
-    /// Returns whether a command is accepted when the disk is full, see [`StateMachine::frees`].
-    #[must_use]
-    pub fn frees(&self, operation: &[u8]) -> bool {
-        (self.frees)(operation)
-    }
-
-    /// Returns whether a command only renews a session.
-    pub(crate) fn keeps_alive(&self, operation: &[u8]) -> bool {
-        (self.keeps_alive)(operation)
-    }
-
-    /// See [`Extension::may_read`](super::Extension::may_read).
+    /// See [`Hooks::may_read`](super::Hooks::may_read).
     pub(crate) fn may_read(&self, operation: &[u8]) -> bool {
         (self.may_read)(operation)
     }
@@ -326,17 +291,10 @@ impl MachineType {
         (self.query_subjects)(query, subjects);
     }
 
-    /// Returns whether the bytes encode a command that the machine accepts.
+    /// Returns the refusal for a command or a registration that the machine has declined.
     #[must_use]
-    pub fn is_command(&self, operation: &[u8]) -> bool {
-        self.mode(operation).is_some()
-    }
-
-    /// Returns whether an outcome says that the machine declined a command or a registration.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_declined(&self, outcome: &Outcome) -> bool {
-        matches!(outcome, Outcome::Output(output) if (self.is_declined)(output))
+    pub fn refusal(&self, outcome: &Outcome) -> Option<Refusal> {
+        if let Outcome::Output(output) = outcome { (self.refusal)(output) } else { None }
     }
 
     /// Returns whether the bytes encode a query of the machine.

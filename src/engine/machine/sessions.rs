@@ -35,7 +35,7 @@ impl<M: StateMachine> Executor<M> {
     /// a retry may succeed.
     fn was_refused(outcome: &Outcome) -> bool {
         match outcome {
-            Outcome::Output(output) => M::extension().is_some_and(|it| it.is_declined(output)),
+            Outcome::Output(output) => M::hooks().refusal(output).is_some(),
             _ => matches!(outcome, Outcome::Denied(_)),
         }
     }
@@ -95,7 +95,7 @@ impl<M: StateMachine> Executor<M> {
         }
         // The refusal must not tell the size of a key to a caller without the right to it.
         !keys.is_within_share(key, time, bytes)
-            || super::decoded::<M>(operation).is_some_and(|command| {
+            || M::hooks().decode(operation).is_some_and(|command| {
                 let caller = context.principal(context.token, time);
                 command.returns_much(machine, session, context)
                     && caller.is_ok_and(|it| command.authorize(machine, &it).is_ok())
@@ -176,9 +176,7 @@ impl<M: StateMachine> Executor<M> {
         }
         let open = self.context.principals.open_sessions(token, self.sessions());
         let name = self.context.author().map(|name| name.as_str());
-        if let Some(why) =
-            M::extension().and_then(|it| it.decline_session(&self.machine, name, open))
-        {
+        if let Some(why) = M::hooks().decline_session(&self.machine, name, open) {
             return Self::answer(entry, None, Outcome::Output(why));
         }
         let session = self.context.next_session();

@@ -322,6 +322,8 @@ fn machine_that_cannot_be_cleared_is_replaced_for_a_snapshot() {
         type Answer = ();
         type Event = ();
 
+        const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
+
         fn apply(&mut self, _: Commit<()>, context: &mut Context<()>) {
             let _held = context.hold();
             self.0 += 1;

@@ -29,11 +29,9 @@ pub use table::Origin;
 use super::{Engine, Fatal, Input, Now, Query, RequestId, Role, ServerId, Unserved};
 use crate::options::planted;
 use admission::{Admission, Cost};
-use copycat_protocol::internal::Refused;
 use copycat_protocol::limits::{Limit, Usage};
 use copycat_storage::Disk;
 use returns::Returns;
-use std::collections::BTreeMap;
 use std::time::Duration;
 use table::{Pending, Place, Table};
 
@@ -99,8 +97,6 @@ pub struct Desk<C> {
     /// True if the engine has received input and must be polled.
     stepped: bool,
     effects: Vec<Effect<C>>,
-    /// The limits behind refusals, by their positions in `effects`.
-    limits: BTreeMap<usize, Limit>,
     #[cfg(feature = "planted-bugs")]
     bug: Option<super::Bug>,
 }
@@ -124,7 +120,6 @@ impl<C: Caller> Desk<C> {
             addressed_until: Duration::ZERO,
             stepped: false,
             effects: Vec::new(),
-            limits: BTreeMap::new(),
             #[cfg(feature = "planted-bugs")]
             bug: None,
         }
@@ -162,7 +157,7 @@ impl<C: Caller> Desk<C> {
             return Ok(());
         }
         if !self.table.fits(&request, || engine.least_memory()) {
-            self.turn_away(origin, Limit::PendingBytes.into(), deadline);
+            self.answer(origin, Err(Limit::PendingBytes.into()), deadline);
             return Ok(());
         }
         match self.table.admit(origin, request, now.monotonic, timeout, engine.commit_index()) {
@@ -171,12 +166,12 @@ impl<C: Caller> Desk<C> {
                     if last != id {
                         engine.step(now, Input::Cancel(last))?;
                     }
-                    self.refuse(last, Limit::AheadBytes.into());
+                    self.finish(last, Err(Limit::AheadBytes.into()));
                 }
                 self.hand_over(engine, now, id)
             }
             Err(origin) => {
-                self.turn_away(origin, Limit::Pending.into(), deadline);
+                self.answer(origin, Err(Limit::Pending.into()), deadline);
                 Ok(())
             }
         }
@@ -349,14 +344,6 @@ impl<C: Caller> Desk<C> {
         }
     }
 
-    /// Processes a member's refusal of a forwarded request for a limit.
-    #[doc(hidden)]
-    pub fn refused_by(&mut self, from: ServerId, id: RequestId, why: Refused) {
-        if self.table.get(id).is_some_and(|pending| pending.place == Place::Member(from)) {
-            self.refuse(id, why);
-        }
-    }
-
     /// Processes the engine's reply to a request. `after` is the current time, read after the
     /// engine replied.
     ///
@@ -381,7 +368,6 @@ impl<C: Caller> Desk<C> {
             }
             Err(why) => why,
         };
-        let limit = engine.take_limit(id);
         let Some(pending) = self.table.get_mut(id) else { return Ok(()) };
         let (has_it, is_local) =
             (pending.place == Place::Engine, matches!(pending.origin, Origin::Local(_)));
@@ -397,7 +383,7 @@ impl<C: Caller> Desk<C> {
             }
             U::Behind => self.forward(now, id, engine.leader()),
             U::Lost => self.lose(engine, now, id),
-            U::Refused(refusal) => self.refuse(id, Refused { refusal, limit }),
+            U::Refused(refusal) => self.finish(id, Err(refusal)),
         }
         Ok(())
     }
@@ -413,18 +399,6 @@ impl<C: Caller> Desk<C> {
             let result = result.map_err(|refusal| pending.refused(refusal));
             self.answer(pending.origin, result, pending.deadline);
         }
-    }
-
-    fn refuse(&mut self, id: RequestId, why: Refused) {
-        if let Some(pending) = self.table.remove(id) {
-            let why = Refused { refusal: pending.refused(why.refusal), ..why };
-            self.turn_away(pending.origin, why, pending.deadline);
-        }
-    }
-
-    fn turn_away(&mut self, origin: Origin<C>, why: Refused, keep_until: Duration) {
-        self.limits.extend(why.limit.map(|limit| (self.effects.len(), limit)));
-        self.answer(origin, Err(why.refusal), keep_until);
     }
 
     fn answer(&mut self, origin: Origin<C>, result: Result<Reply, Refusal>, keep_until: Duration) {
@@ -468,16 +442,8 @@ impl<C: Caller> Desk<C> {
 
     /// Takes the pending effects, in order.
     pub fn take_effects(&mut self) -> Vec<Effect<C>> {
-        self.limits.clear();
         // The list keeps its memory, and need not grow step by step again.
         self.effects.drain(..).collect()
-    }
-
-    /// Takes the pending effects, each with the limit for which it is a refusal.
-    #[doc(hidden)]
-    pub fn take_explained(&mut self) -> impl Iterator<Item = (Effect<C>, Option<Limit>)> + use<C> {
-        let limits = std::mem::take(&mut self.limits);
-        self.take_effects().into_iter().zip((0..).map(move |at| limits.get(&at).copied()))
     }
 
     /// Switches on a bug that `tests/sim/desk` must find.

@@ -83,10 +83,10 @@ impl<C> Pending<C> {
         use Refusal::{NoLeader, Overloaded, SessionBusy, ShuttingDown, StorageFull};
         match refusal {
             NoLeader
-            | Overloaded
+            | Overloaded(_)
             | StorageFull
             | ShuttingDown
-            | SessionBusy
+            | SessionBusy(_)
             | Refusal::Access(_)
             | Refusal::Session(SessionError::SequenceGap { .. })
                 if self.uncertain && matches!(self.request, Request::Submit(_)) =>
@@ -372,25 +372,29 @@ mod tests {
         let mismatch = Refusal::Session(SessionError::SequenceMismatch);
         for refusal in [
             Refusal::NoLeader,
-            Refusal::Overloaded,
+            Refusal::Overloaded(None),
             Refusal::StorageFull,
-            Refusal::SessionBusy,
+            Refusal::SessionBusy(None),
             gap,
         ] {
             for id in [command, read] {
                 let pending = table.get_mut(id).expect("there");
                 pending.uncertain = false;
-                assert_eq!(pending.refused(refusal), refusal);
+                assert_eq!(pending.refused(refusal.clone()), refusal);
                 pending.uncertain = true;
                 assert_eq!(
-                    pending.refused(refusal),
-                    if id == read { refusal } else { Refusal::LeaderLost }
+                    pending.refused(refusal.clone()),
+                    if id == read { refusal.clone() } else { Refusal::LeaderLost }
                 );
             }
         }
         let pending = table.get_mut(command).expect("there");
         for refusal in [Refusal::TooLarge, Refusal::Malformed, mismatch] {
-            assert_eq!(pending.refused(refusal), refusal, "the first attempt was refused alike");
+            assert_eq!(
+                pending.refused(refusal.clone()),
+                refusal,
+                "the first attempt was refused alike"
+            );
         }
     }
 

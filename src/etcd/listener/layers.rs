@@ -109,7 +109,7 @@ fn take_slots(visit: &Visit, method: &Method) -> Result<(), Status> {
     if visit.is_public() && method.is_safe() && !is_scrape {
         return Ok(());
     }
-    let full = |_| status_of(&Refusal::Overloaded);
+    let full = |_| status_of(&Refusal::Overloaded(None));
     let slots = if is_scrape {
         (port.scrapes.take().map_err(full)?, None)
     } else if visit.admits_strangers() {

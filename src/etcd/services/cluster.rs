@@ -7,8 +7,8 @@ use super::{Context, Incoming, Outgoing, Result};
 use crate::messages::*;
 use axum::body::Body;
 use axum::http;
-use copycat_extension::etcd::{Alarm, AlarmKind, Command, Query, Response};
 use copycat_protocol::Refusal;
+use copycat_protocol::store::etcd::{Alarm, AlarmKind, Command, Query, Response};
 use serde_json::json;
 use tonic::{Code, Status};
 

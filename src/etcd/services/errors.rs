@@ -1,10 +1,10 @@
 //! etcd's errors. Clients match their codes and their exact texts.
 
-use copycat_extension::etcd::Unread;
-use copycat_extension::etcd::{AlarmKind, Error};
 use copycat_protocol::Refusal;
 use copycat_protocol::access::AccessError;
 use copycat_protocol::code::Code as Native;
+use copycat_protocol::store::etcd::Unread;
+use copycat_protocol::store::etcd::{AlarmKind, Error};
 use copycat_runtime::requests::Ending;
 use tonic::{Code, Status};
 
@@ -58,7 +58,7 @@ pub(super) fn unread(why: Unread) -> Status {
 /// Returns whether the same request may succeed at this server a little later.
 pub(super) fn is_transient(refusal: &Refusal) -> bool {
     use Refusal::{LeaderLost, NoLeader, Overloaded, Timeout};
-    matches!(refusal, NoLeader | LeaderLost | Overloaded | Timeout { .. })
+    matches!(refusal, NoLeader | LeaderLost | Overloaded(_) | Timeout { .. })
 }
 
 /// Returns etcd's error for a refusal.

@@ -1,7 +1,7 @@
 //! The rows of a response. Their large values are read from the log a few at a time.
 
 use super::rows::{BATCH, TURN};
-use copycat_extension::etcd::{KeyValue, Lacking, List, REPAIR, Row, Rows, Unread};
+use copycat_protocol::store::etcd::{KeyValue, Lacking, List, REPAIR, Row, Rows, Unread};
 use copycat_runtime as runtime;
 use std::ops::Range;
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use super::{Call, Message, Method, Protocol, Result};
 use axum::body::Body;
 use axum::http::HeaderMap;
 use bytes::{Buf, BytesMut};
-use copycat_extension::etcd::Error;
+use copycat_protocol::store::etcd::Error;
 use copycat_runtime::budget::{FREE, Share};
 use copycat_runtime::{timeout, yield_now};
 use flate2::read::MultiGzDecoder;

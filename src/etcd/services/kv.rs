@@ -6,10 +6,10 @@ use super::{Context, Result, outgoing, reads};
 use crate::messages::*;
 use axum::body::Body;
 use axum::http;
-use copycat_extension::etcd::{
+use copycat_protocol::Consistency;
+use copycat_protocol::store::etcd::{
     self, Command, Error, Keys, Operation, Query, Relation, Response, SortOrder, SortTarget, Target,
 };
-use copycat_protocol::Consistency;
 use copycat_runtime::budget::{REPLY_COPIES, UNKNOWN_REPLY};
 use copycat_runtime::requests::Kind;
 use tonic::{Code, Status};

@@ -4,7 +4,7 @@ use super::context::{TIMEOUT, retry};
 use super::errors::{of_error, of_refusal, unexpected};
 use super::{Context, Incoming, Outgoing, Result};
 use crate::messages::*;
-use copycat_extension::etcd::{Command, Error, Query, Response};
+use copycat_protocol::store::etcd::{Command, Error, Query, Response};
 use copycat_runtime::budget::Budget;
 use copycat_runtime::requests::{Ending, Finished, Kind, Protocol};
 use futures_util::StreamExt;
@@ -80,7 +80,7 @@ async fn renew(
     let answer = retry(TIMEOUT, || cx.renew(id)).await;
     let ending = match &answer {
         Ok(answer) => answer.result.as_ref().map_or(Ending::Refused, |_| Ending::Ok),
-        Err(refusal) => Ending::of(*refusal),
+        Err(refusal) => Ending::of(refusal),
     };
     let finished = Finished::new(Kind::Session, ending, begun.elapsed());
     cx.call.shared.meter.requests.record(Protocol::Etcd, [finished]);

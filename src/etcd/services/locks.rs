@@ -7,11 +7,11 @@ use super::context::{Answer, Slot, retry};
 use super::errors::{self, of_error, of_refusal, unexpected};
 use super::{Context, Incoming, Outgoing, Result, kv, leases};
 use crate::messages::*;
-use copycat_extension::etcd::{
+use copycat_protocol::Index;
+use copycat_protocol::store::etcd::{
     self, Command, Error, Keys, Operation, Outcome, Put, Query, Range, Relation, Response,
     SortOrder, SortTarget, Target,
 };
-use copycat_protocol::Index;
 use copycat_runtime::budget::FREE;
 use copycat_runtime::spawn;
 use futures_lite::FutureExt;

@@ -1,7 +1,7 @@
 //! The outcomes of the store as responses of the KV service.
 
 use crate::messages::*;
-use copycat_extension::etcd::{self, Outcome};
+use copycat_protocol::store::etcd::{self, Outcome};
 
 /// Returns the header of a response. Only the outermost has a whole one.
 pub(super) fn header(outermost: Option<ResponseHeader>, revision: i64) -> Option<ResponseHeader> {

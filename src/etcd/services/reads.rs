@@ -9,7 +9,7 @@ use super::{Context, Outgoing, Protocol, Result, outcomes};
 use crate::messages::{RangeResponse, ResponseHeader, TxnResponse};
 use axum::body::Body;
 use axum::http::Response;
-use copycat_extension::etcd::{Error, Found, Operation, Outcome, Query, Unread};
+use copycat_protocol::store::etcd::{Error, Found, Operation, Outcome, Query, Unread};
 use copycat_runtime::budget::FREE;
 use copycat_runtime::{timeout, yield_now};
 use futures_lite::FutureExt;
@@ -192,7 +192,7 @@ async fn send(parts: Vec<Part>, output: &mut Outgoing) -> Result<(), Unread> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use copycat_extension::etcd::KeyValue;
+    use copycat_protocol::store::etcd::KeyValue;
     use copycat_runtime::budget::Budget;
     use futures_lite::{StreamExt, future};
 

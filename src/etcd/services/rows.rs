@@ -4,7 +4,7 @@ use super::outgoing::CHUNK;
 use super::{Outgoing, Protocol};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use copycat_extension::etcd::{Row, Rows};
+use copycat_protocol::store::etcd::{Row, Rows};
 use copycat_runtime::budget::{Budget, FREE, Share};
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, int64};
 use std::io::Write;

@@ -2,7 +2,7 @@
 
 use super::{Encoder, Error, Snapshot};
 use crate::messages;
-use copycat_extension::etcd::{Export, KeyValue};
+use copycat_protocol::store::etcd::{Export, KeyValue};
 use copycat_testkit::Rng;
 use sha2::{Digest, Sha256};
 use std::io::Cursor;

@@ -3,7 +3,7 @@
 use super::bolt::write::{Items, Pairs, Writer};
 use super::records::{COMPACTIONS, HASH, Lease, encode_revision};
 use crate::messages::KeyValue;
-use copycat_extension::etcd::{self, Export, List, REPAIR, Row, Unread};
+use copycat_protocol::store::etcd::{self, Export, List, REPAIR, Row, Unread};
 use prost::Message;
 use sha2::{Digest, Sha256};
 use std::sync::{Arc, OnceLock};

@@ -1,9 +1,10 @@
 //! The rights that commands need.
 
 use super::error::Right::{self, Read, Write};
+use crate::audit::Subjects;
 use crate::ids::SessionId;
-use crate::keys::{Command, Operation, Predicate, Target};
 use crate::ranges::KeyRange;
+use crate::store::{Command, Operation, Predicate, Target, history, quotas::Quota};
 
 /// One of the rights that a command needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,10 +22,15 @@ pub enum Need<'a> {
     /// The same for what a session holds. That may outlast the session, and its owner's right to
     /// it.
     Holder(SessionId),
+    /// The right to have sessions.
+    Sessions,
+    /// The right to administer the cluster.
+    Admin,
 }
 
 impl Command {
     /// Calls `need` with each right that the command needs, whichever of its parts are executed.
+    /// An undo and the commands of the etcd API also need rights that depend on the state.
     pub fn needs(&self, need: &mut dyn FnMut(Need<'_>)) {
         match self {
             Self::Put { key, .. }
@@ -70,14 +76,41 @@ impl Command {
                 need(Need::Lock(lock, Write));
                 need(Need::Session(*session));
             }
+            Self::Wait { request, .. } => request.needs(need),
+            Self::LockInNewSession { request, .. } => {
+                need(Need::Sessions);
+                request.needs(need);
+            }
+            Self::History(history::Command::Undo(_))
+            | Self::Etcd(_)
+            | Self::SetMemory { .. }
+            | Self::Acknowledge { .. } => {}
+            Self::SetQuota(_)
+            | Self::EndWait { .. }
+            | Self::EndOrphans(_)
+            | Self::Abandon { .. }
+            | Self::History(_)
+            | Self::Values(_) => need(Need::Admin),
+        }
+    }
+
+    /// Adds the keys and locks that the command is about to an audit record.
+    pub fn add_subjects(&self, subjects: &mut Subjects) {
+        match self {
+            Self::History(history::Command::Undo(undo)) => {
+                subjects.add_need(Need::Range(&undo.range, Write));
+            }
+            Self::Etcd(command) => command.add_subjects(subjects),
+            Self::SetQuota(Quota::Prefix { prefix, .. }) => subjects.add("prefix", prefix),
+            Self::EndWait { lock, .. } | Self::Abandon { lock, .. } => subjects.add("lock", lock),
+            _ => self.needs(&mut |need| subjects.add_need(need)),
         }
     }
 }
 
 impl Predicate {
     /// Calls `need` with each right that this part of a transaction needs.
-    #[doc(hidden)]
-    pub fn needs(&self, need: &mut dyn FnMut(Need<'_>)) {
+    fn needs(&self, need: &mut dyn FnMut(Need<'_>)) {
         match self {
             Self::All(list) | Self::Any(list) => list.iter().for_each(|one| one.needs(need)),
             Self::Not(not) => not.needs(need),
@@ -95,10 +128,12 @@ impl Predicate {
 
 impl Operation {
     /// Calls `need` with each right that this part of a transaction needs.
-    #[doc(hidden)]
-    pub fn needs(&self, need: &mut dyn FnMut(Need<'_>)) {
+    fn needs(&self, need: &mut dyn FnMut(Need<'_>)) {
         match self {
-            Self::Put { key, .. } | Self::Delete { key } | Self::Add { key, .. } => {
+            Self::Put { key, .. }
+            | Self::PutKeeping { key, .. }
+            | Self::Delete { key }
+            | Self::Add { key, .. } => {
                 need(Need::Key(key, Write));
             }
             Self::PutEphemeral { key, session, .. } => {

@@ -103,3 +103,11 @@ impl Feature {
         level >= self.level()
     }
 }
+
+impl Feature {
+    /// Returns the refusal for a request that needs it in a cluster that lacks it.
+    #[must_use]
+    pub const fn missing(self) -> crate::Refusal {
+        crate::Refusal::Configuration(crate::ConfigurationError::LevelTooLow(self.level()))
+    }
+}

@@ -8,8 +8,8 @@
 use super::ranges::{Name, Ranges};
 use crate::engine::Index;
 use crate::store::{Journal, Window};
-use copycat_extension::etcd::Notice;
 use copycat_protocol::ranges::Span;
+use copycat_protocol::store::etcd::Notice;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 

@@ -101,12 +101,7 @@ impl Driver {
                 let origin = Origin::Remote { server: from, id };
                 return Ok(self.desk.admit(&mut self.engine, now, origin, request, timeout)?);
             }
-            Event::ForwardReply { from, id, result: Err(why) } if why.limit.is_some() => {
-                self.desk.refused_by(from, id, why);
-                return Ok(());
-            }
             Event::ForwardReply { from, id, result } => {
-                let result = result.map_err(|why| why.refusal);
                 let result = result.map(|reply| Reply { served_by: from, ..reply });
                 self.desk.returned(&self.engine, now, from, id, result);
                 return Ok(());

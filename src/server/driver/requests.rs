@@ -4,20 +4,22 @@ use super::{Driver, Stopped};
 use crate::engine::node::{Effect, Return};
 use crate::engine::{Now, Refusal};
 use crate::server::peer::frame::Frame;
-use copycat_protocol::internal::Refused;
 
 impl Driver {
     /// Sends the requests and replies that the desk has decided on.
     pub(super) fn carry_out(&mut self, now: Now) {
-        for (effect, limit) in self.desk.take_explained() {
-            let limit = limit.map(|limit| self.door.monitor.meter.hit(limit));
+        for effect in self.desk.take_effects() {
+            let meter = &self.door.monitor.meter;
+            let hit =
+                |result: &Result<_, Refusal>| Some(meter.hit(result.as_ref().err()?.limit()?));
             match effect {
                 Effect::Answer { caller, result } => {
-                    caller.answer(result.map_err(|refusal| Refused { refusal, limit }));
+                    hit(&result);
+                    caller.answer(result);
                 }
                 Effect::Return(answer) if self.links.takes(answer.server, None) => {
                     let Return { server, id, result, .. } = answer;
-                    if let (Err(Refusal::Overloaded), Some(limit)) = (&result, limit) {
+                    if let Some(limit) = hit(&result) {
                         self.links.send(server, Frame::Reached(limit.row().name.into()));
                     }
                     // Only commands have stages.

@@ -2,9 +2,8 @@
 
 use super::EtcdBackend;
 use copycat_etcd::listener::Server;
-use copycat_extension::Failure;
-use copycat_extension::etcd;
 use copycat_protocol::audit::{Record, Subjects};
+use copycat_protocol::store::etcd;
 use copycat_protocol::{Refusal, Reply};
 
 /// A record that is written when it is dropped, so a client does not escape the log by hanging up.
@@ -32,16 +31,16 @@ impl EtcdBackend {
 
 impl Pending<'_> {
     /// Ends the record with the index of a reply, or a refusal.
-    pub(super) fn end(mut self, result: Result<u64, Refusal>) {
+    pub(super) fn end(mut self, result: Result<u64, &Refusal>) {
         self.record.outcome = result.map_or_else(|it| it.outcome().name(), |_| "applied");
         (self.record.index, self.record.code) = (result.ok(), result.err().map(|it| it.code()));
         self.is_recorded |= matches!(result, Err(Refusal::Access(_)));
     }
 
     /// Ends the record of a command.
-    pub(super) fn end_command(mut self, result: &Result<Reply<etcd::Reply>, Failure>) {
+    pub(super) fn end_command(mut self, result: &Result<Reply<etcd::Reply>, Refusal>) {
         match result.as_ref().map(|reply| (reply.index, &reply.output.result)) {
-            Err(failure) => self.end(Err(failure.clone().into())),
+            Err(refusal) => self.end(Err(refusal)),
             Ok((_, Err(error))) => {
                 self.record.outcome = "not_applied";
                 self.record.subjects.add("error", format!("{error:?}").as_bytes());

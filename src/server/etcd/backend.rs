@@ -10,10 +10,10 @@ use crate::server::http::ServerBackend;
 use crate::server::requests::Request;
 use async_trait::async_trait;
 use copycat_etcd::{Backend, Measurements, Member, Standing, Subscriber, listener};
-use copycat_extension::{Command, Failure, Output, Query, etcd};
 use copycat_protocol::access::ClusterRight;
 use copycat_protocol::internal::Feature;
 use copycat_protocol::ranges::KeyRange;
+use copycat_protocol::store::{Command, Output, Query, etcd};
 use copycat_protocol::{Caller, Consistency, Index, Read, Refusal, Reply, ServerId};
 use copycat_runtime as runtime;
 use std::sync::Arc;
@@ -56,7 +56,7 @@ impl EtcdBackend {
     }
 
     /// Audits a read that was denied.
-    fn audit_read(&self, query: &Query, refusal: Refusal) {
+    fn audit_read(&self, query: &Query, refusal: &Refusal) {
         if let Query::Etcd(query) = query
             && let Some(record) = self.audit(false, |subjects| describe_query(query, subjects))
         {
@@ -68,7 +68,7 @@ impl EtcdBackend {
         &self,
         command: etcd::Command,
         timeout: Duration,
-    ) -> Result<Reply<etcd::Reply>, Failure> {
+    ) -> Result<Reply<etcd::Reply>, Refusal> {
         // A logged command would finalize the feature level, and so prevent a downgrade.
         if self.views.read(|view, _| !Feature::Etcd.is_in(view.configuration.feature_level.used)) {
             let read = Read { consistency: Consistency::Linearizable, index: 0, timeout };
@@ -79,7 +79,7 @@ impl EtcdBackend {
                 return Ok(probe);
             }
         }
-        let reply = self.port.execute_extended(Command::Etcd(command), Caller::default(), timeout);
+        let reply = self.port.execute(Command::Etcd(command), Caller::default(), timeout);
         match reply.await?.split() {
             (Output::Etcd(output), reply) => Ok(reply.with(output)),
             _ => Err(Refusal::Internal.into()),
@@ -93,7 +93,7 @@ impl Backend for EtcdBackend {
         &self,
         command: etcd::Command,
         timeout: Duration,
-    ) -> Result<Reply<etcd::Reply>, Failure> {
+    ) -> Result<Reply<etcd::Reply>, Refusal> {
         let mutates = !matches!(command, etcd::Command::KeepAlive(_));
         match &command {
             etcd::Command::Kv(operation) => self.sample(Some(operation), true),
@@ -112,7 +112,7 @@ impl Backend for EtcdBackend {
         self.port.peek_soon(|store| store.etcd_reply_bytes(operation))
     }
 
-    async fn renew(&self, id: i64, timeout: Duration) -> Result<Reply<etcd::Reply>, Failure> {
+    async fn renew(&self, id: i64, timeout: Duration) -> Result<Reply<etcd::Reply>, Refusal> {
         self.sample(None, true);
         self.throttle(timeout).await?;
         if self
@@ -130,7 +130,7 @@ impl Backend for EtcdBackend {
     async fn query(&self, query: etcd::Query, read: Read) -> Result<Reply<etcd::Reply>, Refusal> {
         self.sample_read(&query);
         let query = Query::Etcd(query);
-        let reply = self.ask(&query, read).await.inspect_err(|&it| self.audit_read(&query, it))?;
+        let reply = self.ask(&query, read).await.inspect_err(|it| self.audit_read(&query, it))?;
         let (Query::Etcd(query), Err(etcd::Error::ResponseTooLarge)) =
             (&query, &reply.output.result)
         else {
@@ -147,7 +147,7 @@ impl Backend for EtcdBackend {
     async fn read(&self, query: etcd::Query, read: Read) -> Result<Shared, Refusal> {
         self.sample_read(&query);
         let query = Query::Etcd(query);
-        self.read_shared(&query, read).await.inspect_err(|&it| self.audit_read(&query, it))
+        self.read_shared(&query, read).await.inspect_err(|it| self.audit_read(&query, it))
     }
 
     async fn changed(
@@ -166,7 +166,7 @@ impl Backend for EtcdBackend {
     async fn authenticate(&self, secret: &str) -> Result<bool, Refusal> {
         let (token, verdict) = self.port.admit(Some(secret), ClusterRight::None).await;
         // An empty secret only asks whether tokens are on.
-        if let Err(refusal) = verdict
+        if let Err(refusal) = &verdict
             && !secret.is_empty()
             && let Some(record) = self.audit(false, |_| "Authenticate")
         {
@@ -179,7 +179,7 @@ impl Backend for EtcdBackend {
         let record = self.audit(true, |_| "Snapshot");
         let result = self.freeze(timeout).await;
         if let Some(record) = record {
-            record.end(result.as_ref().map(|it| it.0.revision.cast_unsigned()).map_err(|&it| it));
+            record.end(result.as_ref().map(|it| it.0.revision.cast_unsigned()));
         }
         result
     }
@@ -207,7 +207,7 @@ impl Backend for EtcdBackend {
         let reply = self.port.administer(Request::Transfer(member), timeout).await;
         let result = reply.map(|reply| reply.index);
         if let Some(record) = record {
-            record.end(result);
+            record.end(result.as_ref().copied());
         }
         result.map(drop)
     }

@@ -1,7 +1,7 @@
 //! The gRPC methods and the subjects of etcd operations, for the audit log.
 
-use copycat_extension::etcd::{Command, Operation, Query};
 use copycat_protocol::audit::Subjects;
+use copycat_protocol::store::etcd::{Command, Operation, Query};
 
 fn method(operation: &Operation) -> &'static str {
     match operation {

@@ -5,9 +5,9 @@ use crate::engine::MemberType;
 use crate::engine::machine::Executor;
 use crate::server::port::Typed;
 use crate::store::Store;
-use copycat_extension::etcd::Export;
 use copycat_protocol::access::{AccessError, ClusterRight};
 use copycat_protocol::internal::Feature;
+use copycat_protocol::store::etcd::Export;
 use copycat_protocol::{Consistency, Read, Refusal};
 use copycat_runtime as runtime;
 use std::time::Duration;
@@ -48,9 +48,10 @@ impl EtcdBackend {
         // The wait may have been long.
         self.may_export(timeout).await?;
         let own = Typed::<Store>::new(self.port.own().await);
-        let status = copycat_extension::Query::Etcd(copycat_extension::etcd::Query::Status);
+        let status =
+            copycat_protocol::store::Query::Etcd(copycat_protocol::store::etcd::Query::Status);
         let read = Read { consistency: Consistency::Linearizable, index: 0, timeout };
-        let index = own.query_extended(&status, read).await?.index;
+        let index = own.read(&status, read).await?.index;
         let attempts = async {
             loop {
                 let read = Read { consistency: Consistency::Sequential, index, timeout };

@@ -6,8 +6,8 @@ use crate::engine::machine::{Executor, values};
 use crate::server::port::Typed;
 use crate::store::{EtcdView, Store};
 use async_lock::SemaphoreGuardArc;
-use copycat_extension::etcd::{Error, Found, Operation};
-use copycat_extension::{Answer, Query, etcd};
+use copycat_protocol::store::etcd::{Error, Found, Operation};
+use copycat_protocol::store::{Answer, Query, etcd};
 use copycat_protocol::{Consistency, Read, Refusal, Reply};
 use copycat_runtime as runtime;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl EtcdBackend {
             (Query::Etcd(etcd::Query::Status), None) => Some(Typed::new(self.port.own().await)),
             _ => None,
         };
-        match own.as_ref().unwrap_or(&self.port).query_extended(query, read).await?.split() {
+        match own.as_ref().unwrap_or(&self.port).read(query, read).await?.split() {
             (Answer::Etcd(output), reply) => Ok(reply.with(output)),
             _ => Err(Refusal::Internal),
         }

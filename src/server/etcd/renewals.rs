@@ -5,9 +5,9 @@ use super::EtcdBackend;
 use crate::server::port::Typed;
 use crate::store::Store;
 use async_channel::{Receiver, Sender};
-use copycat_extension::etcd::{self, Error, RENEWALS, Response};
-use copycat_extension::{Command, Output};
 use copycat_protocol::access::{ANONYMOUS, TokenId};
+use copycat_protocol::store::etcd::{self, Error, RENEWALS, Response};
+use copycat_protocol::store::{Command, Output};
 use copycat_protocol::{Caller, Refusal, Reply};
 use copycat_runtime as runtime;
 use futures_util::future::join_all;
@@ -62,7 +62,7 @@ impl Batch {
 
     async fn submit(self, port: &Typed<Store>) {
         let command = Command::Etcd(etcd::Command::KeepAlives(self.ids));
-        let reply = port.execute_extended(command, Caller::default(), TIMEOUT).await;
+        let reply = port.execute(command, Caller::default(), TIMEOUT).await;
         self.result.0.get_or_init(|| match reply?.split() {
             (Output::Etcd(output), reply) => Ok(reply.with(output)),
             _ => Err(Refusal::Internal),
@@ -88,8 +88,7 @@ impl EtcdBackend {
             ticket
         };
         let _ = result.1.recv().await;
-        let reply =
-            result.0.get().ok_or(Refusal::Internal)?.as_ref().map_err(|refusal| *refusal)?;
+        let reply = result.0.get().ok_or(Refusal::Internal)?.as_ref().map_err(Refusal::clone)?;
         let Reply { index, term, event_index, ref output, consistency, served_by } = *reply;
         let Ok(Response::Renewed(ttls)) = &output.result else { return Err(Refusal::Internal) };
         let ttl = ttls.get(place).ok_or(Refusal::Internal)?;

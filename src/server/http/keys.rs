@@ -8,13 +8,12 @@ use crate::store::large::without_value;
 use crate::store::{Changes, Follow, Item, Listed, Store};
 use async_lock::Semaphore;
 use async_trait::async_trait;
-use copycat_extension::locks::{Locked, NewSession};
-use copycat_extension::{self as extension, Failure};
 use copycat_http::{
     Answer, Caller, Command, Consistency, KeyRange, KeyView, Keys, LockOutput, LockRequest, Output,
     Query, Read, Refusal, Reply, SessionView, Told, Watched, WatchedLock,
 };
 use copycat_protocol::access::{Right, Rights, Space};
+use copycat_protocol::{locks::NewSession, store::Locked};
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::time::Duration;
@@ -144,36 +143,15 @@ impl Keys for StoreKeys {
         caller: Caller,
         timeout: Duration,
     ) -> Result<Reply<Output>, Refusal> {
-        Ok(self.execute(command, caller, timeout).await?)
-    }
-
-    async fn execute(
-        &self,
-        command: Command,
-        caller: Caller,
-        timeout: Duration,
-    ) -> Result<Reply<Output>, Failure> {
         if has_watch(&command) {
             return Box::pin(self.subscribe(command, caller, timeout)).await;
         }
+        if command.is_rewrite() {
+            // This waits until the server knows the feature level.
+            self.terms_of(&caller, timeout).await?;
+            self.port.require(copycat_protocol::internal::Feature::WriteBack)?;
+        }
         self.port.execute(command, caller, timeout).await
-    }
-
-    async fn execute_extended(
-        &self,
-        command: extension::Command,
-        caller: Caller,
-        timeout: Duration,
-    ) -> Result<Reply<extension::Output>, Failure> {
-        self.port.execute_extended(command, caller, timeout).await
-    }
-
-    async fn query_extended(
-        &self,
-        query: extension::Query,
-        read: Read,
-    ) -> Result<Reply<extension::Answer>, Refusal> {
-        self.port.query_extended(&query, read).await
     }
 
     async fn view(&self, range: KeyRange, at: Option<u64>, read: Read) -> Option<Box<dyn KeyView>> {
@@ -186,36 +164,16 @@ impl Keys for StoreKeys {
         caller: Caller,
         timeout: Duration,
     ) -> Result<Reply<LockOutput>, Refusal> {
-        Ok(self.acquire(request, caller, timeout).await?)
-    }
-
-    async fn acquire(
-        &self,
-        request: LockRequest,
-        caller: Caller,
-        timeout: Duration,
-    ) -> Result<Reply<LockOutput>, Failure> {
         self.acquire_lock(request, caller, timeout).await
     }
 
-    async fn acquire_with_session(
+    async fn lock_in_new_session(
         &self,
         request: (LockRequest, NewSession),
         caller: Caller,
         timeout: Duration,
-    ) -> Result<Reply<Locked<LockOutput>>, Failure> {
+    ) -> Result<Reply<Locked<LockOutput>>, Refusal> {
         self.open_and_acquire(request, caller, timeout).await
-    }
-
-    async fn rewrite(
-        &self,
-        put: Command,
-        caller: Caller,
-        timeout: Duration,
-    ) -> Result<Reply<Output>, Failure> {
-        // This waits until the server knows the feature level.
-        self.terms_of(&caller, timeout).await?;
-        self.port.rewrite(put, caller, timeout).await
     }
 
     async fn query(&self, query: Query, read: Read) -> Result<Reply<Answer>, Refusal> {
@@ -231,15 +189,14 @@ impl Keys for StoreKeys {
             return Box::pin(self.get_large(key, read, own)).await;
         }
         // The leader may be of the previous release, which could only call it malformed.
-        if query.level() > 1 {
+        if query.level() == 3 {
             let Configuration { feature_level, cluster, .. } = self.port.view().configuration;
             if cluster != 0 && query.level() > feature_level.allowed {
                 let refusal = ConfigurationError::LevelTooLow(query.level());
                 return Err(Refusal::Configuration(refusal));
             }
         }
-        let (reply, found) = self.port.look(&query, read).await?;
-        Ok(reply.with(found))
+        self.port.read(&query, read).await
     }
 
     async fn changes(

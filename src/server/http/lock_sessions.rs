@@ -3,14 +3,13 @@
 use super::keys::StoreKeys;
 use super::locks::{Waiting, outcome};
 use super::waits::Wait;
-use crate::engine::machine::{Outcome, Topic};
+use crate::engine::machine::Topic;
 use crate::server::{clock, port::Typed};
 use crate::store::{self, LockMode};
-use copycat_extension::locks::{Locked, NewSession};
-use copycat_extension::{Answer, Failure, Output, Query, decode};
 use copycat_http::{Caller, Consistency, LockOutput, LockRequest, Read, Refusal, Reply};
 use copycat_protocol::internal::Feature;
-use copycat_protocol::limits::Limit;
+use copycat_protocol::store::{Answer, Output, Query};
+use copycat_protocol::{locks::NewSession, store::Locked};
 use futures_lite::future::or;
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ impl StoreKeys {
         (request, new): (LockRequest, NewSession),
         caller: Caller,
         timeout: Duration,
-    ) -> Result<Reply<Locked<LockOutput>>, Failure> {
+    ) -> Result<Reply<Locked<LockOutput>>, Refusal> {
         let (window, _) = self.terms_of(&caller, timeout).await?;
         self.port.require(Feature::LockSessions)?;
         let (lock, asked) = (request.lock.clone(), request.wait.unwrap_or_default());
@@ -38,7 +37,7 @@ impl StoreKeys {
         let submit =
             |to: &mut Wait| to.submit((&command, caller.clone()), Some(new.clone()), true, timeout);
         submit(&mut begun)?;
-        let (reply, first) = self.locked(begun.answer().await?, wait)?;
+        let (reply, first) = locked(begun.answer().await?, wait)?;
         let session = match first {
             Ok(over) => {
                 begun.end();
@@ -70,33 +69,12 @@ impl StoreKeys {
             && clock::monotonic() + timeout < waiting.known_until
             && submit(&mut begun).is_ok()
             && let Ok(saved) = begun.answer().await
-            && let Ok((reply, Ok(over))) = self.locked(saved, wait)
+            && let Ok((reply, Ok(over))) = locked(saved, wait)
         {
             return Ok(reply.with(over));
         }
         begun.end();
         Ok(seen)
-    }
-
-    /// Decodes the reply to a request: its end, or else the session that waits.
-    fn locked(
-        &self,
-        reply: Reply,
-        wait: Duration,
-    ) -> Result<(Reply, Result<Locked<LockOutput>, u64>), Failure> {
-        let reply = Typed::within_quota(reply)?;
-        let Outcome::Output(bytes) = &reply.output else { return Err(Refusal::Internal.into()) };
-        let Locked { session, waited_ms, output } = match decode(bytes) {
-            Some(Output::Locked(locked)) => locked,
-            Some(Output::TooManySessions) => {
-                return Err(self.port.overloaded(Limit::Sessions).into());
-            }
-            _ => return Err(Refusal::Internal.into()),
-        };
-        match outcome(output, wait)? {
-            Some(output) => Ok((reply, Ok(Locked { session, waited_ms, output }))),
-            None => Ok((reply, Err(session.ok_or(Refusal::Internal)?))),
-        }
     }
 
     /// Returns the end of a wait as this server sees it.
@@ -114,11 +92,26 @@ impl StoreKeys {
         }
         let read = Read { consistency: Consistency::Sequential, index: seen.index, timeout };
         let query = Query::Waited { lock: lock.clone(), session };
-        let waited_ms = match self.port.query_extended(&query, read).await.map(|it| it.output) {
+        let waited_ms = match self.port.read(&query, read).await.map(|it| it.output) {
             Ok(Answer::Waited(Some(waited_ms))) => waited_ms,
             // Too little only makes the client's deadline earlier.
             _ => 0,
         };
         Ok(seen.with(Locked { session: Some(session), waited_ms, output }))
+    }
+}
+
+/// Decodes the reply to a request: its end, or else the session that waits.
+fn locked(
+    reply: Reply,
+    wait: Duration,
+) -> Result<(Reply, Result<Locked<LockOutput>, u64>), Refusal> {
+    let (reply, Output::Locked(locked)) = Typed::<store::Store>::output(reply)? else {
+        return Err(Refusal::Internal);
+    };
+    let Locked { session, waited_ms, output } = *locked;
+    match outcome(output, wait)? {
+        Some(output) => Ok((reply, Ok(Locked { session, waited_ms, output }))),
+        None => Ok((reply, Err(session.ok_or(Refusal::Internal)?))),
     }
 }

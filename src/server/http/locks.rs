@@ -10,8 +10,7 @@ use crate::engine::sessions::SessionError;
 use crate::server::clock;
 use crate::server::port::Typed;
 use crate::server::waiters::Waiter;
-use crate::store::{self, LockMode, LockPlace, Store};
-use copycat_extension::{self as extension, Failure};
+use crate::store::{self, Answer, LockMode, LockPlace, Query, Store};
 use copycat_http::{Caller, Consistency, LockOutput, LockRequest, Read, Refusal, Reply};
 use copycat_protocol::access::{Right, Rights, Space};
 use copycat_protocol::internal::Feature;
@@ -33,7 +32,7 @@ impl StoreKeys {
         request: LockRequest,
         caller: Caller,
         timeout: Duration,
-    ) -> Result<Reply<LockOutput>, Failure> {
+    ) -> Result<Reply<LockOutput>, Refusal> {
         let session = caller.session.ok_or(Refusal::Internal)?;
         let LockRequest { lock, mode, wait, queue, permits, .. } = request.clone();
         // Permits are always shared.
@@ -47,7 +46,7 @@ impl StoreKeys {
             Some(wait) if !wait.is_zero() => (wait, true),
             _ => match keep_alive().await?.output {
                 Outcome::KeptAlive { timeout_ms, .. } => (bounded(timeout_ms), false),
-                _ => return Err(Refusal::Internal.into()),
+                _ => return Err(Refusal::Internal),
             },
         };
         let (window, is_extended) = self.terms_of(&caller, timeout).await?;
@@ -70,12 +69,12 @@ impl StoreKeys {
         begun.submit((&command, caller.clone()), None, is_extended, timeout)?;
         let kept = async { if owes_keep_alive { keep_alive().await.err() } else { None } };
         let (answer, unkept) = zip(begun.answer(), kept).await;
-        let (reply, output) = Typed::<Store>::output(Typed::within_quota(answer?)?)?;
+        let (reply, output) = Typed::<Store>::output(answer?)?;
         match unkept {
             None => {}
-            Some(ended @ Refusal::Session(_)) => return Err(ended.into()),
+            Some(ended @ Refusal::Session(_)) => return Err(ended),
             // The client would take a reply for a keep-alive, and the command is in the log.
-            Some(_) => return Err(Refusal::Timeout { maybe_applied: true }.into()),
+            Some(_) => return Err(Refusal::Timeout { maybe_applied: true }),
         }
         if let Some(output) = outcome(output, wait)? {
             begun.end();
@@ -106,7 +105,7 @@ impl StoreKeys {
             // Nothing is left of it to go on with, although log time may have stood still.
             let _ = begun.bind();
         }
-        Ok(told?)
+        told
     }
 
     async fn try_lock(
@@ -114,7 +113,7 @@ impl StoreKeys {
         request: LockRequest,
         caller: Caller,
         timeout: Duration,
-    ) -> Result<Reply<LockOutput>, Failure> {
+    ) -> Result<Reply<LockOutput>, Refusal> {
         let (output, reply) = self.port.execute(request.command(0), caller, timeout).await?.split();
         Ok(reply.with(outcome(output, Duration::ZERO)?.ok_or(Refusal::Internal)?))
     }
@@ -230,7 +229,7 @@ impl StoreKeys {
         }
     }
 
-    /// Reads the state of a wait, with the fields of [`extension::Answer::Wait`].
+    /// Reads the state of a wait, with the fields of [`Answer::Wait`].
     async fn look_at_wait(
         &self,
         waiting: &Waiting,
@@ -240,9 +239,9 @@ impl StoreKeys {
         let Waiting { session, mode, queue, .. } = *waiting;
         let (lock, server) = (waiting.lock.clone(), self.port.id());
         if let Some(index) = waiting.index {
-            let query = extension::Query::Wait { lock, session, mode, index, server, is_due };
-            let (answer, seen) = self.port.query_extended(&query, read).await?.split();
-            let extension::Answer::Wait { place, was_absent } = answer else {
+            let query = Query::Wait { lock, session, mode, index, server, is_due };
+            let (answer, seen) = self.port.read(&query, read).await?.split();
+            let Answer::Wait { place, was_absent } = answer else {
                 return Err(Refusal::Internal);
             };
             return Ok((seen, place, was_absent));

@@ -30,7 +30,6 @@ use crate::engine::machine::{Ask, Outcome, StateMachine};
 use crate::engine::sessions::{Batch, SessionInfo};
 use crate::store::Store;
 use async_trait::async_trait;
-use copycat_extension::Failure;
 use copycat_http::DiskUsage;
 use copycat_http::{
     Auth, Backend, Backup, Caller, Change, Checks, ClusterView, Command, Compaction, Consistency,
@@ -72,16 +71,8 @@ pub(super) struct ServerBackend {
 impl ServerBackend {
     /// Creates a backend that also serves keys and locks.
     pub(super) fn with_keys(port: Arc<Port>) -> Self {
-        use copycat_extension::Command::{Lock, Rewrite, Wait};
         let keys = Some(StoreKeys::new(Typed::new(port.clone())));
-        let logged = |bytes: &[u8]| match copycat_extension::decode(bytes) {
-            Some(Wait { request, .. } | Lock { request, .. } | Rewrite { request }) => {
-                keys::told(&request)
-            }
-            Some(command) => Some(copycat_http::show_extended(&command)),
-            None => keys::told(bytes),
-        };
-        Self { keys, event: keys::told, logged, ..Self::new::<Store>(port) }
+        Self { keys, event: keys::told, logged: keys::told, ..Self::new::<Store>(port) }
     }
 
     /// Creates a backend for a state machine that is shown as JSON.
@@ -144,24 +135,12 @@ impl Backend for ServerBackend {
         key: Option<String>,
         timeout: Duration,
     ) -> Result<Reply<Registered>, Refusal> {
-        Ok(self.open_session(session_timeout, lock_delay, name, key, timeout).await?)
-    }
-
-    async fn open_session(
-        &self,
-        session_timeout: Duration,
-        lock_delay: Duration,
-        name: String,
-        key: Option<String>,
-        timeout: Duration,
-    ) -> Result<Reply<Registered>, Failure> {
         let reply = self.port.register(session_timeout, lock_delay, name, key, timeout).await?;
-        let reply = Typed::within_quota(reply)?;
         match reply.output {
             Outcome::Registered { session, timeout_ms } => {
                 Ok(reply.with(Registered { session, timeout_ms }))
             }
-            _ => Err(Refusal::Internal.into()),
+            _ => Err(Refusal::Internal),
         }
     }
 

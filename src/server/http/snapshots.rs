@@ -6,9 +6,9 @@ use crate::engine::Consistency;
 use crate::engine::machine::Ask;
 use crate::server::inbox::{ChoreRefusal, Event};
 use crate::server::port::Read;
-use copycat_extension::etcd::REPAIR;
 use copycat_http::{Backup, Compaction, Refusal, SnapshotTaken};
 use copycat_protocol::access::ClusterRight;
+use copycat_protocol::store::etcd::REPAIR;
 use copycat_runtime as runtime;
 use copycat_storage::{Entry, LogReader, MappedFile, SnapshotStream, Unread};
 use futures_lite::{StreamExt, stream};
@@ -24,7 +24,7 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 
 fn refused(refusal: ChoreRefusal) -> Refusal {
     match refusal {
-        ChoreRefusal::Busy => Refusal::Overloaded,
+        ChoreRefusal::Busy => Refusal::Overloaded(None),
         ChoreRefusal::Stateless => Refusal::Stateless,
         ChoreRefusal::Full => Refusal::StorageFull,
         ChoreRefusal::Failed => Refusal::Internal,
@@ -66,7 +66,7 @@ impl ServerBackend {
         let begun = Instant::now();
         // A server that is cut off must still be able to save what it has.
         let caught_up = self.catch_up(CATCH_UP.min(timeout / 4)).await;
-        if let Err(why) = caught_up {
+        if let Err(why) = &caught_up {
             let id = self.port.id();
             tracing::warn!(
                 "server {id}: the requested snapshot may lack the latest writes: {why}; take \

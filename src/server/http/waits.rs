@@ -1,16 +1,15 @@
 //! A wait for a lock that lasts only as long as its client is connected.
 
-use crate::engine::machine::{StateMachine, encode_operation};
 use crate::server::attendance::Attended;
 use crate::server::port::{Caller, Read, Typed};
 use crate::server::requests::Awaited;
 use crate::server::requests::{Refusal, Reply};
 use crate::store::{Command, Store};
-use copycat_extension::locks::NewSession;
-use copycat_extension::waits::Ticket;
-use copycat_extension::{self as extension, Answer, Query};
 use copycat_protocol::Consistency;
 use copycat_protocol::limits::Limit;
+use copycat_protocol::locks::NewSession;
+use copycat_protocol::store::waits::Ticket;
+use copycat_protocol::store::{Answer, Query};
 use copycat_runtime as runtime;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -97,26 +96,25 @@ impl Wait {
         is_extended: bool,
         timeout: Duration,
     ) -> Result<(), Refusal> {
-        let (port, request) = (&self.place.port, encode_operation(command));
+        let (port, request) = (&self.place.port, Box::new(command.clone()));
         let bound = self.bound.as_ref().filter(|_| is_extended);
         self.place.ticket = bound.map(|it| Ticket { host: port.host(), number: it.number });
-        let encoded = match (new, self.place.ticket) {
-            (Some(session), ticket) => {
-                extension::encode(&extension::Command::Lock { session, ticket, request })
-            }
-            (None, Some(ticket)) => {
-                extension::encode(&extension::Command::Wait { ticket, request })
-            }
-            (None, None) => request,
+        let command = match (new, self.place.ticket) {
+            (Some(session), ticket) => Command::LockInNewSession { session, ticket, request },
+            (None, Some(ticket)) => Command::Wait { ticket, request },
+            (None, None) => *request,
         };
-        let command = (encoded, Store::mode(command));
-        self.asked = Asked::For(port.operate_for(command, caller, timeout, self.left.clone())?);
+        self.asked = Asked::For(port.operate_for(&command, caller, timeout, self.left.clone())?);
         Ok(())
     }
 
     /// Waits for the reply to the command. Must be called only once.
     pub(super) async fn answer(&mut self) -> Result<Reply, Refusal> {
-        self.asked.answer().await
+        let answer = self.place.port.refuse_declined(self.asked.answer().await);
+        if answer.as_ref().is_err_and(|it| !it.is_uncertain()) {
+            self.asked = Asked::Over;
+        }
+        answer
     }
 
     /// Withdraws a bound wait once the server begins to stop, and then never returns. Any other
@@ -151,7 +149,7 @@ impl Drop for Wait {
 }
 
 /// Returns whether a later attempt may succeed.
-fn is_transient(refusal: Refusal) -> bool {
+fn is_transient(refusal: &Refusal) -> bool {
     !matches!(
         refusal,
         Refusal::ShuttingDown | Refusal::Access(_) | Refusal::Malformed | Refusal::Configuration(_)
@@ -163,7 +161,7 @@ impl Place {
     /// is new. The attempts outlast the wait's time, since log time may stand still in an outage.
     async fn withdraw(&self, mut asked: Asked) {
         let _ = asked.answer().await;
-        while self.attempt(&asked).await.is_err_and(is_transient) {
+        while self.attempt(&asked).await.is_err_and(|it| is_transient(&it)) {
             runtime::sleep(AGAIN).await;
         }
     }
@@ -174,16 +172,16 @@ impl Place {
         let lock = self.lock.clone();
         match (asked, self.session, self.ticket) {
             (Asked::By(_) | Asked::Perhaps, None, Some(ticket)) => {
-                let command = extension::Command::Abandon { lock, ticket };
-                port.execute_extended(command, Caller::default(), ATTEMPT).await?;
+                let command = Command::Abandon { lock, ticket };
+                port.execute(command, Caller::default(), ATTEMPT).await?;
             }
             (&Asked::By(index), Some(session), _) => {
                 let command = Command::Dismiss { lock, session, wait: Some(index) };
                 port.operate(command, Caller::default(), ATTEMPT).await?;
             }
             (Asked::Perhaps, Some(session), Some(ticket)) => {
-                let command = extension::Command::EndWait { lock, session, ticket };
-                port.execute_extended(command, Caller::default(), ATTEMPT).await?;
+                let command = Command::EndWait { lock, session, ticket };
+                port.execute(command, Caller::default(), ATTEMPT).await?;
             }
             _ => {}
         }
@@ -196,7 +194,7 @@ impl Typed<Store> {
     pub(crate) async fn end_orphans(self) {
         // A server that has just started may not know yet that it needs a token.
         while let Err(refusal) = self.end_orphans_once().await
-            && (is_transient(refusal) || matches!(refusal, Refusal::Access(_)))
+            && (is_transient(&refusal) || matches!(refusal, Refusal::Access(_)))
         {
             runtime::sleep(AGAIN).await;
         }
@@ -205,10 +203,10 @@ impl Typed<Store> {
     async fn end_orphans_once(&self) -> Result<(), Refusal> {
         let (port, host) = (Self::new(self.own().await), self.host());
         let read = Read { consistency: Consistency::Linearizable, index: 0, timeout: ATTEMPT };
-        let found = port.query_extended(&Query::HasOrphans(host), read).await?;
+        let found = port.read(&Query::HasOrphans(host), read).await?;
         if found.output == Answer::HasOrphans(true) {
-            let command = extension::Command::EndOrphans(host);
-            port.execute_extended(command, Caller::default(), ATTEMPT).await?;
+            let command = Command::EndOrphans(host);
+            port.execute(command, Caller::default(), ATTEMPT).await?;
         }
         Ok(())
     }

@@ -2,7 +2,6 @@
 
 use super::keys::StoreKeys;
 use crate::store::{Command, Output};
-use copycat_extension::Failure;
 use copycat_http::{Caller, ConfigurationError, Refusal, Reply, SessionError};
 use std::time::Duration;
 
@@ -24,16 +23,16 @@ impl StoreKeys {
         command: Command,
         caller: Caller,
         timeout: Duration,
-    ) -> Result<Reply<Output>, Failure> {
+    ) -> Result<Reply<Output>, Refusal> {
         let newer = self.port.execute(subscribing(command.clone()), caller.clone(), timeout).await;
         match newer {
             // A mismatch may be the repeat of a command from before the level was raised.
-            Err(Failure::Refused(
+            Err(
                 Refusal::Configuration(ConfigurationError::LevelTooLow(_))
                 | Refusal::Session(
                     SessionError::SequenceMismatch | SessionError::IdempotencyMismatch,
                 ),
-            )) => self.port.execute(command, caller, timeout).await,
+            ) => self.port.execute(command, caller, timeout).await,
             other => other,
         }
     }

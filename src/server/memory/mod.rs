@@ -42,7 +42,7 @@ fn usable(data: u64) -> u64 {
 /// logged that.
 #[cfg(feature = "http")]
 pub(crate) fn quota(logged: Option<u64>, least_memory: Option<u64>) -> Option<u64> {
-    logged.into_iter().chain(least_memory.map(copycat_extension::quotas::share_of)).min()
+    logged.into_iter().chain(least_memory.map(copycat_protocol::store::quotas::share_of)).min()
 }
 
 /// Returns the bytes that connections may take, beside the data and history as the quota counts

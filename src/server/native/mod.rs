@@ -117,7 +117,7 @@ impl Clients {
             Some(token) => self.port.acting(token.id),
             None => Ok(self.port.clone()),
         });
-        port.inspect_err(|&refusal| trail.refuse(refusal))
+        port.inspect_err(|refusal| trail.refuse(refusal))
     }
 
     /// Serves a client from its greeting to the end of its connection.
@@ -159,7 +159,7 @@ impl Clients {
         // Replies are counted as they arrive, also while the writer waits for the client.
         let admit = async {
             while let Ok((number, result)) = arrived.recv().await {
-                let result = self.port.refuse_declined(result);
+                let result = self.port.refuse_declined(result).map_err(|it| hello.readable(it));
                 let _ = admitted.try_send((number, unsent.admit(number, result)));
             }
             Ok(())
@@ -392,7 +392,7 @@ impl Client<'_> {
             // Checked before the request costs other servers anything. The server that logs or
             // answers it checks it again.
             Ok(Request::Submit(Submit::Command { operation, .. }))
-                if !self.port.machine().is_command(&operation) =>
+                if self.port.machine().traits(&operation).is_none() =>
             {
                 Way::Back(Err(Refusal::Malformed))
             }
@@ -460,14 +460,14 @@ impl Client<'_> {
     fn reply(&self, (number, result): Answered, ended: &mut Vec<(Asked, Ending)>) -> ToClient {
         self.trail.end(number, &result);
         // A refusal for lack of room does not mean that replies have become shorter.
-        let is_refused = matches!(result, Err(Refusal::Overloaded));
+        let is_refused = matches!(result, Err(Refusal::Overloaded(_)));
         let bytes = if is_refused { self.gauge.expected() } else { size(&result) };
         let asked = self.gauge.leave(number, bytes);
         ended.extend(asked.map(|it| match &result {
             Ok(reply) => {
                 (Asked { kind: reply.consistency.map_or(it.kind, Kind::Read), ..it }, Ending::Ok)
             }
-            Err(refusal) => (it, Ending::of(*refusal)),
+            Err(refusal) => (it, Ending::of(refusal)),
         }));
         ToClient::Reply { id: asked.map_or(0, |it| it.id), result }
     }

@@ -42,13 +42,13 @@ impl<'a> Trail<'a> {
         self.port.audit.iter().for_each(|audit| audit.write(record));
     }
 
-    fn write_refusal(&self, record: Record, refusal: Refusal) {
+    fn write_refusal(&self, record: Record, refusal: &Refusal) {
         let (outcome, code) = (refusal.outcome().name(), Some(refusal.code()));
         self.write(&Record { outcome, code, ..record });
     }
 
     /// Records that the greeting was refused.
-    pub(super) fn refuse(&self, refusal: Refusal) {
+    pub(super) fn refuse(&self, refusal: &Refusal) {
         self.write_refusal(self.record("connect"), refusal);
     }
 
@@ -89,7 +89,7 @@ impl<'a> Trail<'a> {
                 self.write(&Record { outcome: "applied", index: Some(reply.index), ..record });
             }
             Err(refusal) if mutates || matches!(refusal, Refusal::Access(_)) => {
-                self.write_refusal(record, *refusal);
+                self.write_refusal(record, refusal);
             }
             _ => {}
         }

@@ -92,7 +92,7 @@ impl<'a> Unsent<'a> {
         let exceeds =
             |free| state.held.bytes() + bytes > free && !self.budgets.replies.admits(bytes);
         if is_query && exceeds(FREE) {
-            return Err(Refusal::Overloaded);
+            return Err(Refusal::Overloaded(None));
         }
         if bytes > FREE && exceeds(ANSWERS) {
             return Err(Refusal::Timeout { maybe_applied: true });

@@ -22,7 +22,7 @@ use crate::transport::secured::{self, Proof};
 use crate::transport::{Connection, Listener, Transport};
 use async_channel::Receiver;
 use async_std::io::{BufReader, WriteExt};
-use copycat_protocol::internal::{self, Refused};
+use copycat_protocol::internal;
 use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use futures_lite::{AsyncWrite, FutureExt};
@@ -329,10 +329,11 @@ impl Hall {
                 // A leader that was removed still has to reply to the request for its removal,
                 // which may have come through this server.
                 Frame::Reply { id, result } => {
-                    let result = result.map_err(|refusal| {
-                        let limit = reached.take_if(|_| refusal == Refusal::Overloaded);
-                        Refused { refusal, limit }
-                    });
+                    let result = match (result, reached.take()) {
+                        (Err(Refusal::Overloaded(_)), limit) => Err(Refusal::Overloaded(limit)),
+                        (Err(Refusal::SessionBusy(_)), limit) => Err(Refusal::SessionBusy(limit)),
+                        (result, _) => result,
+                    };
                     inbox.bring(Event::ForwardReply { from, id, result }).await;
                 }
                 _ if shut => return Ok(End::Shut),

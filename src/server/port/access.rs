@@ -179,7 +179,7 @@ impl Port {
                     let refreshed = self.refresh(PATIENCE).await;
                     self.gate.note_asked(refreshed.is_ok(), clock::monotonic());
                     for asker in askers {
-                        let _ = asker.try_send(refreshed);
+                        let _ = asker.try_send(refreshed.clone());
                     }
                 }
             }

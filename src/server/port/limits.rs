@@ -2,17 +2,19 @@
 
 use super::Port;
 use crate::clock;
-use crate::engine::machine::{Ask, Executor, Outcome, StateMachine};
+use crate::engine::machine::{
+    Ask, Executor, Outcome, StateMachine, decode_operation, encode_operation,
+};
 use crate::engine::{Engine, MemberType};
 use crate::server::inbox::{Event, Inspector};
 use crate::server::memory;
 use crate::store::Store;
 use async_channel::Sender;
-use copycat_extension::quotas::{disk_share_of, share_of};
-use copycat_extension::{Answer, Query, decode, encode};
 use copycat_protocol::access::MEMBER;
 use copycat_protocol::internal::Feature;
 use copycat_protocol::limits::{Limit, Usage};
+use copycat_protocol::store::quotas::{disk_share_of, share_of};
+use copycat_protocol::store::{Answer, Query};
 use copycat_runtime as runtime;
 use copycat_storage::AnyDisk;
 use std::sync::PoisonError;
@@ -33,8 +35,8 @@ fn of_store(
     let figure = |name| figures.iter().find(|it| it.0 == name).map_or(0, |it| it.1);
     let mut all = vec![Limit::History.at(figure("history_bytes"), figure("history_budget_bytes"))];
     if let Some(Outcome::Output(bytes)) =
-        store.ask(&Ask::Machine(encode(&Query::Quotas)).by(MEMBER))
-        && let Some(Answer::Quotas(mut quotas)) = decode(&bytes)
+        store.ask(&Ask::Machine(encode_operation(&Query::Quotas)).by(MEMBER))
+        && let Some(Answer::Quotas(mut quotas)) = decode_operation(&bytes)
     {
         quotas.memory.most = memory::quota(quotas.memory.most, least_memory);
         all.extend(quotas.limits());

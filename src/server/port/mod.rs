@@ -7,13 +7,13 @@
 
 mod access;
 #[cfg(feature = "http")]
-mod extended;
-#[cfg(feature = "http")]
 mod limits;
 mod pause;
 mod poll;
 mod polls;
 mod stale;
+#[cfg(feature = "http")]
+mod store;
 mod typed;
 
 pub(crate) use copycat_protocol::{Caller, Poll, Read};
@@ -39,7 +39,6 @@ use crate::engine::sessions::{EventPage, KeepAlive, SessionError, Submit};
 use crate::engine::{Consistency, Index, ServerId, SessionId};
 use access::Asker;
 use async_channel::{Receiver, Sender};
-use copycat_extension::quotas::Exceeded;
 use copycat_protocol::access::{ANONYMOUS, ClusterRight, TokenId};
 use copycat_protocol::internal::legacy::Founding;
 use copycat_protocol::limits::Limit;
@@ -177,12 +176,12 @@ impl Port {
     pub(crate) async fn ask(&self, request: Request, timeout: Duration) -> Answered {
         let (reply, answer) = futures_channel::oneshot::channel();
         self.hand_in_for(request, timeout, ReplyTo::Once(reply))?;
-        answer.await.map_err(|_| Refusal::LeaderLost)?.map_err(runtime::meter::view_of)
+        answer.await.map_err(|_| Refusal::LeaderLost)?
     }
 
     /// Logs and applies a submission.
     pub(crate) async fn submit(&self, submit: Submit, timeout: Duration) -> Answered {
-        self.ask(Request::Submit(submit), timeout).await.inspect(|it| _ = self.note_declined(it))
+        self.refuse_declined(self.ask(Request::Submit(submit), timeout).await)
     }
 
     /// Records that a limit is reached, and returns the refusal.
@@ -192,29 +191,17 @@ impl Port {
 
     fn offer(&self, event: Event) -> Result<(), Refusal> {
         match self.inbox.try_offer(event) {
-            Err(Refusal::Overloaded) => Err(self.overloaded(Limit::Inbox)),
+            Err(Refusal::Overloaded(None)) => Err(self.overloaded(Limit::Inbox)),
             other => other,
         }
     }
 
-    /// Returns whether a command was declined, and records the quota that it has reached.
-    fn note_declined(&self, reply: &Reply) -> bool {
-        let is_declined = self.machine.is_declined(&reply.output);
-        if is_declined
-            && let Outcome::Output(bytes) = &reply.output
-            && let Some(exceeded) = Exceeded::decode(bytes)
-        {
-            self.monitor.meter.hit(exceeded.limit.in_table());
-        }
-        is_declined
-    }
-
-    /// Turns the reply to a declined command into the refusal that all clients know.
+    /// Turns the reply to a request that the state machine has declined into its refusal.
     pub(crate) fn refuse_declined(&self, result: Answered) -> Answered {
-        match result {
-            Ok(reply) if self.note_declined(&reply) => Err(Refusal::StorageFull),
-            other => other,
-        }
+        let reply = result?;
+        let Some(refusal) = self.machine.refusal(&reply.output) else { return Ok(reply) };
+        refusal.limit().map(|limit| self.monitor.meter.hit(limit));
+        Err(refusal)
     }
 
     /// Answers a query. Returns an error only if the query cannot be answered.

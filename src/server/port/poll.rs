@@ -150,7 +150,7 @@ impl Port {
             // Silence may mean that this server is cut off, which only the leader can refute.
             self.confirm(session, Consistency::Linearizable, timeout).await?;
         }
-        require_alive(&poll, &polled.page, failed).map(|()| polled)
+        require_alive(&poll, &polled.page, failed.as_ref()).map(|()| polled)
     }
 
     /// Holds a poll until there are events. Handles the result of its announcement if that arrives
@@ -202,7 +202,7 @@ impl Port {
             if ticket.is_superseded(page.poll) {
                 return Err(Refusal::Superseded);
             }
-            require_alive(poll, &page, failed)?;
+            require_alive(poll, &page, failed.as_ref())?;
             if poll.stream.is_none() {
                 wait = poll.wait.min(Duration::from_millis(page.timeout_ms / 2));
             }
@@ -244,7 +244,7 @@ fn record(ticket: &Ticket, heard: Heard) -> Option<Refusal> {
         Err(Refusal::StorageFull) => return None,
         answered => answered.map(|reply| reply.index),
     };
-    ticket.announced(entry);
+    ticket.announced(entry.clone());
     entry.err()
 }
 
@@ -265,8 +265,8 @@ fn settle(
 
 /// Passes on the failure of a poll's keep-alive, unless there are events. Otherwise, the client of
 /// a server that is cut off would see only successes while it loses its locks.
-fn require_alive(poll: &Poll, page: &EventPage, failed: Option<Refusal>) -> Result<(), Refusal> {
-    failed.filter(|_| poll.keep_alive && page.batches.is_empty()).map_or(Ok(()), Err)
+fn require_alive(poll: &Poll, page: &EventPage, failed: Option<&Refusal>) -> Result<(), Refusal> {
+    failed.filter(|_| poll.keep_alive && page.batches.is_empty()).cloned().map_or(Ok(()), Err)
 }
 
 /// Waits for the result of the announcement. Waits forever if there is none.

@@ -18,7 +18,7 @@ enum Which {
     Stream(u64),
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Newest {
     which: Which,
     /// The highest stream of this session so far. A stream that is not above it and not the newest
@@ -56,8 +56,8 @@ impl Polls {
     /// Starts a poll or continues a stream. Fails if the stream must end.
     pub(super) fn begin(&self, session: u64, stream: Option<u64>) -> Result<Ticket, Refusal> {
         let mut state = self.lock();
-        let known = state.by_session.get(&session).copied();
-        let highest = known.map_or(0, |newest| newest.stream);
+        let known = state.by_session.get(&session).cloned();
+        let highest = known.as_ref().map_or(0, |newest| newest.stream);
         let which = match stream {
             Some(stream) => Which::Stream(stream),
             None => {
@@ -94,7 +94,8 @@ impl Ticket {
     /// Lets announcements above an index supersede a poll whose own one a full disk has refused.
     pub(super) fn assume_announced(&self, index: u64) {
         if let Some(newest) = self.polls.lock().by_session.get_mut(&self.session)
-            && (newest.which, newest.entry) == (self.which, Ok(0))
+            && newest.which == self.which
+            && newest.entry == Ok(0)
         {
             newest.entry = Ok(index);
         }
@@ -105,7 +106,7 @@ impl Ticket {
     pub(super) fn is_superseded(&self, announced: u64) -> bool {
         match self.polls.lock().by_session.get(&self.session) {
             Some(newest) if newest.which == self.which => {
-                newest.entry.is_ok_and(|entry| entry != 0 && announced > entry)
+                newest.entry.as_ref().is_ok_and(|&entry| entry != 0 && announced > entry)
             }
             Some(_) => true,
             None => false,

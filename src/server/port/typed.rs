@@ -50,21 +50,14 @@ impl<M: StateMachine> Typed<M> {
 
     /// Returns the submission of a command by this caller.
     pub(super) fn submission(command: &M::Command, caller: Caller) -> Submit {
-        Self::encoded_submission(M::Codec::encode(command), M::mode(command), caller)
-    }
-
-    pub(super) fn encoded_submission(
-        command: Vec<u8>,
-        mode: CompactionMode,
-        caller: Caller,
-    ) -> Submit {
-        let (operation, mode) = (command.into(), mode as u8);
+        // The leader chooses the mode.
+        let (operation, mode) = (M::Codec::encode(command).into(), CompactionMode::Default as u8);
         let Caller { session, sequence, idempotency_key: key } = caller;
         let (session, sequence) = (session.unwrap_or(0), sequence.unwrap_or(0));
         Submit::Command { operation, mode, session, sequence, key }
     }
 
-    /// Sends an encoded command to the driver. The caller sets `left` when its client leaves. If
+    /// Sends a command to the driver. The caller sets `left` when its client leaves. If
     /// the command was submitted before that, it is still answered. Otherwise it has no effect, and
     /// the channel is closed.
     ///
@@ -72,13 +65,13 @@ impl<M: StateMachine> Typed<M> {
     /// Returns the same errors as [`hand_in`](Self::hand_in).
     pub(crate) fn operate_for(
         &self,
-        (command, mode): (Vec<u8>, CompactionMode),
+        command: &M::Command,
         caller: Caller,
         timeout: Duration,
         left: Arc<AtomicBool>,
     ) -> Result<Awaited, Refusal> {
         let (reply, answer) = async_channel::bounded(1);
-        let request = Request::Submit(Self::encoded_submission(command, mode, caller));
+        let request = Request::Submit(Self::submission(command, caller));
         self.hand_in_for(request, timeout, ReplyTo::Leaving(reply, left))?;
         Ok(Awaited(answer))
     }
@@ -99,9 +92,6 @@ impl<M: StateMachine> Typed<M> {
     /// Decodes the output of a command.
     pub(crate) fn output(reply: Reply) -> Result<(Reply, M::Output), Refusal> {
         let bytes = match &reply.output {
-            Outcome::Output(bytes) if M::extension().is_some_and(|it| it.is_declined(bytes)) => {
-                return Err(Refusal::StorageFull);
-            }
             Outcome::Output(bytes) => bytes,
             // The command was logged by a version that did not check it.
             Outcome::Malformed => return Err(Refusal::Malformed),

@@ -1,24 +1,23 @@
 //! The way of every entry through the store: it is decoded, checked and applied.
 
-use super::interplay::Interplay;
-use super::{Command, Etcd, Extended, Group, Keys, Locks, Released};
-use crate::bounds::{DECODED_BYTES, Sums};
+use super::validity::{self, DECODED_BYTES, is_put_small};
+use super::{Turn, space};
 use crate::etcd::PlainPut;
-use crate::keys::puts::{self, Guard, Put};
-use crate::quotas::growth::{Odds, Plan};
-use crate::subject::{Reply, Turn};
+use crate::keys::puts;
+use crate::quotas::growth::{Execution, Plan};
 use crate::values::incoming::Incoming;
-use crate::{Condition, Context, Event, Output, SessionId, Store};
+use crate::{Command, Context, Event, Output, SessionId, Store};
 use copycat_engine::machine::values::LOGGED;
 use copycat_engine::machine::{
-    Capacity, Commit, Decoded, GREAT_EFFORT, Principal, encode_operation,
+    Capacity, Commit, CompactionMode, Decoded, GREAT_EFFORT, Principal, Traits,
 };
-use copycat_extension::locks::NewSession;
-use copycat_extension::quotas::{Exceeded, Limit, disk_share_of, share_of};
-use copycat_extension::values::Command::{Adopt, Move};
-use copycat_extension::{etcd, is_extended, waits::Ticket};
+use copycat_protocol::access::{AccessError, Need, Right};
+use copycat_protocol::format::tags::{BorrowedPut, EXTENDED};
 use copycat_protocol::internal::Feature;
-use copycat_protocol::{access::AccessError, audit::Subjects, limited};
+use copycat_protocol::store::quotas::{Exceeded, Limit, disk_share_of, share_of};
+use copycat_protocol::store::values::Command::{Adopt, Move};
+use copycat_protocol::store::{etcd, history};
+use copycat_protocol::{audit::Subjects, limited};
 
 /// The size in bytes from which a command with parts is not decoded for an estimate. It counts
 /// as a great effort for each so many bytes.
@@ -26,83 +25,37 @@ const LONG: usize = 32 * 1024;
 /// The most memory that one byte of an encoded command can claim.
 const EXPANSION: u64 = 64;
 
-/// A decoded command in one of its encodings. Plain puts stay in the bytes of the entry.
+/// A decoded command. Plain puts stay in the bytes of the entry, which spares them all copies.
 pub(crate) enum Entry<'a> {
-    Put((Option<Guard<'a>>, Put<'a>, Condition)),
-    Rewrite((Option<Guard<'a>>, Put<'a>, Condition)),
+    Put(BorrowedPut<'a>),
     EtcdPut(PlainPut<'a>),
-    Released(Released),
-    Wait(Released, Ticket),
-    Lock(Released, Option<Ticket>, NewSession),
-    Extended(Extended),
+    Other(Command),
+}
+
+fn put_needs(BorrowedPut { guard, put, .. }: &BorrowedPut<'_>, need: &mut dyn FnMut(Need<'_>)) {
+    guard.inspect(|(lock, _)| need(Need::Lock(lock, Right::Read)));
+    need(Need::Key(put.key, Right::Write));
 }
 
 impl<'a> Entry<'a> {
+    /// Reads a plain put.
+    pub(crate) fn borrowed(bytes: &'a [u8]) -> Option<Self> {
+        BorrowedPut::read(bytes).map(Self::Put).or_else(|| PlainPut::of(bytes).map(Self::EtcdPut))
+    }
+
     /// Decodes a command that may be in a log already, whatever its size.
     pub(crate) fn logged(bytes: &'a [u8]) -> Option<Self> {
-        Self::decode(bytes, |it| limited::whole(it).ok())
+        Self::borrowed(bytes).or_else(|| limited::whole(bytes).ok().map(Self::Other))
     }
 
     /// Decodes a new command, but gives up as soon as it has far too many parts.
     pub(crate) fn new(bytes: &'a [u8]) -> Option<Self> {
-        Self::decode(bytes, |it| limited::whole_within(it, DECODED_BYTES).ok())
-    }
-
-    fn decode(bytes: &'a [u8], released: fn(&[u8]) -> Option<Released>) -> Option<Self> {
-        if !is_extended(bytes) {
-            let put = puts::borrowed(bytes).map(Self::Put);
-            return put.or_else(|| released(bytes).map(Self::Released));
-        }
-        if let Some(put) = puts::rewritten(bytes) {
-            return puts::borrowed(put).map(Self::Rewrite);
-        }
-        let for_lock = |request: &[u8]| {
-            released(request)
-                .filter(|it| matches!(it, Released::Acquire { .. } | Released::Claim { .. }))
-        };
-        PlainPut::of(bytes).map(Self::EtcdPut).or_else(|| match copycat_extension::decode(bytes)? {
-            Extended::Wait { ticket, request } => Some(Self::Wait(for_lock(&request)?, ticket)),
-            Extended::Lock { session, ticket, request } => {
-                Some(Self::Lock(for_lock(&request)?, ticket, session))
-            }
-            Extended::Rewrite { .. } => None,
-            command => Some(Self::Extended(command)),
+        Self::borrowed(bytes).or_else(|| {
+            let command: Command = limited::whole_within(bytes, DECODED_BYTES).ok()?;
+            // Members of level 7 know these commands only by their shortest tags.
+            let is_readable = command.is_composable() || bytes[0] == EXTENDED;
+            (is_readable && !command.is_rewrite()).then_some(Self::Other(command))
         })
-    }
-
-    pub(crate) fn command(&self) -> Command<'_> {
-        match self {
-            Self::Put((None, put, condition)) | Self::Rewrite((None, put, condition)) => {
-                Command::Keys(Keys::Put(*put, condition))
-            }
-            Self::Put((Some(guard), put, condition))
-            | Self::Rewrite((Some(guard), put, condition)) => {
-                let put = Command::Keys(Keys::Put(*put, condition));
-                Command::Group(Group::Guarded(*guard, put.into()))
-            }
-            Self::EtcdPut(put) => Command::Etcd(Etcd::Put(*put)),
-            Self::Released(command) => Command::of(command, None),
-            Self::Wait(request, ticket) => Command::of(request, Some(*ticket)),
-            Self::Lock(request, ticket, new) => match Command::of(request, *ticket) {
-                Command::Locks(Locks::Request(lock, wish, ticket)) => {
-                    Command::Locks(Locks::Open(lock, wish, ticket, new))
-                }
-                _ => unreachable!("only a request for a lock is decoded"),
-            },
-            Self::Extended(command) => Command::of_extended(command),
-        }
-    }
-
-    /// Returns the feature level from which all members can read this encoding.
-    pub(crate) fn level(&self) -> u32 {
-        match self {
-            Self::Put(_) => 1,
-            Self::Rewrite(_) => Feature::WriteBack.level(),
-            Self::Lock(..) => Feature::LockSessions.level(),
-            Self::EtcdPut(_) | Self::Wait(..) => Feature::Extension.level(),
-            Self::Released(command) => command.level(),
-            Self::Extended(command) => command.level(),
-        }
     }
 
     /// Checks all quotas. `memory` is the limit of the smallest voter.
@@ -123,27 +76,39 @@ impl<'a> Entry<'a> {
     }
 
     fn plan<'s>(&'s self, store: &'s Store, index: Option<u64>) -> Plan<'s> {
-        let puts = if let Self::Released(command) = self { puts::puts(command) } else { 0 };
-        let (command, mut plan) = (self.command(), Plan::new(store, index, puts));
-        if !command.subject().frees() {
-            command.subject().grow(&mut plan, Odds::Alone);
+        let puts = if let Self::Other(command) = self { puts::puts(command) } else { 0 };
+        let mut plan = Plan::new(store, index, puts);
+        match self {
+            Self::Put(BorrowedPut { guard, put, condition }) => {
+                if guard.is_none_or(|(lock, token)| store.token_holds(lock, token)) {
+                    plan.add_put(*put, condition, Execution::OnlyCommand);
+                }
+            }
+            Self::EtcdPut(put) => plan.add_plain_put(*put),
+            Self::Other(command) if space::frees(command) => {}
+            Self::Other(command) => plan.add_command(command, Execution::OnlyCommand),
         }
         plan
+    }
+
+    fn cost(&self, store: &Store) -> u64 {
+        match self {
+            Self::Put(it) => store.key_cost(it.put.key),
+            Self::EtcdPut(put) => store.key_cost(put.key),
+            Self::Other(command) => store.command_cost(command),
+        }
     }
 
     /// Visits the value of each put, in the order of their numbers.
     pub(crate) fn each_value(&self, visit: &mut dyn FnMut(&[u8])) {
         match self {
-            Self::Put((_, put, _)) | Self::Rewrite((_, put, _)) => visit(put.value),
+            Self::Put(it) => visit(it.put.value),
             Self::EtcdPut(put) => visit(put.value),
-            Self::Released(command) => puts::each_value(command, visit),
-            Self::Extended(Extended::Etcd(etcd::Command::Kv(operation))) => {
+            Self::Other(Command::Etcd(etcd::Command::Kv(operation))) => {
                 crate::etcd::each_put(operation, |put| visit(&put.value));
             }
-            Self::Extended(Extended::Values(Move { value, .. } | Adopt { value, .. })) => {
-                visit(value);
-            }
-            Self::Extended(_) | Self::Wait(..) | Self::Lock(..) => {}
+            Self::Other(Command::Values(Move { value, .. } | Adopt { value, .. })) => visit(value),
+            Self::Other(command) => puts::each_value(command, visit),
         }
     }
 
@@ -153,90 +118,107 @@ impl<'a> Entry<'a> {
         store: &mut Store,
         (session, bytes): (SessionId, &[u8]),
         context: &mut Context<Event>,
-    ) -> Reply {
+    ) -> Output {
         let mut incoming = Incoming::default();
         if store.values.is_on && bytes.len() >= LOGGED {
             self.each_value(&mut |value| incoming.add(bytes, value));
         }
         store.values.expect(incoming);
-        let keeps_life = matches!(self, Self::Rewrite(_));
-        let (index, mut turn) = (context.index(), Turn { session, keeps_life, ..Turn::default() });
+        let (index, turn) = (context.index(), &mut Turn { session, ..Turn::default() });
         if let Err(why) = self.check(store, Some(index), store.quotas.memory, context.level()) {
-            context.decline(why.encode());
-            return Reply::Released(Output::Done);
+            return Output::Exceeded(why);
         }
-        if let Self::Released(command) = self {
-            turn.allowance = store.allowance(command);
-            store.batches.begin(index, puts::load(command));
-        }
-        let reply = self.command().subject().apply(store, &mut turn, context);
-        match self {
-            Self::Released(_) => store.batches.end(index),
-            // These may change a bound of the history without changing a key.
-            Self::Extended(_) => store.trim_history(context),
-            Self::Put(_)
-            | Self::EtcdPut(_)
-            | Self::Rewrite(_)
-            | Self::Lock(..)
-            | Self::Wait(..) => {}
-        }
+        let output = match self {
+            Self::Put(BorrowedPut { guard, put, condition }) => guard
+                .and_then(|guard| store.unless_held(guard, context))
+                .unwrap_or_else(|| store.put_if(*put, condition, turn, context)),
+            Self::EtcdPut(put) => store.apply_plain_put(*put, context),
+            Self::Other(command) if command.is_composable() => {
+                turn.allowance = store.allowance(command);
+                store.batches.begin(index, puts::load(command));
+                let output = store.execute(command, turn, context);
+                store.batches.end(index);
+                output
+            }
+            Self::Other(command @ (Command::Wait { .. } | Command::LockInNewSession { .. })) => {
+                store.execute(command, turn, context)
+            }
+            Self::Other(command) => {
+                let output = store.execute(command, turn, context);
+                // These may change a bound of the history without changing a key.
+                store.trim_history(context);
+                output
+            }
+        };
         store.defragment();
-        reply
-    }
-}
-
-impl Command<'_> {
-    /// Returns whether clients may send this as a whole entry.
-    pub(crate) fn is_valid(&self) -> bool {
-        let mut sums = Sums::default();
-        sums.count(1) && self.subject().validate(&mut sums)
+        output
     }
 }
 
 impl Decoded<Store> for Entry<'_> {
-    fn is_valid(&self) -> bool {
-        self.command().is_valid()
-    }
-
-    fn frees(&self) -> bool {
-        self.command().subject().frees()
-    }
-
-    fn keeps_alive(&self) -> bool {
+    fn traits(&self) -> Option<Traits> {
         use etcd::Command::{KeepAlive, KeepAlives};
-        matches!(self, Self::Extended(Extended::Etcd(KeepAlive(_) | KeepAlives(_))))
+        let of_put = |mode, level| Traits { mode, level, frees: false, keeps_alive: false };
+        match self {
+            Self::Put(BorrowedPut { put, .. }) => {
+                let level = if put.keep { Feature::WriteBack.level() } else { 1 };
+                is_put_small(put.key, put.content_type)
+                    .then(|| of_put(puts::mode(put.ttl_ms), level))
+            }
+            Self::EtcdPut(_) => Some(of_put(CompactionMode::Release, Feature::Etcd.level())),
+            Self::Other(command) => validity::is_valid(command).then(|| Traits {
+                mode: space::mode(command),
+                level: command.level(),
+                frees: space::frees(command),
+                keeps_alive: matches!(command, Command::Etcd(KeepAlive(_) | KeepAlives(_))),
+            }),
+        }
     }
 
-    fn audit(&self, subjects: &mut Subjects) {
-        self.command().subject().audit(subjects);
+    fn add_subjects(&self, subjects: &mut Subjects) {
+        match self {
+            Self::Put(put) => put_needs(put, &mut |need| subjects.add_need(need)),
+            Self::EtcdPut(put) => subjects.add("key", put.key),
+            Self::Other(command) => command.add_subjects(subjects),
+        }
     }
 
     fn returns_much(&self, store: &Store, session: SessionId, context: &Context<Event>) -> bool {
-        matches!(self, Self::Released(command) if store.returns_much(command, session, context))
+        matches!(self, Self::Other(command) if store.returns_much(command, session, context))
     }
 
     fn authorize(&self, store: &Store, caller: &Principal<'_>) -> Result<(), AccessError> {
-        self.command().subject().authorize(store, caller)
+        match self {
+            Self::Put(put) => caller.check_all(|need| put_needs(put, need)),
+            Self::EtcdPut(put) => {
+                caller.check_all(|need| need(Need::Key(put.key, Right::Write)))?;
+                store.check_lease(put.lease, Right::Write, caller.rights)
+            }
+            Self::Other(Command::Etcd(command)) => store.authorize_etcd(command, caller.rights),
+            Self::Other(Command::History(history::Command::Undo(undo))) => {
+                store.authorize_undo(undo, caller.rights)
+            }
+            Self::Other(command) => caller.check_all(|need| command.needs(need)),
+        }
     }
 
-    fn apply(&self, store: &mut Store, commit: Commit<&[u8]>, to: &mut Context<Event>) -> Vec<u8> {
-        match self.run(store, (commit.session, commit.operation), to) {
-            Reply::Released(output) => encode_operation(&output),
-            Reply::Extended(output) => copycat_extension::encode(&output),
-        }
+    fn apply(
+        self: Box<Self>,
+        store: &mut Store,
+        commit: Commit<&[u8]>,
+        context: &mut Context<Event>,
+    ) -> Output {
+        self.run(store, (commit.session, commit.operation), context)
     }
 }
 
 impl Store {
     /// Estimates the cost of an encoded command.
-    pub(crate) fn of_command(&self, bytes: &[u8]) -> u64 {
-        if bytes.len() >= LONG && !is_extended(bytes) && puts::borrowed(bytes).is_none() {
+    pub(crate) fn encoded_cost(&self, bytes: &[u8]) -> u64 {
+        if bytes.len() >= LONG && bytes[0] != EXTENDED && Entry::borrowed(bytes).is_none() {
             return bytes.len() as u64 * GREAT_EFFORT / LONG as u64;
         }
-        let Some(entry) = Entry::new(bytes) else { return 0 };
-        let alone = entry.command().subject().cost(self);
-        let Entry::Released(command) = entry else { return alone };
-        Interplay::default().after(&command).effort(alone)
+        Entry::new(bytes).map_or(0, |entry| entry.cost(self))
     }
 
     /// Checks that the large values of an encoded command fit on the disks. Only a leader does.
@@ -254,7 +236,7 @@ impl Store {
         let mut growth = 0;
         entry.each_value(&mut |it| growth += if it.len() >= LOGGED { it.len() as u64 } else { 0 });
         // A costly operation of the etcd API has no plan.
-        if !is_extended(command) || entry.command().subject().cost(self) <= GREAT_EFFORT {
+        if command[0] != EXTENDED || entry.cost(self) <= GREAT_EFFORT {
             growth = growth.min(entry.plan(self, None).grown_bytes());
         }
         match growth > 0 && used + growth > most {

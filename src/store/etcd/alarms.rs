@@ -1,7 +1,7 @@
 //! The alarms that administrators raise. They stop writes of the etcd API only.
 
 use super::load;
-use copycat_extension::etcd::{Alarm, AlarmKind, Command, Error, Response};
+use copycat_protocol::store::etcd::{Alarm, AlarmKind, Command, Error, Response};
 use std::collections::BTreeSet;
 
 /// The maximum number of raised alarms. Further ones are refused.

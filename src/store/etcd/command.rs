@@ -1,136 +1,85 @@
 //! The commands of the etcd API.
 
-use super::{PlainPut, RESPONSE_BYTES, load};
-use crate::bounds::Sums;
+use super::{PlainPut, RESPONSE_BYTES};
 use crate::quotas::Weight;
-use crate::quotas::growth::{Odds, Plan};
-use crate::subject::{Reply, Subject, Turn};
-use crate::{Context, Event, Store};
-use copycat_engine::machine::{CompactionMode, GREAT_EFFORT, Principal};
-use copycat_extension::Output;
-use copycat_extension::etcd::Command::{Alarm, Compact, Grant, KeepAlive, KeepAlives, Kv, Revoke};
-use copycat_extension::etcd::{self, Error, Operation, Response};
-use copycat_protocol::access::{AccessError, Right, Space};
-use copycat_protocol::audit::Subjects;
+use crate::quotas::growth::Plan;
+use crate::{Context, Event, Output, Store};
+use copycat_engine::machine::GREAT_EFFORT;
+use copycat_protocol::store::etcd::Command::{
+    self, Alarm, Compact, Grant, KeepAlive, KeepAlives, Kv, Revoke,
+};
+use copycat_protocol::store::etcd::{Error, Response};
+use copycat_protocol::store::quotas::Exceeded;
 
-pub(crate) enum Command<'a> {
-    Put(PlainPut<'a>),
-    Other(&'a etcd::Command),
+/// The result of a command, unless a quota declines it.
+pub(super) type Applied = Result<Result<Response, Exceeded>, Error>;
+
+/// A logged write checks the quotas itself, because etcd's other errors come first. So these plans
+/// are only those of a leader, before the log.
+impl<'a> Plan<'a> {
+    pub(crate) fn add_plain_put(&mut self, PlainPut { key, value, lease }: PlainPut<'a>) {
+        if self.index.is_none() && self.store.leases.session_of(lease).is_ok() {
+            self.write(key.into(), Weight::new(key, value.len(), ""), true);
+        }
+    }
+
+    pub(crate) fn add_etcd(&mut self, command: &Command) {
+        let store = self.store;
+        // A costly operation must not hold up the leader.
+        if let (Kv(operation), None) = (command, self.index)
+            && store.etcd_cost(command) <= GREAT_EFFORT
+        {
+            let next = store.history.revisions().latest + 1;
+            let planned = super::plan::Plan::make(store, operation, next, RESPONSE_BYTES);
+            for write in planned.iter().flat_map(|(_, writes)| writes) {
+                let (key, weight) = write.weight();
+                self.write(key.to_vec().into(), weight, true);
+            }
+        }
+    }
 }
 
-fn deletes(operation: &Operation) -> bool {
-    let mut found = false;
-    operation.visit(&mut |it| found |= matches!(it, Operation::Delete { .. }));
-    found
-}
-
-impl<'a> Subject<'a> for Command<'a> {
-    fn validate(&self, _: &mut Sums) -> bool {
-        match self {
-            Self::Other(Kv(operation)) => operation.validate().is_ok(),
-            Self::Other(KeepAlives(ids)) => (1..=etcd::RENEWALS).contains(&ids.len()),
-            Self::Other(Compact(_) | Alarm { .. } | Grant { .. } | Revoke(_) | KeepAlive(_))
-            | Self::Put(_) => true,
-        }
-    }
-
-    fn mode(&self) -> CompactionMode {
-        match self {
-            Self::Other(Kv(operation)) if deletes(operation) => CompactionMode::Tombstone,
-            Self::Other(Revoke(_)) => CompactionMode::Tombstone,
-            Self::Other(Kv(_)) | Self::Put(_) => CompactionMode::Release,
-            Self::Other(
-                Compact(_) | Alarm { .. } | Grant { .. } | KeepAlive(_) | KeepAlives(_),
-            ) => CompactionMode::Snapshot,
-        }
-    }
-
-    fn frees(&self) -> bool {
-        match self {
-            Self::Other(Kv(operation)) => deletes(operation) && load(operation).0 == 0,
-            Self::Other(Compact(_) | Alarm { .. } | Revoke(_) | KeepAlive(_) | KeepAlives(_)) => {
-                true
-            }
-            Self::Other(Grant { .. }) | Self::Put(_) => false,
-        }
-    }
-
-    fn authorize(&self, store: &Store, caller: &Principal<'_>) -> Result<(), AccessError> {
-        match self {
-            Self::Put(put) => {
-                caller.rights.check(Space::Keys, put.key, Right::Write)?;
-                store.check_lease(put.lease, Right::Write, caller.rights)
-            }
-            Self::Other(command) => store.authorize_etcd(command, caller.rights),
-        }
-    }
-
-    fn audit(&self, subjects: &mut Subjects) {
-        match self {
-            Self::Put(put) => subjects.add("key", put.key),
-            Self::Other(command) => command.add_subjects(subjects),
-        }
-    }
-
-    fn cost(&self, store: &Store) -> u64 {
-        let after = |index| store.history.count_after(index);
-        match self {
-            Self::Put(put) => store.of_key(put.key),
-            Self::Other(Kv(operation)) => 1 + store.of_etcd_operation(operation),
-            Self::Other(Compact(at)) => 1 + (after(0) - after(at.cast_unsigned())) / 8,
-            Self::Other(Revoke(id)) => {
-                1 + store.leases.session_of(*id).map_or(0, |it| store.of_close(it))
-            }
-            Self::Other(Grant { .. } | KeepAlive(_) | Alarm { .. }) => 1,
+impl Store {
+    pub(crate) fn etcd_cost(&self, command: &Command) -> u64 {
+        let after = |index| self.history.count_after(index);
+        1 + match command {
+            Kv(operation) => self.of_etcd_operation(operation),
+            Compact(at) => (after(0) - after(at.cast_unsigned())) / 8,
+            Revoke(id) => self.leases.session_of(*id).map_or(0, |it| self.close_cost(it)),
+            Grant { .. } | KeepAlive(_) | Alarm { .. } => 0,
             // A costly command waits behind others, which a renewal must not.
-            Self::Other(KeepAlives(ids)) => 1 + ids.len() as u64 / 64,
+            KeepAlives(ids) => ids.len() as u64 / 64,
         }
     }
 
-    fn grow(&self, plan: &mut Plan<'a>, _: Odds) {
-        let store = plan.store;
-        match *self {
-            // A logged write checks the quotas itself, because etcd's other errors come first.
-            _ if plan.index.is_some() => {}
-            Self::Put(PlainPut { key, value, lease }) if store.leases.session_of(lease).is_ok() => {
-                plan.write(key.into(), Weight::new(key, value.len(), ""), true);
+    pub(crate) fn apply_etcd(&mut self, command: &Command, context: &mut Context<Event>) -> Output {
+        let applied = self.alarms.check(command).and_then(|()| match *command {
+            Kv(ref operation) => self.transact(operation, context),
+            Compact(at) if at <= self.compacted() => Err(self.compacted_error()),
+            Compact(at) if at > self.revision() => Err(Error::FutureRevision),
+            Compact(at) => {
+                self.history.compact_revisions(at.cast_unsigned(), context.level());
+                Ok(Ok(Response::Done))
             }
-            // A costly operation must not hold up the leader.
-            Self::Other(Kv(operation)) if self.cost(store) <= GREAT_EFFORT => {
-                let next = store.history.revisions().latest + 1;
-                let planned = super::plan::Plan::make(store, operation, next, RESPONSE_BYTES);
-                for write in planned.iter().flat_map(|(_, writes)| writes) {
-                    let (key, weight) = write.weight();
-                    plan.write(key.to_vec().into(), weight, true);
-                }
+            Grant { id, ttl } => self.grant_lease(id, ttl, context),
+            Revoke(id) => self.revoke_lease(id, context).map(Ok),
+            KeepAlive(id) => {
+                self.leases.renew(id, context).map(|ttl| Ok(Response::Lease { id, ttl }))
             }
-            Self::Put(_) | Self::Other(_) => {}
-        }
+            KeepAlives(ref ids) => {
+                let ttls = ids.iter().map(|&id| self.leases.renew(id, context).ok());
+                Ok(Ok(Response::Renewed(ttls.collect())))
+            }
+            Alarm { alarm, is_raised } => self.alarms.set(alarm, is_raised).map(Ok),
+        });
+        self.etcd_output(applied)
     }
 
-    fn apply(&self, store: &mut Store, _: &mut Turn, context: &mut Context<Event>) -> Reply {
-        let result = match *self {
-            Self::Put(put) => store.apply_plain_put(put, context),
-            Self::Other(command) => store.alarms.check(command).and_then(|()| match *command {
-                Kv(ref operation) => store.transact(operation, context),
-                Compact(at) if at <= store.compacted() => Err(store.compacted_error()),
-                Compact(at) if at > store.revision() => Err(Error::FutureRevision),
-                Compact(at) => {
-                    store.history.compact_revisions(at.cast_unsigned(), context.level());
-                    Ok(Response::Done)
-                }
-                Grant { id, ttl } => store.grant_lease(id, ttl, context),
-                Revoke(id) => store.revoke_lease(id, context),
-                KeepAlive(id) => {
-                    store.leases.renew(id, context).map(|ttl| Response::Lease { id, ttl })
-                }
-                KeepAlives(ref ids) => {
-                    let ttls = ids.iter().map(|&id| store.leases.renew(id, context).ok());
-                    Ok(Response::Renewed(ttls.collect()))
-                }
-                Alarm { alarm, is_raised } => store.alarms.set(alarm, is_raised),
-            }),
-        };
-        Reply::Extended(Output::Etcd(store.reply(result)))
+    pub(super) fn etcd_output(&self, applied: Applied) -> Output {
+        match applied {
+            Ok(Err(exceeded)) => Output::Exceeded(exceeded),
+            Ok(Ok(response)) => Output::Etcd(self.reply(Ok(response))),
+            Err(error) => Output::Etcd(self.reply(Err(error))),
+        }
     }
 }

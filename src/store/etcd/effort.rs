@@ -2,9 +2,9 @@
 
 use super::ranges::{reads_all, select};
 use crate::Store;
-use crate::effort::of_read;
+use crate::effort::read_cost;
 use copycat_engine::machine::{GREAT_EFFORT, total_effort};
-use copycat_extension::etcd::{Keys, Operation, Query, Range};
+use copycat_protocol::store::etcd::{Keys, Operation, Query, Range};
 
 /// The number of changes that are searched in a step.
 const SEARCHED: u64 = 32;
@@ -28,7 +28,7 @@ impl Store {
 
     /// Returns the cost of reading up to `limit` of some keys.
     fn of_keys(&self, keys: &Keys, limit: u64) -> u64 {
-        total_effort((0..limit).zip(select(&self.keys, keys)).map(|(_, it)| of_read(it))).max(1)
+        total_effort((0..limit).zip(select(&self.keys, keys)).map(|(_, it)| read_cost(it))).max(1)
     }
 
     fn of_etcd_range(&self, range: &Range) -> u64 {
@@ -55,11 +55,11 @@ impl Store {
                 Operation::Put(put) => {
                     written += 1 + put.value.len() as u64 / 1024;
                     let previous = put.prev_kv.then(|| self.keys.get(&put.key)).flatten();
-                    self.of_key(&put.key) + previous.map_or(0, of_read)
+                    self.key_cost(&put.key) + previous.map_or(0, read_cost)
                 }
                 Operation::Delete { keys, prev_kv } => {
                     let read = if *prev_kv { self.of_keys(keys, u64::MAX) } else { 0 };
-                    read + self.of_range(&keys.range(), u64::MAX)
+                    read + self.range_cost(&keys.range(), u64::MAX)
                 }
                 Operation::Txn { compare, .. } => {
                     total_effort(compare.iter().map(|it| self.of_keys(&it.keys, u64::MAX))).max(1)

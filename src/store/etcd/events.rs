@@ -5,8 +5,8 @@ use crate::history::log::Log;
 use crate::values::reader::Reader;
 use crate::{Record, Store};
 use copycat_engine::Index;
-use copycat_extension::etcd::{Error, Found, Lacking, Row, Rows, Unread};
 use copycat_protocol::ranges::Span;
+use copycat_protocol::store::etcd::{Error, Found, Lacking, Row, Rows, Unread};
 use std::collections::BTreeMap;
 
 /// The number of changes, in the range or not, after which a page ends.

@@ -1,10 +1,10 @@
 //! Leases. Each is a session of the engine, which keeps its deadline and expires it.
 
-use super::{Alarms, FRAMING, RESPONSE_BYTES, decline};
+use super::{Alarms, FRAMING, RESPONSE_BYTES, command::Applied};
 use crate::{Context, Event, Keys, Meta, SessionId, StateMachine, Store};
 use copycat_engine::machine::{Sessions, SnapshotError, SnapshotReader, SnapshotWriter};
-use copycat_extension::etcd::{Error, Response};
 use copycat_protocol::internal::legacy;
+use copycat_protocol::store::etcd::{Error, Response};
 use imbl::OrdMap;
 
 /// The bounds of a TTL in seconds, as in an etcd with its default timeouts.
@@ -131,7 +131,7 @@ impl Store {
         id: i64,
         ttl: i64,
         context: &mut Context<Event>,
-    ) -> Result<Response, Error> {
+    ) -> Applied {
         if ttl > LONGEST {
             return Err(Error::LeaseTtlTooLarge);
         }
@@ -142,13 +142,13 @@ impl Store {
         }
         let token = context.author().map(|name| name.as_str());
         if let Err(why) = self.quotas.check_session(token, context.own_sessions()) {
-            return Ok(decline(&why, context));
+            return Ok(Err(why));
         }
         let id = if id == 0 { self.leases.assign(context.next_session()) } else { id };
         let (name, ttl) = (format!("etcd lease {id:016x}"), ttl.max(SHORTEST));
         let session = context.open_session(name, ttl.cast_unsigned() * 1000);
         self.leases.insert(id, session.ok_or(Error::TooManyLeases)?, ttl);
-        Ok(Response::Lease { id, ttl })
+        Ok(Ok(Response::Lease { id, ttl }))
     }
 
     pub(super) fn revoke_lease(

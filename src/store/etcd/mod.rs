@@ -19,14 +19,13 @@ pub(crate) use puts::{PUT, change_values, each_put, load, operation_in};
 pub(crate) use ranges::{is_backwards, reads_all, select};
 pub(crate) use writes::PlainPut;
 
-use crate::{Context, Event, Record, Store};
+use crate::{Record, Store};
 use copycat_engine::machine::values::{self, Lack, Reading};
 use copycat_engine::machine::{GREAT_EFFORT, QueryContext};
-use copycat_extension::etcd::{
+use copycat_protocol::access::{AccessError, Rights};
+use copycat_protocol::store::etcd::{
     Error, Found, Lacking, Operation, Query, Reply, Response, Row, Rows, SortTarget, Target, Unread,
 };
-use copycat_extension::quotas::Exceeded;
-use copycat_protocol::access::{AccessError, Rights};
 use plan::Plan;
 use std::ops::Range;
 
@@ -37,12 +36,6 @@ const RESPONSE_BYTES: u64 = 16 * 1024 * 1024;
 const READ_BYTES: u64 = 4 * 1024 * 1024;
 /// The bytes that a key takes in a response beside its name and its value.
 const FRAMING: u64 = 64;
-
-/// Declines the command being applied. Nobody sees the returned response.
-fn decline(why: &Exceeded, context: &mut Context<Event>) -> Response {
-    context.decline(why.encode());
-    Response::Done
-}
 
 fn row(record: &Record, has_value: bool) -> Row<'_> {
     let (meta, value) = (record.meta(), if has_value { record.resident() } else { Some(&[][..]) });

@@ -7,7 +7,7 @@ use crate::quotas::Weight;
 use crate::{Meta, Record, Store};
 use copycat_engine::Payload;
 use copycat_engine::machine::Executor;
-use copycat_extension::etcd::{Export, Row};
+use copycat_protocol::store::etcd::{Export, Row};
 use std::collections::BTreeMap;
 
 /// The bit of the leases that stand for TTLs.

@@ -6,7 +6,7 @@ use super::ranges::{Reader, select};
 use crate::keys::record::Contents;
 use crate::{Keys as Tree, Meta, Record, SessionId, Store};
 use copycat_engine::{Index, Payload};
-use copycat_extension::etcd::{Error, Keys, List, Operation, Outcome, Put, Range};
+use copycat_protocol::store::etcd::{Error, Keys, List, Operation, Outcome, Put, Range};
 use std::borrow::Cow;
 
 /// The maximum number of keys that an operation changes, which takes about a second. It decides

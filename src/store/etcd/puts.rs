@@ -1,14 +1,14 @@
 //! The puts inside of an etcd command, whose values may stay in the log.
 
-use copycat_extension::etcd::{Command, Operation, Put};
+use copycat_protocol::store::etcd::{Command, Operation, Put};
 
 /// The first bytes of an encoded command that is a single put.
 pub(crate) const PUT: &[u8] = &[0xf0, 6, 0, 1];
 
 /// Decodes a command, if it is an etcd operation on keys.
 pub(crate) fn operation_in(command: &[u8]) -> Option<Operation> {
-    match copycat_extension::decode(command)? {
-        copycat_extension::Command::Etcd(Command::Kv(operation)) => Some(operation),
+    match crate::decode_operation(command.starts_with(&PUT[..2]).then_some(command)?)? {
+        crate::Command::Etcd(Command::Kv(operation)) => Some(operation),
         _ => None,
     }
 }

@@ -5,11 +5,11 @@ use crate::keys::list::directed;
 use crate::values::reader::Reader as Values;
 use crate::{Keys as Tree, Record, Store};
 use copycat_engine::Index;
-use copycat_extension::etcd::{
+use copycat_protocol::access::Visible;
+use copycat_protocol::store::etcd::{
     Compare, Error, Keys, Lacking, List, Range, Relation, Row, Rows, SortOrder, SortTarget, Target,
     Unread,
 };
-use copycat_protocol::access::Visible;
 use std::cmp::Ordering;
 
 /// A request may examine all keys and changes this many times, and [`EXAMINED`] more. Both decide

@@ -3,8 +3,8 @@
 
 use super::each_put;
 use crate::{KeyRange, Store};
-use copycat_extension::etcd::{Command, Operation, Query};
 use copycat_protocol::access::{AccessError, ClusterRight, Need, Right, Rights, Space};
+use copycat_protocol::store::etcd::{Command, Operation, Query};
 use std::collections::BTreeSet;
 
 fn check_keys(operation: &Operation, rights: Rights<'_>) -> Result<(), AccessError> {
@@ -21,7 +21,7 @@ fn check_keys(operation: &Operation, rights: Rights<'_>) -> Result<(), AccessErr
 
 impl Store {
     /// Checks a right to all keys of a lease.
-    pub(super) fn check_lease(
+    pub(crate) fn check_lease(
         &self,
         id: i64,
         right: Right,
@@ -38,7 +38,7 @@ impl Store {
             .or_else(|_| keys.iter().try_for_each(|it| rights.check(Space::Keys, it.key(), right)))
     }
 
-    pub(super) fn authorize_etcd(
+    pub(crate) fn authorize_etcd(
         &self,
         command: &Command,
         rights: Rights<'_>,

@@ -2,27 +2,30 @@
 
 use super::plan::{Plan, Write};
 use super::puts::{PUT, load};
-use super::{RESPONSE_BYTES, decline};
+use super::{RESPONSE_BYTES, command::Applied};
 use crate::quotas::Weight;
-use crate::{Context, Event, Life, Store, Value, bounds};
-use copycat_extension::etcd::{Error, Operation, Outcome, Response};
-use copycat_extension::quotas::Exceeded;
+use crate::{Context, Event, Life, Store, Value};
 use copycat_protocol::limited;
+use copycat_protocol::store::etcd::{Operation, Outcome, Response};
+use copycat_protocol::store::quotas::Exceeded;
 use std::collections::BTreeMap;
 
 /// A valid put without options, which stays in the bytes of its entry.
 #[derive(Clone, Copy)]
 pub(crate) struct PlainPut<'a> {
-    pub(super) key: &'a [u8],
+    pub(crate) key: &'a [u8],
     pub(crate) value: &'a [u8],
-    pub(super) lease: i64,
+    pub(crate) lease: i64,
 }
 
 impl<'a> PlainPut<'a> {
     pub(crate) fn of(command: &'a [u8]) -> Option<Self> {
         let ((key, value, lease), options) = limited::take(command.strip_prefix(PUT)?).ok()?;
         let put = Self { key, value, lease };
-        (options == [0; 3] && !put.key.is_empty() && bounds::is_put_small(key, "")).then_some(put)
+        (options == [0; 3]
+            && !put.key.is_empty()
+            && crate::command::validity::is_put_small(key, ""))
+        .then_some(put)
     }
 }
 
@@ -50,10 +53,10 @@ impl Store {
         &mut self,
         operation: &Operation,
         context: &mut Context<Event>,
-    ) -> Result<Response, Error> {
+    ) -> Applied {
         let (outcome, writes) = Plan::make(self, operation, context.index(), RESPONSE_BYTES)?;
         if let Err(why) = self.check_planned(&writes) {
-            return Ok(decline(&why, context));
+            return Ok(Err(why));
         }
         let outcome = outcome.map(&|kvs| kvs.copied());
         self.batches.begin(context.index(), load(operation));
@@ -63,7 +66,7 @@ impl Store {
         });
         self.keeping(kept, context, |store, context| store.carry_out(&writes, context));
         self.batches.end(context.index());
-        Ok(Response::Kv(outcome))
+        Ok(Ok(Response::Kv(outcome)))
     }
 
     fn carry_out(&mut self, writes: &[Write<'_>], context: &mut Context<Event>) {
@@ -87,20 +90,19 @@ impl Store {
     }
 
     /// Has the effect of [`transact`](Self::transact), without decoding and planning.
-    pub(super) fn apply_plain_put(
+    pub(crate) fn apply_plain_put(
         &mut self,
         PlainPut { key, value, lease }: PlainPut<'_>,
         context: &mut Context<Event>,
-    ) -> Result<Response, Error> {
+    ) -> crate::Output {
         let session = self.alarms.check_put().and_then(|()| self.leases.session_of(lease));
-        session.map(|session| {
+        let applied = session.map(|session| {
             let write = (key, Weight::new(key, value.len(), ""));
-            if let Err(why) = self.check_writes([write].into_iter(), self.quotas.memory) {
-                return decline(&why, context);
-            }
+            self.check_writes([write].into_iter(), self.quotas.memory)?;
             let life = Life::New(0);
             self.put(key, Value { value, content_type: "", life, session, place: 0 }, context);
-            Response::Kv(Outcome::Put { revision: self.revision(), prev_kv: None })
-        })
+            Ok(Response::Kv(Outcome::Put { revision: self.revision(), prev_kv: None }))
+        });
+        self.etcd_output(applied)
     }
 }

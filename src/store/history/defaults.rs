@@ -7,8 +7,8 @@ use super::OVERHEAD;
 use crate::{CHANGES_BYTES, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::Upkeep;
-use copycat_extension::history::Command;
 use copycat_protocol::internal::Feature;
+use copycat_protocol::store::history::Command;
 
 /// The ceiling is this fraction of the smallest voter's memory, up to so many bytes.
 const MEMORY: (u64, u64) = (8, 1 << 30);

@@ -1,12 +1,12 @@
 //! Whether writes will fit into the history, by the rules of its retention.
 
 use super::{OVERHEAD, Totals};
-use crate::bounds::DELETED_KEYS;
+use crate::command::validity::DELETED_KEYS;
 use crate::keys::list;
 use crate::quotas::Weight;
 use crate::{KeyRange, Store};
 use copycat_engine::Index;
-use copycat_extension::history::Answer;
+use copycat_protocol::store::history::Answer;
 
 /// This fraction of each bound is left to other writers, so that there is time for an undo.
 const SPARE_SHARE: u64 = 32;

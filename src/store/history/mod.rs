@@ -34,7 +34,7 @@ use crate::keys::record::Author;
 use crate::{ANY_KEY, CHANGES_BYTES, ChangeKind, Context, Event, Meta, Record, Store};
 use chunks::Chunks;
 use copycat_engine::Index;
-use copycat_extension::history::Error;
+use copycat_protocol::store::history::Error;
 use log::Log;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -2,9 +2,9 @@
 
 use crate::{Query as KeyQuery, Store, access};
 use copycat_engine::machine::QueryContext;
-use copycat_extension::history::{Answer, Diff, Error, Query, Undo, Versions};
 use copycat_protocol::access::{AccessError, ClusterRight, Need, Right, Space, Visible};
 use copycat_protocol::audit::Subjects;
+use copycat_protocol::store::history::{Answer, Diff, Error, Query, Undo, Versions};
 
 /// The number of changes that are searched in a step of cost.
 const SEARCHED: u64 = 32;
@@ -24,10 +24,13 @@ impl Store {
     pub(crate) fn effort_of_history_query(&self, query: Query) -> u64 {
         let search = |after| 1 + self.history.count_after(after) / SEARCHED;
         match query {
-            Query::Past(_, KeyQuery::Get { .. } | KeyQuery::Meta { .. })
-            | Query::Summary
-            | Query::IndexAt(_) => 1,
-            Query::Past(at, query) => search(at).saturating_add(self.of_query(query)),
+            Query::Past(_, query)
+                if matches!(*query, KeyQuery::Get { .. } | KeyQuery::Meta { .. }) =>
+            {
+                1
+            }
+            Query::Summary | Query::IndexAt(_) => 1,
+            Query::Past(at, query) => search(at).saturating_add(self.query_cost(*query)),
             Query::Versions(Versions { limit, only_deleted: true, .. }) => {
                 let archived = self.history.archive.len();
                 search(0) + archived / SEARCHED + limit.min(self.history.count_after(0) + archived)
@@ -36,7 +39,7 @@ impl Store {
                 search(0) + limit.min(self.history.count_after(0))
             }
             Query::Preview(undo, _) => self.effort_of_undo(&undo),
-            Query::Undoable(range, _) => self.of_query(KeyQuery::Count { range, from: None }),
+            Query::Undoable(range, _) => self.query_cost(KeyQuery::Count { range, from: None }),
         }
     }
 
@@ -74,13 +77,13 @@ impl Store {
         }
         Ok(Some(match query {
             Query::Past(at, query) => {
-                match &query {
+                match &*query {
                     KeyQuery::Get { key } | KeyQuery::Meta { key }
                         if history.archive_budget(level) > 0
                             && self.old_version(key, at).is_some() => {}
                     _ => history.check(at, latest)?,
                 }
-                return Ok(self.past(query, at, visible).map(Answer::Past));
+                return Ok(self.past(*query, at, visible).map(|it| Answer::Past(it.into())));
             }
             Query::Summary => Answer::Summary(history.summary()),
             Query::IndexAt(time) => {

@@ -6,9 +6,9 @@ use crate::quotas::Weight;
 use crate::{CHANGES_BYTES, Context, Event, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::{Held, Upkeep};
-use copycat_extension::history::{Command, Summary};
-use copycat_extension::quotas::share_of;
 use copycat_protocol::internal::Feature;
+use copycat_protocol::store::history::{Command, Summary};
+use copycat_protocol::store::quotas::share_of;
 
 /// The history yields to data down to this fraction of a quota, so that watchers can keep up.
 const LEAST_SHARE: u64 = 16;

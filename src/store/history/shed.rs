@@ -12,7 +12,7 @@ use super::{History, Kept, OVERHEAD, Totals};
 use crate::values::reader::Moves;
 use copycat_engine::Index;
 use copycat_engine::machine::{Held, values::Location};
-use copycat_extension::history::Scope;
+use copycat_protocol::store::history::Scope;
 use integer_encoding::VarInt;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;

@@ -8,10 +8,10 @@ use crate::values::reader::Comparer;
 use crate::{ChangeKind, Context, Event, Expiry, Meta, Record, SessionId, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::{QueryContext, total_effort};
-use copycat_extension::history::{Answer, Error, Scope, Step, Undo, Undone};
-use copycat_extension::quotas::Exceeded;
 use copycat_protocol::access::{AccessError, Right, Rights, Space};
 use copycat_protocol::internal::Feature;
+use copycat_protocol::store::history::{Answer, Error, Scope, Step, Undo, Undone};
+use copycat_protocol::store::quotas::Exceeded;
 use std::collections::BTreeMap;
 
 /// The bytes of the log that an undo reads to find keys that have their old value already. It
@@ -118,7 +118,7 @@ impl Store {
         all
     }
 
-    pub(super) fn authorize_undo(
+    pub(crate) fn authorize_undo(
         &self,
         undo: &Undo,
         rights: Rights<'_>,
@@ -148,10 +148,10 @@ impl Store {
             && self.history.touches_after(before).next().is_none_or(|it| it.index > index)
     }
 
-    pub(super) fn effort_of_undo(&self, undo: &Undo) -> u64 {
+    pub(crate) fn effort_of_undo(&self, undo: &Undo) -> u64 {
         let changed = self.changed_after(base(&undo.scope));
         let searches = undo.scope.indexes().len() as u64;
-        total_effort(changed.map(|(key, _)| self.of_key(key)).chain([searches]))
+        total_effort(changed.map(|(key, _)| self.key_cost(key)).chain([searches]))
     }
 
     fn plan_undo(
@@ -236,12 +236,11 @@ impl Store {
         &mut self,
         undo: &Undo,
         context: &mut Context<Event>,
-    ) -> Result<Undone, Error> {
+    ) -> Result<crate::Output, Error> {
         let at = (context.index() - 1, context.level());
         let plan = self.plan_undo(undo, at, &|session| context.is_open(session))?;
         if let Err(exceeded) = self.check_plan(&plan) {
-            context.decline(exceeded.encode());
-            return Ok(Undone::default());
+            return Ok(crate::Output::Exceeded(exceeded));
         }
         self.keeping(plan.iter().map(|(_, record)| record), context, |store, context| {
             for (step, record) in &plan {
@@ -252,6 +251,6 @@ impl Store {
                 }
             }
         });
-        Ok(count(&plan))
+        Ok(crate::Output::Undone(count(&plan)))
     }
 }

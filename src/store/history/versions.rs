@@ -6,8 +6,8 @@ use crate::keys::list::{ITEMS, PAGE_BYTES};
 use crate::values::reader::{Comparer, Reader};
 use crate::{ChangeKind, Item, KeyRange, Record, Store};
 use copycat_engine::Index;
-use copycat_extension::history::{Answer, Diff, Difference, Version, Versions};
 use copycat_protocol::access::Visible;
+use copycat_protocol::store::history::{Answer, Diff, Difference, Version, Versions};
 
 /// The number of changed keys, within the compared indexes or after them, that end a page.
 const EXAMINED: usize = 128 * 1024;

@@ -7,9 +7,9 @@ use crate::etcd::events::{self, Wanted};
 use crate::values::reader::Reader;
 use crate::{Changes, Follow, KeyChange, Record, Store};
 use copycat_engine::Index;
-use copycat_extension::etcd::{Error, Found};
 use copycat_protocol::access::Visible;
 use copycat_protocol::ranges::Span;
+use copycat_protocol::store::etcd::{Error, Found};
 use std::collections::VecDeque;
 
 /// Consecutive changes.

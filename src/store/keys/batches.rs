@@ -167,6 +167,6 @@ impl Store {
             self.batches.remove(&record);
             self.insert(inlined, meta.session);
         }
-        Output::Done
+        Output::UpkeepDone
     }
 }

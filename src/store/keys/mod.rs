@@ -1,7 +1,6 @@
 //! Keys: their records, the tree that orders them, and their reads and writes.
 
 pub(super) mod batches;
-pub(super) mod command;
 pub(super) mod defrag;
 pub(super) mod folders;
 pub(super) mod list;

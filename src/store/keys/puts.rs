@@ -1,45 +1,20 @@
 //! The puts of a command. They are numbered from 0 in the order in which they stand in it, whether
 //! they are executed or not.
 
-use crate::{Command, Condition, Operation, decode_operation, etcd};
+use crate::{Command, Operation, decode_operation, etcd};
 use copycat_engine::machine::CompactionMode;
+pub(crate) use copycat_protocol::format::tags::{Guard, Put};
+use copycat_protocol::format::tags::{PUT, rewritten};
 use copycat_protocol::limited;
-
-/// The first bytes of an encoded [`Command::Put`] and of a [`Command::Guarded`].
-const PUT: u8 = 0;
-const GUARDED: u8 = 5;
-/// The same of a [`copycat_extension::Command::Rewrite`].
-const REWRITE: &[u8] = &[0xf0, 10];
-
-/// The fields of a [`Command::Put`], which may stay in the bytes of its entry.
-#[derive(Clone, Copy)]
-pub(crate) struct Put<'a> {
-    pub(crate) key: &'a [u8],
-    pub(crate) value: &'a [u8],
-    pub(crate) content_type: &'a str,
-    pub(crate) ttl_ms: u64,
-    pub(crate) ephemeral: bool,
-}
-
-/// The lock and the token of a [`Command::Guarded`].
-pub(crate) type Guard<'a> = (&'a [u8], u64);
 
 /// Returns the compaction mode of a put with this TTL.
 pub(crate) fn mode(ttl_ms: u64) -> CompactionMode {
     if ttl_ms > 0 { CompactionMode::Expiring } else { CompactionMode::Release }
 }
 
-/// Returns the mode of the part that the log drops last. The store's modes rise in that order.
-pub(crate) fn last_dropped(modes: impl Iterator<Item = CompactionMode>) -> CompactionMode {
-    modes.max_by_key(|&mode| mode as u8).unwrap_or(CompactionMode::Release)
-}
-
 /// Returns the number of puts among these operations.
 pub(crate) fn puts_of(operations: &[Operation]) -> u32 {
-    let is_put = |operation: &&Operation| {
-        matches!(operation, Operation::Put { .. } | Operation::PutEphemeral { .. })
-    };
-    operations.iter().filter(is_put).map(|_| 1).sum()
+    operations.iter().filter_map(Operation::put).map(|_| 1).sum()
 }
 
 /// Returns the key that a command creates below a prefix: with the index of its entry in 20 digits
@@ -64,12 +39,6 @@ pub(crate) fn puts(command: &Command) -> u32 {
     }
 }
 
-/// Returns the encoded put in a rewrite.
-pub(crate) fn rewritten(operation: &[u8]) -> Option<&[u8]> {
-    let (put, rest) = limited::take(operation.strip_prefix(REWRITE)?).ok()?;
-    rest.is_empty().then_some(put)
-}
-
 /// Returns the key and the value in an encoded command, if that is a single put. Unlike the
 /// decoding of the command, this allocates nothing, and does not check the other fields.
 pub(crate) fn single(operation: &[u8]) -> Option<(&[u8], &[u8])> {
@@ -78,35 +47,12 @@ pub(crate) fn single(operation: &[u8]) -> Option<(&[u8], &[u8])> {
     limited::take(fields).ok().map(|(put, _)| put)
 }
 
-/// Reads an encoded command without copying it, if that is a well-formed [`Command::Put`] with at
-/// most one guard.
-#[inline]
-pub(crate) fn borrowed(operation: &[u8]) -> Option<(Option<Guard<'_>>, Put<'_>, Condition)> {
-    let (guard, operation) = match operation {
-        [GUARDED, rest @ ..] => limited::take(rest).ok().map(|(it, rest)| (Some(it), rest))?,
-        _ => (None, operation),
-    };
-    let [PUT, fields @ ..] = operation else { return None };
-    let ((key, value, content_type), options) = limited::take(fields).ok()?;
-    let (ttl_ms, ephemeral, condition) = match options {
-        [0, 0, 0] => (0, false, Condition::Always),
-        _ => limited::whole(options).ok()?,
-    };
-    Some((guard, Put { key, value, content_type, ttl_ms, ephemeral }, condition))
-}
-
 /// Visits the value of each put of a command, in the order of their numbers.
 pub(crate) fn each_value(command: &Command, visit: &mut dyn FnMut(&[u8])) {
     match command {
         Command::Put { value, .. } | Command::Create { value, .. } => visit(value),
         Command::Transaction { then, otherwise, .. } => {
-            for operation in then.iter().chain(otherwise) {
-                if let Operation::Put { value, .. } | Operation::PutEphemeral { value, .. } =
-                    operation
-                {
-                    visit(value);
-                }
-            }
+            then.iter().chain(otherwise).filter_map(Operation::put).for_each(|it| visit(it.value));
         }
         Command::Batch(commands) => commands.iter().for_each(|it| each_value(it, visit)),
         Command::Guarded { command, .. } | Command::Returning { command, .. } => {
@@ -118,18 +64,13 @@ pub(crate) fn each_value(command: &Command, visit: &mut dyn FnMut(&[u8])) {
 
 /// Returns the size of the keys and values of a command's puts, in bytes.
 fn put_bytes(command: &Command) -> u64 {
-    let of_operation = |operation: &Operation| match operation {
-        Operation::Put { key, value, .. } | Operation::PutEphemeral { key, value, .. } => {
-            (key.len() + value.len()) as u64
-        }
-        _ => 0,
-    };
+    let size = |put: Put<'_>| (put.key.len() + put.value.len()) as u64;
     match command {
         Command::Put { key, value, .. } | Command::Create { prefix: key, value, .. } => {
             (key.len() + value.len()) as u64
         }
         Command::Transaction { then, otherwise, .. } => {
-            then.iter().chain(otherwise).map(of_operation).sum()
+            then.iter().chain(otherwise).filter_map(Operation::put).map(size).sum()
         }
         Command::Batch(commands) => commands.iter().map(put_bytes).sum(),
         Command::Guarded { command, .. } | Command::Returning { command, .. } => put_bytes(command),
@@ -154,7 +95,7 @@ pub(crate) fn carried(operation: &[u8], index: u64) -> Option<(Load, Pairs)> {
         etcd::each_put(&operation, |put| pairs.push((put.key.clone(), put.value.clone())));
         return Some((etcd::load(&operation), pairs));
     }
-    let command = decode_operation(rewritten(operation).unwrap_or(operation))?;
+    let command = decode_operation(operation)?;
     let load = load(&command);
     values(command, index, &mut pairs);
     Some((load, pairs))
@@ -171,8 +112,8 @@ pub(crate) fn emptied(operation: &[u8], is_live: impl Fn(u32, &[u8]) -> bool) ->
     };
     if let Some(mut operation) = etcd::operation_in(operation) {
         etcd::change_values(&mut operation, &mut empty);
-        let command = copycat_extension::etcd::Command::Kv(operation);
-        return Some(copycat_extension::encode(&copycat_extension::Command::Etcd(command)));
+        let command = copycat_protocol::store::etcd::Command::Kv(operation);
+        return Some(crate::encode_operation(&Command::Etcd(command)));
     }
     let mut command = decode_operation(operation)?;
     change_values(&mut command, &mut empty);
@@ -185,8 +126,9 @@ fn change_values(command: &mut Command, change: &mut dyn FnMut(&mut Vec<u8>)) {
         Command::Put { value, .. } | Command::Create { value, .. } => change(value),
         Command::Transaction { then, otherwise, .. } => {
             for operation in then.iter_mut().chain(otherwise) {
-                if let Operation::Put { value, .. } | Operation::PutEphemeral { value, .. } =
-                    operation
+                if let Operation::Put { value, .. }
+                | Operation::PutEphemeral { value, .. }
+                | Operation::PutKeeping { value, .. } = operation
                 {
                     change(value);
                 }
@@ -211,9 +153,9 @@ fn values(command: Command, index: u64, to: &mut Pairs) {
         }
         Command::Transaction { then, otherwise, .. } => {
             to.extend(then.into_iter().chain(otherwise).filter_map(|operation| match operation {
-                Operation::Put { key, value, .. } | Operation::PutEphemeral { key, value, .. } => {
-                    Some((key, value))
-                }
+                Operation::Put { key, value, .. }
+                | Operation::PutEphemeral { key, value, .. }
+                | Operation::PutKeeping { key, value, .. } => Some((key, value)),
                 _ => None,
             }));
         }
@@ -234,10 +176,18 @@ mod tests {
 
     #[test]
     fn only_a_put_is_a_single_put() {
-        let (key, value, condition) = (b"key".to_vec(), vec![7; 300], Condition::Always);
+        let (key, value, condition) = (b"key".to_vec(), vec![7; 300], crate::Condition::Always);
         let delete = Command::Delete { key: key.clone(), condition: condition.clone() };
         let content_type = String::new();
-        let put = Command::Put { key, value, content_type, ttl_ms: 1, ephemeral: true, condition };
+        let put = Command::Put {
+            key,
+            value,
+            content_type,
+            ttl_ms: 1,
+            ephemeral: true,
+            keep: false,
+            condition,
+        };
         assert_eq!(single(&encode_operation(&put)), Some((&b"key"[..], &[7; 300][..])));
         assert_eq!(single(&encode_operation(&delete)), None);
         assert_eq!(single(&encode_operation(&Command::Batch(vec![put]))), None);

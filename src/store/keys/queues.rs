@@ -6,7 +6,7 @@
 
 use super::puts;
 use crate::Store;
-use copycat_protocol::keys::limits::KEY_BYTES;
+use copycat_protocol::store::limits::KEY_BYTES;
 
 /// The length of an index in a name, and of the number of a put in its entry.
 const INDEX: usize = 20;

@@ -46,7 +46,7 @@ impl Store {
         let mut left = max_bytes;
         for operation in operations {
             let read = match operation {
-                Operation::Put { key, value, .. } => {
+                Operation::Put { key, value, .. } | Operation::PutKeeping { key, value, .. } => {
                     keys.insert(Record::bare(key, value));
                     0
                 }

@@ -1,5 +1,6 @@
 //! The changes of a single key, with all that follows from its record.
 
+use super::puts::Put;
 use super::record::Contents;
 use crate::{
     Change, ChangeKind, Context, Event, INLINE, Life, Meta, Record, SessionId, Store, Value, expiry,
@@ -7,6 +8,24 @@ use crate::{
 use std::cell::OnceCell;
 
 impl Store {
+    /// Returns what a put stores. `session` owns the key if it is ephemeral.
+    pub(crate) fn value_to_put<'a>(
+        &self,
+        Put { key, value, content_type, ttl_ms, ephemeral, keep }: Put<'a>,
+        session: SessionId,
+        place: u32,
+        _context: &Context<Event>,
+    ) -> Value<'a> {
+        let (life, session) = match keep.then(|| self.keys.get(key)).flatten().map(Record::meta) {
+            Some(there) if ttl_ms == 0 => {
+                (Life::New(there.expiry.map_or(0, |it| it.ttl_ms)), there.session)
+            }
+            Some(there) => (Life::New(ttl_ms), there.session),
+            None => (Life::New(ttl_ms), if ephemeral { session } else { 0 }),
+        };
+        Value { value, content_type, life, session, place }
+    }
+
     /// Stores a value. Returns whether the key is new.
     pub(crate) fn put(
         &mut self,

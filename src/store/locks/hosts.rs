@@ -3,7 +3,7 @@
 
 use super::Request;
 use crate::{Context, Event, SessionId, Store};
-use copycat_extension::waits::{Host, Ticket};
+use copycat_protocol::store::waits::{Host, Ticket};
 use std::sync::Arc;
 
 impl Request {
@@ -14,7 +14,7 @@ impl Request {
 
 impl Store {
     /// Gives a ticket to the wait that the entry at an index began. `position` counts from 1.
-    pub(super) fn host_wait(&mut self, name: &[u8], position: u64, index: u64, ticket: Ticket) {
+    pub(crate) fn host_wait(&mut self, name: &[u8], position: u64, index: u64, ticket: Ticket) {
         let Ok(at) = usize::try_from(position - 1) else { return };
         self.change_requests(name, at, |waiter| {
             if let Some(wait) = waiter.requests.last_mut().filter(|it| it.is_wait_of(index)) {

@@ -20,7 +20,6 @@
 //!   that it waits for.
 
 mod circles;
-pub(crate) mod command;
 mod delays;
 mod downgrade;
 mod grants;
@@ -40,6 +39,7 @@ use super::{
     Event, LockHolder, LockMode, LockPlace, LockValue, LockView, LockWaiter, Output, Permits,
 };
 use super::{Store, TimerData};
+use crate::Command;
 use crate::history::removed::Local;
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Context, Later, TimerId, encode_operation};
@@ -60,7 +60,7 @@ const TOLD_LATER: usize = 16;
 
 /// A request for a lock.
 #[derive(Clone)]
-pub(super) struct Wish {
+pub(super) struct LockRequest {
     pub(super) mode: LockMode,
     pub(super) wait_ms: u64,
     pub(super) queue: bool,
@@ -275,6 +275,26 @@ pub fn wait_topic(lock: &[u8], session: SessionId) -> Vec<u8> {
     [b"w", &session.to_le_bytes()[..], lock].concat()
 }
 
+impl LockRequest {
+    /// Returns the lock and the request of a `Lock`, an `Acquire` or a `Claim`.
+    pub(crate) fn of(command: &Command) -> (&[u8], Self) {
+        let (Command::Lock { ref lock, mode, wait_ms, queue }
+        | Command::Acquire { ref lock, mode, wait_ms, queue }
+        | Command::Claim { ref lock, mode, wait_ms, queue, .. }) = *command
+        else {
+            unreachable!("only a request for a lock is decoded in its place")
+        };
+        let (permits, value, refuse_deadlock) = match command {
+            Command::Claim { permits, value, refuse_deadlock, .. } => {
+                (*permits, value.clone(), *refuse_deadlock)
+            }
+            _ => (None, None, false),
+        };
+        let old = matches!(command, Command::Lock { .. });
+        (lock, Self { mode, wait_ms, queue, old, permits, value, refuse_deadlock })
+    }
+}
+
 impl Store {
     /// Returns whether this token holds this lock.
     pub(super) fn token_holds(&self, name: &[u8], token: u64) -> bool {
@@ -315,17 +335,17 @@ impl Store {
         &mut self,
         name: &[u8],
         session: SessionId,
-        wish: Wish,
+        wanted: LockRequest,
         context: &mut Context<Event>,
     ) -> Output {
         if session == 0 {
             return Output::NoSession;
         }
-        let (limit, permits) = wish.permits.map_or((0, 0), |Permits { limit, count }| {
+        let (limit, permits) = wanted.permits.map_or((0, 0), |Permits { limit, count }| {
             // Larger ones are refused before they are logged, and would wait forever.
             (limit, count.min(limit))
         });
-        let mode = if limit > 0 { LockMode::Shared } else { wish.mode };
+        let mode = if limit > 0 { LockMode::Shared } else { wanted.mode };
         let lock = self.locks.entry(name.to_vec()).or_default();
         if lock.is_free() {
             lock.limit = limit;
@@ -337,12 +357,12 @@ impl Store {
         let held = lock.token(session);
         if let Some((token, held)) = held {
             if held == mode || held == LockMode::Exclusive {
-                if let Some(value) = wish.value {
+                if let Some(value) = wanted.value {
                     self.set_value(name, token, value, context);
                 }
                 return Output::Granted { token, mode: held };
             }
-            if wish.old {
+            if wanted.old {
                 return Output::Held {
                     position: lock.queue.len() as u64 + 1,
                     view: lock.brief(name),
@@ -361,16 +381,16 @@ impl Store {
             && lock.admits(session, mode)
             && permits <= lock.free_permits()
         {
-            let claim = Claim { permits, value: wish.value.map(Arc::new) };
+            let claim = Claim { permits, value: wanted.value.map(Arc::new) };
             let token = self.grant(name, (session, mode, claim), context);
             return Output::Granted { token, mode };
         }
         let last = if shares { 0 } else { lock.queue.len() };
-        if place.is_none() && wish.wait_ms == 0 && !wish.queue {
+        if place.is_none() && wanted.wait_ms == 0 && !wanted.queue {
             return Output::Held { position: last as u64 + 1, view: lock.brief(name) };
         }
         let closes = place.is_none()
-            && wish.refuse_deadlock
+            && wanted.refuse_deadlock
             && self.would_close_circle(name, session, permits);
         let lock = self.locks.entry(name.to_vec()).or_default();
         if closes {
@@ -387,10 +407,10 @@ impl Store {
             last
         });
         self.part(session).locks.insert(name.into());
-        let wish = Wish { mode, ..wish };
+        let wanted = LockRequest { mode, ..wanted };
         match self.is_extended {
-            true => self.add_request(name, place, wish, context),
-            false => self.merge_request(name, place, wish, context),
+            true => self.add_request(name, place, wanted, context),
+            false => self.merge_request(name, place, wanted, context),
         }
     }
 
@@ -399,34 +419,34 @@ impl Store {
         &mut self,
         name: &[u8],
         place: usize,
-        wish: Wish,
+        wanted: LockRequest,
         context: &mut Context<Event>,
     ) -> Output {
         let Some(lock) = self.locks.get_mut(name) else { return Output::LockNotFound };
         // From now on, snapshots contain the index of the last change, which must be the same on
         // all servers.
-        if wish.value.is_some() && !lock.has_more() {
+        if wanted.value.is_some() && !lock.has_more() {
             lock.changed = Local(context.index());
             Self::touch_lock(name, context);
         }
         let waiter = &mut lock.queue[place];
-        waiter.stays |= wish.queue;
+        waiter.stays |= wanted.queue;
         self.claim_bytes -= waiter.claim.bytes(name);
-        waiter.claim.value = wish.value.map(Arc::new).or(waiter.claim.value.take());
+        waiter.claim.value = wanted.value.map(Arc::new).or(waiter.claim.value.take());
         self.claim_bytes += waiter.claim.bytes(name);
         // A session that has asked for a shared lock and now wants it exclusively must not get less
         // than that.
-        if wish.mode == LockMode::Exclusive {
+        if wanted.mode == LockMode::Exclusive {
             waiter.mode = LockMode::Exclusive;
         }
-        if wish.wait_ms > 0 {
+        if wanted.wait_ms > 0 {
             if let Some(timer) = waiter.timer.take() {
                 context.cancel(timer);
             }
-            let due = context.time().saturating_add(wish.wait_ms);
+            let due = context.time().saturating_add(wanted.wait_ms);
             let data = TimerData::GiveUp { lock: name.to_vec(), session: waiter.session };
             waiter.timer = Some(context.schedule(due, encode_operation(&data)));
-            if !wish.old {
+            if !wanted.old {
                 waiter.wait.index = context.index();
                 waiter.wait.later.extend(context.later());
                 let forgotten = waiter.wait.later.len().saturating_sub(TOLD_LATER);

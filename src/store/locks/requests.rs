@@ -6,13 +6,13 @@
 //! - Its `mode` is the strongest of their modes, and it `stays` if any of them has no deadline.
 //! - No request has a value that is older than the one which its session has as a holder.
 
-use super::{Lock, Waiter, Wish, wait_topic};
+use super::{Lock, LockRequest, Waiter, wait_topic};
 use crate::{Context, Event, LockMode, LockPlace, LockValue, Output, SessionId, Store, TimerData};
 use copycat_engine::machine::{
     Later, SnapshotError, SnapshotReader, SnapshotWriter, TimerId, encode_operation,
 };
-use copycat_extension::waits::Ticket;
 use copycat_protocol::access::{Right, Space};
+use copycat_protocol::store::waits::Ticket;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::mem::take;
@@ -159,10 +159,10 @@ impl Store {
         &mut self,
         name: &[u8],
         place: usize,
-        wish: Wish,
+        wanted: LockRequest,
         context: &mut Context<Event>,
     ) -> Output {
-        let Wish { mode, wait_ms, queue, old, mut value, .. } = wish;
+        let LockRequest { mode, wait_ms, queue, old, mut value, .. } = wanted;
         let (waits, stays) = self.change_requests(name, place, |waiter| {
             // A try of a session that stays in the queue anyway repeats that request.
             let stays = queue || wait_ms == 0 && waiter.stays_for(mode);
@@ -264,7 +264,7 @@ impl Store {
         });
     }
 
-    /// Returns the state of the wait that began at an index. See [`copycat_extension::Answer`].
+    /// Returns the state of the wait that began at an index. See [`crate::Answer::Wait`].
     pub(crate) fn place_of_wait(
         &self,
         name: &[u8],

@@ -4,13 +4,12 @@
 //! - After each entry, a lock session holds its lock or waits for it.
 //! - While it waits, its timeout is the wait plus the TTL, so the wait ends first.
 
-use super::{Lock, Wish};
+use super::{Lock, LockRequest};
 use crate::{Context, Event, LockMode, Output, SessionId, Store, TimerData};
 use copycat_engine::machine::{Later, StateMachine, encode_operation, total_effort};
-use copycat_extension::locks::{Locked, NewSession};
-use copycat_extension::waits::Ticket;
-use copycat_extension::{Output as Extended, encode};
 use copycat_protocol::access::{Right, Space};
+use copycat_protocol::locks::NewSession;
+use copycat_protocol::store::{Locked, waits::Ticket};
 use serde::{Deserialize, Serialize};
 
 /// The serialized form is part of the snapshot format.
@@ -30,26 +29,25 @@ pub(crate) struct LockSession {
 
 impl Store {
     /// Requests a lock for a new session, which is opened only if it gets the lock or waits.
-    pub(super) fn lock_in_new_session(
+    pub(crate) fn lock_in_new_session(
         &mut self,
-        (name, wish, ticket): (&[u8], &Wish, Option<Ticket>),
+        (name, request): (&[u8], LockRequest),
+        ticket: Option<Ticket>,
         new: &NewSession,
         context: &mut Context<Event>,
-    ) -> Extended {
+    ) -> Output {
         let token = context.author().map(|name| name.as_str());
-        let reason = match self.quotas.check_session(token, context.own_sessions()) {
-            Err(exceeded) => Some(exceeded.encode()),
-            Ok(()) => (!context.may_open_session()).then(|| encode(&Extended::TooManySessions)),
-        };
-        if let Some(reason) = reason {
-            context.decline(reason);
-            return Extended::TooManySessions;
+        if let Err(exceeded) = self.quotas.check_session(token, context.own_sessions()) {
+            return Output::Exceeded(exceeded);
+        }
+        if !context.may_open_session() {
+            return Output::TooManySessions;
         }
         let (session, wait_ms) =
-            (context.next_session(), super::requests::length(wish.wait_ms, context));
+            (context.next_session(), super::requests::length(request.wait_ms, context));
         // The queue would answer repeats without the session.
         let output =
-            context.in_part(|it| self.lock(name, session, Wish { wait_ms, ..wish.clone() }, it));
+            context.in_part(|it| self.lock(name, session, LockRequest { wait_ms, ..request }, it));
         let (timeout_ms, waited_ms, later) = match output {
             Output::Granted { .. } => (new.ttl_ms, Some(0), None),
             Output::Queued { position, .. } => {
@@ -58,7 +56,7 @@ impl Store {
                 }
                 (new.ttl_ms.saturating_add(wait_ms), None, context.later())
             }
-            _ => return Extended::Locked(Locked { session: None, waited_ms: 0, output }),
+            _ => return Output::Locked(Box::new(Locked { session: None, waited_ms: 0, output })),
         };
         context.open_session(new.name.clone(), timeout_ms);
         self.part(session).lock_delay_ms = new.lock_delay_ms;
@@ -66,7 +64,7 @@ impl Store {
         let (lock, ttl_ms, asked_at) = (name.to_vec(), new.ttl_ms, context.time());
         self.lock_sessions
             .insert(session, LockSession { lock, ttl_ms, asked_at, waited_ms, later, ticket });
-        Extended::Locked(Locked { session: Some(session), waited_ms: 0, output })
+        Output::Locked(Box::new(Locked { session: Some(session), waited_ms: 0, output }))
     }
 
     fn session_of(&self, name: &[u8], session: SessionId) -> Option<&LockSession> {
@@ -93,7 +91,10 @@ impl Store {
         context.restart_session(session, own.ttl_ms);
         if let Some(later) = own.later.take() {
             let (session, output) = (Some(session), Output::Granted { token, mode });
-            context.answer(later, encode(&Extended::Locked(Locked { session, waited_ms, output })));
+            context.answer(
+                later,
+                encode_operation(&Output::Locked(Box::new(Locked { session, waited_ms, output }))),
+            );
         }
     }
 
@@ -114,7 +115,7 @@ impl Store {
     }
 
     /// Ends the lock session with a ticket, even if it has got the lock.
-    pub(super) fn abandon(&mut self, name: &[u8], ticket: Ticket, context: &mut Context<Event>) {
+    pub(crate) fn abandon(&mut self, name: &[u8], ticket: Ticket, context: &mut Context<Event>) {
         let has_it =
             |&id: &SessionId| self.session_of(name, id).is_some_and(|it| it.ticket == Some(ticket));
         if let Some(session) = self.locks.get(name).and_then(|lock| lock.sessions().find(has_it)) {
@@ -143,17 +144,21 @@ impl Store {
             Output::Held { position: lock.queue.len() as u64 + 1, view: lock.brief(&name) };
         context.answer(
             later,
-            encode(&Extended::Locked(Locked { session: None, waited_ms: 0, output })),
+            encode_operation(&Output::Locked(Box::new(Locked {
+                session: None,
+                waited_ms: 0,
+                output,
+            }))),
         );
     }
 
     /// Estimates the cost of the ephemeral keys that may end with a release of this lock.
-    pub(crate) fn of_lock_sessions(&self, name: &[u8]) -> u64 {
+    pub(crate) fn lock_sessions_cost(&self, name: &[u8]) -> u64 {
         let holders = self.locks.get(name).into_iter().flat_map(|it| it.holders.values());
         let ending =
             holders.take(super::TOLD).filter(|it| self.session_of(name, it.session).is_some());
         let keys =
             ending.filter_map(|it| self.parts.get(&it.session)).flat_map(|it| it.keys.iter());
-        total_effort(keys.map(|it| self.of_delete(it.key())))
+        total_effort(keys.map(|it| self.delete_cost(it.key())))
     }
 }

@@ -4,7 +4,7 @@
 use crate::keys::{list, record::type_bytes, updates};
 use crate::{Condition, KeyRange, Record, Store};
 use copycat_engine::machine::values::LOGGED;
-use copycat_extension::quotas::{Exceeded, Gauge, Limit, share_of};
+use copycat_protocol::store::quotas::{Exceeded, Gauge, Limit, share_of};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::{AddAssign, SubAssign};
@@ -99,12 +99,12 @@ fn check(gauge: Gauge, growth: u64, limit: impl FnOnce() -> Limit) -> Result<(),
 
 /// The certainty that a part of a command is executed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Odds {
+pub(crate) enum Execution {
     Possible,
     /// Other parts may precede it, and follow it even if it fails.
     Certain,
     /// It is the whole command, so the current state decides its conditions.
-    Alone,
+    OnlyCommand,
 }
 
 /// The weight of each key that a command writes. It is exact for a single command or transaction.

@@ -3,20 +3,19 @@
 //! A command is declined as a whole, and only if it makes something grow that then exceeds its
 //! limit. So data above a limit can still be overwritten and deleted.
 
-pub(crate) mod command;
 pub(crate) mod growth;
 #[cfg(test)]
 mod tests;
 
 use crate::keys::list;
+use crate::{Command, Output};
 use crate::{KeyRange, Keys, Record, Store};
 use copycat_engine::machine::{QueryContext, Upkeep};
-use copycat_extension::quotas::{
+use copycat_protocol::limits;
+use copycat_protocol::store::limits::KEY_BYTES;
+use copycat_protocol::store::quotas::{
     Exceeded, Gauge, Limit, MOST, PrefixUsage, Quota, Usage, share_of,
 };
-use copycat_extension::{Command, Output};
-use copycat_protocol::keys::limits::KEY_BYTES;
-use copycat_protocol::limits;
 pub(crate) use growth::Weight;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
 use super::*;
-use crate::{Command as Released, Condition, Operation, Predicate};
+use crate::tests::exceeded;
+use crate::{Command, Condition, Operation, Predicate};
 use copycat_engine::Kind;
 use copycat_engine::machine::{Executor, Outcome, encode_operation};
-use copycat_extension::encode;
 use copycat_storage::EntryRef;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -24,17 +24,17 @@ impl Machine {
         let entry =
             EntryRef { index, term: 1, time: 1, session: 0, sequence: 0, kind, mode: 0, data };
         match &self.0.apply(entry).expect("a known kind").answers[0].outcome {
-            Outcome::Output(bytes) => Exceeded::decode(bytes).map(|it| it.limit),
+            Outcome::Output(bytes) => exceeded(bytes).map(|it| it.limit),
             other => panic!("{other:?}"),
         }
     }
 
-    fn apply(&mut self, command: &Released) -> Option<Limit> {
+    fn apply(&mut self, command: &Command) -> Option<Limit> {
         self.entry(&encode_operation(command))
     }
 
     fn set(&mut self, quota: Quota) {
-        self.entry(&encode(&Command::SetQuota(quota)));
+        self.entry(&encode_operation(&Command::SetQuota(quota)));
     }
 
     fn reloaded(&self) -> Self {
@@ -54,12 +54,12 @@ impl Machine {
     }
 }
 
-fn put_if(key: &str, bytes: usize, condition: Condition) -> Released {
+fn put_if(key: &str, bytes: usize, condition: Condition) -> Command {
     let (key, value, content_type) = (key.into(), vec![b'1'; bytes], String::new());
-    Released::Put { key, value, content_type, ttl_ms: 0, ephemeral: false, condition }
+    Command::Put { key, value, content_type, ttl_ms: 0, ephemeral: false, keep: false, condition }
 }
 
-fn put(key: &str, bytes: usize) -> Released {
+fn put(key: &str, bytes: usize) -> Command {
     put_if(key, bytes, Condition::Always)
 }
 
@@ -72,7 +72,7 @@ fn limit_is_exact_and_writes_resume_after_a_delete() {
     assert_eq!(machine.apply(&put("b", 9)), None);
     assert_eq!(machine.apply(&put_if("b", 30, Condition::Absent)), None, "it writes nothing");
     assert_eq!(machine.reloaded().apply(&put("c", 0)), Some(Limit::Bytes));
-    machine.apply(&Released::Delete { key: "a".into(), condition: Condition::Always });
+    machine.apply(&Command::Delete { key: "a".into(), condition: Condition::Always });
     assert_eq!(machine.apply(&put("c", 9)), None);
 }
 
@@ -83,14 +83,14 @@ fn data_above_a_limit_can_be_replaced_and_moved() {
     machine.set(Quota::Bytes(Some(1)));
     assert_eq!(machine.apply(&put("a", 31)), Some(Limit::Bytes));
     assert_eq!(machine.apply(&put("a", 30)), None);
-    let delete = Released::DeletePrefix { prefix: "a".into(), limit: 1 };
-    assert_eq!(machine.apply(&Released::Batch(vec![delete, put("b", 30)])), None);
+    let delete = Command::DeletePrefix { prefix: "a".into(), limit: 1 };
+    assert_eq!(machine.apply(&Command::Batch(vec![delete, put("b", 30)])), None);
 }
 
 #[test]
 fn empty_keys_count_towards_memory() {
     let mut machine = Machine::new();
-    machine.entry(&encode(&Command::SetMemory { bytes: 4 * 300 }));
+    machine.entry(&encode_operation(&Command::SetMemory { bytes: 4 * 300 }));
     let limits = ["a", "b", "c"].map(|key| machine.apply(&put(key, 0)));
     assert_eq!(limits, [None, None, Some(Limit::Memory)]);
 }
@@ -104,7 +104,7 @@ fn own_session_limit_of_a_token_replaces_the_general_one() {
     assert_eq!([None, Some("other"), Some("big")].map(most), [Some(1), Some(1), Some(3)]);
 }
 
-fn command() -> impl Strategy<Value = Released> {
+fn command() -> impl Strategy<Value = Command> {
     let key = || select(vec!["a", "aa", "ab", "abc", "ac", "b", "ba", "c"]);
     let condition = || select(vec![Condition::Always, Condition::Absent, Condition::Exists]);
     let range = || select(&PREFIXES[..]).prop_map(|it| KeyRange::of_prefix(it.into()));
@@ -121,18 +121,18 @@ fn command() -> impl Strategy<Value = Released> {
     let single = prop_oneof![
         3 => (key(), 0..20usize, condition()).prop_map(|(key, bytes, it)| put_if(key, bytes, it)),
         1 => (key(), condition())
-            .prop_map(|(key, condition)| Released::Delete { key: key.into(), condition }),
-        1 => (range(), 0..3u64).prop_map(|(range, limit)| Released::DeleteRange { range, limit }),
+            .prop_map(|(key, condition)| Command::Delete { key: key.into(), condition }),
+        1 => (range(), 0..3u64).prop_map(|(range, limit)| Command::DeleteRange { range, limit }),
         1 => key().prop_map(|prefix| {
             let (prefix, content_type) = (prefix.into(), String::new());
-            Released::Create { prefix, value: vec![], content_type, ttl_ms: 0, ephemeral: false }
+            Command::Create { prefix, value: vec![], content_type, ttl_ms: 0, ephemeral: false }
         }),
         2 => (key(), branch.clone(), branch).prop_map(|(key, then, otherwise)| {
             let condition = Predicate::Exists { key: key.into(), exists: true };
-            Released::Transaction { condition, then, otherwise, max_bytes: 0 }
+            Command::Transaction { condition, then, otherwise, max_bytes: 0 }
         }),
     ];
-    prop_oneof![single.clone(), prop::collection::vec(single, 1..4).prop_map(Released::Batch)]
+    prop_oneof![single.clone(), prop::collection::vec(single, 1..4).prop_map(Command::Batch)]
 }
 
 proptest! {

@@ -1,15 +1,9 @@
 //! Commands that are refused before they are logged.
 
 use super::*;
-use copycat_engine::machine::{MachineType, is_command};
 
 fn accepted(command: &Command) -> bool {
-    let bytes = encode_operation(command);
-    assert_eq!(
-        is_command::<Store>(&bytes),
-        MachineType::new(Store::default).mode(&bytes).is_some()
-    );
-    is_command::<Store>(&bytes)
+    traits(&encode_operation(command)).is_some()
 }
 
 fn reads(gets: usize, max_bytes: u64) -> Command {
@@ -127,6 +121,7 @@ fn names_and_media_types_have_a_maximum_length() {
         content_type: "t".repeat(content_type),
         ttl_ms: 0,
         ephemeral: false,
+        keep: false,
         condition: Condition::Always,
     };
     assert!(accepted(&put(4096, 255)));

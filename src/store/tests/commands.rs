@@ -209,6 +209,7 @@ fn a_batch_goes_on_after_a_condition_that_does_not_hold() {
         content_type: String::new(),
         ttl_ms: 0,
         ephemeral: false,
+        keep: false,
         condition,
     };
     let batch =

@@ -19,7 +19,8 @@ fn fill(m: &mut Machine, prefix: &str, count: u32, ttl_ms: u64) -> SessionId {
     for number in 0..count {
         let (key, value) = (format!("{prefix}{number}").into(), LARGE[0].into());
         let (content_type, ephemeral, condition) = ("a/b".into(), true, Condition::Always);
-        let put = Command::Put { key, value, content_type, ttl_ms, ephemeral, condition };
+        let put =
+            Command::Put { key, value, content_type, ttl_ms, ephemeral, keep: false, condition };
         m.apply_of(session, &put);
     }
     session

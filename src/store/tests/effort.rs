@@ -7,7 +7,15 @@ use copycat_engine::sessions::{EndReason, Keyed, Unregister};
 
 pub(super) fn put(key: &str, value: usize) -> Command {
     let (key, value, condition) = (key.into(), vec![0; value], Condition::Always);
-    Command::Put { key, value, content_type: String::new(), ttl_ms: 50, ephemeral: true, condition }
+    Command::Put {
+        key,
+        value,
+        content_type: String::new(),
+        ttl_ms: 50,
+        ephemeral: true,
+        keep: false,
+        condition,
+    }
 }
 
 #[test]

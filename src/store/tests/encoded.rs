@@ -2,9 +2,11 @@
 
 use super::sessions::registration;
 use super::*;
-use copycat_engine::machine::Codec;
+use crate::command::entry::Entry;
+use copycat_engine::machine::{Codec, Decoded, Hooks, Persistence, Principal};
 use copycat_engine::sessions::Limits;
-use copycat_protocol::access::{AccessChange, NewToken, Role, Rule};
+use copycat_protocol::access::{AccessChange, AccessError, NewToken, Role, Rule};
+use copycat_protocol::audit::Subjects;
 use copycat_protocol::encode;
 use std::collections::BTreeSet;
 
@@ -19,27 +21,73 @@ impl StateMachine for Decoding {
     type Answer = ();
     type Event = Event;
 
+    const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
+
     fn apply(&mut self, commit: Commit<Command>, context: &mut Context<Event>) -> Output {
         self.0.apply(commit, context)
     }
 
-    fn needs(command: &Command, need: &mut dyn FnMut(Need<'_>)) {
-        command.needs(need);
+    fn query(&self, (): ()) {}
+
+    fn hooks() -> &'static dyn Hooks<Self> {
+        &DecodingHooks
+    }
+}
+
+struct DecodingHooks;
+
+impl Hooks<Decoding> for DecodingHooks {
+    fn decode<'a>(&self, command: &'a [u8]) -> Option<Box<dyn Decoded<Decoding> + 'a>> {
+        Some(Box::new(Whole(Bincode::decode(command)?)))
+    }
+}
+
+struct Whole(Command);
+
+impl Decoded<Decoding> for Whole {
+    fn traits(&self) -> Option<Traits> {
+        None
     }
 
-    fn query(&self, (): ()) {}
+    fn add_subjects(&self, _: &mut Subjects) {}
+
+    fn returns_much(&self, _: &Decoding, _: SessionId, _: &Context<Event>) -> bool {
+        false
+    }
+
+    fn authorize(&self, _: &Decoding, caller: &Principal<'_>) -> Result<(), AccessError> {
+        caller.check_all(|need| self.0.needs(need))
+    }
+
+    fn apply(
+        self: Box<Self>,
+        machine: &mut Decoding,
+        Commit { index, time, session, .. }: Commit<&[u8]>,
+        context: &mut Context<Event>,
+    ) -> Output {
+        machine.apply(Commit { index, time, session, operation: self.0 }, context)
+    }
 }
 
 fn put(key: usize, value: usize, content_type: usize) -> Vec<u8> {
     let (key, value, content_type) = (vec![1; key], vec![2; value], "t".repeat(content_type));
     let (ttl_ms, ephemeral, condition) = (0, false, Condition::Always);
-    encode_operation(&Command::Put { key, value, content_type, ttl_ms, ephemeral, condition })
+    encode_operation(&Command::Put {
+        key,
+        value,
+        content_type,
+        ttl_ms,
+        ephemeral,
+        keep: false,
+        condition,
+    })
 }
 
 /// Returns a guarded put with all options.
 fn guarded(value: usize, ephemeral: bool, condition: Condition) -> Vec<u8> {
     let (key, value, content_type) = (vec![1; 2], vec![2; value], String::new());
-    let put = Command::Put { key, value, content_type, ttl_ms: 300, ephemeral, condition };
+    let put =
+        Command::Put { key, value, content_type, ttl_ms: 300, ephemeral, keep: false, condition };
     encode_operation(&Command::Guarded { lock: vec![1], token: GRANT, command: put.into() })
 }
 
@@ -96,25 +144,19 @@ fn prepared<M: StateMachine>(machine: M, has_tokens: bool) -> Executor<M> {
 }
 
 #[test]
-fn encoded_put_needs_the_rights_of_a_decoded_one() {
-    assert!(Store::needs_encoded(&guarded(1, true, Condition::Exists), &mut |_| ()));
+fn encoded_put_has_the_traits_and_subjects_of_a_decoded_one() {
+    let facts = |entry: Entry<'_>| {
+        let mut subjects = Subjects::default();
+        entry.add_subjects(&mut subjects);
+        (entry.traits(), subjects)
+    };
+    assert!(Entry::borrowed(&guarded(1, true, Condition::Exists)).is_some());
+    assert!(traits(&put(4096, 65, 255)).is_some());
     for bytes in commands() {
-        let (mut found, mut expected) = (Vec::new(), Vec::new());
-        if Store::needs_encoded(&bytes, &mut |need| found.push(format!("{need:?}"))) {
-            let command: Command = Bincode::decode(&bytes).expect("it is well-formed");
-            command.needs(&mut |need| expected.push(format!("{need:?}")));
+        if let Some(borrowed) = Entry::borrowed(&bytes) {
+            let decoded = Entry::Other(Bincode::decode(&bytes).expect("it is well-formed"));
+            assert_eq!(facts(borrowed), facts(decoded), "{bytes:?}");
         }
-        assert_eq!(found, expected, "{bytes:?}");
-    }
-}
-
-#[test]
-fn encoded_put_is_accepted_like_a_decoded_one() {
-    assert!(Store::accept_encoded(&put(4096, 65, 255)).is_some());
-    for bytes in commands() {
-        let command = Bincode::decode(&bytes).filter(Store::accepts);
-        let expected = command.map(|it| (Store::mode(&it), Store::level(&it)));
-        assert_eq!(Store::accept_encoded(&bytes), expected, "{bytes:?}");
     }
 }
 

@@ -1,6 +1,7 @@
 //! Lists and counts for a caller that may read only some names.
 
 use super::*;
+use copycat_engine::machine::QueryContext;
 use copycat_protocol::access::{Access, AccessChange, NewToken, Right, Rights, Role, Rule};
 
 const VISIBLE: [&str; 5] = ["b", "b1", "c", "e", "e1"];
@@ -16,7 +17,15 @@ fn with<T>(ask: impl FnOnce(&Store, Rights<'_>) -> T) -> T {
         );
         let (key, value, content_type) = (name.into(), Vec::new(), String::new());
         let condition = Condition::Always;
-        let put = Command::Put { key, value, content_type, ttl_ms: 0, ephemeral: true, condition };
+        let put = Command::Put {
+            key,
+            value,
+            content_type,
+            ttl_ms: 0,
+            ephemeral: true,
+            keep: false,
+            condition,
+        };
         m.apply_of(session, &put);
     }
     let read = Some(Right::Read);
@@ -35,7 +44,9 @@ fn with<T>(ask: impl FnOnce(&Store, Rights<'_>) -> T) -> T {
 }
 
 fn answer(query: Query) -> Answer {
-    with(|store, rights| store.answer_as(query, rights)).expect("some names")
+    with(|store, rights| QueryContext::detached(0, rights, |it| store.answer(query, it)))
+        .expect("some names")
+        .expect("a valid query")
 }
 
 #[test]
@@ -51,7 +62,7 @@ fn hidden_spans_and_filtered_changes_add_to_the_effort() {
     ];
     let added = all.map(|query| {
         let query = encode_operation(&query);
-        with(|it, rights| it.effort_as(&query, rights) - it.effort_as(&query, Rights::ALL))
+        with(|it, rights| it.estimate_as(&query, rights) - it.estimate_as(&query, Rights::ALL))
     });
     assert_eq!(added, [0, 0, 3, 3, 1, 6]);
 }

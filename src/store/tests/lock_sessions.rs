@@ -5,11 +5,10 @@ use super::*;
 use copycat_engine::LEVEL;
 use copycat_engine::machine::Ask;
 use copycat_engine::sessions::Keyed;
-use copycat_extension::locks::{Locked, NewSession};
-use copycat_extension::quotas::Quota;
-use copycat_extension::waits::{Host, Ticket};
-use copycat_extension::{self as extension};
 use copycat_protocol::access::MEMBER;
+use copycat_protocol::store::quotas::Quota;
+use copycat_protocol::store::waits::{Host, Ticket};
+use copycat_protocol::{locks::NewSession, store::Locked};
 
 const TTL: u64 = 5000;
 /// The token of [`users`].
@@ -23,21 +22,20 @@ fn acquire(lock: &str, mode: LockMode, wait_ms: u64) -> Command {
     Command::Acquire { lock: lock.into(), mode, wait_ms, queue: false }
 }
 
-fn request(lock: &str, mode: LockMode, wait_ms: u64, ticket: Option<Ticket>) -> extension::Command {
+fn request(lock: &str, mode: LockMode, wait_ms: u64, ticket: Option<Ticket>) -> Command {
     let session = NewSession { ttl_ms: TTL, lock_delay_ms: 70, ..NewSession::default() };
-    let request = encode_operation(&acquire(lock, mode, wait_ms));
-    extension::Command::Lock { session, ticket, request }
+    let request = acquire(lock, mode, wait_ms).into();
+    Command::LockInNewSession { session, ticket, request }
 }
 
-fn exclusive(wait_ms: u64) -> extension::Command {
+fn exclusive(wait_ms: u64) -> Command {
     request("l", LockMode::Exclusive, wait_ms, None)
 }
 
 impl Machine {
     /// Applies a command of a token, with an idempotency key.
-    fn send(&mut self, token: u64, key: &str, command: &extension::Command) -> Vec<u8> {
-        let keyed =
-            Keyed { key: key.into(), operation: extension::encode(command), window_ms: TTL };
+    fn send(&mut self, token: u64, key: &str, command: &Command) -> Vec<u8> {
+        let keyed = Keyed { key: key.into(), operation: encode_operation(command), window_ms: TTL };
         let (index, time, data) = (self.0.applied() + 1, self.1, &keyed.encode());
         let (kind, sequence) = (Kind::KeyedCommand as u8, token);
         let entry = EntryRef { index, term: 1, time, session: 0, sequence, kind, mode: 0, data };
@@ -47,20 +45,20 @@ impl Machine {
         }
     }
 
-    fn locked(&mut self, key: &str, command: &extension::Command) -> Locked {
-        match extension::decode(&self.send(USER, key, command)) {
-            Some(extension::Output::Locked(locked)) => locked,
+    fn locked(&mut self, key: &str, command: &Command) -> Locked {
+        match decode_operation(&self.send(USER, key, command)) {
+            Some(Output::Locked(locked)) => *locked,
             other => panic!("{other:?}"),
         }
     }
 
-    fn opened(&mut self, key: &str, command: &extension::Command) -> SessionId {
+    fn opened(&mut self, key: &str, command: &Command) -> SessionId {
         self.locked(key, command).session.unwrap()
     }
 
     fn abandon(&mut self, lock: &str, ticket: Ticket) {
-        let command = extension::Command::Abandon { lock: lock.into(), ticket };
-        self.by_token(MEMBER, Kind::Command, &extension::encode(&command));
+        let command = Command::Abandon { lock: lock.into(), ticket };
+        self.by_token(MEMBER, Kind::Command, &encode_operation(&command));
     }
 
     fn timeout(&self, session: SessionId) -> Option<u64> {
@@ -68,11 +66,11 @@ impl Machine {
     }
 
     fn waited(&self, lock: &str, session: SessionId) -> Option<u64> {
-        let query = extension::encode(&extension::Query::Waited { lock: lock.into(), session });
+        let query = encode_operation(&Query::Waited { lock: lock.into(), session });
         let Some(Outcome::Output(bytes)) = self.0.ask(&Ask::Machine(query).by(MEMBER)) else {
             panic!("no answer")
         };
-        let Some(extension::Answer::Waited(ms)) = extension::decode(&bytes) else { panic!() };
+        let Some(Answer::Waited(ms)) = decode_operation(&bytes) else { panic!() };
         ms
     }
 
@@ -166,7 +164,7 @@ fn wait_with_a_ticket_ends_with_its_server() {
     let mut m = Machine::new();
     m.opened("a", &exclusive(0));
     let waiter = m.opened("b", &request("l", LockMode::Exclusive, 900, Some(ticket(1))));
-    m.send(0, "c", &extension::Command::EndOrphans(Host { server: 1, run: 2 }));
+    m.send(0, "c", &Command::EndOrphans(Host { server: 1, run: 2 }));
     assert_eq!((m.timeout(waiter), m.view().queue.len()), (None, 0));
 }
 
@@ -174,9 +172,9 @@ fn wait_with_a_ticket_ends_with_its_server() {
 fn request_beyond_the_quota_opens_nothing_and_may_be_repeated() {
     let mut m = Machine::new();
     let quota = Quota::Sessions { token: None, most: Some(1) };
-    m.send(0, "q", &extension::Command::SetQuota(quota));
+    m.send(0, "q", &Command::SetQuota(quota));
     let holder = m.opened("a", &exclusive(0));
-    assert!(Exceeded::decode(&m.send(0, "b", &exclusive(900))).is_some());
+    assert!(exceeded(&m.send(0, "b", &exclusive(900))).is_some());
     assert!(m.view().queue.is_empty());
     m.give_back(holder, "l");
     assert!(m.locked("b", &exclusive(900)).session.is_some());
@@ -192,10 +190,17 @@ fn release_costs_the_ephemeral_keys_of_the_session_that_it_ends() {
             let (key, value, content_type) =
                 (format!("{session}/{number}").into(), vec![], "".into());
             let condition = Condition::Always;
-            let put =
-                Command::Put { key, value, content_type, ttl_ms: 0, ephemeral: true, condition };
+            let put = Command::Put {
+                key,
+                value,
+                content_type,
+                ttl_ms: 0,
+                ephemeral: true,
+                keep: false,
+                condition,
+            };
             m.apply_of(session, &put);
         }
     }
-    assert_eq!(m.0.machine().of_lock_sessions(b"l"), 3);
+    assert_eq!(m.0.machine().lock_sessions_cost(b"l"), 3);
 }

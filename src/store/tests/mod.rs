@@ -28,10 +28,23 @@ use super::*;
 use crate::queries::LISTED;
 use copycat_engine::Kind;
 use copycat_engine::machine::{
-    Executor, Outcome, Topic, decode_output, decode_query_output, encode_operation,
+    Executor, MachineType, Outcome, Topic, Traits, decode_operation, decode_output,
+    decode_query_output, encode_operation,
 };
-use copycat_extension::quotas::Exceeded;
+use copycat_protocol::access::Right;
+use copycat_protocol::store::quotas::Exceeded;
 use copycat_storage::EntryRef;
+
+/// Returns what a leader knows of a command before it logs that, or `None` if it refuses it.
+pub(crate) fn traits(command: &[u8]) -> Option<Traits> {
+    MachineType::new(Store::default).traits(command)
+}
+
+/// Returns the quota that has refused a command with this output.
+pub(crate) fn exceeded(output: &[u8]) -> Option<Exceeded> {
+    let Output::Exceeded(exceeded) = decode_operation(output)? else { return None };
+    Some(exceeded)
+}
 
 /// Returns the topic that is touched when a key changes.
 fn key(name: &[u8]) -> Topic {
@@ -112,6 +125,7 @@ impl Machine {
             content_type: "text/plain".into(),
             ttl_ms: 0,
             ephemeral: false,
+            keep: false,
             condition,
         })
     }
@@ -125,6 +139,7 @@ impl Machine {
             content_type,
             ttl_ms,
             ephemeral,
+            keep: false,
             condition,
         })
     }

@@ -1,10 +1,11 @@
 //! The places that a leader reserves for the keep-alives of leases.
 
 use crate::Store;
+use copycat_engine::machine::encode_operation;
 use copycat_engine::machine::{CompactionMode, MachineType};
 use copycat_engine::sessions::Submit;
 use copycat_engine::{Configuration, Engine, Input, Now, Options};
-use copycat_extension::etcd::Command;
+use copycat_protocol::store::etcd::Command;
 use copycat_storage::{MemDisk, Seed, Storage};
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ fn settle(engine: &mut Engine<MemDisk>) {
 /// Submits a command once for each id, and returns the number of new entries.
 fn flood(engine: &mut Engine<MemDisk>, command: Command, ids: std::ops::Range<u64>) -> u64 {
     let before = engine.storage().last_index();
-    let bytes = copycat_extension::encode(&copycat_extension::Command::Etcd(command));
+    let bytes = encode_operation(&crate::Command::Etcd(command));
     for id in ids {
         let submit = Submit::command(bytes.clone(), CompactionMode::Default);
         engine.step(NOW, Input::Submit { id, submit }).expect("it goes on");

@@ -4,9 +4,8 @@ use super::*;
 use LockMode::{Exclusive, Shared};
 use copycat_engine::sessions::{EndReason, Limits, Unregister};
 use copycat_engine::{Configuration, MemberStatus, encode};
-use copycat_extension::waits::{Host, Ticket};
-use copycat_extension::{self as extension, Command as Extended};
 use copycat_protocol::Settings;
+use copycat_protocol::store::waits::{Host, Ticket};
 use std::time::Duration;
 
 fn lock() -> Vec<u8> {
@@ -60,21 +59,21 @@ impl Machine {
         output
     }
 
-    fn extend(&mut self, session: SessionId, command: &Extended) -> Option<Outcome> {
-        let outcome = self.entry_of(session, Kind::Command, 0, &extension::encode(command));
+    fn extend(&mut self, session: SessionId, command: &Command) -> Option<Outcome> {
+        let outcome = self.entry_of(session, Kind::Command, 0, &encode_operation(command));
         *self = self.again();
         outcome
     }
 
     fn wait_at(&mut self, session: SessionId, mode: LockMode, ticket: Ticket) -> u64 {
-        let request = encode_operation(&wait(mode, 9000));
-        self.extend(session, &Extended::Wait { ticket, request });
+        let request = wait(mode, 9000).into();
+        self.extend(session, &Command::Wait { ticket, request });
         self.0.applied()
     }
 
-    fn inquire(&self, query: &extension::Query) -> extension::Answer {
-        match self.0.ask(&copycat_protocol::Ask::Machine(extension::encode(query))) {
-            Some(Outcome::Output(bytes)) => extension::decode(&bytes).expect("an answer"),
+    fn inquire(&self, query: &Query) -> Answer {
+        match self.0.ask(&copycat_protocol::Ask::Machine(encode_operation(query))) {
+            Some(Outcome::Output(bytes)) => decode_operation(&bytes).expect("an answer"),
             other => panic!("{other:?}"),
         }
     }
@@ -82,8 +81,8 @@ impl Machine {
     /// Returns the state of a wait for the exclusive lock as server 2 sees it.
     fn wait_state(&self, session: SessionId, index: u64, is_due: bool) -> &'static str {
         let (lock, mode, server) = (lock(), Exclusive, 2);
-        let query = extension::Query::Wait { lock, session, mode, index, server, is_due };
-        let extension::Answer::Wait { place, was_absent } = self.inquire(&query) else {
+        let query = Query::Wait { lock, session, mode, index, server, is_due };
+        let Answer::Wait { place, was_absent } = self.inquire(&query) else {
             panic!("another answer")
         };
         match place {
@@ -253,7 +252,7 @@ fn withdrawal_ends_only_its_own_wait_and_lets_others_pass() {
                 let outputs = [m.step(0, &dismiss), m.step(0, &dismiss)];
                 assert_eq!(outputs, [Output::Dismissed, Output::LockNotFound]);
             } else {
-                m.extend(0, &Extended::EndWait { lock: lock(), session, ticket: ticket(1, 1, 2) });
+                m.extend(0, &Command::EndWait { lock: lock(), session, ticket: ticket(1, 1, 2) });
             }
         }
         assert_eq!((m.holding(), m.told(session)), (vec![a, c], vec![]));
@@ -269,9 +268,9 @@ fn restart_of_a_server_ends_the_waits_of_its_earlier_runs() {
     }
     let host = Host { server: 2, run: 8 };
     for has in [true, false] {
-        let found = m.inquire(&extension::Query::HasOrphans(host));
-        assert_eq!(found, extension::Answer::HasOrphans(has));
-        m.extend(0, &Extended::EndOrphans(host));
+        let found = m.inquire(&Query::HasOrphans(host));
+        assert_eq!(found, Answer::HasOrphans(has));
+        m.extend(0, &Command::EndOrphans(host));
         assert_eq!(m.holding(), [a, d, e]);
     }
 }
@@ -294,14 +293,14 @@ fn waits_end_when_their_server_is_unavailable_or_removed() {
 #[test]
 fn hosted_wait_is_a_request_for_a_lock_within_the_quota() {
     let (mut m, [_, b]) = held(5, Exclusive);
-    let hosted = |it| Extended::Wait { ticket: ticket(1, 1, 1), request: encode_operation(&it) };
+    let hosted = |it| Command::Wait { ticket: ticket(1, 1, 1), request: Box::new(it) };
     let (good, bad) = (hosted(wait(Shared, 5)), hosted(release()));
-    let accepts = |it| Store::accept_encoded(&extension::encode(it)).is_some();
+    let accepts = |it| traits(&encode_operation(it)).is_some();
     assert_eq!([&good, &bad].map(accepts), [true, false]);
     assert_eq!(m.extend(b, &bad), Some(Outcome::Malformed));
-    m.extend(0, &Extended::SetMemory { bytes: 100 });
+    m.extend(0, &Command::SetMemory { bytes: 100 });
     let Some(Outcome::Output(output)) = m.extend(b, &good) else { panic!("no output") };
-    assert!(Exceeded::decode(&output).is_some() && m.waiting().is_empty());
+    assert!(exceeded(&output).is_some() && m.waiting().is_empty());
 }
 
 #[test]

@@ -4,8 +4,8 @@ use super::queues::wait;
 use super::*;
 use copycat_engine::encode;
 use copycat_engine::sessions::Limits;
-use copycat_extension::waits::{Host, Ticket};
 use copycat_protocol::access::{AccessChange, MEMBER, NewToken, Role, Rule};
+use copycat_protocol::store::waits::{Host, Ticket};
 
 type Prefixes = &'static [&'static str];
 
@@ -95,10 +95,10 @@ fn repeat_of_a_wait_shows_the_lock_only_with_the_right_to_read_it() {
 
 #[test]
 fn hosted_wait_needs_the_right_to_its_lock_and_only_admins_end_it() {
-    use copycat_extension::Command::{EndOrphans, EndWait, Wait};
+    use copycat_protocol::store::Command::{EndOrphans, EndWait, Wait};
     let (mut m, [session, _]) = users(5);
     let ticket = Ticket { host: Host { server: 1, run: 1 }, number: 1 };
-    let hosted = Wait { ticket, request: encode_operation(&wait(LockMode::Shared, 9)) };
+    let hosted = Wait { ticket, request: wait(LockMode::Shared, 9).into() };
     for (right, command, is_denied) in [
         (Right::Read, hosted.clone(), true),
         (Right::Write, hosted, false),
@@ -106,7 +106,7 @@ fn hosted_wait_needs_the_right_to_its_lock_and_only_admins_end_it() {
         (Right::Write, EndOrphans(ticket.host), true),
     ] {
         m.allow(&["l"], right);
-        let outcome = m.entry_of(session, Kind::Command, 0, &copycat_extension::encode(&command));
+        let outcome = m.entry_of(session, Kind::Command, 0, &encode_operation(&command));
         assert_eq!(matches!(outcome, Some(Outcome::Denied(_))), is_denied, "{command:?}");
     }
 }

@@ -401,6 +401,7 @@ fn an_ephemeral_key_goes_with_its_session_unless_another_takes_it() {
         content_type: String::new(),
         ttl_ms: 0,
         ephemeral,
+        keep: false,
         condition: Condition::Always,
     };
     assert_eq!(m.apply(&put("x", true)), Output::NoSession);
@@ -427,6 +428,7 @@ fn an_ephemeral_key_goes_with_its_session_unless_another_takes_it() {
         content_type: String::new(),
         ttl_ms: 0,
         ephemeral: true,
+        keep: false,
         condition: Condition::Always,
     };
     let refused = m.entry_of(a, Kind::Command, 0, &encode_operation(&late));

@@ -32,6 +32,7 @@ fn furnished() -> (Machine, Vec<Entry>) {
         content_type: "t".into(),
         ttl_ms: 5000,
         ephemeral: true,
+        keep: false,
         condition,
     };
     let batch = Command::Batch(vec![
@@ -105,6 +106,7 @@ fn pieces_of_the_log_are_restored_on_several_threads() {
             content_type: String::new(),
             ttl_ms: 0,
             ephemeral: key.is_multiple_of(3),
+            keep: false,
             condition: Condition::Always,
         };
         let command = Command::Batch([n, n * 11 + 1, n * n].map(one).into());

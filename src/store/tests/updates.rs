@@ -45,6 +45,7 @@ fn sum_keeps_everything_but_the_value() {
             content_type: "x/y".into(),
             ttl_ms: 500,
             ephemeral: true,
+            keep: false,
             condition: Condition::Always,
         },
     );
@@ -136,6 +137,7 @@ fn previous_values_are_returned() {
         content_type: "t".into(),
         ttl_ms: 0,
         ephemeral: false,
+        keep: false,
         condition,
     };
     let delete = || Command::Delete { key: b"a".to_vec(), condition: Condition::Always };
@@ -186,18 +188,18 @@ fn new_commands_need_the_third_level() {
     let commands =
         [add("a", 1), touch("a", 1), create("a", ""), returning(delete_prefix("", 1), 1)];
     for command in commands {
-        assert_eq!(Store::level(&command), 3, "{command:?}");
-        assert_eq!(Store::level(&Command::Batch(vec![delete_prefix("", 1), command])), 3);
+        assert_eq!(Command::level(&command), 3, "{command:?}");
+        assert_eq!(Command::level(&Command::Batch(vec![delete_prefix("", 1), command])), 3);
     }
     let transaction =
         |condition, then| Command::Transaction { condition, then, otherwise: vec![], max_bytes: 0 };
     let always = || Predicate::All(vec![]);
-    assert_eq!(Store::level(&transaction(always(), vec![get("a")])), 1);
+    assert_eq!(Command::level(&transaction(always(), vec![get("a")])), 1);
     let add = Operation::Add { key: b"a".to_vec(), by: 1 };
-    assert_eq!(Store::level(&transaction(always(), vec![get("a"), add])), 3);
+    assert_eq!(Command::level(&transaction(always(), vec![get("a"), add])), 3);
     let empty = Predicate::Empty { range: KeyRange::default(), empty: true };
     let condition = Predicate::Any(vec![always(), Predicate::Not(Box::new(empty))]);
-    assert_eq!(Store::level(&transaction(condition, vec![])), 3);
+    assert_eq!(Command::level(&transaction(condition, vec![])), 3);
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use super::*;
 use crate::values::reader::{Comparer, Reader};
 use copycat_engine::machine::values::{self as reading, LOGGED, Location};
-use copycat_extension::values::{Command as Values, Owner};
-use copycat_extension::{self as extension, history};
+use copycat_protocol::store::history;
+use copycat_protocol::store::values::{Command as Values, Owner};
 use copycat_storage::{Bounds, Entry, MemDisk, Options, Seed, Snapshot, Storage};
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ fn colliding() -> [Vec<u8>; 2] {
 fn put_of(key: &str, value: &[u8]) -> Command {
     let (key, value, content_type) = (key.into(), value.into(), String::new());
     let condition = Condition::Always;
-    Command::Put { key, value, content_type, ttl_ms: 0, ephemeral: false, condition }
+    Command::Put { key, value, content_type, ttl_ms: 0, ephemeral: false, keep: false, condition }
 }
 
 impl Member {
@@ -73,11 +73,11 @@ impl Member {
     }
 
     fn history(&mut self, command: history::Command) -> u64 {
-        self.log(extension::encode(&extension::Command::History(command))).0
+        self.log(encode_operation(&Command::History(command))).0
     }
 
     fn values(&mut self, command: Values) -> u64 {
-        self.log(extension::encode(&extension::Command::Values(command))).0
+        self.log(encode_operation(&Command::Values(command))).0
     }
 
     fn record(&self, key: &str) -> Record {

@@ -3,21 +3,17 @@
 
 use super::reader::Comparer;
 use crate::command::entry::Entry;
-use crate::keys::{list, puts};
+use crate::keys::list;
 use crate::{Command, KeyRange, Operation, Predicate, Record, Scan, Store, etcd};
-use copycat_extension::etcd::{self as api, SortTarget, Target};
-use copycat_extension::history::{self, Undo};
-use copycat_extension::{Command as Extended, is_extended};
+use copycat_protocol::store::etcd::{self as api, SortTarget, Target};
+use copycat_protocol::store::history::{self, Undo};
 
 /// The number of records after which a guess ends, which takes a few milliseconds.
 const EXAMINED: usize = 32 * 1024;
 
 /// Returns false if a command reads no large value in any state. It does not decode the command.
 pub(crate) fn may_read(command: &[u8]) -> bool {
-    match is_extended(command) {
-        true => etcd::PlainPut::of(command).is_none() && puts::rewritten(command).is_none(),
-        false => puts::borrowed(command).is_none(),
-    }
+    Entry::borrowed(command).is_none()
 }
 
 struct Guess<'a> {
@@ -77,6 +73,8 @@ impl<'a> Guess<'a> {
         match command {
             Command::Batch(all) => all.iter().for_each(|it| self.command(it)),
             Command::Guarded { command, .. } => self.command(command),
+            Command::Etcd(api::Command::Kv(operation)) => self.etcd(operation),
+            Command::History(history::Command::Undo(undo)) => self.undo(undo),
             Command::Transaction { condition, then, otherwise, .. } => {
                 self.predicate(condition);
                 then.iter().chain(otherwise).for_each(|it| self.operation(it));
@@ -145,11 +143,8 @@ impl Store {
     /// Touches the values that an encoded command would probably read if it came next.
     pub(crate) fn read_ahead(&self, command: &[u8]) {
         let mut guess = Guess { store: self, left: EXAMINED };
-        match may_read(command).then(|| Entry::new(command)).flatten() {
-            Some(Entry::Released(command)) => guess.command(&command),
-            Some(Entry::Extended(Extended::Etcd(api::Command::Kv(it)))) => guess.etcd(&it),
-            Some(Entry::Extended(Extended::History(history::Command::Undo(it)))) => guess.undo(&it),
-            _ => {}
+        if let Some(Entry::Other(command)) = Entry::new(command) {
+            guess.command(&command);
         }
     }
 }

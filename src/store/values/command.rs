@@ -1,60 +1,24 @@
 //! The commands by which a leader logs large values again.
 
 use super::reader::Forward;
-use crate::bounds::Sums;
-use crate::quotas::growth::{Odds, Plan};
-use crate::subject::{Reply, Subject, Turn};
 use crate::{Context, Event, Meta, Record, Store};
 use copycat_engine::Index;
-use copycat_engine::machine::{CompactionMode, Principal};
-use copycat_extension::values::{Command, Owner};
-use copycat_protocol::access::{AccessError, ClusterRight};
-use copycat_protocol::audit::Subjects;
-
-impl<'a> Subject<'a> for Command {
-    fn validate(&self, _: &mut Sums) -> bool {
-        false
-    }
-
-    fn mode(&self) -> CompactionMode {
-        CompactionMode::Snapshot
-    }
-
-    fn frees(&self) -> bool {
-        true
-    }
-
-    fn authorize(&self, _: &Store, caller: &Principal<'_>) -> Result<(), AccessError> {
-        caller.rights.check_cluster(ClusterRight::Admin)
-    }
-
-    fn audit(&self, _: &mut Subjects) {}
-
-    fn cost(&self, store: &Store) -> u64 {
-        match self {
-            Self::Move { .. } | Self::Adopt { .. } => 1,
-            Self::Moved(_) => 1 + store.history.archive.len() / 8,
-        }
-    }
-
-    fn grow(&self, _: &mut Plan<'a>, _: Odds) {}
-
-    fn apply(&self, store: &mut Store, _: &mut Turn, context: &mut Context<Event>) -> Reply {
-        match *self {
-            Self::Move { from, offset, ref value } => {
-                store.move_here((from, offset), value, context);
-            }
-            Self::Adopt { ref owner, ref value } => store.adopt(owner, value, context),
-            Self::Moved(compact) if store.values.erasing == Some(compact) => {
-                store.end_moves(context);
-            }
-            Self::Moved(_) => {}
-        }
-        Reply::DONE
-    }
-}
+use copycat_protocol::store::values::{Command, Owner};
 
 impl Store {
+    pub(crate) fn apply_values(&mut self, command: &Command, context: &mut Context<Event>) {
+        match *command {
+            Command::Move { from, offset, ref value } => {
+                self.move_here((from, offset), value, context)
+            }
+            Command::Adopt { ref owner, ref value } => self.adopt(owner, value, context),
+            Command::Moved(compact) if self.values.erasing == Some(compact) => {
+                self.end_moves(context)
+            }
+            Command::Moved(_) => {}
+        }
+    }
+
     /// Makes the current entry the place of a value in a batch.
     fn move_here(&mut self, old: (Index, u32), value: &[u8], context: &mut Context<Event>) {
         let values = &mut self.values;

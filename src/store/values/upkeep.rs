@@ -3,7 +3,7 @@
 use super::batches::Urge;
 use crate::{Record, Store};
 use copycat_engine::machine::Upkeep;
-use copycat_extension::values::{Command, Owner};
+use copycat_protocol::store::values::{Command, Owner};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The maximum number of values of one upkeep.

@@ -3,7 +3,6 @@
 //! Invariants: a session has at most one watch per key and one per prefix. `part` of a session
 //! names exactly its watches. `lengths` counts the watched prefixes by their length.
 
-pub(super) mod command;
 mod deletes;
 pub(super) mod resync;
 mod rights;

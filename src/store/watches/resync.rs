@@ -191,7 +191,7 @@ impl Store {
             let subject = |event: &[u8]| watch_of(event).filter(|it| part.watches.contains_key(it));
             context.condense(session, None, subject, |watch| Some(Event::Resync { watch }));
         }
-        Output::Done
+        Output::UpkeepDone
     }
 }
 

@@ -2,8 +2,8 @@
 
 use crate::engine::SessionId;
 use crate::engine::machine::{
-    Bincode, Commit, CompactionMode, Context, Frozen, Held, SnapshotError, SnapshotReader,
-    SnapshotWriter, StateMachine,
+    Bincode, Commit, CompactionMode, Context, Frozen, Held, Persistence, SnapshotError,
+    SnapshotReader, SnapshotWriter, StateMachine,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -117,6 +117,8 @@ impl StateMachine for Last {
     type Output = ();
     type Answer = Vec<u64>;
     type Event = ();
+
+    const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
 
     fn mode(_: &u64) -> CompactionMode {
         CompactionMode::Release

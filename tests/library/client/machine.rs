@@ -2,7 +2,7 @@
 
 use super::{Cluster, within};
 use async_std::task::block_on;
-use copycat::{Bincode, Commit, Context, Error, SessionId, StateMachine};
+use copycat::{Bincode, Commit, Context, Error, Persistence, SessionId, StateMachine};
 
 /// A machine that greets each session, and answers with as many bytes as a command says.
 #[derive(Debug, Default)]
@@ -15,6 +15,8 @@ impl StateMachine for Talker {
     type Output = String;
     type Answer = ();
     type Event = SessionId;
+
+    const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
 
     fn apply(&mut self, commit: Commit<usize>, _: &mut Context<SessionId>) -> String {
         "x".repeat(commit.operation)

@@ -72,6 +72,21 @@ fn commands_and_queries_on_any_server_at_each_consistency() {
 }
 
 #[test]
+fn client_learns_which_quota_refused_it() {
+    use copycat::store::{Exceeded, Quota, QuotaLimit};
+    let cluster = Cluster::start("quota");
+    block_on(within(60, async {
+        let keys = cluster.keys().await;
+        let quota = Quota::Prefix { prefix: b"a/".to_vec(), bytes: None, keys: Some(1) };
+        keys.client().submit(Command::SetQuota(quota)).await.unwrap();
+        keys.put("a/1", "x").await.unwrap();
+        let exceeded = Exceeded { limit: QuotaLimit::PrefixKeys(b"a/".to_vec()), most: 1, used: 1 };
+        assert_eq!(keys.put("a/2", "x").await, Err(Error::Quota(exceeded)));
+        keys.put("b", "x").await.unwrap();
+    }));
+}
+
+#[test]
 fn numbers_queues_and_ranges() {
     let cluster = Cluster::start("numbers");
     block_on(within(60, async {

@@ -20,6 +20,8 @@ impl StateMachine for Witness {
     type Answer = ();
     type Event = ();
 
+    const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
+
     fn apply(&mut self, _: Commit<()>, _: &mut Context<()>) -> bool {
         task::try_current().is_some() && thread::current().name() == Some("async-std/runtime")
     }

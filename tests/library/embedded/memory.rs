@@ -12,7 +12,15 @@ fn large_values_take_no_more_memory_than_small_ones() {
     let put = |number: &u32| {
         let (key, value) = (number.to_string().into_bytes(), vec![7; 1 << 20]);
         let (content_type, condition) = (String::new(), Condition::Always);
-        let put = Command::Put { key, value, content_type, ttl_ms: 0, ephemeral: false, condition };
+        let put = Command::Put {
+            key,
+            value,
+            content_type,
+            ttl_ms: 0,
+            ephemeral: false,
+            keep: false,
+            condition,
+        };
         block(server.submit(put)).is_ok()
     };
     let mebibytes = (0..100).take_while(put).count();

@@ -8,6 +8,7 @@ mod life;
 mod members;
 mod memory;
 mod panic;
+mod persistence;
 mod slow;
 mod tally;
 mod tcp;

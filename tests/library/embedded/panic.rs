@@ -3,8 +3,8 @@
 use super::{PATIENCE, block, list, turn, until};
 use async_std::future::timeout;
 use copycat::{
-    Bincode, Commit, Consistency, Context, Frozen, LocalNetwork, Outcome, Role, Server,
-    SnapshotWriter, StateMachine, Storage,
+    Bincode, Commit, Consistency, Context, Frozen, LocalNetwork, Outcome, Persistence, Role,
+    Server, SnapshotError, SnapshotReader, SnapshotWriter, StateMachine, Storage,
 };
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
@@ -24,6 +24,8 @@ impl StateMachine for Fragile {
     type Output = u64;
     type Answer = u64;
     type Event = ();
+
+    const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
 
     fn apply(&mut self, commit: Commit<()>, context: &mut Context<()>) -> u64 {
         let _held = context.hold();
@@ -143,6 +145,10 @@ impl StateMachine for Secret {
 
     fn freeze(&self) -> Option<Box<dyn Frozen>> {
         Some(Box::new(Self))
+    }
+
+    fn install(&mut self, _: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
+        Ok(())
     }
 }
 

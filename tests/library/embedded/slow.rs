@@ -3,7 +3,8 @@
 use super::{PATIENCE, block, list, until};
 use copycat::engine::machine::{GREAT_EFFORT, Task};
 use copycat::{
-    Bincode, Commit, Consistency, Context, LocalNetwork, Role, Server, StateMachine, Storage,
+    Bincode, Commit, Consistency, Context, LocalNetwork, Persistence, Role, Server, StateMachine,
+    Storage,
 };
 use copycat_testkit::turn::alone;
 use std::time::{Duration, Instant};
@@ -22,6 +23,8 @@ impl<const WARNS: bool> StateMachine for Sleeper<WARNS> {
     type Output = u64;
     type Answer = u64;
     type Event = ();
+
+    const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
 
     fn apply(&mut self, commit: Commit<Duration>, context: &mut Context<()>) -> u64 {
         let _held = context.hold();

@@ -99,6 +99,7 @@ impl Clients {
                     content_type,
                     ttl_ms: 0,
                     ephemeral: false,
+                    keep: false,
                     condition,
                 };
                 let (operation, mode) = (encode_operation(&put), Store::mode(&put) as u8);

@@ -32,6 +32,7 @@ fn sized_put(key: Option<&str>, bytes: usize) -> Request {
         content_type,
         ttl_ms: 0,
         ephemeral: false,
+        keep: false,
         condition,
     };
     let (operation, mode, key) =
@@ -186,7 +187,7 @@ fn refused_repeat_of_a_lost_request_has_an_unknown_outcome() {
     let (mut node, id) = follower(put(Some("known")));
     node.disconnected(at(30), 2);
     assert_eq!(forwarded(&mut node, 100), id);
-    refuse(&mut node, 110, id, Refusal::Overloaded);
+    refuse(&mut node, 110, id, Refusal::Overloaded(None));
     let effects = node.serve(at(110)).expect("no fault");
     let unknown = matches!(effects[..], [Outgoing::Answer(_, Err(Refusal::LeaderLost))]);
     assert!(unknown, "{effects:?}");

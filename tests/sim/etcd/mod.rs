@@ -8,10 +8,11 @@ mod model;
 use crate::history::{extended, heads, insist, value};
 use crate::lab::{Lab, SECOND, call, node, pass};
 use copycat_engine::machine::{Ask, CompactionMode, MachineType, Outcome as Answered};
+use copycat_engine::machine::{decode_operation, encode_operation};
 use copycat_engine::sessions::Submit;
 use copycat_engine::{Options, Refusal};
-use copycat_extension::etcd::*;
-use copycat_extension::{self as extension, history};
+use copycat_protocol::store::etcd::*;
+use copycat_protocol::store::history;
 use copycat_sim::Node;
 use copycat_storage::MemDisk;
 use copycat_store::Store;
@@ -23,7 +24,10 @@ use std::collections::BTreeSet;
 const TTL: i64 = 100_000;
 
 pub(crate) fn submit(command: Command) -> Submit {
-    Submit::command(extension::encode(&extension::Command::Etcd(command)), CompactionMode::Default)
+    Submit::command(
+        encode_operation(&copycat_store::Command::Etcd(command)),
+        CompactionMode::Default,
+    )
 }
 
 /// Retries a command until it is applied once. Returns its index and its reply.
@@ -34,17 +38,17 @@ fn execute(lab: &mut Lab, command: Command) -> (i64, Reply) {
     }
     let answer = (0..20).find_map(|_| call(lab, submit.clone()).ok()).expect("an answer");
     let Answered::Output(bytes) = answer.output else { panic!("{answer:?}") };
-    let Some(extension::Output::Etcd(reply)) = extension::decode(&bytes) else {
+    let Some(copycat_store::Output::Etcd(reply)) = decode_operation(&bytes) else {
         panic!("no reply")
     };
     (answer.index.cast_signed(), reply)
 }
 
 fn read(lab: &Lab, id: u64, query: Query) -> Reply {
-    let ask = Ask::Machine(extension::encode(&extension::Query::Etcd(query)));
+    let ask = Ask::Machine(encode_operation(&copycat_store::Query::Etcd(query)));
     let answer = lab.engine(id).executor::<Store>().unwrap().ask(&ask);
     let Some(Answered::Output(bytes)) = answer else { panic!("{answer:?}") };
-    let Some(extension::Answer::Etcd(reply)) = extension::decode(&bytes) else {
+    let Some(copycat_store::Answer::Etcd(reply)) = decode_operation(&bytes) else {
         panic!("no reply")
     };
     reply

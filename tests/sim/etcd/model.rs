@@ -1,6 +1,6 @@
 //! A model of the etcd API that keeps a full copy of the keys for each revision.
 
-use copycat_extension::etcd::*;
+use copycat_protocol::store::etcd::*;
 use std::collections::{BTreeMap, BTreeSet};
 
 type State = BTreeMap<Vec<u8>, KeyValue>;

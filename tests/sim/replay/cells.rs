@@ -2,7 +2,9 @@
 //! write depends on the write before it, which it releases.
 
 use copycat_engine::machine::replay::{self, Random};
-use copycat_engine::machine::{Bincode, Commit, Context, Held, SnapshotError, StateMachine};
+use copycat_engine::machine::{
+    Bincode, Commit, Context, Held, Persistence, SnapshotError, StateMachine,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -23,6 +25,8 @@ impl StateMachine for Cells {
     type Output = bool;
     type Answer = Option<u8>;
     type Event = ();
+
+    const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
 
     fn apply(&mut self, commit: Commit<Set>, context: &mut Context<()>) -> bool {
         let Set { cell, value, if_version } = commit.operation;

@@ -200,6 +200,7 @@ fn command(random: &mut Random, depth: u32) -> Command {
             content_type: "t".into(),
             ttl_ms: ttl(random),
             ephemeral: random.one_in(3),
+            keep: false,
             condition: condition(random),
         },
     }

@@ -3,8 +3,8 @@
 
 use copycat_engine::machine::replay::{self, Random};
 use copycat_engine::machine::{
-    Bincode, Commit, Context, Held, Later, SessionId, SnapshotError, StateMachine, Timer, TimerId,
-    encode_operation,
+    Bincode, Commit, Context, Held, Later, Persistence, SessionId, SnapshotError, StateMachine,
+    Timer, TimerId, encode_operation,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -51,6 +51,8 @@ impl StateMachine for Tags {
     type Output = bool;
     type Answer = Option<u8>;
     type Event = u8;
+
+    const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
 
     fn apply(&mut self, commit: Commit<Command>, context: &mut Context<u8>) -> bool {
         match commit.operation {

@@ -213,8 +213,8 @@ const SEGMENT: u32 = 16384;
 
 /// Returns a store whose overwrites free the log at once, without an entry for that setting.
 fn without_history() -> Store {
-    let off = copycat_extension::history::Command::SetBudget(Some(0));
-    let data = copycat_extension::encode(&copycat_extension::Command::History(off));
+    let off = copycat_protocol::store::history::Command::SetBudget(Some(0));
+    let data = encode_operation(&Command::History(off));
     let entry = Entry { index: 1, kind: Kind::Command as u8, data, ..Entry::default() };
     let mut executor = Executor::of_log(Store::default());
     executor.raise_level(Feature::Extension.level());
@@ -230,6 +230,7 @@ fn put(key: &str, value: &str, ttl_ms: u64, condition: Condition) -> Command {
         content_type,
         ttl_ms,
         ephemeral: false,
+        keep: false,
         condition,
     }
 }

@@ -3,8 +3,10 @@
 
 use crate::lab::{ask_history, scan_all};
 use copycat_engine::Index;
+use copycat_engine::machine::decode_operation;
 use copycat_engine::machine::{Executor, StateMachine};
-use copycat_extension::history as past;
+use copycat_protocol::store::history as past;
+use copycat_store::Command;
 use copycat_store::{
     Answer, ChangeKind, Changes, Follow, Item, KeyChange, KeyRange, Listed, Query, Scan, Store,
 };
@@ -76,8 +78,8 @@ impl History {
             self.versions.entry(key.clone()).or_default().insert(index, item);
         }
         if let Ok(past::Answer::Summary(summary)) = ask_history(reference, past::Query::Summary) {
-            let clear = copycat_extension::Command::History(past::Command::Clear);
-            if self.floors.is_empty() || copycat_extension::decode(data) == Some(clear) {
+            let clear = Command::History(past::Command::Clear);
+            if self.floors.is_empty() || decode_operation(data) == Some(clear) {
                 self.emptied = index;
             }
             self.floors.insert(index, summary.oldest);
@@ -120,10 +122,12 @@ impl History {
                 (Query::Scan(scan), Answer::Page { items: items.collect(), next })
             }
         };
-        let mut answer = ask_history(state, past::Query::Past(at, query));
-        match &mut answer {
-            Ok(past::Answer::Past(Answer::Value { item, .. })) => *item = item.take().map(timeless),
-            Ok(past::Answer::Past(Answer::Page { items, .. })) => {
+        let mut answer = ask_history(state, past::Query::Past(at, query.into()));
+        let found =
+            if let Ok(past::Answer::Past(it)) = &mut answer { Some(&mut **it) } else { None };
+        match found {
+            Some(Answer::Value { item, .. }) => *item = item.take().map(timeless),
+            Some(Answer::Page { items, .. }) => {
                 for listed in items {
                     if let Listed::Key(item) = listed {
                         item.ttl_ms = 0;
@@ -135,7 +139,7 @@ impl History {
         // Before the floor, only an old version may be read, and only at its own index.
         let is_version = matches!(&due, Answer::Value { item: Some(it), .. } if it.version == at);
         let is_readable = at >= oldest || is_version && answer.is_ok();
-        let due = is_readable.then_some(past::Answer::Past(due));
+        let due = is_readable.then_some(past::Answer::Past(due.into()));
         let due = due.ok_or(past::Error::Trimmed { oldest });
         if answer != due {
             return Err(format!("WRONG PAST: at {at}: {answer:?}, not {due:?}"));

@@ -68,9 +68,15 @@ impl Write {
             };
         }
         let command = match value {
-            Some(value) => {
-                Command::Put { key, value, content_type, ttl_ms: 0, ephemeral: false, condition }
-            }
+            Some(value) => Command::Put {
+                key,
+                value,
+                content_type,
+                ttl_ms: 0,
+                ephemeral: false,
+                keep: false,
+                condition,
+            },
             None => Command::Delete { key, condition },
         };
         let Form::Batch = self.form else { return command };
@@ -81,6 +87,7 @@ impl Write {
             content_type: String::new(),
             ttl_ms: 0,
             ephemeral: false,
+            keep: false,
             condition: Condition::Exists,
         };
         Command::Batch(vec![command, dead])
@@ -338,7 +345,15 @@ impl Workload {
                     Command::Touch { key, ttl_ms, condition }
                 } else {
                     let (value, ephemeral) = (Vec::new(), false);
-                    Command::Put { key, value, content_type, ttl_ms, ephemeral, condition }
+                    Command::Put {
+                        key,
+                        value,
+                        content_type,
+                        ttl_ms,
+                        ephemeral,
+                        keep: false,
+                        condition,
+                    }
                 };
                 Request::Submit(Submit::command(encode_operation(&command), Store::mode(&command)))
             }

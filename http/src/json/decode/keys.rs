@@ -112,9 +112,10 @@ pub(super) fn delete_op(mut shape: DeleteOp) -> Result<Operation, Fault> {
 }
 
 pub(super) fn put_op(mut shape: Put, bounds: Bounds<'_>) -> Result<Operation, Fault> {
-    let (ephemeral, session) = (shape.ephemeral, shape.session.take());
+    let (ephemeral, keep, session) = (shape.ephemeral, shape.keep, shape.session.take());
     let Parts { key, value, content_type, ttl_ms } = parts(shape, bounds.config)?;
     match (ephemeral, session) {
+        (false, None) if keep => Ok(Operation::PutKeeping { key, value, content_type, ttl_ms }),
         (false, None) => Ok(Operation::Put { key, value, content_type, ttl_ms }),
         (false, Some(_)) => Err(Fault::bad("session", "only together with ephemeral")),
         (true, Some(0)) => Err(Fault::bad("session", "0 is not a session id: ids start at 1")),

@@ -347,6 +347,7 @@ fn put(shape: PutCommand, bounds: Bounds<'_>) -> Result<backend::Command, Fault>
         content_type,
         ttl,
         ephemeral,
+        keep,
         condition: when,
         returns: _,
     } = shape;
@@ -360,7 +361,8 @@ fn put(shape: PutCommand, bounds: Bounds<'_>) -> Result<backend::Command, Fault>
         encoding,
         content_type,
         ttl,
-        ephemeral: false,
+        ephemeral,
+        keep,
         session: None,
     };
     let Parts { key, value, content_type, ttl_ms } = parts(simple, bounds.config)?;
@@ -370,6 +372,7 @@ fn put(shape: PutCommand, bounds: Bounds<'_>) -> Result<backend::Command, Fault>
         content_type,
         ttl_ms,
         ephemeral,
+        keep,
         condition: condition(when),
     })
 }
@@ -423,6 +426,9 @@ struct Parts {
 }
 
 fn parts(put: Put, config: &HttpConfig) -> Result<Parts, Fault> {
+    if put.keep && put.ephemeral {
+        return Err(Fault::bad("keep", "cannot be combined with ephemeral"));
+    }
     let key = key(put.key, put.key_encoding)?;
     let value = value(put.value, put.encoding, config)?;
     let content_type = content_type(put.content_type.as_deref(), &value)?;

@@ -44,17 +44,14 @@ pub(super) fn shown(logged: &Told<backend::Command>) -> Option<Shown> {
     }
 }
 
-/// Returns an extended command in the form in which the log shows it.
-#[doc(hidden)]
-pub fn show_extended(command: &copycat_extension::Command) -> Told<backend::Command> {
-    Told::Other(serde_json::json!(Said::Extended(command.into())))
-}
-
 fn said(command: &backend::Command) -> Option<Said> {
     match command {
         backend::Command::Batch(commands) => {
             Some(Said::Several(commands.iter().filter_map(one).collect()))
         }
+        backend::Command::Wait { request, .. }
+        | backend::Command::LockInNewSession { request, .. } => said(request),
+        other if !other.is_composable() => Some(Said::Extended(other.into())),
         other => Some(Said::One(Box::new(one(other)?))),
     }
 }
@@ -62,8 +59,8 @@ fn said(command: &backend::Command) -> Option<Said> {
 /// Converts a command that can be part of another. Batches cannot.
 fn one(command: &backend::Command) -> Option<Command> {
     match command {
-        backend::Command::Put { key, value, content_type, ttl_ms, ephemeral, condition } => {
-            let ephemeral = *ephemeral;
+        backend::Command::Put { key, value, content_type, ttl_ms, ephemeral, keep, condition } => {
+            let (ephemeral, keep) = (*ephemeral, *keep);
             let Put { key, key_encoding, value, encoding, content_type, ttl, .. } =
                 put(key, value, content_type, *ttl_ms);
             let condition = when(condition);
@@ -75,6 +72,7 @@ fn one(command: &backend::Command) -> Option<Command> {
                 content_type,
                 ttl,
                 ephemeral,
+                keep,
                 condition,
                 returns: false,
             }))
@@ -160,11 +158,8 @@ fn one(command: &backend::Command) -> Option<Command> {
             let (lock, lock_encoding) = owned(lock);
             Some(Command::Downgrade(Unlock { lock, lock_encoding, token: *token }))
         }
-        // No client can send these.
-        backend::Command::Inline { .. }
-        | backend::Command::Resync { .. }
-        | backend::Command::BoundEvents { .. } => None,
-        backend::Command::Batch(_) => None,
+        // No client can send the others as a part.
+        _ => None,
     }
 }
 
@@ -206,6 +201,7 @@ fn put(key: &[u8], value: &[u8], content_type: &str, ttl_ms: u64) -> Put {
         content_type,
         ttl,
         ephemeral: false,
+        keep: false,
         session: None,
     }
 }
@@ -265,6 +261,9 @@ fn op(operation: &Operation) -> Op {
             let session = Some(*session).filter(|&session| session != 0);
             Op::Put(Put { ephemeral: true, session, ..put(key, value, content_type, *ttl_ms) })
         }
+        Operation::PutKeeping { key, value, content_type, ttl_ms } => {
+            Op::Put(Put { keep: true, ..put(key, value, content_type, *ttl_ms) })
+        }
         Operation::Delete { key } => {
             let KeyName { key, key_encoding } = name(key);
             Op::Delete(DeleteOp { key: Some(key), key_encoding, ..DeleteOp::default() })
@@ -296,6 +295,7 @@ mod tests {
             content_type: content_type.clone(),
             ttl_ms: if condition == Condition::Always { 1500 } else { 0 },
             ephemeral: condition == Condition::Exists,
+            keep: false,
             condition,
         };
         let (start, end) = (b"\xff".to_vec(), Some(b"\xff/z".to_vec()));

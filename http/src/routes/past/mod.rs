@@ -7,10 +7,9 @@ use super::App;
 use crate::backend::{self, Consistency, Read, Reply};
 use crate::json::past::with_key;
 use crate::problem::Problem;
-use copycat_extension::history::{Answer, Error, Query, Summary};
-use copycat_extension::{self as extension};
 use copycat_protocol::Code;
 use copycat_protocol::internal::Feature;
+use copycat_protocol::store::history::{Answer, Error, Query, Summary};
 use std::time::Duration;
 
 /// The time after which an answer does without its figures of the history.
@@ -64,13 +63,12 @@ async fn ask(
     field: &str,
 ) -> Result<Reply<Answer>, Problem> {
     loop {
-        let reply =
-            app.keys()?.query_extended(extension::Query::History(query.clone()), read).await;
+        let reply = app.keys()?.query(backend::Query::History(query.clone()), read).await;
         let reply = reply.map_err(|refusal| match refusal.code() {
             Code::LevelTooLow => problem(Error::NotFinalized, field),
             _ => Problem::of_query(refusal),
         })?;
-        let (extension::Answer::History(answer), from) = reply.split() else {
+        let (backend::Answer::History(answer), from) = reply.split() else {
             return Err(Problem::internal());
         };
         match answer {
@@ -95,8 +93,8 @@ pub(super) async fn query(
         return app.keys()?.query(query, read).await.map_err(Problem::of_query);
     };
     // Boxed, so that current reads do not carry its state.
-    match Box::pin(ask(app, Query::Past(index, query), read, "at")).await?.split() {
-        (Answer::Past(answer), from) => Ok(Reply { index, ..from.with(answer) }),
+    match Box::pin(ask(app, Query::Past(index, query.into()), read, "at")).await?.split() {
+        (Answer::Past(answer), from) => Ok(Reply { index, ..from.with(*answer) }),
         _ => Err(Problem::internal()),
     }
 }

@@ -12,7 +12,7 @@ use crate::routes::stream::{self, Part};
 use crate::routes::{paging, stamped};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
-use copycat_extension::history::{Answer, Diff, Difference, Query, Version, Versions};
+use copycat_protocol::store::history::{Answer, Diff, Difference, Query, Version, Versions};
 
 pub(crate) const HISTORY: &[&str] = &[
     "time",

@@ -13,10 +13,10 @@ use crate::routes::{cluster, stamped};
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
-use copycat_extension::history::{Answer, Command, Query, Scope};
-use copycat_extension::{self as extension, Failure, Output};
 use copycat_protocol::access::{Need, Right};
 use copycat_protocol::internal::Feature;
+use copycat_protocol::store::history::{Answer, Command, Query, Scope};
+use copycat_protocol::store::{self, Output};
 use std::time::Duration;
 
 fn fresh(timeout: Duration) -> Read {
@@ -41,10 +41,10 @@ async fn execute(
     field: &str,
 ) -> Result<Reply<Output>, Problem> {
     let (known, harmless) = (is_known(&caller), !matches!(command, Command::Undo(_)));
-    let reply = app.keys()?.execute_extended(extension::Command::History(command), caller, timeout);
-    let reply = reply.await.map_err(|failure| match failure {
-        Failure::Refused(refusal) if known => Problem::of_known_command(refusal),
-        failure => Problem::of_failure(failure, harmless),
+    let reply = app.keys()?.command(store::Command::History(command), caller, timeout);
+    let reply = reply.await.map_err(|refusal| match known {
+        true => Problem::of_known_command(refusal),
+        false => Problem::of_command(refusal, harmless),
     })?;
     match &reply.output {
         Output::HistoryError(error) => Err(at(problem(error.clone(), field), &reply)),

@@ -14,7 +14,7 @@ use crate::cli::{Failure, Target};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{ArgGroup, Args};
-use copycat_extension::history::UNDO_INDEXES;
+use copycat_protocol::store::history::UNDO_INDEXES;
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::time::Instant;

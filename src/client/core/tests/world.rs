@@ -379,7 +379,7 @@ impl World {
     pub(super) fn refuse(&mut self, parked: Parked, how: u8) {
         let command = matches!(parked.request, Request::Command { .. });
         let refusal = match how % 6 {
-            0 => Refusal::Overloaded,
+            0 => Refusal::Overloaded(None),
             1 => Refusal::NoLeader,
             2 => Refusal::Timeout { maybe_applied: false },
             3 if command => Refusal::StorageFull,
@@ -396,7 +396,7 @@ impl World {
                 self.reply(&parked, Err(Refusal::Timeout { maybe_applied: true }));
                 return self.parked.push(Parked { connection: 0, ..parked });
             }
-            _ => Refusal::Overloaded,
+            _ => Refusal::Overloaded(None),
         };
         // A command that was applied is never refused.
         if let Request::Command { session, sequence, .. } = &parked.request

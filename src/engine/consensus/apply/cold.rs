@@ -113,7 +113,7 @@ impl<D: Disk> Engine<D> {
         let ((), lack) = values::attempt(self.cold.reading(None), || state.read_ahead(operation));
         let Some(lack) = lack else { return Ok(Some(submit)) };
         if self.reads.len() >= self.options.waiting_queries {
-            self.decline_at(id, Limit::Deferred);
+            self.decline(id, Refusal::Overloaded(Some(Limit::Deferred)));
         } else {
             let task = Task::Submit(submit, Checked::default());
             self.set_aside(now, Waiting::new(id, Consistency::Sequential, task), lack)?;

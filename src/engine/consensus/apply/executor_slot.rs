@@ -413,7 +413,7 @@ impl<D: Disk> Engine<D> {
         if self.deferred.len() < self.options.waiting_queries {
             self.deferred.push((id, submit));
         } else {
-            self.decline_at(id, Limit::Deferred);
+            self.decline(id, crate::Refusal::from(Limit::Deferred));
         }
         None
     }

@@ -156,6 +156,9 @@ mod tests {
     use std::time::Duration;
 
     /// Counts its commands, and checks that it can share the large ones.
+    use crate::machine::{Decoded, Hooks, Persistence, Principal, Traits};
+    use copycat_protocol::{access::AccessError, audit::Subjects};
+
     struct Sharing {
         applied: usize,
     }
@@ -168,21 +171,46 @@ mod tests {
         type Answer = ();
         type Event = ();
 
-        fn apply(&mut self, _: Commit<Vec<u8>>, _: &mut Context<()>) {
-            self.applied += 1;
-        }
+        const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
 
-        fn apply_encoded(
-            &mut self,
-            commit: Commit<&[u8]>,
-            context: &mut Context<()>,
-        ) -> Option<()> {
-            let is_shared = context.share(commit.operation).as_ptr() == commit.operation.as_ptr();
-            assert_eq!(is_shared, commit.operation.len() >= SHARED);
+        fn apply(&mut self, _: Commit<Vec<u8>>, _: &mut Context<()>) {}
+
+        fn query(&self, (): ()) {}
+
+        fn hooks() -> &'static dyn Hooks<Self> {
+            &Encoded
+        }
+    }
+
+    /// A command that stays encoded, and the hooks that leave it so.
+    struct Encoded;
+
+    impl Hooks<Sharing> for Encoded {
+        fn decode<'a>(&self, _: &'a [u8]) -> Option<Box<dyn Decoded<Sharing> + 'a>> {
+            Some(Box::new(Self))
+        }
+    }
+
+    impl Decoded<Sharing> for Encoded {
+        fn traits(&self) -> Option<Traits> {
             None
         }
 
-        fn query(&self, (): ()) {}
+        fn add_subjects(&self, _: &mut Subjects) {}
+
+        fn returns_much(&self, _: &Sharing, _: u64, _: &Context<()>) -> bool {
+            false
+        }
+
+        fn authorize(&self, _: &Sharing, _: &Principal<'_>) -> Result<(), AccessError> {
+            Ok(())
+        }
+
+        fn apply(self: Box<Self>, it: &mut Sharing, commit: Commit<&[u8]>, cx: &mut Context<()>) {
+            let is_shared = cx.share(commit.operation).as_ptr() == commit.operation.as_ptr();
+            assert_eq!(is_shared, commit.operation.len() >= SHARED);
+            it.applied += 1;
+        }
     }
 
     fn apply(options: Options, commands: &[Vec<u8>]) {

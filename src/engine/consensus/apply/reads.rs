@@ -154,7 +154,7 @@ impl Reads {
 impl<D: Disk> Engine<D> {
     pub(in crate::consensus) fn query(&mut self, now: Now, id: RequestId, query: Query) {
         if self.reads.len() >= self.options.waiting_queries {
-            return self.decline_at(id, Limit::Deferred);
+            return self.decline(id, Refusal::Overloaded(Some(Limit::Deferred)));
         }
         let Query { consistency, index, ask } = query;
         let waiting = Waiting::new(id, consistency, Task::Ask(ask));
@@ -273,7 +273,7 @@ impl<D: Disk> Engine<D> {
     /// query.
     pub(in crate::consensus) fn look(&mut self, id: RequestId, task: Task) {
         if self.reads.len() >= self.options.waiting_queries {
-            return self.decline_at(id, Limit::Deferred);
+            return self.decline(id, Refusal::Overloaded(Some(Limit::Deferred)));
         }
         self.reads.arrived.push(Waiting::new(id, Consistency::Linearizable, task));
     }

@@ -99,7 +99,7 @@ impl<D: Disk> Engine<D> {
             (_, fetched) => self.cold.upkeep = fetched.map(|_| Default::default()),
         }
         let sequence = if self.state().access().is_enabled() { MEMBER } else { ANONYMOUS };
-        for (data, mode, level) in commands {
+        for (data, mode) in commands {
             let draft = Draft {
                 kind: Kind::Command,
                 mode: mode as u8,
@@ -107,7 +107,7 @@ impl<D: Disk> Engine<D> {
                 sequence,
                 data: data.into(),
             };
-            if self.lacks_level(level).is_some() || !self.append_for(now, &[], draft)? {
+            if !self.append_for(now, &[], draft)? {
                 break;
             }
             let last = self.storage.last_index();

@@ -80,8 +80,8 @@ impl<D: Disk> Engine<D> {
     /// Returns the reason why a leader calls a command malformed. One that runs the release before
     /// cannot know that the command is of a higher feature level.
     pub(crate) fn why_malformed(&self, operation: &[u8]) -> Refusal {
-        match self.machine.mode(operation) {
-            Some((_, level)) if level > self.configuration().feature_level.allowed => {
+        match self.machine.traits(operation).map(|it| it.level) {
+            Some(level) if level > self.configuration().feature_level.allowed => {
                 Refusal::Configuration(ConfigurationError::LevelTooLow(level))
             }
             _ => Refusal::Malformed,

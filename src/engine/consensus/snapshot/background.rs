@@ -225,7 +225,7 @@ impl<D: Disk> Engine<D> {
         self.background.rounds.snapshots += (grown / enough.max(LARGE)).saturating_sub(1);
         (self.background.wanted, self.background.frozen_at) = (false, now);
         let (frozen, time) = (self.state().freeze(), self.state().time());
-        if self.background.is_buffered {
+        if self.background.is_buffered || self.checks_next_snapshot() {
             let size = usize::try_from(last + last / 8).unwrap_or_default();
             return Some(Work::Write { frozen: Box::new(frozen), configuration, time, size });
         }
@@ -252,8 +252,11 @@ impl<D: Disk> Engine<D> {
             Worked::Written(contents) => {
                 // A snapshot that was installed in the meantime is newer.
                 let newer = contents.index > self.storage.snapshot().map_or(0, |s| s.index);
-                self.background.contents =
-                    Some(contents).filter(|_| newer && !void && self.is_stateful());
+                let contents = Some(contents).filter(|_| newer && !void && self.is_stateful());
+                if let Some(first) = contents.as_ref().filter(|_| self.checks_next_snapshot()) {
+                    self.read_back(first)?;
+                }
+                self.background.contents = contents;
             }
             Worked::Snapshot(result) => match self.storage.snapshotted(result) {
                 Ok(_) => {}

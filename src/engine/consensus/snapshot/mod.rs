@@ -5,6 +5,7 @@ mod backlog;
 mod compacting;
 pub(super) mod damage;
 mod erasure;
+mod first;
 pub(super) mod installing;
 pub(super) mod laggards;
 pub(super) mod loading;

@@ -16,6 +16,7 @@
 use super::apply::waiting::{Checked, Task};
 use super::{AppendError, Engine, Fatal, Kind, Refusal, Reply, RoleState, Unserved, encode};
 use crate::machine::CompactionMode;
+use crate::machine::Traits;
 use crate::message::WireEntry;
 use crate::sessions::sequencing::Logged;
 use crate::sessions::{
@@ -76,9 +77,16 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns the reason why this server does not accept a submission now, if there is one.
-    fn refusal(&mut self, now: Now, id: RequestId, submit: &Submit, time: u64) -> Option<Unserved> {
+    fn refusal(
+        &mut self,
+        now: Now,
+        submit: &Submit,
+        traits: Option<Traits>,
+        time: u64,
+    ) -> Option<Unserved> {
         let is_repeat = self.is_repeat(submit, time);
-        let lacks_room = !is_repeat && self.lacks_room(now, submit);
+        let lacks_room =
+            !is_repeat && self.lacks_room(now, submit, traits.is_some_and(|it| it.frees));
         let RoleState::Leader(office) = &self.role else {
             return Some(Unserved::NotLeader { leader: self.leader });
         };
@@ -99,27 +107,27 @@ impl<D: Disk> Engine<D> {
             Submit::Register { .. } | Submit::RegisterWithLockDelay { .. }
                 if self.state().sessions().len() as u64 >= self.settings().sessions =>
             {
-                return Some(self.overloaded(id, Limit::Sessions).into());
+                return Some(Refusal::from(Limit::Sessions).into());
             }
             _ if uncommitted < self.options.uncommitted_entries => false,
-            Submit::Command { operation, .. } if self.machine.keeps_alive(operation) => {
+            _ if traits.is_some_and(|it| it.keeps_alive) => {
                 uncommitted >= self.options.uncommitted_entries.saturating_mul(2)
             }
             _ => true,
         };
         let is_keep_alive = matches!(submit, Submit::KeepAlive(_));
         let limit = if is_keep_alive { Limit::Deferred } else { Limit::Uncommitted };
-        full.then(|| self.overloaded(id, limit).into())
+        full.then(|| Refusal::from(limit).into())
     }
 
     /// Checks that all members can read a submission. Returns the compaction mode of its entry.
-    fn mode_of(&mut self, submit: &Submit) -> Result<u8, Unserved> {
+    fn mode_of(&mut self, submit: &Submit, traits: Option<Traits>) -> Result<u8, Unserved> {
         let (mode, level) = match submit {
             // The server that accepted the command has checked it, too, but it may run another
             // version, or not be a server at all. The mode follows from the operation, whatever the
             // sender claims.
-            Submit::Command { operation, .. } => match self.machine.mode(operation) {
-                Some((mode, level)) => (mode as u8, level),
+            Submit::Command { .. } => match traits {
+                Some(Traits { mode, level, .. }) => (mode as u8, level),
                 None => return Err(Refusal::Malformed.into()),
             },
             Submit::RegisterWithLockDelay { .. } => (MODE, Feature::LockDelays.level()),
@@ -146,12 +154,18 @@ impl<D: Disk> Engine<D> {
         }
         let Some(submit) = self.defer(id, submit) else { return Ok(()) };
         let time = self.key_time(now);
-        if let Some(refusal) = self.refusal(now, id, submit.inner(), time) {
+        let traits = match submit.inner() {
+            Submit::Command { operation, .. } => Some(self.machine.traits(operation)),
+            _ => None,
+        };
+        let (is_malformed, traits) = (traits == Some(None), traits.flatten());
+        if let Some(refusal) = self.refusal(now, submit.inner(), traits, time) {
             self.decline(id, refusal);
             return Ok(());
         }
         // A plain command does not wait for the state. It is judged when it is applied.
-        if self.can_check_sessions()
+        if !is_malformed
+            && self.can_check_sessions()
             && self.state().access().is_enabled()
             && let Err(error) =
                 self.state().authorize(&submit, self.is_repeat(submit.inner(), time), time)
@@ -162,7 +176,7 @@ impl<D: Disk> Engine<D> {
             }
             return Ok(());
         }
-        let mode = match self.mode_of(submit.inner()) {
+        let mode = match self.mode_of(submit.inner(), traits) {
             Ok(mode) => mode,
             Err(why) => {
                 self.decline(id, why);
@@ -347,7 +361,7 @@ impl<D: Disk> Engine<D> {
             Err(e) => return Err(e.into()),
         };
         for &id in requests {
-            self.decline(id, refusal);
+            self.decline(id, refusal.clone());
         }
         Ok(false)
     }
@@ -369,7 +383,7 @@ impl<D: Disk> Engine<D> {
                 let entry = self.storage.get(index).ok().flatten();
                 let is_numbered = entry.is_some_and(|entry| entry.kind == Kind::Command as u8);
                 let limit = if is_numbered { Limit::SessionAnswerBytes } else { Limit::KeyBytes };
-                self.decline_at(id, limit);
+                self.decline(id, Refusal::Overloaded(Some(limit)));
             }
             output => self.reply(id, Reply { term, event_index, ..self.answer_of(index, output) }),
         }
@@ -422,7 +436,10 @@ impl<D: Disk> Engine<D> {
                     {
                         let lacks_bytes =
                             kept.has_room(pool, &key, coming, time, (most.0, u64::MAX));
-                        self.decline_at(id, pool.limits()[usize::from(lacks_bytes)]);
+                        self.decline(
+                            id,
+                            Refusal::Overloaded(Some(pool.limits()[usize::from(lacks_bytes)])),
+                        );
                     }
                     None => {
                         // Servers of version 0.1.0 drop expired keys only after an entry was
@@ -525,8 +542,7 @@ impl<D: Disk> Engine<D> {
             };
             if let Some(limit) = self.busy_at(session) {
                 for id in requests {
-                    self.overloaded(id, limit);
-                    self.decline(id, Refusal::SessionBusy);
+                    self.decline(id, Refusal::SessionBusy(Some(limit)));
                 }
                 return Ok(());
             }

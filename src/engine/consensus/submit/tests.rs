@@ -1,6 +1,8 @@
 //! The limit of uncommitted entries.
 
-use crate::machine::{Bincode, Commit, Context, MachineType, StateMachine, encode_operation};
+use crate::machine::{
+    Bincode, Commit, Context, MachineType, Persistence, StateMachine, encode_operation,
+};
 use crate::sessions::Submit;
 use crate::{Configuration, Engine, Input, Now, Options, Role};
 use copycat_protocol::CompactionMode;
@@ -20,6 +22,8 @@ impl StateMachine for Nothing {
     type Output = ();
     type Answer = ();
     type Event = ();
+
+    const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
 
     fn apply(&mut self, _: Commit<u8>, _: &mut Context<()>) {}
 

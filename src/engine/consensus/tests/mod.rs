@@ -3,7 +3,9 @@
 mod deadlines;
 mod majorities;
 
-use crate::machine::{Bincode, Commit, Context, MachineType, StateMachine, encode_operation};
+use crate::machine::{
+    Bincode, Commit, Context, MachineType, Persistence, StateMachine, encode_operation,
+};
 use crate::sessions::Submit;
 use crate::*;
 use copycat_protocol::{Ask, CompactionMode};
@@ -27,6 +29,8 @@ impl StateMachine for Timers {
     type Output = ();
     type Answer = ();
     type Event = ();
+
+    const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
 
     fn apply(&mut self, commit: Commit<u64>, context: &mut Context<()>) {
         if commit.operation > 0 {

@@ -12,8 +12,8 @@ use super::errors::{self, is_transient, of_error, of_refusal};
 use super::{Context, Incoming, Outgoing, Result};
 use crate::Subscriber;
 use crate::messages::{WatchCreateRequest, WatchRequest, WatchResponse};
-use copycat_extension::etcd::{Error, Keys, Query};
 use copycat_protocol::limits::Limit;
+use copycat_protocol::store::etcd::{Error, Keys, Query};
 use copycat_protocol::{Index, Refusal};
 use copycat_runtime::meter::{self, Slots};
 use copycat_runtime::{sleep, yield_now};
@@ -31,7 +31,7 @@ const TURN: usize = 64;
 /// The pause of a progress request whose revision has not reached the change feed.
 const LAG: Duration = Duration::from_millis(5);
 /// A bound that is longer than any key selects the same keys as this many of its bytes.
-const BOUND_BYTES: usize = copycat_protocol::keys::limits::KEY_BYTES + 1;
+const BOUND_BYTES: usize = copycat_protocol::store::limits::KEY_BYTES + 1;
 /// The id in a response that is about no single watch.
 const NO_WATCH: i64 = -1;
 const NOPUT: i32 = 0;

@@ -6,7 +6,7 @@ use crate::services::held::Held;
 use crate::services::outgoing::{frame, to_json};
 use crate::services::rows::{self, field_length, open_field};
 use crate::services::{Outgoing, Protocol};
-use copycat_extension::etcd::Unread;
+use copycat_protocol::store::etcd::Unread;
 use copycat_runtime::yield_now;
 use std::ops::Range;
 

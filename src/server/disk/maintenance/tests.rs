@@ -17,7 +17,7 @@ struct Alone {
 
 fn put(key: Vec<u8>, value: Vec<u8>) -> Command {
     let (content_type, condition) = (String::new(), Condition::Always);
-    Command::Put { key, value, content_type, ttl_ms: 0, ephemeral: false, condition }
+    Command::Put { key, value, content_type, ttl_ms: 0, ephemeral: false, keep: false, condition }
 }
 
 impl Alone {

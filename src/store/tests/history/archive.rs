@@ -73,7 +73,9 @@ fn deleted_key_keeps_its_versions_and_is_found() {
     assert_eq!(deleted(&m), [newest, last, last - 2]);
     m.token = USER;
     assert_eq!(deleted(&m), [0; 0]);
-    assert!(m.try_ask(Query::Past(last - 1, KeyQuery::Get { key: "gone".into() })).is_none());
+    assert!(
+        m.try_ask(Query::Past(last - 1, KeyQuery::Get { key: "gone".into() }.into())).is_none()
+    );
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::*;
 use crate::tests::sessions::registration;
 use copycat_engine::sessions::Limits;
-use copycat_extension::quotas::{Quota, share_of};
+use copycat_protocol::store::quotas::{Quota, share_of};
 
 impl Logged {
     /// Returns the numbers of restored, deleted and skipped keys.
@@ -58,7 +58,7 @@ fn delete_above_the_budget_stays_until_newer_changes_take_half_of_it() {
 #[test]
 fn history_yields_to_the_quotas() {
     let mut m = Logged::at_level(5);
-    m.extended(&extension::Command::SetQuota(Quota::Bytes(Some(32_000))));
+    m.extended(&KeyCommand::SetQuota(Quota::Bytes(Some(32_000))));
     m.overwrite(50);
     assert_eq!(m.summary().stored_bytes, 30 * 1001);
     m.write(&put("large", 30_900));
@@ -67,7 +67,7 @@ fn history_yields_to_the_quotas() {
 
     let mut m = Logged::at_level(5);
     m.overwrite(50);
-    m.extended(&extension::Command::SetMemory { bytes: 100_000 });
+    m.extended(&KeyCommand::SetMemory { bytes: 100_000 });
     let (used, most) = (m.summary().bytes + m.executor.machine().memory(), share_of(100_000));
     assert!((most - 2257..=most).contains(&used), "{used} of {most}");
 }
@@ -79,7 +79,7 @@ fn undo_above_a_quota_changes_nothing() {
     let index = m.write(&delete(""));
     for (most, undone, keys) in [(1, None, 0), (2, Some([2, 0, 0]), 2)] {
         let quota = Quota::Prefix { prefix: Vec::new(), bytes: None, keys: Some(most) };
-        m.extended(&extension::Command::SetQuota(quota));
+        m.extended(&KeyCommand::SetQuota(quota));
         assert_eq!((m.undo(index), m.executor.machine().len()), (undone, keys));
     }
 }
@@ -147,8 +147,8 @@ fn history_needs_the_rights_to_its_keys() {
     m.token = USER;
     let (range, to) = (KeyRange::of_key("d".into()), Scope::To { index: 0, unchanged_since: None });
     for query in [
-        Query::Past(own, KeyQuery::Get { key: "d".into() }),
-        Query::Past(own, KeyQuery::Meta { key: "d".into() }),
+        Query::Past(own, KeyQuery::Get { key: "d".into() }.into()),
+        Query::Past(own, KeyQuery::Meta { key: "d".into() }.into()),
         Query::Diff(Diff { range: range.clone(), from: 0, to: None, limit: 1, values: true }),
         Query::Versions(Versions {
             range,

@@ -1,21 +1,24 @@
 //! The etcd API where it meets native writes, snapshots, rights and limits. The differential test
 //! compares its ordinary answers with those of etcd.
 
-use super::{ADMIN, Logged, USER, extension};
+use super::{ADMIN, KeyAnswer, KeyCommand, KeyQuery, Logged, USER};
 use crate::tests::sessions::registration;
-use crate::{StateMachine, Store};
-use copycat_engine::machine::{Ask, Outcome as Answered, restored};
+use crate::tests::traits;
+use crate::{Output, Store};
+use copycat_engine::machine::{
+    Ask, Outcome as Answered, decode_operation, encode_operation, restored,
+};
 use copycat_engine::{Kind, sessions::Limits};
 use copycat_protocol::access::Rights;
-use extension::etcd::*;
-use extension::quotas::Quota;
+use copycat_protocol::store::etcd::*;
+use copycat_protocol::store::quotas::Quota;
 
 impl Logged {
     /// Returns `None` if the command is denied or declined.
     fn etcd(&mut self, command: Command) -> Option<Result<Response, Error>> {
-        let command = extension::Command::Etcd(command);
-        assert!(Store::accept_encoded(&extension::encode(&command)).is_some());
-        let extension::Output::Etcd(reply) = self.extended(&command)? else { panic!("no reply") };
+        let command = KeyCommand::Etcd(command);
+        assert!(traits(&encode_operation(&command)).is_some());
+        let Output::Etcd(reply) = self.extended(&command)? else { panic!("no reply") };
         Some(reply.result)
     }
 
@@ -34,10 +37,10 @@ impl Logged {
 
     /// Returns `None` if the query is denied.
     fn read(&self, query: Query) -> Option<Reply> {
-        let query = extension::encode(&extension::Query::Etcd(query));
+        let query = encode_operation(&KeyQuery::Etcd(query));
         match self.executor.ask(&Ask::Machine(query).by(self.token)) {
-            Some(Answered::Output(bytes)) => match extension::decode(&bytes) {
-                Some(extension::Answer::Etcd(reply)) => Some(reply),
+            Some(Answered::Output(bytes)) => match decode_operation(&bytes) {
+                Some(KeyAnswer::Etcd(reply)) => Some(reply),
                 other => panic!("{other:?}"),
             },
             Some(Answered::Denied(_)) => None,
@@ -240,7 +243,7 @@ fn rights_cover_all_branches_and_the_keys_of_leases() {
 fn quotas_decline_whole_commands() {
     let mut m = Logged::at_level(5);
     for quota in [Quota::Bytes(Some(101)), Quota::Sessions { token: None, most: Some(1) }] {
-        m.extended(&extension::Command::SetQuota(quota));
+        m.extended(&KeyCommand::SetQuota(quota));
     }
     m.grant(1);
     let last = m.must(each([put("a", 100, 0)]));
@@ -251,7 +254,7 @@ fn quotas_decline_whole_commands() {
     m.must(each([put("b", 100, 0), delete("a")]));
     let status = Response::Status { bytes: 101, is_full: true, alarms: Vec::new() };
     assert_eq!(m.read(Query::Status).map(|it| it.result), Some(Ok(status)));
-    let large = extension::encode(&extension::Command::Etcd(each([put("a", 9000, 0)])));
+    let large = encode_operation(&KeyCommand::Etcd(each([put("a", 9000, 0)])));
     let checks = [9000, 1 << 40].map(|it| Store::default().check_before_log(&large, it).is_ok());
     assert_eq!(checks, [false, true]);
 }
@@ -298,8 +301,8 @@ fn leader_accepts_only_valid_commands() {
         (txn(vec![], vec![put("a", 1, 0), delete("a")]), Error::DuplicateKey),
     ] {
         assert_eq!(operation.validate(), Err(error));
-        let command = extension::encode(&extension::Command::Etcd(Command::Kv(operation)));
-        assert_eq!(Store::accept_encoded(&command), None);
+        let command = encode_operation(&KeyCommand::Etcd(Command::Kv(operation)));
+        assert_eq!(traits(&command), None);
     }
 }
 

@@ -1,7 +1,7 @@
 //! The forecast of a delete against its undo, and the rules that feature level 6 changes.
 
 use super::*;
-use copycat_extension::etcd;
+use copycat_protocol::store::etcd;
 
 fn fill(m: &mut Logged, keys: u64, bytes: usize) {
     m.write(&KeyCommand::Batch((0..keys).map(|it| put(&format!("a{it:05}"), bytes)).collect()));
@@ -35,7 +35,7 @@ fn forecast_knows_the_memory_quota() {
         let mut m = Logged::at_level(6);
         fill(&mut m, 100, bytes);
         let bytes = (m.executor.machine().memory() + 200) * 4;
-        m.extended(&extension::Command::SetMemory { bytes });
+        m.extended(&KeyCommand::SetMemory { bytes });
         assert_eq!(delete_and_undo(&mut m, 1), due);
     }
 }
@@ -57,7 +57,7 @@ fn compact_of_etcd_ends_undo_only_at_level_5() {
     for (level, keys) in [(5, 1), (6, 2)] {
         let mut m = Logged::at_level(level);
         let [_, index, last] = [put("a", 1), delete("a"), put("b", 1)].map(|it| m.write(&it));
-        m.extended(&extension::Command::Etcd(etcd::Command::Compact(last.cast_signed())));
+        m.extended(&KeyCommand::Etcd(etcd::Command::Compact(last.cast_signed())));
         m.run(Command::Undo(undo("", Scope::Index(index))));
         assert_eq!(m.executor.machine().len(), keys);
     }

@@ -11,13 +11,13 @@ mod pages;
 mod rules;
 mod shed;
 
+use crate::Output;
 use crate::{Answer as KeyAnswer, Command as KeyCommand, Query as KeyQuery};
 use crate::{ChangeKind, Condition, Item, KeyRange, Store};
 use copycat_engine::Kind;
-use copycat_engine::machine::{Ask, Executor, Outcome, encode_operation};
-use copycat_extension::history::*;
-use copycat_extension::{self as extension, Output};
+use copycat_engine::machine::{Ask, Executor, Outcome, decode_operation, encode_operation};
 use copycat_protocol::access::{AccessChange, NewToken, Right, Role, Rule};
+use copycat_protocol::store::history::*;
 use copycat_storage::EntryRef;
 use std::collections::BTreeMap;
 
@@ -80,24 +80,24 @@ impl Logged {
     }
 
     /// Returns `None` if the command is denied or declined.
-    fn extended(&mut self, command: &extension::Command) -> Option<Output> {
-        match self.entry(Kind::Command, &extension::encode(command)) {
-            Some(Outcome::Output(bytes)) => extension::decode(&bytes),
+    fn extended(&mut self, command: &KeyCommand) -> Option<Output> {
+        match self.entry(Kind::Command, &encode_operation(command)) {
+            Some(Outcome::Output(bytes)) => decode_operation(&bytes),
             Some(Outcome::Denied(_)) => None,
             other => panic!("{other:?}"),
         }
     }
 
     fn run(&mut self, command: Command) -> Option<Output> {
-        self.extended(&extension::Command::History(command))
+        self.extended(&KeyCommand::History(command))
     }
 
     /// Returns `None` if the query is denied.
     fn try_ask(&self, query: Query) -> Option<Result<Answer, Error>> {
-        let query = extension::encode(&extension::Query::History(query));
+        let query = encode_operation(&KeyQuery::History(query));
         match self.executor.ask(&Ask::Machine(query).by(self.token)) {
-            Some(Outcome::Output(bytes)) => match extension::decode(&bytes) {
-                Some(extension::Answer::History(answer)) => Some(answer),
+            Some(Outcome::Output(bytes)) => match decode_operation(&bytes) {
+                Some(KeyAnswer::History(answer)) => Some(answer),
                 other => panic!("{other:?}"),
             },
             Some(Outcome::Denied(_)) => None,
@@ -110,10 +110,10 @@ impl Logged {
     }
 
     fn get(&self, key: &str, at: u64) -> Result<Option<Item>, Error> {
-        match self.ask(Query::Past(at, KeyQuery::Get { key: key.into() }))? {
-            Answer::Past(KeyAnswer::Value { item, .. }) => Ok(item),
-            other => panic!("{other:?}"),
-        }
+        let query = Query::Past(at, KeyQuery::Get { key: key.into() }.into());
+        let Answer::Past(answer) = self.ask(query)? else { panic!("another answer") };
+        let KeyAnswer::Value { item, .. } = *answer else { panic!("{answer:?}") };
+        Ok(item)
     }
 
     fn summary(&self) -> Summary {
@@ -151,7 +151,7 @@ impl Logged {
 
 fn put_with(key: &str, value: Vec<u8>, ttl_ms: u64, ephemeral: bool) -> KeyCommand {
     let (key, content_type, condition) = (key.into(), String::new(), Condition::Always);
-    KeyCommand::Put { key, value, content_type, ttl_ms, ephemeral, condition }
+    KeyCommand::Put { key, value, content_type, ttl_ms, ephemeral, keep: false, condition }
 }
 
 fn put(key: &str, bytes: usize) -> KeyCommand {

@@ -129,7 +129,7 @@ impl Model {
         let items = || self.states[&at].values().filter(|it| sees(m, &range, &it.key));
         let count = KeyAnswer::Count { count: items().count() as u64, next: None };
         let query = KeyQuery::Count { range: range.clone(), from: None };
-        assert_eq!(m.ask(Query::Past(at, query)), Ok(Answer::Past(count)));
+        assert_eq!(m.ask(Query::Past(at, query.into())), Ok(Answer::Past(count.into())));
         let fold = |item: &Item| {
             let slash = (range.prefix.len()..item.key.len()).find(|&at| item.key[at] == b'/');
             match slash.filter(|_| scan.separator.is_some()) {
@@ -143,10 +143,9 @@ impl Model {
             due.reverse();
         }
         loop {
-            let page = m.ask(Query::Past(at, KeyQuery::Scan(scan.clone())));
-            let Ok(Answer::Past(KeyAnswer::Page { items, next })) = page else {
-                panic!("{page:?}")
-            };
+            let page = m.ask(Query::Past(at, KeyQuery::Scan(scan.clone()).into()));
+            let Ok(Answer::Past(page)) = page else { panic!("{page:?}") };
+            let KeyAnswer::Page { items, next } = *page else { panic!("{page:?}") };
             all.extend(items);
             let Some(next) = next else { break };
             scan.from = Some(next);

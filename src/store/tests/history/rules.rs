@@ -1,13 +1,12 @@
 //! The edges of the rules that decide outcomes. All servers and releases must agree on them.
 
 use super::*;
-use crate::subject::Subject;
-use crate::tests::sessions::registration;
+use crate::tests::{sessions::registration, traits};
 use copycat_engine::machine::CompactionMode;
 use copycat_engine::sessions::Limits;
-use copycat_extension::etcd;
-use copycat_extension::quotas::Quota;
 use copycat_protocol::audit::Subjects;
+use copycat_protocol::store::etcd;
+use copycat_protocol::store::quotas::Quota;
 
 fn touch(key: &str, ttl_ms: u64) -> KeyCommand {
     KeyCommand::Touch { key: key.into(), ttl_ms, condition: Condition::Always }
@@ -22,15 +21,16 @@ fn error(m: &mut Logged, scope: Scope) -> Option<Error> {
 
 #[test]
 fn clients_cannot_send_the_leaders_commands_and_only_undo_needs_space() {
-    for (command, is_valid, frees) in [
-        (Command::Undo(undo("", Scope::Index(1))), true, false),
-        (Command::Undo(undo("", Scope::Indexes(vec![2, 1]))), false, false),
-        (Command::Compact(1), true, true),
-        (Command::Forget(1), false, true),
-        (Command::Clear, false, true),
+    for (command, frees) in [
+        (Command::Undo(undo("", Scope::Index(1))), Some(false)),
+        (Command::Undo(undo("", Scope::Indexes(vec![2, 1]))), None),
+        (Command::Compact(1), Some(true)),
+        (Command::Forget(1), None),
+        (Command::Clear, None),
     ] {
-        let found = (command.validate(&mut crate::bounds::Sums::default()), command.frees());
-        assert_eq!((found, command.mode()), ((is_valid, frees), CompactionMode::Snapshot));
+        let found = traits(&encode_operation(&KeyCommand::History(command)));
+        let expected = frees.map(|frees| (frees, CompactionMode::Snapshot));
+        assert_eq!(found.map(|it| (it.frees, it.mode)), expected);
     }
 }
 
@@ -42,7 +42,7 @@ fn audit_records_name_the_range_or_the_lease() {
         assert!(subjects.named.iter().any(|it| it.1.ends_with(text.as_bytes())), "{subjects:?}");
     };
     let undo = undo("app/", Scope::Index(1));
-    names("app/", &|to| Command::Undo(undo.clone()).audit(to));
+    names("app/", &|to| KeyCommand::History(Command::Undo(undo.clone())).add_subjects(to));
     let preview = Query::Preview(undo, 1);
     names("app/", &|to| crate::history::queries::add_query_subjects(&preview, to));
     names("00ff", &|to| etcd::Command::Revoke(255).add_subjects(to));
@@ -109,9 +109,9 @@ fn expiries_are_undone_only_if_their_entry_did_nothing_else() {
 #[test]
 fn history_that_meets_a_bound_exactly_stays() {
     // An overwrite counts 1,257 bytes and stores 1,001. The key counts 1,130 towards the memory.
-    let budget = |bytes| extension::Command::History(Command::SetBudget(Some(bytes)));
-    let quota = |bytes| extension::Command::SetQuota(Quota::Bytes(Some(bytes)));
-    let memory = |share: u64| extension::Command::SetMemory { bytes: share * 4 };
+    let budget = |bytes| KeyCommand::History(Command::SetBudget(Some(bytes)));
+    let quota = |bytes| KeyCommand::SetQuota(Quota::Bytes(Some(bytes)));
+    let memory = |share: u64| KeyCommand::SetMemory { bytes: share * 4 };
     for (bound, changes) in [
         (budget(5028), 4),
         (budget(5027), 3),

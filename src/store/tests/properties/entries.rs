@@ -3,12 +3,11 @@
 use super::dice::CLIENT;
 use super::*;
 use crate::Command;
-use copycat_engine::machine::StateMachine;
 use copycat_engine::sessions::{EndReason, KeepAlive, Keyed, Limits, Register, Unregister};
 use copycat_engine::{Configuration, MemberStatus, Settings};
-use copycat_extension::{self as extension, history};
 use copycat_protocol::access::{NewToken, Right, Role, Rule};
 use copycat_protocol::internal::Feature;
+use copycat_protocol::store::history;
 
 /// Returns the registration of a session whose queue takes so many events.
 pub(super) fn registration(events: u64, lock_delay_ms: u64) -> Register {
@@ -32,15 +31,15 @@ impl Dice {
     pub(super) fn client_command(&mut self, session: SessionId, level: u32) -> Vec<u8> {
         loop {
             let command = match self.below(12) {
-                0 if Feature::Extension.is_in(level) => extension::encode(&self.admin_command()),
+                0 if Feature::Extension.is_in(level) => encode_operation(&self.admin_command()),
                 1..5 if Feature::Extension.is_in(level) => {
                     // A leader puts a command's level in use before it logs the command.
                     let mut all = std::iter::repeat_with(|| self.extended_command(session));
-                    extension::encode(&all.find(|it| it.level() <= level).unwrap())
+                    encode_operation(&all.find(|it| it.level() <= level).unwrap())
                 }
                 _ => return encode_operation(&self.command(session)),
             };
-            if Store::accept_encoded(&command).is_some() {
+            if traits(&command).is_some() {
                 return command;
             }
         }
@@ -48,12 +47,12 @@ impl Dice {
 
     /// Returns an encoded command that a leader logs by itself.
     fn upkeep(&mut self, level: u32) -> Vec<u8> {
-        let history = |command| extension::encode(&extension::Command::History(command));
+        let history = |command| encode_operation(&Command::History(command));
         match self.below(if Feature::Extension.is_in(level) { 6 } else { 3 }) {
             0 => encode_operation(&Command::Inline { keys: self.few(|it| it.name().into()) }),
             1 => encode_operation(&Command::Resync { sessions: self.few(Self::session) }),
             2 => encode_operation(&Command::BoundEvents { bytes: self.below(2000) }),
-            3 => extension::encode(&extension::Command::SetMemory { bytes: self.below(99_999) }),
+            3 => encode_operation(&Command::SetMemory { bytes: self.below(99_999) }),
             4 => history(history::Command::SetDefaultBudget(self.below(9999))),
             _ => history(history::Command::SetLag { from: self.index(), ms: 5000 }),
         }

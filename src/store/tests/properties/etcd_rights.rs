@@ -3,10 +3,10 @@
 use super::entries::user_token;
 use super::rights::{USER, etcd_command, is_denied, outcome};
 use super::*;
-use copycat_extension::etcd::{
+use copycat_protocol::access::{ClusterRight, Right, Role, Rule};
+use copycat_protocol::store::etcd::{
     Alarm, AlarmKind, Command, Compare, Keys, Operation, Put, Query, Range, Relation, Target,
 };
-use copycat_protocol::access::{ClusterRight, Right, Role, Rule};
 
 /// `read` and `write` have that right to the prefixes `a` and `c`, and `all` may write every key.
 const ROLES: [&str; 7] = ["none", "read", "write", "all", "sessions", "monitor", "admin"];
@@ -60,7 +60,7 @@ fn may_run(command: Command) -> String {
 }
 
 fn may_ask(query: Query) -> String {
-    let ask = Ask::Machine(copycat_extension::encode(&copycat_extension::Query::Etcd(query)));
+    let ask = Ask::Machine(encode_operation(&crate::Query::Etcd(query)));
     allowed(|world| world.executor.ask(&ask.clone().by(USER)).unwrap())
 }
 

@@ -1,12 +1,14 @@
 //! Random commands and queries of the history, the quotas, hosted waits and the etcd API.
 
-use super::{Dice, SessionId, encode_operation};
-use copycat_extension::etcd::{self, Alarm, AlarmKind, Compare, Keys, Operation, Relation, Target};
-use copycat_extension::history::{self, Diff, Scope, Undo, Versions};
-use copycat_extension::locks::NewSession;
-use copycat_extension::quotas::Quota;
-use copycat_extension::waits::{Host, Ticket};
-use copycat_extension::{Command, Query};
+use super::{Dice, SessionId};
+use copycat_protocol::locks::NewSession;
+use copycat_protocol::store::etcd::{
+    self, Alarm, AlarmKind, Compare, Keys, Operation, Relation, Target,
+};
+use copycat_protocol::store::history::{self, Diff, Scope, Undo, Versions};
+use copycat_protocol::store::quotas::Quota;
+use copycat_protocol::store::waits::{Host, Ticket};
+use copycat_protocol::store::{Command, Query};
 
 impl Dice {
     /// Returns a command that needs no right to the cluster.
@@ -14,31 +16,24 @@ impl Dice {
         match self.below(17) {
             14 | 15 => {
                 let (lock, mode, wait_ms) = (self.name(), self.mode(), self.duration());
-                let request = encode_operation(&crate::Command::Acquire {
-                    lock,
-                    mode,
-                    wait_ms,
-                    queue: false,
-                });
+                let request = Command::Acquire { lock, mode, wait_ms, queue: false }.into();
                 let session = NewSession {
                     ttl_ms: 1000,
                     lock_delay_ms: self.duration(),
                     ..NewSession::default()
                 };
-                Command::Lock { session, ticket: self.maybe(Self::ticket), request }
+                Command::LockInNewSession { session, ticket: self.maybe(Self::ticket), request }
             }
             16 => {
                 let (key, value, ttl_ms) = (self.name(), self.value(), self.duration());
                 let (content_type, ephemeral, condition) =
                     (String::new(), false, crate::Condition::Always);
-                let put =
-                    crate::Command::Put { key, value, content_type, ttl_ms, ephemeral, condition };
-                Command::Rewrite { request: encode_operation(&put) }
+                Command::Put { key, value, content_type, ttl_ms, ephemeral, keep: true, condition }
             }
             0..3 => Command::History(history::Command::Undo(self.undo())),
             3 | 4 => {
                 let lock = self.name();
-                let request = encode_operation(&self.lock_request(lock, session));
+                let request = self.lock_request(lock, session).into();
                 Command::Wait { ticket: self.ticket(), request }
             }
             5 => Command::Etcd(etcd::Command::Grant { id: self.lease(), ttl: 5 }),
@@ -72,7 +67,7 @@ impl Dice {
         let (range, index, limit) = (self.range(), self.index(), self.pick(&[1, 99]));
         let (values, only_deleted) = (self.flip(), self.one_in(4));
         Query::History(match self.below(14) {
-            0 | 1 => history::Query::Past(index, self.key_query()),
+            0 | 1 => history::Query::Past(index, self.key_query().into()),
             2 => history::Query::Versions(Versions {
                 range,
                 cursor: None,

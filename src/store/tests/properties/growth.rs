@@ -8,8 +8,8 @@ use super::*;
 use crate::quotas::Weight;
 use crate::{Command, Operation, Output};
 use copycat_engine::machine::decode_operation;
-use copycat_extension::quotas::{Exceeded, Quota};
-use copycat_extension::{self as extension, etcd, history};
+use copycat_protocol::store::quotas::Quota;
+use copycat_protocol::store::{etcd, history};
 
 #[derive(Clone, Debug)]
 enum Measure {
@@ -37,7 +37,7 @@ impl Measure {
 
     /// Applies an entry to a copy whose quota has this much left. Returns the growth, too.
     fn attempt(&self, world: &World, left: u64, entry: &Entry) -> (Outcome, u64) {
-        use extension::Command::{SetMemory, SetQuota};
+        use copycat_protocol::store::Command::{SetMemory, SetQuota};
         let (used, mut copy) = (self.of(world), World::new(LEVEL));
         let (most, locks) = (Some(used + left), world.executor.machine().coordination_bytes());
         let limit = match self.clone() {
@@ -49,13 +49,13 @@ impl Measure {
             Self::PrefixKeys(prefix) => SetQuota(Quota::Prefix { prefix, bytes: None, keys: most }),
         };
         copy.load(world);
-        copy.apply(&Entry::command(0, extension::encode(&limit)));
+        copy.apply(&Entry::command(0, encode_operation(&limit)));
         (outcome(&mut copy, entry), self.of(&copy).saturating_sub(used))
     }
 }
 
 fn is_declined(outcome: &Outcome) -> bool {
-    matches!(outcome, Outcome::Output(bytes) if Exceeded::decode(bytes).is_some())
+    matches!(outcome, Outcome::Output(bytes) if exceeded(bytes).is_some())
 }
 
 /// Returns whether a part depends on an earlier one, so that its heaviest outcome counts.
@@ -89,18 +89,13 @@ fn quota_declines_exactly_the_commands_that_would_exceed_it() {
             let (session, kind, prefix) = (dice.session(), dice.pick(&[0, 1, 2, 2]), dice.prefix());
             let data = match kind {
                 0 => encode_operation(&dice.command(session)),
-                1 => extension::encode(&dice.extended_command(session)),
-                _ => extension::encode(&extension::Command::History(history::Command::Undo(
-                    dice.undo(),
-                ))),
+                1 => encode_operation(&dice.extended_command(session)),
+                _ => encode_operation(&Command::History(history::Command::Undo(dice.undo()))),
             };
             let entry = Entry::command(session, data);
             let of_prefix = dice.pick(&[Measure::PrefixBytes, Measure::PrefixKeys])(prefix);
             let measure = dice.pick(&[Measure::Bytes, Measure::Memory, of_prefix]);
-            let what = format!(
-                "seed {seed}, {measure:?}: {}",
-                text::<Command, extension::Command>(&entry.data)
-            );
+            let what = format!("seed {seed}, {measure:?}: {}", text::<Command>(&entry.data));
             let (unlimited, growth) = measure.attempt(&world, 1 << 30, &entry);
             if let Some(less) = growth.checked_sub(1) {
                 let (outcome, growth) = measure.attempt(&world, less, &entry);

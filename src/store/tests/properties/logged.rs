@@ -4,8 +4,8 @@
 use super::*;
 use crate::Command;
 use copycat_engine::machine::values::{Location, Unread, ValueReader};
-use copycat_extension::values::{self, Owner};
-use copycat_extension::{self as extension, history};
+use copycat_protocol::store::history;
+use copycat_protocol::store::values::{self, Owner};
 use std::sync::{Arc, Mutex};
 
 /// A store whose log drops each entry as soon as it is not held.
@@ -40,8 +40,8 @@ impl Lean {
     }
 }
 
-fn extended(command: &extension::Command) -> Entry {
-    Entry::command(0, extension::encode(command))
+fn extended(command: &Command) -> Entry {
+    Entry::command(0, encode_operation(command))
 }
 
 /// Returns the commands that would give each large value an entry of its own.
@@ -72,7 +72,7 @@ fn compare(seed: u64, first_level: u32) -> u32 {
         let is_upkeep = step % 100 > 0 && !late.is_empty() && dice.one_in(3);
         let entry = match step % 100 {
             0 => dice.configuration(level),
-            _ if is_upkeep => extended(&extension::Command::Values(dice.pick(&late))),
+            _ if is_upkeep => extended(&Command::Values(dice.pick(&late))),
             _ => dice.entry(&plain, level),
         };
         plain.time += dice.below(40);
@@ -87,23 +87,23 @@ fn compare(seed: u64, first_level: u32) -> u32 {
                 "{at}"
             );
         }
-        for query in [encode_operation(&dice.key_query()), extension::encode(&dice.past_query())] {
+        for query in [encode_operation(&dice.key_query()), encode_operation(&dice.past_query())] {
             assert_eq!(plain.ask(query.clone()), lean.world.ask(query), "{at}");
         }
     }
     let everything = Command::DeletePrefix { prefix: Vec::new(), limit: 9999 };
     lean.apply(&Entry::command(0, encode_operation(&everything)));
     let end = lean.world.executor.applied();
-    lean.apply(&extended(&extension::Command::History(history::Command::Compact(end))));
-    lean.apply(&extended(&extension::Command::Values(values::Command::Moved(end + 1))));
+    lean.apply(&extended(&Command::History(history::Command::Compact(end))));
+    lean.apply(&extended(&Command::Values(values::Command::Moved(end + 1))));
     assert_eq!(lean.world.executor.live(), 0, "seed {seed}");
     effects
 }
 
 impl Dice {
-    fn past_query(&mut self) -> extension::Query {
+    fn past_query(&mut self) -> Query {
         loop {
-            if let query @ extension::Query::History(_) = self.extended_query() {
+            if let query @ Query::History(_) = self.extended_query() {
                 return query;
             }
         }

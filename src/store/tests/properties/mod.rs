@@ -16,9 +16,10 @@ mod snapshots;
 mod undo;
 mod variants;
 
+use super::{exceeded, traits};
 use crate::{Answer, LockState, Query, SessionId, Store};
 use copycat_engine::machine::{Applied, Ask, Executor, Outcome};
-use copycat_engine::machine::{decode_query_output, encode_operation, operation};
+use copycat_engine::machine::{decode_operation, decode_query_output, encode_operation, operation};
 use copycat_engine::{Kind, LEVEL, encode};
 use copycat_protocol::access::{AccessChange, MEMBER};
 use copycat_storage::EntryRef;

@@ -38,9 +38,9 @@ struct Step {
 /// Returns the checksum of a command's compaction mode, its effect on full disks, and its subjects.
 fn verdict(command: &[u8], level: u32) -> Option<u32> {
     let (store, mut subjects) = (MachineType::new(Store::default), Subjects::default());
-    let (mode, _) = store.mode(command).filter(|&(_, needed)| needed <= level)?;
+    let traits = store.traits(command).filter(|it| it.level <= level)?;
     store.add_subjects(command, &mut subjects);
-    Some(crc32c::crc32c(&encode(&(mode as u8, store.frees(command), subjects.named))))
+    Some(crc32c::crc32c(&encode(&(traits.mode as u8, traits.frees, subjects.named))))
 }
 
 fn outcome(world: &World, query: &[u8], token: u64) -> u32 {
@@ -144,7 +144,7 @@ fn record(seed: u64, levels: [u32; 2]) -> Vec<Step> {
             for command in [dice.distorted(&command), command] {
                 verdicts.push((command.clone().into(), verdict(&command, level)));
             }
-            let extended = copycat_extension::encode(&dice.extended_query());
+            let extended = encode_operation(&dice.extended_query());
             for query in [encode_operation(&dice.query()), extended] {
                 let token = dice.token(&world);
                 queries.push((query.clone().into(), token, outcome(&world, &query, token)));

@@ -42,7 +42,9 @@ impl Dice {
         let condition = if self.one_in(4) { self.pick(&conditions) } else { Condition::Always };
         let content_type = self.pick(&["", "text/plain"]).into();
         match self.below(kinds) {
-            0 | 1 => Command::Put { key, value, content_type, ttl_ms, ephemeral, condition },
+            0 | 1 => {
+                Command::Put { key, value, content_type, ttl_ms, ephemeral, keep: false, condition }
+            }
             2 => Command::Delete { key, condition },
             3 => Command::DeletePrefix { prefix, limit },
             4 => Command::DeleteRange { range: self.range(), limit },
@@ -166,19 +168,5 @@ impl Dice {
             }
             _ => self.key_query(),
         }
-    }
-}
-
-/// Programs and the HTTP API's audit log use `Command::needs`, while the store asks the subjects.
-#[test]
-fn subjects_need_what_the_released_type_says() {
-    use copycat_protocol::audit::Subjects;
-    let dice = &mut Dice::new(0);
-    dice.sessions = vec![7, 8];
-    for _ in 0..5000 {
-        let (command, [mut found, mut due]) = (dice.command(7), <[Subjects; 2]>::default());
-        crate::command::Command::of(&command, None).subject().audit(&mut found);
-        command.needs(&mut |need| due.add_need(need));
-        assert_eq!(found, due, "{command:?}");
     }
 }

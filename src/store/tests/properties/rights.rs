@@ -8,10 +8,9 @@ use super::entries::{registration, user_role, user_token};
 use super::*;
 use crate::{Command, Condition, Item, KeyRange};
 use copycat_engine::machine::decode_operation;
-use copycat_extension::Query::{Etcd, History};
-use copycat_extension::{self as extension, etcd, history};
 use copycat_protocol::access::{ClusterRight, Right, Rule, Space};
-use serde::de::DeserializeOwned;
+use copycat_protocol::store::Query::{Etcd, History};
+use copycat_protocol::store::{etcd, history};
 use std::fmt::Debug;
 
 // The ids that `populated` creates.
@@ -67,6 +66,7 @@ impl Protected {
                 content_type,
                 ttl_ms,
                 ephemeral,
+                keep: false,
                 condition,
             })
         };
@@ -90,7 +90,7 @@ impl Protected {
             let (range, values, only_deleted) =
                 (KeyRange::of_prefix(self.prefix.into()), false, false);
             let all = history::Versions { range, cursor: None, limit: 99, values, only_deleted };
-            past = world.ask(extension::encode(&History(history::Query::Versions(all))));
+            past = world.ask(encode_operation(&History(history::Query::Versions(all))));
         }
         (locks, keys, past)
     }
@@ -102,12 +102,12 @@ fn item(world: &World, key: &[u8]) -> Option<Item> {
 }
 
 pub(super) fn etcd_command(command: etcd::Command) -> Vec<u8> {
-    extension::encode(&extension::Command::Etcd(command))
+    encode_operation(&Command::Etcd(command))
 }
 
 fn has_lease(world: &World) -> bool {
-    let answer = extension::decode(&world.ask(extension::encode(&Etcd(etcd::Query::Leases))));
-    let Some(extension::Answer::Etcd(reply)) = answer else { panic!() };
+    let answer = decode_operation(&world.ask(encode_operation(&Etcd(etcd::Query::Leases))));
+    let Some(Answer::Etcd(reply)) = answer else { panic!() };
     matches!(reply.result, Ok(etcd::Response::Leases(ids)) if ids.contains(&LEASE))
 }
 
@@ -145,17 +145,14 @@ fn user_command(protected: Protected, dice: &mut Dice) -> Entry {
         1..6 if protected.space == Space::Locks => {
             encode_operation(&dice.lock_command(name, session))
         }
-        1 => extension::encode(&extension::Command::History(history::Command::Undo(dice.undo()))),
+        1 => encode_operation(&Command::History(history::Command::Undo(dice.undo()))),
         _ => dice.client_command(session, LEVEL),
     };
     Entry { kind: Kind::Command, session, sequence, data }
 }
 
-/// Decodes an operation of either of two types, for the message of a failure.
-pub(super) fn text<A: Debug + DeserializeOwned, B: Debug + DeserializeOwned>(
-    bytes: &[u8],
-) -> String {
-    format!("{:?} {:?}", decode_operation::<A>(bytes), extension::decode::<B>(bytes))
+pub(super) fn text<T: serde::de::DeserializeOwned + std::fmt::Debug>(bytes: &[u8]) -> String {
+    format!("{:?}", decode_operation::<T>(bytes))
 }
 
 pub(super) fn outcome(world: &mut World, entry: &Entry) -> Outcome {
@@ -184,7 +181,7 @@ fn nothing_is_written_without_the_right_to_write_it() {
             dice.look_at(&world);
             let entry = user_command(protected, dice);
             allowed += u32::from(!is_denied(&outcome(&mut world, &entry)));
-            let what = || text::<Command, extension::Command>(&entry.data);
+            let what = || text::<Command>(&entry.data);
             assert_eq!(protected.state(&world), before, "seed {seed}, {protected:?}: {}", what());
         }
     }
@@ -194,7 +191,7 @@ fn nothing_is_written_without_the_right_to_write_it() {
 /// Returns whether an operation was denied in only one world, as it may be: the keys that a lease
 /// or an undo needs a right to depend on the state.
 fn is_denied_once(operation: &[u8], [one, other]: &[Outcome; 2]) -> bool {
-    extension::is_extended(operation) && is_denied(one) != is_denied(other)
+    operation[0] == copycat_protocol::format::tags::EXTENDED && is_denied(one) != is_denied(other)
 }
 
 /// Returns the keys that the user may read, and the user's events after an index.
@@ -221,24 +218,19 @@ fn nothing_is_read_without_the_right_to_read_it() {
             dice.look_at(&worlds[0]);
             let query = match dice.flip() {
                 true => encode_operation(&dice.query()),
-                false => extension::encode(&dice.extended_query()),
+                false => encode_operation(&dice.extended_query()),
             };
             let ask = Ask::Machine(query.clone()).by(USER);
             let answers = worlds.each_ref().map(|world| world.executor.ask(&ask).unwrap());
             if !is_denied_once(&query, &answers) {
-                assert_eq!(
-                    answers[0],
-                    answers[1],
-                    "{at}: {}",
-                    text::<Query, extension::Query>(&query)
-                );
+                assert_eq!(answers[0], answers[1], "{at}: {}", text::<Query>(&query));
             }
             let entry = user_command(protected, dice);
             let outcomes = worlds.each_mut().map(|world| outcome(world, &entry));
             if is_denied_once(&entry.data, &outcomes) {
                 continue 'cases;
             }
-            let what = || text::<Command, extension::Command>(&entry.data);
+            let what = || text::<Command>(&entry.data);
             assert_eq!(outcomes[0], outcomes[1], "{at}: {}", what());
             allowed += u32::from(!is_denied(&outcomes[0]));
         }
@@ -257,7 +249,7 @@ fn only_an_administrator_changes_what_all_callers_share() {
     for _ in 0..100 {
         let command = dice.admin_command();
         let denied = [SESSIONS[0], ADMIN_SESSION].map(|session| {
-            is_denied(&outcome(&mut world, &Entry::command(session, extension::encode(&command))))
+            is_denied(&outcome(&mut world, &Entry::command(session, encode_operation(&command))))
         });
         assert_eq!(denied, [true, false], "{command:?}");
     }

@@ -1,9 +1,8 @@
 //! A loaded snapshot behaves like its original, which has applied every entry and loaded nothing.
 
 use super::*;
-use copycat_engine::machine::StateMachine;
-use copycat_extension::{self as extension, etcd::Query::Events};
 use copycat_protocol::internal::Feature;
+use copycat_protocol::store::etcd::Query::Events;
 use std::fmt::Debug;
 
 /// Returns what a leader or a monitor reads from the state without a query.
@@ -27,12 +26,12 @@ fn question(dice: &mut Dice, level: u32, floor: u64) -> Ask {
         (0, _) => Ask::Session(dice.index()),
         (1, _) => Ask::Events { session: dice.session(), after: None, bytes: 9999 },
         (2 | 3, _) if is_extended => match dice.extended_query() {
-            extension::Query::Etcd(Events { start, .. })
+            Query::Etcd(Events { start, .. })
                 if is_unproven(start.cast_unsigned().saturating_sub(1)) =>
             {
                 question(dice, level, floor)
             }
-            query => Ask::Machine(extension::encode(&query)),
+            query => Ask::Machine(encode_operation(&query)),
         },
         // Each server knows for itself when a lock last changed, and below level 5 when keys did.
         (_, Query::LockState { .. }) => question(dice, level, floor),

@@ -3,9 +3,8 @@
 
 use super::*;
 use crate::{Command, Condition, Item, KeyRange, Listed, Listing};
-use copycat_extension::history::{self, Error, Scope, Step, Undo};
-use copycat_extension::quotas::Exceeded;
-use copycat_extension::{self as extension, Output, etcd};
+use copycat_protocol::store::history::{self, Error, Scope, Step, Undo};
+use copycat_protocol::store::{Output, etcd};
 
 type State = BTreeMap<Vec<u8>, Item>;
 
@@ -38,8 +37,8 @@ impl Model {
         outcome
     }
 
-    fn run(&mut self, command: &extension::Command) -> Vec<u8> {
-        match self.apply(&Entry::command(0, extension::encode(command))) {
+    fn run(&mut self, command: &Command) -> Vec<u8> {
+        match self.apply(&Entry::command(0, encode_operation(command))) {
             Some(Outcome::Output(bytes)) => bytes,
             other => panic!("{other:?}"),
         }
@@ -50,9 +49,9 @@ impl Model {
     }
 
     fn preview(&self, undo: &Undo) -> Result<history::Answer, Error> {
-        let query = extension::Query::History(history::Query::Preview(undo.clone(), 1000));
-        match extension::decode(&self.world.ask(extension::encode(&query))) {
-            Some(extension::Answer::History(answer)) => answer,
+        let query = Query::History(history::Query::Preview(undo.clone(), 1000));
+        match decode_operation(&self.world.ask(encode_operation(&query))) {
+            Some(Answer::History(answer)) => answer,
             other => panic!("{other:?}"),
         }
     }
@@ -76,13 +75,13 @@ impl Model {
         let preview = self.preview(undo);
         // Between the dry run and the undo, Kubernetes compacts.
         let revision = self.world.executor.machine().history.revisions().latest.cast_signed();
-        self.run(&extension::Command::Etcd(etcd::Command::Compact(revision)));
+        self.run(&Command::Etcd(etcd::Command::Compact(revision)));
         let (now, locks) = (self.world.executor.applied(), self.world.locks());
-        let output = self.run(&extension::Command::History(history::Command::Undo(undo.clone())));
+        let output = self.run(&Command::History(history::Command::Undo(undo.clone())));
         assert_eq!(locks, self.world.locks());
         let steps = match preview {
             Ok(history::Answer::Preview(undone, steps)) => {
-                assert_eq!(extension::decode(&output), Some(Output::Undone(undone)), "{undo:?}");
+                assert_eq!(decode_operation(&output), Some(Output::Undone(undone)), "{undo:?}");
                 BTreeMap::from_iter(steps)
             }
             Ok(other) => panic!("{other:?}"),
@@ -95,9 +94,9 @@ impl Model {
                 };
                 *self.seen.entry(kind).or_default() += 1;
                 let declined =
-                    Exceeded::decode(&output).map(|it| Output::HistoryError(Error::Exceeded(it)));
+                    exceeded(&output).map(|it| Output::HistoryError(Error::Exceeded(it)));
                 assert_eq!(
-                    extension::decode(&output).or(declined),
+                    decode_operation(&output).or(declined),
                     Some(Output::HistoryError(error))
                 );
                 let [before, after] = self.states.last_chunk().unwrap();
@@ -155,7 +154,7 @@ impl Model {
         match dice.below(16) {
             0 | 1 => {
                 // A lock may have left the history less space, which only the next trim notices.
-                self.run(&extension::Command::Acknowledge { keys: Vec::new() });
+                self.run(&Command::Acknowledge { keys: Vec::new() });
                 self.undo(&self.random_undo(dice));
             }
             // As on a leader, an entry of its own ends what is over.

@@ -70,7 +70,7 @@ impl Actors {
             }
             (What::Close, Outcome::Closed) => self.all[at] = Actor::default(),
             (What::KeepAlive { .. }, Outcome::KeptAlive { .. })
-            | (What::Extended(_), Outcome::Output(_)) => {}
+            | (What::Hosted(_), Outcome::Output(_)) => {}
             (what, output) => return Err(format!("MALFORMED: {output:?} answers {what:?}")),
         }
         Ok(Next::Done)

@@ -43,7 +43,7 @@ enum What {
         key: Option<String>,
         command: Command,
     },
-    Extended(copycat_extension::Command),
+    Hosted(Command),
     KeepAlive {
         item: KeepAlive,
     },
@@ -87,7 +87,7 @@ pub(crate) struct Actor {
     /// Earlier requests with an idempotency key.
     keyed: Vec<Intent>,
     /// The command that is to end its last wait early.
-    withdrawal: Option<copycat_extension::Command>,
+    withdrawal: Option<Command>,
 }
 
 #[derive(Debug, Default)]
@@ -273,7 +273,15 @@ impl Actors {
         self.next_value += 1;
         let value = format!("v{}", self.next_value).into_bytes();
         let (content_type, condition) = (String::new(), Condition::Always);
-        Command::Put { key: key.into_bytes(), value, content_type, ttl_ms: 0, ephemeral, condition }
+        Command::Put {
+            key: key.into_bytes(),
+            value,
+            content_type,
+            ttl_ms: 0,
+            ephemeral,
+            keep: false,
+            condition,
+        }
     }
 
     fn command(&mut self, at: usize, rng: &mut Rng) -> Command {
@@ -366,11 +374,11 @@ impl Actors {
                 sequence: *sequence,
                 key: key.clone(),
             },
-            What::Extended(command) => Submit::Command {
-                operation: copycat_extension::encode(command).into(),
+            What::Hosted(command) => Submit::Command {
+                operation: encode_operation(command).into(),
                 mode: CompactionMode::Snapshot as u8,
                 session: match command {
-                    copycat_extension::Command::Wait { .. } => session,
+                    Command::Wait { .. } => session,
                     _ => 0,
                 },
                 sequence: 0,

@@ -2,9 +2,7 @@
 //! their clients. The tickets name real servers, so their outages end these waits too.
 
 use super::{Actors, What};
-use copycat_engine::machine::encode_operation;
-use copycat_extension::Command as Extended;
-use copycat_extension::waits::{Host, Ticket};
+use copycat_protocol::store::waits::{Host, Ticket};
 use copycat_store::{Command, LockMode};
 use copycat_testkit::Rng;
 
@@ -21,7 +19,7 @@ impl Actors {
             let lock = lock.clone();
             begun.push(self.wait(at, lock, other, rng));
         } else if let Some(end) = self.all[at].withdrawal.take() {
-            begun.push(What::Extended(end));
+            begun.push(What::Hosted(end));
         }
         begun.push(What::Command { sequence: 0, key: None, command });
         begun
@@ -37,11 +35,11 @@ impl Actors {
         let (ticket, session) = (Ticket { host, number: self.next_value }, self.all[at].session);
         self.all[at].withdrawal = match rng.below(3) {
             // The server shuts down, or the client hangs up.
-            0 => Some(Extended::EndWait { lock, session, ticket }),
+            0 => Some(Command::EndWait { lock, session, ticket }),
             // The server crashes and restarts.
-            1 => Some(Extended::EndOrphans(Host { run: 1 - host.run, ..host })),
+            1 => Some(Command::EndOrphans(Host { run: 1 - host.run, ..host })),
             _ => None,
         };
-        What::Extended(Extended::Wait { ticket, request: encode_operation(&command) })
+        What::Hosted(Command::Wait { ticket, request: command.into() })
     }
 }

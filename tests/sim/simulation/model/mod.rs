@@ -309,17 +309,17 @@ impl Model {
         } else {
             entry.data.to_vec()
         };
-        let (operation, ticket) = match copycat_extension::decode(&operation) {
-            Some(copycat_extension::Command::Wait { ticket, request }) => (request, Some(ticket)),
-            Some(copycat_extension::Command::Values(_)) => {
+        let (operation, ticket) = match decode_operation(&operation) {
+            Some(Command::Wait { ticket, request }) => (encode_operation(&request), Some(ticket)),
+            Some(Command::Values(_)) => {
                 *self.upkeep.entry(UPKEEP[3]).or_default() += 1;
                 return Ok(());
             }
-            Some(other) => {
+            Some(other) if !other.is_composable() => {
                 self.requests.iter_mut().for_each(|requests| requests.end_by(&other));
                 return Ok(());
             }
-            None => (operation, None),
+            _ => (operation, None),
         };
         let command: Command =
             decode_operation(&operation).ok_or("MALFORMED: a command of ours")?;

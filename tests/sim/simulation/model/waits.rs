@@ -2,8 +2,8 @@
 //! No lock is granted to a wait that has ended, and no wait ends through another request.
 
 use copycat_engine::{Index, SessionId};
-use copycat_extension::Command;
-use copycat_extension::waits::{Host, Ticket};
+use copycat_protocol::store::Command;
+use copycat_protocol::store::waits::{Host, Ticket};
 use copycat_store::{LockMode, LockState};
 
 #[derive(Debug)]

@@ -1,0 +1,148 @@
+//! The port of the store.
+
+use super::{Caller, Read, Typed};
+use crate::engine::Configuration;
+use crate::engine::machine::Executor;
+use crate::server::attendance::Attendance;
+use crate::server::inbox::{Event, Inspector};
+use crate::server::memory;
+use crate::store::{self, Store};
+use copycat_protocol::access::{Access, AccessError, Rights};
+use copycat_protocol::internal::Feature;
+use copycat_protocol::store::waits::Host;
+use copycat_protocol::store::{Answer, Command, Output, Query, etcd, history};
+use copycat_protocol::{Consistency, Refusal, Reply};
+use std::sync::Arc;
+use std::time::Duration;
+
+fn is_not_finalized(answer: &Answer) -> bool {
+    matches!(
+        answer,
+        Answer::Etcd(etcd::Reply { result: Err(etcd::Error::NotFinalized), .. })
+            | Answer::History(Err(history::Error::NotFinalized))
+    )
+}
+
+impl Typed<Store> {
+    pub(crate) fn attendance(&self) -> &Arc<Attendance> {
+        &self.inbox.attendance
+    }
+
+    /// Returns the name of this run of the server in the tickets of its waits.
+    pub(crate) fn host(&self) -> Host {
+        Host { server: self.id(), run: self.attendance().run }
+    }
+
+    /// Works like [`operate`](Self::operate), and returns the output in the reply.
+    pub(crate) async fn execute(
+        &self,
+        command: Command,
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<Output>, Refusal> {
+        let (reply, output) = self.operate(command, caller, timeout).await?;
+        Ok(reply.with(output))
+    }
+
+    /// Returns whether a linearizable read should take a key's value from this server's state.
+    pub(crate) fn reads_value_here(&self, key: &[u8]) -> bool {
+        let Some((true, is_large)) =
+            self.peek(|it| (it.has_long_value(key), it.has_large_value(key)))
+        else {
+            return false;
+        };
+        is_large || self.views().read(|view, _| view.status.leader != Some(self.id()))
+    }
+
+    /// Refuses a feature that the cluster does not use yet. Clients try such commands on their own,
+    /// which must not raise the level and so end the way back from an upgrade.
+    pub(crate) fn require(&self, feature: Feature) -> Result<(), Refusal> {
+        let level = self.view().configuration.feature_level.used;
+        if feature.is_in(level) { Ok(()) } else { Err(feature.missing()) }
+    }
+
+    /// Reads with this port's rights by the gate's table.
+    pub(crate) fn with_own_rights<T>(
+        &self,
+        read: impl FnOnce(Rights<'_>) -> Result<T, AccessError>,
+    ) -> Result<T, AccessError> {
+        let (table, time) = self.gate.table();
+        table.rights(self.token, time).and_then(read)
+    }
+
+    /// Reads with this port's current rights. The gate may not have the table `known` yet.
+    pub(crate) fn with_rights<T>(
+        &self,
+        known: &Access,
+        read: impl FnOnce(Rights<'_>) -> Result<T, AccessError>,
+    ) -> Result<T, Refusal> {
+        let (table, time) = self.gate.table();
+        let newer = if known.index() > table.index() { known } else { &table };
+        newer.rights(self.token, time).and_then(read).map_err(Refusal::Access)
+    }
+
+    /// Reads this server's state, without a check of rights. Returns `None` if this
+    /// server cannot answer the sequential `read` itself at the moment.
+    pub(crate) async fn inspect<T: Send + 'static>(
+        &self,
+        read: Read,
+        take: impl FnOnce(&Executor<Store>) -> T + Send + Sync + 'static,
+    ) -> Option<T> {
+        // This query needs no rights. A server that lags or distrusts its state forwards it.
+        let (seen, _) = self.look(&store::Query::LockDelay { session: 0 }, read).await.ok()?;
+        let least = (seen.served_by == self.id()).then_some(seen.index)?;
+        if let Ok(driver) = self.driver.try_lock()
+            && let Some(store) = driver.as_ref()?.executor().filter(|it| it.applied() >= least)
+        {
+            return Some(take(store));
+        }
+        let event = |reply: async_channel::Sender<_>| {
+            Event::InspectState(Inspector(Box::new(move |engine| {
+                let store = engine.executor::<Store>().filter(|store| store.applied() >= least);
+                drop(reply.try_send(store.map(take)));
+            })))
+        };
+        self.hear(read.timeout, event).await.ok()?
+    }
+
+    /// Works like [`inspect`](Self::inspect), but tries until this server can answer by itself.
+    pub(crate) async fn inspect_soon<T: Send + 'static>(
+        &self,
+        read: Read,
+        take: impl FnOnce(&Executor<Store>) -> T + Clone + Send + Sync + 'static,
+    ) -> T {
+        const PAUSE: Duration = Duration::from_millis(20);
+        loop {
+            match self.inspect(read, take.clone()).await {
+                Some(taken) => return taken,
+                None => copycat_runtime::sleep(PAUSE).await,
+            }
+        }
+    }
+
+    /// Works like [`look`](Self::look), and returns the answer in the reply.
+    pub(crate) async fn read(&self, query: &Query, read: Read) -> Result<Reply<Answer>, Refusal> {
+        let look = async |read| self.look(query, read).await.map(|(reply, it)| reply.with(it));
+        let answer = look(read).await;
+        // A leader of the previous release can only call the query malformed.
+        if answer == Err(Refusal::Malformed) {
+            let Configuration { feature_level, .. } = self.view().configuration;
+            if !Feature::Extension.is_in(feature_level.allowed) {
+                return Err(Feature::Extension.missing());
+            }
+        }
+        let mut reply = answer?;
+        // A follower may hear only with the next heartbeat that a finalization is committed.
+        if read.consistency == Consistency::Sequential
+            && is_not_finalized(&reply.output)
+            && Feature::Extension.is_in(self.view().configuration.feature_level.used)
+        {
+            let read = Read { consistency: Consistency::Linearizable, ..read };
+            reply = Box::pin(look(read)).await?;
+        }
+        if let Answer::Quotas(usage) = &mut reply.output {
+            usage.memory.most = memory::quota(usage.memory.most, self.view().least_memory);
+        }
+        Ok(reply)
+    }
+}

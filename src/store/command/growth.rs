@@ -1,0 +1,108 @@
+//! What a command would store, as the quotas check it.
+
+use crate::keys::puts::Put;
+use crate::quotas::Weight;
+use crate::quotas::growth::{Execution, Plan};
+use crate::{Command, Condition, KeyRange, Operation};
+
+impl<'a> Plan<'a> {
+    pub(super) fn add_put(&mut self, put: Put<'a>, condition: &Condition, execution: Execution) {
+        let weight = Weight::new(put.key, put.value.len(), put.content_type);
+        let is_certain = execution >= Execution::Certain && !put.ephemeral;
+        self.write_if(put.key, condition, weight, is_certain);
+    }
+
+    pub(super) fn add_command(&mut self, command: &'a Command, execution: Execution) {
+        use Command as C;
+        let is_certain = execution >= Execution::Certain;
+        match command {
+            &C::Put {
+                ref key,
+                ref value,
+                ref content_type,
+                ttl_ms,
+                ephemeral,
+                keep,
+                ref condition,
+            } => {
+                let put = Put { key, value, content_type, ttl_ms, ephemeral, keep };
+                self.add_put(put, condition, execution);
+            }
+            C::Create { prefix, value, content_type, .. } => {
+                self.create(prefix, value.len(), content_type);
+            }
+            C::Add { key, by, condition, .. } => {
+                self.write_if(key, condition, self.of_sum(key, *by), false);
+            }
+            C::Delete { key, condition } => {
+                self.write_if(key, condition, Weight::default(), is_certain);
+            }
+            C::DeletePrefix { prefix, limit } => {
+                self.remove_range(&KeyRange::of_prefix(prefix.clone()), *limit, is_certain);
+            }
+            C::DeleteRange { range, limit } => self.remove_range(range, *limit, is_certain),
+            C::Transaction { condition, then, otherwise, .. } => {
+                let is_known = execution == Execution::OnlyCommand;
+                let branches: [&[_]; 2] = match is_known {
+                    true if self.store.holds(condition) => [then, &[]],
+                    true => [otherwise, &[]],
+                    false => [then, otherwise],
+                };
+                branches.into_iter().flatten().for_each(|it| self.add_operation(it, is_known));
+            }
+            C::Batch(parts) => {
+                let execution = execution.min(Execution::Certain);
+                parts.iter().for_each(|part| self.add_command(part, execution));
+            }
+            C::Guarded { lock, token, command } if execution == Execution::OnlyCommand => {
+                if self.store.token_holds(lock, *token) {
+                    self.add_command(command, execution);
+                }
+            }
+            C::Guarded { command, .. } | C::Returning { command, .. } => {
+                self.add_command(command, Execution::Possible);
+            }
+            C::Watch { .. }
+            | C::Subscribe { .. }
+            | C::Lock { .. }
+            | C::Acquire { .. }
+            | C::Claim { .. }
+            | C::Wait { .. }
+            | C::LockInNewSession { .. }
+            | C::SetLockValue { .. } => self.claims += 1,
+            C::Etcd(command) => self.add_etcd(command),
+            // Finding the keys of an undo is costly, so it checks the quotas itself.
+            C::History(_)
+            | C::Touch { .. }
+            | C::Inline { .. }
+            | C::Unwatch { .. }
+            | C::Resync { .. }
+            | C::BoundEvents { .. }
+            | C::Downgrade { .. }
+            | C::Unlock { .. }
+            | C::Revoke { .. }
+            | C::Dismiss { .. }
+            | C::EndWait { .. }
+            | C::Abandon { .. }
+            | C::EndOrphans(_)
+            | C::SetQuota(_)
+            | C::SetMemory { .. }
+            | C::Acknowledge { .. }
+            | C::Values(_) => {}
+        }
+    }
+
+    fn add_operation(&mut self, operation: &'a Operation, is_certain: bool) {
+        match operation {
+            Operation::Put { key, value, content_type, .. }
+            | Operation::PutEphemeral { key, value, content_type, .. }
+            | Operation::PutKeeping { key, value, content_type, .. } => {
+                self.write(key.into(), Weight::new(key, value.len(), content_type), is_certain);
+            }
+            Operation::Add { key, by } => self.write(key.into(), self.of_sum(key, *by), false),
+            Operation::Delete { key } => self.write(key.into(), Weight::default(), is_certain),
+            Operation::DeleteRange { range, limit } => self.remove_range(range, *limit, is_certain),
+            Operation::Get { .. } | Operation::List(_) => {}
+        }
+    }
+}

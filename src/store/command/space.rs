@@ -1,0 +1,98 @@
+//! The effect of a command on the space of the log.
+
+use crate::keys::puts;
+use crate::{Command, Operation};
+use copycat_engine::machine::CompactionMode::{self, Release, Snapshot, Tombstone};
+use copycat_protocol::store::{etcd, history};
+
+/// Returns the mode of the part that the log drops last. The store's modes rise in that order.
+fn last_dropped(modes: impl Iterator<Item = CompactionMode>) -> CompactionMode {
+    modes.max_by_key(|&mode| mode as u8).unwrap_or(Release)
+}
+
+fn deletes(operation: &etcd::Operation) -> bool {
+    let mut found = false;
+    operation.visit(&mut |it| found |= matches!(it, etcd::Operation::Delete { .. }));
+    found
+}
+
+/// Returns when the log may drop a command's entry.
+pub(crate) fn mode(command: &Command) -> CompactionMode {
+    use Command as C;
+    match command {
+        C::Put { ttl_ms, .. } | C::Create { ttl_ms, .. } | C::Add { ttl_ms, .. } => {
+            puts::mode(*ttl_ms)
+        }
+        // All servers must have a removal before it is dropped.
+        C::Delete { .. }
+        | C::DeletePrefix { .. }
+        | C::DeleteRange { .. }
+        | C::Etcd(etcd::Command::Revoke(_)) => Tombstone,
+        C::Etcd(etcd::Command::Kv(operation)) if deletes(operation) => Tombstone,
+        C::Etcd(etcd::Command::Kv(_)) | C::Acknowledge { .. } => Release,
+        C::Transaction { then, otherwise, .. } => {
+            last_dropped(then.iter().chain(otherwise).map(|it| match it.put() {
+                Some(put) => puts::mode(put.ttl_ms),
+                None if it.deletes() => Tombstone,
+                None => Release,
+            }))
+        }
+        C::Batch(_) | C::Guarded { .. } | C::Returning { .. } => {
+            last_dropped(command.parts().iter().map(mode))
+        }
+        // No other command has a value that could stay in its entry without a hold.
+        _ => Snapshot,
+    }
+}
+
+/// Returns whether a command is logged even if the disks or the quotas are full.
+pub(crate) fn frees(command: &Command) -> bool {
+    use Command as C;
+    match command {
+        C::Transaction { then, otherwise, .. } => {
+            let mut all = then.iter().chain(otherwise);
+            all.clone().any(Operation::deletes) && all.all(|it| it.deletes() || it.reads())
+        }
+        C::Batch(_) | C::Guarded { .. } | C::Returning { .. } => {
+            !command.parts().is_empty() && command.parts().iter().all(frees)
+        }
+        C::Etcd(etcd::Command::Kv(operation)) => {
+            deletes(operation) && crate::etcd::load(operation).0 == 0
+        }
+        C::Put { .. }
+        | C::Create { .. }
+        | C::Add { .. }
+        | C::Touch { .. }
+        | C::Watch { .. }
+        | C::Subscribe { .. }
+        | C::Lock { .. }
+        | C::Acquire { .. }
+        | C::Claim { .. }
+        | C::Wait { .. }
+        | C::LockInNewSession { .. }
+        | C::SetLockValue { .. }
+        | C::Downgrade { .. }
+        | C::SetMemory { .. }
+        | C::Acknowledge { .. }
+        | C::History(history::Command::Undo(_))
+        | C::Etcd(etcd::Command::Grant { .. }) => false,
+        // An operator must be able to stop the client that fills the disk.
+        C::SetQuota(_)
+        | C::Delete { .. }
+        | C::DeletePrefix { .. }
+        | C::DeleteRange { .. }
+        | C::Inline { .. }
+        | C::Unwatch { .. }
+        | C::Resync { .. }
+        | C::BoundEvents { .. }
+        | C::Unlock { .. }
+        | C::Revoke { .. }
+        | C::Dismiss { .. }
+        | C::EndWait { .. }
+        | C::Abandon { .. }
+        | C::EndOrphans(_)
+        | C::History(_)
+        | C::Values(_)
+        | C::Etcd(_) => true,
+    }
+}

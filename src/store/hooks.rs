@@ -1,0 +1,133 @@
+//! The store's side of the engine's [`Hooks`].
+
+use crate::command::entry::Entry;
+use crate::{Answer, Context, Event, Output, Query, Store, access};
+use copycat_engine::machine::values::ValueReader;
+use copycat_engine::machine::{
+    Capacity, Decoded, Hooks, Notice, QueryContext, decode_operation, encode_operation,
+};
+use copycat_protocol::access::{AccessError, Rights};
+use copycat_protocol::format::tags::{EXCEEDED, EXTENDED};
+use copycat_protocol::internal::Feature;
+use copycat_protocol::{Refusal, audit::Subjects, limits::Limit};
+
+pub(crate) struct StoreHooks;
+
+impl Hooks<Store> for StoreHooks {
+    fn decode<'a>(&self, command: &'a [u8]) -> Option<Box<dyn Decoded<Store> + 'a>> {
+        Some(Box::new(Entry::logged(command)?))
+    }
+
+    fn decode_new<'a>(&self, command: &'a [u8]) -> Option<Box<dyn Decoded<Store> + 'a>> {
+        Some(Box::new(Entry::new(command)?))
+    }
+
+    fn query(
+        &self,
+        store: &Store,
+        query: Query,
+        context: &QueryContext<'_>,
+    ) -> Result<Option<Answer>, AccessError> {
+        store.answer(query, context)
+    }
+
+    fn query_effort(&self, store: &Store, query: &[u8], rights: Rights<'_>) -> u64 {
+        store.estimate_as(query, rights)
+    }
+
+    fn add_query_subjects(&self, query: &[u8], subjects: &mut Subjects) {
+        decode_operation(query).inspect(|query| access::add_subjects(query, subjects));
+    }
+
+    fn checks_first_snapshot(&self) -> bool {
+        // The memory need not have room for two states.
+        false
+    }
+
+    fn snapshot_size(&self, store: &Store) -> u64 {
+        store.snapshot_size()
+    }
+
+    fn erased(&self, store: &Store) -> u64 {
+        store.history.erased()
+    }
+
+    fn disk_bytes(&self, store: &Store) -> [u64; 2] {
+        [store.disk_bytes(), store.history.snapshot_size() + store.history.held_bytes()]
+    }
+
+    fn limit_memory(&self, store: &mut Store, bytes: u64) {
+        store.own_memory.0.0 = bytes;
+    }
+
+    fn read_from(&self, store: &mut Store, reader: ValueReader) {
+        store.values.read_from(reader);
+    }
+
+    fn has_logged_values(&self, store: &Store) -> bool {
+        store.values.any_unread()
+    }
+
+    fn may_read(&self, command: &[u8]) -> bool {
+        crate::values::ahead::may_read(command)
+    }
+
+    fn read_ahead(&self, store: &Store, command: &[u8]) {
+        store.read_ahead(command);
+    }
+
+    fn shortage(&self, store: &Store, command: &dyn Fn() -> Option<Vec<u8>>) -> Option<String> {
+        store.shortage(command)
+    }
+
+    fn notify(&self, store: &mut Store, notice: Notice<'_>, context: &mut Context<Event>) {
+        match (notice, store.is_extended) {
+            (Notice::Upgraded, false) => {
+                store.is_extended = true;
+                store.convert_waiters();
+                store.replicate_history(context);
+            }
+            (Notice::Members(members), true) => {
+                store.end_waits_of_absent(members, context);
+                // A restored cluster begins with a configuration, and without its history.
+                store.trim_history(context);
+                store.history.date_import(context.time());
+            }
+            (Notice::Access(tables), true) => store.resync_widened(tables, context),
+            (Notice::Registered(session, fields), _) => {
+                store.nesting.register(session, &fields.within, context);
+            }
+            _ => {}
+        }
+        store.has_fields = Feature::NumberedFields.is_in(context.level());
+        store.values.is_on = Feature::LoggedValues.is_in(context.level());
+        if Feature::LongHistory.is_in(context.level()) {
+            store.history.upgrade();
+        }
+    }
+
+    fn decline_command(&self, store: &Store, command: &[u8], room: Capacity) -> Option<Vec<u8>> {
+        let checked = store.check_before_log(command, room.memory);
+        checked
+            .and_then(|()| store.check_disk(command, room))
+            .err()
+            .map(|exceeded| encode_operation(&Output::Exceeded(exceeded)))
+    }
+
+    fn decline_session(&self, store: &Store, token: Option<&str>, open: u64) -> Option<Vec<u8>> {
+        store
+            .quotas
+            .check_session(token, open)
+            .err()
+            .map(|exceeded| encode_operation(&Output::Exceeded(exceeded)))
+    }
+
+    fn refusal(&self, output: &[u8]) -> Option<Refusal> {
+        let ([EXCEEDED, ..] | [EXTENDED, _]) = output else { return None };
+        match decode_operation(output)? {
+            Output::Exceeded(exceeded) => Some(Refusal::Quota(exceeded.into())),
+            Output::TooManySessions => Some(Limit::Sessions.into()),
+            _ => None,
+        }
+    }
+}
