@@ -229,7 +229,11 @@ fn entries_of_every_kind_are_applied_or_skipped() {
             mode: 0,
             data,
         };
-        let applied = executor.apply(entry).expect("a known kind");
+        let Ok(applied) = executor.apply(entry) else {
+            // A field of a later release stops the server. Only leaders encode registrations.
+            assert_eq!(kind, Kind::Register);
+            return false;
+        };
         thrown <= samples.len()
             || applied.answers.iter().any(|answer| answer.outcome != Outcome::Malformed)
     });

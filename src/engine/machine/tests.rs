@@ -364,8 +364,7 @@ fn machine_that_cannot_be_cleared_is_replaced_for_a_snapshot() {
 #[test]
 fn snapshot_that_the_machine_reads_only_in_part_is_refused() {
     let (mut bytes, _) = Executor::new(Metronome(vec![7, 8])).freeze().write();
-    let count = bytes.len() - 3;
-    assert_eq!(bytes[count..], [2, 7, 8]);
+    let count = bytes.windows(3).rposition(|it| it == [2, 7, 8]).unwrap();
     bytes[count] = 1;
     let loaded = Executor::new(Metronome::default()).install(&bytes, &|_| None);
     assert_eq!(loaded, Err(SnapshotError::Malformed("1 trailing bytes".into())));

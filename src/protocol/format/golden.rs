@@ -278,7 +278,7 @@ fn outputs() -> Vec<Output> {
             ],
         },
         Output::LimitMismatch { limit: 5, permits: 2 },
-        Output::Done,
+        Output::UpkeepDone,
     ]
 }
 

@@ -1,6 +1,6 @@
 //! The bytes of stored values. A change here makes existing logs unreadable.
 
-use crate::locks::NewSession;
+use crate::locks::{LockMode, NewSession};
 use crate::store::quotas::{Exceeded, Limit, Quota};
 use crate::store::waits::{Host, Ticket};
 use crate::store::{Command, Condition, Locked, Output};
@@ -20,7 +20,8 @@ fn commands_keep_their_bytes() {
     let sessions = Quota::Sessions { token: Some("b".into()), most: Some(4) };
     let ticket = Ticket { host: Host { server: 1, run: 2 }, number: 3 };
     let session = NewSession { ttl_ms: 4, lock_delay_ms: 5, name: "a".into(), within: vec![6] };
-    let request = || Box::new(Command::Unwatch { watch: 9 });
+    let (mode, wait_ms) = (LockMode::Exclusive, 8);
+    let request = || Box::new(Command::Acquire { lock: vec![9], mode, wait_ms, queue: false });
     let (key, value, content_type, condition) =
         (vec![7], vec![8], String::new(), Condition::Always);
     let (ttl_ms, ephemeral) = (0, false);
@@ -31,13 +32,13 @@ fn commands_keep_their_bytes() {
         (Command::SetQuota(prefix), &[0xf0, 0, 1, 1, 97, 0, 1, 3]),
         (Command::SetQuota(sessions), &[0xf0, 0, 2, 1, 1, 98, 1, 4]),
         (Command::SetMemory { bytes: 7 }, &[0xf0, 1, 7]),
-        (Command::Wait { ticket, request: request() }, &[0xf0, 2, 1, 2, 3, 2, 7, 9]),
+        (Command::Wait { ticket, request: request() }, &[0xf0, 2, 1, 2, 3, 6, 11, 1, 9, 0, 8, 0]),
         (Command::EndWait { lock: vec![9], session: 4, ticket }, &[0xf0, 3, 1, 9, 4, 1, 2, 3]),
         (Command::EndOrphans(ticket.host), &[0xf0, 4, 1, 2]),
         (Command::Acknowledge { keys: vec!["a".into()] }, &[0xf0, 7, 1, 1, 97]),
         (
             Command::LockInNewSession { session, ticket: Some(ticket), request: request() },
-            &[0xf0, 8, 4, 5, 1, 97, 1, 6, 1, 1, 2, 3, 2, 7, 9],
+            &[0xf0, 8, 4, 5, 1, 97, 1, 6, 1, 1, 2, 3, 6, 11, 1, 9, 0, 8, 0],
         ),
         (Command::Abandon { lock: vec![9], ticket }, &[0xf0, 9, 1, 9, 1, 2, 3]),
         (keeping, &[0xf0, 10, 9, 0, 1, 7, 1, 8, 0, 0, 0, 0]),

@@ -9,6 +9,12 @@ pub(super) fn field<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(
     from.next_element()?.ok_or_else(|| Error::custom("a field is missing"))
 }
 
+/// Reads a variant in a stack frame of its own. Without optimization, a function has space for the
+/// fields of all its variants, and nested commands would overflow the stack.
+pub(super) fn apart<T>(read: impl FnOnce() -> T) -> T {
+    read()
+}
+
 /// Gives the variants of an enum their tags, which a derived encoding would take from their order.
 ///
 /// A row has one tag or two, the variant, and its fields in their stored order. A field `as` a
@@ -44,7 +50,7 @@ macro_rules! spellings {
 
         fn $read<'de, D: Deserializer<'de>>(from: D) -> Result<$name, D::Error> {
             use serde::de::{EnumAccess, Error, SeqAccess, VariantAccess, Visitor};
-            use $crate::format::spellings::field;
+            use $crate::format::spellings::{apart, field};
 
             /// The reader of a variant, with its first tag once that is known.
             struct Variant(u32);
@@ -65,7 +71,7 @@ macro_rules! spellings {
                     let from = &mut from;
                     let second: u32 = if self.0 == EXTENDED.into() { field(from)? } else { 0 };
                     match (u8::try_from(self.0), second) {
-                        $((Ok($tag), _) $(if second == $second)? => Ok($name::$variant
+                        $((Ok($tag), _) $(if second == $second)? => apart(|| Ok($name::$variant
                             $({
                                 $($field: {
                                     let value = field(from)?;
@@ -75,7 +81,7 @@ macro_rules! spellings {
                                 $($fixed: $value)?
                             })?
                             $(({ let $inner = field(from)?; $inner }))?
-                        ),)*
+                        )),)*
                         $((Ok(EXTENDED), second) if let Some(it) = $other(second, from)? => Ok(it),)?
                         _ => Err(Error::custom(concat!("an unknown kind of ", stringify!($name)))),
                     }

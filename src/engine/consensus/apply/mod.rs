@@ -193,7 +193,8 @@ mod tests {
 
     impl Decoded<Sharing> for Encoded {
         fn traits(&self) -> Option<Traits> {
-            None
+            let mode = CompactionMode::Default;
+            Some(Traits { mode, level: crate::OLDEST_LEVEL, frees: false, keeps_alive: false })
         }
 
         fn add_subjects(&self, _: &mut Subjects) {}
