@@ -53,7 +53,6 @@ LOADS = {
         capacity.capacity, [160_000, 1_600_000], is_native=True, patience=3600, kind=Limited
     ),
     "large-restart": Load(capacity.restart, [200_000], patience=1800),
-    "warm-reads": Load(capacity.warm_reads, [5000, 100_000], is_native=True),
 }
 
 

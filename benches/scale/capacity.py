@@ -8,7 +8,6 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from testkit import Cluster
 from testkit.etcd import ETCD
 
 from .client import Refused, grpc, in_parallel, keys
@@ -91,14 +90,3 @@ async def restart(trial: Trial, n: int) -> None:
         server.command("snapshot take")
     await server.restart()
     trial.results["A restart with N values of 5 kB, CPU ms"] = server.cpu() * 1000
-
-
-async def warm_reads(trial: Trial, n: int) -> None:
-    """Compares a server with one at feature level 6, which has all values in memory."""
-    load = f"bench --operations get --clients 64 --keys 1000 --value-size {n} --output json"
-    with Cluster(trial.leader.program, flags="--hold-level 6") as resident:
-        def rate(cluster: Cluster) -> float:
-            return float(json.loads(cluster.command(load))["rows"][0]["requests"])
-
-        ratios = sorted(rate(trial.leader.cluster) / rate(resident) for _ in range(5))
-    trial.results["Reads of N bytes, relative to values in memory"] = ratios[len(ratios) // 2]

@@ -13,7 +13,7 @@ use axum::http::request::Parts;
 use copycat_protocol::Code;
 use copycat_protocol::access::{Need, Token};
 use copycat_protocol::audit::Subjects;
-use copycat_protocol::internal::Feature;
+use copycat_protocol::format::Feature;
 use copycat_protocol::limits::Limit;
 use copycat_runtime::meter::Meter;
 use std::convert::Infallible;
@@ -49,7 +49,7 @@ pub(crate) struct App {
 impl App {
     /// Returns whether the cluster uses the level of a feature.
     pub(crate) fn uses(&self, feature: Feature) -> bool {
-        self.backend.used_level() >= Some(feature.level().into())
+        feature.is_in(self.backend.used_level())
     }
 
     /// Creates the state for callers without a token.

@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn state_of_an_unknown_version_is_not_read() {
-        let (mut state, _) = Executor::of_log(Store::default()).freeze().write();
+        let (mut state, _) = Executor::new(Store::default()).freeze().write();
         let file = |state: &[u8]| {
             let (length, configuration) = (state.len() as u64 + 6, [2, 0, 0, 0, 7, 7]);
             [&[0; 40], &length.to_le_bytes()[..], &[0; 48], &configuration, state].concat()

@@ -139,16 +139,20 @@ impl Survivor {
         };
         let mut storage = Storage::open(disk, copycat_storage::Options::default(), seed)
             .map_err(|e| failed(&e))?;
-        if let Some(hash) = admin {
+        let migration = Some(self.migrated()).filter(|it| *it != self.roster);
+        let migration = migration.map(|it| (Kind::Configuration, 0, encode(&it)));
+        let token = admin.map(|hash| AccessChange::CreateToken(NewToken::admin(hash)));
+        let token = token.map(|it| (Kind::Access, MEMBER, encode(&it)));
+        for (kind, sequence, data) in migration.into_iter().chain(token) {
             let entry = Entry {
                 index: storage.last_index() + 1,
                 term: self.last.1,
                 time: self.time,
                 session: 0,
-                sequence: MEMBER,
-                kind: Kind::Access as u8,
+                sequence,
+                kind: kind as u8,
                 mode: CompactionMode::Release as u8,
-                data: encode(&AccessChange::CreateToken(NewToken::admin(hash))),
+                data,
             };
             storage.append(&entry).map_err(|e| failed(&e))?;
             storage.flush_now().map_err(|e| failed(&e))?;
@@ -167,6 +171,14 @@ impl Survivor {
         drop(storage);
         fs::remove_dir_all(&copy).map_err(|e| failed(&e))?;
         Ok(backup)
+    }
+
+    /// Returns the configuration at a feature level whose snapshots this release writes.
+    fn migrated(&self) -> Roster {
+        let (mut roster, oldest) = (self.roster.clone(), crate::engine::OLDEST_LEVEL);
+        let level = &mut roster.feature_level;
+        (level.allowed, level.used) = (level.allowed.max(oldest), level.used.max(oldest));
+        roster
     }
 
     /// Returns the state after all entries, including those that may not have been committed,
@@ -201,7 +213,7 @@ impl Survivor {
         }
         let (index, time) = (executor.applied(), executor.time());
         let (state, references) = executor.freeze().write();
-        let feature_level = self.configuration.feature_level;
+        let feature_level = self.migrated().feature_level;
         let mut roster = Roster::from(Configuration { feature_level, ..configuration.clone() });
         roster.inherit_settings(&self.roster);
         let configuration = encode(&(index, roster));

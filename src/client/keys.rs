@@ -77,7 +77,7 @@ pub(super) fn failed(output: &Output) -> Error {
         Output::ConditionFailed { version } => Error::ConditionFailed { version: *version },
         Output::TokenStale { .. } => Error::TokenStale,
         Output::TooManyWatches => Error::TooManyWatches,
-        Output::ResultTooLarge => Error::ResultTooLarge,
+        Output::ResultTooLarge | Output::RangeTooLarge => Error::ResultTooLarge,
         Output::Held { .. } => Error::LockHeld,
         Output::NotANumber | Output::OutOfRange => Error::NotANumber,
         Output::SessionNotOpen { .. } => Error::SessionNotOpen,
@@ -205,7 +205,10 @@ impl Keys {
                 Operation::Delete { key } | Operation::Get { key } | Operation::Add { key, .. } => {
                     checked(key)?;
                 }
-                Operation::DeleteRange { .. } | Operation::List(_) => {}
+                Operation::DeleteRange { .. }
+                | Operation::DeleteAll { .. }
+                | Operation::List(_)
+                | Operation::ListAll(_) => {}
             }
         }
         let command = Command::Transaction { condition, then, otherwise, max_bytes: READ_BYTES };

@@ -137,8 +137,6 @@ impl<M: StateMachine> Builder<M> {
     /// Sets for how long the session's locks are given to nobody if it expires: 0 by default, at
     /// most 24 h. This protects what they guard from a client that does not know yet that it has
     /// lost them. Locks that are released, or whose client is closed, are free at once.
-    ///
-    /// Without servers that support the feature level 3, such a client gets no session.
     #[must_use]
     pub fn lock_delay(mut self, delay: Duration) -> Self {
         self.lock_delay = delay;

@@ -4,7 +4,7 @@ use super::events::{Event, Events, Heard};
 use super::keys::checked;
 use super::{Client, Error, Inner, Keys, Lost, Outcome, State};
 use crate::calls::TIMEOUT;
-use crate::engine::{ConfigurationError, Index, SessionId};
+use crate::engine::{Index, SessionId};
 use crate::store::{self, Command, Output, Store, Target};
 use async_std::task;
 use copycat_runtime::timeout;
@@ -145,14 +145,7 @@ impl Watch {
         // Listen before the watch begins, so that no event is missed.
         let events = listen(keys);
         let (values, limit) = (true, WATCHES);
-        let older = Command::Watch { target: target.clone(), values, limit };
-        let answer = match keys.command(Command::Subscribe { target, values, limit }).await {
-            // Some servers are of the release before.
-            Err(Error::Malformed | Error::Configuration(ConfigurationError::LevelTooLow(_))) => {
-                keys.command(older).await?
-            }
-            answer => answer?,
-        };
+        let answer = keys.command(Command::Subscribe { target, values, limit }).await?;
         match answer.output {
             Output::Watching { watch, .. } => {
                 *shared.entry(watch).or_default() += 1;

@@ -38,8 +38,9 @@ pub use consensus::{
 };
 pub use copycat_protocol::{
     Change, ConfigurationError, Consistency, DecodeError, HIGHEST_PRIORITY, Identity, Index, Kind,
-    LARGEST_ENTRY, LEVEL, MEMBERS, MemberStatus, MemberType, NamedSettings, Now, Payload, Refusal,
-    Reply, RequestId, Role, ServerId, SessionId, Setting, Settings, Term, decode, encode,
+    LARGEST_ENTRY, LEVEL, MEMBERS, MemberStatus, MemberType, NamedSettings, Now, OLDEST_LEVEL,
+    Payload, Refusal, Reply, RequestId, Role, ServerId, SessionId, Setting, Settings, Term, decode,
+    encode,
 };
 pub use message::{AppendOutcome, Message, SnapshotId, Want, WireEntry};
 pub use options::Options;

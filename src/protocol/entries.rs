@@ -191,7 +191,7 @@ pub struct Register {
     /// entry for the same reason as the limits.
     pub window_ms: u64,
     /// If the session expires, its locks are given to nobody for this long, in milliseconds of log
-    /// time. An entry with a delay needs the feature level [`LOCK_DELAYS`](crate::LOCK_DELAYS).
+    /// time.
     pub lock_delay_ms: u64,
 }
 

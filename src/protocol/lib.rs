@@ -32,8 +32,8 @@ pub use codec::{DecodeError, decode, encode};
 pub use entries::{CompactionMode, Kind};
 pub use ids::{Consistency, Identity, Index, Now, RequestId, Role, ServerId, SessionId, Term};
 pub use members::{
-    Change, ConfigurationError, DEFAULT_PRIORITY, HIGHEST_PRIORITY, LEVEL, LOCK_DELAYS, MEMBERS,
-    MemberStatus, MemberType, PRIORITIES, UPKEEP,
+    Change, ConfigurationError, DEFAULT_PRIORITY, HIGHEST_PRIORITY, LEVEL, MEMBERS, MemberStatus,
+    MemberType, OLDEST_LEVEL,
 };
 pub use payload::Payload;
 pub use refusal::{CommandOutcome, Refusal};

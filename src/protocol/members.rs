@@ -1,7 +1,6 @@
 //! Cluster members: their types, changes to them, and the reasons to refuse a change.
 
 use crate::ids::{Identity, Index, ServerId};
-use crate::internal::Feature;
 use crate::settings::{NamedSettings, Setting};
 use bincode::{Decode, Encode};
 
@@ -13,17 +12,12 @@ pub const MEMBERS: usize = 64;
 /// A level covers everything that may be in the log, in a snapshot or in a configuration: kinds of
 /// entries, commands, and their parts. Nothing of a level is logged before all members support it.
 /// The first release that adds something raises this number, and the version of the peer protocol
-/// with it. `internal/feature.rs` lists what each level adds.
-pub const LEVEL: u32 = 7;
+/// with it. [`Feature`](crate::format::Feature) lists what each level changes.
+pub const LEVEL: u32 = 8;
 
-/// The feature level that the store's upkeep needs.
-pub const UPKEEP: u32 = Feature::Upkeep.level();
-
-/// The feature level that priorities need.
-pub const PRIORITIES: u32 = Feature::Priorities.level();
-
-/// The feature level that lock delays of sessions need.
-pub const LOCK_DELAYS: u32 = Feature::LockDelays.level();
+/// The lowest feature level at which a cluster serves. Entries of lower levels are only replayed,
+/// and a leader brings such a cluster to this level first.
+pub const OLDEST_LEVEL: u32 = 7;
 
 /// The highest priority of a member. 0 is the lowest.
 pub const HIGHEST_PRIORITY: u8 = 9;
@@ -156,18 +150,6 @@ pub enum Change {
     Level(u32),
 }
 
-impl Change {
-    /// Returns the feature level that a server must support to read this request.
-    #[must_use]
-    pub const fn level(&self) -> u32 {
-        match self {
-            Self::Join { .. } | Self::Type { .. } | Self::Remove { .. } => 1,
-            Self::Settings { named, .. } => named.added().level(),
-            Self::Priority { .. } | Self::Level(_) => Feature::Priorities.level(),
-        }
-    }
-}
-
 /// The reason why a configuration change was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum ConfigurationError {
@@ -265,8 +247,8 @@ impl std::fmt::Display for ConfigurationError {
             }
             Self::LevelTooLow(needed) => write!(
                 f,
-                "this needs feature level {needed}, and the cluster has a lower one: upgrade all \
-                 servers, or raise the level if it is held"
+                "this needs feature level {needed}, which is not finalized yet: upgrade all \
+                 servers, and run `copycat cluster level --finalize`"
             ),
             Self::LevelUnsupported(id) => write!(
                 f,

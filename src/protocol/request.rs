@@ -1,9 +1,9 @@
 //! Client requests and their replies.
 
-use crate::access::{self, ANONYMOUS, AccessChange, TokenId};
+use crate::access::{ANONYMOUS, AccessChange, TokenId};
 use crate::entries::{CompactionMode, KeepAlive};
 use crate::ids::{Consistency, Index, ServerId, SessionId, Term};
-use crate::members::{Change, LOCK_DELAYS};
+use crate::members::Change;
 use crate::payload::Payload;
 use crate::sessions::Outcome;
 use bincode::de::{BorrowDecoder, Decoder, read::Reader};
@@ -33,22 +33,6 @@ pub enum Request {
 }
 
 impl Request {
-    /// Returns the feature level that a server must support to read the request.
-    #[must_use]
-    pub const fn level(&self) -> u32 {
-        match self {
-            Self::Change(change) => change.level(),
-            Self::Submit(Submit::RegisterWithLockDelay { .. }) => LOCK_DELAYS,
-            Self::Submit(Submit::Access(change)) => change.level(),
-            Self::Submit(Submit::By(_, Inner(inner))) => match &**inner {
-                Submit::Access(change) => change.level(),
-                _ => access::LEVEL,
-            },
-            Self::Query { ask: Ask::Access { .. } | Ask::By(..), .. } => access::LEVEL,
-            Self::Submit(_) | Self::Query { .. } | Self::Transfer(_) => 1,
-        }
-    }
-
     /// Returns the encoded operation if the request is a command.
     #[must_use]
     pub fn command(&self) -> Option<&[u8]> {

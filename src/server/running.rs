@@ -152,7 +152,7 @@ impl<M: StateMachine> Server<M> {
     /// [`submit`](Self::submit) and [`query`](Self::query) never need a token.
     ///
     /// # Errors
-    /// Returns an error if the server ends, or the cluster's feature level is too low.
+    /// Returns an error if the server ends.
     pub fn enable_tokens(&self) -> impl Future<Output = Result<Option<String>, Error>> + use<M> {
         self.enable_tokens_with(None)
     }

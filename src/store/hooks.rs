@@ -7,8 +7,8 @@ use copycat_engine::machine::{
     Capacity, Decoded, Hooks, Notice, QueryContext, decode_operation, encode_operation,
 };
 use copycat_protocol::access::{AccessError, Rights};
+use copycat_protocol::format::Feature;
 use copycat_protocol::format::tags::{EXCEEDED, EXTENDED};
-use copycat_protocol::internal::Feature;
 use copycat_protocol::{Refusal, audit::Subjects, limits::Limit};
 
 pub(crate) struct StoreHooks;
@@ -99,7 +99,6 @@ impl Hooks<Store> for StoreHooks {
             }
             _ => {}
         }
-        store.has_fields = Feature::NumberedFields.is_in(context.level());
         store.values.is_on = Feature::LoggedValues.is_in(context.level());
         if Feature::LongHistory.is_in(context.level()) {
             store.history.upgrade();

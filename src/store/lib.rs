@@ -57,7 +57,6 @@ use copycat_engine::machine::{
     encode_operation,
 };
 use copycat_protocol::access::Rights;
-use copycat_protocol::internal::Feature;
 use history::removed::{Local, Removed};
 use imbl::{OrdMap, OrdSet};
 use keys::batches::Batches;
@@ -175,8 +174,6 @@ pub struct Store {
     claim_bytes: u64,
     /// The index of the last configuration in which each member was unavailable.
     absences: BTreeMap<u64, u64>,
-    /// True once snapshots have numbered fields.
-    has_fields: bool,
     /// True once feature level 5 is in use.
     is_extended: bool,
     quotas: quotas::Quotas,
@@ -267,16 +264,13 @@ impl StateMachine for Store {
     }
 
     fn upkeep(&self, upkeep: &Upkeep<'_>) -> Vec<Command> {
-        if !Feature::Upkeep.is_in(upkeep.level) {
-            return Vec::new();
+        if upkeep.level < copycat_protocol::OLDEST_LEVEL {
+            return Vec::from_iter(self.history.pinned_budget().map(Command::History));
         }
-        let mut all = Vec::new();
-        if self.is_extended {
-            let history =
-                self.wanted_history(upkeep).into_iter().chain(self.history.upkeep(upkeep));
-            all.extend(history.map(Command::History).chain(self.wanted_memory(upkeep)));
-            all.extend(self.wanted_values(upkeep).into_iter().map(Command::Values));
-        }
+        let history = self.wanted_history(upkeep).into_iter().chain(self.history.upkeep(upkeep));
+        let mut all =
+            Vec::from_iter(history.map(Command::History).chain(self.wanted_memory(upkeep)));
+        all.extend(self.wanted_values(upkeep).into_iter().map(Command::Values));
         all.extend(self.wanted_bound(upkeep));
         all.extend([self.wanted_resyncs(upkeep), self.wanted_inlines(upkeep)].concat());
         all

@@ -36,7 +36,7 @@ impl Estimate<'_> {
     fn operations(&mut self, all: &[Operation]) -> u64 {
         let of = |one: &Operation| match one {
             Operation::Get { key } => self.key(key),
-            Operation::List(scan) => self.range(&scan.range, scan.limit),
+            Operation::List(scan) | Operation::ListAll(scan) => self.range(&scan.range, scan.limit),
             _ => 0,
         };
         all.iter().map(of).sum()

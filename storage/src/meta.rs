@@ -23,7 +23,8 @@
 //! | 128 | 8 | mount |
 //! | 136 | 24 | index and term of the last entry, and the log time reached after it |
 //! | 160 | 8 | the index after the last skipped one |
-//! | 168 | 344 | 0 |
+//! | 168 | 8 | the wall time at which the feature level was raised |
+//! | 176 | 336 | 0 |
 
 use std::io;
 
@@ -92,6 +93,8 @@ pub struct Meta {
     /// An index through which the entries are known to be committed, and durable here unless `lost`
     /// is set. It may be behind.
     pub committed: u64,
+    /// The wall time in milliseconds at which the server learned of a raised feature level, or 0.
+    pub raised_at: u64,
 }
 
 impl Meta {
@@ -178,6 +181,7 @@ impl Record {
         put(&mut out, 128, &meta.mount.to_le_bytes());
         put(&mut out, 136, self.idle.map(u64::to_le_bytes).as_flattened());
         put(&mut out, 160, &self.resumed_at.to_le_bytes());
+        put(&mut out, 168, &meta.raised_at.to_le_bytes());
         let crc = crc32c::crc32c(&out);
         put(&mut out, 12, &crc.to_le_bytes());
         out
@@ -228,6 +232,7 @@ impl Record {
                 },
                 promised: u64_at(bytes, 112),
                 committed: u64_at(bytes, 120),
+                raised_at: u64_at(bytes, 168),
             },
         })
     }
@@ -392,6 +397,7 @@ mod tests {
                 founding: Founding::Usual,
                 promised: 9,
                 committed: 8,
+                raised_at: 77,
             },
         };
         let bytes = record.encode();

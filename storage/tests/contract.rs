@@ -387,6 +387,7 @@ fn meta_and_configuration_survive_a_reopen<D: Disk>(disk: &D) {
         founding: copycat_storage::Founding::Barred,
         promised: 8,
         committed: 7,
+        raised_at: 77,
     };
     let mut storage = open(disk, 4096);
     storage.set_meta(meta.clone());

@@ -202,14 +202,6 @@ test("the page says that history is trimmed, or off", async () => {
   await setBudget(null);
 });
 
-test("the page says that an upgrade is not finalized", async (t) => {
-  const held = await Cluster.start(["--hold-level", "4"], 1);
-  t.after(() => held.stop());
-  const other = await dashboard(held, chrome, []).look(1, "#/keys?view=deleted&key=a&history=1");
-  await other.page.locator(".caution", { hasText: "cluster level --finalize" }).nth(1).waitFor();
-  await other.context.close();
-});
-
 test("a read-only token sees authors and its own keys, and is offered no undo", async () => {
   secret = (await call("POST", "auth", { enabled: true })).token;
   const issue = async (name, prefix, keys) => {

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 fn a_watcher_reads_on_and_keeps_its_lock_whatever_others_write() {
     let _turn = turn();
     let cluster = Cluster::start_some(1, &[], |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0).levelled();
+    let mut c = Insistent::new(&cluster.addresses(), 0);
     for batch in 0..30 {
         let put = |n| json!({"command": {"put": {"key": format!("a/{batch}/{n}"), "value": ""}}});
         c.ok("POST /v1/commands", &(0..1000).map(put).collect::<Value>().to_string());
@@ -54,7 +54,7 @@ async fn native(cluster: &Cluster) -> Keys {
 fn a_native_watch_goes_on_after_a_resync() {
     let _turn = beside();
     let cluster = Cluster::start_some(1, &["--session-event-bytes", "65536"], |_, _, _| {});
-    Insistent::new(&cluster.addresses(), 0).levelled();
+    Insistent::new(&cluster.addresses(), 0);
     let run = async {
         let (keys, other) = (native(&cluster).await, native(&cluster).await);
         let (mut watch, guard) = (keys.watch("a").await?, keys.lock("l").await?);
@@ -91,7 +91,7 @@ fn a_native_watch_that_is_not_read_leaves_the_queue_of_its_session_empty() {
 fn a_native_watch_that_is_not_read_takes_bounded_memory() {
     let _turn = turn();
     let cluster = Cluster::start_some(1, &["--durability", "never"], |_, _, _| {});
-    Insistent::new(&cluster.addresses(), 0).levelled();
+    Insistent::new(&cluster.addresses(), 0);
     let run = async {
         let keys = native(&cluster).await;
         let (mut watch, mut last, mut values) = (keys.watch("a").await?, 0, 0);
@@ -109,24 +109,6 @@ fn a_native_watch_that_is_not_read_takes_bounded_memory() {
     };
     let values = task::block_on(future::timeout(PATIENCE * 2, Box::pin(run))).unwrap();
     assert!(matches!(values, Ok(1..=64)), "{values:?}");
-}
-
-#[test]
-fn watches_work_at_the_level_before() {
-    let _turn = beside();
-    let cluster = Cluster::start_some(1, &["--hold-level", "2"], |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0);
-    let session = c.session();
-    c.ok(&format!("POST /v1/sessions/{session}/watches"), r#"{"key":"a"}"#);
-    let run = async {
-        let keys = native(&cluster).await;
-        let mut watch = keys.watch("a").await?;
-        keys.put("a", "").await?;
-        Ok::<_, Error>(watch.next().await)
-    };
-    let told = task::block_on(future::timeout(PATIENCE, Box::pin(run))).unwrap();
-    assert!(matches!(told, Ok(Some(Ok(Change::Put { .. })))), "{told:?}");
-    assert_eq!(c.ok("GET /v1/changes?after=0", "")["changes"][0]["key"], "a");
 }
 
 /// Sends puts with idempotency keys of about 40 bytes from 16 clients.
@@ -189,7 +171,7 @@ fn five_thousand_keyed_puts_a_second_go_on_beyond_the_window() {
     let _turn = alone();
     let cluster = Cluster::start_with(&["--changes", "64MiB"], |_, _, _| {});
     let servers = cluster.addresses();
-    let mut c = Insistent::new(&servers, 0).levelled();
+    let mut c = Insistent::new(&servers, 0);
     let configuration = &c.ok("GET /v1/cluster/settings", "")["configuration"];
     let settings = json!({"configuration": configuration,
         "idempotency_keys": 3_500_000, "idempotency_key_bytes": 256 << 20});

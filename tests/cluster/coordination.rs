@@ -25,7 +25,7 @@ fn under_faults<T: Send>(
     // A snapshot would let the window of a restarted server begin later.
     let mut cluster = Cluster::start_with(&["--snapshot-bytes", "1000000000"], |_, _, _| {});
     let (servers, over) = (cluster.addresses(), AtomicBool::new(false));
-    Insistent::new(&servers, 0).levelled();
+    Insistent::new(&servers, 0);
     let run = |number| client(number, Insistent::new(&servers, number), &|| !over.load(SeqCst));
     thread::scope(|scope| {
         let clients: Vec<_> = (0..count).map(|number| scope.spawn(move || run(number))).collect();

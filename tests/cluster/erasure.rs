@@ -19,7 +19,7 @@ pub fn has_secret(server: &Server) -> Option<bool> {
 fn compacted_secret_leaves_the_disks_of_an_idle_cluster() {
     let _turn = turn();
     let mut cluster = Cluster::start_with(&SMALL, |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0).levelled();
+    let mut c = Insistent::new(&cluster.addresses(), 0);
     let (long, live) = (SECRET.repeat(4), "live".repeat(500));
     let put = |key: &str, value: &str| json!({"put": {"key": key, "value": value}});
     c.ok("PUT /v1/kv/s/short", SECRET);

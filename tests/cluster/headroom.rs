@@ -3,7 +3,6 @@
 use crate::harness::{Cluster, Directory, Server, ask, copycat, get, long, turn, wait_for};
 use crate::insistent::{Insistent, STEADY, set_election_timeout};
 use crate::values::wrapped;
-use copycat::engine::LEVEL;
 use serde_json::Value;
 use std::thread;
 use std::time::Duration;
@@ -34,14 +33,12 @@ fn back_up(server: &Server) {
 fn survives(memory: usize, value: usize) {
     let directory = Directory::new();
     let limited = wrapped(&directory, "ulimit -d 1048576; exec");
-    // Only up to level 6 can large values fill the quota.
-    let level = if value < 1024 { LEVEL } else { 6 }.to_string();
-    let flags = ["--available-memory", &memory.to_string(), "--hold-level", &level];
+    let flags = ["--available-memory", &memory.to_string()];
     let mut cluster = Cluster::start_as(&limited, 3, &flags, |_, _, _| {});
     set_election_timeout(&cluster.addresses(), STEADY);
     let leader = cluster.leader();
     let (at, behind) = (cluster.servers[leader].http, (leader + 1) % 3);
-    let mut c = Insistent::new(&[at], 0).levelled();
+    let mut c = Insistent::new(&[at], 0);
     let batch = (MIB / value).min(1000);
     let write = |number: &usize| {
         let value = "x".repeat(value);
@@ -90,7 +87,6 @@ fn survives(memory: usize, value: usize) {
 #[test]
 fn full_servers_survive_backups_an_undo_an_install_and_a_restart() {
     let _turn = turn();
-    for value in [1020, 100_000] {
-        survives(if long() { 1024 * MIB } else { 192 * MIB }, value);
-    }
+    // Larger values would not fill the quota.
+    survives(if long() { 1024 * MIB } else { 192 * MIB }, 1020);
 }

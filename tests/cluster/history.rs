@@ -4,9 +4,7 @@ use crate::backup::restore;
 use crate::full::SMALL;
 use crate::full_rounds::leave_behind;
 use crate::harness::Shape;
-use crate::harness::{
-    Cluster, Directory, PATIENCE, Server, beside, get, json, peek, turn, wait_for,
-};
+use crate::harness::{Cluster, Directory, PATIENCE, Server, beside, json, peek, turn, wait_for};
 use crate::insistent::Insistent;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
@@ -298,7 +296,6 @@ fn check_one_state(at: SocketAddr) {
 #[test]
 fn a_stream_shows_one_state_without_history() {
     let _turn = beside();
-    check_one_state(Shape::start(1, &["--hold-level", "4"]).http(1));
     let (cluster, mut c) = single(&[]);
     set_budget(&mut c, Some(0));
     check_one_state(cluster.servers[0].http);
@@ -312,24 +309,4 @@ fn a_stream_shows_one_state_at_a_member_without_state() {
     shape.wait_until_ready(2);
     client(shape.http(2));
     check_one_state(shape.http(2));
-}
-
-#[test]
-fn requests_for_history_keep_the_way_back_from_an_upgrade() {
-    let _turn = beside();
-    let shape = Shape::start(1, &["--hold-level", "4"]);
-    let mut c = Insistent::new(&[shape.http(1)], 0);
-    shape.change(1, &["level", "5"]);
-    let index = c.index("PUT /v1/kv/k", "");
-    let configuration = json(&get(shape.http(1), "/v1/cluster/settings"))["configuration"].take();
-    let budget = json!({ "configuration": configuration, "history_bytes": 0 }).to_string();
-    for (request, body) in [
-        ("GET /v1/kv/k?at=1", ""),
-        ("POST /v1/undo", &naming(index)),
-        ("POST /v1/compact", &naming(index)),
-        ("PUT /v1/cluster/settings", &budget),
-    ] {
-        assert!(refused(&mut c, request, body, "level_too_low").to_string().contains("--finalize"));
-    }
-    shape.change(1, &["level", "4"]);
 }

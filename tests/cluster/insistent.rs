@@ -81,11 +81,4 @@ impl Insistent {
     pub fn session(&mut self) -> u64 {
         self.ok("POST /v1/sessions", r#"{"timeout":"1h"}"#)["session"].as_u64().unwrap()
     }
-
-    /// Waits until the cluster takes the commands of the latest feature level.
-    pub fn levelled(mut self) -> Self {
-        let mut is_taken = || self.ask("POST /v1/kv/level?add=1", "").status == 200;
-        wait_for("the feature level", || is_taken().then_some(()));
-        self
-    }
 }

@@ -1,8 +1,7 @@
-//! The feature level, and the priorities of members, which need a level of their own.
+//! The feature level, what level 8 brings, and the priorities of members.
 
 use crate::harness::Shape;
 use crate::harness::{ask, copycat, get, json, turn, wait_for};
-use crate::upkeep::thin_out;
 use copycat::engine::LEVEL;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -12,49 +11,93 @@ fn send(at: SocketAddr, method: &str, path: &str, body: &Value) -> (u16, Value) 
     (answer.status, json(&answer))
 }
 
-#[test]
-fn feature_level_is_held_raised_and_lowered() {
-    let _turn = turn();
-    let shape = Shape::start(1, &["--hold-level", "1"]);
-    let at = shape.http(1);
-    let set = |level: u32| send(at, "PUT", "/v1/cluster/level", &json!({ "level": level }));
-    assert_eq!(
-        json(&get(at, "/v1/cluster/level")),
-        json!({ "level": 1, "held": false, "used": 1 })
-    );
-    let server = json(&get(at, "/v1/server"));
-    assert_eq!((&server["level"], &server["supported_level"]), (&json!(1), &json!(LEVEL)));
-    let said = shape.cli(1, &["priority", "1", "9"]);
-    assert!(!said.status.success() && said.err.contains("level_too_low"), "{}", said.err);
-    assert_eq!(set(LEVEL), (200, json!({ "level": LEVEL, "held": false, "used": 1 })));
-    assert_eq!(set(1), (200, json!({ "level": 1, "held": true, "used": 1 })));
-    let said = shape.change(1, &["status"]);
-    assert!(said.contains("feature level 1 (held)"), "{said}");
-    assert_eq!(set(LEVEL + 1).1["code"], "configuration_conflict");
-    assert_eq!(set(2).0, 200);
-    shape.change(1, &["priority", "1", "9"]);
-    assert_eq!(json(&get(at, "/v1/cluster"))["members"][0]["priority"], 9);
-    let (status, problem) = set(1);
-    assert_eq!((status, &problem["code"]), (409, &json!("configuration_conflict")), "{problem}");
-    assert!(problem["detail"].as_str().unwrap().contains("level 2 are in use"), "{problem}");
+/// Writes so many keys below `a/`, in thousands.
+fn fill(at: SocketAddr, thousands: usize) {
+    for batch in 0..thousands {
+        let put =
+            |n| json!({ "command": { "put": { "key": format!("a/{batch}/{n}"), "value": "" } } });
+        assert_eq!(send(at, "POST", "/v1/commands", &Value::from_iter((0..1000).map(put))).0, 200);
+    }
+}
+
+fn transact(at: SocketAddr, operations: &Value) -> (u16, Value) {
+    send(at, "POST", "/v1/transactions", &json!({ "then": operations }))
 }
 
 #[test]
 fn upgraded_cluster_keeps_the_way_back_until_it_is_finalized() {
     let _turn = turn();
-    let shape = Shape::start(1, &["--hold-level", "3", "--snapshot-bytes", "65536"]);
-    let at = shape.http(1);
+    let mut shape = Shape::start(1, &["--hold-level", "7"]);
+    let (at, list) = (shape.http(1), shape.bootstrap(1));
+    let level = || json(&get(at, "/v1/cluster/level"));
+    assert_eq!(level(), json!({ "level": 7, "held": false, "used": 7 }));
+    shape.change(1, &["level", "8"]);
+    assert_eq!(level(), json!({ "level": 8, "held": false, "used": 7 }), "the flag holds it");
+    shape.stop(1);
+    shape.extra.clear();
+    shape.run(1, &["--bootstrap", &list]);
+    shape.wait_until_ready(1);
+    let time = wait_for("a time", || level()["finalizes_at"].as_str().map(String::from));
     let doctor = || copycat(&["doctor", "--endpoint", &at.to_string()]).out;
-    shape.change(1, &["level", &LEVEL.to_string()]);
-    // The leader would free these batches by a command of level 4.
-    thin_out(&[at], 5);
     for said in [shape.change(1, &["level"]), shape.change(1, &["status"]), doctor()] {
-        assert!(said.contains("not finalized") && said.contains("level --finalize"), "{said}");
+        assert!(said.contains("not finalized") && said.contains(&time), "{said}");
     }
-    assert_eq!(shape.change(1, &["level", "3"]).trim(), "feature level 3 (held)");
+
+    // All that 0.5.0 accepted works as it did there.
+    fill(at, 11);
+    assert_eq!(json(&ask(at, "DELETE", "/v1/kv?prefix=a/", &[], b""))["more"], true);
+    assert_eq!(ask(at, "PUT", "/v1/kv/k?keep", &[], b"1").status, 201);
+    let keeping = json!([{ "put": { "key": "k", "value": "2", "keep": true } }]);
+    assert_eq!(transact(at, &keeping).1["code"], "level_too_low");
+
+    assert_eq!(shape.change(1, &["level", "7"]).trim(), "feature level 7 (held)");
     assert_eq!(shape.change(1, &["level", "--finalize"]).trim(), format!("feature level {LEVEL}"));
     assert!(!doctor().contains("finalize"));
-    assert!(shape.cli(1, &["level", "3"]).err.contains("are in use"));
+    assert!(shape.cli(1, &["level", "7"]).err.contains("are in use"));
+    assert_eq!(transact(at, &keeping).0, 200);
+}
+
+#[test]
+fn ranges_without_a_limit_are_whole() {
+    let (_turn, shape) = (turn(), Shape::start(1, &[]));
+    let at = shape.http(1);
+    fill(at, 12);
+    let both = json!([{ "list": { "prefix": "a/1" } }, { "delete": { "prefix": "a/1" } }]);
+    let (status, done) = transact(at, &both);
+    assert_eq!(status, 200, "{done}");
+    let text = done.to_string();
+    assert!(
+        text.matches("a/1").count() == 3000 && text.contains(r#""deleted":3000"#),
+        "{text:.999}"
+    );
+    fill(at, 12);
+    let deleted = json(&ask(at, "DELETE", "/v1/kv?prefix=a/", &[], b""));
+    assert_eq!((&deleted["deleted"], &deleted["more"]), (&json!(12_000), &json!(false)));
+    assert_eq!(send(at, "POST", "/v1/undo", &json!({ "index": deleted["index"] })).0, 200);
+
+    // Together, these lists have more than 100,000 items.
+    let mut many = vec![json!({ "list": { "prefix": "a/", "values": "none" } }); 9];
+    many.insert(0, json!({ "put": { "key": "new", "value": "" } }));
+    let (status, problem) = transact(at, &many.into());
+    assert_eq!((status, &problem["outcome"]), (413, &json!("not_applied")), "{problem}");
+    assert_eq!(get(at, "/v1/kv/new").status, 404);
+}
+
+#[test]
+fn keep_works_with_return_and_in_a_batch() {
+    let (_turn, shape) = (turn(), Shape::start(1, &[]));
+    let at = shape.http(1);
+    assert_eq!(ask(at, "PUT", "/v1/kv/k?ttl=1h", &[], b"1").status, 201);
+    let returned = ask(at, "PUT", "/v1/kv/k?keep&return", &[], b"2");
+    assert!(
+        returned.status == 200 && returned.text().contains(r#""value":"1""#),
+        "{}",
+        returned.text()
+    );
+    let batch = json!([{ "command": { "put": { "key": "k", "value": "3", "keep": true } } }]);
+    assert_eq!(send(at, "POST", "/v1/commands", &batch).0, 200);
+    let item = json(&get(at, "/v1/kv/k?meta"));
+    assert_eq!((&item["value"], &item["ttl_ms"]), (&json!("3"), &json!(3_600_000)));
 }
 
 #[test]
@@ -71,18 +114,4 @@ fn leadership_returns_to_the_member_with_the_highest_priority() {
     assert_ne!(shape.leader(), preferred);
     shape.run(preferred, &["--bootstrap", &list]);
     wait_for("it to lead again", || leads(&shape));
-}
-
-#[test]
-fn follower_serves_history_as_soon_as_the_level_is_finalized() {
-    let _turn = turn();
-    // With two voters, the follower has every entry that is acknowledged.
-    let shape = Shape::start(2, &["--hold-level", "4"]);
-    let (leader, finalize) = (shape.leader(), json!({ "level": LEVEL, "finalize": true }));
-    wait_for("the finalization", || {
-        (send(shape.http(leader), "PUT", "/v1/cluster/level", &finalize).0 == 200).then_some(())
-    });
-    let answer = json(&get(shape.http(3 - leader), "/v1/kv/k?at=1&consistency=sequential"));
-    let codes = ["key_not_found", "no_leader", "leader_lost", "timeout"];
-    assert!(codes.iter().any(|code| answer["code"] == *code), "{answer}");
 }

@@ -283,12 +283,14 @@ fn a_job_has_its_standard_input_and_may_be_told_to_ignore_hangups() {
 #[test]
 fn job_is_stopped_when_its_lock_is_gone_without_an_event() {
     let _turn = turn();
-    // From level 7, the session that came with the lock ends with it.
-    for (level, why) in [("6", "no longer holds it"), ("7", "its client closed it")] {
-        let cluster = Cluster::start_with(&["--hold-level", level], |_, _, _| {});
-        let http = cluster.servers[0].http.to_string();
-        let job = format!("curl -sX DELETE {http}/v1/locks/l?session=$COPYCAT_SESSION; sleep 20");
-        let said = copycat(&["lock", "l", "--ttl=6s", "--endpoint", &http, "--", "sh", "-c", &job]);
-        assert!(said.err.contains(why) && said.err.contains("was stopped"), "{}", said.err);
-    }
+    let cluster = Cluster::start_with(&[], |_, _, _| {});
+    let http = cluster.servers[0].http.to_string();
+    let job = format!("curl -sX DELETE {http}/v1/locks/l?session=$COPYCAT_SESSION; sleep 20");
+    let said = copycat(&["lock", "l", "--ttl=6s", "--endpoint", &http, "--", "sh", "-c", &job]);
+    // The session that came with the lock ends with it.
+    assert!(
+        said.err.contains("its client closed it") && said.err.contains("was stopped"),
+        "{}",
+        said.err
+    );
 }

@@ -26,14 +26,14 @@ fn await_output(server: SocketAddr, command: &str, text: &str) {
 }
 
 #[test]
-fn backups_survive_failing_targets_and_dead_members_without_a_feature_level() {
+fn backups_survive_failing_targets_and_dead_members() {
     let _turn = turn();
     let directory = Directory::new();
     let target = |id: u64| directory.join(&format!("to-{id}"));
     // A file is in the way of each member's directory.
     (1..=3).for_each(|id| fs::write(target(id), "").unwrap());
     let to = directory.join("to-{id}").display().to_string();
-    let flags = ["--backup-to", &to, "--backup-every=1s", "--backup-keep=2", "--hold-level=4"];
+    let flags = ["--backup-to", &to, "--backup-every=1s", "--backup-keep=2"];
     let mut cluster = Cluster::start_with(&flags, |_, data, _| allow_new_cluster(data).unwrap());
     let servers = cluster.addresses();
     for &server in &servers {

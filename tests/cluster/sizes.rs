@@ -49,7 +49,7 @@ fn assert_state(cluster: &mut Cluster, numbers: impl Iterator<Item = usize>) {
 fn large_state_survives_snapshots_deletes_and_expiry() {
     let _turn = turn();
     let mut cluster = Cluster::start_some(1, &[], |_, _, _| {});
-    let mut client = Insistent::new(&cluster.addresses(), 0).levelled();
+    let mut client = Insistent::new(&cluster.addresses(), 0);
     let put = |n| json!({"put": {"key": key(n), "value": value(n)}});
     // A batch is a single entry, so half of the keys are put one by one.
     submit(&mut client, (KEYS / 2..KEYS).map(put));

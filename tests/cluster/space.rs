@@ -67,7 +67,7 @@ fn server_with_less_memory_starts_or_says_what_it_needs() {
     for fits in [true, false] {
         let mut cluster = Cluster::start_some(1, &["--available-memory", "8GiB"], |_, _, _| {});
         let (server, directory) = (&mut cluster.servers[0], Directory::new());
-        let mut c = Insistent::new(&[server.http], 0).levelled();
+        let mut c = Insistent::new(&[server.http], 0);
         if fits {
             (0..300).for_each(|it| put(server.http, &format!("k{}", it % 200), &vec![1; 1 << 20]));
         } else {

@@ -174,28 +174,13 @@ fn delete_is_undone_whole_or_warns_first() {
 }
 
 #[test]
-fn conflict_of_one_index_stops_all_at_each_level() {
-    let _turn = beside();
-    for flags in [&[][..], &["--hold-level", "5"]] {
-        let server = Alone(Cluster::start_some(1, flags, |_, _, _| {}));
-        let [a, b, again] = ["put a 1", "put b 1", "put b 2"].map(|line| server.index(line));
-        server.fails(4, &words(&format!("undo {a} {b}")));
-        assert_eq!(server.out("list --values"), "a\t1\nb\t2\n");
-        server.out(&format!("undo {a} {again}"));
-        assert_eq!(server.out("list --values"), "b\t1\n");
-    }
-}
-
-#[test]
-fn undo_that_would_evict_its_own_steps_at_level_5_changes_nothing() {
-    let _turn = beside();
-    let flags = ["--hold-level", "5", "--changes", "4MiB"];
-    let server = Alone(Cluster::start_some(1, &flags, |_, _, _| {}));
-    fill(&server);
-    let steps = &server.parsed(&words("delete --prefix a/"))["indexes"];
-    let said = server.run(&words(&format!("undo {} {}", steps[0], steps[1])));
-    assert!(said.err.contains("--finalize"), "{}", said.err);
-    assert_eq!(server.out("list --count"), "0\n");
+fn conflict_of_one_index_stops_all() {
+    let (_turn, server) = (beside(), Alone::start());
+    let [a, b, again] = ["put a 1", "put b 1", "put b 2"].map(|line| server.index(line));
+    server.fails(4, &words(&format!("undo {a} {b}")));
+    assert_eq!(server.out("list --values"), "a\t1\nb\t2\n");
+    server.out(&format!("undo {a} {again}"));
+    assert_eq!(server.out("list --values"), "b\t1\n");
 }
 
 #[test]
@@ -217,14 +202,11 @@ fn history_lists_the_changes_under_a_prefix() {
 #[test]
 fn no_undo_is_promised_without_history() {
     let (_turn, off) = (beside(), Alone::start());
-    let held = Alone(Cluster::start_some(1, &["--hold-level", "4"], |_, _, _| {}));
     off.out("cluster settings --history-bytes 0");
     assert!(off.out("status").contains("history: off"));
-    for server in [&off, &held] {
-        server.out("put a 1");
-        assert_eq!(server.out("list"), "a\n");
-        assert!(server.run(&words("delete --all")).err.starts_with("this cannot be undone"));
-    }
+    off.out("put a 1");
+    assert_eq!(off.out("list"), "a\n");
+    assert!(off.run(&words("delete --all")).err.starts_with("this cannot be undone"));
     off.out("cluster settings --history-bytes default");
     assert!(off.out("status").contains("history: oldest index"));
 }

@@ -162,7 +162,7 @@ fn finalize(cluster: &Cluster) {
     if ADDS_LEVEL {
         wait_for("the level to be used", || {
             let feed = peek(cluster.servers[0].http, "/v1/cluster/events?after=0")?;
-            feed.to_string().contains(&format!("level {LEVEL} are in use")).then_some(())
+            feed.to_string().contains(&format!("level {LEVEL} is finalized")).then_some(())
         });
     }
     assert_eq!(set_level(cluster, LEVEL - 1), 409, "a finalized level cannot be lowered");
@@ -250,4 +250,41 @@ fn member_that_missed_the_rollback_follows_the_previous_release() {
     cluster.servers.iter_mut().for_each(Server::start);
     cluster.wait_until_ready();
     wait_for_level(&cluster, PREVIOUS_LEVEL);
+}
+
+#[test]
+#[ignore = "it needs a build of the previous release: make upgrade"]
+fn cluster_below_level_7_is_not_upgraded_one_by_one_but_all_at_once() {
+    let _turn = beside();
+    let previous = previous_release();
+    let mut cluster = Cluster::start_as(&previous, 3, &["--hold-level", "6"], |_, _, _| {});
+    let mut c = crate::insistent::Insistent::new(&cluster.addresses(), 0);
+    let [first, _] = ["1", "2"].map(|value| c.index("PUT /v1/kv/k", value));
+    let budget = wait_for("the default budget", || {
+        c.ok("GET /v1/history", "")["budget"].as_u64().filter(|&it| it > 64 << 20)
+    });
+    cluster.wait_until_caught_up();
+
+    let server = &mut cluster.servers[0];
+    assert!(server.stop().success());
+    let files = |data: &Path| {
+        let paths = std::fs::read_dir(data).unwrap().map(|it| it.unwrap().path());
+        std::collections::BTreeMap::from_iter(paths.map(|it| (it.clone(), std::fs::read(it).ok())))
+    };
+    let before = files(&server.data);
+    server.program = binary().to_string();
+    server.start();
+    wait_for("the server to end", || server.has_ended().then_some(()));
+    assert!(server.process().output().contains("level --finalize"));
+    assert!(files(&server.data) == before, "its directory has changed");
+
+    for server in &mut cluster.servers {
+        server.kill();
+        server.program = binary().to_string();
+    }
+    cluster.servers.iter_mut().for_each(Server::start);
+    cluster.wait_until_ready();
+    assert_eq!(c.ok("GET /v1/cluster/level", "")["used"], 7);
+    assert_eq!(c.ok("GET /v1/cluster/settings", "")["history_bytes"], budget);
+    assert_eq!(c.ask(&format!("GET /v1/kv/k?at={first}"), "").text(), "1");
 }

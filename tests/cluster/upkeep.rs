@@ -72,7 +72,7 @@ fn follows_deletes(value_bytes: usize, prepare: impl Fn(SocketAddr)) {
 fn events_of_all_sessions_are_shared_and_bounded() {
     let _turn = turn();
     let cluster = Cluster::start_some(1, &[], |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0).levelled();
+    let mut c = Insistent::new(&cluster.addresses(), 0);
     let sessions: Vec<u64> = (0..100).map(|_| c.session()).collect();
     for session in &sessions {
         c.ok(&format!("POST /v1/sessions/{session}/watches"), r#"{"key":"k","values":true}"#);
@@ -138,7 +138,7 @@ fn snapshot_follows_deletes_also_after_a_restart() {
 fn events_of_one_entry_are_bounded() {
     let _turn = turn();
     let cluster = Cluster::start_some(1, &[], |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0).levelled();
+    let mut c = Insistent::new(&cluster.addresses(), 0);
     put_long_keys(&mut c, 10);
     let sessions: Vec<u64> = (0..300).map(|_| c.session()).collect();
     let begun = c.index("PUT /v1/kv/begun", "");
@@ -161,13 +161,17 @@ fn events_of_one_entry_are_bounded() {
 #[test]
 fn idle_server_returns_the_memory_of_deleted_keys() {
     let _turn = turn();
-    // A snapshot would give the allocator work. At this level, large values are in memory.
-    let flags = ["--changes", "65536", "--snapshot-bytes", "1000000000", "--hold-level", "6"];
+    // A snapshot would give the allocator work.
+    let flags = ["--changes", "65536", "--snapshot-bytes", "1000000000"];
     let cluster = Cluster::start_some(1, &flags, |_, _, _| {});
     let mut c = Insistent::new(&cluster.addresses(), 0);
     let memory = || cluster.servers[0].process().usage().1;
-    let (before, value) = (memory(), "x".repeat(1_000_000));
-    (0..120).for_each(|number| drop(c.ok(&format!("PUT /v1/kv/k{number}"), &value)));
+    // Larger values would not be in memory.
+    let (before, value) = (memory(), "x".repeat(1000));
+    for batch in 0..120 {
+        let put = |n| serde_json::json!({"command": {"put": {"key": format!("k{batch}/{n}"), "value": value}}});
+        c.ok("POST /v1/commands", &serde_json::Value::from_iter((0..1000).map(put)).to_string());
+    }
     assert!(memory() > before + 100_000_000);
     // The kernel would undo a slow shrinking as it goes.
     let status = format!("/proc/{}/status", cluster.servers[0].process().pid().as_raw_nonzero());
@@ -181,7 +185,7 @@ fn idle_server_returns_the_memory_of_deleted_keys() {
 fn metrics_keep_their_figures_beside_entries_of_great_effort() {
     let _turn = turn();
     let cluster = Cluster::start_some(1, &[], |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0).levelled();
+    let mut c = Insistent::new(&cluster.addresses(), 0);
     for _ in 0..100 {
         let session = c.session();
         c.ok(&format!("POST /v1/sessions/{session}/watches"), r#"{"prefix":"k"}"#);

@@ -57,7 +57,7 @@ fn damage(server: &Server, number: usize) {
 /// Starts servers with 30 values of 100 kB, which a snapshot covers.
 fn filled(servers: u16) -> (Cluster, Insistent) {
     let cluster = Cluster::start_some(servers, &SMALL, |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0).levelled();
+    let mut c = Insistent::new(&cluster.addresses(), 0);
     (0..30).for_each(|n| _ = c.ok(&format!("PUT /v1/kv/{n}"), &value(n, 100_000)));
     for at in cluster.addresses() {
         assert!(ask(at, "POST", "/v1/snapshots", &[], b"").status < 300);
@@ -138,7 +138,7 @@ fn single_server_refuses_a_damaged_value_and_serves_the_others() {
 fn values_beyond_the_memory_quota_pass_through_an_undo_and_a_backup() {
     let _turn = turn();
     let cluster = Cluster::start_some(1, &["--available-memory", "256MiB"], |_, _, _| {});
-    let (at, mut c) = (cluster.servers[0].http, Insistent::new(&cluster.addresses(), 0).levelled());
+    let (at, mut c) = (cluster.servers[0].http, Insistent::new(&cluster.addresses(), 0));
     let put = |n| json!({"put": {"key": format!("k/{n:03}"), "value": value(n, 400_000)}});
     for n in 0..100 {
         c.ok("POST /v1/transactions", &json!({"then": [put(2 * n), put(2 * n + 1)]}).to_string());
@@ -174,7 +174,7 @@ fn scans_of_a_slow_disk_cause_no_election_and_lose_no_lock() {
                 -e inject=preadv2:error=EAGAIN -e inject=pread64:delay_enter=20000";
     let cluster = Cluster::start_as(&wrapped(&directory, slow), 3, &[], |_, _, _| {});
     set_election_timeout(&cluster.addresses(), STEADY);
-    let mut c = Insistent::new(&cluster.addresses(), 0).levelled();
+    let mut c = Insistent::new(&cluster.addresses(), 0);
     let put = |n| json!({"put": {"key": format!("k/{n:03}"), "value": value(n, 1400)}});
     for first in (0..500).step_by(100) {
         let puts = Vec::from_iter((first..first + 100).map(put));
@@ -270,39 +270,4 @@ fn disk_quota_warns_and_then_refuses_only_growth() {
     assert!(write(0, 100_000).status < 300 && write(999, 500).status < 300);
     Insistent::new(&[at], 0).ok("DELETE /v1/kv?prefix=k1", "");
     assert!(write(500, 100_000).status < 300);
-}
-
-#[test]
-fn values_of_level_6_leave_the_memory_after_an_upgrade() {
-    let _turn = turn();
-    let mut cluster = Cluster::start_some(1, &["--hold-level", "6"], |_, _, _| {});
-    let (at, mut c) = (cluster.servers[0].http, Insistent::new(&cluster.addresses(), 0).levelled());
-    let run = |line: &[&str]| {
-        let line = [line, &["--endpoint", &at.to_string()]].concat().join(" ");
-        let words = Vec::from_iter(line.split(' '));
-        wait_for(&line, || copycat(&words).status.success().then_some(()));
-    };
-    // Snapshots have the values that an undo has restored, and those that a batch has replaced.
-    let put = |n| json!({"put": {"key": format!("k/{}", n % 20), "value": value(n, 50_000)}});
-    let batch = |n: usize| json!({"then": [put(2 * n), put(2 * n + 1)]}).to_string();
-    let indexes = Vec::from_iter((0..20).map(|n| c.index("POST /v1/transactions", &batch(n))));
-    run(&["undo", &c.index("DELETE /v1/kv?prefix=k/", "").to_string()]);
-    let snapshot = cluster.servers[0].data.join("snapshot");
-    let snapshot_bytes = || {
-        run(&["snapshot", "take"]);
-        fs::metadata(&snapshot).unwrap().len()
-    };
-    let memory = || json(&get(at, "/v1/quotas"))["memory"]["used"].as_u64().unwrap();
-    assert!(snapshot_bytes() > 2_000_000 && memory() > 900_000);
-    run(&["cluster", "level", "7"]);
-    run(&["cluster", "level", "--finalize"]);
-    wait_for("a small snapshot", || (snapshot_bytes() < 50_000).then_some(()));
-    assert!(memory() < 50_000);
-    cluster.servers[0].kill();
-    cluster.servers[0].start();
-    cluster.wait_until_ready();
-    for n in 0..20 {
-        assert!(get(at, &format!("/v1/kv/k/{n}")).text() == value(20 + n, 50_000));
-        assert!(get(at, &format!("/v1/kv/k/{n}?at={}", indexes[9])).text() == value(n, 50_000));
-    }
 }

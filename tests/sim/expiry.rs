@@ -99,9 +99,7 @@ impl Server {
 fn idle_log_keeps_the_time_until_the_last_token_has_ended() {
     let mut server = Server::start();
     let brief = NewToken { ttl_ms: 100_000, ..NewToken::admin([2; 32]) };
-    // The first attempt marks the feature level as used.
-    let enable = || AccessChange::Enable([1; 32]);
-    for change in [enable(), enable(), AccessChange::CreateToken(brief)] {
+    for change in [AccessChange::Enable([1; 32]), AccessChange::CreateToken(brief)] {
         server.submit(Submit::Access(Box::new(change)).by(MEMBER));
         server.turn(true);
     }

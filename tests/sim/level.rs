@@ -1,5 +1,5 @@
-//! The feature level: what needs a higher one than all members support is not logged, and the level
-//! is lowered only while nothing of it is in the log.
+//! The feature level: what needs a higher one than all members support is not logged. The level can
+//! be lowered until it is finalized, and an old one is migrated.
 
 #![allow(clippy::unwrap_used, missing_docs)]
 
@@ -12,13 +12,19 @@ use copycat_engine::machine::{
 use copycat_engine::sessions::Submit;
 use copycat_engine::{
     Change, Configuration, ConfigurationError, FeatureLevel, Input, LEVEL, MemberType, Now,
-    Options, Output, Refusal, Reply, Unserved,
+    OLDEST_LEVEL, Options, Output, Refusal, Reply, Unserved,
 };
+use copycat_protocol::internal::Report;
 use copycat_protocol::internal::legacy::LevelChange;
 use copycat_protocol::{access::AccessError, audit::Subjects};
 use copycat_sim::{Node, bootstrap};
 use copycat_storage::MemDisk;
 use std::time::Duration;
+
+const DAY: u64 = 24 * 3_600_000;
+/// A time at which the wall clock counts as set.
+const TODAY: u64 = 20_000 * DAY;
+const OLD: u32 = OLDEST_LEVEL;
 
 /// A machine whose commands are the feature levels that they need.
 #[derive(Default)]
@@ -74,37 +80,48 @@ impl Decoded<Levelled> for Level {
 struct Server {
     node: Node,
     now: Duration,
+    wall: u64,
     answer: Option<Result<Reply, Unserved>>,
 }
 
 impl Server {
     /// Starts server 1 and makes it the leader. Server 2 is a passive member.
     fn start(disk: &MemDisk) -> Self {
+        Self::start_at(disk, (OLDEST_LEVEL, OLDEST_LEVEL, false), TODAY)
+    }
+
+    fn start_at(disk: &MemDisk, (allowed, used, held): (u32, u32, bool), wall: u64) -> Self {
         let mut initial = bootstrap([1, 2]);
-        initial.cluster = 7;
+        (initial.cluster, initial.feature_level) = (7, FeatureLevel { allowed, used, held });
         for (id, member) in &mut initial.members {
             member.identity = Some(id * 11);
         }
         initial.members.get_mut(&2).unwrap().member_type = MemberType::Passive;
-        Self::start_with(disk, &initial, LEVEL)
+        Self::start_with(disk, &initial, LEVEL, wall)
     }
 
-    fn start_with(disk: &MemDisk, initial: &Configuration, hold_level: u32) -> Self {
+    fn start_with(disk: &MemDisk, initial: &Configuration, hold_level: u32, wall: u64) -> Self {
         let machine = MachineType::new(Levelled::default);
         let options = Options { hold_level, ..Options::default() };
         let mut node = Node::new(1, disk.clone(), options, machine);
-        node.start(Now { monotonic: Duration::ZERO, wall: 1000 }, 1, initial);
-        let mut server = Self { node, now: Duration::ZERO, answer: None };
-        for _ in 0..50 {
-            server.now += Duration::from_millis(20);
-            server.act(Input::Drained);
-        }
+        node.start(Now { monotonic: Duration::ZERO, wall }, 1, initial);
+        let mut server = Self { node, now: Duration::ZERO, wall, answer: None };
+        server.wait(0);
         server
+    }
+
+    /// Lets the wall clock jump by so many milliseconds, and then runs for a second.
+    fn wait(&mut self, ms: u64) {
+        self.wall += ms;
+        for _ in 0..50 {
+            self.now += Duration::from_millis(20);
+            self.act(Input::Drained);
+        }
     }
 
     /// Handles an input and everything that follows from it.
     fn act(&mut self, input: Input<MemDisk>) {
-        let now = Now { monotonic: self.now, wall: 1000 };
+        let now = Now { monotonic: self.now, wall: self.wall };
         self.node.step(now, input).unwrap();
         for output in self.node.settle(now).unwrap() {
             if let Output::Reply { result, .. } = output {
@@ -141,61 +158,109 @@ fn refused(error: ConfigurationError) -> Result<(), Unserved> {
     Err(Refusal::Configuration(error).into())
 }
 
+/// Returns a server whose other member has just been upgraded.
+fn upgraded(disk: &MemDisk) -> Server {
+    let mut server = Server::start(disk);
+    server.meet(LEVEL);
+    server.wait(0);
+    assert_eq!(server.level(), (LEVEL, OLD, false));
+    server
+}
+
 #[test]
 fn level_rises_when_all_members_support_it() {
     let mut server = Server::start(&MemDisk::new());
-    assert_eq!(server.level(), (1, 1, false), "server 2 was not reached yet");
-    server.meet(1);
-    assert_eq!(server.level(), (1, 1, false));
-    assert_eq!(server.submit(1), Ok(()));
-    assert_eq!(server.submit(2), refused(ConfigurationError::LevelTooLow(2)));
-    assert_eq!(server.set(2), refused(ConfigurationError::LevelUnsupported(2)));
-    server.meet(2);
-    assert_eq!(server.level(), (2, 1, false));
+    assert_eq!(server.level(), (OLD, OLD, false), "server 2 was not reached yet");
+    server.meet(OLD);
+    server.wait(2 * DAY);
+    assert_eq!((server.level(), server.submit(OLD)), ((OLD, OLD, false), Ok(())));
+    assert_eq!(server.set(LEVEL), refused(ConfigurationError::LevelUnsupported(2)));
+    server.meet(LEVEL);
+    assert_eq!(server.submit(LEVEL), refused(ConfigurationError::LevelTooLow(LEVEL)));
+    assert_eq!(server.level(), (LEVEL, OLD, false), "no command closes the way back");
 }
 
 #[test]
 fn new_cluster_uses_its_level_and_an_upgraded_one_does_not() {
-    for level in [3, LEVEL] {
+    for (hold, level) in [(3, OLD), (OLD, OLD), (LEVEL, LEVEL)] {
         let (disk, initial) = (MemDisk::new(), bootstrap([1]));
-        assert_eq!(Server::start_with(&disk, &initial, level).level(), (level, level, false));
-        assert_eq!(Server::start_with(&disk, &initial, LEVEL).level(), (LEVEL, level, false));
+        let level_with = |hold| Server::start_with(&disk, &initial, hold, TODAY).level();
+        assert_eq!(level_with(hold), (level, level, false));
+        assert_eq!(level_with(LEVEL), (LEVEL, level, false));
+    }
+}
+
+#[test]
+fn old_level_is_migrated_whatever_holds_and_dead_members_say() {
+    for used in 1..OLD {
+        for held in [false, true] {
+            let mut server = Server::start_at(&MemDisk::new(), (used, used, held), TODAY);
+            assert_eq!((server.level(), server.submit(OLD)), ((OLD, OLD, false), Ok(())));
+        }
     }
 }
 
 #[test]
 fn level_is_finalized_only_if_all_members_support_it() {
     let mut server = Server::start(&MemDisk::new());
-    server.meet(LEVEL - 1);
+    server.meet(OLD);
     let Change::Level(finalize) = LevelChange { level: LEVEL, finalize: true }.change() else {
         unreachable!()
     };
     assert_eq!(server.set(finalize), refused(ConfigurationError::LevelUnsupported(2)));
     server.meet(LEVEL);
-    assert_eq!((server.set(LEVEL), server.level()), (Ok(()), (LEVEL, 1, false)));
     assert_eq!((server.set(finalize), server.level()), (Ok(()), (LEVEL, LEVEL, false)));
-    assert_eq!(server.set(LEVEL - 1), refused(ConfigurationError::LevelInUse(LEVEL)));
+    assert_eq!(server.submit(LEVEL), Ok(()));
+    assert_eq!(server.set(OLD), refused(ConfigurationError::LevelInUse(LEVEL)));
 }
 
 #[test]
-fn level_is_lowered_until_it_is_used() {
+fn leader_finalizes_a_day_after_the_last_upgrade_even_across_a_restart() {
     let disk = MemDisk::new();
-    let mut server = Server::start(&disk);
-    server.meet(2);
-    assert_eq!(server.set(1), Ok(()));
-    server.meet(2);
-    assert_eq!(server.level(), (1, 1, true), "it stays, though all support more");
-    assert_eq!(server.submit(2), refused(ConfigurationError::LevelTooLow(2)));
-    assert_eq!(server.set(LEVEL + 1), refused(ConfigurationError::LevelUnsupported(1)));
-    assert_eq!(server.set(2), Ok(()));
-    assert_eq!(server.level(), (2, 1, true));
-    // The log first says that the level is in use. The request desk submits the command again.
-    assert_eq!(server.submit(2), Err(Unserved::NotLeader { leader: None }));
-    assert_eq!(server.level(), (2, 2, true));
-    assert_eq!(server.submit(2), Ok(()));
-    assert_eq!(server.set(1), refused(ConfigurationError::LevelInUse(2)));
+    let mut server = upgraded(&disk);
+    assert_eq!(server.node.engine().finalizes_at(), Some(TODAY + DAY));
+    server.wait(DAY - 1);
     drop(server);
-    let mut server = Server::start(&disk);
-    assert_eq!(server.level(), (2, 2, true));
-    assert_eq!(server.set(1), refused(ConfigurationError::LevelInUse(2)));
+    let mut server = Server::start_at(&disk, (OLD, OLD, false), TODAY + DAY - 1);
+    assert_eq!(server.level(), (LEVEL, OLD, false));
+    server.wait(1);
+    assert_eq!(
+        (server.level(), server.node.engine().finalizes_at()),
+        ((LEVEL, LEVEL, false), None)
+    );
+}
+
+#[test]
+fn lowered_level_stays_and_its_day_begins_anew() {
+    let mut server = upgraded(&MemDisk::new());
+    assert_eq!(server.set(OLD), Ok(()));
+    server.wait(2 * DAY);
+    assert_eq!(server.level(), (OLD, OLD, true), "it stays, though all support more");
+    assert_eq!(server.set(LEVEL + 1), refused(ConfigurationError::LevelUnsupported(1)));
+    assert_eq!(server.set(LEVEL), Ok(()));
+    server.wait(0);
+    server.wait(DAY - 1);
+    assert_eq!(server.level(), (LEVEL, OLD, false));
+    server.wait(1);
+    assert_eq!(server.level(), (LEVEL, LEVEL, false));
+}
+
+#[test]
+fn hold_of_any_member_keeps_the_way_back_open() {
+    let disk = MemDisk::new();
+    let mut server = upgraded(&disk);
+    server.node.engine_mut().set_report(2, Report { holds_level: true, ..Report::default() });
+    server.wait(2 * DAY);
+    assert_eq!((server.level(), server.node.engine().finalizes_at()), ((LEVEL, OLD, false), None));
+    drop(server);
+    let server = Server::start_with(&disk, &bootstrap([1, 2]), OLD, TODAY + 2 * DAY);
+    assert_eq!(server.level(), (LEVEL, OLD, false));
+    assert_eq!(server.node.engine().report().map(|it| it.holds_level), Some(true));
+}
+
+#[test]
+fn clock_that_was_not_set_does_not_begin_the_day() {
+    let mut server = Server::start_at(&MemDisk::new(), (LEVEL, OLD, false), 1000);
+    server.wait(TODAY);
+    assert_eq!(server.level(), (LEVEL, OLD, false));
 }

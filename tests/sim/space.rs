@@ -151,10 +151,10 @@ fn full_member_returns_once_the_data_fits() {
 }
 
 #[test]
-fn default_history_ages_unless_it_is_set_or_not_finalized() {
-    for (level, budget, ages) in [(7, None, true), (7, Some(1 << 30), false), (6, None, false)] {
+fn default_history_ages_unless_it_is_set() {
+    for (budget, ages) in [(None, true), (Some(1 << 30), false)] {
         let mut node = lab::node(1);
-        (node.segment_size, node.options.hold_level) = (4 << 20, level);
+        node.segment_size = 4 << 20;
         let mut lab = Lab::new(1, vec![node]);
         lab.node_mut(1).engine_mut().set_memory(1, 8 << 30);
         pass(&mut lab, SECOND);
@@ -167,6 +167,6 @@ fn default_history_ages_unless_it_is_set_or_not_finalized() {
             lab.engine(1).report().unwrap().history / MIB
         });
         // Ten of the values that have left the history stay as old versions.
-        assert_eq!(kept, [80, if ages { 63 + 10 } else { 80 }], "level {level}, {budget:?}");
+        assert_eq!(kept, [80, if ages { 63 + 10 } else { 80 }], "{budget:?}");
     }
 }

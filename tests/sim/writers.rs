@@ -3,21 +3,21 @@
 #![allow(clippy::unwrap_used)]
 
 use crate::lab::{Lab, Number, SECOND, call, command, node, pass};
+use copycat_engine::Refusal;
 use copycat_engine::machine::encode_operation;
 use copycat_engine::machine::{CompactionMode, StateMachine};
 use copycat_engine::node::Request;
-use copycat_engine::sessions::{SessionError, Submit};
-use copycat_engine::{LEVEL, Refusal};
+use copycat_engine::sessions::Submit;
 use copycat_store::{Answer, Command, Condition, Query, Store};
 
 /// The size of the idempotency table.
 const KEYS: u64 = 16;
 
-fn start(seed: u64, level: u32) -> Lab {
+fn start(seed: u64) -> Lab {
     let small = |id| {
         let mut node = node(id);
         node.options.settings.keys = KEYS;
-        (node.options.snapshot_bytes, node.options.hold_level) = (2000, level);
+        node.options.snapshot_bytes = 2000;
         node
     };
     let mut lab = Lab::new(seed, (1..=3).map(small).collect());
@@ -64,7 +64,7 @@ fn insist(lab: &mut Lab, submit: &Submit) {
 #[test]
 fn late_copies_and_power_cuts_repeat_no_write() {
     for seed in 0..8 {
-        let mut lab = start(seed, LEVEL);
+        let mut lab = start(seed);
         let (mut rng, mut sent, mut writer) = (lab.rng.fork(), Vec::new(), 0);
         for number in 1..=20 * KEYS {
             sent.push(add(writer, number));
@@ -92,7 +92,7 @@ fn late_copies_and_power_cuts_repeat_no_write() {
 
 #[test]
 fn full_table_admits_the_writers_that_it_has() {
-    let mut lab = start(1, LEVEL);
+    let mut lab = start(1);
     let refused = (0..=KEYS).find(|&writer| call(&mut lab, add(writer, 1)).is_err()).unwrap();
     let second = call(&mut lab, add(0, 2)).unwrap().index;
     call(&mut lab, acknowledge(0, 1)).unwrap();
@@ -100,25 +100,4 @@ fn full_table_admits_the_writers_that_it_has() {
     assert_eq!(call(&mut lab, add(refused, 1)), Err(Refusal::Overloaded(None)));
     call(&mut lab, acknowledge(0, 2)).unwrap();
     call(&mut lab, add(refused, 1)).unwrap();
-}
-
-#[test]
-fn numbers_have_no_meaning_until_level_6_is_used() {
-    let mut lab = start(1, 5);
-    let [second, _] = [2, 1].map(|number| call(&mut lab, add(0, number)).unwrap().index);
-    lab.ask(
-        1,
-        Number(1),
-        Request::Change(
-            copycat_protocol::internal::legacy::LevelChange { level: LEVEL, finalize: true }
-                .change(),
-        ),
-        SECOND,
-    );
-    pass(&mut lab, SECOND);
-    (3..=4).for_each(|number| insist(&mut lab, &add(0, number)));
-    assert_eq!(call(&mut lab, add(0, 2)).unwrap().index, second);
-    pass(&mut lab, SECOND);
-    let late = Refusal::Session(SessionError::SequenceAcknowledged { acknowledged: 4 });
-    assert_eq!((call(&mut lab, add(0, 3)), sum(&lab, 1)), (Err(late), 4));
 }

@@ -2,8 +2,10 @@
 //! gave when `record` wrote them.
 
 use crate::backup::restore;
+use crate::harness::wait_for;
 use crate::harness::{Cluster, Directory, Server, beside, copycat, json};
 use crate::insistent::Insistent;
+use copycat::engine::LEVEL;
 use copycat_testkit::http::Answer;
 use serde::Deserialize;
 use serde_json::Value;
@@ -76,10 +78,25 @@ fn assert_answers(cluster: &Cluster, recorded: &[Exchange]) {
     }
 }
 
-/// Checks the answers, then has the servers write their own snapshots, and checks those.
+/// Checks the answers at each step: as the cluster opens, when it has replayed a tail that crosses
+/// the migration and the finalization, and from its own snapshots.
 fn assert_whole(mut cluster: Cluster, recorded: &[Exchange]) {
     assert_answers(&cluster, recorded);
     let administrator = &recorded[0].headers;
+    let (first, finalize) =
+        (&cluster.servers[0], format!(r#"{{"level":{LEVEL},"finalize":true}}"#));
+    wait_for("the finalization", || {
+        let answer = send(first, "PUT /v1/cluster/level", administrator, &finalize);
+        (answer.status == 200).then_some(())
+    });
+    // Members compare their digests every 64 entries.
+    for _ in 0..128 {
+        assert!(send(first, "DELETE /v1/kv/new", administrator, "").status < 500);
+    }
+    cluster.servers.iter_mut().for_each(Server::kill);
+    cluster.servers.iter_mut().for_each(Server::start);
+    cluster.wait_until_ready();
+    assert_answers(&cluster, recorded);
     for server in &cluster.servers {
         for request in ["PUT /v1/kv/new", "DELETE /v1/kv/new", "POST /v1/snapshots"] {
             let answer = send(server, request, administrator, "");

@@ -25,7 +25,7 @@ pub struct LockRequest {
 
 impl LockRequest {
     /// Returns the command that carries the request out, with a wait of so many milliseconds. A
-    /// request that needs no permits and has no value is one that servers of feature level 1 know.
+    /// plain request stays an `Acquire`, because a retry is recognised by its bytes.
     #[must_use]
     pub fn command(self, wait_ms: u64) -> Command {
         let Self { lock, mode, queue, permits, value, refuse_deadlock, .. } = self;

@@ -437,10 +437,10 @@ pub trait Backend: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// Returns the feature level in use, below which the cluster cannot go back, if it is known.
-    fn used_level(&self) -> Option<u64> {
-        None
-    }
+    /// Returns the feature level in use, below which the cluster cannot go back.
+    fn used_level(&self) -> u32;
+    /// Returns the wall time in milliseconds at which a higher level will be finalized, if any.
+    fn finalizes_at(&self) -> Option<u64>;
 
     /// Returns the zones of the members.
     #[doc(hidden)]

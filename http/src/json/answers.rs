@@ -281,10 +281,10 @@ impl OpName {
             | Operation::Delete { key }
             | Operation::Get { key }
             | Operation::Add { key, .. } => Self::Key(key.clone()),
-            Operation::List(scan) => {
+            Operation::List(scan) | Operation::ListAll(scan) => {
                 Self::List { values: scan.values, descending: scan.descending }
             }
-            Operation::DeleteRange { .. } => Self::None,
+            Operation::DeleteRange { .. } | Operation::DeleteAll { .. } => Self::None,
         }
     }
 
@@ -407,7 +407,9 @@ impl<'a> CommandOutput<'a> {
             backend::Output::ConditionFailed { version } => {
                 not_done(Code::VersionMismatch, *version)
             }
-            backend::Output::ResultTooLarge => not_done(Code::BodyTooLarge, None),
+            backend::Output::ResultTooLarge | backend::Output::RangeTooLarge => {
+                not_done(Code::BodyTooLarge, None)
+            }
             backend::Output::DeletedMany { deleted, more } => {
                 let items = before.map(keys);
                 Self::DeletePrefix(DeletePrefixDone { deleted: *deleted, more: *more, items })

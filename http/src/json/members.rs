@@ -55,19 +55,23 @@ pub(crate) struct NewPriority {
 /// The feature level of the cluster. Response of `GET /v1/cluster/level`.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Level {
-    /// The feature level. Whatever needs a higher one is refused.
+    /// The feature level that all members support.
     pub(crate) level: u64,
     /// True if the level was set by a request, so that it does not rise after an upgrade.
     pub(crate) held: bool,
-    /// The level in use, below which there is no way back. Fixes that change the effect of older
-    /// commands apply only up to this level.
+    /// The level in use, below which there is no way back. Whatever needs a higher one is refused.
+    used: u64,
+    /// The time at which the leader finalizes `level`, unless that is in use or held.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) used: Option<u64>,
+    #[schema(format = DateTime)]
+    finalizes_at: Option<String>,
 }
 
 impl Level {
-    pub(crate) fn new(cluster: &ClusterView, used: Option<u64>) -> Self {
-        Self { level: cluster.level, held: cluster.level_held, used }
+    pub(crate) fn new(cluster: &ClusterView, used: u64, finalizes_at_ms: Option<u64>) -> Self {
+        let is_pending = used < cluster.level && !cluster.level_held;
+        let finalizes_at = finalizes_at_ms.filter(|_| is_pending).map(super::past::rfc3339);
+        Self { level: cluster.level, held: cluster.level_held, used, finalizes_at }
     }
 }
 

@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 /// The last millisecond of the year 9999, with which RFC 3339 ends.
 const LATEST_MS: u64 = 253_402_300_799_999;
 
-fn rfc3339(ms: u64) -> String {
+pub(super) fn rfc3339(ms: u64) -> String {
     let time = UNIX_EPOCH + Duration::from_millis(ms.min(LATEST_MS));
     humantime::format_rfc3339_millis(time).to_string()
 }

@@ -65,10 +65,10 @@ macro_rules! with_range {
 pub(super) use with_range;
 
 with_range! {
-    /// A command that deletes the first keys with a prefix or in a range, all at once.
+    /// A command that deletes the keys with a prefix or in a range, all at once.
     DeletePrefix {
-        /// Maximum number of keys to delete; 10,000 by default. The limits of all commands in a
-        /// batch add up to at most that.
+        /// Maximum number of keys to delete. Without it, all are deleted, or none if they are more
+        /// than a million; with `return`, it is 10,000. The limits of a batch add up to 10,000.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(minimum = 1, maximum = 10_000)]
         pub(super) limit: Option<u64>,
@@ -82,7 +82,7 @@ with_range! {
 }
 
 with_range! {
-    /// An operation that deletes a key, or the first keys with a prefix or in a range.
+    /// An operation that deletes a key, or the keys with a prefix or in a range.
     DeleteOp {
         /// 1 to 4096 bytes. Not together with any other field.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -90,8 +90,8 @@ with_range! {
         pub(super) key: Option<String>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub(super) key_encoding: Option<Encoding>,
-        /// Maximum number of keys to delete; 1,000 by default. The limits of all operations add up
-        /// to at most 10,000.
+        /// Maximum number of keys to delete. Without it, all are deleted, or the transaction is
+        /// refused. The limits of all operations add up to at most 10,000.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(minimum = 1, maximum = 10_000)]
         pub(super) limit: Option<u64>,
@@ -122,8 +122,8 @@ with_range! {
         /// `desc`: the last key first.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub(super) order: Option<Order>,
-        /// Maximum number of items. Without it and `max_bytes`, a query returns all. A list in a
-        /// transaction has 100 by default.
+        /// Maximum number of items. Without it and `max_bytes`, the list is whole. A transaction
+        /// is refused if its whole lists have more than 100,000 items.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(minimum = 1, maximum = 1000)]
         pub(super) limit: Option<u64>,

@@ -165,11 +165,7 @@ impl App {
     /// Says in a refusal for a full disk what takes the space there.
     fn explain_full_disk(&self, response: &mut Response) {
         let Some(FullDisk(problem)) = response.extensions_mut().remove() else { return };
-        // Below this level, a leader gives the same refusal for the memory quota.
-        let is_certain = self.uses(copycat_protocol::internal::Feature::DeclineReasons);
-        if let Some(disk) =
-            DiskUsage::fullest(&self.backend.disks()).filter(|it| it.full || is_certain)
-        {
+        if let Some(disk) = DiskUsage::fullest(&self.backend.disks()) {
             response.headers_mut().remove(CONTENT_LENGTH);
             *response.body_mut() = problem.about(disk.complaint()).body().into();
         }

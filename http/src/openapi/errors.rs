@@ -16,7 +16,7 @@ pub(super) const PLAIN: &[Code] = &[
 pub(super) const API: &[Code] =
     &[Code::Unauthenticated, Code::Forbidden, Code::ForeignOrigin, Code::NoLeader];
 /// Errors of changes of roles and tokens.
-pub(super) const AUTH: &[Code] = &[Code::AuthConflict, Code::LevelTooLow];
+pub(super) const AUTH: &[Code] = &[Code::AuthConflict];
 pub(super) const NO_ROLE: &[Code] = &[Code::RoleNotFound];
 pub(super) const NO_TOKEN: &[Code] = &[Code::TokenNotFound];
 /// Errors of the backend.
@@ -71,8 +71,8 @@ pub(super) const MEMBERS: &[Code] = &[Code::MemberNotFound, Code::ConfigurationC
 /// Errors of changes that an older server may not know.
 pub(super) const LEVELLED: &[Code] = &[Code::LevelTooLow];
 /// Errors of requests that name a past state.
-pub(super) const PAST: &[Code] = &[Code::ChangesTrimmed, Code::LevelTooLow];
-pub(super) const SETTINGS: &[Code] = &[Code::ConfigurationConflict, Code::LevelTooLow];
+pub(super) const PAST: &[Code] = &[Code::ChangesTrimmed];
+pub(super) const SETTINGS: &[Code] = &[Code::ConfigurationConflict];
 pub(super) const READY: &[Code] = &[Code::NotReady];
 
 /// Returns the description of an error response with this status and these codes.
@@ -176,7 +176,6 @@ pub(super) fn schema() -> Value {
     });
     for (name, kind, description) in [
         ("latest", "integer", "The latest index, if a later one was asked for."),
-        ("one_by_one", "boolean", "True if the history has space to undo the indexes in turn."),
         ("key", "string", "The key whose change prevents an undo."),
         ("key_encoding", "string", "`base64`, unless it is text."),
         ("index", "integer", "The index of that change."),

@@ -10,7 +10,6 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
-use copycat_protocol::internal::Feature;
 use copycat_protocol::store::{ACKNOWLEDGED_KEYS, Command};
 
 pub(crate) const PATH: &str = "/v1/acknowledgements";
@@ -24,11 +23,6 @@ pub(super) async fn acknowledge(
         return Err(Problem::bad_request("keys", format!("give 1 to {ACKNOWLEDGED_KEYS} keys")));
     }
     keys.retain(|key| is_key(key));
-    // Clients send this unasked, so it must not finalize the level and prevent a downgrade.
-    if !app.uses(Feature::Writers) {
-        let refusal = Feature::Writers.missing();
-        return Err(Problem::of_query(refusal));
-    }
     let reply = app.keys()?.command(Command::Acknowledge { keys }, Caller::default(), timeout);
     let reply = reply.await.map_err(|refusal| Problem::of_command(refusal, true))?;
     let body = AcknowledgementResult { index: reply.index };

@@ -57,7 +57,8 @@ pub(super) async fn prefer(Acting(app): Acting, request: Request) -> Result<Resp
 
 pub(super) async fn level(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
-    let level = json::Level::new(&app.backend.cluster(), app.backend.used_level());
+    let (used, at) = (app.backend.used_level().into(), app.backend.finalizes_at());
+    let level = json::Level::new(&app.backend.cluster(), used, at);
     Ok(of_server(json::response(StatusCode::OK, &level), &app.backend.server()))
 }
 
@@ -67,8 +68,9 @@ pub(super) async fn set_level(Acting(app): Acting, request: Request) -> Result<R
     let answer = app.backend.change_member(change, timeout).await;
     let answer = answer.map_err(|failure| Problem::of_command(failure, true))?;
     // This server may not know the new configuration yet.
-    let used = if finalize { Some(level) } else { app.backend.used_level() };
-    Ok(stamped(json::response(StatusCode::OK, &json::Level::new(&answer.output, used)), &answer))
+    let used = if finalize { level } else { app.backend.used_level().into() };
+    let level = json::Level::new(&answer.output, used, app.backend.finalizes_at());
+    Ok(stamped(json::response(StatusCode::OK, &level), &answer))
 }
 
 pub(super) async fn remove(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {

@@ -16,6 +16,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use copycat_protocol::Code;
+use copycat_protocol::format::Feature;
 use copycat_protocol::payload::LARGE;
 use serde::de::DeserializeOwned;
 use std::time::{Duration, Instant};
@@ -157,7 +158,7 @@ async fn lock(
 
 fn bounds<'a>(app: &'a App, caller: &Caller) -> Bounds<'a> {
     let (session, read_bytes) = (caller.session.is_some(), read_bytes(caller));
-    Bounds { config: &app.config, session, read_bytes }
+    Bounds { config: &app.config, session, read_bytes, takes_whole: app.uses(Feature::WholeRanges) }
 }
 
 async fn several(app: &Shared, body: Vec<u8>, asked: Asked) -> Result<Response, Problem> {

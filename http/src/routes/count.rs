@@ -30,9 +30,8 @@ pub(super) async fn count(
     let (mut total, mut from, mut pinned) = (0, None, at);
     loop {
         let query = Query::Count { range: range.clone(), from };
-        let is_lost = |it: &Problem| matches!(it.code(), Code::ChangesTrimmed | Code::LevelTooLow);
         let (output, reply) = match past::query(app, query.clone(), pinned, read).await {
-            Err(problem) if pinned != at && is_lost(&problem) => {
+            Err(problem) if pinned != at && problem.code() == Code::ChangesTrimmed => {
                 past::query(app, query, None, read).await?.split()
             }
             reply => reply?.split(),

@@ -8,7 +8,6 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use copycat_protocol::store::history::Query;
 
 pub(super) async fn settings(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
@@ -24,7 +23,6 @@ pub(super) async fn set(Acting(app): Acting, request: Request) -> Result<Respons
         if app.backend.keys().is_none() {
             return Err(Problem::bad_request("history_bytes", "this state machine has no keys"));
         }
-        past::writes::check_level(&app, Query::Summary, timeout).await?;
     }
     let answer = app.backend.change_settings(named, configuration, timeout).await;
     // The change is based on one configuration, so a repeat is refused.

@@ -11,6 +11,7 @@ use crate::problem::Problem;
 use axum::http::header;
 use copycat_protocol::Code;
 use copycat_protocol::limits::Limit;
+use copycat_protocol::store::limits::{WHOLE_ITEMS, WHOLE_KEYS};
 use copycat_runtime::budget::{REPLY_COPIES, UNKNOWN_REPLY};
 use std::time::Duration;
 
@@ -76,10 +77,9 @@ pub(super) fn returned(output: &Output) -> (&Output, Option<&[Item]>) {
 /// Returns true if the reply contains values.
 fn reads(command: &Command) -> bool {
     match command {
-        Command::Transaction { then, otherwise, .. } => then
-            .iter()
-            .chain(otherwise)
-            .any(|one| matches!(one, Operation::Get { .. } | Operation::List(_))),
+        Command::Transaction { then, otherwise, .. } => {
+            then.iter().chain(otherwise).any(Operation::reads)
+        }
         Command::Returning { .. } => true,
         Command::Batch(commands) => commands.iter().any(reads),
         Command::Guarded { command, .. } => reads(command),
@@ -121,6 +121,13 @@ fn refused(output: &Output) -> Option<Problem> {
             let detail = format!(
                 "its reads are too large: at most {READ_BYTES} bytes of values, or \
                  {KEYED_READ_BYTES} with an Idempotency-Key; nothing was done"
+            );
+            Some(Problem::new(Code::BodyTooLarge, detail))
+        }
+        Output::RangeTooLarge => {
+            let detail = format!(
+                "without a limit, a request deletes at most {WHOLE_KEYS} keys, or lists \
+                 {WHOLE_ITEMS} in {READ_BYTES} bytes; nothing was done: give a limit, and repeat"
             );
             Some(Problem::new(Code::BodyTooLarge, detail))
         }

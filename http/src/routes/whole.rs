@@ -9,7 +9,6 @@ use crate::json;
 use crate::problem::Problem;
 use axum::http::HeaderValue;
 use axum::response::Response;
-use copycat_protocol::Code;
 use serde::Serialize;
 use serde_json::json;
 use std::sync::Arc;
@@ -55,7 +54,7 @@ impl Pages {
         (self.listing.0.from.clone(), self.from.index)
     }
 
-    /// Reads a page. Only a cluster whose feature level has no history can give a later state.
+    /// Reads a page.
     async fn page(&self, (key, index): Position) -> Result<Found, Problem> {
         let (mut listing, read) = (self.listing.clone(), Read { index, ..self.read });
         listing.0.from = key;
@@ -66,21 +65,12 @@ impl Pages {
             copycat_runtime::yield_now().await;
             return listing.found(self.from.clone().with(page.map_err(Problem::of_query)?));
         }
-        match listing.read(&self.app, read).await {
-            Err(problem) if problem.code() == Code::LevelTooLow => {
-                Listing(listing.0, At::Current).read(&self.app, read).await
-            }
-            found => found,
-        }
+        listing.read(&self.app, read).await
     }
 
-    fn items(&self, found: Found) -> Result<Part<Position>, Problem> {
-        if found.from.index != self.from.index {
-            let detail = "the keys have changed, and the cluster keeps no history";
-            return Err(Problem::new(Code::LevelTooLow, detail));
-        }
+    fn items(&self, found: Found) -> Part<Position> {
         let next = found.next.map(|key| (Some(key), found.from.index));
-        Ok(Part::of(self.listing.items(&found.items), next))
+        Part::of(self.listing.items(&found.items), next)
     }
 
     /// Returns the lines of a page. The last line of a list is its end or its error.
@@ -98,11 +88,7 @@ impl Pages {
             text.push(b'\n');
         }
         if next.is_none() {
-            let mut end = json!({ "end": true, "index": from.index });
-            if from.index != self.from.index {
-                end["consistent"] = false.into();
-            }
-            text.extend(json::line(&end));
+            text.extend(json::line(&json!({ "end": true, "index": from.index })));
         }
         Part { text, next: next.map(|key| (Some(key), from.index)) }
     }
@@ -132,11 +118,11 @@ pub(super) async fn document<T: Serialize>(
     empty: fn(u64) -> T,
 ) -> Result<Response, Problem> {
     let (pages, first) = Pages::open(app.clone(), listing, read, first).await?;
-    let (first, from) = (first.map(|it| pages.items(it)).transpose()?, pages.from.clone());
+    let (first, from) = (first.map(|it| pages.items(it)), pages.from.clone());
     let begun = (pages.start(), first);
     let response = stream::document(&app, &empty(from.index), begun, move |position| {
         let pages = pages.clone();
-        async move { pages.items(pages.page(position).await?) }
+        async move { Ok(pages.items(pages.page(position).await?)) }
     });
     Ok(stamped(response, &from))
 }

@@ -14,6 +14,7 @@ use copycat_http::{
 };
 use copycat_protocol::internal::Layout;
 use copycat_protocol::limits::Limit;
+use copycat_protocol::{LEVEL, OLDEST_LEVEL};
 use copycat_runtime::meter::{Meter, Slots};
 use futures_lite::{StreamExt, stream};
 use serde_json::{Value, json};
@@ -85,8 +86,12 @@ impl Backend for Fake {
         self.layout.lock().expect("nobody panics with it").clone()
     }
 
-    fn used_level(&self) -> Option<u64> {
-        self.state().calls.as_ref().map(|_| u64::MAX)
+    fn used_level(&self) -> u32 {
+        if self.state().calls.is_some() { LEVEL } else { OLDEST_LEVEL }
+    }
+
+    fn finalizes_at(&self) -> Option<u64> {
+        None
     }
 
     fn keys(&self) -> Option<&dyn Keys> {

@@ -9,7 +9,6 @@ use copycat_http::{
     LockRequest, Operation, OperationOutput, Output, Predicate, Query, Read, Refusal, Reply, Scan,
     Watched, WatchedLock,
 };
-use copycat_protocol::internal::Feature;
 use copycat_protocol::store::history;
 use copycat_protocol::{locks::NewSession, store::Locked};
 use std::time::{Duration, Instant};
@@ -38,7 +37,7 @@ impl Keys for Fake {
                 state.log(&command);
                 Ok(state.answer(Output::Done))
             }
-            _ if command.level() > 4 => Err(Feature::Extension.missing()),
+            _ if !command.is_composable() || command.is_rewrite() => Err(Refusal::Malformed),
             _ => state.command(command, &caller),
         }
     }
@@ -50,7 +49,7 @@ impl Keys for Fake {
         timeout: Duration,
     ) -> Result<Reply<Locked<LockOutput>>, Refusal> {
         self.note_command(("lock_in_new_session", &request, &caller, &timeout))?;
-        Err(Feature::Extension.missing())
+        Err(Refusal::Malformed)
     }
 
     async fn lock(

@@ -130,9 +130,15 @@ fn the_feature_level_is_shown_and_set() {
         server.call("PUT", "/v1/cluster/level", &[], body.to_string().as_bytes())
     };
     let answer = server.get("/v1/cluster/level");
-    assert_eq!((answer.status, answer.json()), (200, json!({ "level": 2, "held": false })));
+    assert_eq!(
+        (answer.status, answer.json()),
+        (200, json!({ "level": 2, "held": false, "used": 7 }))
+    );
     let answer = put(&json!({ "level": 1 }));
-    assert_eq!((answer.status, answer.json()), (200, json!({ "level": 1, "held": true })));
+    assert_eq!(
+        (answer.status, answer.json()),
+        (200, json!({ "level": 1, "held": true, "used": 7 }))
+    );
     put(&json!({ "level": 3 })).problem(409, "configuration_conflict");
     put(&json!({ "level": u64::MAX })).problem(409, "configuration_conflict");
     assert_eq!(put(&json!({ "level": -1 })).problem(400, "bad_request")["field"], "level");

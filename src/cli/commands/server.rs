@@ -165,8 +165,8 @@ pub(in crate::cli) struct Tuning {
     /// available passive and reserve ones, until they return
     #[arg(long, env = "COPYCAT_AUTO_REPLACE")]
     auto_replace: bool,
-    /// Feature level above which this server, while it leads, does not raise that of the cluster
-    /// [default: the highest that all members support]
+    /// Feature level at which the cluster stays after an upgrade, so that it can go back [default:
+    /// the newest, finalized a day after the last member was upgraded]
     #[arg(long, env = "COPYCAT_HOLD_LEVEL", value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..))]
     hold_level: Option<u32>,

@@ -12,6 +12,9 @@ use copycat_protocol::Now;
 use copycat_storage::Disk;
 use std::time::Duration;
 
+/// A wall clock before this time in 2001 has not been set since the boot.
+pub(super) const CLOCK_SET: u64 = 1_000_000_000_000;
+
 #[derive(Debug)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub(super) struct LogClock {

@@ -1,8 +1,9 @@
 //! The memory limits of the members, and the commands that a leader declines because of them.
 
-use super::{Engine, Refusal, Roster};
+use super::{Engine, Roster};
 use crate::machine::values;
-use copycat_protocol::internal::{AddedSetting, AddedSettings, Feature, legacy, sessions_for};
+use copycat_protocol::format::Feature;
+use copycat_protocol::internal::{AddedSetting, AddedSettings, legacy, sessions_for};
 use copycat_protocol::{Outcome, RequestId, ServerId, Settings, Submit};
 use copycat_storage::Disk;
 
@@ -96,18 +97,13 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Declines a new command if the applied state leaves no memory or disk for it, and returns
-    /// whether it did. This needs no feature level, and keeps a flood of them out of the log.
+    /// whether it did. This keeps a flood of them out of the log.
     pub(super) fn declines_for_space(&mut self, id: RequestId, submit: &Submit) -> bool {
         let Submit::Command { operation, .. } = submit else { return false };
         let Some(capacity) = self.capacity() else { return false };
         let reason = values::if_cached(|| self.state().decline_command(operation, capacity));
         let Some(reason) = reason.flatten() else { return false };
-        if !Feature::DeclineReasons.is_in(self.configuration().feature_level.allowed) {
-            // The server that forwarded the command may not be able to read the reason.
-            self.decline(id, Refusal::StorageFull);
-        } else {
-            self.reply(id, self.answer_of(self.applied(), Outcome::Output(reason)));
-        }
+        self.reply(id, self.answer_of(self.applied(), Outcome::Output(reason)));
         true
     }
 }

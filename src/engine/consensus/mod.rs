@@ -363,6 +363,7 @@ impl<D: Disk> Engine<D> {
         self.background.pass_time(now.monotonic);
         self.tend_log(now)?;
         self.pass_time(now);
+        self.time_raised_level(now);
         if matches!(self.role, RoleState::Leader(_)) {
             self.advance_commit();
             self.take_deferred(now)?;

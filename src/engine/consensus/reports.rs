@@ -31,6 +31,7 @@ impl<D: Disk> Engine<D> {
             dead: log.saturating_sub(OPEN_SEGMENTS * u64::from(segment)),
             zone: self.placement.zone.clone(),
             is_barred: self.placement.is_barred,
+            holds_level: self.holds_level(),
             ..Report::default()
         })
     }

@@ -13,7 +13,7 @@ use super::{CompactionMode, Engine, Fatal, Kind, RoleState, encode};
 use crate::machine::restored;
 use crate::message::SnapshotId;
 use crate::sessions::{EndReason, Unregister};
-use copycat_protocol::internal::{Feature, legacy::Founding};
+use copycat_protocol::internal::legacy::Founding;
 use copycat_protocol::{Index, Now};
 use copycat_storage::{Disk, Meta};
 
@@ -52,10 +52,9 @@ impl<D: Disk> Engine<D> {
         self.offsets_sessions = true;
     }
 
-    /// Draws the id of a new cluster that uses this feature level.
-    pub(super) fn draw_cluster_id(&mut self, level: u32) -> u128 {
-        let has_offset = self.offsets_sessions && Feature::SessionOffset.is_in(level);
-        Founding::id([self.draw(), self.draw()], self.founding_index(), has_offset)
+    /// Draws the id of a new cluster.
+    pub(super) fn draw_cluster_id(&mut self) -> u128 {
+        Founding::id([self.draw(), self.draw()], self.founding_index(), self.offsets_sessions)
     }
 
     /// Ends the sessions of the backup, since their clients may rely on grants that it lacks. A new

@@ -96,6 +96,7 @@ impl<D: Disk> Engine<D> {
             last_index: self.storage.last_index(),
             durable_index: self.storage.durable_index(),
             ready: self.leader.is_some()
+                && !self.committed_configuration().needs_migration()
                 && !self.is_loading()
                 && !self.is_disputed()
                 && (!self.is_stateful()

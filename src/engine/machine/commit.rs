@@ -17,7 +17,7 @@ const REPEATS: TimerId = 1 << 63;
 
 /// The highest feature level that snapshots do not record. Up to it, the effect of a command never
 /// depends on the level.
-pub(super) const UNRECORDED_LEVEL: u32 = copycat_protocol::internal::Feature::Extension.level() - 1;
+pub(super) const UNRECORDED_LEVEL: u32 = copycat_protocol::format::Feature::Extension.level() - 1;
 
 /// A committed operation.
 #[derive(Debug)]

@@ -21,7 +21,7 @@ use crate::sessions::{FrozenSessions, Sessions, Writers};
 use crate::threads::{ONE_THREAD, Threads};
 use bincode::{Decode, Encode};
 use copycat_protocol::codec::{Decoder, Encoder, encode};
-use copycat_protocol::internal::{Feature, legacy::RESTORED_TERM};
+use copycat_protocol::internal::legacy::RESTORED_TERM;
 use copycat_protocol::{Index, Settings, Term};
 use copycat_storage::Layout;
 use imbl::OrdMap;
@@ -123,19 +123,14 @@ impl FrozenExecutor {
         (self.live.len(), Box::new(self.live.clone().into_indexes()))
     }
 
-    fn version(&self) -> u8 {
-        let had_tokens = self.principals.access.index() > 0;
-        match self.level {
-            ..=UNRECORDED_LEVEL => 2 + u8::from(had_tokens),
-            level if Feature::NumberedFields.is_in(level) => VERSION,
-            level if Feature::Writers.is_in(level) => 5 + u8::from(self.session_offset > 0),
-            _ => 4,
-        }
-    }
-
     /// Writes everything before the bytes that the machine writes itself.
     fn write_front(&self, to: &mut Encoder) {
-        to.put(&self.version());
+        assert!(
+            self.level >= crate::OLDEST_LEVEL,
+            "a state of level {} is not written",
+            self.level
+        );
+        to.put(&VERSION);
         to.put(&self.place);
         to.put(&self.settings);
         to.put_all(self.digests.iter());
@@ -150,22 +145,11 @@ impl FrozenExecutor {
 
     /// Writes everything after those bytes.
     fn write_back(&self, to: &mut Encoder) {
-        let version = self.version();
-        if version >= 3 {
-            self.principals.save(to, version >= 7);
-        }
-        if version >= 4 {
-            to.put(&self.level);
-        }
-        if version >= 5 {
-            self.writers.save(to);
-        }
-        if version >= 6 {
-            to.put(&self.session_offset);
-        }
-        if version >= 7 {
-            to.put(&self.resumed_by);
-        }
+        self.principals.save(to);
+        to.put(&self.level);
+        self.writers.save(to);
+        to.put(&self.session_offset);
+        to.put(&self.resumed_by);
     }
 
     /// Returns the size of the snapshot in bytes, and that of the machine's part.

@@ -175,7 +175,7 @@ impl<M: StateMachine> Decoded<M> for Plain<M> {
     fn traits(&self) -> Option<Traits> {
         let mode = M::accepts(&self.0).then(|| M::mode(&self.0))?;
         let frees = mode == CompactionMode::Tombstone;
-        Some(Traits { mode, level: 1, frees, keeps_alive: false })
+        Some(Traits { mode, level: crate::OLDEST_LEVEL, frees, keeps_alive: false })
     }
 
     fn add_subjects(&self, subjects: &mut Subjects) {

@@ -86,8 +86,8 @@ impl Principals {
         Ok(Principal { token, rights, all: self, sessions, is_logged: true })
     }
 
-    pub(super) fn save(&self, to: &mut Encoder, has_fields: bool) {
-        self.access.save_as(to, has_fields);
+    pub(super) fn save(&self, to: &mut Encoder) {
+        self.access.save_as(to, true);
         to.put_all(self.owners.iter());
     }
 

@@ -6,7 +6,8 @@ use crate::sessions::{
     hash_of,
 };
 use copycat_protocol::access::ANONYMOUS;
-use copycat_protocol::internal::{Feature, Registration};
+use copycat_protocol::format::Feature;
+use copycat_protocol::internal::Registration;
 use copycat_protocol::{Index, SessionId, Settings};
 use copycat_storage::EntryRef;
 

@@ -223,7 +223,7 @@ impl<C: Caller> Desk<C> {
         if matches!(pending.origin, Origin::Remote { .. }) {
             self.finish_without_leader(id);
         } else {
-            self.forward(now, id, engine.leader());
+            self.forward(now, id, engine.serving_leader());
         }
         Ok(())
     }
@@ -381,7 +381,7 @@ impl<C: Caller> Desk<C> {
                 pending.place = Place::Parked;
                 self.finish_without_leader(id);
             }
-            U::Behind => self.forward(now, id, engine.leader()),
+            U::Behind => self.forward(now, id, engine.serving_leader()),
             U::Lost => self.lose(engine, now, id),
             U::Refused(refusal) => self.finish(id, Err(refusal)),
         }

@@ -80,7 +80,6 @@ pub fn status_of(refusal: &Refusal) -> Status {
         }
         (_, Native::Unauthenticated) => etcd(Code::Unauthenticated, "invalid auth token"),
         (_, Native::Forbidden) => etcd(Code::PermissionDenied, "permission denied"),
-        (_, Native::LevelTooLow) => of_error(Error::NotFinalized),
         (_, Native::NotReady) => Status::unavailable(format!("copycat: {refusal}")),
         (_, Native::BadRequest) => Status::invalid_argument(format!("copycat: {refusal}")),
         _ => Status::failed_precondition(format!("copycat: {refusal}")),
@@ -115,9 +114,7 @@ pub(super) fn of_error(error: Error) -> Status {
         Error::ResponseTooLarge => {
             Status::resource_exhausted("copycat: response is too large: ask for fewer keys")
         }
-        Error::NotFinalized => Status::failed_precondition(
-            "copycat: the etcd API needs feature level 5: run `copycat cluster level --finalize`",
-        ),
+        Error::NotFinalized => Status::unavailable("copycat: the data is being migrated"),
     }
 }
 

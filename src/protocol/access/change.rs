@@ -2,7 +2,7 @@
 
 use super::role::Role;
 use super::{Hash, NAME_BYTES, PREFIX_BYTES, ROLES_OF_TOKEN, RULES, TokenId};
-use crate::internal::{Feature, legacy};
+use crate::internal::legacy;
 use bincode::{Decode, Encode};
 
 /// The name of the role that has all rights, and of the first token.
@@ -79,17 +79,6 @@ pub enum AccessChange {
 }
 
 impl AccessChange {
-    /// Returns the feature level that the change needs.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn level(&self) -> u32 {
-        match self {
-            Self::PutRole(_, role) if legacy::has_backup(role) => Feature::BackupRight.level(),
-            Self::CreateToken(new) if !is_name(new.name.as_str()) => Feature::CommonNames.level(),
-            _ => Feature::Tokens.level(),
-        }
-    }
-
     /// Returns whether the change is within the bounds, and may be logged.
     #[must_use]
     pub fn is_valid(&self) -> bool {

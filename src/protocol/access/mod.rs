@@ -35,8 +35,6 @@ pub const ANONYMOUS: TokenId = 0;
 /// Stands for a member itself, and for the program that embeds it. It has all rights.
 pub const MEMBER: TokenId = TokenId::MAX;
 
-/// The feature level that tokens need.
-pub const LEVEL: u32 = crate::internal::Feature::Tokens.level();
 /// Maximum number of tokens.
 pub const TOKENS: usize = 4096;
 /// Maximum number of roles.

@@ -40,7 +40,9 @@ impl Command {
             Self::DeletePrefix { prefix, .. } => {
                 need(Need::Range(&KeyRange::of_prefix(prefix.clone()), Write));
             }
-            Self::DeleteRange { range, .. } => need(Need::Range(range, Write)),
+            Self::DeleteRange { range, .. } | Self::DeleteAll { range } => {
+                need(Need::Range(range, Write))
+            }
             Self::Create { prefix, .. } => need(Need::Range(&KeyRange::of_created(prefix), Write)),
             Self::Transaction { condition, then, otherwise, .. } => {
                 condition.needs(need);
@@ -141,8 +143,10 @@ impl Operation {
                 need(Need::Session(*session));
             }
             Self::Get { key } => need(Need::Key(key, Read)),
-            Self::DeleteRange { range, .. } => need(Need::Range(range, Write)),
-            Self::List(scan) => need(Need::Range(&scan.range, Read)),
+            Self::DeleteRange { range, .. } | Self::DeleteAll { range } => {
+                need(Need::Range(range, Write))
+            }
+            Self::List(scan) | Self::ListAll(scan) => need(Need::Range(&scan.range, Read)),
         }
     }
 }

@@ -1,52 +1,35 @@
-//! The feature level from which all members can read a command.
+//! The feature level from which a command may be logged.
 
-use crate::access::is_name;
-use crate::internal::Feature;
-use crate::store::history::{self, Scope};
-use crate::store::quotas::Quota;
-use crate::store::{Command, Operation, etcd};
+use super::Feature;
+use crate::OLDEST_LEVEL;
+use crate::store::{Command, Operation};
 
 impl Command {
     /// Returns the feature level that the command needs; see [`LEVEL`](crate::LEVEL).
     #[must_use]
     pub fn level(&self) -> u32 {
-        if self.is_rewrite() { Feature::WriteBack.level() } else { self.level_as_part() }
+        if self.is_rewrite() { OLDEST_LEVEL } else { self.level_as_part() }
     }
 
     fn level_as_part(&self) -> u32 {
         let own = match self {
-            Self::Put { keep: true, .. } => 8,
-            Self::Put { .. }
-            | Self::Delete { .. }
-            | Self::DeletePrefix { .. }
-            | Self::Watch { .. }
-            | Self::Unwatch { .. }
-            | Self::Lock { .. }
-            | Self::Unlock { .. }
-            | Self::Revoke { .. }
-            | Self::Acquire { .. }
-            | Self::Dismiss { .. }
-            | Self::Batch(_)
-            | Self::Guarded { .. } => 1,
-            Self::Transaction { condition, then, otherwise, .. } => {
-                let operations = then.iter().chain(otherwise).map(Operation::level);
-                operations.fold(condition.level(), u32::max)
+            Self::Put { keep: true, .. } => Feature::NestedKeep.level(),
+            Self::DeleteAll { .. } => Feature::WholeRanges.level(),
+            Self::Transaction { then, otherwise, .. } => {
+                then.iter().chain(otherwise).map(Operation::level).fold(OLDEST_LEVEL, u32::max)
             }
-            Self::Inline { .. } | Self::Resync { .. } | Self::BoundEvents { .. } => 4,
-            Self::History(history::Command::Undo(undo)) => match undo.scope {
-                Scope::Indexes(_) => 6,
-                Scope::Revive(_) => 7,
-                _ => 5,
-            },
-            Self::Etcd(etcd::Command::KeepAlives(_)) | Self::Acknowledge { .. } => 6,
-            Self::SetQuota(Quota::Sessions { token: Some(name), .. }) if !is_name(name) => 6,
-            Self::History(history::Command::Forget(_))
-            | Self::LockInNewSession { .. }
-            | Self::Abandon { .. }
-            | Self::Values(_) => 7,
-            other if other.is_composable() => 3,
-            _ => 5,
+            _ => OLDEST_LEVEL,
         };
         self.parts().iter().map(Self::level_as_part).fold(own, u32::max)
+    }
+}
+
+impl Operation {
+    fn level(&self) -> u32 {
+        match self {
+            Self::PutKeeping { .. } => Feature::NestedKeep.level(),
+            Self::DeleteAll { .. } | Self::ListAll(_) => Feature::WholeRanges.level(),
+            _ => OLDEST_LEVEL,
+        }
     }
 }

@@ -5,5 +5,8 @@ mod golden;
 #[cfg(test)]
 mod golden_store;
 mod levels;
+mod rules;
 mod spellings;
 pub mod tags;
+
+pub use rules::Feature;

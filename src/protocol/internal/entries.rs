@@ -1,7 +1,7 @@
 //! The encoding of registrations and access changes, at each feature level.
 
 use super::fields::{Fields, trailing};
-use super::{Feature, Grant, Registration, RoleFields, legacy};
+use super::{Grant, Registration, RoleFields, legacy};
 use crate::access::AccessChange;
 use crate::codec::{DecodeError, Decoder, encode};
 use crate::entries::{DEFAULT_WINDOW_MS, Register};
@@ -17,10 +17,10 @@ impl Register {
 }
 
 impl Registration {
-    /// Encodes the entry for a feature level.
+    /// Encodes the entry.
     #[must_use]
-    pub fn encode(&self, level: u32) -> Vec<u8> {
-        if !Feature::NumberedFields.is_in(level) || self.fields.is_empty() {
+    pub fn encode(&self) -> Vec<u8> {
+        if self.fields.is_empty() {
             return self.view.encode();
         }
         let Register { timeout_ms, name, key, limits, window_ms, lock_delay_ms } = &self.view;
@@ -61,16 +61,11 @@ impl From<AccessChange> for AccessEntry {
 }
 
 impl AccessEntry {
-    /// Encodes the entry for a feature level.
+    /// Encodes the entry.
     #[must_use]
-    pub fn encode(self, level: u32) -> Vec<u8> {
+    pub fn encode(self) -> Vec<u8> {
         match self {
             Self { change, fields } if fields.is_empty() => encode(&change),
-            Self { change: AccessChange::PutRole(name, role), fields }
-                if !Feature::NumberedFields.is_in(level) =>
-            {
-                encode(&AccessChange::PutRole(name, legacy::role(Grant { role, fields })))
-            }
             Self { change, fields } => encode(&(change, fields)),
         }
     }

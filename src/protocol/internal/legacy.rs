@@ -4,7 +4,7 @@
 //! type. No other code knows the spellings, and no new one may be added.
 
 use super::AddedSetting::AutoSessions;
-use super::{AddedSettings, Feature, Grant, Registration, RoleFields, SessionFields};
+use super::{AddedSettings, Grant, Registration, RoleFields, SessionFields};
 use crate::access::{Role, Rule};
 use crate::entries::Register;
 use crate::{Change, Index, NamedSettings, Setting, Settings, Term};
@@ -36,18 +36,6 @@ pub fn read_settings(named: &NamedSettings) -> NamedSettings {
     let mut named = named.clone();
     if let Some(sessions) = named.get(Setting::Sessions) {
         named.set_added(AutoSessions, Some(is_auto(sessions).into()));
-    }
-    named
-}
-
-/// Returns a change of settings as a cluster of this feature level takes it.
-#[must_use]
-pub fn spell_settings(mut named: NamedSettings, level: u32) -> NamedSettings {
-    if !Feature::NumberedFields.is_in(level) {
-        if named.added().has_auto_sessions() {
-            named.set(Setting::Sessions, SESSION_STEP);
-        }
-        named.set_added(AutoSessions, None);
     }
     named
 }
@@ -189,57 +177,8 @@ pub fn role(Grant { mut role, fields }: Grant) -> Role {
 /// The bit in a snapshot's number of leases that says that etcd's alarms follow them.
 const HAS_ALARMS: u64 = 1 << 63;
 
-/// Returns the number of leases, and whether alarms follow them, as one number.
-#[must_use]
-pub fn pack_leases(count: u64, has_alarms: bool) -> u64 {
-    count | if has_alarms { HAS_ALARMS } else { 0 }
-}
-
-/// Reverses [`pack_leases`].
+/// Splits that number of a snapshot below level 7.
 #[must_use]
 pub fn unpack_leases(packed: u64) -> (u64, bool) {
     (packed & !HAS_ALARMS, packed & HAS_ALARMS != 0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::access::AccessChange;
-    use crate::internal::AccessEntry;
-    use crate::{decode, encode};
-
-    #[test]
-    fn backup_right_is_a_rule_at_level_6_and_a_field_at_level_7() {
-        let fields = RoleFields { backup: true };
-        let entry =
-            AccessEntry { change: AccessChange::PutRole("r".into(), Role::default()), fields };
-        let [old, new] = [6, 7].map(|level| entry.clone().encode(level));
-        assert_eq!(old, b"\x02\x01r\x01\x0ecluster:backup\0\0\0\0");
-        assert_eq!(new, b"\x02\x01r\0\0\0\x01\x01\x01\x01");
-        for bytes in [old, new] {
-            assert_eq!(AccessEntry::decode(&bytes).as_ref(), Ok(&entry));
-        }
-    }
-
-    #[test]
-    fn nesting_is_in_the_name_at_level_6_and_a_field_at_level_7() {
-        let old = b"\x07\x0ea (within 3,4)\0\x05\x06";
-        let mut entry = Registration::decode(old).unwrap();
-        assert_eq!((&entry.fields.within, entry.encode(6)), (&vec![4, 3], old.to_vec()));
-        (entry.view.name, entry.view.window_ms) = ("a".into(), 9);
-        assert_eq!(entry.encode(7), b"\x07\x01a\0\x05\x06\x09\0\x01\x01\x03\x02\x04\x03");
-        assert_eq!(Registration::decode(&entry.encode(7)), Ok(entry));
-    }
-
-    #[test]
-    fn auto_is_a_number_at_level_6_and_a_setting_at_level_7() {
-        let mut auto = NamedSettings::default();
-        auto.set_added(AutoSessions, Some(1));
-        let [old, new] = [6, 7].map(|level| encode(&spell_settings(auto.clone(), level)));
-        assert_eq!((&*old, &*new), (&[1, 3, 251, 255, 31][..], &[1, 11, 1][..]));
-        for (bytes, is_auto) in [(old, true), (new, true), (vec![1, 3, 99], false)] {
-            let read = read_settings(&decode(&bytes).unwrap());
-            assert_eq!(read.added()[AutoSessions], Some(is_auto.into()));
-        }
-    }
 }

@@ -4,7 +4,6 @@
 //! Each contains the released type as its view, beside [numbered fields](fields).
 
 mod entries;
-mod feature;
 pub mod fields;
 mod grant;
 mod layout;
@@ -16,7 +15,6 @@ pub mod skim;
 mod traffic;
 
 pub use entries::AccessEntry;
-pub use feature::Feature;
 pub use grant::{Grant, RoleFields};
 pub use layout::{Layout, Placement, check_zone};
 pub use legacy::sessions_for;

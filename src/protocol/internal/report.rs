@@ -30,6 +30,8 @@ numbered_fields! {
         11 => zone: String,
         /// True if automatic replacement must leave its type alone.
         12 => is_barred: bool,
+        /// True if its options keep the cluster below the newest feature level.
+        13 => holds_level: bool,
     }
 }
 

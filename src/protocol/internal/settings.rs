@@ -1,6 +1,6 @@
 //! The cluster's settings that `Setting` lacks.
 
-use super::{Feature, fields};
+use super::fields;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
 /// A setting. Its number continues those of `Setting`, so new ones come last.
@@ -10,8 +10,7 @@ pub enum AddedSetting {
     AutoSessions,
 }
 
-/// Each setting in order, with the feature that it needs.
-const ALL: [(AddedSetting, Feature); 1] = [(AddedSetting::AutoSessions, Feature::NumberedFields)];
+const ALL: [AddedSetting; 1] = [AddedSetting::AutoSessions];
 /// The number of the first one. The released type has eleven, and cannot grow.
 const FIRST: u32 = 11;
 
@@ -44,16 +43,6 @@ impl AddedSettings {
     #[must_use]
     pub fn with(self, changes: Self) -> Self {
         Self(std::array::from_fn(|at| changes.0[at].or(self.0[at])))
-    }
-
-    /// Returns the feature level that the included settings need.
-    #[must_use]
-    pub const fn level(&self) -> u32 {
-        let mut count = ALL.len();
-        while count > 0 && self.0[count - 1].is_none() {
-            count -= 1;
-        }
-        if count == 0 { 1 } else { ALL[count - 1].1.level() }
     }
 
     pub(crate) fn numbered(&self) -> impl Iterator<Item = (u32, u64)> {

@@ -341,6 +341,12 @@ pub enum Command {
     },
     /// Logs a large value again. Only a leader logs this.
     Values(values::Command),
+    /// Atomically removes all keys in a range, or none if they are more than
+    /// [`WHOLE_KEYS`](super::limits::WHOLE_KEYS).
+    DeleteAll {
+        /// The range.
+        range: KeyRange,
+    },
 }
 
 impl Command {

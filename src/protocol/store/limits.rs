@@ -11,3 +11,12 @@ pub const CONTENT_TYPE_BYTES: usize = 255;
 pub fn is_content_type(text: &str) -> bool {
     text.len() <= CONTENT_TYPE_BYTES
 }
+
+/// Maximum number of keys in the ranges that one entry takes whole. Deleting that many takes about
+/// a second. It decides outcomes, so a change needs a new feature level.
+pub const WHOLE_KEYS: u64 = 1_000_000;
+/// Maximum number of items in the whole lists of one entry, which count towards [`WHOLE_KEYS`] in
+/// proportion.
+pub const WHOLE_ITEMS: u64 = 100_000;
+/// Maximum number of ranges that one entry takes whole.
+pub const WHOLE_RANGES: u64 = 128;

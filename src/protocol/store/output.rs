@@ -170,6 +170,8 @@ pub enum Output {
     TooManySessions,
     /// The command was declined, because it would exceed a quota.
     Exceeded(Exceeded),
+    /// Nothing was changed, since a range that was to be deleted or listed whole is too large.
+    RangeTooLarge,
 }
 
 /// The result of a request for a lock in a new session.

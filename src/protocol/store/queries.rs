@@ -135,28 +135,6 @@ impl Query {
         let prefix = range.prefix;
         Self::List(Listing { prefix, start, limit, max_bytes, separator, values })
     }
-
-    /// Returns the feature level that a server must support to answer the query.
-    #[must_use]
-    pub fn level(&self) -> u32 {
-        match self {
-            Self::Get { .. }
-            | Self::List(_)
-            | Self::Lock { .. }
-            | Self::Locks { .. }
-            | Self::Holdings { .. }
-            | Self::Stays { .. }
-            | Self::Place { .. } => 1,
-            Self::Scan(_)
-            | Self::Meta { .. }
-            | Self::Count { .. }
-            | Self::Changes(_)
-            | Self::LockState { .. }
-            | Self::LockStates { .. }
-            | Self::LockDelay { .. } => crate::internal::Feature::KeyUpdates.level(),
-            _ => crate::internal::Feature::Extension.level(),
-        }
-    }
 }
 
 /// The parameters of a key listing.

@@ -88,23 +88,6 @@ pub enum Predicate {
     },
 }
 
-impl Predicate {
-    /// Returns the feature level that the condition needs.
-    pub(crate) fn level(&self) -> u32 {
-        match self {
-            Self::All(list) | Self::Any(list) => list.iter().map(Self::level).max().unwrap_or(1),
-            Self::Not(not) => not.level(),
-            Self::Version { .. } | Self::Exists { .. } | Self::Value { .. } | Self::Lock { .. } => {
-                1
-            }
-            Self::VersionBetween { .. }
-            | Self::ValueBetween { .. }
-            | Self::NumberBetween { .. }
-            | Self::Empty { .. } => crate::internal::Feature::KeyUpdates.level(),
-        }
-    }
-}
-
 /// One operation of a transaction. It sees the effects of the operations before it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operation {
@@ -179,19 +162,27 @@ pub enum Operation {
         /// A new lifetime in milliseconds of log time; 0 to keep the key's.
         ttl_ms: u64,
     },
+    /// Removes all keys in a range, like [`Command::DeleteAll`](super::Command::DeleteAll).
+    DeleteAll {
+        /// The range.
+        range: KeyRange,
+    },
+    /// Lists all keys in a range. The transaction has no effect if the limits of the scan or
+    /// [`WHOLE_ITEMS`](super::limits::WHOLE_ITEMS) would cut the list.
+    ListAll(Scan),
 }
 
 impl Operation {
     /// Returns whether it is a get or a list.
     #[must_use]
     pub fn reads(&self) -> bool {
-        matches!(self, Self::Get { .. } | Self::List(_))
+        matches!(self, Self::Get { .. } | Self::List(_) | Self::ListAll(_))
     }
 
     /// Returns whether it removes keys.
     #[must_use]
     pub fn deletes(&self) -> bool {
-        matches!(self, Self::Delete { .. } | Self::DeleteRange { .. })
+        matches!(self, Self::Delete { .. } | Self::DeleteRange { .. } | Self::DeleteAll { .. })
     }
 
     /// Returns its fields if it is a put of any kind.
@@ -206,18 +197,6 @@ impl Operation {
         let ephemeral = matches!(self, Self::PutEphemeral { .. });
         let keep = matches!(self, Self::PutKeeping { .. });
         Some(Put { key, value, content_type, ttl_ms: *ttl_ms, ephemeral, keep })
-    }
-
-    /// Returns the feature level that the operation needs.
-    pub(crate) fn level(&self) -> u32 {
-        match self {
-            Self::Put { .. } | Self::Delete { .. } | Self::Get { .. } => 1,
-            Self::PutEphemeral { .. }
-            | Self::Add { .. }
-            | Self::DeleteRange { .. }
-            | Self::List(_) => crate::internal::Feature::KeyUpdates.level(),
-            Self::PutKeeping { .. } => 8,
-        }
     }
 }
 

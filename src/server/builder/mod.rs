@@ -3,6 +3,7 @@
 pub(super) mod cores;
 mod etcd;
 pub(super) mod founding;
+mod migration;
 pub(super) mod places;
 pub(super) mod plan;
 mod pods;
@@ -267,9 +268,10 @@ impl<M: StateMachine> Builder<M> {
         self.with(|s| s.zone = name.into())
     }
 
-    /// Sets the feature level above which this server, while it is the leader, does not raise that
-    /// of the cluster by itself. By default, the level rises as soon as all members support a
-    /// higher one. After that, they cannot go back to the release before unless it is lowered.
+    /// Keeps the cluster at a feature level after an upgrade, so that it can go back to the release
+    /// before. This server does not raise the level while it leads, and no leader finalizes a higher
+    /// one while it runs. A level below [`OLDEST_LEVEL`](crate::engine::OLDEST_LEVEL) counts as that.
+    #[must_use]
     pub fn hold_level(self, level: u32) -> Self {
         self.with(|s| s.hold_level = level)
     }

@@ -433,6 +433,7 @@ pub(in crate::server) fn start(
     if settings.tls.is_none() && !settings.insecure {
         doors.require_loopback()?;
     }
+    super::migration::check(&settings, &told)?;
     let audit = audit(&settings)?;
     pods::clear_unfinished_restore(&settings)?;
     let mut traces = Traces::of(&settings);

@@ -11,10 +11,9 @@ use crate::server::requests::Request;
 use async_trait::async_trait;
 use copycat_etcd::{Backend, Measurements, Member, Standing, Subscriber, listener};
 use copycat_protocol::access::ClusterRight;
-use copycat_protocol::internal::Feature;
 use copycat_protocol::ranges::KeyRange;
 use copycat_protocol::store::{Command, Output, Query, etcd};
-use copycat_protocol::{Caller, Consistency, Index, Read, Refusal, Reply, ServerId};
+use copycat_protocol::{Caller, Index, Read, Refusal, Reply, ServerId};
 use copycat_runtime as runtime;
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,16 +68,6 @@ impl EtcdBackend {
         command: etcd::Command,
         timeout: Duration,
     ) -> Result<Reply<etcd::Reply>, Refusal> {
-        // A logged command would finalize the feature level, and so prevent a downgrade.
-        if self.views.read(|view, _| !Feature::Etcd.is_in(view.configuration.feature_level.used)) {
-            let read = Read { consistency: Consistency::Linearizable, index: 0, timeout };
-            let (compare, success, failure) = Default::default();
-            let nothing = etcd::Query::Kv(etcd::Operation::Txn { compare, success, failure });
-            let probe = Box::pin(self.ask(&Query::Etcd(nothing), read)).await?;
-            if probe.output.result.is_err() {
-                return Ok(probe);
-            }
-        }
         let reply = self.port.execute(Command::Etcd(command), Caller::default(), timeout);
         match reply.await?.split() {
             (Output::Etcd(output), reply) => Ok(reply.with(output)),
@@ -115,16 +104,10 @@ impl Backend for EtcdBackend {
     async fn renew(&self, id: i64, timeout: Duration) -> Result<Reply<etcd::Reply>, Refusal> {
         self.sample(None, true);
         self.throttle(timeout).await?;
-        if self
-            .views
-            .read(|view, _| Feature::BatchedRenewals.is_in(view.configuration.feature_level.used))
-        {
-            match self.renew_together(id).await {
-                Err(Refusal::Access(_)) => {}
-                result => return Ok(result?),
-            }
+        match self.renew_together(id).await {
+            Err(Refusal::Access(_)) => self.execute(etcd::Command::KeepAlive(id), timeout).await,
+            result => result,
         }
-        self.execute(etcd::Command::KeepAlive(id), timeout).await
     }
 
     async fn query(&self, query: etcd::Query, read: Read) -> Result<Reply<etcd::Reply>, Refusal> {

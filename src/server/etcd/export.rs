@@ -6,7 +6,6 @@ use crate::engine::machine::Executor;
 use crate::server::port::Typed;
 use crate::store::Store;
 use copycat_protocol::access::{AccessError, ClusterRight};
-use copycat_protocol::internal::Feature;
 use copycat_protocol::store::etcd::Export;
 use copycat_protocol::{Consistency, Read, Refusal};
 use copycat_runtime as runtime;
@@ -38,9 +37,6 @@ impl EtcdBackend {
         let view = self.port.view();
         if view.status.member_type == Some(MemberType::Reserve) {
             return Err(Refusal::Stateless);
-        }
-        if !Feature::Etcd.is_in(view.configuration.feature_level.used) {
-            return Err(Feature::Etcd.missing());
         }
         let late = |_| Refusal::Timeout { maybe_applied: false };
         let permit =

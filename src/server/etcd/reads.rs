@@ -53,12 +53,10 @@ impl EtcdBackend {
         let Query::Etcd(inner) = query else { return Err(Refusal::Internal) };
         if !self.is_short(inner) {
             let seen = self.ask(&Query::Etcd(etcd::Query::Status), read).await?.with(());
-            match Box::pin(self.read_here(inner, seen, read.timeout, u64::MAX)).await? {
-                // The leader may know of a finalization.
-                Some(reply) if !matches!(reply.output.result, Err(Error::NotFinalized)) => {
-                    return Ok(reply);
-                }
-                _ => {}
+            if let Some(reply) =
+                Box::pin(self.read_here(inner, seen, read.timeout, u64::MAX)).await?
+            {
+                return Ok(reply);
             }
         }
         let (etcd::Reply { revision, result }, seen) = self.ask(query, read).await?.split();

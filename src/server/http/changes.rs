@@ -6,37 +6,15 @@ use crate::server::values::with_values;
 use crate::store::{Answer, Changes, Follow, Query};
 use copycat_http::{Consistency, Read, Refusal, Reply};
 use copycat_protocol::access::{Rights, Space};
-use copycat_protocol::internal::Feature;
 use copycat_runtime as runtime;
 use std::time::Duration;
 
 impl StoreKeys {
     async fn page(&self, follow: &Follow, read: Read) -> Result<Reply<Changes>, Refusal> {
-        match self.look_anywhere(&Query::Changes(follow.clone()), read).await? {
+        match self.port.look(&Query::Changes(follow.clone()), read).await? {
             (reply, Answer::Changes(changes)) => Ok(reply.with(changes)),
             _ => Err(Refusal::Internal),
         }
-    }
-
-    /// Reads a page at this server or at the leader. Until the history is replicated, one of them
-    /// may have been restarted, and lack changes that the other has.
-    async fn page_of_either(&self, follow: &Follow, read: Read) -> Result<Reply<Changes>, Refusal> {
-        let first = self.page(follow, read).await?;
-        let Changes::Trimmed { oldest } = first.output else { return Ok(first) };
-        if Feature::History.is_in(self.port.view().configuration.feature_level.used) {
-            return Ok(first);
-        }
-        let consistency = match read.consistency {
-            Consistency::Sequential => Consistency::Lease,
-            _ => Consistency::Sequential,
-        };
-        Ok(match self.page(follow, Read { consistency, index: first.index, ..read }).await {
-            Ok(Reply { output: Changes::Trimmed { oldest: other }, .. }) if other >= oldest => {
-                first
-            }
-            Ok(second) => second,
-            Err(_) => first,
-        })
     }
 
     /// Answers a sequential read from the change feed, if that has the page and the caller may see
@@ -78,7 +56,7 @@ impl StoreKeys {
             // Boxed, so that a waiting request does not keep the memory of a query.
             let reply = match Box::pin(with_values(recent)).await {
                 Ok(Some(reply)) => reply,
-                _ => Box::pin(self.page_of_either(&follow, read)).await?,
+                _ => Box::pin(self.page(&follow, read)).await?,
             };
             let through = match &reply.output {
                 Changes::Page { changes, through } if changes.is_empty() => *through,

@@ -1,7 +1,6 @@
 //! Keys and locks over HTTP. Requests are converted into commands and queries of the store.
 
 use crate::engine::machine::{Topic, decode_operation};
-use crate::engine::{Configuration, ConfigurationError};
 use crate::server::clock;
 use crate::server::port::Typed;
 use crate::store::large::without_value;
@@ -108,25 +107,25 @@ impl StoreKeys {
             Ok((_, Answer::Page { items, .. })) if items == [Listed::Key(item.clone())])
     }
 
-    /// Returns a session's lock delay in milliseconds. A server of the release before does not know
-    /// the query, and has no delays.
+    /// Returns a session's lock delay in milliseconds.
     pub(super) async fn lock_delay(&self, session: u64, read: Read) -> Result<u64, Refusal> {
         match self.port.look(&Query::LockDelay { session }, read).await {
             Ok((_, Answer::LockDelay(delay))) => Ok(delay),
             Ok(_) => Err(Refusal::Internal),
-            Err(Refusal::Malformed) => Ok(0),
             Err(refusal) => Err(refusal),
         }
     }
 }
 
-/// Returns whether a command creates a watch.
-fn has_watch(command: &Command) -> bool {
+/// Lets the watches of a command get `resync` instead of ending their session.
+fn subscribe(command: &mut Command) {
     match command {
-        Command::Watch { .. } => true,
-        Command::Batch(commands) => commands.iter().any(has_watch),
-        Command::Guarded { command, .. } => has_watch(command),
-        _ => false,
+        &mut Command::Watch { ref target, values, limit } => {
+            *command = Command::Subscribe { target: target.clone(), values, limit };
+        }
+        Command::Batch(commands) => commands.iter_mut().for_each(subscribe),
+        Command::Guarded { command, .. } => subscribe(command),
+        _ => {}
     }
 }
 
@@ -139,18 +138,11 @@ pub(super) fn told<T: DeserializeOwned>(bytes: &[u8]) -> Option<Told<T>> {
 impl Keys for StoreKeys {
     async fn command(
         &self,
-        command: Command,
+        mut command: Command,
         caller: Caller,
         timeout: Duration,
     ) -> Result<Reply<Output>, Refusal> {
-        if has_watch(&command) {
-            return Box::pin(self.subscribe(command, caller, timeout)).await;
-        }
-        if command.is_rewrite() {
-            // This waits until the server knows the feature level.
-            self.terms_of(&caller, timeout).await?;
-            self.port.require(copycat_protocol::internal::Feature::WriteBack)?;
-        }
+        subscribe(&mut command);
         self.port.execute(command, caller, timeout).await
     }
 
@@ -178,7 +170,7 @@ impl Keys for StoreKeys {
 
     async fn query(&self, query: Query, read: Read) -> Result<Reply<Answer>, Refusal> {
         if let Query::LockState { .. } | Query::LockStates { .. } = &query {
-            let (reply, found) = Box::pin(self.look_anywhere(&query, read)).await?;
+            let (reply, found) = Box::pin(self.port.look(&query, read)).await?;
             return Ok(reply.with(found));
         }
         if let Query::Get { key } = &query
@@ -187,14 +179,6 @@ impl Keys for StoreKeys {
         {
             let own = |version| self.port.peek(|store| store.value_of(key, version))?;
             return Box::pin(self.get_large(key, read, own)).await;
-        }
-        // The leader may be of the previous release, which could only call it malformed.
-        if query.level() == 3 {
-            let Configuration { feature_level, cluster, .. } = self.port.view().configuration;
-            if cluster != 0 && query.level() > feature_level.allowed {
-                let refusal = ConfigurationError::LevelTooLow(query.level());
-                return Err(Refusal::Configuration(refusal));
-            }
         }
         self.port.read(&query, read).await
     }

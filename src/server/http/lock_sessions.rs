@@ -7,7 +7,6 @@ use crate::engine::machine::Topic;
 use crate::server::{clock, port::Typed};
 use crate::store::{self, LockMode};
 use copycat_http::{Caller, Consistency, LockOutput, LockRequest, Read, Refusal, Reply};
-use copycat_protocol::internal::Feature;
 use copycat_protocol::store::{Answer, Output, Query};
 use copycat_protocol::{locks::NewSession, store::Locked};
 use futures_lite::future::or;
@@ -22,8 +21,7 @@ impl StoreKeys {
         caller: Caller,
         timeout: Duration,
     ) -> Result<Reply<Locked<LockOutput>>, Refusal> {
-        let (window, _) = self.terms_of(&caller, timeout).await?;
-        self.port.require(Feature::LockSessions)?;
+        let window = self.window_of(&caller, timeout).await?;
         let (lock, asked) = (request.lock.clone(), request.wait.unwrap_or_default());
         let mode = if request.permits.is_some() { LockMode::Shared } else { request.mode };
         let command = request.command(u64::try_from(asked.as_millis()).unwrap_or(u64::MAX));
@@ -35,7 +33,7 @@ impl StoreKeys {
             begun.bind()?;
         }
         let submit =
-            |to: &mut Wait| to.submit((&command, caller.clone()), Some(new.clone()), true, timeout);
+            |to: &mut Wait| to.submit((&command, caller.clone()), Some(new.clone()), timeout);
         submit(&mut begun)?;
         let (reply, first) = locked(begun.answer().await?, wait)?;
         let session = match first {
@@ -52,7 +50,7 @@ impl StoreKeys {
             queue: false,
             is_bound,
             ends_session: true,
-            index: Some(reply.index),
+            index: reply.index,
             wait,
             end: begin + wait,
             known_until: begin.saturating_add(window),

@@ -13,7 +13,6 @@ use crate::server::waiters::Waiter;
 use crate::store::{self, Answer, LockMode, LockPlace, Query, Store};
 use copycat_http::{Caller, Consistency, LockOutput, LockRequest, Read, Refusal, Reply};
 use copycat_protocol::access::{Right, Rights, Space};
-use copycat_protocol::internal::Feature;
 use copycat_runtime as runtime;
 use futures_lite::future::{or, poll_once, zip};
 use std::time::Duration;
@@ -49,14 +48,13 @@ impl StoreKeys {
                 _ => return Err(Refusal::Internal),
             },
         };
-        let (window, is_extended) = self.terms_of(&caller, timeout).await?;
+        let window = self.window_of(&caller, timeout).await?;
         let wait = asked.min(window / 2);
         if wait.is_zero() {
             return self.try_lock(request, caller, timeout).await;
         }
-        // From feature level 5 on, the store applies the window itself.
-        let logged = if is_extended { asked } else { wait };
-        let command = request.command(u64::try_from(logged.as_millis()).unwrap_or(u64::MAX));
+        // The store applies the window itself.
+        let command = request.command(u64::try_from(asked.as_millis()).unwrap_or(u64::MAX));
         let waiter = self.port.wait(Topic::Machine(store::wait_topic(&lock, session)))?;
         let begin = clock::monotonic();
         let (end, known_until) = (begin + wait, begin.saturating_add(window));
@@ -66,7 +64,7 @@ impl StoreKeys {
         if is_bound {
             begun.bind()?;
         }
-        begun.submit((&command, caller.clone()), None, is_extended, timeout)?;
+        begun.submit((&command, caller.clone()), None, timeout)?;
         let kept = async { if owes_keep_alive { keep_alive().await.err() } else { None } };
         let (answer, unkept) = zip(begun.answer(), kept).await;
         let (reply, output) = Typed::<Store>::output(answer?)?;
@@ -80,7 +78,6 @@ impl StoreKeys {
             begun.end();
             return Ok(reply.with(output));
         }
-        let index = is_extended.then_some(reply.index);
         let waiting = Waiting {
             lock,
             session,
@@ -88,7 +85,7 @@ impl StoreKeys {
             queue,
             is_bound,
             ends_session: false,
-            index,
+            index: reply.index,
             wait,
             end,
             known_until,
@@ -118,15 +115,15 @@ impl StoreKeys {
         Ok(reply.with(outcome(output, Duration::ZERO)?.ok_or(Refusal::Internal)?))
     }
 
-    /// Returns the time for which a repeat by this caller is recognised, and whether feature level
-    /// 5 is in use. A later repeat would be a new request for the lock.
-    pub(super) async fn terms_of(
+    /// Returns the time for which a repeat by this caller is recognised. A later repeat would be a
+    /// new request for the lock.
+    pub(super) async fn window_of(
         &self,
         caller: &Caller,
         timeout: Duration,
-    ) -> Result<(Duration, bool), Refusal> {
+    ) -> Result<Duration, Refusal> {
         let end = clock::monotonic() + timeout;
-        // A server learns both with the cluster's id.
+        // A server learns it with the cluster's id.
         let view = loop {
             match self.port.view() {
                 view if view.configuration.cluster != 0 => break view,
@@ -136,8 +133,7 @@ impl StoreKeys {
             runtime::sleep(AGAIN).await;
         };
         let window = caller.idempotency_key.as_ref().map(|_| view.settings.idempotency_window);
-        let is_extended = Feature::Extension.is_in(view.configuration.feature_level.used);
-        Ok((window.unwrap_or(Duration::MAX), is_extended))
+        Ok(window.unwrap_or(Duration::MAX))
     }
 
     /// Returns the timeout of a session, if this server can tell it without waiting.
@@ -236,28 +232,12 @@ impl StoreKeys {
         is_due: bool,
         read: Read,
     ) -> Result<(Reply<()>, LockPlace, bool), Refusal> {
-        let Waiting { session, mode, queue, .. } = *waiting;
+        let Waiting { session, mode, index, .. } = *waiting;
         let (lock, server) = (waiting.lock.clone(), self.port.id());
-        if let Some(index) = waiting.index {
-            let query = Query::Wait { lock, session, mode, index, server, is_due };
-            let (answer, seen) = self.port.read(&query, read).await?.split();
-            let Answer::Wait { place, was_absent } = answer else {
-                return Err(Refusal::Internal);
-            };
-            return Ok((seen, place, was_absent));
-        }
-        let query = store::Query::Place { lock, session, mode, view: is_due };
-        let (seen, answer) = self.port.look(&query, read).await?;
-        let store::Answer::Place(mut place) = answer else { return Err(Refusal::Internal) };
-        // A session that has queued before keeps its place, whatever it requests later.
-        if let LockPlace::Waits { view, .. } = &mut place
-            && is_due
-            && !queue
-            && !self.stays(&waiting.lock, session, seen.index).await
-        {
-            *view = None;
-        }
-        Ok((seen.with(()), place, false))
+        let query = Query::Wait { lock, session, mode, index, server, is_due };
+        let (answer, seen) = self.port.read(&query, read).await?.split();
+        let Answer::Wait { place, was_absent } = answer else { return Err(Refusal::Internal) };
+        Ok((seen, place, was_absent))
     }
 
     /// Returns the outcome of a wait as the log records it. It repeats the command, because that
@@ -302,15 +282,6 @@ impl StoreKeys {
             runtime::sleep(AGAIN).await;
         }
     }
-
-    /// Returns whether a session keeps its place after its wait, as of an index that this server
-    /// has applied.
-    async fn stays(&self, lock: &[u8], session: u64, index: u64) -> bool {
-        let read = Read { consistency: Consistency::Sequential, index, timeout: SLACK };
-        let stays =
-            self.port.look(&store::Query::Stays { lock: lock.to_vec(), session }, read).await;
-        matches!(stays, Ok((_, store::Answer::Stays(true))))
-    }
 }
 
 /// A session that waits for a lock.
@@ -323,8 +294,8 @@ pub(super) struct Waiting {
     pub(super) is_bound: bool,
     /// True if the session ends with the wait, unless it gets the lock.
     pub(super) ends_session: bool,
-    /// The index of the request, if the store tells a session's waits apart by it.
-    pub(super) index: Option<u64>,
+    /// The index of the request, by which the store tells a session's waits apart.
+    pub(super) index: u64,
     pub(super) wait: Duration,
     pub(super) end: Duration,
     /// The time until which a repeat of the command is recognised.

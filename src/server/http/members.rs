@@ -5,7 +5,6 @@ use crate::engine::machine::Outcome;
 use crate::engine::{Change, Configuration, ConfigurationError, NamedSettings, ServerId, decode};
 use crate::server::requests::Request;
 use copycat_http::{ClusterView, Refusal, Reply, SettingsView};
-use copycat_protocol::internal::legacy;
 use std::time::Duration;
 
 impl ServerBackend {
@@ -19,8 +18,6 @@ impl ServerBackend {
         if let Some(setting) = named.out_of_range() {
             return Err(Refusal::Configuration(ConfigurationError::OutOfRange(setting)));
         }
-        let named =
-            legacy::spell_settings(named, self.port.view().configuration.feature_level.used);
         let change = Change::Settings { named, configuration };
         let reply = self.port.administer(Request::Change(change), timeout).await?;
         let Outcome::Output(bytes) = &reply.output else { return Err(Refusal::Internal) };

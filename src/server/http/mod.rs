@@ -20,7 +20,6 @@ mod snapshots;
 mod tests;
 mod views;
 mod waits;
-mod watches;
 
 use super::clock;
 use super::inbox::Event;
@@ -346,8 +345,12 @@ impl Backend for ServerBackend {
         self.port.views().read(|view, _| view.layout.clone())
     }
 
-    fn used_level(&self) -> Option<u64> {
-        Some(self.port.view().configuration.feature_level.used.into())
+    fn used_level(&self) -> u32 {
+        self.port.views().read(|view, _| view.configuration.feature_level.used)
+    }
+
+    fn finalizes_at(&self) -> Option<u64> {
+        self.port.views().read(|view, _| view.finalizes_at)
     }
 
     fn backups(&self) -> Option<copycat_http::BackupStatus> {

@@ -10,25 +10,6 @@ use copycat_protocol::access::{Right, Rights, Space};
 use std::time::Duration;
 
 impl StoreKeys {
-    /// Answers a query of the latest feature level. A leader of the release before does not
-    /// know it. Then this server answers it itself, from a state that has all that the leader has.
-    pub(super) async fn look_anywhere(
-        &self,
-        query: &Query,
-        read: Read,
-    ) -> Result<(Seen, Answer), Refusal> {
-        match self.port.look(query, read).await {
-            Err(Refusal::Malformed) => {
-                let known = Query::Stays { lock: Vec::new(), session: 0 };
-                let (at, _) = self.port.look(&known, read).await?;
-                let own = Read { consistency: Consistency::Sequential, index: at.index, ..read };
-                let (reply, answer) = self.port.look(query, own).await?;
-                Ok((Seen { consistency: at.consistency, ..reply }, answer))
-            }
-            other => other,
-        }
-    }
-
     /// Waits until a lock changes hands, or a holder its value, at an index above `after`. Without
     /// `after`, waits until somebody holds it.
     pub(super) async fn observe(
@@ -49,7 +30,7 @@ impl StoreKeys {
         let needs = |rights: Rights<'_>| rights.check(Space::Locks, &lock, Right::Read);
         let (asked, mut read, mut unchecked) = (read.consistency, read, after);
         loop {
-            let (seen, answer) = self.look_anywhere(&brief, read).await?;
+            let (seen, answer) = self.port.look(&brief, read).await?;
             let Answer::LockState { mut lock, changed: version } = answer else {
                 return Err(Refusal::Internal);
             };
@@ -75,7 +56,7 @@ impl StoreKeys {
                 return Ok(seen.with(WatchedLock { lock, version, changed }));
             }
             let own = Read { consistency: Consistency::Sequential, index: seen.index, ..read };
-            let (last, answer) = self.look_anywhere(&whole, own).await?;
+            let (last, answer) = self.port.look(&whole, own).await?;
             let Answer::LockState { lock, changed: version } = answer else {
                 return Err(Refusal::Internal);
             };

@@ -139,6 +139,9 @@ const LOST: &str = "this server lost its log, or counts as one that did (a power
 /// The message of a server that is not ready because its log is disputed.
 const DISPUTED: &str = "the log of a voter lacks entries that are committed here: see the warning \
                         in this server's output";
+const UNAPPLIED: &str = "some committed entries are not yet applied on this server";
+const UNMIGRATED: &str = "the cluster is below feature level 7: start a majority of its servers \
+                          with this release, or run `copycat cluster level --finalize` at one of 0.5.0";
 
 pub(super) fn checks(view: &View, monitor: &Monitor) -> Checks {
     let s = &view.status;
@@ -154,10 +157,11 @@ pub(super) fn checks(view: &View, monitor: &Monitor) -> Checks {
         && view.configuration.removed.is_empty()
         && view.configuration.voters().count() == 1;
     let founded = check(!is_founding, "only the founder votes: wait for the other pods to join");
+    let migrated = check(!view.configuration.needs_migration(), UNMIGRATED);
     Checks(vec![
         ("leader", check(s.leader.is_some(), &leaderless).and(founded)),
         ("log", log.and(check(!s.is_hung, "a flush hangs: check the disk"))),
-        ("caught_up", check(s.ready, "some committed entries are not yet applied on this server")),
+        ("caught_up", migrated.and(check(s.ready, UNAPPLIED))),
     ])
 }
 

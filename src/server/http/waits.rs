@@ -84,8 +84,7 @@ impl Wait {
         if self.place.port.stop().has_begun() { Err(Refusal::ShuttingDown) } else { Ok(()) }
     }
 
-    /// Submits the command that requests the lock. From feature level 5 on, a bound wait gets a
-    /// ticket.
+    /// Submits the command that requests the lock. A bound wait gets a ticket.
     ///
     /// # Errors
     /// Returns an error if the driver is too busy or has ended.
@@ -93,11 +92,10 @@ impl Wait {
         &mut self,
         (command, caller): (&Command, Caller),
         new: Option<NewSession>,
-        is_extended: bool,
         timeout: Duration,
     ) -> Result<(), Refusal> {
         let (port, request) = (&self.place.port, Box::new(command.clone()));
-        let bound = self.bound.as_ref().filter(|_| is_extended);
+        let bound = self.bound.as_ref();
         self.place.ticket = bound.map(|it| Ticket { host: port.host(), number: it.number });
         let command = match (new, self.place.ticket) {
             (Some(session), ticket) => Command::LockInNewSession { session, ticket, request },

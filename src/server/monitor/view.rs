@@ -48,6 +48,8 @@ pub(crate) struct View {
     pub(crate) queues: Vec<Usage>,
     /// The lowest known memory limit of the members that keep the state, in bytes.
     pub(crate) least_memory: Option<u64>,
+    /// The wall time at which a raised feature level will be finalized.
+    pub(crate) finalizes_at: Option<u64>,
     /// Figures of the state. They are those of before while another thread applies entries.
     pub(crate) figures: Option<StateFigures>,
     /// The first index in the log.
@@ -98,6 +100,7 @@ impl View {
             log_bytes: segments.iter().map(|segment| u64::from(segment.bytes)).sum(),
             log_space: segments.iter().map(|segment| u64::from(segment.size)).sum(),
             least_memory: engine.least_memory(),
+            finalizes_at: engine.finalizes_at(),
             disk_free: engine.free_space(),
             reserve: engine.storage().reserve(),
             queues: Vec::new(),

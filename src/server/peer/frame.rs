@@ -15,9 +15,6 @@ use copycat_runtime::budget::Share;
 /// The maximum length of a frame in bytes, well above one append of the largest entries.
 pub(super) const FRAME_LIMIT: u32 = 32 * 1024 * 1024;
 
-/// The version of the protocol from which answers are packed.
-pub(super) const PACKING: u16 = 11;
-
 /// A frame on an accepted connection.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) enum Frame {
@@ -29,7 +26,7 @@ pub(crate) enum Frame {
     Reply { id: RequestId, result: wire::Answer },
     /// A ping, which is answered with a byte.
     Ping,
-    /// A question about the server that gets it. From here on, the frames are of version 7.
+    /// A question about the server that gets it.
     Question { id: RequestId, question: Question },
     /// The answer to a question: text or an encoded value, or nothing if there is no answer.
     Answer { id: RequestId, answer: Vec<u8> },
@@ -44,7 +41,7 @@ pub(crate) enum Frame {
     Spliced { splices: Vec<Splice>, frame: Payload },
     /// The chunks of a payload are not needed.
     Forget { number: u64 },
-    /// The sender's memory limit in bytes. From here on, the frames are of version 9.
+    /// The sender's memory limit in bytes.
     Memory(u64),
     /// The URL of the sender's etcd port, if it has one.
     EtcdUrl(Option<String>),
@@ -86,26 +83,6 @@ pub(crate) enum Question {
     Traffic,
     /// Requests a committed entry, to repair the sender's damaged copy.
     Entry(Index),
-}
-
-impl Frame {
-    /// Returns whether servers with this version can read the frame. Requests depend on more than
-    /// the version.
-    pub(crate) fn is_known_to(&self, version: u16) -> bool {
-        match self {
-            Self::Consensus(_) | Self::Request { .. } | Self::Reply { .. } | Self::Ping => true,
-            Self::Question { question: Question::Traffic | Question::Entry(_), .. } => {
-                version >= 11
-            }
-            Self::Question { .. } | Self::Answer { .. } | Self::Stages { .. } => version >= 7,
-            Self::Last => version >= 7,
-            Self::Memory(_) | Self::EtcdUrl(_) | Self::BackupNote(_) => version >= 9,
-            Self::Reached(_) => version >= 10,
-            Self::Report(_) => version >= 11,
-            Self::PackedAnswer { .. } => version >= PACKING,
-            Self::Chunk { .. } | Self::Spliced { .. } | Self::Forget { .. } => false,
-        }
-    }
 }
 
 /// Appends a frame to the write buffer. Returns whether it did. A frame that is too long is lost,

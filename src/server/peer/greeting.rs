@@ -19,7 +19,7 @@ use copycat_runtime::budget::Budget;
 /// and is greeted again in that version ([`greet`]). So the layouts of [`Hello`] and of
 /// [`Rejection::Version`] never change. Frames only get new variants, and no server gets a variant
 /// that is newer than its version.
-pub(crate) const WIRE_VERSION: u16 = 11;
+pub(crate) const WIRE_VERSION: u16 = 12;
 /// The oldest version that this release speaks: that of the release before it.
 const OLDEST: u16 = WIRE_VERSION - 1;
 
@@ -83,12 +83,12 @@ pub(crate) enum Purpose {
     /// outdated configuration.
     Members,
     /// Like `Peer`, in place of a connection that has ended with `Frame::Last`. No frame was
-    /// lost. Only servers with TLS, and thus of version 7, send this.
+    /// lost. Only servers with TLS send this.
     Renewal {
         /// The expected server.
         to: ServerId,
     },
-    /// To learn whether it belongs to a cluster. From here on, the purposes are of version 9.
+    /// To learn whether it belongs to a cluster.
     Survey,
     /// To remove the dialer's former self from the configuration with this index.
     Replace(Index),

@@ -4,13 +4,12 @@
 //! and one full of short replies long ones. Long payloads go in [chunks](super::chunks).
 
 use super::chunks::Splitter;
-use super::frame::{Frame, PACKING};
-use super::greeting::level_of;
+use super::frame::Frame;
 use super::outgoing::Outgoing;
 use super::packing::Packing;
 use super::queue::{Item, Leaving};
 use super::speed::Speed;
-use crate::engine::{ConfigurationError, Refusal, ServerId};
+use crate::engine::ServerId;
 use crate::server::inbox::{Event, Inbox};
 use std::time::Duration;
 use tracing::error;
@@ -22,8 +21,6 @@ pub(super) const WRITE_BYTES: usize = 256 * 1024;
 pub(super) struct Writing<'a> {
     me: ServerId,
     peer: ServerId,
-    /// The version of the protocol that the peer speaks.
-    version: u16,
     inbox: &'a Inbox,
     /// True if further long payloads go in chunks.
     splits: bool,
@@ -39,9 +36,9 @@ fn into(buffer: &mut Outgoing) -> impl FnMut(Frame) {
 }
 
 impl<'a> Writing<'a> {
-    pub(super) fn new(me: ServerId, (peer, version): (ServerId, u16), inbox: &'a Inbox) -> Self {
+    pub(super) fn new(me: ServerId, peer: ServerId, inbox: &'a Inbox) -> Self {
         let (splitter, speed, packing, buffer) = Default::default();
-        Self { me, peer, version, inbox, splits: false, splitter, speed, packing, buffer }
+        Self { me, peer, inbox, splits: false, splitter, speed, packing, buffer }
     }
 
     /// Returns whether there is something to write even with empty queues.
@@ -87,8 +84,7 @@ impl<'a> Writing<'a> {
     fn take(&mut self, item: Item) {
         match item {
             Item::Long(frame) if self.splits => {
-                let whole = self.readable(frame).and_then(|frame| self.splitter.split(frame));
-                whole.into_iter().for_each(|frame| self.put(frame));
+                self.splitter.split(frame).into_iter().for_each(|frame| self.put(frame));
             }
             Item::Urgent(frame) | Item::Short(frame) | Item::Long(frame) => self.put(frame),
             Item::Preload(preload) if self.splits => self.splitter.preload(preload),
@@ -96,27 +92,8 @@ impl<'a> Writing<'a> {
         }
     }
 
-    /// Returns a frame if the peer can read it. It would end the connection for any other.
-    fn readable(&self, frame: Frame) -> Option<Frame> {
-        let from = self.peer;
-        match &frame {
-            Frame::Request { id, request, .. } if request.level() > level_of(self.version) => {
-                let refusal = ConfigurationError::LevelTooLow(request.level());
-                let result = Err(Refusal::Configuration(refusal).into());
-                self.inbox.offer(Event::ForwardReply { from, id: *id, result });
-            }
-            _ if frame.is_known_to(self.version) => return Some(frame),
-            Frame::Question { id, .. } => {
-                self.inbox.offer(Event::Answered { from, id: *id, answer: None });
-            }
-            _ => {}
-        }
-        None
-    }
-
     pub(super) fn put(&mut self, frame: Frame) {
-        let Some(frame) = self.readable(frame) else { return };
-        let frame = if self.version >= PACKING { self.packing.pack(frame) } else { frame };
+        let frame = self.packing.pack(frame);
         if !self.buffer.put(self.splitter.shorten(frame)) {
             let (me, peer) = (self.me, self.peer);
             error!("server {me}: a frame to server {peer} is too long, and is not sent");
@@ -150,7 +127,6 @@ impl<'a> Writing<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::peer::greeting::WIRE_VERSION;
     use crate::server::peer::queue::queue;
     use crate::wire;
     use copycat_protocol::{Request, Submit};
@@ -159,7 +135,7 @@ mod tests {
     /// the commands by their positions from 1, and 0 for a chunk.
     fn writes(has_chunks: bool, commands: &[(usize, u64)]) -> [Vec<u64>; 3] {
         let ((waiting, leaving), (inbox, _arriving)) = (queue(), Inbox::new());
-        let mut writing = Writing::new(1, (2, WIRE_VERSION), &inbox);
+        let mut writing = Writing::new(1, 2, &inbox);
         if has_chunks {
             writing.allow_chunks(Duration::ZERO);
         }

@@ -4,7 +4,7 @@ use super::Port;
 use crate::clock;
 use crate::engine::machine::{Ask, Outcome};
 use crate::engine::sessions::Submit;
-use crate::engine::{ConfigurationError, Consistency, Index};
+use crate::engine::{Consistency, Index};
 use crate::secret;
 use crate::server::gate::{ASK_EVERY, Judge};
 use crate::server::requests::{Refusal, Reply, Request};
@@ -61,7 +61,6 @@ impl Port {
         if self.gate.is_due(Judge::Engine, clock::monotonic) {
             let _ = self.refresh_if_led().await;
         }
-        // A leader of feature level 2 cannot read a request with a token.
         match self.gate.table().0.is_enabled() {
             true => Arc::new(Self { token: MEMBER, ..Self::clone(self) }),
             false => self.clone(),
@@ -140,8 +139,6 @@ impl Port {
         let query = Request::Query { consistency: Consistency::Linearizable, index: 0, ask };
         let bytes = match self.inbox.ask(query, timeout).await {
             Ok(Reply { output: Outcome::Output(bytes), .. }) => bytes,
-            // The leader runs a release without tokens.
-            Err(Refusal::Configuration(ConfigurationError::LevelTooLow(_))) => return Ok(()),
             other => return other.and(Err(Refusal::Internal)),
         };
         let mut from = Decoder::new(&bytes);

@@ -11,7 +11,6 @@ use crate::server::memory;
 use crate::store::Store;
 use async_channel::Sender;
 use copycat_protocol::access::MEMBER;
-use copycat_protocol::internal::Feature;
 use copycat_protocol::limits::{Limit, Usage};
 use copycat_protocol::store::quotas::{disk_share_of, share_of};
 use copycat_protocol::store::{Answer, Query};
@@ -47,9 +46,8 @@ fn of_store(
 
 /// Returns the usage of the disk quota, if that is in force.
 fn on_disk(store: &Executor<Store>, engine: &Engine<AnyDisk>) -> Option<Usage> {
-    let (room, level) = (engine.capacity()?, engine.configuration().feature_level.used);
-    let most =
-        disk_share_of(room.disk.filter(|_| Feature::LoggedValues.is_in(level))?, room.memory);
+    let room = engine.capacity()?;
+    let most = disk_share_of(room.disk?, room.memory);
     Some(Limit::DataDisk.at(store.machine().disk_bytes(), most))
 }
 

@@ -1,27 +1,17 @@
 //! The port of the store.
 
 use super::{Caller, Read, Typed};
-use crate::engine::Configuration;
 use crate::engine::machine::Executor;
 use crate::server::attendance::Attendance;
 use crate::server::inbox::{Event, Inspector};
 use crate::server::memory;
 use crate::store::{self, Store};
 use copycat_protocol::access::{Access, AccessError, Rights};
-use copycat_protocol::internal::Feature;
 use copycat_protocol::store::waits::Host;
-use copycat_protocol::store::{Answer, Command, Output, Query, etcd, history};
-use copycat_protocol::{Consistency, Refusal, Reply};
+use copycat_protocol::store::{Answer, Command, Output, Query};
+use copycat_protocol::{Refusal, Reply};
 use std::sync::Arc;
 use std::time::Duration;
-
-fn is_not_finalized(answer: &Answer) -> bool {
-    matches!(
-        answer,
-        Answer::Etcd(etcd::Reply { result: Err(etcd::Error::NotFinalized), .. })
-            | Answer::History(Err(history::Error::NotFinalized))
-    )
-}
 
 impl Typed<Store> {
     pub(crate) fn attendance(&self) -> &Arc<Attendance> {
@@ -52,13 +42,6 @@ impl Typed<Store> {
             return false;
         };
         is_large || self.views().read(|view, _| view.status.leader != Some(self.id()))
-    }
-
-    /// Refuses a feature that the cluster does not use yet. Clients try such commands on their own,
-    /// which must not raise the level and so end the way back from an upgrade.
-    pub(crate) fn require(&self, feature: Feature) -> Result<(), Refusal> {
-        let level = self.view().configuration.feature_level.used;
-        if feature.is_in(level) { Ok(()) } else { Err(feature.missing()) }
     }
 
     /// Reads with this port's rights by the gate's table.
@@ -122,24 +105,8 @@ impl Typed<Store> {
 
     /// Works like [`look`](Self::look), and returns the answer in the reply.
     pub(crate) async fn read(&self, query: &Query, read: Read) -> Result<Reply<Answer>, Refusal> {
-        let look = async |read| self.look(query, read).await.map(|(reply, it)| reply.with(it));
-        let answer = look(read).await;
-        // A leader of the previous release can only call the query malformed.
-        if answer == Err(Refusal::Malformed) {
-            let Configuration { feature_level, .. } = self.view().configuration;
-            if !Feature::Extension.is_in(feature_level.allowed) {
-                return Err(Feature::Extension.missing());
-            }
-        }
-        let mut reply = answer?;
-        // A follower may hear only with the next heartbeat that a finalization is committed.
-        if read.consistency == Consistency::Sequential
-            && is_not_finalized(&reply.output)
-            && Feature::Extension.is_in(self.view().configuration.feature_level.used)
-        {
-            let read = Read { consistency: Consistency::Linearizable, ..read };
-            reply = Box::pin(look(read)).await?;
-        }
+        let (seen, answer) = self.look(query, read).await?;
+        let mut reply = seen.with(answer);
         if let Answer::Quotas(usage) = &mut reply.output {
             usage.memory.most = memory::quota(usage.memory.most, self.view().least_memory);
         }

@@ -2,6 +2,7 @@
 
 use crate::keys::puts::{self, Guard, Put};
 use crate::keys::returning::Allowance;
+use crate::keys::whole::Whole;
 use crate::locks::LockRequest;
 use crate::{Command, Condition, Context, Event, KeyRange, Lock, Output, SessionId, Store};
 use copycat_engine::planted_here;
@@ -14,6 +15,7 @@ pub(crate) struct Turn {
     /// The number of the entry's puts before this part, including those that are not executed.
     pub(crate) place: u32,
     pub(crate) allowance: Allowance,
+    pub(crate) whole: Whole,
 }
 
 impl Store {
@@ -47,7 +49,7 @@ impl Store {
             Some(output) => output,
             None if put.ephemeral && turn.session == 0 => Output::NoSession,
             None => {
-                let value = self.value_to_put(put, turn.session, turn.place, context);
+                let value = self.value_to_put(put, turn.session, turn.place);
                 Output::Put { created: self.put(put.key, value, context) }
             }
         }
@@ -77,7 +79,7 @@ impl Store {
             C::Create { ephemeral: true, .. } if session == 0 => Output::NoSession,
             C::Create { prefix: ref key, ref value, ref content_type, ttl_ms, ephemeral } => {
                 let put = Put { key, value, content_type, ttl_ms, ephemeral, keep: false };
-                self.create(key, self.value_to_put(put, session, turn.place, context), context)
+                self.create(key, self.value_to_put(put, session, turn.place), context)
             }
             C::Add { ref key, ref condition, .. }
             | C::Touch { ref key, ref condition, .. }
@@ -97,6 +99,12 @@ impl Store {
                 let (deleted, more) = self.remove_range(range, limit, context);
                 Output::DeletedMany { deleted, more }
             }
+            C::DeleteAll { ref range } => match turn.whole.count(&self.keys, range) {
+                Ok(limit) => {
+                    self.execute(&C::DeleteRange { range: range.clone(), limit }, turn, context)
+                }
+                Err(output) => output,
+            },
             C::Inline { ref keys } => self.inline(keys, context),
             C::Transaction { ref condition, ref then, ref otherwise, max_bytes } => {
                 self.transaction(condition, [then, otherwise], max_bytes, turn, context)

@@ -4,6 +4,7 @@ use crate::effort::{LISTED, read_cost};
 use crate::keys::list;
 use crate::{Command, KeyRange, Operation, Store};
 use copycat_engine::machine::{GREAT_EFFORT, total_effort};
+use copycat_protocol::store::limits::WHOLE_KEYS;
 use copycat_protocol::store::{history, quotas::Quota, values};
 
 impl Store {
@@ -23,6 +24,7 @@ impl Store {
                 self.range_cost(&KeyRange::of_prefix(prefix.clone()), *limit)
             }
             C::DeleteRange { range, limit } => self.range_cost(range, *limit),
+            C::DeleteAll { range } => self.range_cost(range, WHOLE_KEYS),
             C::Inline { keys } => keys.len() as u64,
             C::Transaction { then, otherwise, .. } => {
                 total_effort(then.iter().chain(otherwise).map(|it| self.operation_cost(it)))
@@ -73,7 +75,8 @@ impl Store {
             | Operation::Add { key, .. } => self.key_cost(key),
             Operation::Delete { key } => self.delete_cost(key),
             Operation::DeleteRange { range, limit } => self.range_cost(range, *limit),
-            Operation::List(scan) => {
+            Operation::DeleteAll { range } => self.range_cost(range, WHOLE_KEYS),
+            Operation::List(scan) | Operation::ListAll(scan) => {
                 let records = (0..scan.limit).zip(list::within(&self.keys, &scan.range));
                 let first = records.map(|(_, it)| if scan.values { read_cost(it) } else { 1 });
                 // The page may have other keys than the first ones, with larger values.
@@ -132,7 +135,9 @@ impl Interplay {
         match operation {
             _ if let Some(put) = operation.put() => self.after_put(put.value),
             Operation::Add { .. } => self.after_put(&[]),
-            Operation::List(_) => Self { listed: self.listed + self.written, ..self },
+            Operation::List(_) | Operation::ListAll(_) => {
+                Self { listed: self.listed + self.written, ..self }
+            }
             _ => self,
         }
     }

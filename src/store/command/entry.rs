@@ -11,9 +11,10 @@ use copycat_engine::machine::values::LOGGED;
 use copycat_engine::machine::{
     Capacity, Commit, CompactionMode, Decoded, GREAT_EFFORT, Principal, Traits,
 };
+use copycat_protocol::OLDEST_LEVEL;
 use copycat_protocol::access::{AccessError, Need, Right};
+use copycat_protocol::format::Feature;
 use copycat_protocol::format::tags::{BorrowedPut, EXTENDED};
-use copycat_protocol::internal::Feature;
 use copycat_protocol::store::quotas::{Exceeded, Limit, disk_share_of, share_of};
 use copycat_protocol::store::values::Command::{Adopt, Move};
 use copycat_protocol::store::{etcd, history};
@@ -158,14 +159,12 @@ impl<'a> Entry<'a> {
 impl Decoded<Store> for Entry<'_> {
     fn traits(&self) -> Option<Traits> {
         use etcd::Command::{KeepAlive, KeepAlives};
-        let of_put = |mode, level| Traits { mode, level, frees: false, keeps_alive: false };
+        let of_put = |mode| Traits { mode, level: OLDEST_LEVEL, frees: false, keeps_alive: false };
         match self {
             Self::Put(BorrowedPut { put, .. }) => {
-                let level = if put.keep { Feature::WriteBack.level() } else { 1 };
-                is_put_small(put.key, put.content_type)
-                    .then(|| of_put(puts::mode(put.ttl_ms), level))
+                is_put_small(put.key, put.content_type).then(|| of_put(puts::mode(put.ttl_ms)))
             }
-            Self::EtcdPut(_) => Some(of_put(CompactionMode::Release, Feature::Etcd.level())),
+            Self::EtcdPut(_) => Some(of_put(CompactionMode::Release)),
             Self::Other(command) => validity::is_valid(command).then(|| Traits {
                 mode: space::mode(command),
                 level: command.level(),

@@ -1,5 +1,6 @@
 //! What a command would store, as the quotas check it.
 
+use super::validity::DELETED_KEYS;
 use crate::keys::puts::Put;
 use crate::quotas::Weight;
 use crate::quotas::growth::{Execution, Plan};
@@ -41,6 +42,8 @@ impl<'a> Plan<'a> {
                 self.remove_range(&KeyRange::of_prefix(prefix.clone()), *limit, is_certain);
             }
             C::DeleteRange { range, limit } => self.remove_range(range, *limit, is_certain),
+            // It may be refused, while the other parts of its batch are executed.
+            C::DeleteAll { .. } => {}
             C::Transaction { condition, then, otherwise, .. } => {
                 let is_known = execution == Execution::OnlyCommand;
                 let branches: [&[_]; 2] = match is_known {
@@ -102,7 +105,9 @@ impl<'a> Plan<'a> {
             Operation::Add { key, by } => self.write(key.into(), self.of_sum(key, *by), false),
             Operation::Delete { key } => self.write(key.into(), Weight::default(), is_certain),
             Operation::DeleteRange { range, limit } => self.remove_range(range, *limit, is_certain),
-            Operation::Get { .. } | Operation::List(_) => {}
+            // Only the first keys count as freed, so that this check stays quick.
+            Operation::DeleteAll { range } => self.remove_range(range, DELETED_KEYS, is_certain),
+            Operation::Get { .. } | Operation::List(_) | Operation::ListAll(_) => {}
         }
     }
 }

@@ -27,6 +27,7 @@ pub(crate) fn mode(command: &Command) -> CompactionMode {
         C::Delete { .. }
         | C::DeletePrefix { .. }
         | C::DeleteRange { .. }
+        | C::DeleteAll { .. }
         | C::Etcd(etcd::Command::Revoke(_)) => Tombstone,
         C::Etcd(etcd::Command::Kv(operation)) if deletes(operation) => Tombstone,
         C::Etcd(etcd::Command::Kv(_)) | C::Acknowledge { .. } => Release,
@@ -81,6 +82,7 @@ pub(crate) fn frees(command: &Command) -> bool {
         | C::Delete { .. }
         | C::DeletePrefix { .. }
         | C::DeleteRange { .. }
+        | C::DeleteAll { .. }
         | C::Inline { .. }
         | C::Unwatch { .. }
         | C::Resync { .. }

@@ -8,6 +8,7 @@ use crate::keys::puts;
 use crate::{Command, LockValue, Operation, Permits, Target};
 use copycat_protocol::access::is_token_name;
 use copycat_protocol::locks::{LOCK_PERMITS, LOCK_VALUE_BYTES};
+use copycat_protocol::store::limits::WHOLE_RANGES;
 use copycat_protocol::store::limits::{KEY_BYTES, is_content_type};
 use copycat_protocol::store::{ACKNOWLEDGED_KEYS, etcd, history, quotas::Quota};
 
@@ -56,6 +57,7 @@ struct Sums {
     parts: u64,
     read_bytes: u64,
     deleted_keys: u64,
+    whole_ranges: u64,
 }
 
 impl Sums {
@@ -72,6 +74,11 @@ impl Sums {
     fn delete(&mut self, keys: u64) -> bool {
         self.deleted_keys = self.deleted_keys.saturating_add(keys);
         self.deleted_keys <= DELETED_KEYS
+    }
+
+    fn take_whole(&mut self) -> bool {
+        self.whole_ranges += 1;
+        self.whole_ranges <= WHOLE_RANGES
     }
 
     fn accept(&mut self, command: &Command) -> bool {
@@ -92,6 +99,7 @@ impl Sums {
                 key.len() <= KEY_BYTES
             }
             C::DeletePrefix { limit, .. } | C::DeleteRange { limit, .. } => self.delete(*limit),
+            C::DeleteAll { .. } => self.take_whole(),
             C::Transaction { then, otherwise, max_bytes, .. } => {
                 let mut all = then.iter().chain(otherwise);
                 self.count((then.len() + otherwise.len()) as u64)
@@ -170,6 +178,8 @@ impl Sums {
             Operation::DeleteRange { limit, .. } => self.delete(*limit),
             // An item takes much more memory than the bytes of a short key.
             Operation::List(scan) => self.count(scan.limit) && scan.max_bytes <= READ_BYTES,
+            Operation::DeleteAll { .. } => self.take_whole(),
+            Operation::ListAll(scan) => self.take_whole() && scan.max_bytes <= READ_BYTES,
             Operation::Delete { .. } | Operation::Get { .. } => true,
         }
     }

@@ -99,13 +99,9 @@ impl Leases {
         Ok(Response::Leases(all.into_iter().map(|(_, &id)| id).collect()))
     }
 
-    pub(crate) fn write(&self, alarms: &Alarms, writer: &mut SnapshotWriter) {
-        let has_alarms = !alarms.0.is_empty();
-        writer.write(&(self.last_assigned, legacy::pack_leases(self.count(), has_alarms)));
+    pub(crate) fn write(&self, writer: &mut SnapshotWriter) {
+        writer.write(&(self.last_assigned, self.count()));
         self.by_id.iter().for_each(|lease| writer.write(&lease));
-        if has_alarms {
-            writer.write(&alarms.0);
-        }
     }
 
     pub(crate) fn read(reader: &mut SnapshotReader<'_>) -> Result<(Self, Alarms), SnapshotError> {

@@ -7,7 +7,6 @@ use super::OVERHEAD;
 use crate::{CHANGES_BYTES, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::Upkeep;
-use copycat_protocol::internal::Feature;
 use copycat_protocol::store::history::Command;
 
 /// The ceiling is this fraction of the smallest voter's memory, up to so many bytes.
@@ -43,6 +42,16 @@ fn allowance(now: u64, then: u64) -> u64 {
     CHANGES_BYTES.max(now).max(then) + then.saturating_sub(now)
 }
 
+impl super::History {
+    /// Returns the command that keeps a history of level 5 or 6 whole in its migration. Its default
+    /// budget followed only the memory, and later defaults would forget most of it.
+    pub(crate) fn pinned_budget(&self) -> Option<Command> {
+        let is_default = self.extent.budget.is_none() && self.own_budget.is_none();
+        (self.is_replicated && is_default)
+            .then_some(Command::SetBudget(Some(self.extent.default_budget)))
+    }
+}
+
 impl Store {
     /// Returns the command that a leader should log for this, if any.
     pub(crate) fn wanted_history(&self, upkeep: &Upkeep<'_>) -> Option<Command> {
@@ -51,17 +60,14 @@ impl Store {
         if budget != history.extent.default_budget {
             return Some(Command::SetDefaultBudget(budget));
         }
-        let ages = history.own_budget.is_none() && Feature::AgeingHistory.is_in(upkeep.level);
-        ages.then(|| self.outdated(upkeep.time))?.map(Command::Forget)
+        history.own_budget.is_none().then(|| self.outdated(upkeep.time))?.map(Command::Forget)
     }
 
     fn ceiling(&self, upkeep: &Upkeep<'_>) -> u64 {
         let logged = self.history.extent.default_budget;
-        let ages = Feature::AgeingHistory.is_in(upkeep.level);
-        let least = if ages { LEAST } else { CHANGES_BYTES };
         let memory =
-            upkeep.memory.map_or(CHANGES_BYTES, |it| (it / MEMORY.0).clamp(least, MEMORY.1));
-        let disk = upkeep.disk.filter(|_| ages).map(|it| on_disk(it, self.disk_bytes()));
+            upkeep.memory.map_or(CHANGES_BYTES, |it| (it / MEMORY.0).clamp(LEAST, MEMORY.1));
+        let disk = upkeep.disk.map(|it| on_disk(it, self.disk_bytes()));
         let knows_all = (upkeep.knows_all_memory || upkeep.memory.is_none())
             && (upkeep.knows_all_disks || disk.is_none());
         next_ceiling(logged, memory, disk, knows_all)

@@ -6,7 +6,7 @@ use crate::quotas::Weight;
 use crate::{CHANGES_BYTES, Context, Event, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::{Held, Upkeep};
-use copycat_protocol::internal::Feature;
+use copycat_protocol::format::Feature;
 use copycat_protocol::store::history::{Command, Summary};
 use copycat_protocol::store::quotas::share_of;
 

@@ -2,7 +2,7 @@
 
 use super::History;
 use copycat_engine::Index;
-use copycat_protocol::internal::Feature;
+use copycat_protocol::format::Feature;
 use serde::{Deserialize, Serialize};
 
 /// Snapshots contain this type. Invariant: no field is above `latest`.

@@ -15,7 +15,7 @@ use crate::{ChangeKind, Record, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter};
 use copycat_engine::{DecodeError, internal::Cutter};
-use copycat_protocol::internal::Feature;
+use copycat_protocol::format::Feature;
 use serde_bytes::Bytes;
 
 /// The approximate size of a change in a snapshot, beside the replaced key and value.
@@ -32,19 +32,17 @@ pub(crate) struct FrozenHistory {
     kept: FrozenLog,
     touches: Chunks<Touch>,
     began: Index,
-    counts_once: bool,
 }
 
 impl History {
-    /// Returns the history for a snapshot, if it is replicated.
-    pub(crate) fn freeze(&self) -> Option<FrozenHistory> {
-        self.is_replicated.then(|| FrozenHistory {
+    /// Returns the history for a snapshot.
+    pub(crate) fn freeze(&self) -> FrozenHistory {
+        FrozenHistory {
             extent: self.extent.clone(),
             kept: self.kept.freeze(),
             touches: self.touches.clone(),
             began: self.began,
-            counts_once: self.counts_once,
-        })
+        }
     }
 
     /// Estimates its size there in bytes.
@@ -55,14 +53,10 @@ impl History {
 }
 
 impl FrozenHistory {
-    pub(crate) fn is_of_level_6(&self) -> bool {
-        self.counts_once
-    }
-
-    pub(crate) fn write(self, format: u8, moves: &Moves, writer: &mut SnapshotWriter) {
-        let Self { extent, kept, touches, began, .. } = self;
+    pub(crate) fn write(self, moves: &Moves, writer: &mut SnapshotWriter) {
+        let Self { extent, kept, touches, began } = self;
         writer.write(&(extent, kept.replaced().count() as u64, kept.len() as u64));
-        kept.replaced().for_each(|record| records::write(record, format, moves, writer));
+        kept.replaced().for_each(|record| records::write(record, moves, writer));
         let (mut index, mut time) = (0, 0);
         kept.consume(|change| {
             let new_key = Bytes::new(if change.before.is_none() { change.key() } else { &[] });
@@ -76,11 +70,9 @@ impl FrozenHistory {
             ));
             (index, time) = (change.index, change.time);
         });
-        if format >= TOUCHES {
-            writer.write(&(touches.len() as u64));
-            touches.consume(|touch| writer.write(touch));
-            writer.write(&began);
-        }
+        writer.write(&(touches.len() as u64));
+        touches.consume(|touch| writer.write(touch));
+        writer.write(&began);
     }
 }
 
@@ -240,13 +232,12 @@ pub(crate) fn cut(
     state.bytes.cut(false);
     extent.dropped += cut_shed(state)?;
     (extent.floor, extent.floor_time) = (extent.floor.max(last.0), last.1);
-    let (kept, touches) = (super::Log::default().freeze(), Chunks::default());
+    // No replaced records, changes and touches remain.
     let mut writer = SnapshotWriter::new();
-    FrozenHistory { extent, kept, touches, began, counts_once: format >= TOUCHES }.write(
-        format,
-        &Moves::default(),
-        &mut writer,
-    );
+    writer.write(&(extent, 0_u64, 0_u64));
+    if format >= TOUCHES {
+        writer.write(&(0_u64, began));
+    }
     state.bytes.replace(place, writer.finish().0);
     Ok(())
 }

@@ -4,7 +4,7 @@
 use super::{History, OVERHEAD};
 use crate::{Context, Event, Record, Store};
 use copycat_engine::Index;
-use copycat_protocol::internal::Feature;
+use copycat_protocol::format::Feature;
 use serde::{Deserialize, Serialize};
 
 /// A touch that gave a key another TTL. Snapshots contain this type.

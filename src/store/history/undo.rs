@@ -9,7 +9,7 @@ use crate::{ChangeKind, Context, Event, Expiry, Meta, Record, SessionId, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::{QueryContext, total_effort};
 use copycat_protocol::access::{AccessError, Right, Rights, Space};
-use copycat_protocol::internal::Feature;
+use copycat_protocol::format::Feature;
 use copycat_protocol::store::history::{Answer, Error, Scope, Step, Undo, Undone};
 use copycat_protocol::store::quotas::Exceeded;
 use std::collections::BTreeMap;

@@ -86,9 +86,19 @@ pub(crate) fn page_of<'a, I: Iterator<Item = &'a Record>>(
     (items, next.map(<[u8]>::to_vec))
 }
 
-/// Returns the size of the keys and values of a page in bytes, without copying them.
-pub(crate) fn page_bytes(keys: &Keys, scan: &Scan) -> u64 {
-    walk(|span| directed(between(keys, span), scan.descending), scan, &Visible::ALL, |_, _| {}).0
+/// The size of a page.
+pub(crate) struct Measured {
+    pub(crate) items: u64,
+    pub(crate) bytes: u64,
+    /// True if more items follow.
+    pub(crate) is_cut: bool,
+}
+
+/// Returns the size of a page without copying it.
+pub(crate) fn measure(keys: &Keys, scan: &Scan) -> Measured {
+    let (open, mut items) = (|span: &Span| directed(between(keys, span), scan.descending), 0);
+    let (bytes, next) = walk(open, scan, &Visible::ALL, |_, _| items += 1);
+    Measured { items, bytes, is_cut: next.is_some() }
 }
 
 /// Visits the records of a page, each with the prefix into which it is folded. Returns the page's

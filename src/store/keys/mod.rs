@@ -14,4 +14,5 @@ pub(super) mod sizes;
 pub(super) mod transaction;
 pub(super) mod tree;
 pub(super) mod updates;
+pub(crate) mod whole;
 pub(super) mod writes;

@@ -1,9 +1,17 @@
 //! The rehearsal of a transaction. A transaction that cannot be executed as a whole must have no
 //! effect, and whether it can also depends on the effects of its own operations.
 
+use crate::command::Turn;
 use crate::keys::{list, updates};
-use crate::{Context, Event, Keys, Operation, Output, Record, SessionId, Store};
+use crate::{Context, Event, KeyRange, Keys, Operation, Output, Record, Store};
 use std::collections::BTreeMap;
+
+fn remove_first(keys: &mut Keys, range: &KeyRange, limit: u64) {
+    let gone = (0..limit).zip(list::within(keys, range)).map(|(_, record)| record.clone());
+    for record in gone.collect::<Vec<_>>() {
+        keys.remove(record.key());
+    }
+}
 
 impl Store {
     /// Returns how many bytes of values these operations would read, which are puts, deletions and
@@ -27,11 +35,11 @@ impl Store {
 
     /// Returns the output of the transaction if these operations cannot be executed: they would
     /// read more than `max_bytes`, add to a value that is not a number, or bind a key to a session
-    /// that is not open. `own` is the session of the transaction.
+    /// that is not open, or cut a range that is to be whole.
     pub(super) fn rehearse(
         &self,
         operations: &[Operation],
-        own: SessionId,
+        turn: &mut Turn,
         max_bytes: u64,
         context: &Context<Event>,
     ) -> Result<(), Output> {
@@ -51,7 +59,7 @@ impl Store {
                     0
                 }
                 Operation::PutEphemeral { key, value, session, .. } => {
-                    match if *session == 0 { own } else { *session } {
+                    match if *session == 0 { turn.session } else { *session } {
                         0 => return Err(Output::NoSession),
                         session if !context.is_open(session) => {
                             return Err(Output::SessionNotOpen { session });
@@ -71,17 +79,19 @@ impl Store {
                     0
                 }
                 Operation::DeleteRange { range, limit } => {
-                    let limit = usize::try_from(*limit).unwrap_or(usize::MAX);
-                    let gone = list::within(&keys, range).cloned();
-                    for record in gone.take(limit).collect::<Vec<_>>() {
-                        keys.remove(record.key());
-                    }
+                    remove_first(&mut keys, range, *limit);
+                    0
+                }
+                Operation::DeleteAll { range } => {
+                    let count = turn.whole.count(&keys, range)?;
+                    remove_first(&mut keys, range, count);
                     0
                 }
                 Operation::Get { key } => {
                     keys.get(key.as_slice()).map_or(0, |record| record.value_len() as u64)
                 }
-                Operation::List(scan) => list::page_bytes(&keys, scan),
+                Operation::List(scan) => list::measure(&keys, scan).bytes,
+                Operation::ListAll(scan) => turn.whole.list(&keys, scan)?,
             };
             left = left.checked_sub(read).ok_or(Output::ResultTooLarge)?;
         }

@@ -1,6 +1,7 @@
 //! Removals of many keys, and commands that return what the keys were before.
 
 use super::list;
+use crate::command::Turn;
 use crate::{Command, Context, Event, KeyRange, Output, Record, SessionId, Store};
 
 /// Returns the size of a returned key, in bytes. It decides how many keys a command removes, so it
@@ -74,7 +75,8 @@ impl Store {
             },
             Command::Transaction { condition, then, otherwise, .. } => {
                 let operations = if self.holds(condition) { then } else { otherwise };
-                let rehearsed = self.rehearse(operations, session, LARGE_ANSWER, context);
+                let turn = &mut Turn { session, ..Turn::default() };
+                let rehearsed = self.rehearse(operations, turn, LARGE_ANSWER, context);
                 rehearsed == Err(Output::ResultTooLarge)
             }
             // A part of a batch may read what the parts before it have left.

@@ -18,13 +18,15 @@ impl Store {
         let succeeded = self.holds(condition);
         turn.place += if succeeded { 0 } else { puts::puts_of(then) };
         let operations = if succeeded { then } else { otherwise };
-        let mut rehearsed = self.rehearse(operations, turn.session, max_bytes, context);
+        let whole = turn.whole;
+        let mut rehearsed = self.rehearse(operations, turn, max_bytes, context);
         // A transaction that also deletes takes an item from a queue.
         if rehearsed == Err(Output::ResultTooLarge)
             && operations.iter().any(Operation::deletes)
             && let Some(raised) = turn.allowance.raise(max_bytes)
         {
-            rehearsed = self.rehearse(operations, turn.session, raised, context);
+            turn.whole = whole;
+            rehearsed = self.rehearse(operations, turn, raised, context);
         }
         rehearsed.err().unwrap_or_else(|| {
             let results = operations.iter().map(|it| self.operate(it, turn, context)).collect();
@@ -77,7 +79,7 @@ impl Store {
                     _ => turn.session,
                 };
                 let put = operation.put().expect("it is a put");
-                let value = self.value_to_put(put, session, turn.place, context);
+                let value = self.value_to_put(put, session, turn.place);
                 turn.place += 1;
                 OperationOutput::Put { created: self.put(put.key, value, context) }
             }
@@ -88,10 +90,14 @@ impl Store {
                 let (deleted, more) = self.remove_range(range, *limit, context);
                 OperationOutput::DeletedMany { deleted, more }
             }
+            Operation::DeleteAll { range } => {
+                let (deleted, more) = self.remove_range(range, u64::MAX, context);
+                OperationOutput::DeletedMany { deleted, more }
+            }
             Operation::Get { key } => {
                 OperationOutput::Value(self.keys.get(key).map(|r| self.item(r)))
             }
-            Operation::List(scan) => {
+            Operation::List(scan) | Operation::ListAll(scan) => {
                 let (items, next) =
                     list::page(&self.keys, self.values.reader(), scan, &Visible::ALL);
                 OperationOutput::Page { items, next }

@@ -14,7 +14,6 @@ impl Store {
         Put { key, value, content_type, ttl_ms, ephemeral, keep }: Put<'a>,
         session: SessionId,
         place: u32,
-        _context: &Context<Event>,
     ) -> Value<'a> {
         let (life, session) = match keep.then(|| self.keys.get(key)).flatten().map(Record::meta) {
             Some(there) if ttl_ms == 0 => {

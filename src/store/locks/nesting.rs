@@ -5,7 +5,7 @@
 
 use crate::{Context, Event, SessionId};
 use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter};
-use copycat_protocol::internal::Feature;
+use copycat_protocol::format::Feature;
 use imbl::{OrdMap, OrdSet};
 use std::collections::BTreeSet;
 

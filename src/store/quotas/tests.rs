@@ -14,7 +14,7 @@ struct Machine(Executor<Store>);
 impl Machine {
     fn new() -> Self {
         let mut executor = Executor::of_log(Store::default());
-        executor.raise_level(5);
+        executor.raise_level(copycat_engine::LEVEL);
         Self(executor)
     }
 

@@ -6,9 +6,6 @@
 //! whether they are executed or not.
 //!
 //! The parts of sessions are written only as far as they do not follow from the keys and locks.
-//!
-//! During an upgrade, servers of the release before read these snapshots. So the state that only
-//! newer commands create comes last, and the version says whether there is any.
 
 pub(crate) mod cut;
 pub(crate) mod records;
@@ -26,7 +23,6 @@ use crate::quotas::Quotas;
 use crate::values::{FrozenValues, StoredValues};
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Frozen, SnapshotError, SnapshotReader, SnapshotWriter};
-use copycat_protocol::internal::fields::Fields;
 use imbl::OrdMap;
 use serde_bytes::{ByteBuf, Bytes};
 use std::collections::{BTreeMap, VecDeque};
@@ -46,7 +42,7 @@ const VERSION: u8 = 10;
 copycat_protocol::numbered_fields! {
     struct StoreFields {
         1 => alarms: Alarms,
-        /// Only a server that lacks memory has these, and then writes version 9 at level 6.
+        /// Only a server that lacks memory has these.
         2 => shed: Shed,
         3 => lock_sessions: Vec<(SessionId, LockSession)>,
         4 => archive: Archive,
@@ -59,23 +55,19 @@ copycat_protocol::numbered_fields! {
 #[derive(Clone)]
 pub(super) struct FrozenStore {
     keys: Keys,
-    has_authors: bool,
     event_bound: Option<u64>,
     locks: OrdMap<Vec<u8>, Lock>,
     parts: OrdMap<SessionId, Part>,
     removed: FrozenRemoved,
     last_token: u64,
     last_watch: u64,
-    is_extended: bool,
-    has_fields: bool,
-    values: Option<FrozenValues>,
+    values: FrozenValues,
     fields: StoreFields,
     quotas: Quotas,
     leases: Leases,
-    alarms: Alarms,
     nesting: Nesting,
     lock_sessions: OrdMap<SessionId, LockSession>,
-    history: Option<FrozenHistory>,
+    history: FrozenHistory,
     absences: BTreeMap<u64, u64>,
 }
 
@@ -83,17 +75,15 @@ impl FrozenStore {
     pub(super) fn of(store: &Store) -> Self {
         Self {
             keys: store.keys.clone(),
-            has_authors: store.sizes.authored > 0,
             event_bound: store.watches.resyncs.bound,
             locks: store.locks.clone(),
             parts: store.parts.clone(),
             removed: store.removed.freeze(),
             last_token: store.last_token,
             last_watch: store.last_watch,
-            is_extended: store.is_extended,
-            has_fields: store.has_fields,
-            values: store.values.is_on.then(|| store.values.freeze()),
+            values: store.values.freeze(),
             fields: StoreFields {
+                alarms: store.alarms.clone(),
                 shed: store.history.shed.clone(),
                 archive: store.history.archive.clone(),
                 ..StoreFields::default()
@@ -101,17 +91,10 @@ impl FrozenStore {
             history: store.history.freeze(),
             quotas: store.quotas.clone(),
             leases: store.leases.clone(),
-            alarms: store.alarms.clone(),
             nesting: store.nesting.clone(),
             lock_sessions: store.lock_sessions.clone(),
             absences: store.absences.clone(),
         }
-    }
-
-    /// Returns whether there is anything that servers of feature level 2 do not know.
-    fn has_more(&self) -> bool {
-        self.locks.values().any(Lock::has_more)
-            || self.parts.values().any(|part| part.lock_delay_ms > 0 || part.resyncs)
     }
 
     fn write_more(&self, writer: &mut SnapshotWriter) {
@@ -141,22 +124,13 @@ impl Frozen for FrozenStore {
 
     fn write_and_drop(mut self: Box<Self>, writer: &mut SnapshotWriter) {
         self.fields.lock_sessions = take(&mut self.lock_sessions).into_iter().collect();
-        let moves = self.values.as_ref().map(|it| it.moves.clone()).unwrap_or_default();
+        let moves = self.values.moves.clone();
         self.fields.shed = self.fields.shed.resolved(&moves);
         self.fields.archived = self.fields.archive.locations(&moves);
-        self.fields.values = self.values.as_ref().map(FrozenValues::stored).unwrap_or_default();
-        let version = match self.event_bound {
-            _ if self.values.is_some() => VERSION,
-            _ if self.has_fields || !self.fields.is_empty() => 9,
-            _ if self.history.as_ref().is_some_and(FrozenHistory::is_of_level_6) => 8,
-            _ if self.is_extended => 6,
-            Some(_) => 5,
-            None if self.has_authors => 4,
-            None => 2 + u8::from(self.has_more()),
-        };
-        writer.write(&(version, self.last_token, self.last_watch, self.keys.len() as u64));
+        self.fields.values = self.values.stored();
+        writer.write(&(VERSION, self.last_token, self.last_watch, self.keys.len() as u64));
         take(&mut self.keys).consume(|record| {
-            records::write(record, version, &moves, writer);
+            records::write(record, &moves, writer);
         });
         writer.write(&(self.locks.len() as u64));
         for (name, lock) in &self.locks {
@@ -182,25 +156,13 @@ impl Frozen for FrozenStore {
         for (name, (place, wait)) in waits() {
             writer.write(&(Bytes::new(name), place, wait));
         }
-        if version >= 3 {
-            self.write_more(writer);
-        }
-        if version >= 6 {
-            writer.write(&(self.event_bound, &self.quotas, &self.absences));
-            self.locks.values().for_each(|lock| lock.write_requests(writer));
-            if let Some(history) = self.history.take() {
-                history.write(version, &moves, writer);
-            }
-            if version >= 7 {
-                self.nesting.write(writer);
-            }
-            let fields = (version >= 9)
-                .then(|| StoreFields { alarms: take(&mut self.alarms), ..take(&mut self.fields) });
-            self.leases.write(&self.alarms, writer);
-            fields.inspect(|fields| writer.write(fields));
-        } else if let Some(bound) = self.event_bound {
-            writer.write(&bound);
-        }
+        self.write_more(writer);
+        writer.write(&(self.event_bound, &self.quotas, &self.absences));
+        self.locks.values().for_each(|lock| lock.write_requests(writer));
+        self.history.write(&moves, writer);
+        self.nesting.write(writer);
+        self.leases.write(writer);
+        writer.write(&self.fields);
     }
 }
 
@@ -237,7 +199,7 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>, empty: Store) -> Result<Stor
             reader.read()?;
         let archive = archive.located(archived, reader, store.values.keeps_copies())?;
         store.lock_sessions = lock_sessions.into_iter().collect();
-        (store.alarms, store.has_fields) = (alarms, version >= 10 || shed == Shed::default());
+        store.alarms = alarms;
         store.history.prepend_archive(archive, shed.count);
         store.history.prepend(shed);
         let has_large = store.sizes.loggable > 0;

@@ -26,16 +26,14 @@ const IN_LOG: u8 = 1;
 const IS_LOGGED: u8 = 2;
 
 /// Writes a record into a snapshot of the version `format`.
-pub(crate) fn write(record: &Record, format: u8, moves: &Moves, writer: &mut SnapshotWriter) {
+pub(crate) fn write(record: &Record, moves: &Moves, writer: &mut SnapshotWriter) {
     let meta @ Meta { version, created_index, in_log, place, session, .. } = record.meta();
     let expiry = meta.expiry.map(|Expiry { ttl_ms, timer }| (ttl_ms, timer));
     let location = record.location().map(|at| moves.resolve(at));
     let bits = u8::from(in_log) * IN_LOG + u8::from(location.is_some()) * IS_LOGGED;
     let head: Head<'_> = (record.content_type(), version, created_index, session, expiry, bits);
     writer.write(&(Bytes::new(record.key()), head));
-    if format >= AUTHORS {
-        writer.write(&record.author());
-    }
+    writer.write(&record.author());
     if let Some(held) = &meta.held() {
         writer.write_reference(held);
     }
@@ -48,9 +46,7 @@ pub(crate) fn write(record: &Record, format: u8, moves: &Moves, writer: &mut Sna
         None => writer.write(&Bytes::new(record.resident().unwrap_or_default())),
     }
     writer.write(&place);
-    if format >= REWRITES {
-        writer.write(&(meta.rewrites, meta.lease));
-    }
+    writer.write(&(meta.rewrites, meta.lease));
 }
 
 /// A record as it stands in a snapshot, without its value.

@@ -23,6 +23,7 @@ mod transactions;
 mod turns;
 mod updates;
 mod values;
+mod whole;
 
 use super::*;
 use crate::queries::LISTED;

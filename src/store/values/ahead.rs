@@ -4,7 +4,7 @@
 use super::reader::Comparer;
 use crate::command::entry::Entry;
 use crate::keys::list;
-use crate::{Command, KeyRange, Operation, Predicate, Record, Scan, Store, etcd};
+use crate::{Command, KeyRange, Operation, Predicate, Record, Store, etcd};
 use copycat_protocol::store::etcd::{self as api, SortTarget, Target};
 use copycat_protocol::store::history::{self, Undo};
 
@@ -60,7 +60,7 @@ impl<'a> Guess<'a> {
     fn operation(&mut self, operation: &Operation) {
         match operation {
             Operation::Get { key } => self.key(key),
-            Operation::List(scan @ Scan { values: true, .. }) => {
+            Operation::List(scan) | Operation::ListAll(scan) if scan.values => {
                 let records = list::between(&self.store.keys, &list::span_of(scan));
                 self.page(list::directed(records, scan.descending), scan.limit, scan.max_bytes);
             }

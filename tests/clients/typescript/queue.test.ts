@@ -250,21 +250,17 @@ test("a failing job waits behind the others, and is then set aside", async () =>
   assert.deepEqual([await direct.list("failing/"), await direct.list("leases/failing/")], [[], []]);
 });
 
-test("a free lock takes one request, and an older cluster gets the older ones", async () => {
-  for (const [level, expected] of [
-    [7, "PUT locks, GET kv, PUT kv, DELETE sessions"],
-    [6, "PUT locks, POST sessions, PUT locks, GET kv, PUT kv, PUT kv, DELETE sessions"],
-  ]) {
-    await using own = await cluster(`--hold-level=${level}`);
-    const seen: string[] = [];
-    using relay = await serve((...exchange) => {
-      seen.push(`${exchange[0].method} ${exchange[0].url?.split(/[/?]/)[2]}`);
-      return forward(own.url, exchange);
-    });
-    await using client = new Client(relay.url, { attemptTimeoutMs: 30_000 });
-    const lock = await client.lock("l", { ttlMs: 600_000 });
-    await lock.update("k", () => "v");
-    await lock.release();
-    assert.equal(seen.filter((it) => !it.includes("ack")).join(", "), expected);
-  }
+test("a free lock takes one request", async () => {
+  await using own = await cluster();
+  const seen: string[] = [];
+  using relay = await serve((...exchange) => {
+    seen.push(`${exchange[0].method} ${exchange[0].url?.split(/[/?]/)[2]}`);
+    return forward(own.url, exchange);
+  });
+  await using client = new Client(relay.url, { attemptTimeoutMs: 30_000 });
+  const lock = await client.lock("l", { ttlMs: 600_000 });
+  await lock.update("k", () => "v");
+  await lock.release();
+  const expected = "PUT locks, GET kv, PUT kv, DELETE sessions";
+  assert.equal(seen.filter((it) => !it.includes("ack")).join(", "), expected);
 });

@@ -48,11 +48,10 @@ fn backup_token_saves_a_snapshot_and_is_refused_on_the_other_ports() {
 }
 
 #[test]
-fn no_role_of_level_4_has_the_backup_right() {
+fn no_rule_gives_the_backup_right() {
     let _turn = beside();
-    let (_cluster, admin) = closed(1, &["--hold-level", "4"]);
+    let (_cluster, admin) = closed(1, &[]);
     let code = |role| json(&admin.send(&format!("PUT /v1/auth/roles/b {role}")))["code"].take();
-    assert_eq!(code(r#"{"cluster":"backup"}"#), "level_too_low");
     assert_eq!(code(r#"{"rules":[{"prefix":"cluster:backup"}]}"#), "bad_request");
     let alike = json!({ "rules": [{ "prefix": "cluster:backup", "keys": "none" }] });
     assert_eq!(admin.grant("backup", &alike).send("POST /v1/snapshots").status, 403);

@@ -1,7 +1,7 @@
 //! `PUT /v1/locks/NAME?ttl=…`
 
 use super::{Caller, below, closed};
-use crate::harness::{Cluster, beside, copycat, json, wait_for};
+use crate::harness::{beside, copycat, json, wait_for};
 use serde_json::Value;
 use std::io::Write;
 use std::net::TcpStream;
@@ -116,13 +116,4 @@ fn rights_and_limits_are_those_of_a_session_and_a_lock() {
     assert_eq!(json(&take(&other))["limit_name"], "sessions");
     user.done(&release(&held));
     assert_eq!(take(&other).status, 200, "a refusal is not saved");
-}
-
-#[test]
-fn held_level_refuses_it_and_the_command_line_takes_two_calls() {
-    let (_turn, cluster) = (beside(), Cluster::start_some(1, &["--hold-level", "6"], |_, _, _| {}));
-    let anybody = Caller::anonymous(cluster.servers[0].http);
-    assert_eq!(json(&anybody.send("PUT /v1/locks/a?ttl=1m"))["code"], "level_too_low");
-    let said = copycat(&["lock", "a", &format!("--endpoint=http://{}", anybody.at), "--", "true"]);
-    assert!(said.status.success(), "{}", said.err);
 }

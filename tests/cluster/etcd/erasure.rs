@@ -13,7 +13,7 @@ use serde_json::json;
 fn overwritten_secret_leaves_the_disk() {
     let _turn = beside();
     let cluster = start(1, &SMALL);
-    let mut c = Insistent::new(&cluster.addresses(), 0).levelled();
+    let mut c = Insistent::new(&cluster.addresses(), 0);
     let client = Grpc::connect(cluster.servers[0].etcd()).unwrap();
     for value in [SECRET, &SECRET.repeat(1000), &"live".repeat(500)] {
         let (key, value) = ("password".into(), value.into());

@@ -363,19 +363,10 @@ fn excess_is_refused_while_an_idle_watch_lasts_until_the_server_stops() {
 }
 
 #[test]
-fn writes_wait_for_finalization_and_then_show_in_the_log() {
-    let (_turn, cluster) = (turn(), start(1, &["--hold-level", "4"]));
+fn writes_show_in_the_log() {
+    let (_turn, cluster) = (turn(), start(1, &[]));
     let (http, client) =
         (cluster.servers[0].http, Grpc::connect(cluster.servers[0].etcd()).unwrap());
-    for next in [r#"{"level":5}"#, r#"{"level":5,"finalize":true}"#] {
-        for result in [put_value(&client, "k", Vec::new()), client.call("KV/Range", &everything())]
-        {
-            let message = result.unwrap_err().message;
-            assert!(message.contains("copycat cluster level --finalize"), "{message}");
-        }
-        assert_eq!(json(&get(http, "/v1/cluster/level"))["used"], 4);
-        assert_eq!(ask(http, "PUT", "/v1/cluster/level", &[], next.as_bytes()).status, 200);
-    }
     assert_eq!(["k", "other"].map(|key| put(&client, key)), [0; 2]);
     let found = json(&get(http, "/v1/log/entries?key=k"));
     let shown = json!({ "name": "etcd_put", "arguments": { "key": "k", "value": "private" } });

@@ -23,7 +23,7 @@ use copycat_engine::{
     Change, Consistency, Engine, Input, Kind, MemberType, Message, Now, Options, Output, Query,
     Unserved,
 };
-use copycat_protocol::internal::Feature;
+use copycat_protocol::format::Feature;
 use copycat_sim::{Node, bootstrap};
 use copycat_storage::{Entry, MemDisk};
 use copycat_store::{Command, Condition, Store};

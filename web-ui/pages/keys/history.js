@@ -96,14 +96,6 @@ export function useHistory(path, { add, needsMore }, round) {
  * @param {{history: ReturnType<typeof useHistory>}} props
  */
 export function Extent({ history: { data, problem, more, reload } }) {
-  if (problem?.code === "level_too_low") {
-    return html`
-      <p class="caution">
-        The cluster keeps no history until its upgrade is finalized. Once no server has to go back
-        to the previous release, run <code>copycat cluster level --finalize</code>.
-      </p>
-    `;
-  }
   if (problem) {
     return html`
       <${Trouble} problem=${problem} />

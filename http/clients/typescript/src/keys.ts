@@ -1,7 +1,6 @@
 import { ConditionFailed, CopycatError, SessionLost } from "./errors.js";
 import { type ReadOptions, readKey, readPages, readPrefix } from "./reads.js";
-import { isUnsupported } from "./reply.js";
-import { asBefore, putBack, take, warnOfLoss } from "./take.js";
+import { putBack, take, warnOfLoss } from "./take.js";
 import { endOf, now, sleep } from "./time.js";
 import type { Call, Params, Transport } from "./transport.js";
 import { allOf, type Condition, type Operation, type Result } from "./txn.js";
@@ -114,17 +113,10 @@ export class Keys {
       const kept = found?.content_type === INFERRED_TYPE ? undefined : found?.content_type;
       const contentType = options.contentType ?? kept;
       const how = { ...options, contentType, version: found?.version ?? 0 };
-      const call = writeOf({ key: name }, how, value);
-      const put = (params?: Params) =>
-        this.send<{ version: number }>("PUT", "kv", { ...call, params });
+      // Only the server knows of a `touch` meanwhile, which changes no version.
+      const call = writeOf({ key: name, keep: "" }, how, value);
       try {
-        // Only the server knows of a `touch` meanwhile, which changes no version.
-        const { version } = await put({ ...call.params, keep: "" }).catch((error) => {
-          if (!isUnsupported(error, "keep")) throw error;
-          const ttl_ms = options.ttlMs ?? found?.ttl_ms;
-          return put(found ? asBefore({ ...found, ttl_ms: ttl_ms ?? null }) : call.params);
-        });
-        return version;
+        return (await this.send<{ version: number }>("PUT", "kv", call)).version;
       } catch (error) {
         const isConflict = error instanceof ConditionFailed && error.outcome === "not_applied";
         // Whatever an earlier attempt wrote has ended with its session.
@@ -147,7 +139,7 @@ export class Keys {
 
   /** Deletes the keys with a non-empty prefix, 10,000 at a time. Returns their number. */
   async deletePrefix(prefix: Data, options: CallOptions = {}): Promise<number> {
-    const call = writeOf({ prefix: checked(prefix) }, options);
+    const call = writeOf({ prefix: checked(prefix), limit: 10_000 }, options);
     for (let count = 0; ; ) {
       try {
         const done = await this.send<{ deleted: number; more: boolean }>("DELETE", "kv", call);

@@ -2,7 +2,7 @@ import { CopycatError, LockHeld, SessionLost } from "./errors.js";
 import { Keys } from "./keys.js";
 import { Lease } from "./lease.js";
 import { loaded, ownerName } from "./platform.js";
-import { isCutOff, isUnsupported } from "./reply.js";
+import { isCutOff } from "./reply.js";
 import { awhile, endOf, now, sleep } from "./time.js";
 import type { Call, Transport } from "./transport.js";
 import { checked, type Data, percent } from "./values.js";
@@ -107,7 +107,7 @@ async function waitFor(
     const isFull = error instanceof CopycatError && error.code === "overloaded";
     // If the lock was granted after all, it expires.
     const mayPass = error instanceof LockHeld || transport.isOutage(error) || isCutOff(error);
-    const needsSession = isFull || error instanceof SessionLost || isUnsupported(error, "ttl");
+    const needsSession = isFull || error instanceof SessionLost;
     if (!((mayPass && now() < end) || needsSession)) throw error;
   }
   // A wait needs its session beforehand, to keep its place and to be withdrawn.

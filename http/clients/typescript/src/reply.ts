@@ -29,13 +29,6 @@ const BY_CODE = new Map<string, typeof CopycatError>([
   ["session_not_found", SessionLost],
 ]);
 
-/** Returns whether a request has failed because the cluster is too old for a parameter. */
-export function isUnsupported(error: unknown, parameter: string): boolean {
-  if (!(error instanceof CopycatError)) return false;
-  const isUnknown = error.code === "bad_request" && error.problem?.field === parameter;
-  return isUnknown || error.code === "level_too_low";
-}
-
 /** Returns whether a write stays in doubt because the token that could repeat it has ended. */
 export function isCutOff(error: unknown): boolean {
   return error instanceof CopycatError && error.status === 401 && error.outcome === "unknown";

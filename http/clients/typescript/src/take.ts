@@ -57,7 +57,7 @@ export function take<T>(
 }
 
 /** Returns the parameters of a put that gives a key the TTL and the session that it had. */
-export function asBefore(item: WireItem): Params {
+function asBefore(item: WireItem): Params {
   const owner = item.session ? { session: item.session, ephemeral: "" } : {};
   return { key: decodeKey(item), ttl: duration(item.ttl_ms ?? undefined), ...owner };
 }

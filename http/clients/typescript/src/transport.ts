@@ -4,7 +4,7 @@ import type { Connector } from "./connector.js";
 import { AbortError, CopycatError, Unavailable } from "./errors.js";
 import { exchange } from "./exchange.js";
 import { connect } from "./platform.js";
-import { type Expected, interpret, isUnsupported, unanswered } from "./reply.js";
+import { type Expected, interpret, unanswered } from "./reply.js";
 import type { Settings } from "./settings.js";
 import { now, type Signals, sleep } from "./time.js";
 import { type Data, duration, percent } from "./values.js";
@@ -193,10 +193,6 @@ export class Transport {
       inDoubt = error.outcome === "unknown" || (inDoubt && !SAVED.includes(error.code));
       if (writer && inDoubt) safeUntil = Math.min(safeUntil, sent + this.settings.timeoutMs);
       deadline = Math.min(deadline, safeUntil);
-      if (precheck && isUnsupported(error, "precheck")) {
-        precheck = false;
-        continue;
-      }
       if (call.hasFallback && error.code === "overloaded" && !inDoubt) break;
       if (error.status === 401 || error.status === 403 || error.code === "certificate") {
         await connector.refresh?.(now());

@@ -1,6 +1,7 @@
 //! Decoding of ranges, lists, and the commands and operations on keys that are more than a put, a
 //! get or a delete.
 
+use super::READ_BYTES;
 use super::{
     Bounds, DELETED_KEYS, Fault, NO_SESSION, Parts, condition, key, parts, returning, ttl,
 };
@@ -11,10 +12,12 @@ use crate::json::command::{AddCommand, AddOp, CreateCommand, Put, TouchCommand};
 use crate::json::cond::{Bound, ValueBetween};
 use crate::json::ranges::{DeleteOp, DeletePrefix, ListQuery, Order, RangeFields};
 use crate::json::text::{self, Encoding};
+use copycat_protocol::Code;
+use copycat_protocol::store::limits::{WHOLE_ITEMS, WHOLE_RANGES};
 
 /// Maximum number of items in all lists of a transaction or a batch together.
 pub(super) const LISTED_KEYS: u64 = 10_000;
-/// Default number of keys that an operation of a transaction deletes by prefix or range.
+/// The number of keys that an operation without a limit deletes until level 8 is finalized.
 const DELETED_BY_OP: u64 = 1000;
 /// The longest name that a command gives a key below a prefix, in bytes: 20 digits, and 7 bytes for
 /// a further key in the same batch.
@@ -73,10 +76,18 @@ fn deleted(limit: u64) -> Result<u64, Fault> {
     }
 }
 
-/// Creates a command that deletes the first keys in a range that was [confirmed](confirm).
-pub(crate) fn delete_range(range: KeyRange, limit: Option<u64>) -> Result<backend::Command, Fault> {
+/// Creates a command that deletes the keys in a range that was [confirmed](confirm). Without a
+/// limit, it takes the whole range if it `may_be_whole`.
+pub(crate) fn delete_range(
+    range: KeyRange,
+    limit: Option<u64>,
+    may_be_whole: bool,
+) -> Result<backend::Command, Fault> {
+    if limit.is_none() && may_be_whole {
+        return Ok(backend::Command::DeleteAll { range });
+    }
     let limit = deleted(limit.unwrap_or(DELETED_KEYS))?;
-    // Members of the previous release know this command, too.
+    // A retry is recognised by its bytes, also at a server of 0.5.0.
     if range.is_prefix() {
         return Ok(backend::Command::DeletePrefix { prefix: range.prefix, limit });
     }
@@ -85,15 +96,16 @@ pub(crate) fn delete_range(range: KeyRange, limit: Option<u64>) -> Result<backen
 
 pub(super) fn delete_prefix(
     mut shape: DeletePrefix,
+    bounds: Bounds<'_>,
     max_bytes: u64,
 ) -> Result<backend::Command, Fault> {
     let (has_prefix, range) = (shape.prefix.is_some(), range(shape.take_range())?);
     confirm(&range, has_prefix, shape.all)?;
-    let command = delete_range(range, shape.limit)?;
+    let command = delete_range(range, shape.limit, bounds.takes_whole && !shape.returns)?;
     Ok(returning(command, shape.returns, max_bytes))
 }
 
-pub(super) fn delete_op(mut shape: DeleteOp) -> Result<Operation, Fault> {
+pub(super) fn delete_op(mut shape: DeleteOp, bounds: Bounds<'_>) -> Result<Operation, Fault> {
     let (name, encoding) = (shape.key.take(), shape.key_encoding.take());
     if let Some(name) = name {
         if shape != DeleteOp::default() {
@@ -107,8 +119,20 @@ pub(super) fn delete_op(mut shape: DeleteOp) -> Result<Operation, Fault> {
     unencoded("key", encoding)?;
     let (has_prefix, range) = (shape.prefix.is_some(), range(shape.take_range())?);
     confirm(&range, has_prefix, shape.all)?;
+    if shape.limit.is_none() && bounds.takes_whole {
+        return Ok(Operation::DeleteAll { range });
+    }
     let limit = deleted(shape.limit.unwrap_or(DELETED_BY_OP))?;
     Ok(Operation::DeleteRange { range, limit })
+}
+
+pub(super) fn list_op(query: ListQuery, bounds: Bounds<'_>) -> Result<Operation, Fault> {
+    let is_whole = bounds.takes_whole && query.bounds() == (false, false);
+    let scan = list(query)?;
+    Ok(match is_whole {
+        true => Operation::ListAll(Scan { limit: WHOLE_ITEMS, max_bytes: READ_BYTES, ..scan }),
+        false => Operation::List(scan),
+    })
 }
 
 pub(super) fn put_op(mut shape: Put, bounds: Bounds<'_>) -> Result<Operation, Fault> {
@@ -213,4 +237,24 @@ pub(super) fn counted(command: &backend::Command) -> (u64, u64) {
         }
         _ => (0, 0),
     }
+}
+
+/// Returns how many ranges a command takes whole.
+pub(super) fn whole_ranges(command: &backend::Command) -> u64 {
+    let is_whole =
+        |it: &&Operation| matches!(it, Operation::DeleteAll { .. } | Operation::ListAll(_));
+    match command {
+        backend::Command::DeleteAll { .. } => 1,
+        backend::Command::Transaction { then, otherwise, .. } => {
+            then.iter().chain(otherwise).filter(is_whole).count() as u64
+        }
+        other => other.parts().iter().map(whole_ranges).sum(),
+    }
+}
+
+pub(super) fn check_whole(ranges: u64, field: &str) -> Result<(), Fault> {
+    let detail = || format!("{ranges} deletes and lists without a limit; at most {WHOLE_RANGES}");
+    (ranges <= WHOLE_RANGES)
+        .then_some(())
+        .ok_or_else(|| Fault::new(Code::TooManyOperations, field, detail()))
 }

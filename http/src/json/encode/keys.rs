@@ -17,9 +17,9 @@ fn fields(range: &KeyRange) -> RangeFields {
     RangeFields { prefix: given(&range.prefix), start: given(&range.start), end: given(end) }
 }
 
-pub(super) fn delete_range(range: &KeyRange, limit: u64) -> Command {
+pub(super) fn delete_range(range: &KeyRange, limit: Option<u64>) -> Command {
     let all = *range == KeyRange::default();
-    Command::DeletePrefix(DeletePrefix { limit: Some(limit), all, ..fields(range).into() })
+    Command::DeletePrefix(DeletePrefix { limit, all, ..fields(range).into() })
 }
 
 /// Marks a command as one that returns what the keys were before.
@@ -33,17 +33,17 @@ pub(super) fn returning(mut command: Command) -> Command {
     command
 }
 
-pub(super) fn delete_op(range: &KeyRange, limit: u64) -> Op {
+pub(super) fn delete_op(range: &KeyRange, limit: Option<u64>) -> Op {
     let all = *range == KeyRange::default();
-    Op::Delete(DeleteOp { limit: Some(limit), all, ..fields(range).into() })
+    Op::Delete(DeleteOp { limit, all, ..fields(range).into() })
 }
 
-pub(super) fn list(scan: &Scan) -> Op {
+pub(super) fn list(scan: &Scan, is_whole: bool) -> Op {
     let Scan { range, from, descending, limit, max_bytes, separator, values } = scan;
     Op::List(ListQuery {
         order: descending.then_some(Order::Desc),
-        limit: Some(*limit),
-        max_bytes: Some(*max_bytes),
+        limit: (!is_whole).then_some(*limit),
+        max_bytes: (!is_whole).then_some(*max_bytes),
         cursor: from.as_ref().map(|from| cursor::of_keys(from, *descending)),
         separator: separator.as_ref().map(|bytes| String::from_utf8_lossy(bytes).into_owned()),
         values: (!values).then_some(Values::None),

@@ -83,9 +83,12 @@ fn one(command: &backend::Command) -> Option<Command> {
             Some(Command::Delete(DeleteCommand { key, key_encoding, condition, returns }))
         }
         backend::Command::DeletePrefix { prefix, limit } => {
-            Some(keys::delete_range(&KeyRange::of_prefix(prefix.clone()), *limit))
+            Some(keys::delete_range(&KeyRange::of_prefix(prefix.clone()), Some(*limit)))
         }
-        backend::Command::DeleteRange { range, limit } => Some(keys::delete_range(range, *limit)),
+        backend::Command::DeleteRange { range, limit } => {
+            Some(keys::delete_range(range, Some(*limit)))
+        }
+        backend::Command::DeleteAll { range } => Some(keys::delete_range(range, None)),
         backend::Command::Returning { command, .. } => one(command).map(keys::returning),
         backend::Command::Add { .. }
         | backend::Command::Create { .. }
@@ -268,9 +271,11 @@ fn op(operation: &Operation) -> Op {
             let KeyName { key, key_encoding } = name(key);
             Op::Delete(DeleteOp { key: Some(key), key_encoding, ..DeleteOp::default() })
         }
-        Operation::DeleteRange { range, limit } => keys::delete_op(range, *limit),
+        Operation::DeleteRange { range, limit } => keys::delete_op(range, Some(*limit)),
+        Operation::DeleteAll { range } => keys::delete_op(range, None),
         Operation::Get { key } => Op::Get(name(key)),
-        Operation::List(scan) => keys::list(scan),
+        Operation::List(scan) => keys::list(scan, false),
+        Operation::ListAll(scan) => keys::list(scan, true),
         Operation::Add { key, by } => {
             let KeyName { key, key_encoding } = name(key);
             Op::Add(AddOp { key, key_encoding, by: *by })
@@ -354,6 +359,7 @@ mod tests {
             Operation::Add { key: key.clone(), by: i64::MIN },
             Operation::DeleteRange { range: range.clone(), limit: 3 },
             Operation::DeleteRange { range: KeyRange::default(), limit: 3 },
+            Operation::DeleteAll { range: range.clone() },
             Operation::List(scan(true)),
             Operation::List(scan(false)),
         ];
@@ -380,6 +386,7 @@ mod tests {
             backend::Command::DeletePrefix { prefix: key.clone(), limit: 3 },
             backend::Command::DeletePrefix { prefix: Vec::new(), limit: 4 },
             backend::Command::DeleteRange { range: range.clone(), limit: 5 },
+            backend::Command::DeleteAll { range: range.clone() },
             returning(put(Condition::Absent)),
             returning(backend::Command::DeleteRange { range: range.clone(), limit: 5 }),
             backend::Command::Add {
@@ -438,7 +445,8 @@ mod tests {
         let text = serde_json::to_vec(&sent).expect("JSON");
         let read = crate::json::parse(&text, 32).expect("the same shapes");
         let (config, read_bytes) = (HttpConfig::default(), decode::READ_BYTES);
-        let bounds = decode::Bounds { config: &config, session: true, read_bytes };
+        let bounds =
+            decode::Bounds { config: &config, session: true, read_bytes, takes_whole: true };
         assert_eq!(decode::batch(read, bounds).expect("within the limits"), command);
     }
 

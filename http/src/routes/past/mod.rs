@@ -8,7 +8,6 @@ use crate::backend::{self, Consistency, Read, Reply};
 use crate::json::past::with_key;
 use crate::problem::Problem;
 use copycat_protocol::Code;
-use copycat_protocol::internal::Feature;
 use copycat_protocol::store::history::{Answer, Error, Query, Summary};
 use std::time::Duration;
 
@@ -17,7 +16,6 @@ const BRIEF: Duration = Duration::from_millis(300);
 
 /// Creates the error of an operation on the history. `field` has the highest index that it names.
 fn problem(error: Error, field: &str) -> Problem {
-    let [history, atomic] = [Feature::History, Feature::AtomicUndo].map(Feature::level);
     match error {
         Error::Trimmed { oldest } => {
             let detail = format!("the history only reaches back to the state at index {oldest}");
@@ -27,21 +25,8 @@ fn problem(error: Error, field: &str) -> Problem {
             let detail = format!("this index is in the future; the latest is {latest}");
             Problem::bad_request(field, detail).with("latest", latest)
         }
-        Error::NotFinalized => {
-            let detail = format!(
-                "the cluster keeps no history until it uses feature level {history}: upgrade all \
-                 servers, then run `copycat cluster level --finalize`"
-            );
-            Problem::new(Code::LevelTooLow, detail)
-        }
-        Error::NotAtomic { one_by_one } => {
-            let detail = format!(
-                "nothing was undone, because undoing these indexes together needs feature level \
-                 {atomic}: run `copycat cluster level --finalize` after the upgrade, or return \
-                 the prefix to the state before the first index with `copycat undo --to`"
-            );
-            Problem::new(Code::LevelTooLow, detail).with("one_by_one", one_by_one)
-        }
+        // Only replays of old entries have these.
+        Error::NotFinalized | Error::NotAtomic { .. } => Problem::internal(),
         Error::Exceeded(exceeded) => Problem::of_quota(&exceeded),
         Error::NothingToUndo => {
             Problem::new(Code::KeyNotFound, "nothing to undo: this index changed no such key")
@@ -64,10 +49,7 @@ async fn ask(
 ) -> Result<Reply<Answer>, Problem> {
     loop {
         let reply = app.keys()?.query(backend::Query::History(query.clone()), read).await;
-        let reply = reply.map_err(|refusal| match refusal.code() {
-            Code::LevelTooLow => problem(Error::NotFinalized, field),
-            _ => Problem::of_query(refusal),
-        })?;
+        let reply = reply.map_err(Problem::of_query)?;
         let (backend::Answer::History(answer), from) = reply.split() else {
             return Err(Problem::internal());
         };

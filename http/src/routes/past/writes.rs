@@ -14,22 +14,12 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use copycat_protocol::access::{Need, Right};
-use copycat_protocol::internal::Feature;
 use copycat_protocol::store::history::{Answer, Command, Query, Scope};
 use copycat_protocol::store::{self, Output};
 use std::time::Duration;
 
 fn fresh(timeout: Duration) -> Read {
     Read { consistency: Consistency::Linearizable, index: 0, timeout }
-}
-
-/// Checks that the cluster keeps a history, by a query that the caller may make. A command would
-/// finalize the feature level, and so prevent a downgrade, even if it failed.
-pub(crate) async fn check_level(app: &App, probe: Query, timeout: Duration) -> Result<(), Problem> {
-    if !app.uses(Feature::History) {
-        ask(app, probe, fresh(timeout), "index").await?;
-    }
-    Ok(())
 }
 
 /// Carries out a command. `field` has the index that it names.
@@ -63,9 +53,6 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
         unchanged_since.iter_mut().chain([index]).for_each(|it| *it = app.backend.index_of(*it));
     }
     let (field, subject) = match undo.scope {
-        Scope::Revive(_) if !app.uses(Feature::WriteBack) => {
-            return Err(Problem::of_command(Feature::WriteBack.missing(), false));
-        }
         Scope::Index(_) | Scope::Revive(_) => ("index", "undo"),
         Scope::Indexes(_) => ("indexes", "undo"),
         Scope::To { .. } => ("to", "undo_to"),
@@ -88,11 +75,6 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
         let body = shapes::UndoResult::new(*undone, Some(steps), reply.index);
         return Ok(stamped(json::response(StatusCode::OK, &body), &reply));
     }
-    check_level(&app, Query::IndexAt(u64::MAX), timeout).await?;
-    if matches!(undo.scope, Scope::Indexes(_)) && !app.uses(Feature::AtomicUndo) {
-        // The leader refuses this preview below that level, which the command would finalize.
-        ask(&app, Query::Preview(undo.clone(), 0), fresh(timeout), field).await?;
-    }
     let reply = execute(&app, Command::Undo(undo), caller, timeout, field).await?;
     let Output::Undone(undone) = reply.output else { return Err(internal()) };
     let body = shapes::UndoResult::new(undone, None, reply.index);
@@ -103,7 +85,6 @@ pub(crate) async fn compact(Acting(app): Acting, request: Request) -> Result<Res
     let (timeout, Object(shapes::CompactRequest { index })) = cluster::read(&app, request).await?;
     let index = app.backend.index_of(index);
     app.note(|subjects| subjects.add("compact", index.to_string().as_bytes()));
-    check_level(&app, Query::Summary, timeout).await?;
     let reply = execute(&app, Command::Compact(index), Caller::default(), timeout, "index").await?;
     let oldest = summary(&app, reply.index).await.map_or(index, |summary| summary.oldest);
     let body = shapes::CompactResult { index: reply.index, oldest };

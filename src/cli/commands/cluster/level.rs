@@ -26,15 +26,16 @@ fn get(client: &Client, path: &'static str) -> Result<Value, Failure> {
     client.call(&Call::new("GET", path))?.expect(&[200])?.json()
 }
 
-/// Returns the level in use, or null if the server does not tell.
-pub(super) fn used(client: &Client) -> Value {
-    get(client, PATH).map(|level| level["used"].clone()).unwrap_or_default()
+/// Returns the feature level with its details, or null if the server does not tell.
+pub(super) fn details(client: &Client) -> Value {
+    get(client, PATH).unwrap_or_default()
 }
 
 /// Returns the remark for a level that is not in use yet.
-pub(super) fn pending(level: &Value, used: &Value) -> String {
-    match level.as_u64().zip(used.as_u64()) {
-        Some((level, used)) if used < level => {
+pub(super) fn pending(told: &Value) -> String {
+    match (told["used"].as_u64(), told["finalizes_at"].as_str()) {
+        (Some(used), Some(at)) => format!(" (not finalized until {at}, {used} is in use)"),
+        (Some(used), None) if Some(used) < told["level"].as_u64() => {
             format!(" (not finalized, {used} is in use: see copycat cluster level --finalize)")
         }
         _ => String::new(),
@@ -42,25 +43,19 @@ pub(super) fn pending(level: &Value, used: &Value) -> String {
 }
 
 fn line(told: &Value) -> String {
-    let held = if told["held"] == true { " (held)" } else { "" };
-    let pending = pending(&told["level"], &told["used"]);
+    let (held, pending) = (if told["held"] == true { " (held)" } else { "" }, pending(told));
     format!("feature level {}{held}{pending}", cell(&told["level"]))
 }
 
 impl Level {
     pub(super) fn run(self) -> Result<(), Failure> {
         let client = self.target.client();
-        let mut request = match self.level {
-            Some(level) => json!({ "level": level }),
-            None if self.finalize => {
-                json!({ "level": get(&client, "/v1/server")?["supported_level"] })
-            }
+        let level = match self.level {
+            Some(level) => level.into(),
+            None if self.finalize => get(&client, "/v1/server")?["supported_level"].take(),
             None => return self.target.print(&get(&client, PATH)?, line),
         };
-        // Servers of earlier releases refuse the field.
-        if self.finalize {
-            request["finalize"] = true.into();
-        }
+        let request = json!({ "level": level, "finalize": self.finalize });
         let body = Some(request.to_string().into_bytes());
         let answer = client.call(&Call { body, ..Call::new("PUT", PATH) })?;
         self.target.print_done(&answer.expect(&[200])?.json()?, line)

@@ -89,9 +89,11 @@ impl Seen {
         if answer.status == 200 {
             let mut cluster = answer.expect(&[200])?.json()?;
             if let Some(fields) = cluster.as_object_mut() {
-                fields.insert("level_used".into(), super::level::used(client));
+                let mut level = super::level::details(client);
+                fields.insert("level_used".into(), level["used"].take());
+                fields.insert("level_finalizes_at".into(), level["finalizes_at"].take());
             }
-            // An older server has no quotas, nor has one with another state machine.
+            // A server with another state machine has no quotas.
             if let (Some(fields), Ok(quotas)) = (cluster.as_object_mut(), usage::read(client)) {
                 fields.insert("quotas".into(), quotas);
             }
@@ -183,7 +185,11 @@ impl Seen {
         let held = match supported.min().filter(|&all| Some(all) > told["level"].as_u64()) {
             _ if told["level_held"] == true => " (held)".into(),
             Some(level) => format!(" (held below the supported {level})"),
-            None => super::level::pending(&told["level"], &told["level_used"]),
+            None => super::level::pending(&serde_json::json!({
+                "level": told["level"],
+                "used": told["level_used"],
+                "finalizes_at": told["level_finalizes_at"],
+            })),
         };
         let _ = writeln!(
             text,

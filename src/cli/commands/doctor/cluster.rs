@@ -221,7 +221,13 @@ fn versions(cluster: &Value, seen: &[Seen]) -> Finding {
 fn unfinalized(told: &Value) -> Option<Finding> {
     let (level, used) = told["level"].as_u64().zip(told["used"].as_u64())?;
     let text = format!("feature level {level} is not finalized: fixes above level {used} are off");
-    let remedy = "when no server has to go back: copycat cluster level --finalize";
+    let remedy = match told["finalizes_at"].as_str() {
+        Some(at) => format!(
+            "the leader finalizes it at {at}; to do so now: copycat cluster level --finalize; to \
+             keep the way back open: copycat cluster level {used}"
+        ),
+        None => "when no server has to go back: copycat cluster level --finalize".into(),
+    };
     (used < level).then(|| Finding::advice("version", text, remedy))
 }
 

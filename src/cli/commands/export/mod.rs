@@ -129,8 +129,7 @@ impl Export {
                 let name = shown(&String::from_utf8_lossy(&last).into());
                 let wanted = self.wanted(Some(index), Some(last));
                 let answer = wanted.insist(client, PATIENCE)?;
-                let is_gone = ["changes_trimmed", "level_too_low", "bad_request"]
-                    .contains(&answer.code().as_str());
+                let is_gone = ["changes_trimmed", "bad_request"].contains(&answer.code().as_str());
                 if is_chosen || !is_gone {
                     out::note(format_args!("continuing behind {name}, at index {index}"));
                     return Listing::new(client, wanted, answer);

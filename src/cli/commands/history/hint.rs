@@ -54,7 +54,7 @@ fn flags(cluster: &Endpoints) -> String {
 
 impl Deletion {
     /// Warns on standard error if the history cannot hold the delete of up to `limit` keys.
-    /// Returns whether that is because of its size. Servers of earlier releases cannot tell.
+    /// Returns whether that is because of its size.
     pub(in crate::cli) fn warn(&self, cluster: &Endpoints, limit: Option<u64>) -> bool {
         let query =
             self.bounds.iter().cloned().chain(limit.map(|it| number("limit", it))).collect();
@@ -98,10 +98,7 @@ impl Deletion {
         let Ok(answer) = client.call(&Call { query, ..Call::new("GET", PATH) }) else {
             return &self.steps;
         };
-        let oldest = match answer.code().as_str() {
-            "level_too_low" | "bad_request" => u64::MAX,
-            _ => answer.problem()["oldest"].as_u64().unwrap_or(0),
-        };
+        let oldest = answer.problem()["oldest"].as_u64().unwrap_or(0);
         &self.steps[self.steps.partition_point(|&(index, _)| index <= oldest)..]
     }
 

@@ -1,7 +1,7 @@
 //! `copycat undo`
 
 use super::{PAGE, items, restore};
-use crate::cli::commands::keys::{STEP, key};
+use crate::cli::commands::keys::key;
 use crate::cli::http::answer::{Answer, UNKNOWN};
 use crate::cli::http::client::Client;
 use crate::cli::http::lease::{ATTEMPT, PATIENCE};
@@ -71,17 +71,6 @@ fn counts(answer: &Value) -> [u64; 3] {
     COUNTS.map(|field| answer[field].as_u64().unwrap_or(0))
 }
 
-/// Adds the effect of earlier undos to an answer.
-fn add(answer: &mut Value, earlier: &Value) {
-    for ((field, own), other) in COUNTS.into_iter().zip(counts(answer)).zip(counts(earlier)) {
-        answer[field] = (own + other).into();
-    }
-    if earlier["dry_run"] == true {
-        answer["keys"] = [items(&earlier["keys"]), items(&answer["keys"])].concat().into();
-        answer["more"] = (earlier["more"] == true || answer["more"] == true).into();
-    }
-}
-
 fn text(answer: &Value) -> String {
     let ([restored, deleted, skipped], index) = (counts(answer), &answer["index"]);
     let end = match skipped {
@@ -134,25 +123,6 @@ fn with_all_keys(client: &Client, body: &Value, mut total: Value) -> Result<Valu
     Ok(total)
 }
 
-/// Returns whether a cluster below feature level 6 leaves several indexes to its client. Servers of
-/// earlier releases cannot read the request.
-fn wants_one_by_one(answer: &Answer) -> bool {
-    answer.problem()["one_by_one"] == true || answer.code() == "bad_request"
-}
-
-/// Refuses the steps of a large delete if undoing one may push the next out of the history, which
-/// a server of an earlier release does not check.
-fn check_space(client: &Client, preview: &Value) -> Result<(), Failure> {
-    let has_space = |it: Value| it["bytes"].as_u64() < it["budget"].as_u64().map(|all| all / 2);
-    if counts(preview)[0] < STEP || super::extent(client).is_ok_and(has_space) {
-        return Ok(());
-    }
-    Err(Failure::new(
-        "nothing was undone, because this server's release could lose a part of these keys: use \
-         --prefix, and --to with the index before the first one",
-    ))
-}
-
 impl Undo {
     /// Returns the body of a request, without its index or state.
     fn body(&self) -> Value {
@@ -174,33 +144,9 @@ impl Undo {
         body
     }
 
-    /// Adds to a failure how many of the indexes were undone before it.
-    fn failed(&self, Failure { text, code }: Failure, done: usize) -> Failure {
-        if self.dry_run {
-            return Failure::with_code(text, if code == UNKNOWN { 1 } else { code });
-        }
-        if done == 0 {
-            return Failure { text, code };
-        }
-        let [undone, left] = [&self.indexes[..done], &self.indexes[done..]]
-            .map(|part| part.iter().map(u64::to_string).collect::<Vec<_>>().join(" "));
-        // The code 1 promises that nothing was done.
-        let code = if code == 1 { UNKNOWN } else { code };
-        Failure::with_code(format!("{text}; indexes undone: {undone}; left: {left}"), code)
-    }
-
-    /// Sends a request for each index, and adds up their effects.
-    fn one_by_one(&self, client: &Client, dry_run: bool) -> Result<Value, Failure> {
-        let (mut body, mut total) = (self.body(), Value::Null);
-        body["dry_run"] = dry_run.into();
-        for (done, &index) in self.indexes.iter().enumerate() {
-            body["index"] = index.into();
-            let answer = send(client, &body).and_then(effect);
-            let mut answer = answer.map_err(|e| self.failed(e, if dry_run { 0 } else { done }))?;
-            add(&mut answer, &total);
-            total = answer;
-        }
-        Ok(total)
+    /// Gives a failed dry run the code of a request that has done nothing.
+    fn failed(&self, Failure { text, code }: Failure) -> Failure {
+        Failure::with_code(text, if self.dry_run && code == UNKNOWN { 1 } else { code })
     }
 
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
@@ -216,25 +162,17 @@ impl Undo {
             (None, indexes) => body["indexes"] = indexes.into(),
         }
         let total = match send(&client, &body) {
-            Ok(answer) if self.indexes.len() > 1 && wants_one_by_one(&answer) => {
-                let preview = self.one_by_one(&client, true)?;
-                if answer.code() == "bad_request" {
-                    check_space(&client, &preview)?;
-                }
-                out::note("warning: below feature level 6, the indexes are undone one by one");
-                if self.dry_run { preview } else { self.one_by_one(&client, false)? }
-            }
             Ok(answer)
                 if answer.code() == "changes_trimmed"
                     && let (Some(name), Some(_)) = (&self.key, &self.to) =>
             {
                 let done = restore::version(&client, name.as_encoded_bytes(), &body);
-                done.map_err(|e| self.failed(e, 0))?
+                done.map_err(|e| self.failed(e))?
             }
             answer => {
                 let whole =
                     answer.and_then(effect).and_then(|it| with_all_keys(&client, &body, it));
-                whole.map_err(|e| self.failed(e, 0))?
+                whole.map_err(|e| self.failed(e))?
             }
         };
         if let (true, Some(to), Some(seen)) =

@@ -390,10 +390,13 @@ impl<D: Disk> Engine<D> {
     /// Returns whether this leader can judge sequence numbers, idempotency keys and sessions. For
     /// that, the executor must be here and have applied everything that earlier leaders logged.
     pub(in crate::consensus) fn can_check_sessions(&self) -> bool {
+        self.is_founded() && self.is_state_current()
+    }
+
+    /// Returns whether this server leads, and its state is here and has all earlier terms.
+    pub(in crate::consensus) fn is_state_current(&self) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
-        self.executor_slot
-            .resident()
-            .is_some_and(|executor| self.is_founded() && executor.applied() >= leader.initialize)
+        self.executor_slot.resident().is_some_and(|it| it.applied() >= leader.initialize)
     }
 
     /// Keeps a submission until it can be judged. Returns it if it need not wait.
@@ -406,7 +409,7 @@ impl<D: Disk> Engine<D> {
         };
         if !leads
             || self.can_check_sessions()
-            || is_plain() && self.committed_configuration().cluster != 0
+            || is_plain() && self.committed_configuration().is_founded()
         {
             return Some(submit);
         }

@@ -185,7 +185,7 @@ impl<D: Disk> Engine<D> {
         let (configured, committed) = self.configurations.committed();
         if self.reads.learned.is_none()
             && told > 0
-            && committed.cluster != 0
+            && committed.is_founded()
             && self.storage.term(told.min(self.storage.last_index())) == Some(self.term())
         {
             self.reads.learn(told.max(configured));

@@ -23,7 +23,7 @@ impl<D: Disk> Engine<D> {
     pub fn query_stale(&self, index: Index, ask: &Ask) -> Option<Result<Reply, Refusal>> {
         if self.is_behind()
             || self.commit < index.max(1)
-            || self.committed_configuration().cluster == 0
+            || !self.committed_configuration().is_founded()
         {
             return Some(Err(Refusal::NoLeader));
         }

@@ -1,5 +1,6 @@
 //! The commands that a leader logs by itself, so that its state machine frees space.
 
+use crate::consensus::clock::CLOCK_SET;
 use crate::consensus::cold::Order;
 use crate::consensus::submit::Draft;
 use crate::consensus::{Engine, Fatal, Kind};
@@ -14,8 +15,6 @@ use std::time::Duration;
 const DEAD_SHARE: u64 = 4;
 /// The bytes of values that one upkeep logs again.
 const MOVE_BYTES: u64 = 4 << 20;
-/// A wall clock before this time in 2001 has not been set since the boot.
-const CLOCK_SET: u64 = 1_000_000_000_000;
 
 /// The conditions for a leader's next upkeep.
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,6 +26,8 @@ pub(in crate::consensus) struct NextUpkeep {
     seen: Index,
     /// See [`Upkeep::lacks_space`].
     lacks_space: bool,
+    /// True once all commands of an upkeep are in the log. A migration waits for that.
+    pub(in crate::consensus) has_run: bool,
 }
 
 impl<D: Disk> Engine<D> {
@@ -34,9 +35,9 @@ impl<D: Disk> Engine<D> {
     /// gets here, too.
     pub(in crate::consensus) fn keep_up(&mut self, now: Now) -> Result<(), Fatal> {
         let (applied, interval) = (self.applied(), self.heartbeat_interval());
-        let is_ready = self.can_check_sessions();
+        let is_ready = self.is_state_current() && self.configuration().cluster != 0;
         let Some(leader) = self.leading() else { return Ok(()) };
-        let NextUpkeep { at, after, seen, lacks_space } = leader.upkeep;
+        let NextUpkeep { at, after, seen, lacks_space, .. } = leader.upkeep;
         if !is_ready || leader.successor().is_some() || now.monotonic < at || applied < after {
             return Ok(());
         }
@@ -108,12 +109,15 @@ impl<D: Disk> Engine<D> {
                 data: data.into(),
             };
             if !self.append_for(now, &[], draft)? {
-                break;
+                return Ok(());
             }
             let last = self.storage.last_index();
             if let Some(leader) = self.leading() {
                 leader.upkeep.after = last;
             }
+        }
+        if let Some(leader) = self.leading() {
+            leader.upkeep.has_run = true;
         }
         Ok(())
     }

@@ -12,7 +12,6 @@
 use super::Phase;
 use crate::consensus::{Engine, RoleState};
 use crate::options::planted;
-use copycat_protocol::internal::Feature;
 use copycat_protocol::{Index, Now, ServerId, Term};
 use copycat_storage::Disk;
 use std::cmp::Reverse;
@@ -26,13 +25,7 @@ impl<D: Disk> Engine<D> {
     /// gone.
     #[doc(hidden)]
     pub fn connection_refused(&mut self, id: ServerId) {
-        let has_short_leases =
-            self.met.get(&id).is_some_and(|met| Feature::ShortLeases.is_in(met.level))
-                && self
-                    .configurations
-                    .all()
-                    .all(|it| Feature::ShortLeases.is_in(it.feature_level.allowed));
-        if self.leader != Some(id) || id == self.id || !has_short_leases || self.suspects {
+        if self.leader != Some(id) || id == self.id || self.suspects {
             return;
         }
         self.suspects = true;

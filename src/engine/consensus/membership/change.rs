@@ -7,7 +7,7 @@
 use super::configuration::Member;
 use super::roster::Roster;
 use crate::consensus::replication::quorum::majority;
-use copycat_protocol::internal::{Feature, legacy};
+use copycat_protocol::internal::legacy;
 use copycat_protocol::{
     Change, ConfigurationError, HIGHEST_PRIORITY, Identity, Index, MEMBERS, MemberStatus,
     MemberType, ServerId,
@@ -85,11 +85,6 @@ impl Roster {
                 stale(*configuration)?;
                 // The leader is about to set them.
                 let now = current.settings.ok_or(ConfigurationError::Busy)?;
-                let level = named.added().level();
-                if level > current.feature_level.allowed {
-                    return Err(ConfigurationError::LevelTooLow(level));
-                }
-                next.feature_level.used = current.feature_level.used.max(level);
                 next.fields.settings =
                     current.fields.settings.with(legacy::read_settings(named).added());
                 let Some((first, value, before)) = named.differs_from(&now) else {
@@ -108,19 +103,11 @@ impl Roster {
                     return Err(ConfigurationError::NotMember(*id));
                 }
                 stale(*configuration)?;
-                if !Feature::Priorities.is_in(current.feature_level.allowed) {
-                    // The leader of a new cluster is about to set the level.
-                    let is_new = current.cluster == 0;
-                    let too_low = ConfigurationError::LevelTooLow(Feature::Priorities.level());
-                    return Err(if is_new { ConfigurationError::Busy } else { too_low });
-                }
                 let priority = (*priority).min(HIGHEST_PRIORITY);
                 if current.priority_of(*id) == priority {
                     return Ok(None);
                 }
                 next.set_priority(*id, priority);
-                next.feature_level.used =
-                    current.feature_level.used.max(Feature::Priorities.level());
                 next.reason = format!("server {id} was given priority {priority} by request");
             }
             Change::Level(level) => return current.with_level(*level, known),
@@ -373,27 +360,6 @@ mod tests {
         let error = change(&c, &to(Setting::ElectionTimeout, 49, 7)).expect_err("out of range");
         assert_eq!(error, ConfigurationError::OutOfRange(Setting::ElectionTimeout));
         assert_eq!(error.to_string(), "election_timeout is out of its range: give 50ms to 1m");
-    }
-
-    #[test]
-    fn priority_needs_its_feature_level() {
-        let mut c = of(&[Active, Active, Active]);
-        c.cluster = 1;
-        let prefer = |id, priority, configuration| Change::Priority { id, priority, configuration };
-        let too_low = ConfigurationError::LevelTooLow(Feature::Priorities.level());
-        assert_eq!(change(&c, &prefer(2, 9, 7)), Err(too_low));
-        c.feature_level.allowed = Feature::Priorities.level();
-        let next = change(&c, &prefer(2, 9, 7)).expect("fine").expect("new");
-        assert_eq!([1, 2, 3].map(|id| next.priority_of(id)), [5, 9, 5]);
-        assert_eq!(
-            next.feature_level.used,
-            Feature::Priorities.level(),
-            "older releases cannot read it"
-        );
-        assert_eq!(change(&next, &prefer(2, 200, 7)), Ok(None), "9 is the highest");
-        assert_eq!(change(&c, &prefer(9, 9, 7)), Err(ConfigurationError::NotMember(9)));
-        let stale = ConfigurationError::Stale { current: 7 };
-        assert_eq!(change(&c, &prefer(2, 9, 6)), Err(stale));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use bincode::de::BorrowDecoder;
 use bincode::error::DecodeError;
 use bincode::{BorrowDecode, Decode, Encode};
-use copycat_protocol::{DEFAULT_PRIORITY, Settings};
+use copycat_protocol::{DEFAULT_PRIORITY, OLDEST_LEVEL, Settings};
 use copycat_protocol::{Identity, Index, MemberStatus, MemberType, ServerId};
 use std::collections::BTreeMap;
 
@@ -101,6 +101,17 @@ impl Configuration {
         let mut configuration = Self { members, ..Self::default() };
         configuration.count_wanted();
         configuration
+    }
+
+    /// Returns whether the cluster is too old to serve, until a leader has raised its level.
+    #[must_use]
+    pub fn needs_migration(&self) -> bool {
+        self.cluster != 0 && self.feature_level.used < OLDEST_LEVEL
+    }
+
+    /// Returns whether the cluster has its id, and a feature level at which it serves.
+    pub(crate) fn is_founded(&self) -> bool {
+        self.cluster != 0 && !self.needs_migration()
     }
 
     /// Returns the members of a type, in order.

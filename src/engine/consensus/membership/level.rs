@@ -2,18 +2,21 @@
 //!
 //! During a rolling upgrade, members of two releases work together. Nothing is logged that one of
 //! them cannot read. The leader raises the level when all members support a higher one
-//! ([`LEVEL`]). It can be lowered again, to go back to the release before, until something of the
-//! level is logged. For that, a configuration that marks the level as used precedes the first such
-//! entry. It is in every log and snapshot that has the entry, so every leader knows. An operator
-//! can finalize a level, which marks it as used. A new cluster has no release to go back to, and
-//! uses its level from the start.
+//! ([`LEVEL`]). It can be lowered again, to go back to the release before, until it is finalized:
+//! by an operator, or by the leader a day later. Only then are its commands logged and its rules
+//! applied. A new cluster has no release to go back to, and uses its level from the start.
 
 use super::change::Known;
 use super::roster::Roster;
-use crate::consensus::{Configuration, Engine, FeatureLevel, Member, RoleState, Unserved};
+use crate::consensus::clock::CLOCK_SET;
+use crate::consensus::{Configuration, Engine, FeatureLevel, Member};
+use crate::machine::Traits;
 use copycat_protocol::internal::legacy::LevelChange;
-use copycat_protocol::{ConfigurationError, LEVEL, Refusal, ServerId};
-use copycat_storage::Disk;
+use copycat_protocol::{ConfigurationError, LEVEL, Now, OLDEST_LEVEL, Refusal, ServerId};
+use copycat_storage::{Disk, Meta};
+
+/// The time for which the way back from an upgrade stays open.
+const FINALIZE_AFTER_MS: u64 = 24 * 3_600_000;
 
 impl Roster {
     /// Returns a member that does not support a feature level, or of which the leader does not know
@@ -55,53 +58,74 @@ impl Roster {
 }
 
 impl<D: Disk> Engine<D> {
-    /// Returns the feature level at which an entry that is appended now will be applied.
-    pub(in crate::consensus) fn used_level(&self) -> u32 {
-        self.configuration().feature_level.used
-    }
-
-    /// Returns the feature level that this leader wants to be in force. It is raised if all members
-    /// support more, and marked as used if the cluster is new or a command waits for that.
-    pub(in crate::consensus) fn wanted_level(&self, known: &Known<'_>) -> FeatureLevel {
+    /// Returns the feature level that this leader wants to be in force.
+    pub(in crate::consensus) fn wanted_level(&self, now: Now, known: &Known<'_>) -> FeatureLevel {
         let current = self.configurations.current();
-        let mut level = current.feature_level;
+        // Every release that can talk to this one supports that level, and old holds are void.
+        let oldest = FeatureLevel { allowed: OLDEST_LEVEL, used: OLDEST_LEVEL, held: false };
+        if current.needs_migration() {
+            return oldest;
+        }
+        let mut level =
+            Some(current.feature_level).filter(|it| it.used >= OLDEST_LEVEL).unwrap_or(oldest);
         let most = if level.held { 0 } else { self.options.hold_level.min(LEVEL) };
         let supported =
             (level.allowed + 1..=most).rev().find(|&l| current.lacks(l, known).is_none());
+        let has_reported =
+            |id| id == self.id || !current.is_available(id) || self.room.reports.contains_key(&id);
+        if self.finalizes_at().is_some_and(|at| now.wall >= at)
+            && current.voters().all(has_reported)
+        {
+            level.used = level.allowed;
+        }
         level.allowed = supported.unwrap_or(level.allowed);
         if current.cluster == 0 {
             level.used = level.allowed;
-        } else if let RoleState::Leader(leader) = &self.role {
-            level.used = level.used.max(leader.wants_level.min(level.allowed));
         }
         level
+    }
+
+    /// Returns the wall time in milliseconds at which this server, if it leads then, finalizes the
+    /// raised level. Returns `None` if there is none, or if a member holds the level.
+    pub fn finalizes_at(&self) -> Option<u64> {
+        let (configuration, raised_at) = (self.configuration(), self.storage.meta().raised_at);
+        let FeatureLevel { allowed, used, held } = configuration.feature_level;
+        let holds = |id| self.room.reports.get(id).is_some_and(|it| it.holds_level);
+        let is_held = held || self.holds_level() || configuration.members.keys().any(holds);
+        (used < allowed && raised_at > 0 && !is_held).then(|| raised_at + FINALIZE_AFTER_MS)
+    }
+
+    pub(in crate::consensus) fn holds_level(&self) -> bool {
+        self.options.hold_level < LEVEL
+    }
+
+    /// Records when this server has learned that the level was raised. The time cannot be in the
+    /// log, which the previous release must still read.
+    pub(in crate::consensus) fn time_raised_level(&mut self, now: Now) {
+        let FeatureLevel { allowed, used, .. } = self.committed_configuration().feature_level;
+        let raised_at = self.storage.meta().raised_at;
+        // A time in the future is from a clock that has since been corrected.
+        if used < allowed && now.wall >= CLOCK_SET && !(1..=now.wall).contains(&raised_at) {
+            self.set_raised_at(now.wall);
+        }
+    }
+
+    pub(super) fn set_raised_at(&mut self, raised_at: u64) {
+        if self.storage.meta().raised_at != raised_at {
+            self.storage.set_meta(Meta { raised_at, ..self.storage.meta().clone() });
+        }
     }
 
     /// Returns the reason why a leader calls a command malformed. One that runs the release before
     /// cannot know that the command is of a higher feature level.
     pub(crate) fn why_malformed(&self, operation: &[u8]) -> Refusal {
-        match self.machine.traits(operation).map(|it| it.level) {
-            Some(level) if level > self.configuration().feature_level.allowed => {
-                Refusal::Configuration(ConfigurationError::LevelTooLow(level))
-            }
-            _ => Refusal::Malformed,
-        }
+        let too_low = |it: Traits| self.require_level(it.level).err();
+        self.machine.traits(operation).and_then(too_low).unwrap_or(Refusal::Malformed)
     }
 
-    /// Returns the reason why a command of this feature level cannot be logged now, if there is
-    /// one. The first command of a level waits until the level is marked as used.
-    pub(in crate::consensus) fn lacks_level(&mut self, level: u32) -> Option<Unserved> {
-        let FeatureLevel { allowed, used, .. } = self.configuration().feature_level;
-        if level <= used {
-            return None;
-        }
-        if level > allowed {
-            return Some(Refusal::Configuration(ConfigurationError::LevelTooLow(level)).into());
-        }
-        if let Some(leader) = self.leading() {
-            leader.wants_level = leader.wants_level.max(level);
-        }
-        // The request desk submits it again.
-        Some(Unserved::NotLeader { leader: None })
+    /// Refuses a command of a feature level that is not finalized.
+    pub(in crate::consensus) fn require_level(&self, level: u32) -> Result<(), Refusal> {
+        let too_low = Refusal::Configuration(ConfigurationError::LevelTooLow(level));
+        if level <= self.configuration().feature_level.used { Ok(()) } else { Err(too_low) }
     }
 }

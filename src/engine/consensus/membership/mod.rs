@@ -72,10 +72,6 @@ impl<D: Disk> Engine<D> {
         if leader.changes.len() >= CHANGES {
             return self.decline(id, Refusal::Configuration(ConfigurationError::Busy));
         }
-        if matches!(change, Change::Level(_)) {
-            // A command that still waits for a level asks for it again.
-            leader.wants_level = 0;
-        }
         if is_guarded(&change) {
             leader.ask_again(now.monotonic);
         }
@@ -85,6 +81,9 @@ impl<D: Disk> Engine<D> {
     /// Changes the configuration if there is a reason for it and the last change is committed.
     pub(super) fn change_configuration(&mut self, now: Now) {
         self.found(now);
+        if self.configuration().needs_migration() {
+            return;
+        }
         let settled = self.configurations.entry() <= self.commit;
         if !self.serves_reads()
             || !(settled || planted!(self.options, ChangesAtOnce))
@@ -270,8 +269,8 @@ impl<D: Disk> Engine<D> {
     /// called in each poll, so it copies nothing unless there is something new.
     fn learned_of_members(&mut self, now: Now) -> Option<Roster> {
         let (fresh, own) = (self.configuration().cluster == 0, self.options.settings);
-        let level = self.with_known(now, |_, known| self.wanted_level(known));
-        let cluster = if fresh { self.draw_cluster_id(level.used) } else { 0 };
+        let level = self.with_known(now, |_, known| self.wanted_level(now, known));
+        let cluster = if fresh { self.draw_cluster_id() } else { 0 };
         let RoleState::Leader(leader) = &self.role else { return None };
         let current = self.configurations.current();
         let missing = self.election_timeout() * 2;
@@ -376,10 +375,11 @@ impl<D: Disk> Engine<D> {
             let (before, after) = (&pair[0], &pair[1]);
             let (level, used) = (after.feature_level.allowed, after.feature_level.used);
             if before.cluster != 0 && before.feature_level.used < used {
-                let reason = format!("features of level {used} are in use: it cannot be lowered");
+                let reason = format!("feature level {used} is finalized: it cannot be lowered");
                 self.outputs.push(Output::Event(Event::Settings { index, reason }));
             }
             if before.cluster != 0 && before.feature_level.allowed != level {
+                self.set_raised_at(0);
                 let reason = format!("the feature level is {level}");
                 self.outputs.push(Output::Event(Event::Settings { index, reason }));
             } else if before.settings.is_some() && before.settings != after.settings

@@ -11,7 +11,6 @@ use super::roster::Roster;
 use super::zones::Place;
 use crate::consensus::{Engine, RoleState};
 use copycat_protocol::MemberType::{self, Active, Passive, Reserve};
-use copycat_protocol::internal::Feature;
 use copycat_protocol::{Now, ServerId};
 use copycat_storage::Disk;
 
@@ -177,12 +176,10 @@ impl Planner<'_, '_> {
         let mut next = self.roster.clone();
         next.members.get_mut(&id)?.member_type = to;
         next.reason = format!("server {id}: {reason}");
-        if Feature::Zones.is_in(next.feature_level.used) {
-            next.update(id, |it| {
-                it.stands_in_for = (seat != id).then_some(seat);
-                it.chosen_type = Some(self.chosen(id)).filter(|&chosen| chosen != to);
-            });
-        }
+        next.update(id, |it| {
+            it.stands_in_for = (seat != id).then_some(seat);
+            it.chosen_type = Some(self.chosen(id)).filter(|&chosen| chosen != to);
+        });
         next.check_quorum(self.roster, self.sight.known, false).ok()?;
         Some(next)
     }

@@ -3,7 +3,7 @@
 use super::roster::Roster;
 use crate::consensus::Engine;
 use copycat_protocol::ServerId;
-use copycat_protocol::internal::{Feature, Layout, Placement};
+use copycat_protocol::internal::{Layout, Placement};
 use copycat_storage::Disk;
 use std::collections::BTreeSet;
 
@@ -43,9 +43,7 @@ impl<D: Disk> Engine<D> {
     pub(super) fn learned_places(&self) -> Option<Roster> {
         let current = self.configurations.current();
         let all = || current.members.keys().map(|&id| (id, self.place_of(id)));
-        if !Feature::Zones.is_in(current.feature_level.used)
-            || all().all(|(id, place)| place == current.logged_place(id))
-        {
+        if all().all(|(id, place)| place == current.logged_place(id)) {
             return None;
         }
         let mut next = current.clone();

@@ -72,8 +72,6 @@ pub(in crate::consensus) struct Leader {
     pub(in crate::consensus) keep_alive_at: Index,
     pub(in crate::consensus) expiry: Expiry,
     pub(in crate::consensus) upkeep: NextUpkeep,
-    /// The highest feature level of a command that waits until that level is marked as used.
-    pub(in crate::consensus) wants_level: u32,
     /// The earliest time at which leadership is handed to a preferred voter.
     pub(in crate::consensus) prefer_at: Duration,
     /// The latest state digest of each member.
@@ -162,7 +160,6 @@ impl<D: Disk> Engine<D> {
             keep_alive_at: 0,
             expiry: Expiry::default(),
             upkeep: NextUpkeep::default(),
-            wants_level: 0,
             prefer_at: now.monotonic + t * SETTLE,
             digests: BTreeMap::new(),
         }));

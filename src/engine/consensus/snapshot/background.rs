@@ -211,7 +211,8 @@ impl<D: Disk> Engine<D> {
             || grown >= enough && !is_put_off(grown, age, segment, free);
         let (entry, configuration) = self.configurations.committed();
         let applied = self.applied();
-        let news = applied > self.storage.snapshot().map_or(0, |s| s.index);
+        let news = applied > self.storage.snapshot().map_or(0, |s| s.index)
+            && configuration.feature_level.used >= crate::OLDEST_LEVEL;
         if !due || !news || entry > applied || !self.is_stateful() || self.is_receiving() {
             self.background.wanted &= news;
             return None;

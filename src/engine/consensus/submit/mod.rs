@@ -24,7 +24,7 @@ use crate::sessions::{
     hash, hash_of,
 };
 use copycat_protocol::access::TokenId;
-use copycat_protocol::internal::{AccessEntry, Feature, legacy};
+use copycat_protocol::internal::{AccessEntry, legacy};
 use copycat_protocol::limits::Limit;
 use copycat_protocol::{Index, Now, Payload, RequestId, SessionId, Setting, Settings};
 use copycat_storage::Disk;
@@ -121,23 +121,23 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Checks that all members can read a submission. Returns the compaction mode of its entry.
-    fn mode_of(&mut self, submit: &Submit, traits: Option<Traits>) -> Result<u8, Unserved> {
-        let (mode, level) = match submit {
+    fn mode_of(&self, submit: &Submit, traits: Option<Traits>) -> Result<u8, Unserved> {
+        match submit {
             // The server that accepted the command has checked it, too, but it may run another
             // version, or not be a server at all. The mode follows from the operation, whatever the
             // sender claims.
-            Submit::Command { .. } => match traits {
-                Some(Traits { mode, level, .. }) => (mode as u8, level),
-                None => return Err(Refusal::Malformed.into()),
-            },
-            Submit::RegisterWithLockDelay { .. } => (MODE, Feature::LockDelays.level()),
-            Submit::Access(change) if change.is_valid() => (MODE, change.level()),
-            Submit::Access(_) | Submit::By(..) => return Err(Refusal::Malformed.into()),
-            Submit::Register { .. } | Submit::KeepAlive(_) | Submit::Unregister { .. } => {
-                return Ok(MODE);
+            Submit::Command { .. } => {
+                let Traits { mode, level, .. } = traits.ok_or(Refusal::Malformed)?;
+                self.require_level(level)?;
+                Ok(mode as u8)
             }
-        };
-        self.lacks_level(level).map_or(Ok(mode), Err)
+            Submit::Access(change) if change.is_valid() => Ok(MODE),
+            Submit::Access(_) | Submit::By(..) => Err(Refusal::Malformed.into()),
+            Submit::Register { .. }
+            | Submit::RegisterWithLockDelay { .. }
+            | Submit::KeepAlive(_)
+            | Submit::Unregister { .. } => Ok(MODE),
+        }
     }
 
     /// Handles a submission.
@@ -240,7 +240,7 @@ impl<D: Disk> Engine<D> {
                     mode,
                     session: 0,
                     sequence: token,
-                    data: AccessEntry::from(*change).encode(self.used_level()).into(),
+                    data: AccessEntry::from(*change).encode().into(),
                 };
                 self.append_for(now, &[id], draft).map(drop)
             }
@@ -287,7 +287,7 @@ impl<D: Disk> Engine<D> {
             lock_delay_ms,
         };
         let hash = hash_of(&register);
-        let data = legacy::registration(register).encode(self.used_level()).into();
+        let data = legacy::registration(register).encode().into();
         let draft = Draft { kind: Kind::Register, mode: MODE, session: 0, sequence: token, data };
         match key {
             Some(key) => self.keyed(now, id, (key, hash, 0), draft),

@@ -434,7 +434,7 @@ impl Link {
         address: &str,
         mut peer: Judged,
     ) -> io::Result<()> {
-        let mut writing = Writing::new(self.door.me.id, (self.id, peer.version), &self.inbox);
+        let mut writing = Writing::new(self.door.me.id, self.id, &self.inbox);
         let mut check_at = clock::monotonic() + self.silence;
         loop {
             let time = check_at.saturating_sub(clock::monotonic());

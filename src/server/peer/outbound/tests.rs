@@ -1,7 +1,7 @@
 use super::*;
-use crate::engine::{Change, Configuration, ConfigurationError, Message};
+use crate::engine::{Configuration, Message};
 use crate::server::inbox::Arriving;
-use crate::server::peer::frame::{self, Question};
+use crate::server::peer::frame::{self};
 use crate::server::peer::greeting::{self, Greeting, Me};
 use crate::server::peer::writing::WRITE_BYTES;
 use crate::transport::LocalNetwork;
@@ -179,29 +179,6 @@ fn full_inbox_delays_a_new_connection_and_does_not_end_it() {
         let again = runtime::io_timeout(patience, listener.accept()).await;
         assert!(again.is_err(), "it has a connection");
     });
-}
-
-#[test]
-fn request_that_an_older_peer_cannot_read_is_refused_here() {
-    let (_waiting, link, _inbox, arriving) = link(&LocalNetwork::new(), Duration::from_secs(60));
-    let request =
-        |change| Frame::Request { id: 9, request: Request::Change(change), timeout_ms: 1000 };
-    let is_sent = |frame, version| {
-        let mut writing = Writing::new(1, (2, version), &link.inbox);
-        writing.put(frame);
-        writing.buffer.len() > 0
-    };
-    assert!(!is_sent(request(Change::Level(2)), 5));
-    let refused = Refusal::Configuration(ConfigurationError::LevelTooLow(2));
-    assert!(matches!(arriving.take(), Some(Event::ForwardReply { from: 2, id: 9, result })
-        if result == Err(refused.into())));
-    let question = Frame::Question { id: 9, question: Question::Report };
-    assert!(!is_sent(question.clone(), 6));
-    let unanswered = Event::Answered { from: 2, id: 9, answer: None };
-    assert_eq!(format!("{:?}", arriving.take()), format!("{:?}", Some(unanswered)));
-    assert!(is_sent(question, greeting::WIRE_VERSION));
-    let known = Change::Remove { id: 3, configuration: 7, force: false };
-    assert!(is_sent(request(known), greeting::WIRE_VERSION - 1) && arriving.take().is_none());
 }
 
 #[test]

@@ -12,7 +12,7 @@ use crate::keys::record::Author;
 use crate::{ChangeKind, Record, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::values::Location;
-use copycat_protocol::internal::Feature;
+use copycat_protocol::format::Feature;
 use trie::Trie;
 
 /// The number of versions of one key.

@@ -12,7 +12,7 @@ fn forget_old(m: &mut Logged) {
 
 #[test]
 fn large_delete_stays_undoable_until_newer_changes_take_as_much() {
-    let mut m = Logged::at_level(7);
+    let mut m = Logged::new();
     m.run(Command::SetDefaultBudget(1 << 30));
     for number in (0..200).map(|it| it % 100) {
         m.write(&put(&format!("{number:02}"), 1 << 20));
@@ -30,7 +30,7 @@ fn large_delete_stays_undoable_until_newer_changes_take_as_much() {
 
 #[test]
 fn changes_of_the_last_ten_minutes_stay_however_large() {
-    let mut m = Logged::at_level(7);
+    let mut m = Logged::new();
     m.run(Command::SetDefaultBudget(1 << 30));
     (0..70).for_each(|_| _ = m.write(&put("hot", 1 << 20)));
     let forgets = |ms| m.executor.machine().outdated(m.time + ms).is_some();

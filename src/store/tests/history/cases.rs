@@ -27,7 +27,7 @@ impl Logged {
 
 #[test]
 fn budget_bounds_the_changes_and_their_holds() {
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     m.run(Command::SetDefaultBudget(10_000));
     m.overwrite(20);
     assert_eq!((m.summary().oldest, m.executor.live()), (m.index() - 4, 5));
@@ -44,7 +44,7 @@ fn budget_bounds_the_changes_and_their_holds() {
 #[test]
 fn delete_above_the_budget_stays_until_newer_changes_take_half_of_it() {
     for (puts, is_kept) in [(2, true), (3, false)] {
-        let mut m = Logged::at_level(5);
+        let mut m = Logged::new();
         m.run(Command::SetBudget(Some(10_000)));
         m.write(&KeyCommand::Batch((0..99).map(|it| put(&format!("a{it}"), 500)).collect()));
         let index = m.write(&delete("a"));
@@ -57,7 +57,7 @@ fn delete_above_the_budget_stays_until_newer_changes_take_half_of_it() {
 
 #[test]
 fn history_yields_to_the_quotas() {
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     m.extended(&KeyCommand::SetQuota(Quota::Bytes(Some(32_000))));
     m.overwrite(50);
     assert_eq!(m.summary().stored_bytes, 30 * 1001);
@@ -65,7 +65,7 @@ fn history_yields_to_the_quotas() {
     assert!(m.current("large").is_some());
     assert_eq!(m.summary().stored_bytes, 1001, "a sixteenth stays");
 
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     m.overwrite(50);
     m.extended(&KeyCommand::SetMemory { bytes: 100_000 });
     let (used, most) = (m.summary().bytes + m.executor.machine().memory(), share_of(100_000));
@@ -74,7 +74,7 @@ fn history_yields_to_the_quotas() {
 
 #[test]
 fn undo_above_a_quota_changes_nothing() {
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     m.write(&KeyCommand::Batch(vec![put("a", 1), put("b", 1)]));
     let index = m.write(&delete(""));
     for (most, undone, keys) in [(1, None, 0), (2, Some([2, 0, 0]), 2)] {
@@ -86,7 +86,7 @@ fn undo_above_a_quota_changes_nothing() {
 
 #[test]
 fn change_after_a_preview_is_a_conflict() {
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     let [first, seen, index] = ["a1", "a2", "a3"].map(|key| m.write(&put(key, 1)));
     let undo = undo("a", Scope::To { index: first, unchanged_since: Some(seen) });
     let conflict = Error::Conflict { key: "a3".into(), index };
@@ -95,7 +95,7 @@ fn change_after_a_preview_is_a_conflict() {
 
 #[test]
 fn compact_keeps_its_index_and_waits_for_batches_with_dead_values() {
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     m.write(&KeyCommand::Batch(vec![put("whole", 99), put("too", 99)]));
     m.write(&KeyCommand::Batch(vec![put("secret", 9), put("live", 99)]));
     let oldest = m.write(&put("secret", 1));
@@ -116,7 +116,7 @@ fn compact_keeps_its_index_and_waits_for_batches_with_dead_values() {
 
 #[test]
 fn undo_changes_an_ephemeral_key_but_revives_none() {
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     m.entry(Kind::Register, &registration(Limits { events: 9, event_bytes: 999 }, 0));
     m.session = m.index();
     let [_, second] = [1, 2].map(|value| m.write(&put_with("e", vec![value], 0, true)));
@@ -130,7 +130,7 @@ fn undo_changes_an_ephemeral_key_but_revives_none() {
 
 #[test]
 fn undo_restarts_a_ttl_and_ignores_expiries_beside_its_command() {
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     m.write(&put_with("brief", vec![], 100, false));
     m.write(&put_with("long", vec![], 500, false));
     m.time += 100;
@@ -141,7 +141,7 @@ fn undo_restarts_a_ttl_and_ignores_expiries_beside_its_command() {
 
 #[test]
 fn history_needs_the_rights_to_its_keys() {
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     let mixed = m.write(&KeyCommand::Batch(vec![put("c1", 1), put("d", 1)]));
     let own = m.write(&put("c2", 1));
     m.token = USER;
@@ -171,7 +171,7 @@ fn history_needs_the_rights_to_its_keys() {
 
 #[test]
 fn versions_have_their_authors_and_wall_clock_times() {
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     m.write(&put_with("c", vec![], 5000, false));
     (m.token, m.time) = (USER, 2000);
     let deleted = m.write(&delete("c"));

@@ -123,7 +123,7 @@ fn versions_count_all_puts_from_the_upgrade_on() {
 
 #[test]
 fn snapshots_find_large_values_in_nested_branches() {
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     m.must(Command::Kv(put("a", 5000, 0)));
     m.must(each([txn(vec![put("b", 100, 0)], vec![put("c", 999, 0)]), put("d", 5000, 0)]));
     m.must(each([Operation::Put(Put { key: "a".into(), ignore_value: true, ..Put::default() })]));
@@ -138,7 +138,7 @@ fn snapshots_find_large_values_in_nested_branches() {
 
 #[test]
 fn header_revision_stays_readable_without_history() {
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     assert_eq!((m.revision(), m.kvs(1), m.watched(1)), (1, Ok(vec![]), Ok(vec![])));
     let first = m.must(each([put("a", 1, 0), put("b", 1, 0), put("c", 1, 0)]));
     let last = m.must(each([delete("a"), put("b", 1, 0)]));
@@ -157,7 +157,7 @@ fn header_revision_stays_readable_without_history() {
 
 #[test]
 fn restore_cancels_older_watches() {
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     let old = m.must(each([put("a", 1, 0)]));
     (0..3).for_each(|_| drop(m.entry(Kind::Tick, &[])));
     let (mut bytes, _) = m.executor.freeze().write();
@@ -169,7 +169,7 @@ fn restore_cancels_older_watches() {
 
 #[test]
 fn lease_is_a_session_whose_id_outlasts_it() {
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     let (first, session) = (m.grant(0), m.index());
     assert_eq!(m.executor.sessions().name(session), Some(&*format!("etcd lease {first:x}")));
     assert_eq!([m.grant(first + 2), m.grant(0)], [first + 2, first + 3]);
@@ -190,7 +190,7 @@ fn lease_is_a_session_whose_id_outlasts_it() {
 
 #[test]
 fn native_session_shows_a_lease_that_nobody_can_use() {
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     m.entry(Kind::Register, &registration(Limits { events: 9, event_bytes: 999 }, 0));
     m.session = m.index();
     m.write(&super::put_with("a", vec![], 0, true));
@@ -204,7 +204,7 @@ fn native_session_shows_a_lease_that_nobody_can_use() {
 
 #[test]
 fn rights_cover_all_branches_and_the_keys_of_leases() {
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     let [own, other] = [1, 2].map(|id| m.grant(id));
     m.must(each([
         put("a/b", 1, own),
@@ -241,7 +241,7 @@ fn rights_cover_all_branches_and_the_keys_of_leases() {
 
 #[test]
 fn quotas_decline_whole_commands() {
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     for quota in [Quota::Bytes(Some(101)), Quota::Sessions { token: None, most: Some(1) }] {
         m.extended(&KeyCommand::SetQuota(quota));
     }
@@ -261,7 +261,7 @@ fn quotas_decline_whole_commands() {
 
 #[test]
 fn large_response_refuses_a_write_and_moves_a_read_to_a_view() {
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     let last = m.must(each(["a", "b", "c", "d", "e"].map(|key| put(key, 1 << 20, 0))));
     let greedy = each([put("f", 1, 0), range(0), range(0), range(0), range(0)]);
     assert_eq!((m.etcd(greedy), m.revision()), (Some(Err(Error::ResponseTooLarge)), last));
@@ -282,7 +282,7 @@ fn large_response_refuses_a_write_and_moves_a_read_to_a_view() {
 
 #[test]
 fn delete_removes_many_keys_but_repeated_scans_are_refused() {
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     m.write(&crate::Command::Batch((0..12_000).map(|it| super::put(&it.to_string(), 1)).collect()));
     let count = Operation::Range(Range { keys: all(), count_only: true, ..Range::default() });
     assert_eq!(m.etcd(each(vec![txn(vec![count; 60], vec![]); 60])), Some(Err(Error::TooManyKeys)));
@@ -293,7 +293,7 @@ fn delete_removes_many_keys_but_repeated_scans_are_refused() {
 #[test]
 fn leader_accepts_only_valid_commands() {
     let nested = |depth| (0..depth).fold(range(0), |inner, _| txn(vec![inner], vec![]));
-    Logged::at_level(5).must(Command::Kv(nested(64)));
+    Logged::new().must(Command::Kv(nested(64)));
     for (operation, error) in [
         (nested(65), Error::TooManyOperations),
         (put("", 1, 0), Error::EmptyKey),
@@ -310,7 +310,7 @@ fn leader_accepts_only_valid_commands() {
 fn alarms_survive_a_snapshot_and_refuse_their_kinds_of_writes() {
     use AlarmKind::{Corrupt, NoSpace};
     let set = |kind, is_raised| Command::Alarm { alarm: Alarm { kind, member: 3 }, is_raised };
-    let mut m = Logged::at_level(5);
+    let mut m = Logged::new();
     m.grant(1);
     m.must(set(NoSpace, true));
     let (bytes, _) = m.executor.freeze().write();
@@ -330,7 +330,7 @@ fn alarms_survive_a_snapshot_and_refuse_their_kinds_of_writes() {
 
 #[test]
 fn watch_resumes_in_the_gap_before_a_compacted_revision() {
-    let mut m = Logged::at_level(7);
+    let mut m = Logged::new();
     let last = m.must(each([put("a", 1, 0)]));
     m.grant(1);
     let newest = m.must(each([put("b", 1, 0)]));

@@ -21,7 +21,7 @@ fn delete_and_undo(m: &mut Logged, steps: usize) -> (bool, u64) {
 #[test]
 fn delete_of_several_steps_comes_back_whole_exactly_if_the_forecast_says_so() {
     for (budget, due) in [(600_000, (true, 11_000)), (500_000, (false, 0)), (0, (false, 0))] {
-        let mut m = Logged::at_level(6);
+        let mut m = Logged::new();
         m.run(Command::SetBudget(Some(budget)));
         fill(&mut m, 11_000, 1);
         assert_eq!(delete_and_undo(&mut m, 2), due, "{budget}");
@@ -32,7 +32,7 @@ fn delete_of_several_steps_comes_back_whole_exactly_if_the_forecast_says_so() {
 fn forecast_knows_the_memory_quota() {
     // The history takes more for a small key than the store does.
     for (bytes, due) in [(5000, (true, 100)), (1, (false, 0))] {
-        let mut m = Logged::at_level(6);
+        let mut m = Logged::new();
         fill(&mut m, 100, bytes);
         let bytes = (m.executor.machine().memory() + 200) * 4;
         m.extended(&KeyCommand::SetMemory { bytes });
@@ -65,7 +65,7 @@ fn compact_of_etcd_ends_undo_only_at_level_5() {
 
 #[test]
 fn put_after_a_touch_wakes_watchers_without_history() {
-    let mut m = Logged::at_level(6);
+    let mut m = Logged::new();
     m.run(Command::SetBudget(Some(0)));
     m.write(&put("a", 1));
     m.executor.listen(true);

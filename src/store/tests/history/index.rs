@@ -15,7 +15,7 @@ impl Logged {
 
 #[test]
 fn quiet_range_costs_only_its_own_changes() {
-    let mut m = Logged::at_level(6);
+    let mut m = Logged::new();
     for n in 0..3000 {
         m.write(&put(&if n % 1000 == 500 { "5/x".into() } else { n.to_string() }, 1));
     }
@@ -39,7 +39,7 @@ fn values_count_once_from_level_6_on() {
 
 #[test]
 fn no_watch_resumes_across_a_restore() {
-    let (mut m, range) = (Logged::at_level(6), KeyRange::of_key("a".into()));
+    let (mut m, range) = (Logged::new(), KeyRange::of_key("a".into()));
     let [before, _] = ["a", "b"].map(|key| m.write(&put(key, 1)));
     let (mut bytes, _) = m.executor.freeze().write();
     restored::mark(&mut bytes, 0).expect("a state");
@@ -58,7 +58,7 @@ proptest! {
         budget in 0..3000_u64,
     ) {
         let [mut short, whole] = [budget, 1 << 30].map(|budget| {
-            let mut m = Logged::at_level(6);
+            let mut m = Logged::new();
             m.run(Command::SetBudget(Some(budget)));
             for (key, is_put) in &writes {
                 m.write(&if *is_put { put(key, 1) } else { delete(key) });

@@ -36,6 +36,10 @@ struct Logged {
 }
 
 impl Logged {
+    fn new() -> Self {
+        Self::at_level(copycat_engine::LEVEL)
+    }
+
     fn at_level(level: u32) -> Self {
         Self::of(Store::default(), level)
     }

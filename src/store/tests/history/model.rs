@@ -212,7 +212,7 @@ fn sees(m: &Logged, range: &KeyRange, key: &[u8]) -> bool {
 
 /// Runs the actions, with a reload after the marked ones.
 fn play<'a>(actions: impl Iterator<Item = (&'a Action, bool)>) -> (Logged, Model) {
-    let (mut m, mut model) = (Logged::at_level(5), Model::default());
+    let (mut m, mut model) = (Logged::new(), Model::default());
     model.states.extend((0..=m.index()).map(|index| (index, BTreeMap::new())));
     for (action, reloads) in actions {
         model.act(&mut m, action);

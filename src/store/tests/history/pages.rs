@@ -27,7 +27,7 @@ fn page(m: &Logged, cursor: Option<u64>, limit: u64) -> (Vec<u64>, Option<u64>) 
 
 #[test]
 fn cursor_outlasts_a_trim() {
-    let mut m = Logged::at_level(7);
+    let mut m = Logged::new();
     let [a, b, c, d] = ["a", "b", "c", "d"].map(|key| m.write(&put(key, 1)));
     let (first, cursor) = page(&m, None, 1);
     m.run(Command::Forget(a));
@@ -36,7 +36,7 @@ fn cursor_outlasts_a_trim() {
 
 #[test]
 fn large_values_end_a_page() {
-    let mut m = Logged::at_level(7);
+    let mut m = Logged::new();
     let bytes = usize::try_from(crate::keys::list::PAGE_BYTES / 8).unwrap();
     (0..9).for_each(|key| _ = m.write(&put(&format!("k{key}"), bytes)));
     assert_eq!(page(&m, None, 99).0.len(), 8);
@@ -49,7 +49,7 @@ fn large_values_end_a_page() {
 
 #[test]
 fn index_that_fits_no_page_is_never_delivered_in_part() {
-    let mut m = Logged::at_level(7);
+    let mut m = Logged::new();
     (0..17).for_each(|key| _ = m.write(&put(&key.to_string(), 1 << 20)));
     let deleted = m.write(&delete(""));
     m.undo(deleted);

@@ -52,7 +52,7 @@ fn audit_records_name_the_range_or_the_lease() {
 #[test]
 fn undo_gives_a_touched_key_its_ttl_back() {
     for before in [0, 5000] {
-        let mut m = Logged::at_level(7);
+        let mut m = Logged::new();
         m.write(&put_with("key", vec![1], before, false));
         let bytes = m.summary().bytes;
         let renewal = m.write(&touch("key", before));
@@ -73,7 +73,7 @@ fn undo_gives_a_touched_key_its_ttl_back() {
 
 #[test]
 fn undo_refuses_idle_and_future_indexes_and_later_changes() {
-    let mut m = Logged::at_level(7);
+    let mut m = Logged::new();
     let [idle, first, index] = [delete("a"), put("a", 1), put("a", 2)].map(|it| m.write(&it));
     assert_eq!(error(&mut m, Scope::Index(index + 1)), Some(Error::Future { latest: index }));
     assert_eq!(error(&mut m, Scope::Indexes(vec![idle, index])), Some(Error::NothingToUndo));
@@ -83,7 +83,7 @@ fn undo_refuses_idle_and_future_indexes_and_later_changes() {
 
 #[test]
 fn undo_never_removes_a_key_that_a_live_session_created() {
-    let mut m = Logged::at_level(7);
+    let mut m = Logged::new();
     let plain = m.write(&put("plain", 1));
     assert_eq!(m.undo(plain), Some([0, 1, 0]));
     m.entry(Kind::Register, &registration(Limits { events: 9, event_bytes: 999 }, 0));
@@ -98,7 +98,7 @@ fn undo_never_removes_a_key_that_a_live_session_created() {
 #[test]
 fn expiries_are_undone_only_if_their_entry_did_nothing_else() {
     for (command, is_back) in [(delete("none"), true), (touch("b", 9000), false)] {
-        let mut m = Logged::at_level(7);
+        let mut m = Logged::new();
         m.write(&KeyCommand::Batch(vec![put_with("a", vec![1], 1000, false), put("b", 1)]));
         m.time += 2000;
         let index = m.write(&command);
@@ -120,7 +120,7 @@ fn history_that_meets_a_bound_exactly_stays() {
         (memory(5796), 4),
         (memory(5795), 3),
     ] {
-        let mut m = Logged::at_level(7);
+        let mut m = Logged::new();
         m.extended(&bound);
         m.overwrite(9);
         assert_eq!(m.summary().changes, changes, "{bound:?}");
@@ -130,7 +130,7 @@ fn history_that_meets_a_bound_exactly_stays() {
 #[test]
 fn large_index_stays_until_newer_ones_exceed_half_of_the_budget() {
     for (budget, is_kept) in [(514, true), (513, false)] {
-        let mut m = Logged::at_level(7);
+        let mut m = Logged::new();
         m.run(Command::SetBudget(Some(budget)));
         let large = m.write(&KeyCommand::Batch(vec![put("a", 1), put("b", 1), touch("a", 9000)]));
         m.write(&put("c", 1));
@@ -140,7 +140,7 @@ fn large_index_stays_until_newer_ones_exceed_half_of_the_budget() {
 
 #[test]
 fn lag_dates_the_changes_from_its_index_on() {
-    let mut m = Logged::at_level(7);
+    let mut m = Logged::new();
     let [_, b, c, d] = ["a", "b", "c", "d"].map(|key| m.write(&put(key, 1)));
     for (from, ms) in [(b, 10), (d, 30), (c, 20)] {
         m.run(Command::SetLag { from, ms });

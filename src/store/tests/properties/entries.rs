@@ -6,7 +6,7 @@ use crate::Command;
 use copycat_engine::sessions::{EndReason, KeepAlive, Keyed, Limits, Register, Unregister};
 use copycat_engine::{Configuration, MemberStatus, Settings};
 use copycat_protocol::access::{NewToken, Right, Role, Rule};
-use copycat_protocol::internal::Feature;
+use copycat_protocol::format::Feature;
 use copycat_protocol::store::history;
 
 /// Returns the registration of a session whose queue takes so many events.
@@ -33,9 +33,10 @@ impl Dice {
             let command = match self.below(12) {
                 0 if Feature::Extension.is_in(level) => encode_operation(&self.admin_command()),
                 1..5 if Feature::Extension.is_in(level) => {
-                    // A leader puts a command's level in use before it logs the command.
-                    let mut all = std::iter::repeat_with(|| self.extended_command(session));
-                    encode_operation(&all.find(|it| it.level() <= level).unwrap())
+                    encode_operation(&self.extended_command(session))
+                }
+                5 if Feature::WholeRanges.is_in(level) => {
+                    encode_operation(&self.whole_command(session))
                 }
                 _ => return encode_operation(&self.command(session)),
             };

@@ -45,6 +45,27 @@ impl Dice {
         }
     }
 
+    /// Returns a command of feature level 8.
+    pub(super) fn whole_command(&mut self, session: SessionId) -> Command {
+        use crate::Operation as O;
+        let operation = |dice: &mut Self| match (dice.below(4), dice.name(), dice.value()) {
+            (0, ..) => O::DeleteAll { range: dice.range() },
+            (1, ..) => O::ListAll(dice.scan()),
+            (2, key, value) => O::Put { key, value, content_type: String::new(), ttl_ms: 0 },
+            (_, key, value) => O::PutKeeping { key, value, content_type: String::new(), ttl_ms: 0 },
+        };
+        match self.below(4) {
+            0 => Command::DeleteAll { range: self.range() },
+            1 => Command::Batch(vec![self.whole_command(session), self.command(session)]),
+            _ => Command::Transaction {
+                condition: crate::Predicate::Exists { key: self.name(), exists: self.flip() },
+                then: self.few(operation),
+                otherwise: self.few(operation),
+                max_bytes: 9999,
+            },
+        }
+    }
+
     /// Returns a command that affects all callers.
     pub(super) fn admin_command(&mut self) -> Command {
         let (bytes, most) = (self.maybe(|it| 100 + it.below(900)), self.maybe(|it| it.below(6)));

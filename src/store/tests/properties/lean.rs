@@ -92,7 +92,7 @@ fn restore(world: &World, mut state: Vec<u8>, founding: &Entry) -> (Vec<u8>, Vec
 #[test]
 fn state_without_its_history_restores_to_the_same() {
     let mut cuts = 0;
-    for (seed, level) in (0..24).zip((4..=LEVEL).cycle()) {
+    for (seed, level) in (0..24).zip((OLDEST_LEVEL..=LEVEL).cycle()) {
         run(seed, level, |dice, world, _, _| {
             if !dice.one_in(10) {
                 return;
@@ -153,7 +153,7 @@ fn thinned_entries_restore_to_the_same_keys_and_have_no_other_values() {
         Vec::from_iter(keys.map(|it| (it.key().to_vec(), it.resident().unwrap().to_vec())))
     };
     let mut thinned = 0;
-    for (seed, level) in (3..160).step_by(2).zip([5, LEVEL, LEVEL].into_iter().cycle()) {
+    for (seed, level) in (3..160).step_by(2).zip([OLDEST_LEVEL, LEVEL, LEVEL].into_iter().cycle()) {
         run(seed, level, |dice, world, _, _| {
             if !dice.one_in(4) {
                 return;

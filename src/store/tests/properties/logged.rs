@@ -118,6 +118,6 @@ fn values_in_the_log_change_no_result() {
 
 #[test]
 fn values_of_an_earlier_release_are_adopted() {
-    let adopted: u32 = (0..40).map(|seed| compare(seed, LEVEL - 1)).sum();
+    let adopted: u32 = (0..40).map(|seed| compare(seed, 6)).sum();
     assert!(adopted > 40, "{adopted}");
 }

@@ -20,7 +20,7 @@ use super::{exceeded, traits};
 use crate::{Answer, LockState, Query, SessionId, Store};
 use copycat_engine::machine::{Applied, Ask, Executor, Outcome};
 use copycat_engine::machine::{decode_operation, decode_query_output, encode_operation, operation};
-use copycat_engine::{Kind, LEVEL, encode};
+use copycat_engine::{Kind, LEVEL, OLDEST_LEVEL, encode};
 use copycat_protocol::access::{AccessChange, MEMBER};
 use copycat_storage::EntryRef;
 use dice::{Dice, NAMES};

@@ -7,7 +7,6 @@
 use super::*;
 use copycat_engine::machine::MachineType;
 use copycat_engine::machine::decode_operation;
-use copycat_engine::{Configuration, decode};
 use copycat_protocol::audit::Subjects;
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use serde::{Deserialize, Serialize};
@@ -104,27 +103,7 @@ impl Dice {
 
     /// Returns an entry that a leader could log at a level.
     fn entry_at(&mut self, world: &World, level: u32, is_first: bool) -> Entry {
-        loop {
-            let mut entry =
-                if is_first { self.configuration(level) } else { self.entry(world, level) };
-            let data = &entry.data;
-            let needed = match entry.kind {
-                Kind::Command => decode_operation(data).map_or(1, |it: crate::Command| it.level()),
-                Kind::KeyedCommand => {
-                    let keyed = copycat_engine::sessions::Keyed::decode(data).unwrap();
-                    decode_operation(&keyed.operation).map_or(1, |it: crate::Command| it.level())
-                }
-                Kind::Access => 3,
-                _ => 1,
-            };
-            if entry.kind == Kind::Configuration && level == 1 {
-                // Version 0.1.0 had no settings.
-                entry.data = encode(&Configuration { settings: None, ..decode(data).unwrap() });
-            }
-            if needed <= level {
-                return entry;
-            }
-        }
+        if is_first { self.configuration(level) } else { self.entry(world, level) }
     }
 }
 
@@ -138,18 +117,15 @@ fn record(seed: u64, levels: [u32; 2]) -> Vec<Step> {
         world.time += dice.below(40);
         world.apply(&entry);
         let Entry { kind, session, sequence, data } = entry;
-        let (mut verdicts, mut queries) = (Vec::new(), Vec::new());
-        if level >= 7 {
-            let command = dice.client_command(session, level);
-            for command in [dice.distorted(&command), command] {
-                verdicts.push((command.clone().into(), verdict(&command, level)));
-            }
-            let extended = encode_operation(&dice.extended_query());
-            for query in [encode_operation(&dice.query()), extended] {
-                let token = dice.token(&world);
-                queries.push((query.clone().into(), token, outcome(&world, &query, token)));
-            }
-        }
+        let command = dice.client_command(session, level);
+        let judged = |command: Vec<u8>| (command.clone().into(), verdict(&command, level));
+        let verdicts = [dice.distorted(&command), command].map(judged).into();
+        let asked = [dice.extended_query(), dice.query()].map(|it| encode_operation(&it));
+        let answered = |query: Vec<u8>| {
+            let token = dice.token(&world);
+            (query.clone().into(), token, outcome(&world, &query, token))
+        };
+        let queries = asked.map(answered).into();
         let has_snapshot = (number + 1).is_multiple_of(SNAPSHOT_EVERY);
         let snapshot = has_snapshot.then(|| world.executor.freeze().write().0.into());
         let (time, kind, digest) = (world.time, kind as u8, world.executor.digest());

@@ -130,7 +130,7 @@ impl Dice {
         }
     }
 
-    fn scan(&mut self) -> Scan {
+    pub(super) fn scan(&mut self) -> Scan {
         Scan {
             range: self.range(),
             from: self.one_in(4).then(|| self.name()),

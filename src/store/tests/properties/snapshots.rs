@@ -1,8 +1,6 @@
 //! A loaded snapshot behaves like its original, which has applied every entry and loaded nothing.
 
 use super::*;
-use copycat_protocol::internal::Feature;
-use copycat_protocol::store::etcd::Query::Events;
 use std::fmt::Debug;
 
 /// Returns what a leader or a monitor reads from the state without a query.
@@ -18,27 +16,13 @@ fn gauges(World { executor, .. }: &World) -> impl PartialEq + Debug {
     )
 }
 
-fn question(dice: &mut Dice, level: u32, floor: u64) -> Ask {
-    let is_extended = Feature::Extension.is_in(level);
-    // Snapshots of level 5 lack the proof that a range was quiet before the history's floor.
-    let is_unproven = |after| level == 5 && after < floor;
+fn question(dice: &mut Dice) -> Ask {
     match (dice.below(6), dice.query()) {
         (0, _) => Ask::Session(dice.index()),
         (1, _) => Ask::Events { session: dice.session(), after: None, bytes: 9999 },
-        (2 | 3, _) if is_extended => match dice.extended_query() {
-            Query::Etcd(Events { start, .. })
-                if is_unproven(start.cast_unsigned().saturating_sub(1)) =>
-            {
-                question(dice, level, floor)
-            }
-            query => Ask::Machine(encode_operation(&query)),
-        },
-        // Each server knows for itself when a lock last changed, and below level 5 when keys did.
-        (_, Query::LockState { .. }) => question(dice, level, floor),
-        (_, Query::Changes(_)) if !is_extended => question(dice, level, floor),
-        (_, Query::Changes(it)) if it.after.is_some_and(is_unproven) => {
-            question(dice, level, floor)
-        }
+        (2 | 3, _) => Ask::Machine(encode_operation(&dice.extended_query())),
+        // Each server knows for itself when a lock last changed.
+        (_, Query::LockState { .. }) => question(dice),
         (_, query) => Ask::Machine(encode_operation(&query)),
     }
 }
@@ -65,6 +49,9 @@ fn compare(seed: u64, levels: [u32; 2]) {
         loaded.time = original.time;
         let [ours, theirs] = [&mut original, &mut loaded].map(|it| it.apply(&log[step]));
         assert_eq!(format!("{ours:?}"), format!("{theirs:?}"), "{at}");
+        if level < OLDEST_LEVEL {
+            continue;
+        }
         if dice.one_in(8) {
             // A follower loads over its older state, and a restarted server over none.
             if dice.flip() {
@@ -77,8 +64,7 @@ fn compare(seed: u64, levels: [u32; 2]) {
         }
         assert_eq!(gauges(&original), gauges(&loaded), "{at}");
         for _ in 0..3 {
-            let floor = original.executor.machine().history.summary().oldest;
-            let ask = question(dice, level, floor).by(dice.token(&original));
+            let ask = question(dice).by(dice.token(&original));
             assert_eq!(original.executor.ask(&ask), loaded.executor.ask(&ask), "{at}: {ask:?}");
         }
     }
@@ -92,6 +78,8 @@ fn loaded_state_behaves_like_its_original() {
 #[test]
 fn loaded_state_behaves_like_its_original_through_an_upgrade() {
     for level in 4..LEVEL {
-        (0..8).for_each(|seed| compare(u64::from(level) * 100 + seed, [level, level + 1]));
+        (0..8).for_each(|seed| {
+            compare(u64::from(level) * 100 + seed, [level, OLDEST_LEVEL.max(level + 1)])
+        });
     }
 }

@@ -35,10 +35,12 @@ fn sample<T: std::fmt::Debug>(make: fn(&mut Dice) -> T) -> String {
 
 #[test]
 fn generators_lack_only_the_commands_of_leaders() {
-    let text = &sample(|dice| (dice.command(7), dice.extended_command(7), dice.admin_command()));
+    let text = &sample(|dice| {
+        (dice.command(7), dice.extended_command(7), dice.admin_command(), dice.whole_command(7))
+    });
     let source = include_str!("../../../protocol/store/command.rs");
     assert_eq!(missing_in(source, "Command", text), "Inline Resync BoundEvents SetMemory Values");
-    assert_eq!([missing::<Operation>(text), missing::<Predicate>(text)], ["PutKeeping", ""]);
+    assert_eq!([missing::<Operation>(text), missing::<Predicate>(text)], [""; 2]);
     assert_eq!(missing::<history::Command>(text), "SetDefaultBudget SetLag Clear Forget");
     assert_eq!([missing::<history::Scope>(text), missing::<etcd::Command>(text)], [""; 2]);
     assert_eq!([missing::<etcd::Operation>(text), missing::<etcd::Target>(text)], [""; 2]);

@@ -19,7 +19,8 @@ pub struct Shape {
     wiped: BTreeMap<u64, u32>,
     /// The peer addresses that are not derived from the id.
     pub moved: BTreeMap<u64, SocketAddr>,
-    extra: Vec<String>,
+    /// The flags of every start.
+    pub extra: Vec<String>,
 }
 
 impl Shape {

@@ -91,7 +91,7 @@ fn value_is_not_loaded_from_the_put_of_another_key() {
 #[test]
 fn feature_level_is_loaded_with_the_state() {
     let [mut first, mut second] = [(); 2].map(|()| Executor::of_log(Store::default()));
-    first.raise_level(5);
+    first.raise_level(copycat_engine::LEVEL);
     let written = first.freeze().write();
     second.install(&written.0, &|_| None).expect("a snapshot");
     assert_eq!(second.freeze().write(), written);

@@ -4,7 +4,7 @@ use super::{Actor, Actors, Intent, Next, What};
 use crate::simulation::model::{LOCKS, Model};
 use copycat_engine::machine::{Outcome, decode_operation, decode_output, encode_operation};
 use copycat_engine::sessions::{EventPage, SessionError};
-use copycat_engine::{ConfigurationError, Refusal, Reply, RequestId, Unserved};
+use copycat_engine::{Refusal, Reply, RequestId, Unserved};
 use copycat_store::{Command, Event, Output, Store};
 use std::collections::BTreeSet;
 
@@ -26,11 +26,6 @@ impl Actors {
                 return Err("MALFORMED: an operation of an actor's was refused".into());
             }
             // The leader does not know yet that all members support it. Nothing depends on these.
-            Err(Unserved::Refused(Refusal::Configuration(ConfigurationError::LevelTooLow(_)))) => {
-                self.all[at].open.remove(&request);
-                self.count("actors ahead of the level");
-                return Ok(Next::Done);
-            }
             Err(refusal) => {
                 if let Unserved::NotLeader { leader } = refusal {
                     self.leader = leader;

@@ -4,7 +4,7 @@ use super::waits::{Request, Requests};
 use super::{Delay, LOCKS, Model, Wait, lock_name};
 use copycat_engine::machine::{Executor, decode_query_output, encode_operation};
 use copycat_engine::{Configuration, Index, SessionId};
-use copycat_protocol::internal::Feature;
+use copycat_protocol::format::Feature;
 use copycat_protocol::store::waits::Ticket;
 use copycat_store::{Answer, Command, HolderState, LockMode, LockState, Permits, Query, Store};
 use std::collections::BTreeSet;

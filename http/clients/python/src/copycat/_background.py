@@ -73,7 +73,6 @@ class Background:
                     token=token, timeout=left, rounds=1,
                 )
             except CopycatError as error:
-                # Older servers lack the route.
                 log.debug("writes were not acknowledged: %s", error)
                 if isinstance(error, Unavailable):
                     continue

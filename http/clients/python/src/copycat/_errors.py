@@ -48,12 +48,6 @@ class SessionLost(CopycatError):
     """The session has expired or was closed."""
 
 
-def is_unsupported(error: CopycatError, parameter: str) -> bool:
-    """Returns whether a request has failed because the cluster is too old for a parameter."""
-    is_unknown = error.code == "bad_request" and error.problem.get("field") == parameter
-    return is_unknown or error.code == "level_too_low"
-
-
 def is_cut_off(error: CopycatError) -> bool:
     """Returns whether a write stays in doubt because the token that could repeat it has ended."""
     return error.status == 401 and error.outcome == "unknown"

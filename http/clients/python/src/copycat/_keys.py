@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
 from . import txn
-from ._errors import ConditionFailed, CopycatError, SessionLost, is_unsupported
+from ._errors import ConditionFailed, CopycatError, SessionLost
 from ._plan import Plan, Sleep, Undo, now, operation
 from ._responses import NDJSON
 from ._transport import Connected, Reply
@@ -21,7 +21,6 @@ from ._values import (
     duration,
     item_of,
     key_of,
-    lifetime_of,
     optional_item,
     raw,
 )
@@ -129,8 +128,9 @@ class Keys(Connected):
         `fn` is called again whenever another write comes first. By default, the key keeps its
         content type, its session and its TTL, which starts again.
         """
-        given = {} if ttl is None else {"ttl": duration(ttl)}
-        pause, keeps = 0.005, True
+        # Only the server knows of a `touch` meanwhile, which changes no version.
+        params = {"key": raw(key), "keep": "", "ttl": duration(ttl)}
+        pause = 0.005
         while True:
             found = (yield from self._get(key)).body
             result = fn(optional_item(found))
@@ -138,17 +138,8 @@ class Keys(Connected):
             kept = None if found.get("content_type") == _TEXT else found.get("content_type")
             headers = if_version(found.get("version", 0)) | _content_type(content_type or kept)
             try:
-                while True:
-                    # Only the server knows of a `touch` meanwhile, which changes no version.
-                    life = {"keep": ""} if keeps else lifetime_of(found)
-                    params = {"key": raw(key)} | life | given
-                    try:
-                        done = yield from self._write("PUT", "kv", params, value, headers)
-                        return int(done["version"])
-                    except CopycatError as refusal:
-                        if not (keeps and is_unsupported(refusal, "keep")):
-                            raise
-                        keeps = False
+                done = yield from self._write("PUT", "kv", params, value, headers)
+                return int(done["version"])
             except (ConditionFailed, SessionLost) as error:
                 # Whatever an earlier attempt wrote has ended with its session.
                 if error.outcome != "not_applied" and not isinstance(error, SessionLost):
@@ -171,10 +162,10 @@ class Keys(Connected):
     @operation
     def delete_prefix(self, prefix: Data) -> Plan[int]:
         """Deletes the keys with a non-empty prefix, 10,000 at a time. Returns their number."""
-        count = 0
+        count, params = 0, {"prefix": raw(prefix), "limit": 10_000}
         while True:
             try:
-                done = yield from self._write("DELETE", "kv", {"prefix": raw(prefix)})
+                done = yield from self._write("DELETE", "kv", params)
             except CopycatError as error:
                 if count:
                     error.outcome = "unknown"

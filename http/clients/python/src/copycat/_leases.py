@@ -10,7 +10,6 @@ from ._errors import (
     SessionLost,
     Unavailable,
     is_cut_off,
-    is_unsupported,
 )
 from ._keys import Keys, end_of, if_version
 from ._nesting import lock_session_name, note_held
@@ -162,7 +161,7 @@ class BaseLock(Lease[E], Keys):
             # If the lock was granted after all, it expires.
             waits = (isinstance(error, LockHeld) or is_cut_off(error)) and now() < end
             needs_session = isinstance(error, SessionLost) or error.code == "overloaded"
-            if not (waits or needs_session or is_unsupported(error, "ttl")):
+            if not (waits or needs_session):
                 yield from self._transport.endure(error, end)
         # A wait needs its session beforehand, to keep its place and to be withdrawn.
         while True:

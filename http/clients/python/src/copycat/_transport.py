@@ -12,7 +12,7 @@ from urllib.parse import quote, urlencode
 
 import httpx
 
-from ._errors import CopycatError, SessionLost, Unavailable, is_unsupported
+from ._errors import CopycatError, SessionLost, Unavailable
 from ._plan import Expiry, Plan, Sleep, Undo, now
 from ._process import PerProcess, process
 from ._responses import read, unanswered
@@ -225,9 +225,6 @@ class Transport(ABC):
 
             if write and error.outcome != "unknown":
                 write.in_doubt_since = None if error.code in _SAVED else earlier_doubt
-            if precheck and is_unsupported(error, "precheck"):
-                precheck = False
-                continue
             if has_fallback and error.code == "overloaded" and not earlier_doubt:
                 break
             if error.status == 401 and bearer != settings.token():

@@ -1,0 +1,74 @@
+//! The rules that differ between feature levels.
+//!
+//! A logged entry keeps its meaning for good, so it is applied by the rules of the level that was
+//! in use then. Those of the levels through [`OLDEST_LEVEL`](crate::OLDEST_LEVEL) are off only
+//! while old entries are replayed.
+
+macro_rules! rules {
+    ($($level:literal { $($(#[$doc:meta])* $feature:ident,)* })*) => {
+        /// A way of reading or applying entries that lower feature levels lack.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Feature {
+            $($($(#[$doc])* $feature,)*)*
+        }
+
+        impl Feature {
+            /// Returns the feature level that introduced it.
+            #[must_use]
+            pub const fn level(self) -> u32 {
+                match self {
+                    $($(Self::$feature)|* => $level,)*
+                }
+            }
+        }
+    };
+}
+
+rules! {
+    2 {
+        /// Configurations have the priorities of members.
+        Priorities,
+    }
+    5 {
+        /// The state has its level, the history, the quotas and the requests of each waiter.
+        Extension,
+    }
+    6 {
+        /// Idempotency keys may be numbered.
+        Writers,
+        /// Sessions may wait within others.
+        Nesting,
+        /// The limit on sessions follows the memory.
+        AutoSessions,
+        /// An undo takes several indexes at once, restores TTLs and spares leased keys.
+        AtomicUndo,
+        /// The history counts each value once, and outlasts etcd's Compact.
+        LongHistory,
+    }
+    7 {
+        /// Configurations, registrations, roles and snapshots have numbered fields.
+        NumberedFields,
+        /// The leases of work queues have space beyond the quotas.
+        LeaseReserve,
+        /// Only the first of several elections restarts the timeouts of sessions.
+        PausedTimeouts,
+        /// The last versions of keys stay beyond the history.
+        OldVersions,
+        /// Large values stay only in the log, and do not count as memory.
+        LoggedValues,
+    }
+    8 {
+        /// A put with `keep` may be a part of another command.
+        NestedKeep,
+        /// A delete or a transaction's list without a limit takes its whole range, or nothing.
+        WholeRanges,
+    }
+}
+
+impl Feature {
+    /// Returns whether a feature level includes it.
+    #[must_use]
+    pub const fn is_in(self, level: u32) -> bool {
+        level >= self.level()
+    }
+}
