@@ -1,7 +1,6 @@
 """Loads with large values, which stay only in the log."""
 
 import asyncio
-import json
 import random
 import subprocess
 import threading

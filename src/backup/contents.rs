@@ -1,7 +1,7 @@
 //! The state in a backup.
 
 use crate::engine::machine::{renumber_state, restored, sessions_and_machine};
-use crate::engine::{Configuration, Index, decode, internal::Roster};
+use crate::engine::{Configuration, Index, decode};
 use crate::store::keys_in_snapshot;
 
 /// The position of the payload length in a snapshot file. The payload is at the end of the file
@@ -36,7 +36,7 @@ pub(super) fn state(file: &[u8]) -> Option<&[u8]> {
 }
 
 /// Returns the configuration in a snapshot file.
-pub(super) fn configuration_in(file: &[u8]) -> Option<Roster> {
+pub(super) fn configuration_in(file: &[u8]) -> Option<Configuration> {
     decode::<(Index, _)>(parts(payload(file)?)?.0).ok().map(|(_, configuration)| configuration)
 }
 

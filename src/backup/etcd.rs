@@ -13,7 +13,7 @@ use crate::store::Store;
 use copycat_etcd::messages::KeyValue;
 use copycat_etcd::snapshot::{Error, Snapshot, Stored, Summary};
 use copycat_protocol::access::{AccessChange, MEMBER, UNCLAIMED};
-use copycat_protocol::internal::sessions_for;
+use copycat_protocol::settings::sessions_for;
 use copycat_protocol::store::etcd::{Command, Row};
 use copycat_protocol::store::quotas::share_of;
 use copycat_protocol::store::values::{self, Owner};

@@ -6,9 +6,10 @@
 
 use super::thin::{self, Thinned};
 use super::{BackupError, Header, Part};
-use crate::engine::internal::{Holds, cut_payload};
+use crate::engine::machine::skim::Holds;
+use crate::engine::machine::skim::cut_payload;
 use crate::store::{Uses, cut_history};
-use copycat_protocol::internal::skim::{Piece, Skimmer};
+use copycat_protocol::format::skim::{Piece, Skimmer};
 use copycat_storage::{DiskFile, Entry, Layout, SnapshotInfo, SnapshotStream};
 use std::io::{self, Error};
 use std::ops::Range;

@@ -5,7 +5,6 @@ use super::contents::parts;
 use super::target::{Target, at};
 use super::{Encoder, Restore, Restored};
 use crate::durability::is_unflushed;
-use crate::engine::internal::Roster;
 use crate::engine::machine::{CompactionMode, Executor, operation, values};
 use crate::engine::{Configuration, Index, Kind, ServerId, Term, decode, encode};
 use crate::error::ServerError;
@@ -47,7 +46,6 @@ pub struct Survivor {
     pub lost: bool,
     /// The members as the server knows them.
     pub configuration: Configuration,
-    roster: Roster,
     disk: FileDisk,
 }
 
@@ -73,7 +71,8 @@ impl Survivor {
         let payload = archive.snapshot_payload().map_err(|e| at(path, e))?;
         let covered = parts(payload).and_then(|(configuration, _)| decode(configuration).ok());
         let stored = [covered, decode(archive.configuration()).ok()].into_iter().flatten();
-        let stored: (Index, Roster) = stored.max_by_key(|&(index, _)| index).unwrap_or_default();
+        let stored: (Index, Configuration) =
+            stored.max_by_key(|&(index, _)| index).unwrap_or_default();
         // The latest configuration in the log is in force, even if it is not committed. The stored
         // configuration is the last one known to be committed, so only entries through its index
         // are known to be committed, too.
@@ -102,8 +101,7 @@ impl Survivor {
             lost: meta.lost
                 || meta.older_copy(archive.last_index()).is_some()
                 || is_unflushed(&meta, path),
-            configuration: configuration.view.clone(),
-            roster: configuration,
+            configuration,
             disk,
         })
     }
@@ -139,7 +137,7 @@ impl Survivor {
         };
         let mut storage = Storage::open(disk, copycat_storage::Options::default(), seed)
             .map_err(|e| failed(&e))?;
-        let migration = Some(self.migrated()).filter(|it| *it != self.roster);
+        let migration = Some(self.migrated()).filter(|it| *it != self.configuration);
         let migration = migration.map(|it| (Kind::Configuration, 0, encode(&it)));
         let token = admin.map(|hash| AccessChange::CreateToken(NewToken::admin(hash)));
         let token = token.map(|it| (Kind::Access, MEMBER, encode(&it)));
@@ -174,11 +172,11 @@ impl Survivor {
     }
 
     /// Returns the configuration at a feature level whose snapshots this release writes.
-    fn migrated(&self) -> Roster {
-        let (mut roster, oldest) = (self.roster.clone(), crate::engine::OLDEST_LEVEL);
-        let level = &mut roster.feature_level;
+    fn migrated(&self) -> Configuration {
+        let (mut migrated, oldest) = (self.configuration.clone(), crate::engine::OLDEST_LEVEL);
+        let level = &mut migrated.feature_level;
         (level.allowed, level.used) = (level.allowed.max(oldest), level.used.max(oldest));
-        roster
+        migrated
     }
 
     /// Returns the state after all entries, including those that may not have been committed,
@@ -214,9 +212,9 @@ impl Survivor {
         let (index, time) = (executor.applied(), executor.time());
         let (state, references) = executor.freeze().write();
         let feature_level = self.migrated().feature_level;
-        let mut roster = Roster::from(Configuration { feature_level, ..configuration.clone() });
-        roster.inherit_settings(&self.roster);
-        let configuration = encode(&(index, roster));
+        let settings = self.configuration.settings;
+        let new = Configuration { feature_level, settings, ..configuration.clone() };
+        let configuration = encode(&(index, new));
         let length = u32::try_from(configuration.len()).map_err(|e| failed(&e))?;
         let payload = [&length.to_le_bytes()[..], &configuration, &state].concat();
         Ok(Snapshot { index, time, references, payload })

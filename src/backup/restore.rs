@@ -4,7 +4,6 @@ use super::contents::{configuration_in, renumbered};
 use super::lean::{Lean, Parts};
 use super::{BackupError, Contents, Header, Part, Reader};
 use crate::clock::wall_ms;
-use crate::engine::internal::Roster;
 use crate::engine::{Configuration, FeatureLevel, ServerId, Settings, encode};
 use crate::error::ServerError;
 use copycat_storage::{Disk, FileDisk, InstallError, Meta, Seed, Storage, clear_directory};
@@ -154,7 +153,7 @@ impl Restore {
         let is_new = !self.data.exists();
         self.is_empty()?;
         let disk = FileDisk::restore(&self.data).map_err(ServerError::new)?;
-        let made = self.make(&disk, (header, parts), configuration.into(), index);
+        let made = self.make(&disk, (header, parts), configuration, index);
         // This also releases the lock on the directory.
         drop(disk);
         if made.is_err() {
@@ -170,7 +169,7 @@ impl Restore {
         &self,
         disk: &FileDisk,
         (header, parts): (Header, Parts<'_>),
-        mut configuration: Roster,
+        mut configuration: Configuration,
         index: u64,
     ) -> Result<Restored, ServerError> {
         let failed =
@@ -186,7 +185,7 @@ impl Restore {
         })?;
         let used = old.feature_level.used;
         configuration.feature_level = FeatureLevel { allowed: used, used, held: false };
-        configuration.inherit_settings(&old);
+        configuration.settings = old.settings;
         let info =
             storage.snapshot().ok_or_else(|| failed(&"nothing was restored, which is a bug"))?;
         if (info.index, info.term, info.references) != (index, header.term, header.entries) {

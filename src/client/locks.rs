@@ -297,7 +297,8 @@ async fn until_released(client: Arc<Inner>, release: Command) {
             let (reply, answer) = async_channel::bounded(1);
             // If the client has ended, the reply is dropped.
             let _ = wishes.send(Wish::Operate(Client::<Store>::operation(&release), reply)).await;
-            let Ok(Err(error @ (Error::Access(_) | Error::StorageFull))) = answer.recv().await
+            let Ok(Err(error @ (Error::Access(_) | Error::StorageFull | Error::Quota(_)))) =
+                answer.recv().await
             else {
                 return;
             };

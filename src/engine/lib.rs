@@ -23,6 +23,7 @@
 #[cfg(feature = "planted-bugs")]
 mod bugs;
 pub mod consensus;
+mod format;
 pub mod machine;
 mod message;
 pub mod node;
@@ -44,10 +45,3 @@ pub use copycat_protocol::{
 };
 pub use message::{AppendOutcome, Message, SnapshotId, Want, WireEntry};
 pub use options::Options;
-
-/// The types that the other crates of this project need, and that may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::consensus::membership::roster::{ClusterFields, MemberFields, Roster};
-    pub use crate::machine::skim::{Cutter, Holds, cut_payload};
-}

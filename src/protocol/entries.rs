@@ -159,7 +159,7 @@ pub const DEFAULT_WINDOW_MS: u64 = 10 * 60 * 1000;
 
 /// Encodes an entry's fields, followed by the window of its idempotency key unless that is the
 /// default. An entry with the default window thus has the same bytes as in version 0.1.0.
-fn with_window<T: Encode>(fields: &T, window_ms: u64) -> Vec<u8> {
+pub(crate) fn with_window<T: Encode>(fields: &T, window_ms: u64) -> Vec<u8> {
     let mut to = Encoder::default();
     to.put(fields);
     if window_ms != DEFAULT_WINDOW_MS {
@@ -193,22 +193,8 @@ pub struct Register {
     /// If the session expires, its locks are given to nobody for this long, in milliseconds of log
     /// time.
     pub lock_delay_ms: u64,
-}
-
-impl Register {
-    /// Encodes the entry. The window comes last, and is left out if it is the default. A lock delay
-    /// follows it.
-    #[must_use]
-    pub fn encode(&self) -> Vec<u8> {
-        let fields = (self.timeout_ms, &self.name, &self.key, self.limits);
-        if self.lock_delay_ms == 0 {
-            return with_window(&fields, self.window_ms);
-        }
-        let mut to = Encoder::default();
-        to.put(&fields);
-        to.put(&(self.window_ms, self.lock_delay_ms));
-        to.finish()
-    }
+    /// The sessions that wait whenever this one does.
+    pub within: Vec<SessionId>,
 }
 
 /// One item of a [`Kind::Unregister`] entry.
@@ -291,7 +277,15 @@ mod tests {
         let old =
             encode(&OldRegister { timeout_ms: 7, name: "n".into(), key: Some("k".into()), limits });
         let (name, key, window_ms) = ("n".to_string(), Some("k".to_string()), DEFAULT_WINDOW_MS);
-        let register = Register { timeout_ms: 7, name, key, limits, window_ms, lock_delay_ms: 0 };
+        let register = Register {
+            timeout_ms: 7,
+            name,
+            key,
+            limits,
+            window_ms,
+            lock_delay_ms: 0,
+            within: Vec::new(),
+        };
         assert_eq!((Register::decode(&old).as_ref(), register.encode()), (Ok(&register), old));
     }
 
@@ -310,6 +304,7 @@ mod tests {
             limits,
             window_ms: 0,
             lock_delay_ms: 0,
+            within: Vec::new(),
         };
         assert_eq!(Register::decode(&register.encode()), Ok(register.clone()));
         for window_ms in [0, DEFAULT_WINDOW_MS] {

@@ -12,8 +12,7 @@ pub mod codec;
 pub mod entries;
 pub mod format;
 pub mod ids;
-#[doc(hidden)]
-pub mod internal;
+pub mod layout;
 pub mod limited;
 #[doc(hidden)]
 pub mod limits;
@@ -22,18 +21,20 @@ pub mod members;
 pub mod payload;
 pub mod ranges;
 pub mod refusal;
+pub mod report;
 pub mod request;
 pub mod sessions;
 pub mod settings;
 pub mod store;
+pub mod traffic;
 
 pub use code::Code;
 pub use codec::{DecodeError, decode, encode};
 pub use entries::{CompactionMode, Kind};
 pub use ids::{Consistency, Identity, Index, Now, RequestId, Role, ServerId, SessionId, Term};
 pub use members::{
-    Change, ConfigurationError, DEFAULT_PRIORITY, HIGHEST_PRIORITY, LEVEL, MEMBERS, MemberStatus,
-    MemberType, OLDEST_LEVEL,
+    Change, ConfigurationError, DEFAULT_PRIORITY, HIGHEST_PRIORITY, LEVEL, LevelChange, MEMBERS,
+    MemberStatus, MemberType, OLDEST_LEVEL,
 };
 pub use payload::Payload;
 pub use refusal::{CommandOutcome, Refusal};

@@ -147,7 +147,16 @@ pub enum Change {
     },
     /// Sets the feature level, which then stays as it is. The highest level that the leader
     /// supports rises again by itself, after an upgrade.
-    Level(u32),
+    Level(LevelChange),
+}
+
+/// A request to set the feature level.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LevelChange {
+    /// The level.
+    pub level: u32,
+    /// True if it is also put in use.
+    pub finalize: bool,
 }
 
 /// The reason why a configuration change was refused.

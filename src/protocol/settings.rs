@@ -6,11 +6,11 @@
 //! `Options`.
 
 use crate::entries::Limits;
-use crate::internal::{AddedSetting, AddedSettings};
-use bincode::de::{BorrowDecoder, Decoder};
+use crate::format::legacy::{SESSION_STEP, is_auto};
+use bincode::de::Decoder;
 use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
-use bincode::{BorrowDecode, Decode, Encode};
+use bincode::{Decode, Encode};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -22,6 +22,15 @@ const GIB: u64 = 1024 * MIB;
 /// Upper bound for [`Settings::largest_entry`]. A message between servers must fit the entry and
 /// its envelope.
 pub const LARGEST_ENTRY: u64 = 28 * MIB;
+
+/// Returns the automatic limit on sessions for voters with this much memory.
+#[must_use]
+pub fn sessions_for(memory: u64) -> u64 {
+    (memory / (64 << 20)).clamp(1, Setting::Sessions.range().end() / SESSION_STEP) * SESSION_STEP
+}
+
+/// The number of [`Settings::auto_sessions`], which follows those of [`Setting`].
+pub const AUTO_SESSIONS: u32 = 11;
 
 /// The name of a setting. The order of the variants is in the log and on the wire: new ones come
 /// last.
@@ -133,55 +142,40 @@ impl std::fmt::Display for Setting {
 /// A subset of the settings with their values, times in milliseconds. Settings that are not
 /// included remain unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NamedSettings(BTreeMap<Setting, u64>, AddedSettings);
+pub struct NamedSettings {
+    values: BTreeMap<Setting, u64>,
+    /// True to let the limit on sessions follow the memory.
+    pub auto_sessions: bool,
+}
 
 impl Encode for NamedSettings {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        let released = self.iter().map(|(setting, value)| (setting as u32, value));
-        Vec::from_iter(released.chain(self.1.numbered())).encode(encoder)
+        let values = self.iter().map(|(setting, value)| (setting as u32, value));
+        Vec::from_iter(values.chain(self.auto_sessions.then_some((AUTO_SESSIONS, 1))))
+            .encode(encoder)
     }
 }
 
-// The parameters are named as in the released, derived implementations.
-impl<__Context> Decode<__Context> for NamedSettings {
-    fn decode<D: Decoder<Context = __Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+impl<C> Decode<C> for NamedSettings {
+    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
         let mut named = Self::default();
         for (number, value) in Vec::<(u32, u64)>::decode(decoder)? {
-            match (Setting::ALL.get(number as usize), named.1.by_number(number)) {
-                (Some(&setting), _) => named.set(setting, value),
-                (_, Some(added)) => *added = Some(value),
-                _ => return Err(DecodeError::Other("a setting of a later release")),
+            match Setting::ALL.get(number as usize) {
+                Some(&setting) => named.set(setting, value),
+                None if number == AUTO_SESSIONS => named.auto_sessions = value == 1,
+                None => return Err(DecodeError::Other("a setting of a later release")),
             }
         }
         Ok(named)
     }
 }
 
-impl<'__de, __Context> BorrowDecode<'__de, __Context> for NamedSettings {
-    fn borrow_decode<D: BorrowDecoder<'__de, Context = __Context>>(
-        decoder: &mut D,
-    ) -> Result<Self, DecodeError> {
-        Self::decode(decoder)
-    }
-}
+bincode::impl_borrow_decode!(NamedSettings);
 
 impl NamedSettings {
-    /// Returns the included settings that [`Setting`] lacks.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn added(&self) -> AddedSettings {
-        self.1
-    }
-
-    /// Includes one of those, or leaves it out.
-    #[doc(hidden)]
-    pub fn set_added(&mut self, setting: AddedSetting, value: Option<u64>) {
-        self.1[setting] = value;
-    }
-
     /// Sets a value, replacing an earlier one.
     pub fn set(&mut self, setting: Setting, value: u64) {
-        self.0.insert(setting, value);
+        self.values.insert(setting, value);
     }
 
     /// Sets a time, truncated to whole milliseconds.
@@ -192,12 +186,12 @@ impl NamedSettings {
     /// Returns the value of a setting, if it is included.
     #[must_use]
     pub fn get(&self, setting: Setting) -> Option<u64> {
-        self.0.get(&setting).copied()
+        self.values.get(&setting).copied()
     }
 
     /// Iterates over the included settings, in order.
     pub fn iter(&self) -> impl Iterator<Item = (Setting, u64)> + '_ {
-        self.0.iter().map(|(&setting, &value)| (setting, value))
+        self.values.iter().map(|(&setting, &value)| (setting, value))
     }
 
     /// Returns whether no setting is included.
@@ -226,7 +220,7 @@ impl NamedSettings {
 
 impl FromIterator<(Setting, u64)> for NamedSettings {
     fn from_iter<I: IntoIterator<Item = (Setting, u64)>>(items: I) -> Self {
-        Self(items.into_iter().collect(), AddedSettings::default())
+        Self { values: items.into_iter().collect(), auto_sessions: false }
     }
 }
 
@@ -243,9 +237,10 @@ pub struct Settings {
     /// Maximum size of the data in an entry, in bytes, for requests of clients. The log segments of
     /// each member are large enough for it.
     pub largest_entry: u64,
-    /// Maximum number of open sessions. At the limit, no new session is registered. By default,
-    /// leaders adjust it to the memory of the smallest voter.
+    /// Maximum number of open sessions. At the limit, no new session is registered.
     pub sessions: u64,
+    /// True if leaders adjust that limit to the memory of the smallest voter.
+    pub auto_sessions: bool,
     /// Maximum number of unacknowledged replies of a session, including those in flight. At the
     /// limit, the session gets no new command.
     pub session_answers: u64,
@@ -273,6 +268,7 @@ impl Default for Settings {
             clock_drift_permille: 100,
             largest_entry: 8 * MIB,
             sessions: 64 * KIB,
+            auto_sessions: false,
             session_answers: 1024,
             session_answer_bytes: 4 * MIB,
             session_limits: Limits { events: 16 * KIB, event_bytes: 8 * MIB },
@@ -328,6 +324,8 @@ impl Settings {
     #[must_use]
     pub fn with(mut self, named: &NamedSettings) -> Self {
         named.iter().for_each(|(setting, value)| self.set(setting, value));
+        self.auto_sessions &= named.get(Setting::Sessions).is_none();
+        self.auto_sessions |= named.auto_sessions;
         self
     }
 
@@ -362,18 +360,13 @@ impl Encode for Settings {
 
 impl<C> Decode<C> for Settings {
     fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
-        let settings = Self::default().with(&NamedSettings::decode(decoder)?);
+        let mut settings = Self::default().with(&NamedSettings::decode(decoder)?);
+        settings.auto_sessions = is_auto(settings.sessions);
         if settings.is_sound() { Ok(settings) } else { Err(DecodeError::Other("invalid settings")) }
     }
 }
 
-impl<'de, C> BorrowDecode<'de, C> for Settings {
-    fn borrow_decode<D: BorrowDecoder<'de, Context = C>>(
-        decoder: &mut D,
-    ) -> Result<Self, DecodeError> {
-        Self::decode(decoder)
-    }
-}
+bincode::impl_borrow_decode!(Settings);
 
 #[cfg(test)]
 mod tests {

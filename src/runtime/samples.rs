@@ -4,7 +4,8 @@
 //! weight of those that it stands for. Any other request costs an atomic addition.
 
 use copycat_protocol::access::{Need, Right, Token};
-use copycat_protocol::internal::{Traffic, Used};
+use copycat_protocol::traffic::Traffic;
+use copycat_protocol::traffic::Used;
 use std::collections::VecDeque;
 use std::fmt::Display;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};

@@ -119,7 +119,7 @@ pub(crate) enum Event {
     /// Another member has reported the state of its disk.
     Report {
         from: ServerId,
-        report: copycat_protocol::internal::Report,
+        report: copycat_protocol::report::Report,
     },
     /// Another server has a question about this one.
     Question {

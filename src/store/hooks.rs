@@ -94,8 +94,8 @@ impl Hooks<Store> for StoreHooks {
                 store.history.date_import(context.time());
             }
             (Notice::Access(tables), true) => store.resync_widened(tables, context),
-            (Notice::Registered(session, fields), _) => {
-                store.nesting.register(session, &fields.within, context);
+            (Notice::Registered(session, within), _) => {
+                store.nesting.register(session, within, context);
             }
             _ => {}
         }

@@ -184,6 +184,7 @@ fn register() -> Vec<u8> {
         limits,
         window_ms: 600_000,
         lock_delay_ms: 15_000,
+        within: Vec::new(),
     }
     .encode()
 }

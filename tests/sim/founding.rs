@@ -19,7 +19,10 @@ fn requests() -> Vec<Request> {
         read(Consistency::Linearizable),
         read(Consistency::Lease),
         read(Consistency::Sequential),
-        Request::Change(Change::Level(LEVEL)),
+        Request::Change(Change::Level(copycat_protocol::LevelChange {
+            level: LEVEL,
+            finalize: false,
+        })),
     ]
 }
 

@@ -14,8 +14,8 @@ use copycat_engine::{
     Change, Configuration, ConfigurationError, FeatureLevel, Input, LEVEL, MemberType, Now,
     OLDEST_LEVEL, Options, Output, Refusal, Reply, Unserved,
 };
-use copycat_protocol::internal::Report;
-use copycat_protocol::internal::legacy::LevelChange;
+use copycat_protocol::LevelChange;
+use copycat_protocol::report::Report;
 use copycat_protocol::{access::AccessError, audit::Subjects};
 use copycat_sim::{Node, bootstrap};
 use copycat_storage::MemDisk;
@@ -143,6 +143,10 @@ impl Server {
     }
 
     fn set(&mut self, level: u32) -> Result<(), Unserved> {
+        self.change(LevelChange { level, finalize: false })
+    }
+
+    fn change(&mut self, level: LevelChange) -> Result<(), Unserved> {
         self.act(Input::Change { id: 1, change: Change::Level(level) });
         self.answer.take().expect("an answer").map(drop)
     }
@@ -204,12 +208,10 @@ fn old_level_is_migrated_whatever_holds_and_dead_members_say() {
 fn level_is_finalized_only_if_all_members_support_it() {
     let mut server = Server::start(&MemDisk::new());
     server.meet(OLD);
-    let Change::Level(finalize) = LevelChange { level: LEVEL, finalize: true }.change() else {
-        unreachable!()
-    };
-    assert_eq!(server.set(finalize), refused(ConfigurationError::LevelUnsupported(2)));
+    let finalize = LevelChange { level: LEVEL, finalize: true };
+    assert_eq!(server.change(finalize), refused(ConfigurationError::LevelUnsupported(2)));
     server.meet(LEVEL);
-    assert_eq!((server.set(finalize), server.level()), (Ok(()), (LEVEL, LEVEL, false)));
+    assert_eq!((server.change(finalize), server.level()), (Ok(()), (LEVEL, LEVEL, false)));
     assert_eq!(server.submit(LEVEL), Ok(()));
     assert_eq!(server.set(OLD), refused(ConfigurationError::LevelInUse(LEVEL)));
 }

@@ -1,6 +1,6 @@
 //! The use of the members' disks.
 
-use copycat_protocol::internal::Report;
+use copycat_protocol::report::Report;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -38,8 +38,10 @@ use crate::status::{Checks, ClusterView, SegmentView, ServerView, SettingsView};
 use async_trait::async_trait;
 use copycat_protocol::access::{Access, AccessChange, ClusterRight, Hash, Token, TokenId};
 use copycat_protocol::audit::Record;
-use copycat_protocol::internal::{FolderSize, Layout, Traffic};
+use copycat_protocol::layout::Layout;
 use copycat_protocol::limits::Usage;
+use copycat_protocol::traffic::FolderSize;
+use copycat_protocol::traffic::Traffic;
 use copycat_protocol::{locks::NewSession, store::Locked};
 use copycat_runtime::meter::Meter;
 use serde_json::Value;
@@ -329,7 +331,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the files of this server's log. The future is dropped when the request's time is
     /// over.
     async fn segments(&self) -> Result<Vec<SegmentView>, Refusal>;
-    /// Compacts this server's log; with `major`, all of it. Fails with [`Refusal::Overloaded(None)`]
+    /// Compacts this server's log; with `major`, all of it. Fails with [`Refusal::Overloaded`]
     /// while other work of this kind is running.
     async fn compact(&self, major: bool, timeout: Duration) -> Result<Compaction, Refusal>;
     /// Takes a snapshot of this server's state, unless there is an equally recent one. Fails with

@@ -10,7 +10,6 @@ use copycat_protocol::access::{
     self, ANONYMOUS, Access, AccessError, CERTIFICATE, COMMON_NAME_BYTES, Hash, NAME_BYTES,
     PREFIX_BYTES, ROLES_OF_TOKEN, RULES,
 };
-use copycat_protocol::internal::{Grant, RoleFields, legacy};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -154,16 +153,13 @@ impl NewRole {
             }
             rules.push(access::Rule { prefix, keys, locks });
         }
-        let role = |cluster| access::Role { rules, sessions: self.sessions, cluster };
-        Ok(match self.cluster {
-            ClusterRight::None => role(access::ClusterRight::None),
-            ClusterRight::Read => role(access::ClusterRight::Read),
-            ClusterRight::Admin => role(access::ClusterRight::Admin),
-            ClusterRight::Backup => {
-                let fields = RoleFields { backup: true };
-                legacy::role(Grant { role: role(access::ClusterRight::None), fields })
-            }
-        })
+        let (cluster, backup) = match self.cluster {
+            ClusterRight::None => (access::ClusterRight::None, false),
+            ClusterRight::Read => (access::ClusterRight::Read, false),
+            ClusterRight::Admin => (access::ClusterRight::Admin, false),
+            ClusterRight::Backup => (access::ClusterRight::None, true),
+        };
+        Ok(access::Role { rules, sessions: self.sessions, cluster, backup })
     }
 }
 
@@ -178,13 +174,12 @@ pub(crate) struct Role {
 
 impl From<(&str, &access::Role)> for Role {
     fn from((name, role): (&str, &access::Role)) -> Self {
-        let Grant { role, fields } = legacy::grant(role.clone());
         let rules = role.rules.iter().map(|rule| {
             let (prefix, prefix_encoding) = text::owned(&rule.prefix);
             let (keys, locks) = (rule.keys.map(Into::into), rule.locks.map(Into::into));
             Rule { prefix, prefix_encoding, keys, locks }
         });
-        let cluster = if fields.backup { ClusterRight::Backup } else { role.cluster.into() };
+        let cluster = if role.backup { ClusterRight::Backup } else { role.cluster.into() };
         Self { name: name.into(), rules: rules.collect(), sessions: role.sessions, cluster }
     }
 }

@@ -1,7 +1,7 @@
 //! The response of `GET /v1/cluster`: the released view, with the zones of its members.
 
 use crate::status::{ClusterView, MemberView};
-use copycat_protocol::internal::Layout;
+use copycat_protocol::layout::Layout;
 use serde::Serialize;
 use utoipa::ToSchema;
 

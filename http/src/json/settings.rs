@@ -5,7 +5,6 @@ use crate::extract::duration::parse_duration;
 use crate::extract::size::{self, Size};
 use crate::problem::Problem;
 use crate::status::SettingsView;
-use copycat_protocol::internal::AddedSetting;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -110,7 +109,7 @@ impl NewSettings {
                 Setting::LargestEntry => self.largest_entry,
                 Setting::Sessions => match &self.sessions {
                     Some(value) if value == "auto" => {
-                        named.set_added(AddedSetting::AutoSessions, Some(1));
+                        named.auto_sessions = true;
                         None
                     }
                     Some(value) if !value.is_u64() => {

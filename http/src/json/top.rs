@@ -1,7 +1,10 @@
 //! Shapes of `GET /v1/top` and `GET /v1/top/sizes`.
 
 use super::text::{self, Encoding};
-use copycat_protocol::internal::{FolderSize, Traffic, Used, folders};
+use copycat_protocol::traffic::FolderSize;
+use copycat_protocol::traffic::Traffic;
+use copycat_protocol::traffic::Used;
+use copycat_protocol::traffic::folders;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use utoipa::ToSchema;

@@ -12,7 +12,7 @@ use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use copycat_protocol::HIGHEST_PRIORITY;
-use copycat_protocol::internal::legacy::LevelChange;
+use copycat_protocol::LevelChange;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 
@@ -64,7 +64,8 @@ pub(super) async fn level(Acting(app): Acting, uri: Uri) -> Result<Response, Pro
 
 pub(super) async fn set_level(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (timeout, json::NewLevel { level, finalize }) = read(&app, request).await?;
-    let change = LevelChange { level: level.try_into().unwrap_or(u32::MAX), finalize }.change();
+    let change =
+        Change::Level(LevelChange { level: level.try_into().unwrap_or(u32::MAX), finalize });
     let answer = app.backend.change_member(change, timeout).await;
     let answer = answer.map_err(|failure| Problem::of_command(failure, true))?;
     // This server may not know the new configuration yet.

@@ -15,7 +15,7 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
-use copycat_protocol::internal::legacy;
+use copycat_protocol::format::legacy;
 use copycat_protocol::locks::NewSession;
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};

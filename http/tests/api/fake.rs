@@ -12,7 +12,7 @@ use copycat_http::{
     Reply, Report, SegmentView, ServerView, SessionPage, SessionView, Setting, SettingsView,
     SnapshotTaken, SnapshotView, Stages, Unanswered, serve,
 };
-use copycat_protocol::internal::Layout;
+use copycat_protocol::layout::Layout;
 use copycat_protocol::limits::Limit;
 use copycat_protocol::{LEVEL, OLDEST_LEVEL};
 use copycat_runtime::meter::{Meter, Slots};
@@ -340,11 +340,13 @@ impl Backend for Fake {
                 after.members[0].priority = priority.into();
                 (id, configuration, true)
             }
-            Change::Level(level) if u64::from(level) > after.level => {
+            Change::Level(copycat_protocol::LevelChange { level, .. })
+                if u64::from(level) > after.level =>
+            {
                 let refused = ConfigurationError::LevelUnsupported(1);
                 return Err(Refusal::Configuration(refused));
             }
-            Change::Level(level) => {
+            Change::Level(copycat_protocol::LevelChange { level, .. }) => {
                 (after.level, after.level_held) = (level.into(), true);
                 return Ok(self.state().answer(after));
             }

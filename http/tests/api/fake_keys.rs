@@ -90,16 +90,19 @@ impl Keys for Fake {
             assert_ne!(key, b"panic", "as asked");
         }
         let mut state = self.state();
-        if let Query::History(query) = query {
-            if let (history::Query::Past(_, query), Some(_)) = (&query, &state.calls) {
-                let answer = history::Answer::Past(state.ask((**query).clone()).into());
-                return Ok(state.answer(Answer::History(Ok(answer))));
+        // The past is like the present, unless a test has prepared an answer.
+        let (query, is_past) = match query {
+            Query::History(history::Query::Past(_, query)) if state.past_answers.is_empty() => {
+                (*query, true)
             }
-            state.past_queries.push((query, read));
-            let none = Answer::History(Err(history::Error::NotFinalized));
-            let answer = state.past_answers.pop_front().unwrap_or(none);
-            return Ok(state.answer(answer));
-        }
+            Query::History(query) => {
+                state.past_queries.push((query, read));
+                let none = Answer::History(Err(history::Error::Trimmed { oldest: 0 }));
+                let answer = state.past_answers.pop_front().unwrap_or(none);
+                return Ok(state.answer(answer));
+            }
+            query => (query, false),
+        };
         if query == Query::Quotas {
             state.failing().map_or(Ok(()), Err)?;
             return Ok(state.answer(Answer::Quotas(state.usage.clone())));
@@ -108,7 +111,10 @@ impl Keys for Fake {
         if let Some(failure) = state.failing() {
             return Err(failure);
         }
-        let output = state.ask(query);
+        let output = match state.ask(query) {
+            answer if is_past => Answer::History(Ok(history::Answer::Past(answer.into()))),
+            answer => answer,
+        };
         Ok(Reply { consistency: Some(read.consistency), ..state.answer(output) })
     }
 

@@ -3,7 +3,7 @@
 use crate::client::{Client, Response, request};
 use crate::fake::{Server, server};
 use copycat_http::{HttpConfig, Refusal};
-use copycat_protocol::internal::Layout;
+use copycat_protocol::layout::Layout;
 use copycat_testkit::metrics::{Family, Format, parse, value};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

@@ -230,7 +230,8 @@ impl Trial {
             self.must_refuse(request, &format!("{at}{TWIN}"), value.clone(), "");
         }
         // An empty prefix or name is a value: the one that is meant if it is left out.
-        let may_be_empty = matches!(&**name, "prefix" | "session_name") && self.method != "DELETE";
+        let may_be_empty = matches!(&**name, "prefix" | "session_name")
+            && (self.method != "DELETE" || !request["query"]["all"].is_null());
         if !at.starts_with("/body") && !is_excused && !may_be_empty {
             let emptied = with(request, at, Some(json!("")));
             let empty = self.send(&emptied);

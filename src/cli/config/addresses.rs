@@ -260,7 +260,7 @@ impl Addresses<'_> {
 
 /// Parses the name of a zone.
 pub(in crate::cli) fn zone(text: &str) -> Result<String, String> {
-    copycat_protocol::internal::check_zone(text)?;
+    copycat_protocol::layout::check_zone(text)?;
     Ok(text.into())
 }
 

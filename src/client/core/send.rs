@@ -108,7 +108,7 @@ impl Core {
         match refusal {
             // The server has found no leader for some time: another one may.
             Refusal::NoLeader => self.reconnect(),
-            Refusal::SessionBusy(None) => self.hurry(),
+            Refusal::SessionBusy(_) => self.hurry(),
             _ => {}
         }
     }
@@ -134,8 +134,8 @@ impl Core {
                 self.failing.insert(place, error);
                 return;
             }
-            Refusal::StorageFull if !payload.uncertain => {
-                self.failing.insert(place, Error::StorageFull);
+            Refusal::StorageFull | Refusal::Quota(_) if !payload.uncertain => {
+                self.failing.insert(place, refusal.into());
                 return;
             }
             Refusal::Session(SessionError::SequenceGap { expected })
@@ -184,10 +184,11 @@ impl Core {
     }
 
     /// Keeps the numbers, because a server may hold a command under one of them. Commands that
-    /// found a full disk are tried again. All others would be refused each time, so they end the
+    /// found no space are tried again. All others would be refused each time, so they end the
     /// session.
     fn keep_numbers(&mut self, now: Duration) {
-        if self.failing.values().any(|error| *error != Error::StorageFull) {
+        if self.failing.values().any(|error| !matches!(error, Error::StorageFull | Error::Quota(_)))
+        {
             return self.lose(Lost::Broken);
         }
         self.backoff.fail(now);

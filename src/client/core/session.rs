@@ -210,8 +210,10 @@ impl Core {
             }
             (_, Err(Refusal::Configuration(error))) => self.end(Error::Configuration(error)),
             // A program that connects learns of a quota. One that replaces its session waits.
-            (About::Register { .. }, Err(Refusal::StorageFull)) if self.registrations == 0 => {
-                self.end(Error::StorageFull);
+            (About::Register { .. }, Err(full @ (Refusal::StorageFull | Refusal::Quota(_))))
+                if self.registrations == 0 =>
+            {
+                self.end(full.into());
             }
             (_, refused) => {
                 match &mut self.phase {

@@ -1,9 +1,10 @@
 //! The memory limits of the members, and the commands that a leader declines because of them.
 
-use super::{Engine, Roster};
+use super::Engine;
+use crate::Configuration;
 use crate::machine::values;
 use copycat_protocol::format::Feature;
-use copycat_protocol::internal::{AddedSetting, AddedSettings, legacy, sessions_for};
+use copycat_protocol::settings::sessions_for;
 use copycat_protocol::{Outcome, RequestId, ServerId, Settings, Submit};
 use copycat_storage::Disk;
 
@@ -63,36 +64,27 @@ impl<D: Disk> Engine<D> {
         self.configuration().voters().map(|id| self.room.memory.get(&id).copied())
     }
 
-    /// Returns the settings in force that [`Settings`] lacks.
-    pub(super) fn added_settings(&self) -> AddedSettings {
-        let roster = self.configurations.current();
-        match roster.settings {
-            Some(_) => roster.fields.settings,
-            None => legacy::added_settings(&self.options.settings),
-        }
-    }
-
     /// Returns the limit on sessions that fits the memory, if the one in force follows it and
     /// differs. It rises only if all voters have reported: the smallest one may be down.
     pub(super) fn wanted_sessions(&self) -> Option<u64> {
-        let now = self.added_settings().has_auto_sessions().then(|| self.settings().sessions)?;
+        let now = self.settings().auto_sessions.then(|| self.settings().sessions)?;
         let fitting = sessions_for(self.least_memory()?);
         (fitting < now || fitting > now && self.memory_limits().all(|it| it.is_some()))
             .then_some(fitting)
     }
 
     /// Replaces the fixed default limit on sessions, in the configuration that ends an upgrade.
-    pub(super) fn upgrade_sessions(&self, next: &mut Roster) {
+    pub(super) fn upgrade_sessions(&self, next: &mut Configuration) {
         let (before, own) = (self.configuration(), self.options.settings);
         let passed = before.feature_level.allowed + 1..=next.feature_level.allowed;
         if before.cluster != 0
             && passed.contains(&Feature::AutoSessions.level())
-            && legacy::added_settings(&own).has_auto_sessions()
+            && own.auto_sessions
             && let Some(settings) = &mut next.settings
             && settings.sessions == Settings::default().sessions
         {
             settings.sessions = self.least_memory().map_or(own.sessions, sessions_for);
-            next.fields.settings[AddedSetting::AutoSessions] = Some(1);
+            settings.auto_sessions = true;
         }
     }
 

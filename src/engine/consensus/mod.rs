@@ -62,7 +62,7 @@ use apply::executor_slot::ExecutorSlot;
 use apply::reads::Reads;
 use apply::waiting::Checked;
 use clock::LogClock;
-use copycat_protocol::internal::Placement;
+use copycat_protocol::layout::Placement;
 use copycat_protocol::{
     Index, Kind, Now, Outcome, Reply, RequestId, Role, ServerId, Term, decode, encode,
 };
@@ -70,7 +70,6 @@ use copycat_storage::{AppendError, CompactionJob, Disk, FlushJob, Storage};
 use dispatch::Met;
 use election::Candidate;
 use judging::Voters;
-use membership::roster::Roster;
 use membership::stack::Configurations;
 use replication::feeding::Feeding;
 use replication::follower::Follower;
@@ -199,7 +198,7 @@ impl<D: Disk> Engine<D> {
         initial: Configuration,
     ) -> Result<Self, Fatal> {
         let (known, initial) = match storage.configuration() {
-            [] => (0, Roster::from(initial)),
+            [] => (0, initial),
             bytes => decode(bytes).map_err(|e| Fatal::Malformed(0, e))?,
         };
         let mut configurations = Configurations::new(known, initial);
@@ -215,7 +214,7 @@ impl<D: Disk> Engine<D> {
         for index in settled + 1..=storage.last_index() {
             let entry = storage.get(index)?.ok_or(Fatal::Missing(index))?;
             if entry.kind == Kind::Configuration as u8 {
-                let configuration: Roster =
+                let configuration: Configuration =
                     decode(entry.data).map_err(|e| Fatal::Malformed(index, e))?;
                 configurations.push(index, configuration);
             }

@@ -3,7 +3,8 @@
 use super::Engine;
 use crate::machine::Capacity;
 use copycat_protocol::ServerId;
-use copycat_protocol::internal::{Report, check_zone};
+use copycat_protocol::layout::check_zone;
+use copycat_protocol::report::Report;
 use copycat_storage::Disk;
 
 /// The segments that a log takes however little it holds: the active one and the next.

@@ -13,7 +13,7 @@ use super::{CompactionMode, Engine, Fatal, Kind, RoleState, encode};
 use crate::machine::restored;
 use crate::message::SnapshotId;
 use crate::sessions::{EndReason, Unregister};
-use copycat_protocol::internal::legacy::Founding;
+use copycat_protocol::format::legacy::Founding;
 use copycat_protocol::{Index, Now};
 use copycat_storage::{Disk, Meta};
 

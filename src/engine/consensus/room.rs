@@ -12,7 +12,7 @@ use super::replication::progress::Progress;
 use super::{AppendError, CompactionMode, Engine, Event, Kind, Output, RoleState};
 use crate::message::WireEntry;
 use crate::sessions::Submit;
-use copycat_protocol::internal::Report;
+use copycat_protocol::report::Report;
 use copycat_protocol::{Index, Now, ServerId};
 use copycat_storage::{Disk, Keep};
 use std::collections::BTreeMap;

@@ -4,7 +4,7 @@ use super::StateMachine;
 use crate::consensus::membership::configuration::Configuration;
 use crate::sessions::{KeepAlive, Keyed, Register, Unregister};
 use bincode::enc::write::SizeWriter;
-use copycat_protocol::internal::AccessEntry;
+use copycat_protocol::access::AccessChange;
 use copycat_protocol::limited;
 use copycat_protocol::{DecodeError, Kind, decode};
 use copycat_storage::EntryRef;
@@ -133,7 +133,7 @@ pub fn unreadable<M: StateMachine>(entry: &EntryRef<'_>) -> Option<String> {
         Some(Kind::KeepAlive) => of(decode::<Vec<KeepAlive>>(entry.data).map(drop)),
         Some(Kind::Unregister) => of(decode::<Vec<Unregister>>(entry.data).map(drop)),
         Some(Kind::Configuration) => of(decode::<Configuration>(entry.data).map(drop)),
-        Some(Kind::Access) => of(AccessEntry::decode(entry.data).map(drop)),
+        Some(Kind::Access) => of(AccessChange::of_entry(entry.data).map(drop)),
         Some(Kind::Initialize | Kind::Tick) => None,
     }
 }

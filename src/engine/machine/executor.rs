@@ -19,9 +19,12 @@ use super::{Codec, CompactionMode, StateMachine};
 use crate::consensus::membership::configuration::Configuration;
 use crate::planted_here;
 use crate::sessions::{Answer, Keyed, Outcome, Session, Sessions, Tails};
+use copycat_protocol::access::AccessChange;
 use copycat_protocol::access::AccessError;
+use copycat_protocol::entries::Register;
 use copycat_protocol::format::Feature;
-use copycat_protocol::internal::{AccessEntry, Registration, fields, legacy::Founding};
+use copycat_protocol::format::fields;
+use copycat_protocol::format::legacy::Founding;
 use copycat_protocol::{DecodeError, Kind, decode, encode};
 use copycat_protocol::{Index, Payload, SessionId, Term};
 use copycat_storage::EntryRef;
@@ -295,7 +298,7 @@ impl<M: StateMachine> Executor<M> {
                 self.context.command_start = u32::try_from(start).unwrap_or(0);
                 smallvec![self.keyed(&entry, time, keyed)]
             }),
-            Kind::Register => Registration::decode(entry.data).map_or_else(malformed, |register| {
+            Kind::Register => Register::decode(entry.data).map_or_else(malformed, |register| {
                 smallvec![self.register(&entry, time, register)]
             }),
             Kind::KeepAlive => decode::<Vec<_>>(entry.data)
@@ -372,8 +375,8 @@ impl<M: StateMachine> Executor<M> {
     fn has_unknown_field(&self, kind: Kind, data: &[u8]) -> bool {
         let error = match kind {
             _ if !Feature::NumberedFields.is_in(self.context.level) => None,
-            Kind::Register => Registration::decode(data).err(),
-            Kind::Access => AccessEntry::decode(data).err(),
+            Kind::Register => Register::decode(data).err(),
+            Kind::Access => AccessChange::of_entry(data).err(),
             Kind::Configuration => decode::<Configuration>(data).err(),
             _ => None,
         };

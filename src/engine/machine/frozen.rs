@@ -21,7 +21,7 @@ use crate::sessions::{FrozenSessions, Sessions, Writers};
 use crate::threads::{ONE_THREAD, Threads};
 use bincode::{Decode, Encode};
 use copycat_protocol::codec::{Decoder, Encoder, encode};
-use copycat_protocol::internal::legacy::RESTORED_TERM;
+use copycat_protocol::format::legacy::RESTORED_TERM;
 use copycat_protocol::{Index, Settings, Term};
 use copycat_storage::Layout;
 use imbl::OrdMap;

@@ -6,7 +6,6 @@ use super::values::ValueReader;
 use super::{Codec, Commit, CompactionMode, Context, Sessions, StateMachine, Task};
 use copycat_protocol::access::{Access, AccessError, Right, Rights};
 use copycat_protocol::audit::Subjects;
-use copycat_protocol::internal::SessionFields;
 use copycat_protocol::ranges::KeyRange;
 use copycat_protocol::{Index, Refusal, SessionId};
 
@@ -210,7 +209,7 @@ pub enum Notice<'a> {
     /// Roles or tokens have changed. These are the tables before and after.
     Access([&'a Access; 2]),
     /// A session was registered with these properties.
-    Registered(SessionId, &'a SessionFields),
+    Registered(SessionId, &'a [SessionId]),
 }
 
 /// The state beside the machine that a query of [`Hooks`] may read.

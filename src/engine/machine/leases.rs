@@ -37,8 +37,15 @@ impl<E> Context<E> {
             return None;
         }
         let limits = settings.session_limits;
-        let register =
-            Register { timeout_ms, name, key: None, limits, window_ms: 0, lock_delay_ms: 0 };
+        let register = Register {
+            timeout_ms,
+            name,
+            key: None,
+            limits,
+            window_ms: 0,
+            lock_delay_ms: 0,
+            within: Vec::new(),
+        };
         self.principals.add_session(session, self.token);
         self.sessions.register(self.index(), self.time(), register);
         self.sessions.renewed_by = self.index();

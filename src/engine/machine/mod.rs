@@ -17,7 +17,7 @@ mod replica;
 #[doc(hidden)]
 pub mod restored;
 mod sessions;
-pub(crate) mod skim;
+pub mod skim;
 mod snapshot;
 pub mod testing;
 #[cfg(test)]

@@ -8,11 +8,11 @@
 //!   or the end of its token.
 
 use crate::sessions::Sessions;
+use copycat_protocol::access::AccessChange;
 use copycat_protocol::access::{
     ANONYMOUS, Access, AccessError, ClusterRight, Need, Rights, Space, TokenId,
 };
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
-use copycat_protocol::internal::AccessEntry;
 use copycat_protocol::{Kind, SessionId};
 use copycat_storage::EntryRef;
 use imbl::OrdMap;
@@ -37,7 +37,11 @@ pub(crate) fn changed_access(
     if entry.kind != Kind::Access as u8 {
         return None;
     }
-    Some(access.after(AccessEntry::decode(entry.data).ok()?, entry.sequence, (entry.index, time)))
+    Some(access.changed(
+        AccessChange::of_entry(entry.data).ok()?,
+        entry.sequence,
+        (entry.index, time),
+    ))
 }
 
 impl Principals {

@@ -1,7 +1,7 @@
 //! The mark that a restore leaves in a snapshot.
 
 use copycat_protocol::codec::{Decoder, encode};
-use copycat_protocol::internal::legacy::RESTORED_TERM;
+use copycat_protocol::format::legacy::RESTORED_TERM;
 use copycat_protocol::{Index, Term};
 
 /// The maximum size of a state's version, index and term, in bytes.

@@ -6,8 +6,8 @@ use crate::sessions::{
     hash_of,
 };
 use copycat_protocol::access::ANONYMOUS;
+use copycat_protocol::entries::Register;
 use copycat_protocol::format::Feature;
-use copycat_protocol::internal::Registration;
 use copycat_protocol::{Index, SessionId, Settings};
 use copycat_storage::EntryRef;
 
@@ -159,7 +159,7 @@ impl<M: StateMachine> Executor<M> {
         &mut self,
         entry: &EntryRef<'_>,
         time: u64,
-        Registration { view: register, fields }: Registration,
+        mut register: Register,
     ) -> Answer {
         let named = register.key.clone().map(|key| (key, hash_of(&register)));
         if let Some((key, hash)) = &named {
@@ -184,11 +184,12 @@ impl<M: StateMachine> Executor<M> {
         self.context.principals.add_session(session, token);
         let end = time.saturating_add(register.window_ms);
         self.context.lock_delay_ms = register.lock_delay_ms;
+        let within = std::mem::take(&mut register.within);
         let outcome = self.context.sessions.register(entry.index, time, register);
         self.context.touch_session(session);
         self.machine.register(session, &mut self.context);
         self.settle();
-        self.notify(super::Notice::Registered(session, &fields));
+        self.notify(super::Notice::Registered(session, &within));
         let answer = Self::answer(entry, Some(0), outcome);
         if let Some((key, hash)) = named {
             self.keep_key(key, hash, end, &answer);

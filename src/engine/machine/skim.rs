@@ -5,7 +5,7 @@ use super::snapshot::{SnapshotError, SnapshotReader};
 use super::{Held, TimerId};
 use crate::sessions::Sessions;
 use copycat_protocol::codec::{DecodeError, Encoder};
-use copycat_protocol::internal::skim::Skimmer;
+use copycat_protocol::format::skim::Skimmer;
 use copycat_protocol::{Index, encode};
 
 /// The pass, while it is in the part that the machine has written.

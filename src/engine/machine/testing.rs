@@ -92,6 +92,7 @@ impl<M: StateMachine> Driven<M> {
             limits: Limits { events: u64::MAX, event_bytes: u64::MAX },
             window_ms: DEFAULT_WINDOW_MS,
             lock_delay_ms: 0,
+            within: Vec::new(),
         };
         self.append(self.time(), Kind::Register, 0, &register.encode());
         self.executor.applied()

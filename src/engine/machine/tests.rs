@@ -102,6 +102,7 @@ impl Lab {
             limits: LIMITS,
             window_ms: DEFAULT_WINDOW_MS,
             lock_delay_ms: 0,
+            within: Vec::new(),
         };
         lab.entry(Kind::Register, 0, &register.encode());
         lab.session = lab.executor.applied();
@@ -339,17 +340,14 @@ fn machine_that_cannot_be_cleared_is_replaced_for_a_snapshot() {
     let [mut behind, ahead] = [2, 5].map(|last| {
         let (mut executor, kind) =
             (MachineType::new(Count::default).create(None), Kind::Command as u8);
-        for index in 1..=last {
-            let entry = EntryRef {
-                index,
-                term: 1,
-                time: 0,
-                session: 0,
-                sequence: 0,
-                kind,
-                mode: 1,
-                data: &[],
-            };
+        let mut founding = crate::Configuration::default();
+        founding.feature_level.used = crate::LEVEL;
+        let founding = crate::encode(&founding);
+        for index in 1..=last + 1 {
+            let (kind, data): (_, &[u8]) =
+                if index == 1 { (Kind::Configuration as u8, &founding) } else { (kind, &[]) };
+            let entry =
+                EntryRef { index, term: 1, time: 0, session: 0, sequence: 0, kind, mode: 1, data };
             executor.apply(entry, None).expect("it is a command");
         }
         executor
@@ -382,6 +380,7 @@ fn sessions_count_for_their_token_until_they_end() {
             limits: crate::sessions::Limits { events: 1, event_bytes: 1 },
             window_ms: 0,
             lock_delay_ms: 0,
+            within: Vec::new(),
         };
         sessions.register(session, 0, register);
         all.add_session(session, token);

@@ -5,7 +5,7 @@
 //! The offset is 0 in a cluster that was founded below feature level 6, and in a restored one,
 //! whose indexes are new anyway.
 
-use copycat_protocol::internal::legacy::Founding;
+use copycat_protocol::format::legacy::Founding;
 
 /// Returns the index that a number stands for. Programs pass a session's id for the index of its
 /// registration, which works until half a billion entries have followed that.

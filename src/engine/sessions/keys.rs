@@ -11,7 +11,7 @@ use super::{Outcome, SessionError};
 use bincode::{Decode, Encode};
 use copycat_protocol::Index;
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
-use copycat_protocol::internal::skim::Skimmer;
+use copycat_protocol::format::skim::Skimmer;
 use copycat_protocol::limits::Limit;
 use copycat_protocol::sessions::Answer;
 use imbl::OrdMap;

@@ -46,7 +46,7 @@ pub(crate) use session::{Admission, Session};
 pub(crate) use writers::Writers;
 
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
-use copycat_protocol::internal::skim::Skimmer;
+use copycat_protocol::format::skim::Skimmer;
 use copycat_protocol::limits::{Limit, Usage};
 use copycat_protocol::{Index, SessionId, Settings};
 use depths::Depths;

@@ -2,7 +2,6 @@
 
 use super::role::Role;
 use super::{Hash, NAME_BYTES, PREFIX_BYTES, ROLES_OF_TOKEN, RULES, TokenId};
-use crate::internal::legacy;
 use bincode::{Decode, Encode};
 
 /// The name of the role that has all rights, and of the first token.
@@ -83,8 +82,7 @@ impl AccessChange {
     #[must_use]
     pub fn is_valid(&self) -> bool {
         match self {
-            Self::PutRole(name, role) => {
-                let rules = legacy::grant(role.clone()).role.rules;
+            Self::PutRole(name, Role { rules, .. }) => {
                 let are_short = rules.iter().all(|rule| rule.prefix.len() <= PREFIX_BYTES);
                 is_name(name) && rules.len() <= RULES && are_short
             }

@@ -6,7 +6,6 @@
 use super::error::{AccessError, ClusterRight, Right};
 use super::names::{NameSet, Names};
 use super::role::{Role, Rule};
-use crate::internal::{Grant, legacy};
 use crate::ranges::{KeyRange, behind};
 use std::sync::{Arc, OnceLock};
 
@@ -55,16 +54,14 @@ type Granted = [[NameSet; 2]; 2];
 /// A role with the names that it grants.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct IndexedRole {
-    pub(super) grant: Grant,
-    /// The released view of it.
     pub(super) role: Role,
     granted: Granted,
 }
 
 impl IndexedRole {
-    pub(super) fn new(grant: Grant) -> Arc<Self> {
-        let granted = [Space::Keys, Space::Locks].map(|it| grant.role.names(it));
-        Arc::new(Self { granted, role: legacy::role(grant.clone()), grant })
+    pub(super) fn new(role: Role) -> Arc<Self> {
+        let granted = [Space::Keys, Space::Locks].map(|it| role.names(it));
+        Arc::new(Self { granted, role })
     }
 }
 
@@ -144,7 +141,7 @@ impl<'a> Rights<'a> {
     #[must_use]
     pub fn backup(self) -> bool {
         self.cluster() == ClusterRight::Admin
-            || self.0.is_some_and(|set| set.roles.iter().any(|one| one.grant.fields.backup))
+            || self.0.is_some_and(|set| set.roles.iter().any(|one| one.role.backup))
     }
 
     /// Returns whether that is the caller's only right.

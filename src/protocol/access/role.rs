@@ -15,7 +15,7 @@ pub struct Rule {
 }
 
 /// A set of rights.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Role {
     /// The rights to keys and locks.
     pub rules: Vec<Rule>,
@@ -23,6 +23,8 @@ pub struct Role {
     pub sessions: bool,
     /// The right to the cluster.
     pub cluster: ClusterRight,
+    /// True if backups may be taken and downloaded, as administrators always may.
+    pub backup: bool,
 }
 
 impl Role {
@@ -31,7 +33,7 @@ impl Role {
     pub fn admin() -> Self {
         let all = Some(Right::Write);
         let rules = vec![Rule { prefix: Vec::new(), keys: all, locks: all }];
-        Self { rules, sessions: true, cluster: ClusterRight::Admin }
+        Self { rules, sessions: true, cluster: ClusterRight::Admin, backup: false }
     }
 }
 

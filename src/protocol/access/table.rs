@@ -6,8 +6,8 @@ use super::rights::{IndexedRole, Rights, RoleSet};
 use super::role::Role;
 use super::{ANONYMOUS, Hash, MEMBER, ROLES, TOKENS, TokenId};
 use crate::codec::{DecodeError, Decoder, Encoder};
+use crate::format::WithFields;
 use crate::ids::Index;
-use crate::internal::{AccessEntry, Grant, legacy};
 use bincode::{Decode, Encode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -137,17 +137,6 @@ impl Access {
         by: TokenId,
         (index, time): (Index, u64),
     ) -> Result<Self, AccessError> {
-        self.after(change.into(), by, (index, time))
-    }
-
-    /// Works like [`changed`](Self::changed), for an entry of the log.
-    #[doc(hidden)]
-    pub fn after(
-        &self,
-        AccessEntry { change, fields }: AccessEntry,
-        by: TokenId,
-        (index, time): (Index, u64),
-    ) -> Result<Self, AccessError> {
         self.rights(by, time)?.check_cluster(ClusterRight::Admin)?;
         let mut next = Self { index, ..self.clone() };
         self.tokens().filter(|token| !token.is_live(time)).for_each(|token| next.remove(token));
@@ -157,7 +146,7 @@ impl Access {
             }
             AccessChange::Enable(hash) => {
                 self.tokens().for_each(|unclaimed| next.remove(unclaimed));
-                next.roles.insert(ADMIN.into(), IndexedRole::new(legacy::grant(Role::admin())));
+                next.roles.insert(ADMIN.into(), IndexedRole::new(Role::admin()));
                 next.create(NewToken::admin(hash), time)?;
             }
             _ if !self.is_enabled() => return Err(AccessError::Disabled),
@@ -167,7 +156,7 @@ impl Access {
             }
             AccessChange::PutRole(name, role) => {
                 let users: Vec<_> = next.tokens().filter(|one| one.has(&name)).cloned().collect();
-                next.roles.insert(name, IndexedRole::new(Grant { role, fields }));
+                next.roles.insert(name, IndexedRole::new(role));
                 users.iter().for_each(|token| next.remove(token));
                 next.insert(&users)?;
             }
@@ -231,7 +220,7 @@ impl Access {
     pub fn save_as(&self, to: &mut Encoder, has_fields: bool) {
         to.put(&self.index);
         match has_fields {
-            true => to.put_all(self.roles.iter().map(|(name, one)| (name, &one.grant))),
+            true => to.put_all(self.roles().map(|(name, it)| (name, WithFields::from(it.clone())))),
             false => to.put_all(self.roles()),
         }
         to.put_all(self.tokens());
@@ -249,10 +238,10 @@ impl Access {
     #[doc(hidden)]
     pub fn load_as(from: &mut Decoder<'_>, has_fields: bool) -> Result<Self, DecodeError> {
         let index = from.take()?;
-        let indexed = |(name, grant): (String, Grant)| (name, IndexedRole::new(grant));
+        let indexed = |(name, role): (String, Role)| (name, IndexedRole::new(role));
         let roles = match has_fields {
-            true => from.take_all(indexed)?,
-            false => from.take_all(|(name, role)| indexed((name, legacy::grant(role))))?,
+            true => from.take_all(|(name, it): (_, WithFields)| indexed((name, it.into())))?,
+            false => from.take_all(indexed)?,
         };
         let mut table = Self { index, roles, ..Self::default() };
         let tokens = from.take_all::<Token, _, Vec<_>>(Arc::new)?;

@@ -391,7 +391,7 @@ fn requests() -> Vec<Request> {
         Request::Change(Change::Settings { named, configuration: 7 }),
         Request::Transfer(2),
         Request::Change(Change::Priority { id: 2, priority: 9, configuration: 7 }),
-        Request::Change(Change::Level(2)),
+        Request::Change(Change::Level(crate::LevelChange { level: 2, finalize: false })),
         submit(Submit::RegisterWithLockDelay {
             timeout_ms: 300,
             name: "s".into(),
@@ -471,6 +471,7 @@ fn entries() -> Vec<String> {
         limits,
         window_ms,
         lock_delay_ms,
+        within: Vec::new(),
     };
     let keyed = |window_ms| Keyed { key: "n".into(), operation: vec![8], window_ms };
     vec![

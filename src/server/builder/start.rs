@@ -4,7 +4,6 @@ use super::plan::{Serve, ServeEtcd, Settings};
 use super::{founding, places, pods};
 use crate::durability;
 use crate::engine::consensus::record_join;
-use crate::engine::internal::Roster;
 use crate::engine::machine::MachineType;
 use crate::engine::{
     Configuration, ConfigurationError, Engine, Fatal, Index, LARGEST_ENTRY, LEVEL, decode,
@@ -249,13 +248,11 @@ fn enter(
 
 /// Lets flags replace the settings of a backup until the restored cluster has begun.
 fn override_restored_settings(settings: &Settings, storage: &mut Storage<AnyDisk>) {
-    if let Ok((index, mut known)) = decode::<(Index, Roster)>(storage.configuration())
+    if let Ok((index, mut known)) = decode::<(Index, Configuration)>(storage.configuration())
         && known.cluster == 0
         && let Some(old) = known.settings.filter(|old| settings.given.differs_from(old).is_some())
     {
         known.settings = Some(old.with(&settings.given));
-        let given = copycat_protocol::internal::legacy::read_settings(&settings.given);
-        known.fields.settings = known.fields.settings.with(given.added());
         storage.set_configuration(crate::engine::encode(&(index, known)));
     }
 }
@@ -323,10 +320,11 @@ fn engine(
     machine: &MachineType,
     memory: Option<u64>,
 ) -> Result<(Engine<AnyDisk>, Gate), ServerError> {
-    copycat_protocol::internal::check_zone(&settings.zone)
+    copycat_protocol::layout::check_zone(&settings.zone)
         .map_err(|why| ServerError::of_kind(ServerErrorKind::Parameters, why.to_string()))?;
     let mut own = crate::engine::Settings::default();
-    own.sessions = memory.map_or(own.sessions, copycat_protocol::internal::sessions_for);
+    own.sessions = memory.map_or(own.sessions, copycat_protocol::settings::sessions_for);
+    own.auto_sessions = memory.is_some();
     let own = own.with(&settings.given);
     let mut options = crate::engine::Options::with_settings(own);
     (options.append_pace, options.feed_pace) = (APPEND_PACE, FEED_PACE);

@@ -2,7 +2,8 @@
 
 use super::Driver;
 use crate::server::peer::frame::Frame;
-use copycat_protocol::internal::{Report, fields::Fields};
+use copycat_protocol::format::fields::Fields;
+use copycat_protocol::report::Report;
 use std::time::Duration;
 
 /// The interval at which an unchanged report is repeated, since a frame can be lost.

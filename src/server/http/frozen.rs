@@ -11,7 +11,7 @@ use async_channel::Sender;
 use async_trait::async_trait;
 use copycat_http::{Answer, KeyRange, KeyView, Read, Refusal, Scan};
 use copycat_protocol::access::Access;
-use copycat_protocol::internal::FolderSize;
+use copycat_protocol::traffic::FolderSize;
 use copycat_runtime as runtime;
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -36,8 +36,9 @@ use copycat_http::{
     Keys, NamedSettings, Poll, Read, Refusal, Registered, Reply, Report, SegmentView, ServerView,
     SessionPage, SessionView, SettingsView, SnapshotTaken, Stages, Told, Unanswered,
 };
-use copycat_protocol::internal::{Layout, Traffic};
+use copycat_protocol::layout::Layout;
 use copycat_protocol::limits::Usage;
+use copycat_protocol::traffic::Traffic;
 use copycat_runtime::meter::Meter;
 use keys::StoreKeys;
 use machine::Operations;

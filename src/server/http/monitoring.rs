@@ -14,7 +14,8 @@ use copycat_http::{
     BackupStatus, BudgetUse, Distribution, Figures, FollowerStages, Report, ServerView, Stages,
 };
 use copycat_protocol::access::{Right, Space};
-use copycat_protocol::internal::{Traffic, Used};
+use copycat_protocol::traffic::Traffic;
+use copycat_protocol::traffic::Used;
 use copycat_runtime as runtime;
 use serde_json::{Value, to_string};
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -123,16 +123,15 @@ impl Stage {
     }
 
     /// Answers the requests of [`Self::wait_for_lock`] until the session waits, by the entry at
-    /// `index`. Returns the wait in the logged command, in milliseconds.
-    async fn let_it_wait(&self, index: u64) -> u64 {
+    /// `index`.
+    async fn let_it_wait(&self, index: u64) {
         let (request, reply) = self.request().await;
         assert!(matches!(request, Request::Submit(Submit::KeepAlive(_))), "{request:?}");
         answer(reply, 1, Outcome::KeptAlive { timeout_ms: 3_600_000, event_index: 0 });
         let (command, reply) = self.command().await;
-        let Command::Acquire { wait_ms, .. } = command else { panic!("{command:?}") };
+        assert!(matches!(command, Command::Acquire { .. } | Command::Wait { .. }), "{command:?}");
         let view = LockView { lock: b"l".to_vec(), holders: Vec::new(), queue: Vec::new() };
         answer(reply, index, said(&Output::Queued { position: 1, view }));
-        wait_ms
     }
 }
 
@@ -149,8 +148,9 @@ fn of(session: u64) -> Caller {
     Caller { session: Some(session), ..Caller::default() }
 }
 
-fn place(session: u64) -> Query {
-    Query::Place { lock: b"l".to_vec(), session, mode: LockMode::Exclusive, view: false }
+fn place(session: u64, index: u64) -> Query {
+    let (lock, mode) = (b"l".to_vec(), LockMode::Exclusive);
+    Query::Wait { lock, session, mode, index, server: 1, is_due: false }
 }
 
 /// The leader answers first. Then this server, which lags behind, applies older entries.
@@ -185,16 +185,16 @@ fn waits_never_look_at_an_older_state_than_before() {
 
     let leader = async {
         stage.let_it_wait(60_001).await;
-        let (_, index, reply) = stage.query(&place(7)).await;
+        let (_, index, reply) = stage.query(&place(7, 60_001)).await;
         assert_eq!(index, 60_001);
         // As after the installation of a snapshot.
         stage.waiters.wake_all();
         let waits = LockPlace::Waits { position: 1, view: None };
-        answer(reply, 60_010, said(&Answer::Place(waits)));
-        let (consistency, index, reply) = stage.query(&place(7)).await;
+        answer(reply, 60_010, said(&Answer::Wait { place: waits, was_absent: false }));
+        let (consistency, index, reply) = stage.query(&place(7, 60_001)).await;
         assert_eq!((consistency, index), (Consistency::Sequential, 60_010));
         let holds = LockPlace::Holds { token: 60_011, mode: LockMode::Exclusive };
-        answer(reply, 60_011, said(&Answer::Place(holds)));
+        answer(reply, 60_011, said(&Answer::Wait { place: holds, was_absent: false }));
     };
     let (held, ()) =
         block_on(timeout(LONG, zip(stage.wait_for_lock(of(7), LONG), leader))).expect("it ends");
@@ -217,7 +217,7 @@ fn only_a_wait_that_cannot_be_repeated_is_given_up_with_its_client() {
             let wait = async { panic!("{:?}", stage.wait_for_lock(caller, LONG).await) };
             let leaves = async {
                 stage.let_it_wait(100 + session).await;
-                drop(stage.query(&place(session)).await);
+                drop(stage.query(&place(session, 100 + session)).await);
             };
             or(wait, leaves).await;
         }
@@ -225,22 +225,6 @@ fn only_a_wait_that_cannot_be_repeated_is_given_up_with_its_client() {
         assert_eq!(command, Command::Dismiss { lock: b"l".to_vec(), session: 3, wait: Some(103) });
     }))
     .expect("it ends");
-}
-
-/// A repeat after the window would be a new request for the lock.
-#[test]
-fn wait_with_a_key_ends_long_before_its_window() {
-    let driver = Arc::<Shared>::default();
-    let _busy = driver.lock().expect("nobody has it");
-    let stage = Stage::new(&driver);
-    let window = view().settings.idempotency_window;
-    let logged = |caller| {
-        let wait = async { panic!("{:?}", stage.wait_for_lock(caller, window).await) };
-        block_on(timeout(LONG, or(wait, stage.let_it_wait(100)))).expect("it ends")
-    };
-    let ms = |time: Duration| u64::try_from(time.as_millis()).expect("it is short");
-    assert_eq!(logged(Caller { sequence: Some(1), ..of(1) }), ms(window));
-    assert_eq!(logged(Caller { idempotency_key: Some("k".into()), ..of(1) }), ms(window / 2));
 }
 
 #[test]
@@ -283,7 +267,7 @@ fn lock_delay_that_cannot_be_read_is_not_taken_for_none() {
     let stage = Stage::new(&driver);
     let read = Read { consistency: Consistency::Sequential, index: 3, timeout: LONG };
     for (refusal, expected) in
-        [(Refusal::Malformed, Ok(0)), (Refusal::NoLeader, Err(Refusal::NoLeader))]
+        [(Refusal::Malformed, Err(Refusal::Malformed)), (Refusal::NoLeader, Err(Refusal::NoLeader))]
     {
         let refuse = async {
             stage.query(&Query::LockDelay { session: 2 }).await.2.answer(Err(refusal.into()));

@@ -49,7 +49,7 @@ pub(crate) enum Frame {
     BackupNote(Vec<u8>),
     /// The name of a limit for which the next reply is a refusal.
     Reached(String),
-    /// The fields of the sender's [`Report`](copycat_protocol::internal::Report).
+    /// The fields of the sender's [`Report`](copycat_protocol::report::Report).
     Report(Vec<(u32, Vec<u8>)>),
     /// An answer of `length` bytes that is [packed](super::packing).
     PackedAnswer { id: RequestId, length: usize, bytes: Vec<u8> },
@@ -79,7 +79,7 @@ pub(crate) enum Question {
     /// Requests a line in the log for a request that the server has served at this index: at the
     /// level INFO if its client has asked for that, else at DEBUG. There is no answer.
     Traced { trace: u128, index: Index, is_asked: bool },
-    /// Requests the server's recent [`Traffic`](copycat_protocol::internal::Traffic).
+    /// Requests the server's recent [`Traffic`](copycat_protocol::traffic::Traffic).
     Traffic,
     /// Requests a committed entry, to repair the sender's damaged copy.
     Entry(Index),

@@ -22,8 +22,8 @@ use crate::transport::secured::{self, Proof};
 use crate::transport::{Connection, Listener, Transport};
 use async_channel::Receiver;
 use async_std::io::{BufReader, WriteExt};
-use copycat_protocol::internal;
 use copycat_protocol::limits::Limit;
+use copycat_protocol::report;
 use copycat_runtime as runtime;
 use futures_lite::{AsyncWrite, FutureExt};
 use std::io;
@@ -382,7 +382,7 @@ impl Hall {
                     if !guest.member => {}
                 Frame::Report(list) => {
                     let list = list.into_iter().map(|(number, it)| (number, it.into())).collect();
-                    inbox.offer(Event::Report { from, report: internal::Report::read(&list) });
+                    inbox.offer(Event::Report { from, report: report::Report::read(&list) });
                 }
                 Frame::Reached(name) => reached = Limit::named(&name),
                 Frame::BackupNote(note) => door.monitor.backups.deliver(from, note),

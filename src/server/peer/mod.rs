@@ -30,7 +30,6 @@ mod writing;
 use crate::engine::{Configuration, Identity, ServerId};
 use crate::server::monitor::Monitor;
 use addresses::Hints;
-use copycat_protocol::internal::legacy;
 use greeting::{Hello, Me, Purpose, Rejection, WIRE_VERSION, Welcome, speaks};
 pub(crate) use inbound::{Hall, listen};
 pub(crate) use join::{PAUSE, REMEDY, answer, check_unclaimed, claim_of, has_leader, join};
@@ -270,7 +269,7 @@ impl Door {
                 // One of the two may already have the default that the leader chose.
                 let fixed = copycat_protocol::Settings::default().sessions;
                 let both = [own, hello.settings];
-                if both.iter().all(|it| it.sessions == fixed || legacy::is_auto(it.sessions)) {
+                if both.iter().all(|it| it.sessions == fixed || it.auto_sessions) {
                     own.sessions = hello.settings.sessions;
                 }
                 let differing = hello.settings.named().differs_from(&own);

@@ -40,7 +40,7 @@ use crate::engine::{Consistency, Index, ServerId, SessionId};
 use access::Asker;
 use async_channel::{Receiver, Sender};
 use copycat_protocol::access::{ANONYMOUS, ClusterRight, TokenId};
-use copycat_protocol::internal::legacy::Founding;
+use copycat_protocol::format::legacy::Founding;
 use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use polls::Polls;

@@ -9,7 +9,7 @@ use crate::engine::{Consistency, Index};
 use crate::server::requests::{Refusal, Reply, Request};
 use crate::server::waiters::Waiter;
 use copycat_protocol::access::{ANONYMOUS, AccessError, Rights};
-use copycat_protocol::internal::legacy::Founding;
+use copycat_protocol::format::legacy::Founding;
 use futures_lite::future::or;
 use std::sync::Mutex;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use super::{Alarms, FRAMING, RESPONSE_BYTES, command::Applied};
 use crate::{Context, Event, Keys, Meta, SessionId, StateMachine, Store};
 use copycat_engine::machine::{Sessions, SnapshotError, SnapshotReader, SnapshotWriter};
-use copycat_protocol::internal::legacy;
+use copycat_protocol::format::legacy;
 use copycat_protocol::store::etcd::{Error, Response};
 use imbl::OrdMap;
 

@@ -7,9 +7,9 @@ use crate::values::reader::Reader;
 use crate::{Answer, KeyRange, Keys, Query, Record, Scan, Store};
 use copycat_engine::Index;
 use copycat_protocol::access::{AccessError, Rights, Space, Visible};
-use copycat_protocol::internal::FolderSize;
 use copycat_protocol::ranges::Span;
 use copycat_protocol::store::history::Error;
+use copycat_protocol::traffic::FolderSize;
 
 /// A range of keys as it was at one index. It keeps all replaced records in memory, and
 /// their values in the log for a while.

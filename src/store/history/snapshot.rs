@@ -14,7 +14,7 @@ use crate::values::reader::Moves;
 use crate::{ChangeKind, Record, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter};
-use copycat_engine::{DecodeError, internal::Cutter};
+use copycat_engine::{DecodeError, machine::skim::Cutter};
 use copycat_protocol::format::Feature;
 use serde_bytes::Bytes;
 

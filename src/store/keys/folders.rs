@@ -1,7 +1,8 @@
 //! The largest folders.
 
 use crate::Record;
-use copycat_protocol::internal::{FolderSize, folders};
+use copycat_protocol::traffic::FolderSize;
+use copycat_protocol::traffic::folders;
 use std::collections::BTreeSet;
 
 /// Returns the largest folders of records in the order of their keys, the largest first. A folder

@@ -4,7 +4,7 @@ use super::thinning::Uses;
 use super::{StoreFields, VERSION, read_coordination, read_leases, records};
 use crate::Store;
 use copycat_engine::machine::Held;
-use copycat_engine::{DecodeError, internal::Cutter};
+use copycat_engine::{DecodeError, machine::skim::Cutter};
 use std::mem::take;
 
 /// Cuts the history out of an encoded store, which is then only fit for a restore. A function can

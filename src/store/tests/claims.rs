@@ -256,27 +256,6 @@ fn a_lock_changes_with_its_holders_and_values_only() {
     assert_eq!((m.state().1, m.again().state().1), (elected, elected));
 }
 
-/// During an upgrade, servers of the release before read the snapshots of newer ones.
-#[test]
-fn snapshot_has_a_new_version_only_if_it_needs_one() {
-    let mut m = Machine::at_level(4);
-    let a = m.session();
-    let acquire =
-        Command::Acquire { lock: LOCK.to_vec(), mode: EXCLUSIVE, wait_ms: 0, queue: false };
-    m.apply_of(a, &acquire);
-    assert_eq!(m.version(), 2);
-    m.elect(a, "one");
-    assert_eq!(m.version(), 3);
-    m.release(a);
-    assert_eq!(m.version(), 2);
-    let b = m.session_delaying(1000);
-    assert_eq!(m.version(), 3);
-    assert_eq!(m.ask(&Query::LockDelay { session: b }), Answer::LockDelay(1000));
-    assert_eq!(m.again().ask(&Query::LockDelay { session: b }), Answer::LockDelay(1000));
-    m.expire(b);
-    assert_eq!(m.version(), 2, "it had no locks");
-}
-
 #[test]
 fn answers_about_locks_name_the_sessions() {
     let mut m = Machine::new();
@@ -288,6 +267,7 @@ fn answers_about_locks_name_the_sessions() {
             limits: Limits { events: 10, event_bytes: 1000 },
             window_ms: DEFAULT_WINDOW_MS,
             lock_delay_ms: 0,
+            within: Vec::new(),
         };
         m.entry(Kind::Register, 0, &register.encode());
         m.0.applied()

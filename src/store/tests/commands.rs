@@ -339,6 +339,7 @@ fn unreadable_entries_are_answered_as_malformed_on_all_servers() {
         limits,
         window_ms: 0,
         lock_delay_ms: 0,
+        within: Vec::new(),
     }
     .encode();
     for m in [&mut m, &mut other] {

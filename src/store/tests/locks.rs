@@ -246,7 +246,6 @@ fn at_level_4_dismiss_of_a_wait_only_affects_latest_wait() {
             "{session} {wait}"
         );
     }
-    m = m.again();
     assert_eq!(m.apply(&dismiss(b, Some(second))), Output::Dismissed);
     assert_eq!(m.waiting(), [c]);
     assert!(m.told(b).is_empty(), "nobody is there");

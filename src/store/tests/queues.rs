@@ -2,6 +2,7 @@
 
 use super::*;
 use LockMode::{Exclusive, Shared};
+use copycat_engine::LEVEL;
 use copycat_engine::sessions::{EndReason, Limits, Unregister};
 use copycat_engine::{Configuration, MemberStatus, encode};
 use copycat_protocol::Settings;
@@ -55,7 +56,10 @@ impl Machine {
     /// Applies a command and goes on from a snapshot, which must have the whole state.
     fn step(&mut self, session: SessionId, command: &Command) -> Output {
         let output = self.apply_of(session, command);
-        *self = self.again();
+        // Levels that are only replayed have no snapshots.
+        if self.0.machine().values.is_on {
+            *self = self.again();
+        }
         output
     }
 
@@ -112,7 +116,7 @@ impl Machine {
 #[test]
 fn waits_of_a_session_end_one_by_one() {
     for lengths in [[1000, 200], [200, 1000]] {
-        let (mut m, [_, b, c]) = held(5, Exclusive);
+        let (mut m, [_, b, c]) = held(LEVEL, Exclusive);
         let ask = |m: &mut Machine, ms: u64| m.keyed(b, &ms.to_string(), &wait(Exclusive, ms));
         let first = ask(&mut m, lengths[0]).0.index;
         m.step(c, &stay(Exclusive));
@@ -135,7 +139,7 @@ fn waits_of_a_session_end_one_by_one() {
 
 #[test]
 fn grant_answers_all_waits_and_has_one_event() {
-    for (level, events) in [(4, 0), (5, 1)] {
+    for (level, events) in [(4, 0), (LEVEL, 1)] {
         let (mut m, [a, b]) = held(level, Exclusive);
         let ask = |m: &mut Machine| {
             [(1, Shared), (2, Exclusive)].map(|(n, mode)| m.numbered(b, n, &wait(mode, 500)).1)
@@ -151,7 +155,7 @@ fn grant_answers_all_waits_and_has_one_event() {
 
 #[test]
 fn wait_that_is_over_is_not_granted_before_its_timer_fires() {
-    for (level, gap, is_granted) in [(4, 600, true), (5, 599, true), (5, 600, false)] {
+    for (level, gap, is_granted) in [(4, 600, true), (LEVEL, 599, true), (LEVEL, 600, false)] {
         for by_delay in [false, true] {
             let (mut m, [a, b, c]) = held(level, Exclusive);
             if by_delay {
@@ -168,7 +172,7 @@ fn wait_that_is_over_is_not_granted_before_its_timer_fires() {
 
 #[test]
 fn mode_and_value_end_with_their_request() {
-    let (mut m, [a, b]) = held(5, Exclusive);
+    let (mut m, [a, b]) = held(LEVEL, Exclusive);
     m.step(b, &claim(Shared, 0, true, Some("stays")));
     let brief = claim(Exclusive, 100, false, Some("brief"));
     m.numbered(b, 1, &brief);
@@ -185,7 +189,7 @@ fn mode_and_value_end_with_their_request() {
 
 #[test]
 fn wait_that_queues_leaves_its_place_and_the_latest_value() {
-    let (mut m, [a, b]) = held(5, Exclusive);
+    let (mut m, [a, b]) = held(LEVEL, Exclusive);
     let both = claim(Exclusive, 100, true, Some("first"));
     let index = m.numbered(b, 1, &both).0.index;
     assert_eq!([false, true].map(|is_due| m.wait_state(b, index, is_due)), ["waits", "stays"]);
@@ -223,7 +227,7 @@ fn queued_upgrade_keeps_a_later_value() {
 
 #[test]
 fn later_request_for_the_exclusive_lock_does_not_hold_up_a_shared_one() {
-    let (mut m, [a, b, c]) = held(5, Exclusive);
+    let (mut m, [a, b, c]) = held(LEVEL, Exclusive);
     m.step(b, &claim(Shared, 500, false, Some("shared")));
     m.step(c, &stay(Shared));
     m.step(b, &claim(Exclusive, 900, false, Some("alone")));
@@ -241,7 +245,7 @@ fn later_request_for_the_exclusive_lock_does_not_hold_up_a_shared_one() {
 #[test]
 fn withdrawal_ends_only_its_own_wait_and_lets_others_pass() {
     for order in [[0, 1], [1, 0]] {
-        let (mut m, [a, session, c]) = held(5, Shared);
+        let (mut m, [a, session, c]) = held(LEVEL, Shared);
         let first = m.wait_at(session, Exclusive, ticket(1, 1, 1));
         m.wait_at(session, Exclusive, ticket(1, 1, 2));
         m.step(c, &stay(Shared));
@@ -261,7 +265,7 @@ fn withdrawal_ends_only_its_own_wait_and_lets_others_pass() {
 
 #[test]
 fn restart_of_a_server_ends_the_waits_of_its_earlier_runs() {
-    let (mut m, [a, b, c, d, e]) = held(5, Shared);
+    let (mut m, [a, b, c, d, e]) = held(LEVEL, Shared);
     m.wait_at(b, Exclusive, ticket(2, 7, 0));
     for (session, server, run) in [(c, 2, 7), (d, 2, 8), (e, 1, 7)] {
         m.wait_at(session, Shared, ticket(server, run, 1));
@@ -277,7 +281,7 @@ fn restart_of_a_server_ends_the_waits_of_its_earlier_runs() {
 
 #[test]
 fn waits_end_when_their_server_is_unavailable_or_removed() {
-    let (mut m, [_, b, c, d, e]) = held(5, Exclusive);
+    let (mut m, [_, b, c, d, e]) = held(LEVEL, Exclusive);
     let waits = [(b, 1), (c, 2), (d, 3)].map(|(it, at)| m.wait_at(it, Exclusive, ticket(at, 0, 0)));
     m.step(e, &wait(Exclusive, 500));
     let mut rest = members(&[1, 2]);
@@ -292,7 +296,7 @@ fn waits_end_when_their_server_is_unavailable_or_removed() {
 
 #[test]
 fn hosted_wait_is_a_request_for_a_lock_within_the_quota() {
-    let (mut m, [_, b]) = held(5, Exclusive);
+    let (mut m, [_, b]) = held(LEVEL, Exclusive);
     let hosted = |it| Command::Wait { ticket: ticket(1, 1, 1), request: Box::new(it) };
     let (good, bad) = (hosted(wait(Shared, 5)), hosted(release()));
     let accepts = |it| traits(&encode_operation(it)).is_some();
@@ -305,7 +309,7 @@ fn hosted_wait_is_a_request_for_a_lock_within_the_quota() {
 
 #[test]
 fn only_a_keyed_wait_ends_within_half_of_the_idempotency_window() {
-    let (mut m, [_, b, c]) = held(5, Exclusive);
+    let (mut m, [_, b, c]) = held(LEVEL, Exclusive);
     let mut configuration = members(&[1]);
     configuration.settings.as_mut().expect("settings").idempotency_window = Duration::from_secs(2);
     m.entry(Kind::Configuration, 0, &encode(&configuration));
@@ -319,7 +323,7 @@ fn only_a_keyed_wait_ends_within_half_of_the_idempotency_window() {
 
 #[test]
 fn waits_at_one_place_are_bounded() {
-    let (mut m, [_, b]) = held(5, Exclusive);
+    let (mut m, [_, b]) = held(LEVEL, Exclusive);
     let mut queues = || matches!(m.apply_of(b, &wait(Shared, 9)), Output::Queued { .. });
     assert_eq!((0..1030).filter(|_| queues()).count(), 1024);
     assert!(matches!(m.step(b, &claim(Shared, 9, true, None)), Output::Stays { .. }));
@@ -328,7 +332,7 @@ fn waits_at_one_place_are_bounded() {
 #[test]
 fn waits_do_not_fill_the_queue_of_a_session_that_reads_no_events() {
     for (events, kept) in [(8, 4), (1000, 256)] {
-        let (mut m, [a]) = held(5, Exclusive);
+        let (mut m, [a]) = held(LEVEL, Exclusive);
         let b = m.session_with(Limits { events, event_bytes: 1 << 20 });
         let round = |m: &mut Machine, request: Command| {
             let steps = [(b, request), (a, release()), (b, release()), (a, wait(Exclusive, 0))];
@@ -351,7 +355,7 @@ fn waiters_of_level_4_keep_their_terms() {
     m.step(b, &wait(Exclusive, 100));
     m.numbered(c, 1, &long);
     m.step(d, &claim(Shared, 100, true, Some("d")));
-    m.0.raise_level(5);
+    m.0.raise_level(LEVEL);
     m.pass(100);
     m.step(a, &release());
     assert_eq!(
@@ -363,7 +367,7 @@ fn waiters_of_level_4_keep_their_terms() {
 
 #[test]
 fn memory_counts_each_part_until_it_is_gone() {
-    let (mut m, [a, b]) = held(5, Exclusive);
+    let (mut m, [a, b]) = held(LEVEL, Exclusive);
     let bytes = |m: &Machine| m.again().0.machine().coordination_bytes();
     assert_eq!(bytes(&m), 1024 + 258);
     let watch = Command::Watch { target: Target::Prefix(vec![0; 10]), values: true, limit: 9 };

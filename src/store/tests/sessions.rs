@@ -10,7 +10,16 @@ use copycat_engine::{Configuration, encode};
 /// Returns the data of an entry that opens a session.
 pub(super) fn registration(limits: Limits, lock_delay_ms: u64) -> Vec<u8> {
     let (name, key) = (String::new(), None);
-    Register { timeout_ms: 1_000_000, name, key, limits, window_ms: 1, lock_delay_ms }.encode()
+    Register {
+        timeout_ms: 1_000_000,
+        name,
+        key,
+        limits,
+        window_ms: 1,
+        lock_delay_ms,
+        within: Vec::new(),
+    }
+    .encode()
 }
 
 impl Machine {
@@ -384,6 +393,7 @@ fn a_session_that_is_asked_for_twice_under_one_key_is_one() {
         limits,
         window_ms: DEFAULT_WINDOW_MS,
         lock_delay_ms: 0,
+        within: Vec::new(),
     };
     let first = m.entry(Kind::Register, 0, &register.encode());
     assert!(matches!(first, Some(Outcome::Registered { .. })));
@@ -507,6 +517,7 @@ fn idempotency_key_expires_at_time_of_the_entry_itself() {
         limits,
         window_ms: 1000,
         lock_delay_ms: 0,
+        within: Vec::new(),
     }
     .encode();
     m.1 += 5000;

@@ -184,25 +184,6 @@ fn no_more_is_deleted_than_returned() {
 }
 
 #[test]
-fn new_commands_need_the_third_level() {
-    let commands =
-        [add("a", 1), touch("a", 1), create("a", ""), returning(delete_prefix("", 1), 1)];
-    for command in commands {
-        assert_eq!(Command::level(&command), 3, "{command:?}");
-        assert_eq!(Command::level(&Command::Batch(vec![delete_prefix("", 1), command])), 3);
-    }
-    let transaction =
-        |condition, then| Command::Transaction { condition, then, otherwise: vec![], max_bytes: 0 };
-    let always = || Predicate::All(vec![]);
-    assert_eq!(Command::level(&transaction(always(), vec![get("a")])), 1);
-    let add = Operation::Add { key: b"a".to_vec(), by: 1 };
-    assert_eq!(Command::level(&transaction(always(), vec![get("a"), add])), 3);
-    let empty = Predicate::Empty { range: KeyRange::default(), empty: true };
-    let condition = Predicate::Any(vec![always(), Predicate::Not(Box::new(empty))]);
-    assert_eq!(Command::level(&transaction(condition, vec![])), 3);
-}
-
-#[test]
 fn new_items_sort_after_imported_ones_and_no_name_is_used_twice() {
     let [low, high] = [3, 900].map(|number| format!("{number:020}"));
     for last in [

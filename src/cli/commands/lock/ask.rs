@@ -6,7 +6,7 @@ use crate::cli::Failure;
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client, segment};
 use crate::cli::http::lease::{self, ATTEMPT, Lease, PATIENCE};
-use copycat_protocol::internal::legacy;
+use copycat_protocol::format::legacy;
 use serde_json::Value;
 use std::env::var;
 use std::sync::mpsc::Sender;

@@ -61,7 +61,7 @@ impl<D: Disk> Engine<D> {
     /// leader's own. The voter must be heard, be in step and have disk space.
     pub(in crate::consensus) fn prefer(&mut self, now: Now) {
         let RoleState::Leader(leader) = &self.role else { return };
-        if self.configuration().priorities.is_empty()
+        if self.configuration().priorities().next().is_none()
             || now.monotonic < leader.prefer_at
             || leader.successor().is_some()
             || !self.serves_reads()

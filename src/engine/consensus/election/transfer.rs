@@ -105,8 +105,8 @@ impl<D: Disk> Engine<D> {
     /// requested one.
     pub(in crate::consensus) fn transferred(&mut self, leader: ServerId) {
         self.attempts.forget(leader);
-        self.attempts.followed =
-            self.configuration().priorities.first_key_value().and(Some(leader));
+        let has_priorities = self.configuration().priorities().next().is_some();
+        self.attempts.followed = has_priorities.then_some(leader);
         if let Some(reply) = self.transfer_reply.take() {
             self.name_leader(reply, leader);
         }

@@ -5,12 +5,10 @@
 //! overlap (Raft dissertation, 4.1). No change leaves a configuration without a voter.
 
 use super::configuration::Member;
-use super::roster::Roster;
+use crate::Configuration;
 use crate::consensus::replication::quorum::majority;
-use copycat_protocol::internal::legacy;
 use copycat_protocol::{
-    Change, ConfigurationError, HIGHEST_PRIORITY, Identity, Index, MEMBERS, MemberStatus,
-    MemberType, ServerId,
+    Change, ConfigurationError, HIGHEST_PRIORITY, Identity, Index, MEMBERS, MemberType, ServerId,
 };
 
 /// The leader's knowledge that is not part of a configuration.
@@ -26,7 +24,7 @@ pub(in crate::consensus) struct Known<'a> {
     pub(in crate::consensus) level: &'a dyn Fn(ServerId) -> Option<u32>,
 }
 
-impl Roster {
+impl Configuration {
     /// Returns the configuration after a change, or `None` if the change has no effect. The caller
     /// sets its index and appends it.
     pub(in crate::consensus) fn after(
@@ -58,11 +56,12 @@ impl Roster {
             }
             Change::Type { id, member_type, configuration, force } => {
                 next.end_standing_in(*id);
+                let has_ended = next != *current;
                 next.reason = format!("server {id} was made {member_type} by request");
                 let member = next.members.get_mut(id).ok_or(ConfigurationError::NotMember(*id))?;
                 stale(*configuration)?;
                 if member.becoming.unwrap_or(member.member_type) == *member_type {
-                    return Ok((next.fields != current.fields).then_some(next));
+                    return Ok(has_ended.then_some(next));
                 }
                 member.turn_to(*member_type, || (known.heard)(*id) && (known.caught_up)(*id));
                 next.want_as_changed(current, *id);
@@ -85,13 +84,11 @@ impl Roster {
                 stale(*configuration)?;
                 // The leader is about to set them.
                 let now = current.settings.ok_or(ConfigurationError::Busy)?;
-                next.fields.settings =
-                    current.fields.settings.with(legacy::read_settings(named).added());
+                next.settings = Some(now.with(named));
                 let Some((first, value, before)) = named.differs_from(&now) else {
                     next.reason = "the settings were changed by request".into();
-                    return Ok((next.fields != current.fields).then_some(next));
+                    return Ok((next.settings != current.settings).then_some(next));
                 };
-                next.settings = Some(now.with(named));
                 let (value, before) = (first.text(value), first.text(before));
                 let others = if named.iter().count() > 1 { ", and others" } else { "" };
                 next.reason =
@@ -107,7 +104,7 @@ impl Roster {
                 if current.priority_of(*id) == priority {
                     return Ok(None);
                 }
-                next.set_priority(*id, priority);
+                next.members.entry(*id).and_modify(|it| it.priority = Some(priority));
                 next.reason = format!("server {id} was given priority {priority} by request");
             }
             Change::Level(level) => return current.with_level(*level, known),
@@ -128,7 +125,7 @@ impl Member {
     }
 }
 
-impl Roster {
+impl Configuration {
     /// Adds a server or updates its address. Returns whether anything changed.
     fn join(
         &mut self,
@@ -162,9 +159,11 @@ impl Roster {
         }
         let becoming = Some(goal).filter(|&g| g == MemberType::Active);
         let member_type = if becoming.is_some() { MemberType::Passive } else { goal };
-        let (peer, http, identity, status) =
-            (peer.to_string(), http.to_string(), Some(identity), MemberStatus::Available);
-        self.members.insert(id, Member { member_type, status, peer, http, identity, becoming });
+        let (http, identity) = (http.to_string(), Some(identity));
+        self.members.insert(
+            id,
+            Member { http, identity, becoming, ..Member::new(member_type, peer.into()) },
+        );
         Ok(true)
     }
 
@@ -260,10 +259,9 @@ mod tests {
     use crate::Configuration;
     use MemberType::{Active, Passive, Reserve};
 
-    fn of(types: &[MemberType]) -> Roster {
+    fn of(types: &[MemberType]) -> Configuration {
         let ids = 1..=types.len() as u64;
-        let mut c =
-            Roster::from(Configuration::bootstrap(ids.clone().map(|id| (id, format!("s{id}")))));
+        let mut c = Configuration::bootstrap(ids.clone().map(|id| (id, format!("s{id}"))));
         for (id, &member_type) in ids.zip(types) {
             let m = c.members.get_mut(&id).expect("a member");
             (m.member_type, m.identity) = (member_type, Some(id * 10));
@@ -274,26 +272,29 @@ mod tests {
     }
 
     fn lose(c: &mut Configuration, id: ServerId) {
-        c.members.get_mut(&id).expect("a member").status = MemberStatus::Unavailable;
+        c.members.get_mut(&id).expect("a member").status = crate::MemberStatus::Unavailable;
     }
 
-    fn types(c: &Roster) -> Vec<MemberType> {
+    fn types(c: &Configuration) -> Vec<MemberType> {
         c.members.values().map(|m| m.member_type).collect()
     }
 
     /// Treats every member that is marked available as heard and caught up.
-    fn with_known<T>(c: &Roster, run: impl FnOnce(&Known<'_>) -> T) -> T {
+    fn with_known<T>(c: &Configuration, run: impl FnOnce(&Known<'_>) -> T) -> T {
         let heard = |id| c.is_available(id);
         run(&Known { me: 1, heard: &heard, caught_up: &|_| true, level: &|_| None })
     }
 
     /// Treats every member that is marked unavailable as gone.
-    fn replace(c: &Roster, known: &Known<'_>) -> Option<Roster> {
+    fn replace(c: &Configuration, known: &Known<'_>) -> Option<Configuration> {
         let (is_gone, place) = (&|id| !c.is_available(id), &|_| Place::default());
         c.replace_dead(&Sight { known, is_gone, is_steady: &|_| true, place })
     }
 
-    fn change(c: &Roster, change: &Change) -> Result<Option<Roster>, ConfigurationError> {
+    fn change(
+        c: &Configuration,
+        change: &Change,
+    ) -> Result<Option<Configuration>, ConfigurationError> {
         with_known(c, |known| c.after(change, known))
     }
 
@@ -302,7 +303,7 @@ mod tests {
     }
 
     /// Returns a letter for a change: `-` if it is refused, else the number of voters after it.
-    fn verdict(c: &Roster, asked: &Change) -> String {
+    fn verdict(c: &Configuration, asked: &Change) -> String {
         change(c, asked)
             .map_or("-".into(), |next| next.as_ref().unwrap_or(c).voters().count().to_string())
     }
@@ -430,7 +431,7 @@ mod tests {
 
     #[test]
     fn dead_member_is_replaced_step_by_step() {
-        let step = |c: &Roster| with_known(c, |known| replace(c, known));
+        let step = |c: &Configuration| with_known(c, |known| replace(c, known));
         let mut c = of(&[Active, Active, Active, Passive, Passive, Reserve]);
         assert_eq!(step(&c), None);
         lose(&mut c, 2);
@@ -461,7 +462,7 @@ mod tests {
         let half = with_known(&c, |known| replace(&c, known)).expect("4 is promoted");
         assert_eq!((types(&half), half.wanted), (vec![Active, Active, Active, Active], (3, 1)));
         let wanted =
-            |c: &Roster, then: &Change| change(c, then).expect("fine").expect("new").wanted;
+            |c: &Configuration, then: &Change| change(c, then).expect("fine").expect("new").wanted;
         let remove = |id| Change::Remove { id, configuration: 7, force: false };
         let peer = "s5".to_string();
         let join =

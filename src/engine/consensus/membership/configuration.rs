@@ -1,14 +1,11 @@
 //! The members of the cluster.
 
-use bincode::de::BorrowDecoder;
-use bincode::error::DecodeError;
-use bincode::{BorrowDecode, Decode, Encode};
 use copycat_protocol::{DEFAULT_PRIORITY, OLDEST_LEVEL, Settings};
 use copycat_protocol::{Identity, Index, MemberStatus, MemberType, ServerId};
 use std::collections::BTreeMap;
 
 /// One member of the cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// The member's type.
     pub member_type: MemberType,
@@ -23,6 +20,36 @@ pub struct Member {
     /// The type that the member will have as soon as possible. Any later leader completes the
     /// change.
     pub becoming: Option<MemberType>,
+    /// Its priority as a leader, if an operator has set one.
+    pub priority: Option<u8>,
+    /// The zone that it has last reported, or nothing.
+    pub zone: String,
+    /// True if it has last reported that automatic replacement must leave its type alone.
+    pub is_barred: bool,
+    /// The voter whose place automatic replacement has given it.
+    pub stands_in_for: Option<ServerId>,
+    /// The type that the operator has chosen, while automatic replacement has given it another.
+    pub chosen_type: Option<MemberType>,
+}
+
+impl Member {
+    /// Creates an available member of which only its peer address is known.
+    #[must_use]
+    pub fn new(member_type: MemberType, peer: String) -> Self {
+        Self {
+            member_type,
+            status: MemberStatus::Available,
+            peer,
+            http: String::new(),
+            identity: None,
+            becoming: None,
+            priority: None,
+            zone: String::new(),
+            is_barred: false,
+            stands_in_for: None,
+            chosen_type: None,
+        }
+    }
 }
 
 /// The feature level of a cluster.
@@ -46,11 +73,6 @@ impl Default for FeatureLevel {
 const REMOVED: usize = 64;
 
 /// The cluster's configuration, replicated as a whole in one entry.
-///
-/// It is encoded either as in version 0.1.0 (all fields but the last two, in order), or as a mark
-/// that no such configuration begins with, the number of the form, and the fields. The form is the
-/// feature level that is in use, so a server that does not support that level refuses the
-/// configuration, and the log with it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Configuration {
     /// Index of the last change that was decided, such as a change of a member's type or address.
@@ -73,30 +95,13 @@ pub struct Configuration {
     /// The settings that all members share; `None` until a first leader has set them, and in
     /// configurations written by version 0.1.0.
     pub settings: Option<Settings>,
-    /// The priorities that operators have given to members. Written from form 2 on.
-    pub priorities: BTreeMap<ServerId, u8>,
-}
-
-impl<'de, C> BorrowDecode<'de, C> for Configuration {
-    fn borrow_decode<D: BorrowDecoder<'de, Context = C>>(
-        decoder: &mut D,
-    ) -> Result<Self, DecodeError> {
-        Self::decode(decoder)
-    }
 }
 
 impl Configuration {
     /// Creates the first configuration, in which all of these members vote. Each comes with its
     /// peer address.
     pub fn bootstrap(members: impl IntoIterator<Item = (ServerId, String)>) -> Self {
-        let member = |peer| Member {
-            member_type: MemberType::Active,
-            status: MemberStatus::Available,
-            peer,
-            http: String::new(),
-            identity: None,
-            becoming: None,
-        };
+        let member = |peer| Member::new(MemberType::Active, peer);
         let members = members.into_iter().map(|(id, peer)| (id, member(peer))).collect();
         let mut configuration = Self { members, ..Self::default() };
         configuration.count_wanted();
@@ -128,7 +133,21 @@ impl Configuration {
     /// Returns the priority of a member as a leader.
     #[must_use]
     pub fn priority_of(&self, id: ServerId) -> u8 {
-        self.priorities.get(&id).copied().unwrap_or(DEFAULT_PRIORITY)
+        self.members.get(&id).and_then(|it| it.priority).unwrap_or(DEFAULT_PRIORITY)
+    }
+
+    /// Returns the priorities that operators have given to members.
+    pub(crate) fn priorities(&self) -> impl Iterator<Item = (ServerId, u8)> {
+        self.members.iter().filter_map(|(&id, member)| Some((id, member.priority?)))
+    }
+
+    /// Makes the types of a member and of its stand-ins permanent.
+    pub(super) fn end_standing_in(&mut self, id: ServerId) {
+        for (&other, member) in &mut self.members {
+            if other == id || member.stands_in_for == Some(id) {
+                (member.stands_in_for, member.chosen_type) = (None, None);
+            }
+        }
     }
 
     /// Returns whether a member is marked as available.
@@ -146,7 +165,7 @@ impl Configuration {
 
     /// Removes a member and remembers the identity of its data directory.
     pub(in crate::consensus) fn remove(&mut self, id: ServerId) {
-        self.priorities.remove(&id);
+        self.end_standing_in(id);
         if let Some(identity) = self.members.remove(&id).and_then(|m| m.identity) {
             self.removed.push(identity);
             let surplus = self.removed.len().saturating_sub(REMOVED);
@@ -217,8 +236,8 @@ impl Configuration {
 
 #[cfg(test)]
 mod tests {
-    use super::super::roster::MARK;
     use super::*;
+    use crate::format::MARK;
     use copycat_protocol::LEVEL;
 
     fn of(ids: &[ServerId]) -> Configuration {
@@ -321,7 +340,7 @@ mod tests {
             assert_eq!(bytes, plain, "a release without levels can read it");
         }
         c.feature_level.used = 2;
-        c.priorities.insert(2, 9);
+        c.members.get_mut(&2).unwrap().priority = Some(9);
         let new = encode(&c);
         assert_eq!((new[1], decode(&new)), (2, Ok(c.clone())));
         c.remove(2);

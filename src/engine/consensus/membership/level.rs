@@ -7,18 +7,17 @@
 //! applied. A new cluster has no release to go back to, and uses its level from the start.
 
 use super::change::Known;
-use super::roster::Roster;
 use crate::consensus::clock::CLOCK_SET;
 use crate::consensus::{Configuration, Engine, FeatureLevel, Member};
 use crate::machine::Traits;
-use copycat_protocol::internal::legacy::LevelChange;
+use copycat_protocol::LevelChange;
 use copycat_protocol::{ConfigurationError, LEVEL, Now, OLDEST_LEVEL, Refusal, ServerId};
 use copycat_storage::{Disk, Meta};
 
 /// The time for which the way back from an upgrade stays open.
 const FINALIZE_AFTER_MS: u64 = 24 * 3_600_000;
 
-impl Roster {
+impl Configuration {
     /// Returns a member that does not support a feature level, or of which the leader does not know
     /// it. A member without a known identity was never there: it is refused if it is too old.
     pub(in crate::consensus) fn lacks(&self, level: u32, known: &Known<'_>) -> Option<ServerId> {
@@ -33,10 +32,9 @@ impl Roster {
     /// that changes nothing.
     pub(in crate::consensus) fn with_level(
         &self,
-        level: u32,
+        LevelChange { level, finalize }: LevelChange,
         known: &Known<'_>,
     ) -> Result<Option<Self>, ConfigurationError> {
-        let LevelChange { level, finalize } = LevelChange::of(level);
         let before = self.feature_level;
         if level < before.used {
             return Err(ConfigurationError::LevelInUse(before.used));
@@ -52,8 +50,7 @@ impl Roster {
         let used = if finalize { level } else { before.used };
         let feature_level = FeatureLevel { allowed: level, used, held: level < LEVEL };
         let reason = format!("the feature level was set to {level} by request");
-        let view = Configuration { feature_level, reason, ..self.view.clone() };
-        Ok((feature_level != before).then(|| Self { view, fields: self.fields.clone() }))
+        Ok((feature_level != before).then(|| Self { feature_level, reason, ..self.clone() }))
     }
 }
 

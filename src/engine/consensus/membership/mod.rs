@@ -12,7 +12,6 @@ mod founding;
 pub(super) mod joining;
 pub(super) mod level;
 pub(super) mod replacement;
-pub(crate) mod roster;
 pub(super) mod stack;
 mod zones;
 
@@ -31,7 +30,6 @@ use crate::options::planted;
 use change::Known;
 use copycat_protocol::{Index, LEVEL, Now, RequestId, ServerId};
 use copycat_storage::Disk;
-use roster::Roster;
 use std::time::Duration;
 
 /// Maximum number of queued changes.
@@ -144,7 +142,7 @@ impl<D: Disk> Engine<D> {
                 Err(error) => self.decline(id, Refusal::Configuration(error)),
             }
         }
-        if let Some(next) = self.with_known(now, Roster::go_on) {
+        if let Some(next) = self.with_known(now, Configuration::go_on) {
             self.propose(now, next, true);
         } else if let Some(next) = self.learned_of_members(now).or_else(|| self.learned_places()) {
             self.propose(now, next, false);
@@ -193,7 +191,11 @@ impl<D: Disk> Engine<D> {
             && self.configuration().voters().any(silent)
     }
 
-    pub(super) fn with_known<T>(&self, now: Now, run: impl FnOnce(&Roster, &Known<'_>) -> T) -> T {
+    pub(super) fn with_known<T>(
+        &self,
+        now: Now,
+        run: impl FnOnce(&Configuration, &Known<'_>) -> T,
+    ) -> T {
         let progress = |id: ServerId| match &self.role {
             RoleState::Leader(leader) => leader.progress.get(&id),
             _ => None,
@@ -231,7 +233,7 @@ impl<D: Disk> Engine<D> {
     /// Appends a configuration, which is then in force here. `decided` is true if a change was
     /// decided, such as of a member's type or address. Earlier decisions are then stale. Returns
     /// the index of the entry, or `None` if the disk has no room for it.
-    fn propose(&mut self, now: Now, mut next: Roster, decided: bool) -> Option<Index> {
+    fn propose(&mut self, now: Now, mut next: Configuration, decided: bool) -> Option<Index> {
         if decided {
             next.index = self.storage.last_index() + 1;
         }
@@ -267,7 +269,7 @@ impl<D: Disk> Engine<D> {
     /// Returns a configuration with newly learned facts, if there are any: the cluster's id,
     /// identities, HTTP addresses, the availability of members, and the feature level. This is
     /// called in each poll, so it copies nothing unless there is something new.
-    fn learned_of_members(&mut self, now: Now) -> Option<Roster> {
+    fn learned_of_members(&mut self, now: Now) -> Option<Configuration> {
         let (fresh, own) = (self.configuration().cluster == 0, self.options.settings);
         let level = self.with_known(now, |_, known| self.wanted_level(now, known));
         let cluster = if fresh { self.draw_cluster_id() } else { 0 };
@@ -307,7 +309,7 @@ impl<D: Disk> Engine<D> {
             next.cluster = cluster;
         }
         if unsettled {
-            next.settle(own);
+            next.settings = Some(own);
         }
         if let Some((settings, sessions)) = next.settings.as_mut().zip(sessions) {
             settings.sessions = sessions;
@@ -315,7 +317,7 @@ impl<D: Disk> Engine<D> {
                 next.reason = format!("the voters' memory allows {sessions} sessions");
             }
         }
-        for (&id, member) in &mut next.view.members {
+        for (&id, member) in &mut next.members {
             if let Some(met) = met(id, member) {
                 member.identity = Some(met.identity);
                 member.http.clone_from(&met.http);
@@ -327,7 +329,7 @@ impl<D: Disk> Engine<D> {
                 } else {
                     "has missed its heartbeats"
                 };
-                next.view.reason = format!("server {id} {why}");
+                next.reason = format!("server {id} {why}");
             }
             member.status = status;
         }
@@ -352,7 +354,7 @@ impl<D: Disk> Engine<D> {
     /// this server's own status. A `reason` replaces the recorded ones.
     pub(super) fn configurations_committed(
         &mut self,
-        superseded: &[(Index, Roster)],
+        superseded: &[(Index, Configuration)],
         reason: Option<&str>,
     ) {
         let Some((_, first)) = superseded.first() else { return };
@@ -360,7 +362,7 @@ impl<D: Disk> Engine<D> {
         let was = first.type_of(self.id);
         let (now_is, removed) =
             (committed.type_of(self.id), committed.has_removed(self.storage.meta().identity));
-        let mut steps: Vec<Roster> = superseded.iter().map(|(_, c)| c.clone()).collect();
+        let mut steps: Vec<Configuration> = superseded.iter().map(|(_, c)| c.clone()).collect();
         steps.push(committed.clone());
         let mut at: Vec<Index> = superseded.iter().skip(1).map(|&(index, _)| index).collect();
         at.push(index);
@@ -383,7 +385,7 @@ impl<D: Disk> Engine<D> {
                 let reason = format!("the feature level is {level}");
                 self.outputs.push(Output::Event(Event::Settings { index, reason }));
             } else if before.settings.is_some() && before.settings != after.settings
-                || after.priorities.iter().any(|(id, p)| before.priorities.get(id) != Some(p))
+                || after.priorities().any(|(id, priority)| before.priority_of(id) != priority)
             {
                 let reason = after.reason.clone();
                 self.outputs.push(Output::Event(Event::Settings { index, reason }));
@@ -466,7 +468,7 @@ impl<D: Disk> Engine<D> {
         let (index, configuration) = self.configurations.committed();
         let RoleState::Leader(leader) = &self.role else { return };
         if leader.progress.get(&id).is_some_and(|p| p.configuration < index) {
-            let (term, configuration) = (self.term(), Box::new(configuration.view.clone()));
+            let (term, configuration) = (self.term(), Box::new(configuration.clone()));
             self.send(id, Message::Configure { term, index, configuration });
         }
     }

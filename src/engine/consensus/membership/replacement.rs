@@ -7,8 +7,8 @@
 //! all members are back, each gets the type that the operator has chosen.
 
 use super::change::Known;
-use super::roster::Roster;
 use super::zones::Place;
+use crate::Configuration;
 use crate::consensus::{Engine, RoleState};
 use copycat_protocol::MemberType::{self, Active, Passive, Reserve};
 use copycat_protocol::{Now, ServerId};
@@ -53,24 +53,26 @@ impl Step {
 }
 
 struct Planner<'a, 'e> {
-    roster: &'a Roster,
+    configuration: &'a Configuration,
     sight: &'a Sight<'a, 'e>,
 }
 
 impl Planner<'_, '_> {
     /// Returns the members of a type. A future voter is passive only in passing.
     fn staying(&self, of: MemberType) -> impl Iterator<Item = ServerId> + '_ {
-        self.roster.of_type(of).filter(|id| self.roster.members[id].becoming.is_none())
+        self.configuration
+            .of_type(of)
+            .filter(|id| self.configuration.members[id].becoming.is_none())
     }
 
     fn seat(&self, id: ServerId) -> ServerId {
-        self.roster.fields.members.get(&id).and_then(|it| it.stands_in_for).unwrap_or(id)
+        self.configuration.members.get(&id).and_then(|it| it.stands_in_for).unwrap_or(id)
     }
 
     /// Returns the type that the operator has given a member.
     fn chosen(&self, id: ServerId) -> MemberType {
-        let logged = self.roster.fields.members.get(&id).and_then(|it| it.chosen_type);
-        logged.unwrap_or(self.roster.members[&id].member_type)
+        let logged = self.configuration.members.get(&id).and_then(|it| it.chosen_type);
+        logged.unwrap_or(self.configuration.members[&id].member_type)
     }
 
     fn zone(&self, id: ServerId) -> &str {
@@ -82,7 +84,7 @@ impl Planner<'_, '_> {
     }
 
     fn is_alive(&self, id: ServerId) -> bool {
-        self.roster.is_available(id) && (self.sight.known.heard)(id)
+        self.configuration.is_available(id) && (self.sight.known.heard)(id)
     }
 
     fn is_ready(&self, id: ServerId) -> bool {
@@ -101,7 +103,8 @@ impl Planner<'_, '_> {
     /// the fewest voters.
     fn best(&self, seat: ServerId, among: impl Iterator<Item = ServerId>) -> Option<ServerId> {
         let crowd = |id| {
-            let voters = self.roster.voters().filter(|&it| self.roster.is_available(it));
+            let voters =
+                self.configuration.voters().filter(|&it| self.configuration.is_available(it));
             voters.filter(|&it| self.zone(it) == self.zone(id)).count()
         };
         let allowed = among.filter(|&id| id == seat || !self.is_barred(id));
@@ -110,11 +113,11 @@ impl Planner<'_, '_> {
 
     /// Returns the voters that could go if there are too many, in the order of preference.
     fn surplus_voters(&self) -> Vec<ServerId> {
-        let rank = |id| (!self.roster.is_available(id), self.fit(id, self.seat(id)), id);
+        let rank = |id| (!self.configuration.is_available(id), self.fit(id, self.seat(id)), id);
         let is_second = |&id: &ServerId| {
             self.staying(Active).any(|it| self.seat(it) == self.seat(id) && rank(it) < rank(id))
         };
-        let dead = self.staying(Active).filter(|&id| !self.roster.is_available(id));
+        let dead = self.staying(Active).filter(|&id| !self.configuration.is_available(id));
         let mut all: Vec<_> = self.staying(Active).filter(is_second).chain(dead).collect();
         if all.is_empty() {
             all.extend(self.staying(Active).filter(|&id| id != self.sight.known.me).last());
@@ -126,11 +129,11 @@ impl Planner<'_, '_> {
     fn promotion(&self, holder: ServerId) -> Option<Step> {
         let (seat, sight) = (self.seat(holder), self.sight);
         let ready = self.staying(Passive).filter(|&id| self.is_ready(id));
-        let available = self.staying(Active).filter(|&id| self.roster.is_available(id));
+        let available = self.staying(Active).filter(|&id| self.configuration.is_available(id));
         let (id, reason) = if (sight.is_gone)(holder) {
             let id = self.best(seat, ready)?;
             let reason = format!("in place of server {holder}, which is not heard");
-            (available.count() < self.roster.wanted.0 as usize).then_some((id, reason))?
+            (available.count() < self.configuration.wanted.0 as usize).then_some((id, reason))?
         } else if seat != holder {
             let is_better = |&id: &ServerId| self.fit(id, seat) < self.fit(holder, seat);
             let id =
@@ -153,7 +156,8 @@ impl Planner<'_, '_> {
     fn passive_step(&self) -> Option<Step> {
         let is_gone = |&id: &ServerId| (self.sight.is_gone)(id) && !self.is_barred(id);
         let present = || self.staying(Passive).filter(|id| !is_gone(id));
-        let (wanted, gone) = (self.roster.wanted.1 as usize, self.staying(Passive).find(is_gone));
+        let (wanted, gone) =
+            (self.configuration.wanted.1 as usize, self.staying(Passive).find(is_gone));
         if present().count() < wanted {
             let mut alive = self.staying(Reserve).filter(|&id| self.is_alive(id));
             let id = match gone {
@@ -172,23 +176,22 @@ impl Planner<'_, '_> {
     }
 
     /// Returns the configuration after a step, unless that would lose the quorum.
-    fn take(&self, Step { id, to, seat, reason }: Step) -> Option<Roster> {
-        let mut next = self.roster.clone();
+    fn take(&self, Step { id, to, seat, reason }: Step) -> Option<Configuration> {
+        let mut next = self.configuration.clone();
         next.members.get_mut(&id)?.member_type = to;
         next.reason = format!("server {id}: {reason}");
-        next.update(id, |it| {
-            it.stands_in_for = (seat != id).then_some(seat);
-            it.chosen_type = Some(self.chosen(id)).filter(|&chosen| chosen != to);
-        });
-        next.check_quorum(self.roster, self.sight.known, false).ok()?;
+        let member = next.members.get_mut(&id)?;
+        member.stands_in_for = (seat != id).then_some(seat);
+        member.chosen_type = Some(self.chosen(id)).filter(|&chosen| chosen != to);
+        next.check_quorum(self.configuration, self.sight.known, false).ok()?;
         Some(next)
     }
 }
 
-impl Roster {
+impl Configuration {
     /// Returns the next step towards the operator's layout, if there is one.
     pub(super) fn replace_dead(&self, sight: &Sight<'_, '_>) -> Option<Self> {
-        let it = Planner { roster: self, sight };
+        let it = Planner { configuration: self, sight };
         if it.staying(Active).count() > self.wanted.0 as usize {
             return it.surplus_voters().into_iter().find_map(|id| it.take(Step::down(id, Passive)));
         }
@@ -205,17 +208,17 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns the configuration after this leader's next step of replacement, if there is one.
-    pub(super) fn replacement(&self, now: Now) -> Option<Roster> {
+    pub(super) fn replacement(&self, now: Now) -> Option<Configuration> {
         let RoleState::Leader(leader) = &self.role else { return None };
         let patience = self.election_timeout() * self.replacement_patience;
-        self.with_known(now, |roster, known| {
+        self.with_known(now, |configuration, known| {
             let is_gone = &|id| {
                 let is_silent = |heard| now.monotonic >= heard + patience;
-                !roster.is_available(id)
+                !configuration.is_available(id)
                     && leader.progress.get(&id).is_some_and(|p| is_silent(p.heard))
             };
             let is_steady = &|id| self.is_steady(now, id, patience / PROBATION);
-            roster.replace_dead(&Sight {
+            configuration.replace_dead(&Sight {
                 known,
                 is_gone,
                 is_steady,

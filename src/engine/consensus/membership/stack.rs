@@ -1,7 +1,6 @@
 //! The stack of configurations in the log.
 
 use super::configuration::Configuration;
-use super::roster::Roster;
 use copycat_protocol::{Identity, Index, MemberType, ServerId};
 use copycat_storage::{Disk, Meta, Storage};
 
@@ -13,22 +12,22 @@ use copycat_storage::{Disk, Meta, Storage};
 #[derive(Debug)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub(in crate::consensus) struct Configurations {
-    stack: Vec<(Index, Roster)>,
+    stack: Vec<(Index, Configuration)>,
 }
 
 impl Configurations {
     /// Starts the stack with `known`. `index` is the entry that holds it, or 0 if no entry holds it
     /// yet.
-    pub(in crate::consensus) fn new(index: Index, known: impl Into<Roster>) -> Self {
-        Self { stack: vec![(index, known.into())] }
+    pub(in crate::consensus) fn new(index: Index, known: Configuration) -> Self {
+        Self { stack: vec![(index, known)] }
     }
 
     /// Returns the committed configuration and all above it, oldest first.
     pub(in crate::consensus) fn all(&self) -> impl Iterator<Item = &Configuration> {
-        self.stack.iter().map(|(_, roster)| &roster.view)
+        self.stack.iter().map(|(_, it)| it)
     }
 
-    pub(in crate::consensus) fn current(&self) -> &Roster {
+    pub(in crate::consensus) fn current(&self) -> &Configuration {
         &self.stack[self.stack.len() - 1].1
     }
 
@@ -38,7 +37,7 @@ impl Configurations {
     }
 
     /// Returns the latest configuration known to be committed, with the index of its entry.
-    pub(in crate::consensus) fn committed(&self) -> (Index, &Roster) {
+    pub(in crate::consensus) fn committed(&self) -> (Index, &Configuration) {
         (self.stack[0].0, &self.stack[0].1)
     }
 
@@ -91,19 +90,23 @@ impl Configurations {
     /// Adds a configuration that is now in the log. One at or below the last known entry is old and
     /// ignored: a new member receives the newest configuration first, and finds the earlier ones in
     /// its log later.
-    pub(in crate::consensus) fn push(&mut self, index: Index, configuration: impl Into<Roster>) {
+    pub(in crate::consensus) fn push(&mut self, index: Index, configuration: Configuration) {
         if index > self.entry() {
-            self.stack.push((index, configuration.into()));
+            self.stack.push((index, configuration));
         } else {
-            self.complete(index, &configuration.into());
+            self.complete(index, &configuration);
         }
     }
 
-    /// Adds the numbered fields to the committed configuration. A message carries only the view.
-    pub(in crate::consensus) fn complete(&mut self, index: Index, whole: &Roster) {
+    /// Replaces the committed configuration by the one in its entry. The messages of 0.5.0 lack the
+    /// zones and stand-ins.
+    pub(in crate::consensus) fn complete(&mut self, index: Index, whole: &Configuration) {
         let (at, committed) = &mut self.stack[0];
-        if (*at, &committed.view) == (index, &whole.view) {
-            committed.fields.clone_from(&whole.fields);
+        if (*at, committed.cluster, committed.index) == (index, whole.cluster, whole.index)
+            && committed.feature_level == whole.feature_level
+            && committed.same_members(whole)
+        {
+            committed.clone_from(whole);
         }
     }
 
@@ -119,7 +122,7 @@ impl Configurations {
 
     /// Marks everything through `commit` as committed. Removes the superseded configurations and
     /// returns them, oldest first.
-    pub(in crate::consensus) fn commit(&mut self, commit: Index) -> Vec<(Index, Roster)> {
+    pub(in crate::consensus) fn commit(&mut self, commit: Index) -> Vec<(Index, Configuration)> {
         let keep = self.stack.iter().rposition(|&(index, _)| index <= commit).unwrap_or(0);
         self.stack.drain(..keep).collect()
     }
@@ -129,14 +132,14 @@ impl Configurations {
     pub(in crate::consensus) fn learn(
         &mut self,
         index: Index,
-        configuration: impl Into<Roster>,
-    ) -> Option<Roster> {
+        configuration: Configuration,
+    ) -> Option<Configuration> {
         if index <= self.stack[0].0 {
             return None;
         }
         let keep = self.stack.iter().position(|&(i, _)| i > index).unwrap_or(self.stack.len());
         let before = self.stack.drain(..keep).next();
-        self.stack.insert(0, (index, configuration.into()));
+        self.stack.insert(0, (index, configuration));
         before.map(|(_, before)| before)
     }
 }
@@ -145,7 +148,7 @@ impl Configurations {
 mod tests {
     use super::*;
 
-    fn roster(ids: &[ServerId]) -> Roster {
+    fn roster(ids: &[ServerId]) -> Configuration {
         Configuration::bootstrap(ids.iter().map(|&id| (id, format!("host-{id}:1")))).into()
     }
 

@@ -1,9 +1,10 @@
 //! The zones of members. Each reports its own, and the leader logs it for when the member is gone.
 
-use super::roster::Roster;
+use crate::Configuration;
 use crate::consensus::Engine;
 use copycat_protocol::ServerId;
-use copycat_protocol::internal::{Layout, Placement};
+use copycat_protocol::layout::Layout;
+use copycat_protocol::layout::Placement;
 use copycat_storage::Disk;
 use std::collections::BTreeSet;
 
@@ -14,9 +15,9 @@ pub(super) struct Place<'a> {
     pub(super) is_barred: bool,
 }
 
-impl Roster {
+impl Configuration {
     fn logged_place(&self, id: ServerId) -> Place<'_> {
-        let fields = self.fields.members.get(&id);
+        let fields = self.members.get(&id);
         fields.map_or_else(Place::default, |it| Place { zone: &it.zone, is_barred: it.is_barred })
     }
 }
@@ -40,7 +41,7 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns a configuration with the reported places, if they differ from the logged ones.
-    pub(super) fn learned_places(&self) -> Option<Roster> {
+    pub(super) fn learned_places(&self) -> Option<Configuration> {
         let current = self.configurations.current();
         let all = || current.members.keys().map(|&id| (id, self.place_of(id)));
         if all().all(|(id, place)| place == current.logged_place(id)) {
@@ -49,7 +50,9 @@ impl<D: Disk> Engine<D> {
         let mut next = current.clone();
         next.reason = "the members have reported their zones".into();
         for (id, Place { zone, is_barred }) in all() {
-            next.update(id, |it| (it.zone, it.is_barred) = (zone.into(), is_barred));
+            next.members
+                .entry(id)
+                .and_modify(|it| (it.zone, it.is_barred) = (zone.into(), is_barred));
         }
         Some(next)
     }
@@ -60,7 +63,7 @@ impl<D: Disk> Engine<D> {
         let current = self.configurations.current();
         let placement = |&id: &ServerId| {
             let Place { zone, is_barred } = self.place_of(id);
-            let stands_in_for = current.fields.members.get(&id).and_then(|it| it.stands_in_for);
+            let stands_in_for = current.members.get(&id).and_then(|it| it.stands_in_for);
             let placement = Placement { zone: zone.into(), is_barred, stands_in_for };
             (placement != Placement::default()).then_some((id, placement))
         };

@@ -1,8 +1,8 @@
 //! The follower: appends from the leader, and replies once they are durable.
 
 use super::feeding::FeedState;
+use crate::Configuration;
 use crate::consensus::{Engine, Event, Fatal, Kind, MemberType, Output, RoleState, decode};
-use crate::internal::Roster;
 use crate::message::{AppendOutcome, Message, WireEntry};
 use copycat_protocol::{Index, Now, ServerId, Term};
 use copycat_storage::{AppendError, Disk, Meta};
@@ -223,7 +223,10 @@ impl<D: Disk> Engine<D> {
                     return Ok(through);
                 }
                 let configuration = if entry.kind == Kind::Configuration as u8 {
-                    Some(decode::<Roster>(&entry.data).map_err(|e| Fatal::Malformed(index, e))?)
+                    Some(
+                        decode::<Configuration>(&entry.data)
+                            .map_err(|e| Fatal::Malformed(index, e))?,
+                    )
                 } else {
                     None
                 };

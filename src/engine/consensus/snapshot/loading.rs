@@ -4,8 +4,8 @@
 //! goes on behind the snapshot then, so this server appends, acknowledges and votes as usual.
 //! Invariant: the applied index is below the snapshot's only while the executor is out for this.
 
+use crate::Configuration;
 use crate::consensus::{Engine, Event, Fatal, Output, decode};
-use crate::internal::Roster;
 use crate::machine::{Replica, SnapshotError, operation};
 use crate::threads::Threads;
 use copycat_protocol::Index;
@@ -81,7 +81,7 @@ impl<D: Disk> Engine<D> {
         let length = self.storage.snapshot_prefix(LENGTH)?.try_into();
         let start = LENGTH + u32::from_le_bytes(length.map_err(|_| malformed(index))?) as usize;
         let front = decode(&self.storage.snapshot_prefix(start)?[LENGTH..]);
-        let (entry, configuration): (Index, Roster) = front.map_err(|_| malformed(index))?;
+        let (entry, configuration): (Index, Configuration) = front.map_err(|_| malformed(index))?;
         self.configurations.complete(entry, &configuration);
         if let Some(before) = self.configurations.learn(entry, configuration) {
             // The recorded reason is only that of the last change.

@@ -24,7 +24,7 @@ use crate::sessions::{
     hash, hash_of,
 };
 use copycat_protocol::access::TokenId;
-use copycat_protocol::internal::{AccessEntry, legacy};
+use copycat_protocol::format::legacy;
 use copycat_protocol::limits::Limit;
 use copycat_protocol::{Index, Now, Payload, RequestId, SessionId, Setting, Settings};
 use copycat_storage::Disk;
@@ -240,7 +240,7 @@ impl<D: Disk> Engine<D> {
                     mode,
                     session: 0,
                     sequence: token,
-                    data: AccessEntry::from(*change).encode().into(),
+                    data: change.into_entry().into(),
                 };
                 self.append_for(now, &[id], draft).map(drop)
             }
@@ -279,6 +279,7 @@ impl<D: Disk> Engine<D> {
         token: TokenId,
     ) -> Result<(), Fatal> {
         let register = Register {
+            within: legacy::outer_sessions(&name),
             timeout_ms,
             name,
             key: key.clone(),
@@ -287,7 +288,7 @@ impl<D: Disk> Engine<D> {
             lock_delay_ms,
         };
         let hash = hash_of(&register);
-        let data = legacy::registration(register).encode().into();
+        let data = register.encode().into();
         let draft = Draft { kind: Kind::Register, mode: MODE, session: 0, sequence: token, data };
         match key {
             Some(key) => self.keyed(now, id, (key, hash, 0), draft),
@@ -396,7 +397,7 @@ impl<D: Disk> Engine<D> {
         if pool == Pool::Registrations {
             // The share of one caller is enough for all sessions. A limit that follows the memory
             // does not count: the pool would grow into the fixed bytes for commands.
-            let is_set = !self.added_settings().has_auto_sessions();
+            let is_set = !self.settings().auto_sessions;
             let sessions = if is_set { sessions } else { 0 };
             let bytes = sessions.saturating_mul(REGISTRATION).max(key_bytes / 2);
             return (sessions.saturating_mul(2).max(keys), bytes);

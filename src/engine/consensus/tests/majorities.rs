@@ -173,9 +173,7 @@ fn plan_of_a_change() {
         let heard = &|id| id == ME || case.answering.contains(&id);
         let known = Known { me: ME, heard, caught_up: &|_| true, level: &|_| None };
         let (id, configuration) = (case.demoted.unwrap(), current.index);
-        crate::internal::Roster::from(current.clone())
-            .after(&Change::Remove { id, configuration, force: false }, &known)
-            .is_ok()
+        current.clone().after(&Change::Remove { id, configuration, force: false }, &known).is_ok()
     });
 }
 

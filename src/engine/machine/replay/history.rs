@@ -110,6 +110,7 @@ impl<S: Subject> Maker<'_, S> {
             limits,
             window_ms: self.window(),
             lock_delay_ms: if self.random.one_in(3) { 1 + self.random.below(5000) } else { 0 },
+            within: Vec::new(),
         };
         self.clients.insert(self.index, Client { sequence: 0, kept_by: self.index });
         self.make(Kind::Register, 0, 0, register.encode())

@@ -26,8 +26,8 @@ impl Logged {
 }
 
 #[test]
-fn budget_bounds_the_changes_and_their_holds() {
-    let mut m = Logged::new();
+fn at_level_5_budget_bounds_the_changes_and_their_holds() {
+    let mut m = Logged::at_level(5);
     m.run(Command::SetDefaultBudget(10_000));
     m.overwrite(20);
     assert_eq!((m.summary().oldest, m.executor.live()), (m.index() - 4, 5));
@@ -42,22 +42,21 @@ fn budget_bounds_the_changes_and_their_holds() {
 }
 
 #[test]
-fn delete_above_the_budget_stays_until_newer_changes_take_half_of_it() {
+fn at_level_5_delete_above_the_budget_stays_until_newer_changes_take_half_of_it() {
     for (puts, is_kept) in [(2, true), (3, false)] {
-        let mut m = Logged::new();
+        let mut m = Logged::at_level(5);
         m.run(Command::SetBudget(Some(10_000)));
         m.write(&KeyCommand::Batch((0..99).map(|it| put(&format!("a{it}"), 500)).collect()));
         let index = m.write(&delete("a"));
         m.overwrite(puts);
-        m.reload();
         assert_eq!(m.summary().oldest < index, is_kept);
         assert!(!is_kept || m.undo(index) == Some([99, 0, 0]));
     }
 }
 
 #[test]
-fn history_yields_to_the_quotas() {
-    let mut m = Logged::new();
+fn at_level_5_history_yields_to_the_quotas() {
+    let mut m = Logged::at_level(5);
     m.extended(&KeyCommand::SetQuota(Quota::Bytes(Some(32_000))));
     m.overwrite(50);
     assert_eq!(m.summary().stored_bytes, 30 * 1001);
@@ -65,7 +64,7 @@ fn history_yields_to_the_quotas() {
     assert!(m.current("large").is_some());
     assert_eq!(m.summary().stored_bytes, 1001, "a sixteenth stays");
 
-    let mut m = Logged::new();
+    let mut m = Logged::at_level(5);
     m.overwrite(50);
     m.extended(&KeyCommand::SetMemory { bytes: 100_000 });
     let (used, most) = (m.summary().bytes + m.executor.machine().memory(), share_of(100_000));
@@ -198,20 +197,25 @@ fn versions_have_their_authors_and_wall_clock_times() {
 }
 
 #[test]
-fn history_begins_at_the_upgrade_whatever_window_a_server_had() {
-    let [steady, restarted] = [false, true].map(|restarts| {
-        let mut m = Logged::at_level(4);
-        m.overwrite(3);
-        assert_eq!((m.get("k", m.index()), m.executor.live()), (Err(Error::NotFinalized), 1));
-        if restarts {
-            m.reload();
-        }
-        let oldest = m.write(&put("other", 1));
-        m.executor.raise_level(5);
-        let (before, index) = (m.current("k"), m.write(&delete("k")));
-        assert_eq!(m.get("k", oldest - 1), Err(Error::Trimmed { oldest }));
-        assert_eq!((m.get("k", oldest), m.undo(index)), (Ok(before), Some([1, 0, 0])));
-        m.executor.freeze().write()
-    });
-    assert!(steady == restarted);
+fn history_begins_at_the_upgrade() {
+    let mut m = Logged::at_level(4);
+    m.overwrite(3);
+    assert_eq!((m.get("k", m.index()), m.executor.live()), (Err(Error::NotFinalized), 1));
+    let oldest = m.write(&put("other", 1));
+    m.executor.raise_level(copycat_engine::OLDEST_LEVEL);
+    let (before, index) = (m.current("k"), m.write(&delete("k")));
+    m.reload();
+    assert_eq!(m.get("k", oldest - 1), Err(Error::Trimmed { oldest }));
+    assert_eq!((m.get("k", oldest), m.undo(index)), (Ok(before), Some([1, 0, 0])));
+}
+
+#[test]
+fn migration_pins_only_a_default_budget_that_is_replicated() {
+    let pinned = |m: &Logged| m.executor.machine().history.pinned_budget();
+    assert_eq!(pinned(&Logged::at_level(4)), None);
+    let mut m = Logged::at_level(6);
+    m.run(Command::SetDefaultBudget(1 << 30));
+    assert_eq!(pinned(&m), Some(Command::SetBudget(Some(1 << 30))));
+    m.run(Command::SetBudget(Some(7)));
+    assert_eq!(pinned(&m), None);
 }

@@ -109,7 +109,7 @@ fn versions_count_all_puts_from_the_upgrade_on() {
     let old = [1, 2].map(|bytes| m.write(&super::put("a", bytes)).cast_signed());
     assert_eq!(m.kvs(0), Err(Error::NotFinalized));
     m.entry(Kind::Tick, &[]);
-    m.executor.raise_level(5);
+    m.executor.raise_level(copycat_engine::OLDEST_LEVEL);
     let start = m.revision();
     assert_eq!(m.kvs(start).expect("the keys")[0].version, 1);
     assert_eq!(m.watched(old[1]), Err(Error::Compacted { oldest: start }));
@@ -131,7 +131,7 @@ fn snapshots_find_large_values_in_nested_branches() {
     let sizes: Vec<_> = m.kvs(0).expect("the keys").iter().map(|it| it.value.len()).collect();
     assert_eq!((sizes, m.held.len()), (vec![5000, 100, 5000], 2));
     m.must(each(["a", "b", "d"].map(delete)));
-    m.must(Command::Compact(m.revision()));
+    m.run(super::Command::Compact(m.index()));
     m.reload();
     assert!(m.held.is_empty());
 }

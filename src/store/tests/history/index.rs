@@ -32,7 +32,6 @@ fn values_count_once_from_level_6_on() {
     (0..3).for_each(|_| _ = m.write(&put("a", 1000)));
     assert_eq!(m.summary().bytes, 3 * 257 + 5000);
     m.executor.raise_level(6);
-    m.reload();
     m.write(&delete("a"));
     assert_eq!(m.summary().bytes, 4 * 257 + 3000);
 }

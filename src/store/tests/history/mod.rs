@@ -86,7 +86,9 @@ impl Logged {
     /// Returns `None` if the command is denied or declined.
     fn extended(&mut self, command: &KeyCommand) -> Option<Output> {
         match self.entry(Kind::Command, &encode_operation(command)) {
-            Some(Outcome::Output(bytes)) => decode_operation(&bytes),
+            Some(Outcome::Output(bytes)) => {
+                decode_operation(&bytes).filter(|it| !matches!(it, Output::Exceeded(_)))
+            }
             Some(Outcome::Denied(_)) => None,
             other => panic!("{other:?}"),
         }

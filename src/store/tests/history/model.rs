@@ -178,9 +178,10 @@ impl Model {
             *at > oldest && sees(m, range, &item.key) && (is_gone || !only_deleted)
         });
         let mut all = m.versions(range, only_deleted);
+        let older = all.split_off(all.partition_point(|it| it.index > oldest));
         if *range == KeyRange::of_key(range.prefix.clone()) {
-            let base = all.pop_if(|last| last.time.is_none()).map(|it| it.item);
-            assert_eq!(base.as_ref(), self.states[&oldest].get(&range.prefix));
+            let base = older.first().filter(|it| it.kind != ChangeKind::Deleted).map(|it| &it.item);
+            assert_eq!(base, self.states[&oldest].get(&range.prefix));
         }
         let all: Vec<_> = all.into_iter().map(|it| (it.index, it.kind, it.item)).collect();
         assert_eq!(all, due.cloned().collect::<Vec<_>>());
@@ -191,8 +192,11 @@ impl Model {
         assert_eq!(m.get("c", latest + 1), Err(Error::Future { latest }));
         for &key in KEYS.iter().filter(|key| sees(m, &scan.range, key.as_bytes())) {
             for (&at, state) in &self.states {
-                let item = (at >= oldest).then(|| state.get(key.as_bytes()).cloned());
-                assert_eq!(m.get(key, at), item.ok_or(Error::Trimmed { oldest }), "{key} at {at}");
+                // An old version may answer for an earlier state.
+                let found = m.get(key, at);
+                let is_known = at >= oldest || found.is_ok();
+                let item = is_known.then(|| state.get(key.as_bytes()).cloned());
+                assert_eq!(found, item.ok_or(Error::Trimmed { oldest }), "{key} at {at}");
             }
             self.check_versions(m, &KeyRange::of_key(key.into()), false);
         }

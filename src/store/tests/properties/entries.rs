@@ -12,7 +12,15 @@ use copycat_protocol::store::history;
 /// Returns the registration of a session whose queue takes so many events.
 pub(super) fn registration(events: u64, lock_delay_ms: u64) -> Register {
     let (name, limits) = (CLIENT.into(), Limits { events, event_bytes: events * 100 });
-    Register { timeout_ms: 1000, name, key: None, limits, window_ms: 500, lock_delay_ms }
+    Register {
+        timeout_ms: 1000,
+        name,
+        key: None,
+        limits,
+        window_ms: 500,
+        lock_delay_ms,
+        within: Vec::new(),
+    }
 }
 
 /// Lets the role `user` write everything, except as these rules say.

@@ -1,9 +1,9 @@
 //! States with less history than the cluster's: on a small server, and in a backup.
 
 use super::*;
-use copycat_engine::internal::cut_payload;
+use copycat_engine::machine::skim::cut_payload;
 use copycat_engine::machine::{StateMachine, restored};
-use copycat_protocol::internal::skim::{Piece, Skimmer};
+use copycat_protocol::format::skim::{Piece, Skimmer};
 
 /// Enough for the data of these runs, and for a few dozen changes.
 const MEMORY: u64 = 30_000;

@@ -80,7 +80,7 @@ fn compare(seed: u64, first_level: u32) -> u32 {
         let (at, applied) = (format!("seed {seed}, step {step}"), plain.apply(&entry));
         assert_eq!(format!("{:?}", lean.apply(&entry)), format!("{applied:?}"), "{at}");
         effects += u32::from(is_upkeep && applied.held);
-        if dice.one_in(8) {
+        if level == LEVEL && dice.one_in(8) {
             lean = lean.restarted();
             assert!(
                 plain.executor.freeze().write() == lean.world.executor.freeze().write(),

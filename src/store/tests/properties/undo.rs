@@ -96,7 +96,7 @@ impl Model {
                 let declined =
                     exceeded(&output).map(|it| Output::HistoryError(Error::Exceeded(it)));
                 assert_eq!(
-                    decode_operation(&output).or(declined),
+                    declined.or_else(|| decode_operation(&output)),
                     Some(Output::HistoryError(error))
                 );
                 let [before, after] = self.states.last_chunk().unwrap();

@@ -94,7 +94,7 @@ macro_rules! numbered_fields {
         }
 
         const _: () = {
-            use $crate::internal::fields::{self, Fields, List, bincode, serde};
+            use $crate::format::fields::{self, Fields, List, bincode, serde};
             use bincode::error::{DecodeError, EncodeError};
 
             impl Fields for $name {

@@ -1,6 +1,6 @@
 //! The reports that members send each other about their own resources. They are not logged.
 
-use super::fields::{Fields, List};
+use crate::format::fields::{Fields, List};
 use crate::{Index, numbered_fields};
 
 numbered_fields! {
