@@ -15,7 +15,7 @@ const ROOTS: [&str; 12] = [
     "src/engine/lib.rs",
     "src/store/lib.rs",
     "src/etcd/lib.rs",
-    "src/extension/lib.rs",
+    "src/server/lib.rs",
     "src/runtime/lib.rs",
     "src/text/lib.rs",
     "src/tls/lib.rs",

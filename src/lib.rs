@@ -1,8 +1,7 @@
 //! Copycat: a replicated key-value and lock service, and the engine it is built on.
 //!
-//! [`engine`] implements Raft and runs the state machine, without any I/O. [`store`] is the state
-//! machine of the key-value and lock service. [`server`] connects them to disks and sockets,
-//! [`transport`] provides its connections, and [`backup`] saves its state to a file.
+//! This crate has the names that the guide shows. [`store`] is the state machine of the key-value
+//! and lock service, [`server`] runs a state machine, and [`transport`] connects servers.
 //!
 //! # Custom state machines
 //! A program replicates its own state by implementing [`StateMachine`]. Each [`Server`] runs inside
@@ -49,43 +48,71 @@
 //! [`prelude`] exports the names that most programs use. [`client`] is the client for programs on
 //! other machines. The guide in `docs/guide/` covers everything in detail.
 
-// Some server functions are used only by the HTTP API.
-#![cfg_attr(not(feature = "http"), allow(dead_code))]
-
-pub mod backup;
-mod calls;
-pub mod client;
-mod clock;
-mod durability;
-mod error;
-mod platform;
-pub mod prelude;
-#[doc(hidden)]
-pub mod secret;
-pub mod server;
-#[cfg(test)]
-mod tests;
-pub mod transport;
-mod wire;
-
-pub use calls::{Error, Outcome, Reply};
-pub use client::{Client, Keys};
-pub use copycat_engine as engine;
-pub use copycat_protocol::access;
-pub use copycat_store as store;
-pub use copycat_tls::{Tls, TlsError, TlsFiles};
-pub use engine::machine::{
+pub use client::{Client, Error, Keys, Outcome, Reply};
+pub use copycat_engine::machine::{
     Bincode, Codec, Commit, CompactionMode, Context, Frozen, Held, Json, Persistence,
     SnapshotError, SnapshotReader, SnapshotWriter, StateMachine, Timer, TimerId, testing,
 };
-pub use engine::{
+pub use copycat_engine::{
     Consistency, Index, MemberStatus, MemberType, Role, ServerId, SessionId, Status, Term,
 };
+pub use copycat_server::client;
+pub use copycat_tls::{Tls, TlsError, TlsFiles};
 pub use server::{
     Builder, Cluster, ClusterMember, Durability, Probe, Server, ServerError, ServerErrorKind,
     Stopper, Storage,
 };
 pub use transport::{Local, LocalNetwork, Tcp, Transport};
+
+/// The names that most programs that embed Copycat use: `use copycat::prelude::*;`.
+pub mod prelude {
+    pub use crate::{
+        Bincode, Client, Commit, CompactionMode, Consistency, Context, Durability, Frozen, Held,
+        Json, Keys, LocalNetwork, MemberType, Persistence, Server, SessionId, SnapshotError,
+        SnapshotReader, SnapshotWriter, StateMachine, Storage, Timer, TimerId,
+    };
+}
+
+/// The reasons why a token is refused.
+pub mod access {
+    pub use copycat_protocol::access::{AccessError, ClusterRight, Right};
+}
+
+/// The events and settings of a cluster, and the tools for state machines.
+pub mod engine {
+    pub use copycat_engine::{
+        ConfigurationError, Event, MemberChange, MemberType, NamedSettings, Role, Setting, Settings,
+    };
+
+    /// The efforts and the upkeep of a state machine, and the replay checker.
+    pub mod machine {
+        pub use copycat_engine::machine::{GREAT_EFFORT, HELD_BYTES, Task, Upkeep, replay};
+    }
+}
+
+/// A server inside a program.
+pub mod server {
+    pub use copycat_server::{
+        Builder, Cluster, ClusterMember, Durability, Probe, Server, ServerError, ServerErrorKind,
+        Stopper, Storage, allow_new_cluster,
+    };
+}
+
+/// The state machine of the key-value and lock service.
+pub mod store {
+    pub use copycat_store::{
+        Answer, ChangeKind, Changes, Command, Condition, Event, Exceeded, Follow, Item, KeyChange,
+        KeyRange, Listed, LockHolder, LockMode, LockState, LockValue, LockView, Operation,
+        OperationOutput, Output, Permits, Predicate, Query, Quota, QuotaLimit, Scan, Store, Target,
+    };
+}
+
+/// The connections between servers, and to their native clients.
+pub mod transport {
+    pub use copycat_server::transport::{
+        Connection, Listener, Local, LocalNetwork, Tcp, Transport,
+    };
+}
 
 /// The code examples of the guide, compiled and run as doctests.
 #[cfg(doctest)]

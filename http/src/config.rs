@@ -89,7 +89,6 @@ impl HttpConfig {
 
 impl HttpConfig {
     /// Returns the limits of an imported key: those of the log, unless these were lowered.
-    #[doc(hidden)]
     #[must_use]
     pub fn for_import(&self) -> Self {
         let (usual, mut raised) = (Self::default(), self.clone());

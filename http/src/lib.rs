@@ -54,7 +54,6 @@ mod budget;
 mod config;
 mod extract;
 mod json;
-#[doc(hidden)]
 pub mod listener;
 mod metrics;
 mod middleware;
@@ -80,15 +79,12 @@ pub use backend::{
     SessionInfo, SessionPage, SessionView, Setting, SnapshotTaken, Stages, Target, Told,
     Unanswered, WaiterState, Watched, WatchedLock,
 };
-#[doc(hidden)]
 pub use backend::{BackupFailure, BackupStatus, DiskUsage, GoodBackup, KeyView};
 pub use backend::{BudgetUse, Inspection, SessionNote, Troubles};
 pub use backend::{ChangeKind, Changes, Follow, KeyChange};
 pub use config::HttpConfig;
 pub use extract::duration::parse_duration;
-#[doc(hidden)]
 pub use extract::size::parse_size;
-#[doc(hidden)]
 pub use json::{cluster::Cluster, decode::check_put};
 pub use public::PublicUrl;
 pub use serve::{Incident, serve};

@@ -141,7 +141,6 @@ impl Collector for Scrape {
 
 impl Process {
     /// Begins a scrape with the `process_*` metrics. The etcd port adds its own to them.
-    #[doc(hidden)]
     #[must_use]
     pub fn scrape(&self) -> Scrape {
         let mut scrape = Scrape::default();

@@ -18,7 +18,7 @@ pub struct ClusterView {
     pub leader: Option<u64>,
     /// The index that a change of the configuration must name.
     pub configuration_index: u64,
-    /// The feature level. Whatever needs a higher one is refused.
+    /// The feature level that all members support.
     pub level: u64,
     /// True if the level was set by a request, so that it does not rise after an upgrade.
     pub level_held: bool,

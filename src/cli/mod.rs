@@ -17,7 +17,7 @@ mod signals;
 use clap::error::ErrorKind;
 use clap::{Args, FromArgMatches, Parser, Subcommand, ValueEnum};
 use config::values::{duration, size, size_in};
-use copycat::server::{ServerError, ServerErrorKind};
+use copycat_server::{ServerError, ServerErrorKind};
 use http::client;
 use output::{logging, out, progress};
 use serde_json::Value;

@@ -3,8 +3,8 @@
 
 use super::Failure;
 use copycat::Role;
-use copycat::server::{Probe, Server};
-use copycat::store::Store;
+use copycat_server::{Probe, Server};
+use copycat_store::Store;
 use sd_notify::{NotifyState, watchdog_enabled};
 use std::ffi::OsStr;
 use std::io;

@@ -2,7 +2,7 @@
 
 use super::output::out;
 use super::{Failure, platform, service};
-use copycat::server::Stopper;
+use copycat_server::Stopper;
 pub(super) use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 use signal_hook::flag::register_conditional_shutdown;
 use signal_hook::iterator::Signals;

@@ -144,7 +144,6 @@ macro_rules! planted {
 pub(crate) use planted;
 
 /// `planted_here!(context, Name)` is like `planted!`, for code that has a state machine's context.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! planted_here {
     ($context:expr, $bug:ident) => {{

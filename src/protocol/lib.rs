@@ -14,7 +14,6 @@ pub mod format;
 pub mod ids;
 pub mod layout;
 pub mod limited;
-#[doc(hidden)]
 pub mod limits;
 pub mod locks;
 pub mod members;

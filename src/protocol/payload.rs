@@ -13,7 +13,6 @@ use std::sync::Arc;
 
 /// The size in bytes from which a request, a reply or a value is large: it waits behind small ones,
 /// is not copied, and is not parsed on a thread that serves sockets.
-#[doc(hidden)]
 pub const LARGE: usize = 64 * 1024;
 
 /// A part shares its payload's buffer if it is this many times as long as the rest, which it then

@@ -18,7 +18,6 @@ pub struct KeyRange {
 
 impl KeyRange {
     /// Returns the keys that can be created below a prefix, with 20 digits of a 64-bit number.
-    #[doc(hidden)]
     #[must_use]
     pub fn of_created(prefix: &[u8]) -> Self {
         let [start, end] = [b"0", b"2"].map(|digit| [prefix, digit].concat());

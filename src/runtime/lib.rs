@@ -4,18 +4,12 @@
 //! task that moves many bytes lets the others run, and connections share a [`budget`] of memory.
 
 pub mod budget;
-#[doc(hidden)]
 pub mod crowd;
 mod fairness;
-#[doc(hidden)]
 pub mod meter;
-#[doc(hidden)]
 pub mod names;
-#[doc(hidden)]
 pub mod platform;
-#[doc(hidden)]
 pub mod requests;
-#[doc(hidden)]
 pub mod samples;
 mod socket;
 mod task;
@@ -30,5 +24,4 @@ pub use socket::{Listener, Socket};
 pub use task::{compute, read_disk, small_thread, spawn, start, wait_for};
 
 /// The number of lines of the log and the audit log that this process could not write.
-#[doc(hidden)]
 pub static DROPPED_LINES: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);

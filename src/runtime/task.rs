@@ -64,7 +64,6 @@ pub async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stati
 ///
 /// # Panics
 /// Panics if the work does.
-#[doc(hidden)]
 pub async fn read_disk<T: Send + 'static>(
     is_bulk: bool,
     work: impl FnOnce() -> T + Send + 'static,

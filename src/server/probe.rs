@@ -60,7 +60,7 @@ impl Probe {
 mod tests {
     use super::*;
     use crate::store::Store;
-    use crate::{LocalNetwork, Server, Storage};
+    use crate::{Server, Storage, transport::LocalNetwork};
     use std::time::Instant;
 
     #[test]

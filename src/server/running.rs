@@ -159,7 +159,6 @@ impl<M: StateMachine> Server<M> {
 
     /// Works like [`enable_tokens`](Self::enable_tokens). If tokens were never on, the first one
     /// gets the given secret, which is not returned.
-    #[doc(hidden)]
     pub fn enable_tokens_with(
         &self,
         secret: Option<&str>,
@@ -169,7 +168,6 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Returns whether the cluster needs tokens and has none, as after a move from etcd.
-    #[doc(hidden)]
     #[must_use]
     pub fn lacks_first_token(&self) -> bool {
         self.parts.port.gate.table().0.is_unclaimed()
@@ -394,8 +392,8 @@ impl<M: StateMachine> Server<M> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::inbox::Inspector;
-    use crate::{LocalNetwork, Storage, store::Store};
+    use crate::inbox::Inspector;
+    use crate::{Storage, store::Store, transport::LocalNetwork};
 
     /// Keeps an inbox from becoming empty until the channel is closed.
     fn refill(inbox: &Inbox, goes_on: async_channel::Sender<()>) {

@@ -46,7 +46,6 @@ impl Store {
     }
 
     /// Returns whether a key's value is worth keeping off the link from the leader to a follower.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_long_value(&self, key: &[u8]) -> bool {
         self.keys.get(key).is_some_and(|record| record.value_len() >= LONG)

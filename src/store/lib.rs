@@ -37,16 +37,12 @@ pub use copycat_protocol::store::{
     Answer, Command, Condition, Event, Item, Listed, Listing, Operation, OperationOutput, Output,
     Predicate, Query, Target,
 };
-#[doc(hidden)]
 pub use etcd::EtcdView;
 pub use history::changes::{ANY_KEY, CHANGES_BYTES};
-#[doc(hidden)]
 pub use history::past::RangeView;
-#[doc(hidden)]
 pub use history::window::{Journal, Window};
 pub use locks::wait_topic;
 pub use snapshot::keys as keys_in_snapshot;
-#[doc(hidden)]
 pub use snapshot::{cut::cut_history, thinning::Uses};
 
 use command::entry::Entry;
@@ -201,14 +197,12 @@ impl Store {
     }
 
     /// Estimates the bytes that the keys take in the snapshot and in the log.
-    #[doc(hidden)]
     #[must_use]
     pub fn disk_bytes(&self) -> u64 {
         self.sizes.in_snapshot() + self.sizes.held
     }
 
     /// Creates an empty store for a process with so many bytes of memory.
-    #[doc(hidden)]
     #[must_use]
     pub fn within(bytes: u64) -> Self {
         Self { own_memory: Local(memory::OwnMemory(bytes)), ..Self::default() }

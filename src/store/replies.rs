@@ -64,14 +64,12 @@ impl Estimate<'_> {
 
 impl Store {
     /// Estimates the bytes of the keys and values that a command would return, without its limits.
-    #[doc(hidden)]
     #[must_use]
     pub fn reply_bytes(&self, command: &Command) -> u64 {
         Estimate { store: self, examined: 0 }.command(command)
     }
 
     /// Does the same for an operation of the etcd API.
-    #[doc(hidden)]
     #[must_use]
     pub fn etcd_reply_bytes(&self, operation: &etcd::Operation) -> u64 {
         let (mut estimate, mut bytes) = (Estimate { store: self, examined: 0 }, 0);

@@ -72,7 +72,6 @@ impl Certificate {
     }
 
     /// Returns the holder's common name, if it has exactly one.
-    #[doc(hidden)]
     #[must_use]
     pub fn common_name(&self) -> Option<&str> {
         self.common_name.as_deref()

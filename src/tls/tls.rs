@@ -278,7 +278,6 @@ impl Tls {
 
     /// Works like [`accept`](Self::accept), and selects the first of these protocols that the
     /// client speaks (ALPN).
-    #[doc(hidden)]
     pub async fn accept_offering<S>(&self, stream: S, protocols: &[&str]) -> io::Result<Stream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,

@@ -82,7 +82,6 @@ impl<D: Disk> FlushJob<D> {
     }
 
     /// Returns the number of fsyncs that this job waits for, one after the other.
-    #[doc(hidden)]
     pub fn fsyncs(&self) -> u32 {
         let log = &self.log;
         let once = [log.sync_dir, self.forget, self.rename.is_some(), !log.remove.is_empty()];

@@ -45,7 +45,6 @@ pub use log::{
     Bounds, Compacted, CompactionJob, LogReader, Lookup, PrepareJob, Prepared, SegmentInfo, Unread,
 };
 pub use meta::{Founding, Meta};
-#[doc(hidden)]
 pub use snapshot::layout::Layout;
 pub use snapshot::{
     Incoming, InstallError, Reference, Refused, Rest, Sink, Snapshot, SnapshotInfo, SnapshotJob,

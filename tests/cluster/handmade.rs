@@ -2,7 +2,7 @@
 //! them.
 
 use crate::harness::{PATIENCE, wait_for};
-use copycat::engine::{NamedSettings, Settings, encode};
+use copycat_engine::{NamedSettings, Settings, encode};
 use copycat_testkit::tls::{Stream, Tls};
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
@@ -152,7 +152,7 @@ impl Peer {
 
     pub fn hello(&self, cluster: u128) -> Vec<u8> {
         let magic = u32::from_le_bytes(*b"CCAT").into();
-        let version = (copycat::engine::LEVEL + 4).into();
+        let version = (copycat_engine::LEVEL + 4).into();
         let head = numbers(&[magic, version, cluster, 0, self.from, self.identity]);
         let settings = [encode(&Settings::default()), encode(&NamedSettings::default())].concat();
         [

@@ -2,7 +2,7 @@
 
 use crate::harness::Shape;
 use crate::harness::{ask, copycat, get, json, turn, wait_for};
-use copycat::engine::LEVEL;
+use copycat_engine::LEVEL;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 

@@ -15,7 +15,7 @@ use crate::harness::{
 use crate::load::{Load, assert_kept, read_all};
 use crate::sessions::{Caller, Ends, contend, count_up};
 use crate::upkeep::thin_out;
-use copycat::engine::LEVEL;
+use copycat_engine::LEVEL;
 use serde_json::json as value;
 use std::net::SocketAddr;
 use std::path::Path;

@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used)]
 
-use copycat_engine::machine::Hooks;
 use copycat_engine::machine::{
     Ask, Bincode, Commit, Context, GREAT_EFFORT, MachineType, Persistence, StateMachine, Task,
     decode_operation, encode_operation,
 };
+use copycat_engine::machine::{Hooks, Notice};
 use copycat_engine::node::{Caller, Refusal, Request};
 use copycat_engine::sessions::{KeepAlive, Submit};
 use copycat_engine::{Consistency, Input, Options, Output, Query};
@@ -16,8 +16,12 @@ use copycat_storage::MemDisk;
 use std::iter::repeat_n;
 use std::time::Duration;
 
-/// A machine whose commands and queries name their own effort.
-struct Busy;
+/// A machine whose commands and queries name their own effort. With tokens, a query takes
+/// twice as much.
+#[derive(Default)]
+struct Busy {
+    has_tokens: bool,
+}
 
 impl StateMachine for Busy {
     type Codec = Bincode;
@@ -39,13 +43,17 @@ impl StateMachine for Busy {
     }
 
     fn hooks() -> &'static dyn Hooks<Self> {
-        &Self
+        &Self { has_tokens: false }
     }
 }
 
 impl Hooks<Self> for Busy {
     fn query_effort(&self, machine: &Self, query: &[u8], _: Rights<'_>) -> u64 {
-        machine.effort(Task::Query(query)) * 2
+        machine.effort(Task::Query(query)) << u8::from(machine.has_tokens)
+    }
+
+    fn notify(&self, machine: &mut Self, notice: Notice<'_>, _: &mut Context<()>) {
+        machine.has_tokens |= matches!(notice, Notice::Access(_));
     }
 }
 
@@ -69,7 +77,7 @@ fn start() -> Lab {
 }
 
 fn start_with(options: Options) -> Lab {
-    let node = Node::new(1, MemDisk::new(), options, MachineType::new(|| Busy));
+    let node = Node::new(1, MemDisk::new(), options, MachineType::new(Busy::default));
     let mut lab = Lab::new(1, vec![node]);
     while lab.next(2_000_000).is_some() {}
     lab

@@ -33,7 +33,7 @@ fn send(lab: &mut Lab, requests: impl IntoIterator<Item = Request>) -> (usize, u
     while let Some(news) = lab.next(end) {
         match news {
             News::Answer(_, Ok(_)) => counts.0 += 1,
-            News::Answer(_, Err(Refusal::Overloaded(None))) => counts.1 += 1,
+            News::Answer(_, Err(Refusal::Overloaded(_))) => counts.1 += 1,
             News::Answer(_, Err(other)) => panic!("{other:?}"),
             _ => {}
         }

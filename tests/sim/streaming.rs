@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used)]
 
 use copycat_engine::machine::{
-    Bincode, Commit, Context, Frozen, MachineType, SnapshotError, SnapshotReader, SnapshotWriter,
-    StateMachine,
+    Bincode, Commit, Context, Frozen, Hooks, MachineType, SnapshotError, SnapshotReader,
+    SnapshotWriter, StateMachine,
 };
 use copycat_engine::{Configuration, Engine, Input, Now, Options};
 use copycat_storage::{MemDisk, Seed, Storage};
@@ -33,6 +33,19 @@ impl<const GROWTH: usize> StateMachine for Growing<GROWTH> {
 
     fn install(&mut self, reader: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
         reader.read::<String>().map(drop)
+    }
+
+    fn hooks() -> &'static dyn Hooks<Self> {
+        &Unchecked
+    }
+}
+
+/// A first snapshot that is read back would be built in memory.
+struct Unchecked;
+
+impl<const GROWTH: usize> Hooks<Growing<GROWTH>> for Unchecked {
+    fn checks_first_snapshot(&self) -> bool {
+        false
     }
 }
 

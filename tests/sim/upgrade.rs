@@ -102,7 +102,7 @@ impl Server {
             .step(Now { monotonic: self.now, wall: 1000 }, Input::Query { id: 1, query })
             .unwrap();
         self.poll();
-        self.answers.pop().unwrap()
+        self.answers.pop().flatten()
     }
 }
 
@@ -127,9 +127,9 @@ fn a_directory_of_version_0_1_0_serves_and_gets_its_leaders_settings_once() {
         }
         assert!(server.now < Duration::from_secs(10), "{:?}", server.node.engine().status());
     }
-    // The settings are in the log but not committed: it is not known yet which ones the others use.
+    // The migration and the settings are in the log but not committed, so nobody is served.
     assert_eq!(server.node.engine().committed_configuration().settings, None);
-    assert_eq!(server.lease_read(), Some(Consistency::Linearizable));
+    assert_eq!(server.lease_read(), None);
     server.wait(1000);
     assert_eq!(server.lease_read(), Some(Consistency::Lease));
     let after = server.node.engine().committed_configuration().clone();

@@ -97,7 +97,10 @@ fn full_table_admits_the_writers_that_it_has() {
     let second = call(&mut lab, add(0, 2)).unwrap().index;
     call(&mut lab, acknowledge(0, 1)).unwrap();
     assert_eq!(call(&mut lab, add(0, 2)).unwrap().index, second, "it was not acknowledged");
-    assert_eq!(call(&mut lab, add(refused, 1)), Err(Refusal::Overloaded(None)));
+    assert_eq!(
+        call(&mut lab, add(refused, 1)),
+        Err(Refusal::Overloaded(Some(copycat_protocol::limits::Limit::Keys)))
+    );
     call(&mut lab, acknowledge(0, 2)).unwrap();
     call(&mut lab, add(refused, 1)).unwrap();
 }

@@ -5,7 +5,7 @@ use crate::backup::restore;
 use crate::harness::wait_for;
 use crate::harness::{Cluster, Directory, Server, beside, copycat, json};
 use crate::insistent::Insistent;
-use copycat::engine::LEVEL;
+use copycat_engine::LEVEL;
 use copycat_testkit::http::Answer;
 use serde::Deserialize;
 use serde_json::Value;

@@ -4,31 +4,36 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// The cluster's automatic backups; absent if no member has a target.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct BackupStatus {
+    /// The time between two backups.
     pub every_ms: u64,
     /// True after two intervals and a minute without a good backup, or if the first one fails.
     pub overdue: bool,
     /// The member that is taking one.
     #[schema(required)]
     pub running_on: Option<u64>,
+    /// The last good one.
     #[schema(required)]
     pub last: Option<GoodBackup>,
+    /// The latest failure since then.
     #[schema(required)]
     pub failure: Option<BackupFailure>,
 }
 
 /// The last verified backup.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct GoodBackup {
+    /// The time since then.
     pub age_ms: u64,
     /// The member whose target has it.
     pub server: u64,
+    /// The index of its state.
     pub index: u64,
+    /// Its size, if that is known.
     #[schema(required)]
     pub bytes: Option<u64>,
+    /// Its path or URL.
     pub location: String,
     /// True if it has no keys, although the cluster now has some.
     #[serde(default)]
@@ -36,11 +41,14 @@ pub struct GoodBackup {
 }
 
 /// The latest failure since the last verified backup.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct BackupFailure {
+    /// The time since then.
     pub age_ms: u64,
+    /// The member at which it failed.
     pub server: u64,
+    /// The number of failures in a row.
     pub count: u32,
+    /// The cause.
     pub error: String,
 }

@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// The use of a member's disk, as it has last reported it. The sizes are estimates.
-#[doc(hidden)]
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct DiskUsage {
     /// The member's id.

@@ -76,7 +76,6 @@ pub enum Unanswered {
 }
 
 /// A range of keys in one state, which outlasts the history.
-#[doc(hidden)]
 #[async_trait]
 pub trait KeyView: Send + Sync {
     /// Returns the index of the state.
@@ -163,7 +162,6 @@ pub trait Keys: Send + Sync {
 
     /// Works like [`watch`](Self::watch) for a caller that has seen the key exist at this version.
     /// Any other state is a change, even if the same entry has caused it.
-    #[doc(hidden)]
     async fn watch_version(
         &self,
         key: Vec<u8>,
@@ -175,7 +173,6 @@ pub trait Keys: Send + Sync {
     }
 
     /// Waits until the server has been unready for longer than an election takes.
-    #[doc(hidden)]
     async fn outage(&self) {
         std::future::pending::<()>().await;
     }
@@ -190,7 +187,6 @@ pub trait Keys: Send + Sync {
 
     /// Returns a view at the index `at`, or else at or after that of a sequential read. Returns
     /// `None` if this server lacks that state, or has too many views.
-    #[doc(hidden)]
     async fn view(
         &self,
         _range: KeyRange,
@@ -414,7 +410,6 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Returns the last lag of log time that this server measured as the leader: the term, the log
     /// time after which it applies, and the lag in milliseconds.
-    #[doc(hidden)]
     fn time_lag(&self) -> Option<(u64, u64, i64)> {
         None
     }
@@ -445,38 +440,32 @@ pub trait Backend: Send + Sync + 'static {
     fn finalizes_at(&self) -> Option<u64>;
 
     /// Returns the zones of the members.
-    #[doc(hidden)]
     fn layout(&self) -> Arc<Layout> {
         Arc::default()
     }
 
     /// Returns the status of automatic backups, if any member has a target.
-    #[doc(hidden)]
     fn backups(&self) -> Option<BackupStatus> {
         None
     }
 
     /// Returns the use of each member's disk, as far as it is known.
-    #[doc(hidden)]
     fn disks(&self) -> Vec<DiskUsage> {
         Vec::new()
     }
 
     /// Returns the URL of this server's etcd port, if it has one.
-    #[doc(hidden)]
     fn etcd_url(&self) -> Option<String> {
         None
     }
 
     /// Returns the meter that this server's ports share. It is asked for once.
-    #[doc(hidden)]
     fn meter(&self) -> Meter {
         Meter::default()
     }
 
     /// Returns the usage of the limits that the meter does not follow. It waits only briefly for a
     /// busy server.
-    #[doc(hidden)]
     async fn limits(&self) -> Vec<Usage> {
         Vec::new()
     }

@@ -70,7 +70,6 @@ pub struct Distribution {
     pub sum: Duration,
 }
 
-#[doc(hidden)]
 impl From<Times> for Distribution {
     fn from(Times { counts, sum }: Times) -> Self {
         Self { counts, sum }

@@ -206,9 +206,11 @@ fn of_keys(name: &str, operation: &str) -> Option<Meaning> {
 
 fn of_pages(name: &str, operation: &str) -> Option<Meaning> {
     Some(match (name, operation) {
-        ("limit", "delete_keys") => {
-            ("At most this many keys; 10,000 if left out.", between(1, 10_000))
-        }
+        ("limit", "delete_keys") => (
+            "At most this many keys. Without it, all are deleted at once, or none if they are \
+              more than a million. With `return`, it is 10,000 by default.",
+            between(1, 10_000),
+        ),
         ("limit", "check_undoable") => ("Only the first so many keys; all if left out.", number()),
         ("limit", "poll_changes") => (
             "Ends the page after this many changes (1,000 by default) or 1 MiB. Changes with the \

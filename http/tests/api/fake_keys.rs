@@ -97,7 +97,7 @@ impl Keys for Fake {
             }
             Query::History(query) => {
                 state.past_queries.push((query, read));
-                let none = Answer::History(Err(history::Error::Trimmed { oldest: 0 }));
+                let none = Answer::History(Err(history::Error::Future { latest: 0 }));
                 let answer = state.past_answers.pop_front().unwrap_or(none);
                 return Ok(state.answer(answer));
             }

@@ -6,9 +6,9 @@
 
 use crate::cli::output::counted::{Counted, LARGE};
 use crate::cli::{Failure, input};
-use copycat::backup::SavedKeys;
-use copycat::backup::archive::{Archive, Location, Name};
 use copycat_etcd::snapshot::{RECOGNISED, is_snapshot};
+use copycat_server::backup::SavedKeys;
+use copycat_server::backup::archive::{Archive, Location, Name};
 use std::fs::File;
 use std::io::{self, Cursor, ErrorKind, Read, Seek};
 use std::path::Path;

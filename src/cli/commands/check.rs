@@ -3,11 +3,11 @@
 use crate::cli::output::out;
 use crate::cli::{Failure, Format};
 use clap::Args;
-use copycat::backup::has_state;
-use copycat::engine::machine::unreadable;
-use copycat::engine::{Configuration, Index, decode};
-use copycat::store::Store;
+use copycat_engine::machine::unreadable;
+use copycat_engine::{Configuration, Index, decode};
+use copycat_server::backup::has_state;
 use copycat_storage::{DirectoryError, FileDisk, Report, each_entry};
+use copycat_store::Store;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -214,5 +214,5 @@ fn start(report: &Report) -> String {
         }
         None => "the server runs until it reads damaged data".to_owned(),
     };
-    format!("{does}. What helps: {}", copycat::server::remedy(others))
+    format!("{does}. What helps: {}", copycat_server::remedy(others))
 }

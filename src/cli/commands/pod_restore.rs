@@ -4,8 +4,8 @@
 use super::backup_source::Source;
 use super::from_etcd::{self, Room};
 use crate::cli::Failure;
-use copycat::backup::archive::{Location, Name};
-use copycat::backup::{BackupError, Reader, Restore};
+use copycat_server::backup::archive::{Location, Name};
+use copycat_server::backup::{BackupError, Reader, Restore};
 use std::io::{self, Cursor, Read};
 use std::path::Path;
 

@@ -4,7 +4,7 @@ use crate::cli::config::addresses::{self, Members};
 use crate::cli::output::out;
 use crate::cli::{Failure, Format};
 use clap::Args;
-use copycat::backup::{Remains, Restore, Restored, Survivor};
+use copycat_server::backup::{Remains, Restore, Restored, Survivor};
 use serde_json::{Value, json};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};

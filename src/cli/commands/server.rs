@@ -13,10 +13,10 @@ use crate::cli::reload::Reload;
 use crate::cli::{Failure, allocator, duration, service, signals, size_in};
 use clap::{Args, ValueEnum};
 use copycat::Tls;
-use copycat::engine::{MEMBERS, MemberType, NamedSettings, Setting, Settings};
-use copycat::server::{Builder, Durability, Storage};
-use copycat::store::Store;
+use copycat_engine::{MEMBERS, MemberType, NamedSettings, Setting, Settings};
 use copycat_http::{HttpConfig, PublicUrl};
+use copycat_server::{Builder, Durability, Storage};
+use copycat_store::Store;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -286,7 +286,7 @@ impl Tuning {
         if let Some(bytes) = self.changes {
             server = server.changes(bytes);
         }
-        let memory = self.available_memory.or_else(copycat::server::process_memory);
+        let memory = self.available_memory.or_else(copycat_server::process_memory);
         let buffer = limits::buffer(memory.map(|bytes| bytes / count));
         let allow_hosts = self.allow_host.clone();
         let mut limits =
@@ -385,7 +385,7 @@ impl Server {
             return Err(Failure::with_code("--new-cluster is only for --bootstrap", 2));
         }
         self.check()?;
-        copycat::server::allow_new_cluster(&self.data)?;
+        copycat_server::allow_new_cluster(&self.data)?;
         out::line(format_args!(
             "{} may found a new cluster. Do the same on the other initial servers, and then start \
              all without --new-cluster.",
@@ -404,7 +404,7 @@ impl Server {
         let id = self.id()?;
         // Made first, so that signals are handled as soon as a server runs.
         let reload = Reload::new(tls.clone());
-        let server = copycat::server::Server::<Store>::builder(id)
+        let server = copycat_server::Server::<Store>::builder(id)
             .storage(Storage::Mapped(self.data.clone()))
             .http_address(&self.http)
             .keys_and_locks()

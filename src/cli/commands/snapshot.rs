@@ -8,7 +8,7 @@ use crate::cli::http::client::{Call, Client};
 use crate::cli::output::{counted::Counted, destination, out};
 use crate::cli::{Failure, Format, Target};
 use clap::{Args, Subcommand};
-use copycat::backup::{BackupError, Contents, Header, Reader, Restore as Job, Restored};
+use copycat_server::backup::{BackupError, Contents, Header, Reader, Restore as Job, Restored};
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;

@@ -4,9 +4,9 @@ use super::values::{duration, expanded};
 use clap::builder::TypedValueParser;
 use clap::parser::ValueSource;
 use clap::{Arg, Args, Command};
-use copycat::backup::archive::{Location, Retention};
-use copycat::server::Builder;
-use copycat::store::Store;
+use copycat_server::Builder;
+use copycat_server::backup::archive::{Location, Retention};
+use copycat_store::Store;
 use std::ffi::OsStr;
 use std::time::Duration;
 

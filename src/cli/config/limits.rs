@@ -3,10 +3,10 @@
 
 use crate::cli::size_in;
 use clap::Args;
-use copycat::engine::LARGEST_ENTRY;
-use copycat::server::Builder;
-use copycat::store::Store;
+use copycat_engine::LARGEST_ENTRY;
 use copycat_http::HttpConfig;
+use copycat_server::Builder;
+use copycat_store::Store;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::time::Duration;
 

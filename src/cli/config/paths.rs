@@ -3,7 +3,7 @@
 use super::layers::Setting;
 use super::values::expanded;
 use crate::cli::Failure;
-use copycat::server::is_in_data;
+use copycat_server::is_in_data;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use std::io::{self, ErrorKind};

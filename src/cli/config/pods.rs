@@ -1,7 +1,7 @@
 //! The ids and addresses of the pods of a StatefulSet, which follow from the name of one.
 
 use crate::cli::Failure;
-use copycat::engine::MEMBERS;
+use copycat_engine::MEMBERS;
 use std::collections::BTreeMap;
 
 /// A peer address of the form `SET-ORDINAL.DOMAIN:PORT`.

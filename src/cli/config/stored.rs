@@ -1,7 +1,7 @@
 //! The comparison of options with an existing data directory, whose server may be running.
 
 use crate::cli::Failure;
-use copycat::engine::{Configuration, Index, NamedSettings, Settings, decode};
+use copycat_engine::{Configuration, Index, NamedSettings, Settings, decode};
 use copycat_storage::{FileDisk, OpenError, Report};
 use std::fs;
 use std::path::Path;

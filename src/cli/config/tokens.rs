@@ -3,9 +3,9 @@
 use crate::cli::Failure;
 use crate::cli::output::out;
 use clap::Args;
-use copycat::server::{Builder, Server};
-use copycat::store::Store;
 use copycat_protocol::access::{SECRET_DIGITS, SECRET_PREFIX, without_secrets};
+use copycat_server::{Builder, Server};
+use copycat_store::Store;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};

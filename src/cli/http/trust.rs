@@ -1,8 +1,8 @@
 //! TLS for the commands that call a cluster.
 
 use clap::Args;
-use copycat::transport::https;
 use copycat::{Tls, TlsFiles};
+use copycat_server::transport::https;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};

@@ -69,13 +69,11 @@ impl<D: Disk> Engine<D> {
 
     /// Returns the interval for optional updates of the meta record, each of which costs two
     /// fsyncs. It is a second, unless they would take over a fifth of the disk's time.
-    #[doc(hidden)]
     pub fn record_interval(&self) -> Duration {
         Duration::from_secs(1).max(self.latency.fsync().min(SLOWEST) * 10)
     }
 
     /// Returns the latency of an fsync, if the two of a vote outlast the election timeout.
-    #[doc(hidden)]
     pub fn slow_fsync(&self, now: Now) -> Option<Duration> {
         let recent = self.latency.slow.filter(|&(_, at)| now.monotonic < at + REPORTED_FOR);
         let latency = recent.map(|(latency, _)| latency).max(self.latency.running_fsync(now))?;

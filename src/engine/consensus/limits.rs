@@ -23,7 +23,6 @@ impl<D: Disk> Engine<D> {
 
     /// Returns a function that finds the usage of the limits on sessions and idempotency keys, or
     /// `None` while the state is lent out. It walks over a frozen copy of the sessions.
-    #[doc(hidden)]
     pub fn session_limits(&self) -> Option<impl FnOnce() -> Vec<Usage> + Send + use<D>> {
         let (sessions, settings) = (self.sessions()?, *self.settings());
         let (keys, event_bytes) = (&sessions.keys, self.within_memory(self.options.event_bytes));

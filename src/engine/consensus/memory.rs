@@ -22,7 +22,6 @@ impl<D: Disk> Engine<D> {
 
     /// Tells the state machine the memory limit of the process in bytes. Returns false while the
     /// state is lent.
-    #[doc(hidden)]
     pub fn limit_memory(&mut self, bytes: u64) -> bool {
         self.machine.limit_memory(bytes);
         self.executor_slot.resident_mut().map(|state| state.limit_memory(bytes)).is_some()
@@ -34,7 +33,6 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns this server's memory limit in bytes, if it has no vote and so lowers no quota.
-    #[doc(hidden)]
     pub fn passive_memory(&self) -> Option<u64> {
         self.room.memory.get(&self.id).copied().filter(|_| !self.configuration().is_voter(self.id))
     }

@@ -39,7 +39,6 @@ mod tests;
 mod timing;
 
 pub use apply::executor_slot::{AppliedJob, ApplyJob};
-#[doc(hidden)]
 pub use cold::{ReadDone, ReadJob};
 pub use copycat_protocol::{
     Change, ConfigurationError, MEMBERS, MemberStatus, MemberType, Refusal,

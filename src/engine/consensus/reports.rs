@@ -14,7 +14,6 @@ const FIXED_SEGMENTS: u64 = OPEN_SEGMENTS + 2;
 
 impl<D: Disk> Engine<D> {
     /// Returns this server's report, or `None` while its state is lent.
-    #[doc(hidden)]
     pub fn report(&self) -> Option<Report> {
         let files = self.storage.file_bytes();
         let [keys, history] = self.executor_slot.resident()?.disk_bytes();
@@ -38,7 +37,6 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Records the report of another member.
-    #[doc(hidden)]
     pub fn set_report(&mut self, member: ServerId, mut report: Report) {
         if check_zone(&report.zone).is_err() {
             report.zone.clear();
@@ -49,7 +47,6 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Lets the disk count as no larger than this for the quota, in bytes.
-    #[doc(hidden)]
     pub fn limit_capacity(&mut self, bytes: u64) {
         self.room.most_capacity = Some(bytes);
     }
@@ -67,7 +64,6 @@ impl<D: Disk> Engine<D> {
 
     /// Returns the sizes that bound the data, if any voter has reported its memory. A minority of
     /// small disks does not limit the cluster.
-    #[doc(hidden)]
     pub fn capacity(&self) -> Option<Capacity> {
         let disks = || self.capacities().map(|bytes| bytes.unwrap_or(u64::MAX));
         let is_common = |&bytes: &u64| disks().filter(|&it| it >= bytes).count() >= self.quorum();

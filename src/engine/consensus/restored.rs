@@ -47,7 +47,6 @@ impl<D: Disk> Engine<D> {
 
     /// Gives a cluster that this server founds session ids that no earlier cluster had. Otherwise,
     /// they are plain indexes.
-    #[doc(hidden)]
     pub fn offset_sessions(&mut self) {
         self.offsets_sessions = true;
     }

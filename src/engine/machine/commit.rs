@@ -243,7 +243,6 @@ impl<E> Context<E> {
 
     /// Returns the feature level that is in use at this entry, but at least 4. It is the same on
     /// every server, so the effect of a command may depend on it.
-    #[doc(hidden)]
     #[must_use]
     pub fn level(&self) -> u32 {
         self.level
@@ -266,7 +265,6 @@ impl<E> Context<E> {
 
     /// Holds the entry being applied, or one that was held before it, once more. Unlike a
     /// [`hold`](Self::hold), this is not in the digest, so servers may differ in it.
-    #[doc(hidden)]
     pub fn retain(&mut self, index: Index) {
         if !crate::planted_here!(self, ValueOutlivesSegment) {
             self.retained.push(index);
@@ -274,7 +272,6 @@ impl<E> Context<E> {
     }
 
     /// Takes back one call of [`retain`](Self::retain).
-    #[doc(hidden)]
     pub fn let_go(&mut self, index: Index) {
         if !crate::planted_here!(self, ValueOutlivesSegment) {
             self.let_go.push(index);
@@ -282,7 +279,6 @@ impl<E> Context<E> {
     }
 
     /// Returns the offset of the command being applied in the data of its entry.
-    #[doc(hidden)]
     #[must_use]
     pub fn command_start(&self) -> u32 {
         self.command_start
@@ -381,21 +377,18 @@ impl<E> Context<E> {
     }
 
     /// Returns the token that registered a session.
-    #[doc(hidden)]
     #[must_use]
     pub fn owner(&self, session: SessionId) -> TokenId {
         self.principals.owner(session)
     }
 
     /// Returns whether the command being applied has an idempotency key.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_keyed(&self) -> bool {
         matches!(self.repeatable, Some((_, CommandName::Key(_))))
     }
 
     /// Returns whether a session has `most` unacknowledged events, or half of what its queue holds.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_backlog(&self, session: SessionId, most: u64) -> bool {
         let sent = self.published.get(&session).map_or((0, 0), Published::counted);
@@ -460,7 +453,6 @@ impl<E> Context<E> {
     }
 
     /// Returns whether a session is open and has room for further events, with `bytes` in total.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_room(&self, session: SessionId, events: u64, bytes: u64) -> bool {
         let sent = self.published.get(&session).map_or((0, 0), Published::counted);
@@ -469,7 +461,6 @@ impl<E> Context<E> {
 
     /// Sends encoded events to a session that [has room](Self::has_room), and returns their number.
     /// Each tail whose key the session may read follows each of the heads in turn.
-    #[doc(hidden)]
     pub fn publish_joined(
         &mut self,
         session: SessionId,

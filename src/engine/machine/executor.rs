@@ -154,7 +154,6 @@ impl<M: StateMachine> Executor<M> {
     }
 
     /// Returns the state machine, to fill it before its cluster begins.
-    #[doc(hidden)]
     pub fn machine_to_fill(&mut self) -> &mut M {
         &mut self.machine
     }
@@ -344,13 +343,11 @@ impl<M: StateMachine> Executor<M> {
     }
 
     /// Returns the reason why this process has too little memory to apply an entry, if it has.
-    #[doc(hidden)]
     pub fn shortage(&self, entry: &EntryRef<'_>) -> Option<String> {
         M::hooks().shortage(&self.machine, &|| super::operation(entry))
     }
 
     /// Lets the machine leave its large values to a reader. Otherwise it keeps them in memory.
-    #[doc(hidden)]
     pub fn read_from(&mut self, reader: ValueReader) {
         M::hooks().read_from(&mut self.machine, reader);
     }
@@ -446,7 +443,6 @@ impl<M: StateMachine> Executor<M> {
     }
 
     /// Puts a feature level in use, as the entry of a configuration does.
-    #[doc(hidden)]
     pub fn raise_level(&mut self, level: u32) {
         if level > self.context.level {
             self.context.level = level;

@@ -110,7 +110,6 @@ impl FrozenExecutor {
 
     /// Appends the snapshot to some bytes. Their vector grows only once, and then has room for the
     /// header and the tables of a file.
-    #[doc(hidden)]
     #[must_use]
     pub fn append_to(self, mut bytes: Vec<u8>) -> Vec<u8> {
         let (all, machine) = self.measure(|| ());

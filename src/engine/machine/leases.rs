@@ -7,21 +7,18 @@ use copycat_protocol::SessionId;
 
 impl<E> Context<E> {
     /// Returns the id of a session that the current entry opens.
-    #[doc(hidden)]
     #[must_use]
     pub fn next_session(&self) -> SessionId {
         self.index() + self.sessions.offset
     }
 
     /// Returns the number of open sessions of the current command's token.
-    #[doc(hidden)]
     #[must_use]
     pub fn own_sessions(&self) -> u64 {
         self.principals.open_sessions(self.token, &self.sessions)
     }
 
     /// Returns whether [`open_session`](Self::open_session) would succeed.
-    #[doc(hidden)]
     #[must_use]
     pub fn may_open_session(&self) -> bool {
         (self.sessions.len() as u64) < self.settings.unwrap_or_default().sessions
@@ -30,7 +27,6 @@ impl<E> Context<E> {
 
     /// Opens a session for the current command's token, without a callback. Returns `None` if the
     /// cluster has reached its limit, or this entry has already opened one.
-    #[doc(hidden)]
     pub fn open_session(&mut self, name: String, timeout_ms: u64) -> Option<SessionId> {
         let (session, settings) = (self.next_session(), self.settings.unwrap_or_default());
         if !self.may_open_session() {
@@ -54,21 +50,18 @@ impl<E> Context<E> {
     }
 
     /// Restarts the timeout of a session.
-    #[doc(hidden)]
     pub fn renew_session(&mut self, session: SessionId) {
         self.sessions.touch(session, self.index(), self.time());
         self.sessions.renewed_by = self.index();
     }
 
     /// Gives a session another timeout, which starts now.
-    #[doc(hidden)]
     pub fn restart_session(&mut self, session: SessionId, timeout_ms: u64) {
         self.sessions.set_timeout(session, timeout_ms);
         self.renew_session(session);
     }
 
     /// Ends a session without a callback. The machine must drop what the session had.
-    #[doc(hidden)]
     pub fn end_session(&mut self, session: SessionId) {
         let item = Unregister { session, reason: EndReason::Closed, judged_by: 0 };
         if self.sessions.end(self.time(), &item, false) {

@@ -14,7 +14,6 @@ mod principals;
 mod queries;
 pub mod replay;
 mod replica;
-#[doc(hidden)]
 pub mod restored;
 mod sessions;
 pub mod skim;
@@ -24,7 +23,6 @@ pub mod testing;
 mod tests;
 mod timers;
 mod upkeep;
-#[doc(hidden)]
 pub mod values;
 
 pub use crate::threads::Threads;
@@ -40,7 +38,6 @@ pub use frozen::{FrozenExecutor, renumber_state, sessions_and_machine};
 pub use hooks::{Capacity, Decoded, Hooks, Notice, QueryContext, Traits};
 pub(crate) use live::Live;
 pub use persistence::Persistence;
-#[doc(hidden)]
 pub use principals::Principal;
 pub(crate) use principals::changed_access;
 pub use replica::MachineType;

@@ -264,7 +264,6 @@ impl MachineType {
     }
 
     /// Sets the memory limit of the process, in bytes, for the machines that are created.
-    #[doc(hidden)]
     pub fn limit_memory(&mut self, bytes: u64) {
         self.memory = bytes;
     }
@@ -286,7 +285,6 @@ impl MachineType {
     }
 
     /// Adds the keys and locks that a query of the store is about.
-    #[doc(hidden)]
     pub fn add_query_subjects(&self, query: &[u8], subjects: &mut Subjects) {
         (self.query_subjects)(query, subjects);
     }

@@ -13,7 +13,6 @@ use copycat_storage::EntryRef;
 
 impl<E> Context<E> {
     /// Drops the saved response to a numbered idempotency key of the current command's token.
-    #[doc(hidden)]
     pub fn acknowledge(&mut self, key: &str) {
         let time = self.time();
         match self.token {

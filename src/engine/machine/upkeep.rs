@@ -55,7 +55,6 @@ impl Upkeep<'_> {
     }
 
     /// Works like [`command`](Self::command), but does not decode it.
-    #[doc(hidden)]
     #[must_use]
     pub fn operation(&self, index: Index) -> Option<Vec<u8>> {
         (self.resolve)(index)

@@ -77,7 +77,6 @@ impl<C: Caller> Desk<C> {
 
     /// Reports that a new connection to a member was refused or reset. Its last replies get only a
     /// moment to arrive, so that their callers are free again before the next leader is elected.
-    #[doc(hidden)]
     pub fn connection_refused<D: Disk>(&mut self, engine: &mut Engine<D>, now: Now, to: ServerId) {
         engine.connection_refused(to);
         let soon = now.monotonic + engine.heartbeat_interval();

@@ -126,7 +126,6 @@ impl<C: Caller> Desk<C> {
     }
 
     /// Returns the usage of the queues for requests, here and in the engine.
-    #[doc(hidden)]
     pub fn limits<D: Disk>(&self, engine: &Engine<D>) -> Vec<Usage> {
         [&self.table.limits(engine.least_memory())[..], &engine.queue_limits()].concat()
     }

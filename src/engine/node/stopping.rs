@@ -11,7 +11,6 @@ pub(super) const LINGER: Duration = Duration::from_millis(20);
 
 impl<C: Caller> Desk<C> {
     /// Shortens the wait for a leader, because the server has begun to stop.
-    #[doc(hidden)]
     pub fn hurry(&mut self) {
         self.longest_wait = LAST_PATIENCE;
     }

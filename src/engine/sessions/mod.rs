@@ -19,7 +19,6 @@
 mod depths;
 mod ended;
 mod events;
-#[doc(hidden)]
 pub mod ids;
 mod keys;
 pub(crate) mod memory;
@@ -156,7 +155,6 @@ impl Sessions {
     }
 
     /// Returns a function that finds the timeout of a session in milliseconds, in a frozen copy.
-    #[doc(hidden)]
     pub fn timeouts(&self) -> impl Fn(SessionId) -> u64 + Send + use<> {
         let open = self.open.clone();
         move |id| open.get(&id).map_or(0, |session| session.timeout_ms)

@@ -15,7 +15,6 @@ mod table;
 mod tests;
 
 pub use change::{ADMIN, AccessChange, NewToken, is_name};
-#[doc(hidden)]
 pub use change::{CERTIFICATE, COMMON_NAME_BYTES, UNCLAIMED, is_token_name};
 pub use error::{AccessError, ClusterRight, Right};
 pub use names::Names;

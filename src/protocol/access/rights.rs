@@ -137,7 +137,6 @@ impl<'a> Rights<'a> {
     }
 
     /// Returns whether the caller may take and download backups.
-    #[doc(hidden)]
     #[must_use]
     pub fn backup(self) -> bool {
         self.cluster() == ClusterRight::Admin
@@ -145,7 +144,6 @@ impl<'a> Rights<'a> {
     }
 
     /// Returns whether that is the caller's only right.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_backup_only(self) -> bool {
         let sees = |space| self.visible(space, &KeyRange::default()).is_ok();

@@ -71,7 +71,6 @@ impl Access {
     }
 
     /// Returns whether the only token is one without a secret.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_unclaimed(&self) -> bool {
         self.by_hash.keys().eq([&UNCLAIMED])
@@ -216,7 +215,6 @@ impl Access {
     }
 
     /// Works like [`save`](Self::save), with or without numbered fields.
-    #[doc(hidden)]
     pub fn save_as(&self, to: &mut Encoder, has_fields: bool) {
         to.put(&self.index);
         match has_fields {
@@ -235,7 +233,6 @@ impl Access {
     }
 
     /// Reverses [`save_as`](Self::save_as).
-    #[doc(hidden)]
     pub fn load_as(from: &mut Decoder<'_>, has_fields: bool) -> Result<Self, DecodeError> {
         let index = from.take()?;
         let indexed = |(name, role): (String, Role)| (name, IndexedRole::new(role));

@@ -81,7 +81,6 @@ pub(super) fn trailing<T: Fields + bincode::Decode<()>>(
 }
 
 /// Declares a struct with numbered fields, and its encodings for serde and bincode.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! numbered_fields {
     ($(#[$outer:meta])* $visibility:vis struct $name:ident {

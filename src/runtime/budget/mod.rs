@@ -119,7 +119,6 @@ impl Budget {
     }
 
     /// Reports the budget to a meter from now on, and returns a clone.
-    #[doc(hidden)]
     pub fn metered(&self, meter: &Meter, limit: Limit) -> Self {
         meter.add(limit, &self.state);
         self.lock().meter = Some((meter.clone(), limit));

@@ -6,9 +6,9 @@ use super::schedule::Schedule;
 use super::sharing::{Directories, Margin};
 use crate::backup::archive::{Archive, Location, Name, Retention, Verdicts};
 use crate::clock;
-use crate::server::http::ServerBackend;
-use crate::server::inbox::{Event, Inspector};
-use crate::server::port::Port;
+use crate::http::ServerBackend;
+use crate::inbox::{Event, Inspector};
+use crate::port::Port;
 use crate::store::Store;
 use async_channel::{Receiver, Sender};
 use copycat_http::{Backend, Backup};
@@ -37,10 +37,10 @@ const GUARD: (Duration, usize) = (Duration::from_millis(500), 20);
 
 /// The options of a member that takes backups.
 #[derive(Clone, Debug)]
-pub(in crate::server) struct Plan {
-    pub(in crate::server) to: Location,
-    pub(in crate::server) every: Duration,
-    pub(in crate::server) keep: Retention,
+pub(crate) struct Plan {
+    pub(crate) to: Location,
+    pub(crate) every: Duration,
+    pub(crate) keep: Retention,
 }
 
 /// The schedule, shared by the tasks of a server.

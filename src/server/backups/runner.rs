@@ -4,8 +4,8 @@ use super::job::{Plan, Shared, Target, now};
 use super::note::{Attempt, Millis};
 use super::schedule::{Raft, Schedule};
 use crate::engine::{MemberType, Role, decode, encode};
-use crate::server::inbox::{Event, Inbox};
-use crate::server::port::Port;
+use crate::inbox::{Event, Inbox};
+use crate::port::Port;
 use async_channel::Receiver;
 use copycat_http::{BackupFailure, BackupStatus, GoodBackup};
 use copycat_runtime::{self as runtime, JoinHandle};
@@ -147,7 +147,7 @@ impl Runner {
 
 /// Returns the task that takes part in the schedule until `ended` is closed. A member without a
 /// plan does so too, because it may lead, and is asked for the status.
-pub(in crate::server) fn run(
+pub(crate) fn run(
     port: Arc<Port>,
     inbox: Inbox,
     plan: Option<Plan>,

@@ -1,7 +1,7 @@
 //! Backups on the file system of the data. The log's space comes first, so old ones make way.
 
 use crate::backup::archive::Archive;
-use crate::server::port::Port;
+use crate::port::Port;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

@@ -7,7 +7,7 @@ use std::thread::{self, Builder, ScopedJoinHandle};
 const MOST: usize = 8;
 
 /// Calls a function on one thread for each core; see [`Threads`](crate::engine::machine::Threads).
-pub(in crate::server) fn on_each(work: &(dyn Fn() + Sync)) {
+pub(crate) fn on_each(work: &(dyn Fn() + Sync)) {
     on_threads(thread::available_parallelism().map_or(1, |cores| cores.get().min(MOST)), work);
 }
 

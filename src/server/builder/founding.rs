@@ -2,15 +2,15 @@
 //! [`FirstStart`] decides.
 
 use super::plan::Settings;
+use crate::disk::open::{Traces, place, seed};
 use crate::durability::stamp;
 use crate::engine::consensus::{FirstStart, Witness};
 use crate::engine::{Configuration, ServerId};
-use crate::server::disk::open::{Traces, place, seed};
-use crate::server::peer::greeting::{Me, Rejection};
-use crate::server::peer::{PAUSE, REMEDY, answer, check_unclaimed, witnesses};
-use crate::server::pods::Standing;
-use crate::server::{ServerError, ServerErrorKind};
+use crate::peer::greeting::{Me, Rejection};
+use crate::peer::{PAUSE, REMEDY, answer, check_unclaimed, witnesses};
+use crate::pods::Standing;
 use crate::transport::Listener;
+use crate::{ServerError, ServerErrorKind};
 use copycat_runtime as runtime;
 use copycat_storage::{AnyDisk, FileDisk, Founding, Meta, Options, Storage};
 use futures_lite::FutureExt;

@@ -1,10 +1,10 @@
 //! The check before a server opens a directory that needs a migration.
 
 use super::plan::Settings;
+use crate::disk::open::place;
 use crate::engine::{Configuration, Index, NamedSettings, OLDEST_LEVEL, ServerId, decode};
-use crate::server::disk::open::place;
-use crate::server::peer::greeting::{Hello, Me, Purpose, WIRE_VERSION, Welcome, greet};
-use crate::server::{ServerError, ServerErrorKind, Storage};
+use crate::peer::greeting::{Hello, Me, Purpose, WIRE_VERSION, Welcome, greet};
+use crate::{ServerError, ServerErrorKind, Storage};
 use copycat_runtime as runtime;
 use copycat_storage::{FileDisk, stored_configuration};
 use std::time::Duration;

@@ -319,7 +319,6 @@ impl<M: StateMachine> Builder<M> {
     }
 
     /// Replaces all cluster settings that were given so far.
-    #[doc(hidden)]
     pub fn cluster_settings(self, given: NamedSettings) -> Self {
         self.with(|s| s.given = given)
     }
@@ -395,7 +394,6 @@ impl<M: StateMachine> Builder<M> {
     /// # Errors
     /// Returns an error if neither is possible for 20 minutes, or if an address or the storage
     /// cannot be used.
-    #[doc(hidden)]
     pub fn among_pods(
         mut self,
         others: BTreeMap<ServerId, String>,
@@ -413,8 +411,7 @@ impl<M: StateMachine> Builder<M> {
             self.machine = MachineType::new(|| Store::with_changes(CHANGES_BYTES));
         }
         #[cfg(feature = "etcd")]
-        let etcd =
-            Some(crate::server::etcd::prepare(self.web.limits(&self.settings), &self.settings));
+        let etcd = Some(crate::etcd::prepare(self.web.limits(&self.settings), &self.settings));
         #[cfg(not(feature = "etcd"))]
         let etcd = None;
         #[cfg(feature = "http")]

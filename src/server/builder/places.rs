@@ -1,7 +1,7 @@
 //! The rule that a data directory holds no other files, since a start refuses those.
 
 use super::plan::{Settings, Storage};
-use crate::server::{ServerError, ServerErrorKind};
+use crate::{ServerError, ServerErrorKind};
 use std::path::{Component, Path, PathBuf};
 
 /// The number of symbolic links after which a path counts as a loop.

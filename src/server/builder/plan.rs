@@ -2,7 +2,7 @@
 
 use crate::durability::Durability;
 use crate::engine::{MemberType, NamedSettings, ServerId};
-use crate::server::port::Port;
+use crate::port::Port;
 use crate::transport::Transport;
 use async_channel::Receiver;
 use async_std::net::TcpListener;
@@ -26,14 +26,14 @@ pub enum Storage {
 }
 
 /// A function that restores a backup into the empty directory of a founder.
-pub(in crate::server) type Restorer = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
+pub(crate) type Restorer = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 /// The settings of a server that decides by itself whether to found or to join a cluster.
 #[derive(Clone)]
-pub(in crate::server) struct Pods {
+pub(crate) struct Pods {
     /// The peer addresses of all other pods.
-    pub(in crate::server) others: BTreeMap<ServerId, String>,
-    pub(in crate::server) restore: Option<Restorer>,
+    pub(crate) others: BTreeMap<ServerId, String>,
+    pub(crate) restore: Option<Restorer>,
 }
 
 impl std::fmt::Debug for Pods {
@@ -44,56 +44,56 @@ impl std::fmt::Debug for Pods {
 
 /// The settings of a builder.
 #[derive(Clone, Debug)]
-pub(in crate::server) struct Settings {
-    pub(in crate::server) id: ServerId,
-    pub(in crate::server) storage: Option<Storage>,
-    pub(in crate::server) memory: u64,
-    pub(in crate::server) durability: Durability,
-    pub(in crate::server) segment_size: u32,
-    pub(in crate::server) snapshot_bytes: Option<u64>,
-    pub(in crate::server) transport: Arc<dyn Transport>,
-    pub(in crate::server) tls: Option<copycat_tls::Tls>,
-    pub(in crate::server) insecure: bool,
-    pub(in crate::server) peer: Option<String>,
-    pub(in crate::server) advertise_peer: Option<String>,
-    pub(in crate::server) client: Option<String>,
-    pub(in crate::server) client_bytes_in: usize,
-    pub(in crate::server) client_bytes_out: usize,
-    pub(in crate::server) http: Option<String>,
-    pub(in crate::server) advertise_http: Option<String>,
-    pub(in crate::server) etcd: Option<String>,
-    pub(in crate::server) advertise_etcd: Option<String>,
-    pub(in crate::server) etcd_metrics: Option<String>,
-    pub(in crate::server) etcd_request_bytes: Option<usize>,
-    pub(in crate::server) etcd_progress_interval: Option<Duration>,
+pub(crate) struct Settings {
+    pub(crate) id: ServerId,
+    pub(crate) storage: Option<Storage>,
+    pub(crate) memory: u64,
+    pub(crate) durability: Durability,
+    pub(crate) segment_size: u32,
+    pub(crate) snapshot_bytes: Option<u64>,
+    pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) tls: Option<copycat_tls::Tls>,
+    pub(crate) insecure: bool,
+    pub(crate) peer: Option<String>,
+    pub(crate) advertise_peer: Option<String>,
+    pub(crate) client: Option<String>,
+    pub(crate) client_bytes_in: usize,
+    pub(crate) client_bytes_out: usize,
+    pub(crate) http: Option<String>,
+    pub(crate) advertise_http: Option<String>,
+    pub(crate) etcd: Option<String>,
+    pub(crate) advertise_etcd: Option<String>,
+    pub(crate) etcd_metrics: Option<String>,
+    pub(crate) etcd_request_bytes: Option<usize>,
+    pub(crate) etcd_progress_interval: Option<Duration>,
     /// The cluster settings that are named explicitly.
-    pub(in crate::server) given: NamedSettings,
-    pub(in crate::server) await_tokens: bool,
-    pub(in crate::server) token_connections: usize,
-    pub(in crate::server) audit: Option<PathBuf>,
+    pub(crate) given: NamedSettings,
+    pub(crate) await_tokens: bool,
+    pub(crate) token_connections: usize,
+    pub(crate) audit: Option<PathBuf>,
     #[cfg(feature = "http")]
-    pub(in crate::server) backups: Option<crate::server::backups::Plan>,
-    pub(in crate::server) auto_replace: bool,
-    pub(in crate::server) auto_promote: bool,
-    pub(in crate::server) zone: String,
-    pub(in crate::server) hold_level: u32,
-    pub(in crate::server) trust_copy: bool,
-    pub(in crate::server) available_memory: Option<u64>,
-    pub(in crate::server) machine_thread: bool,
-    pub(in crate::server) timeout: Duration,
-    pub(in crate::server) bootstrap: Vec<(ServerId, String)>,
-    pub(in crate::server) join: Vec<String>,
-    pub(in crate::server) member_type: MemberType,
-    pub(in crate::server) pods: Option<Pods>,
+    pub(crate) backups: Option<crate::backups::Plan>,
+    pub(crate) auto_replace: bool,
+    pub(crate) auto_promote: bool,
+    pub(crate) zone: String,
+    pub(crate) hold_level: u32,
+    pub(crate) trust_copy: bool,
+    pub(crate) available_memory: Option<u64>,
+    pub(crate) machine_thread: bool,
+    pub(crate) timeout: Duration,
+    pub(crate) bootstrap: Vec<(ServerId, String)>,
+    pub(crate) join: Vec<String>,
+    pub(crate) member_type: MemberType,
+    pub(crate) pods: Option<Pods>,
 }
 
 /// A function that serves HTTP requests for a state machine until the given channel is closed.
-pub(in crate::server) type Serve =
+pub(crate) type Serve =
     Box<dyn FnOnce(TcpListener, Arc<Port>, Receiver<()>) -> copycat_runtime::JoinHandle<()>>;
 
 /// A function that advertises an address, and serves the etcd API until the channel is closed.
 /// The second listener is for probes and metrics.
-pub(in crate::server) type ServeEtcd = Box<
+pub(crate) type ServeEtcd = Box<
     dyn FnOnce(
         TcpListener,
         Option<TcpListener>,

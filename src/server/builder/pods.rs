@@ -2,12 +2,12 @@
 
 use super::founding::Backups;
 use super::plan::{Pods, Settings, Storage as Place};
+use crate::ServerError;
+use crate::disk::open::{self as disks, Kept, Traces, place};
 use crate::engine::{Configuration, Index};
-use crate::server::ServerError;
-use crate::server::disk::open::{self as disks, Kept, Traces, place};
-use crate::server::peer::greeting::Me;
-use crate::server::peer::{check_unclaimed, find_cluster};
-use crate::server::pods::FOUNDER;
+use crate::peer::greeting::Me;
+use crate::peer::{check_unclaimed, find_cluster};
+use crate::pods::FOUNDER;
 use crate::transport::Listener;
 use copycat_storage::{AnyDisk, DirectoryError, FileDisk, Founding};
 

@@ -2,38 +2,38 @@
 
 use super::plan::{Serve, ServeEtcd, Settings};
 use super::{founding, places, pods};
+use crate::audit::Audit;
+#[cfg(feature = "http")]
+use crate::backups;
+use crate::changes::{self, ChangeFeed};
+use crate::clock;
+use crate::descriptors::Descriptors;
+use crate::disk::flusher::Flusher;
+use crate::disk::open::{self as disks, Kept, Traces, place, random};
+use crate::disk::worker::Worker;
+use crate::driver::machine::MachineThread;
+use crate::driver::settings::{Flags, differing};
+use crate::driver::{self, Driver, Wiring};
 use crate::durability;
 use crate::engine::consensus::record_join;
 use crate::engine::machine::MachineType;
 use crate::engine::{
     Configuration, ConfigurationError, Engine, Fatal, Index, LARGEST_ENTRY, LEVEL, decode,
 };
-use crate::server::audit::Audit;
-#[cfg(feature = "http")]
-use crate::server::backups;
-use crate::server::changes::{self, ChangeFeed};
-use crate::server::clock;
-use crate::server::descriptors::Descriptors;
-use crate::server::disk::flusher::Flusher;
-use crate::server::disk::open::{self as disks, Kept, Traces, place, random};
-use crate::server::disk::worker::Worker;
-use crate::server::driver::machine::MachineThread;
-use crate::server::driver::settings::{Flags, differing};
-use crate::server::driver::{self, Driver, Wiring};
-use crate::server::gate::Gate;
-use crate::server::inbox::{Event, Inbox};
-use crate::server::memory::MemoryLimit;
-use crate::server::monitor::feed::Feeds;
-use crate::server::monitor::view::{View, Views};
-use crate::server::monitor::watchdog::Watchdog;
-use crate::server::native::Clients;
-use crate::server::peer::greeting::Me;
-use crate::server::peer::{Door, Hall, Links, join, listen};
-use crate::server::port::Port;
-use crate::server::running::{Parts, stop_in_order};
-use crate::server::waiters::Waiters;
-use crate::server::{ServerError, ServerErrorKind};
+use crate::gate::Gate;
+use crate::inbox::{Event, Inbox};
+use crate::memory::MemoryLimit;
+use crate::monitor::feed::Feeds;
+use crate::monitor::view::{View, Views};
+use crate::monitor::watchdog::Watchdog;
+use crate::native::Clients;
+use crate::peer::greeting::Me;
+use crate::peer::{Door, Hall, Links, join, listen};
+use crate::port::Port;
+use crate::running::{Parts, stop_in_order};
 use crate::transport::{Listener, secured};
+use crate::waiters::Waiters;
+use crate::{ServerError, ServerErrorKind};
 use async_std::net::TcpListener;
 use copycat_runtime as runtime;
 use copycat_storage::{AnyDisk, Storage};
@@ -200,7 +200,7 @@ fn introduce(settings: &Settings, me: &Me, http: Option<SocketAddr>, storage: &S
         "copycat {} (commit {}), server {}, {cluster}: data in {} through entry {last}{http}, \
          peers at {peer}{}, native clients at {client}, durability {}",
         env!("CARGO_PKG_VERSION"),
-        option_env!("COPYCAT_COMMIT").unwrap_or("unknown"),
+        crate::COMMIT.unwrap_or("unknown"),
         settings.id,
         place(settings),
         others(peer, &me.peer),
@@ -399,7 +399,7 @@ fn audit(settings: &Settings) -> Result<Option<Audit>, ServerError> {
 }
 
 /// Starts a server: opens its storage, binds its addresses, joins its cluster.
-pub(in crate::server) fn start(
+pub(crate) fn start(
     mut settings: Settings,
     machine: MachineType,
     serve: Option<Serve>,
@@ -552,7 +552,7 @@ pub(in crate::server) fn start(
         inbox.clone(),
         settings.backups.take(),
         match &settings.storage {
-            Some(crate::server::Storage::Mapped(data)) => Some(data.clone()),
+            Some(crate::Storage::Mapped(data)) => Some(data.clone()),
             _ => None,
         },
         ended.clone(),

@@ -3,11 +3,11 @@
 use super::Builder;
 use super::plan::{Serve, Settings, Storage};
 use crate::backup::archive::{Location, Retention};
+use crate::backups::Plan;
+use crate::descriptors::Descriptors;
 use crate::engine::machine::{MachineType, StateMachine};
-use crate::server::backups::Plan;
-use crate::server::descriptors::Descriptors;
-use crate::server::http::ServerBackend;
-use crate::server::port::Port;
+use crate::http::ServerBackend;
+use crate::port::Port;
 use crate::store::Store;
 use async_channel::Receiver;
 use async_std::net::TcpListener;
@@ -100,13 +100,11 @@ impl Builder<Store> {
     }
 
     /// Lets this server take automatic backups, and keep the newest `keep` at the target.
-    #[doc(hidden)]
     pub fn backups(self, to: Location, every: Duration, keep: usize) -> Self {
         self.backups_retaining(to, every, Retention { newest: keep, days: 0 })
     }
 
     /// Works like [`backups`](Self::backups), and can keep daily ones too.
-    #[doc(hidden)]
     pub fn backups_retaining(self, to: Location, every: Duration, keep: Retention) -> Self {
         self.with(|s| s.backups = Some(Plan { to, every, keep }))
     }

@@ -2,7 +2,7 @@
 //! asks the leader which keys have changed, so that only the subscribers of those read there.
 
 use super::state::Batch;
-use crate::server::port::{Port, Typed};
+use crate::port::{Port, Typed};
 use crate::store::{Answer, Changes, Follow, Journal, KeyRange, Query, Store};
 use copycat_protocol::{Consistency, Read};
 use copycat_runtime as runtime;
@@ -12,7 +12,7 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Answers the requests of the driver until the server ends.
-pub(in crate::server) async fn run(port: Arc<Port>) {
+pub(crate) async fn run(port: Arc<Port>) {
     let feed = &port.changes;
     while feed.asks.1.recv().await.is_ok() {
         let (range, index) = (KeyRange::default(), feed.lock().state.reach());

@@ -1,8 +1,8 @@
 //! The thread that waits for the disk, so that the driver never does.
 
-use crate::server::clock;
-use crate::server::inbox::{Event, Inbox};
-use crate::server::monitor::Monitor;
+use crate::clock;
+use crate::inbox::{Event, Inbox};
+use crate::monitor::Monitor;
 use copycat_storage::{AnyDisk, FlushJob, PrepareJob};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 
 /// A handle to the flush thread.
 #[derive(Debug)]
-pub(in crate::server) struct Flusher {
+pub(crate) struct Flusher {
     jobs: SyncSender<FlushJob<AnyDisk>>,
     inbox: Inbox,
     thread: JoinHandle<()>,
@@ -19,11 +19,7 @@ pub(in crate::server) struct Flusher {
 }
 
 impl Flusher {
-    pub(in crate::server) fn start(
-        name: &str,
-        inbox: Inbox,
-        monitor: Arc<Monitor>,
-    ) -> std::io::Result<Self> {
+    pub(crate) fn start(name: &str, inbox: Inbox, monitor: Arc<Monitor>) -> std::io::Result<Self> {
         // The storage hands out one job at a time.
         let (jobs, queue) = sync_channel(1);
         let back = inbox.clone();
@@ -34,7 +30,7 @@ impl Flusher {
     }
 
     /// Runs a flush job. Its result arrives in the inbox.
-    pub(in crate::server) fn flush(&self, job: FlushJob<AnyDisk>) {
+    pub(crate) fn flush(&self, job: FlushJob<AnyDisk>) {
         // The thread lives as long as this handle. If it were gone, no write would ever be
         // acknowledged.
         let _ = self.jobs.send(job);
@@ -42,7 +38,7 @@ impl Flusher {
 
     /// Creates the next segment on a thread of its own, because allocating it must not delay a
     /// flush.
-    pub(in crate::server) fn prepare(&mut self, job: PrepareJob<AnyDisk>) {
+    pub(crate) fn prepare(&mut self, job: PrepareJob<AnyDisk>) {
         let inbox = self.inbox.clone();
         let spawned =
             copycat_runtime::small_thread().name("copycat-prepare".into()).spawn(move || {
@@ -58,7 +54,7 @@ impl Flusher {
 
     /// Waits for the current jobs and ends the threads. After that nothing here uses the disk any
     /// more.
-    pub(in crate::server) fn stop(self) {
+    pub(crate) fn stop(self) {
         drop(self.jobs);
         for thread in [Some(self.thread), self.preparing].into_iter().flatten() {
             let _ = thread.join();

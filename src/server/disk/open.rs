@@ -1,13 +1,13 @@
 //! Opening a server's storage, and repairing it if it is damaged.
 
+use crate::builder::plan::{Settings, Storage as Place};
+use crate::clock;
 use crate::durability::prepare;
 use crate::durability::stamp::{self, Stamp};
 use crate::engine::{Configuration, Index, ServerId, decode};
-use crate::server::builder::plan::{Settings, Storage as Place};
-use crate::server::clock;
-use crate::server::peer::greeting::Me;
-use crate::server::peer::has_leader;
-use crate::server::{ServerError, ServerErrorKind};
+use crate::peer::greeting::Me;
+use crate::peer::has_leader;
+use crate::{ServerError, ServerErrorKind};
 use copycat_storage::{
     AnyDisk, Corrupt, DirectoryError, Disk, FileDisk, Meta, OpenError, RamDisk, Seed, Storage,
     stored_configuration,
@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 const REPAIR_PATIENCE: Duration = Duration::from_secs(30);
 
 /// Returns the location of the storage for messages.
-pub(in crate::server) fn place(settings: &Settings) -> String {
+pub(crate) fn place(settings: &Settings) -> String {
     match &settings.storage {
         Some(Place::Mapped(directory)) => directory.display().to_string(),
         Some(Place::Memory) | None => "memory".to_owned(),
@@ -30,7 +30,7 @@ pub(in crate::server) fn place(settings: &Settings) -> String {
 
 /// Returns a random number from the operating system. It is used for the identity and the salt of
 /// new files, and as the seed of election timeouts.
-pub(in crate::server) fn random() -> Result<u64, ServerError> {
+pub(crate) fn random() -> Result<u64, ServerError> {
     let mut bytes = [0; 8];
     getrandom::fill(&mut bytes).map_err(|e| ServerError::new(format!("no random numbers: {e}")))?;
     Ok(u64::from_le_bytes(bytes))
@@ -38,7 +38,6 @@ pub(in crate::server) fn random() -> Result<u64, ServerError> {
 
 /// Returns the advice for a server whose log is damaged or missing. `others` tells whether there
 /// are other members, if known.
-#[doc(hidden)]
 #[must_use]
 pub fn remedy(others: Option<bool>) -> &'static str {
     match others {
@@ -58,7 +57,7 @@ pub fn remedy(others: Option<bool>) -> &'static str {
 }
 
 /// The directories that a start creates. They are deleted again if the start fails.
-pub(in crate::server) struct Traces {
+pub(crate) struct Traces {
     data: Option<PathBuf>,
     /// The number of directories that did not exist: the data directory and its parents.
     made: usize,
@@ -66,11 +65,11 @@ pub(in crate::server) struct Traces {
     /// this start.
     filled: bool,
     /// True if a server has stamped the directory's lock file, and all its other files are gone.
-    pub(in crate::server) is_wiped: bool,
+    pub(crate) is_wiped: bool,
 }
 
 impl Traces {
-    pub(in crate::server) fn of(settings: &Settings) -> Self {
+    pub(crate) fn of(settings: &Settings) -> Self {
         let data = if let Some(Place::Mapped(data)) = &settings.storage {
             Some(data.clone())
         } else {
@@ -93,7 +92,7 @@ impl Traces {
     }
 
     /// Keeps the directories, because the start has come so far that they are needed.
-    pub(in crate::server) fn stay(&mut self) {
+    pub(crate) fn stay(&mut self) {
         self.data = None;
     }
 }
@@ -112,16 +111,16 @@ impl Drop for Traces {
 }
 
 /// The opened storage of a server.
-pub(in crate::server) struct Kept {
-    pub(in crate::server) storage: Storage<AnyDisk>,
+pub(crate) struct Kept {
+    pub(crate) storage: Storage<AnyDisk>,
     /// True if the server ran with a durability below `always`, and a power failure may have lost
     /// the writes that it acknowledged last.
-    pub(in crate::server) unflushed: bool,
-    pub(in crate::server) stamp: Option<Stamp>,
+    pub(crate) unflushed: bool,
+    pub(crate) stamp: Option<Stamp>,
 }
 
 /// Warns if other users may read the directory.
-pub(in crate::server) fn look_at_rights(settings: &Settings, storage: &Storage<AnyDisk>) {
+pub(crate) fn look_at_rights(settings: &Settings, storage: &Storage<AnyDisk>) {
     if let AnyDisk::File(disk) = storage.disk()
         && let Some(mode) = disk.others_may()
     {
@@ -134,10 +133,7 @@ pub(in crate::server) fn look_at_rights(settings: &Settings, storage: &Storage<A
 }
 
 /// Opens the disk and the storage on it.
-pub(in crate::server) fn open(
-    settings: &Settings,
-    traces: &mut Traces,
-) -> Result<Kept, ServerError> {
+pub(crate) fn open(settings: &Settings, traces: &mut Traces) -> Result<Kept, ServerError> {
     let disk = match &settings.storage {
         Some(Place::Mapped(directory)) => {
             let disk = FileDisk::open(directory).map_err(|e| {
@@ -218,7 +214,7 @@ fn log_options(settings: &Settings) -> copycat_storage::Options {
     copycat_storage::Options { segment_size: settings.segment_size }
 }
 
-pub(in crate::server) fn seed() -> Result<Seed, ServerError> {
+pub(crate) fn seed() -> Result<Seed, ServerError> {
     Ok(Seed { identity: random()? | 1, salt: (random()? >> 32) as u32, now_ms: clock::wall_ms() })
 }
 
@@ -311,7 +307,7 @@ fn prepared(settings: &Settings, mut storage: Storage<AnyDisk>) -> Result<Kept, 
 }
 
 /// Opens the storage again after damage was found while reading it.
-pub(in crate::server) fn reopen(
+pub(crate) fn reopen(
     settings: &Settings,
     disk: AnyDisk,
     damage: &Corrupt,

@@ -3,7 +3,7 @@
 
 use super::pace::{self, Pace, Used};
 use crate::engine::Work;
-use crate::server::inbox::{Event, Inbox};
+use crate::inbox::{Event, Inbox};
 use copycat_storage::AnyDisk;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,7 +16,7 @@ const SLICE: usize = 256 * 1024;
 
 /// A handle to the worker thread.
 #[derive(Debug)]
-pub(in crate::server) struct Worker {
+pub(crate) struct Worker {
     works: SyncSender<Work<AnyDisk>>,
     stopping: Arc<AtomicBool>,
     hurries: Arc<AtomicBool>,
@@ -24,7 +24,7 @@ pub(in crate::server) struct Worker {
 }
 
 impl Worker {
-    pub(in crate::server) fn start_thread(name: &str, inbox: Inbox) -> std::io::Result<Self> {
+    pub(crate) fn start_thread(name: &str, inbox: Inbox) -> std::io::Result<Self> {
         // The engine hands out one job at a time.
         let (works, queue) = sync_channel(1);
         let stopping = Arc::new(AtomicBool::new(false));
@@ -37,17 +37,17 @@ impl Worker {
     }
 
     /// Runs a job. Its result arrives in the inbox.
-    pub(in crate::server) fn start(&self, work: Work<AnyDisk>) {
+    pub(crate) fn start(&self, work: Work<AnyDisk>) {
         let _ = self.works.send(work);
     }
 
     /// Lets the jobs run without pauses while writers wait for them.
-    pub(in crate::server) fn hurry(&self, hurries: bool) {
+    pub(crate) fn hurry(&self, hurries: bool) {
         self.hurries.store(hurries, Ordering::Relaxed);
     }
 
     /// Ends the thread. A job in progress is dropped, and the next start deletes its files.
-    pub(in crate::server) fn stop(self) {
+    pub(crate) fn stop(self) {
         self.stopping.store(true, Ordering::Release);
         drop(self.works);
         let _ = self.thread.join();

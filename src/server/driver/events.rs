@@ -1,13 +1,13 @@
 //! The handling of each event of the driver's inbox.
 
 use super::{Driver, Stopped, reports};
+use crate::clock;
 use crate::engine::Input;
 use crate::engine::node::Origin;
-use crate::server::clock;
-use crate::server::inbox::Event;
-use crate::server::monitor::votes::Ballot;
-use crate::server::peer::frame::Frame;
-use crate::server::requests::Reply;
+use crate::inbox::Event;
+use crate::monitor::votes::Ballot;
+use crate::peer::frame::Frame;
+use crate::requests::Reply;
 use std::panic::resume_unwind;
 use std::time::Duration;
 use tracing::info;

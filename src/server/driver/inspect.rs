@@ -3,8 +3,8 @@
 use super::Driver;
 use crate::engine::ServerId;
 use crate::engine::machine::{Ask, StateMachine};
-use crate::server::inbox::Segment;
-use crate::server::requests::Reply;
+use crate::inbox::Segment;
+use crate::requests::Reply;
 use copycat_protocol::access::TokenId;
 
 impl Driver {

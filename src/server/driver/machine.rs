@@ -2,7 +2,7 @@
 //! machine does not delay the rest of the server.
 
 use crate::engine::{AppliedJob, ApplyJob};
-use crate::server::inbox::{Event, Inbox};
+use crate::inbox::{Event, Inbox};
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -12,7 +12,7 @@ use std::thread;
 type Outcome = Result<AppliedJob, Box<dyn Any + Send>>;
 
 /// A handle to the thread. At most one job is in progress, so neither channel is ever full.
-pub(in crate::server) struct MachineThread {
+pub(crate) struct MachineThread {
     jobs: SyncSender<ApplyJob>,
     done: Receiver<Outcome>,
 }
@@ -20,7 +20,7 @@ pub(in crate::server) struct MachineThread {
 impl MachineThread {
     /// Starts the thread. It ends when this value is dropped and its job is done. Nothing waits for
     /// that, because user code may take long.
-    pub(in crate::server) fn start(name: &str, inbox: Inbox) -> std::io::Result<Self> {
+    pub(crate) fn start(name: &str, inbox: Inbox) -> std::io::Result<Self> {
         let (jobs, to_do) = sync_channel::<ApplyJob>(1);
         let (outcomes, done) = sync_channel(1);
         let run = move || {
@@ -37,7 +37,7 @@ impl MachineThread {
         Ok(Self { jobs, done })
     }
 
-    pub(in crate::server) fn apply(&self, job: ApplyJob) {
+    pub(crate) fn apply(&self, job: ApplyJob) {
         // The thread accepts jobs as long as this value lives.
         let _ = self.jobs.send(job);
     }
@@ -46,7 +46,7 @@ impl MachineThread {
     ///
     /// # Panics
     /// Panics if the state machine panicked.
-    pub(in crate::server) fn done(&self) -> Option<AppliedJob> {
+    pub(crate) fn done(&self) -> Option<AppliedJob> {
         match self.done.try_recv().ok()? {
             Ok(job) => Some(job),
             Err(panic) => resume_unwind(panic),

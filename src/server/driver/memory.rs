@@ -2,8 +2,8 @@
 
 use super::Driver;
 use crate::engine::Engine;
-use crate::server::memory::for_connections;
-use crate::server::peer::frame::Frame;
+use crate::memory::for_connections;
+use crate::peer::frame::Frame;
 use copycat_protocol::limits::Limit;
 use copycat_runtime::meter::Meter;
 use copycat_storage::AnyDisk;

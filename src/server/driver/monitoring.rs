@@ -5,9 +5,9 @@ use crate::clock;
 use crate::engine::{
     AppendOutcome, Index, Message, Now, RequestId, Role, ServerId, Status, Work, Worked, encode,
 };
-use crate::server::monitor::END_REASONS;
-use crate::server::monitor::timeline::{Progress, Step};
-use crate::server::peer::frame::{Frame, Question};
+use crate::monitor::END_REASONS;
+use crate::monitor::timeline::{Progress, Step};
+use crate::peer::frame::{Frame, Question};
 use async_channel::Sender;
 use copycat_storage::{AnyDisk, Disk};
 use std::collections::BTreeMap;

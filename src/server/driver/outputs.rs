@@ -1,10 +1,10 @@
 //! The outputs of the engine: messages to peers, replies to callers, and events for the log.
 
 use super::{Driver, Stopped, advice};
+use crate::clock;
 use crate::engine::{Event as EngineEvent, Now, Output, Role};
-use crate::server::clock;
-use crate::server::monitor::votes::Ballot;
-use crate::server::peer::frame::Frame;
+use crate::monitor::votes::Ballot;
+use crate::peer::frame::Frame;
 use std::sync::atomic::Ordering;
 use tracing::{debug, info, warn};
 

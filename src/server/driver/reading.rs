@@ -2,8 +2,8 @@
 
 use super::Driver;
 use crate::engine::{Index, Now, RequestId, ServerId, decode, encode};
-use crate::server::inbox::Event;
-use crate::server::peer::frame::Question;
+use crate::inbox::Event;
+use crate::peer::frame::Question;
 use async_channel::Sender;
 use copycat_runtime as runtime;
 use copycat_storage::{Entry, Unread};

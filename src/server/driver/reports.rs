@@ -1,7 +1,7 @@
 //! The reports of this server's disk, and of a snapshot that it fetches.
 
 use super::Driver;
-use crate::server::peer::frame::Frame;
+use crate::peer::frame::Frame;
 use copycat_protocol::format::fields::Fields;
 use copycat_protocol::report::Report;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use super::{Driver, Stopped};
 use crate::engine::node::{Effect, Return};
 use crate::engine::{Now, Refusal};
-use crate::server::peer::frame::Frame;
+use crate::peer::frame::Frame;
 
 impl Driver {
     /// Sends the requests and replies that the desk has decided on.

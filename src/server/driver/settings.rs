@@ -9,7 +9,7 @@
 use crate::engine::{Configuration, NamedSettings, Setting, Settings};
 
 /// Returns the reason why a flag is refused, as one line.
-pub(in crate::server) fn refused(setting: Setting, given: u64, in_force: u64) -> String {
+pub(crate) fn refused(setting: Setting, given: u64, in_force: u64) -> String {
     let (flag, given, in_force) = (setting.flag(), setting.text(given), setting.text(in_force));
     format!(
         "{flag} {given} is not what is in force in this cluster, which is {in_force}: leave the \
@@ -20,7 +20,7 @@ pub(in crate::server) fn refused(setting: Setting, given: u64, in_force: u64) ->
 /// Returns a message if the flags differ from the settings in force. They may match either the
 /// configuration that is known to be committed or the latest one in the log, which may be about to
 /// be committed.
-pub(in crate::server) fn differing(
+pub(crate) fn differing(
     given: &NamedSettings,
     committed: &Configuration,
     current: &Configuration,
@@ -33,7 +33,7 @@ pub(in crate::server) fn differing(
 
 /// The settings that a server's flags name, and what they are compared with while it runs.
 #[derive(Debug)]
-pub(in crate::server) struct Flags {
+pub(crate) struct Flags {
     given: NamedSettings,
     /// The settings that are known to be committed.
     known: Option<Settings>,
@@ -44,7 +44,7 @@ pub(in crate::server) struct Flags {
 
 /// The effect of changed settings on a server.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::server) enum Learned {
+pub(crate) enum Learned {
     /// There is nothing to report.
     Nothing,
     /// The operator should know about this.
@@ -54,16 +54,12 @@ pub(in crate::server) enum Learned {
 }
 
 impl Flags {
-    pub(in crate::server) fn new(
-        given: NamedSettings,
-        known: Option<Settings>,
-        upgraded: bool,
-    ) -> Self {
+    pub(crate) fn new(given: NamedSettings, known: Option<Settings>, upgraded: bool) -> Self {
         Self { given, known, upgraded }
     }
 
     /// Compares the flags with the settings that are now known to be committed.
-    pub(in crate::server) fn learn(&mut self, committed: Option<Settings>) -> Learned {
+    pub(crate) fn learn(&mut self, committed: Option<Settings>) -> Learned {
         let Some(now) = committed.filter(|now| self.known != Some(*now)) else {
             return Learned::Nothing;
         };

@@ -3,11 +3,11 @@
 use super::describe::{describe_command, describe_query};
 use super::reads::Shared;
 use super::{EtcdBackend, watches};
+use crate::clock;
 use crate::engine::MemberType;
 use crate::engine::machine::values;
-use crate::server::clock;
-use crate::server::http::ServerBackend;
-use crate::server::requests::Request;
+use crate::http::ServerBackend;
+use crate::requests::Request;
 use async_trait::async_trait;
 use copycat_etcd::{Backend, Measurements, Member, Standing, Subscriber, listener};
 use copycat_protocol::access::ClusterRight;

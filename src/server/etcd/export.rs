@@ -3,7 +3,7 @@
 use super::EtcdBackend;
 use crate::engine::MemberType;
 use crate::engine::machine::Executor;
-use crate::server::port::Typed;
+use crate::port::Typed;
 use crate::store::Store;
 use copycat_protocol::access::{AccessError, ClusterRight};
 use copycat_protocol::store::etcd::Export;

@@ -3,7 +3,7 @@
 use super::EtcdBackend;
 use crate::engine::MemberType;
 use crate::engine::machine::{Executor, values};
-use crate::server::port::Typed;
+use crate::port::Typed;
 use crate::store::{EtcdView, Store};
 use async_lock::SemaphoreGuardArc;
 use copycat_protocol::store::etcd::{Error, Found, Operation};

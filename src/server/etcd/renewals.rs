@@ -2,7 +2,7 @@
 //! gathers. A renewal is answered only once its entry is applied, so it holds across a failover.
 
 use super::EtcdBackend;
-use crate::server::port::Typed;
+use crate::port::Typed;
 use crate::store::Store;
 use async_channel::{Receiver, Sender};
 use copycat_protocol::access::{ANONYMOUS, TokenId};

@@ -1,8 +1,8 @@
 //! The change feed, as one caller of the etcd API may use it.
 
 use super::EtcdBackend;
-use crate::server::changes;
-use crate::server::port::Typed;
+use crate::changes;
+use crate::port::Typed;
 use crate::store::{self, Changes, Follow, Store, Window};
 use async_channel::Receiver;
 use async_trait::async_trait;

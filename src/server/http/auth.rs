@@ -2,9 +2,9 @@
 
 use super::ServerBackend;
 use super::keys::StoreKeys;
+use crate::port::Port;
+use crate::port::Typed;
 use crate::secret;
-use crate::server::port::Port;
-use crate::server::port::Typed;
 use async_trait::async_trait;
 use copycat_http::{Auth, Backend, Refusal, Reply};
 use copycat_protocol::access::{

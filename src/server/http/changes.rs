@@ -1,9 +1,9 @@
 //! Reading the changes of keys, and waiting for the next one.
 
 use super::keys::StoreKeys;
-use crate::server::clock;
-use crate::server::values::with_values;
+use crate::clock;
 use crate::store::{Answer, Changes, Follow, Query};
+use crate::values::with_values;
 use copycat_http::{Consistency, Read, Refusal, Reply};
 use copycat_protocol::access::{Rights, Space};
 use copycat_runtime as runtime;

@@ -1,8 +1,8 @@
 //! Conversion of the server's event feed for the HTTP API.
 
 use crate::engine::{Event, MemberChange, MemberStatus, Role};
-use crate::server::monitor::feed::{News, Page, What};
-use crate::server::monitor::votes::Ballot;
+use crate::monitor::feed::{News, Page, What};
+use crate::monitor::votes::Ballot;
 use copycat_http::{ClusterEvent, Feed};
 
 pub(super) fn feed(page: Page) -> Feed {

@@ -4,7 +4,7 @@ use super::{LOOK, ServerBackend, feed, views};
 use crate::engine::machine::Executor;
 use crate::engine::sessions::Sessions;
 use crate::engine::{Engine, MemberType};
-use crate::server::inbox::{Event, Inspector};
+use crate::inbox::{Event, Inspector};
 use crate::store::Store;
 use copycat_http::{EntryView, Feed, Inspection, Read, Refusal, SessionNote, Troubles};
 use copycat_runtime as runtime;

@@ -1,8 +1,8 @@
 //! Keys and locks over HTTP. Requests are converted into commands and queries of the store.
 
+use crate::clock;
 use crate::engine::machine::{Topic, decode_operation};
-use crate::server::clock;
-use crate::server::port::Typed;
+use crate::port::Typed;
 use crate::store::large::without_value;
 use crate::store::{Changes, Follow, Item, Listed, Store};
 use async_lock::Semaphore;

@@ -3,7 +3,7 @@
 //! log, and delay all writes. At the leader itself, this spares the value two copies.
 
 use super::keys::StoreKeys;
-use crate::server::clock;
+use crate::clock;
 use crate::store::large::{joined, without_value};
 use copycat_http::{Answer, Query, Read, Refusal, Reply};
 use copycat_protocol::access::{Right, Space};

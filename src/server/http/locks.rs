@@ -5,12 +5,12 @@
 
 use super::keys::StoreKeys;
 use super::waits::{AGAIN, Wait};
+use crate::clock;
 use crate::engine::machine::{Ask, Outcome, Topic};
 use crate::engine::sessions::SessionError;
-use crate::server::clock;
-use crate::server::port::Typed;
-use crate::server::waiters::Waiter;
+use crate::port::Typed;
 use crate::store::{self, Answer, LockMode, LockPlace, Query, Store};
+use crate::waiters::Waiter;
 use copycat_http::{Caller, Consistency, LockOutput, LockRequest, Read, Refusal, Reply};
 use copycat_protocol::access::{Right, Rights, Space};
 use copycat_runtime as runtime;

@@ -1,7 +1,7 @@
 //! Commands, queries and events of any state machine, in their serde JSON form.
 
 use crate::engine::machine::{Ask, Codec, StateMachine};
-use crate::server::port::{Port, Typed};
+use crate::port::{Port, Typed};
 use async_trait::async_trait;
 use copycat_http::{Caller, Read, Refusal, Reply, Told, Unanswered};
 use serde::{Serialize, de::DeserializeOwned};

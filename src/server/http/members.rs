@@ -3,7 +3,7 @@
 use super::{ServerBackend, views};
 use crate::engine::machine::Outcome;
 use crate::engine::{Change, Configuration, ConfigurationError, NamedSettings, ServerId, decode};
-use crate::server::requests::Request;
+use crate::requests::Request;
 use copycat_http::{ClusterView, Refusal, Reply, SettingsView};
 use std::time::Duration;
 

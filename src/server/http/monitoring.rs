@@ -4,12 +4,12 @@ use super::{ServerBackend, process, views};
 use crate::clock;
 use crate::engine::machine::HELD_BYTES;
 use crate::engine::{MemberType, decode};
-use crate::server::memory;
-use crate::server::monitor::END_REASONS;
-use crate::server::monitor::timeline::FollowerStages as Followed;
-use crate::server::monitor::view::View;
-use crate::server::peer::frame::Question;
-use crate::server::port::Port;
+use crate::memory;
+use crate::monitor::END_REASONS;
+use crate::monitor::timeline::FollowerStages as Followed;
+use crate::monitor::view::View;
+use crate::peer::frame::Question;
+use crate::port::Port;
 use copycat_http::{
     BackupStatus, BudgetUse, Distribution, Figures, FollowerStages, Report, ServerView, Stages,
 };
@@ -234,7 +234,7 @@ impl ServerBackend {
     }
 
     /// Returns the figures of a server, which need not serve HTTP.
-    pub(in crate::server) fn figures_at(port: &Port, has_keys: bool) -> Figures {
+    pub(crate) fn figures_at(port: &Port, has_keys: bool) -> Figures {
         let (view, monitor) = (port.view(), port.monitor());
         let get = |count: &AtomicU64| count.load(Ordering::Relaxed);
         let flushes = Distribution::from(*monitor.flushes());
@@ -264,7 +264,7 @@ impl ServerBackend {
             BudgetUse { port, direction, held, limit, full }
         });
         Figures {
-            commit: option_env!("COPYCAT_COMMIT"),
+            commit: crate::COMMIT,
             leader_changes: get(&monitor.leader_changes),
             round_trips: monitor.round_trips().into_iter().collect(),
             flushes,

@@ -1,9 +1,9 @@
 //! Reading locks, and waiting for a lock to change hands.
 
 use super::keys::StoreKeys;
+use crate::clock;
 use crate::engine::machine::Topic;
-use crate::server::clock;
-use crate::server::requests::Reply as Seen;
+use crate::requests::Reply as Seen;
 use crate::store::{Answer, Query};
 use copycat_http::{Consistency, Read, Refusal, Reply, WatchedLock};
 use copycat_protocol::access::{Right, Rights, Space};

@@ -4,8 +4,8 @@ use super::ServerBackend;
 use crate::backup::{Encoder, lean::Lean};
 use crate::engine::Consistency;
 use crate::engine::machine::Ask;
-use crate::server::inbox::{ChoreRefusal, Event};
-use crate::server::port::Read;
+use crate::inbox::{ChoreRefusal, Event};
+use crate::port::Read;
 use copycat_http::{Backup, Compaction, Refusal, SnapshotTaken};
 use copycat_protocol::access::ClusterRight;
 use copycat_protocol::store::etcd::REPAIR;
@@ -44,8 +44,7 @@ impl ServerBackend {
             .hear(timeout, |reply| Event::Compact { major, reply })
             .await?
             .map_err(refused)?;
-        let crate::server::inbox::Compacted { compacted, segments, bytes_before, bytes_after } =
-            done;
+        let crate::inbox::Compacted { compacted, segments, bytes_before, bytes_after } = done;
         Ok(Compaction { compacted, segments, bytes_before, bytes_after })
     }
 

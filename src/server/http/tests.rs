@@ -3,23 +3,23 @@
 
 use super::ServerBackend;
 use super::keys::StoreKeys;
+use crate::driver::Shared;
 use crate::engine::machine::{
     Ask, MachineType, Outcome, Topic, decode_operation, encode_operation,
 };
 use crate::engine::sessions::Submit;
 use crate::engine::{Configuration, Engine, Now, Options};
-use crate::server::driver::Shared;
-use crate::server::inbox::{Arriving, Event, Inbox};
-use crate::server::monitor::feed::Feeds;
-use crate::server::monitor::view::{View, Views};
-use crate::server::peer::Unreached;
-use crate::server::port::{Port, Typed};
-use crate::server::requests::{ReplyTo, Request};
-use crate::server::waiters::Waiters;
+use crate::inbox::{Arriving, Event, Inbox};
+use crate::monitor::feed::Feeds;
+use crate::monitor::view::{View, Views};
+use crate::peer::Unreached;
+use crate::port::{Port, Typed};
+use crate::requests::{ReplyTo, Request};
 use crate::store::large::without_value;
 use crate::store::{
     Answer, Command, Item, Listed, LockMode, LockPlace, LockView, Output, Query, Store,
 };
+use crate::waiters::Waiters;
 use async_std::future::timeout;
 use async_std::task::block_on;
 use copycat_http::{Caller, Consistency, Keys, LockOutput, LockRequest, Read, Refusal, Reply};
@@ -73,9 +73,9 @@ impl Stage {
             inbox,
             driver.clone(),
             views,
-            (waiters.clone(), Feeds::new(), crate::server::changes::ChangeFeed::new(None)),
+            (waiters.clone(), Feeds::new(), crate::changes::ChangeFeed::new(None)),
             Arc::default(),
-            (crate::server::gate::Gate::new(Default::default(), false, 1), None),
+            (crate::gate::Gate::new(Default::default(), false, 1), None),
         );
         Self { keys: StoreKeys::new(Typed::new(Arc::new(port))), waiters, requests }
     }

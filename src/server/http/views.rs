@@ -4,9 +4,9 @@ use crate::clock;
 use crate::engine::machine::CompactionMode;
 use crate::engine::sessions::Keyed;
 use crate::engine::{Configuration, Kind, LEVEL, MemberType, Role, Settings};
-use crate::server::inbox::Segment;
-use crate::server::monitor::Monitor;
-use crate::server::monitor::view::View;
+use crate::inbox::Segment;
+use crate::monitor::Monitor;
+use crate::monitor::view::View;
 use copycat_http::{
     Checks, ClusterView, Command, EntryView, LogView, MemberView, SegmentView, ServerView,
     SettingsView, SnapshotView, Told,
@@ -125,7 +125,7 @@ pub(super) fn server(view: &View, started: Duration) -> ServerView {
 }
 
 /// Returns problems that operators should know about but that do not make the server unready.
-pub(super) fn notes(view: &View, monitor: &crate::server::monitor::Monitor) -> Vec<String> {
+pub(super) fn notes(view: &View, monitor: &crate::monitor::Monitor) -> Vec<String> {
     let full = view.full.iter().map(|&id| match id == view.status.id {
         true => format!("the disk of this server is full: {}", monitor.disk_advice(id)),
         false => format!("the disk of server {id} is full: {}", monitor.disk_advice(id)),

@@ -1,9 +1,9 @@
 //! A wait for a lock that lasts only as long as its client is connected.
 
-use crate::server::attendance::Attended;
-use crate::server::port::{Caller, Read, Typed};
-use crate::server::requests::Awaited;
-use crate::server::requests::{Refusal, Reply};
+use crate::attendance::Attended;
+use crate::port::{Caller, Read, Typed};
+use crate::requests::Awaited;
+use crate::requests::{Refusal, Reply};
 use crate::store::{Command, Store};
 use copycat_protocol::Consistency;
 use copycat_protocol::limits::Limit;

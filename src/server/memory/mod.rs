@@ -18,7 +18,6 @@ fn ram(meminfo: &str) -> Option<u64> {
 }
 
 /// Returns the lowest of this process's memory limits in bytes, if any is known.
-#[doc(hidden)]
 pub fn process_memory() -> Option<u64> {
     static SYSTEM: LazyLock<(Option<u64>, Cgroups)> = LazyLock::new(|| {
         let [meminfo, groups, mounts] = platform::memory_files();

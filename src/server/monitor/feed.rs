@@ -5,10 +5,10 @@
 //! events are missing.
 
 use super::votes::Ballot;
+use crate::clock;
 use crate::engine::machine::Topic;
 use crate::engine::{Event, MemberChange, MemberStatus, ServerId, Term};
-use crate::server::clock;
-use crate::server::waiters::{Waiter, Waiters};
+use crate::waiters::{Waiter, Waiters};
 use async_channel::{Receiver, Sender};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,9 +18,9 @@ const KEPT: usize = 1024;
 const REPEATS: usize = 16;
 
 #[derive(Clone, Debug)]
-pub(in crate::server) struct Feeds {
+pub(crate) struct Feeds {
     shared: Arc<Mutex<Recent>>,
-    pub(in crate::server) waiters: Waiters,
+    pub(crate) waiters: Waiters,
     listeners: Arc<Mutex<Heard>>,
 }
 
@@ -73,7 +73,7 @@ pub(crate) struct Page {
 const TOPIC: Topic = Topic::Session(0);
 
 impl Feeds {
-    pub(in crate::server) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         // An earlier run would have needed more than a thousand events per second to reach this id.
         let recent = Recent { events: VecDeque::new(), last: clock::wall_ms(), is_absent: false };
         Self {
@@ -88,7 +88,7 @@ impl Feeds {
     }
 
     /// Returns a channel of all future events. It is closed when [`KEPT`] events are unread.
-    pub(in crate::server) fn listen(&self) -> Receiver<Event> {
+    pub(crate) fn listen(&self) -> Receiver<Event> {
         let (sender, events) = async_channel::bounded(KEPT);
         let mut heard = self.heard();
         if !heard.ended {
@@ -98,7 +98,7 @@ impl Feeds {
     }
 
     /// Returns whether the feed has ended.
-    pub(in crate::server) fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.heard().ended
     }
 
@@ -107,26 +107,20 @@ impl Feeds {
     }
 
     /// Ends the feed.
-    pub(in crate::server) fn end(&self) {
+    pub(crate) fn end(&self) {
         *self.heard() = Heard { by: Vec::new(), ended: true };
         self.waiters.wake_all();
     }
 
     /// Adds an event that the engine reported in its term `at`.
-    pub(in crate::server) fn note(&self, server: ServerId, at: Term, event: &Event) {
+    pub(crate) fn note(&self, server: ServerId, at: Term, event: &Event) {
         self.tell(event);
         self.add(What::Told(server, at, event.clone()), false);
     }
 
     /// Adds an event that a restart may repeat. `is_current` is false while the server is
     /// catching up. It can learn of its own absence only when that is over, so this is left out.
-    pub(in crate::server) fn note_change(
-        &self,
-        server: ServerId,
-        at: Term,
-        event: &Event,
-        is_current: bool,
-    ) {
+    pub(crate) fn note_change(&self, server: ServerId, at: Term, event: &Event, is_current: bool) {
         self.tell(event);
         if let Event::Member { member, change: MemberChange::Status(status), .. } = *event
             && member == server
@@ -146,7 +140,7 @@ impl Feeds {
     }
 
     /// Adds a vote. Repeated identical votes are reported once.
-    pub(in crate::server) fn ballot(&self, ballot: Ballot) {
+    pub(crate) fn ballot(&self, ballot: Ballot) {
         let same = |news: &News| matches!(news.what, What::Vote(known) if known == ballot);
         if !self.lock().events.iter().rev().take(REPEATS).any(same) {
             self.add(What::Vote(ballot), false);
@@ -168,12 +162,12 @@ impl Feeds {
     }
 
     /// Registers a waiter for the next event. Returns `None` if there are too many.
-    pub(in crate::server) fn wait(&self) -> Option<Waiter> {
+    pub(crate) fn wait(&self) -> Option<Waiter> {
         self.waiters.register(TOPIC)
     }
 
     /// Returns the events after this id, or all that are kept if it is `None`.
-    pub(in crate::server) fn behind(&self, after: Option<u64>) -> Page {
+    pub(crate) fn behind(&self, after: Option<u64>) -> Page {
         let recent = self.lock();
         let first = recent.events.front().map_or(recent.last + 1, |event| event.id);
         if after.is_some_and(|after| after + 1 < first || after > recent.last) {

@@ -3,7 +3,7 @@
 use super::clock::TimeLag;
 use super::lag::Lags;
 use crate::engine::{Configuration, Engine, Index, Role, ServerId, Settings, Status};
-use crate::server::peer::Unreached;
+use crate::peer::Unreached;
 use async_channel::{Receiver, Sender};
 use copycat_protocol::format::legacy::Founding;
 use copycat_protocol::layout::Layout;

@@ -17,7 +17,7 @@ pub(crate) struct Ballot {
 
 impl Ballot {
     /// Returns the ballot in a message, if there is one.
-    pub(in crate::server) fn of(message: &Message, from: ServerId, to: ServerId) -> Option<Self> {
+    pub(crate) fn of(message: &Message, from: ServerId, to: ServerId) -> Option<Self> {
         if let Message::Vote { term, transfer: true, .. } = *message {
             return Some(Self { kind: "transfer", term, candidate: from, voter: None });
         }

@@ -43,7 +43,7 @@ impl Seen {
 }
 
 impl Watchdog {
-    pub(in crate::server) fn start(name: &str, id: ServerId) -> std::io::Result<Self> {
+    pub(crate) fn start(name: &str, id: ServerId) -> std::io::Result<Self> {
         let (edges, (running, ended)) = (Arc::<AtomicU64>::default(), channel());
         let (watchdog, mut seen) =
             (Self { edges: edges.clone(), _running: running }, Seen::default());
@@ -65,7 +65,7 @@ impl Watchdog {
     }
 
     /// Runs a turn of the driver.
-    pub(in crate::server) fn watch<T>(&self, turn: impl FnOnce() -> T) -> T {
+    pub(crate) fn watch<T>(&self, turn: impl FnOnce() -> T) -> T {
         self.edges.fetch_add(1, Ordering::Relaxed);
         let result = turn();
         self.edges.fetch_add(1, Ordering::Relaxed);

@@ -1,6 +1,6 @@
 //! The counting of native requests for `top`.
 
-use crate::server::port::Port;
+use crate::port::Port;
 use crate::wire::Request;
 use copycat_protocol::access::{Need, Right, Token};
 use copycat_protocol::audit::Subjects;

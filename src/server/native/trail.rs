@@ -1,7 +1,7 @@
 //! The audit records of one native connection.
 
-use crate::server::port::Port;
-use crate::server::requests::{Refusal, Reply};
+use crate::port::Port;
+use crate::requests::{Refusal, Reply};
 use crate::wire::Request;
 use copycat_protocol::access::Token;
 use copycat_protocol::audit::Record;

@@ -4,8 +4,8 @@
 //! asks again. Events wait. A reply to a command is kept, unless the connection holds many: each
 //! repeat gets its own copy. Its outcome is then unknown until the client repeats it once more.
 
-use crate::server::budgets::Budgets;
-use crate::server::requests::{Refusal, Reply};
+use crate::budgets::Budgets;
+use crate::requests::{Refusal, Reply};
 use crate::wire::ToClient;
 use async_channel::{Receiver, Sender};
 use copycat_runtime as runtime;

@@ -7,7 +7,7 @@ use super::Door;
 use super::greeting::{Purpose, Welcome};
 use super::join::ask;
 use crate::engine::{Configuration, ServerId};
-use crate::server::inbox::{Event, Inbox};
+use crate::inbox::{Event, Inbox};
 use crate::transport::Transport;
 use copycat_runtime as runtime;
 use std::sync::Arc;

@@ -5,7 +5,7 @@
 //! noticed, and others while frames arrive slowly.
 
 use crate::engine::{Index, Message, RequestId};
-use crate::server::monitor::timeline::Stages;
+use crate::monitor::timeline::Stages;
 use crate::wire;
 use async_std::io;
 use bincode::{Decode, Encode};
@@ -109,7 +109,7 @@ pub(crate) async fn read(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::peer::greeting::read_greeting;
+    use crate::peer::greeting::read_greeting;
     use copycat_protocol::{Consistency, Outcome, Refusal, Reply, Submit};
     use copycat_runtime::budget::Budget;
     use std::pin::Pin;

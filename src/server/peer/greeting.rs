@@ -1,11 +1,11 @@
 //! The start of a connection between two servers: who dials, why, and in which version.
 
+use crate::driver::settings::refused;
 use crate::engine::{
     Configuration, ConfigurationError, Identity, Index, LEVEL, MemberType, NamedSettings, ServerId,
     Setting, Settings,
 };
-use crate::server::driver::settings::refused;
-use crate::server::pods::Standing;
+use crate::pods::Standing;
 use crate::transport::{Connection, Transport, secured};
 use crate::wire;
 use async_std::io::{self, WriteExt};

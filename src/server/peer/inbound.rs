@@ -11,13 +11,13 @@ use super::proving::{ALL_READ, CHUNKS, READING};
 use super::reading::{Reader, Reading, Report};
 use super::refusals::Refusals;
 use crate::clock;
+use crate::descriptors::{Accepting, Descriptors};
 use crate::engine::machine::Outcome;
 use crate::engine::{Change, ServerId, Traffic, decode};
-use crate::server::descriptors::{Accepting, Descriptors};
-use crate::server::inbox::{Event, Inbox};
-use crate::server::monitor::Open;
-use crate::server::native::Clients;
-use crate::server::requests::{Refusal, Reply, ReplyTo, Request};
+use crate::inbox::{Event, Inbox};
+use crate::monitor::Open;
+use crate::native::Clients;
+use crate::requests::{Refusal, Reply, ReplyTo, Request};
 use crate::transport::secured::{self, Proof};
 use crate::transport::{Connection, Listener, Transport};
 use async_channel::Receiver;
@@ -407,7 +407,7 @@ async fn propose(change: Change, inbox: &Inbox) -> Welcome {
     if inbox.try_offer(Event::Request { request, timeout: JOIN_TIMEOUT, reply }).is_err() {
         return Welcome::Later;
     }
-    match crate::server::requests::Awaited(answer).recv().await {
+    match crate::requests::Awaited(answer).recv().await {
         Ok(Ok(Reply { index, output: Outcome::Output(bytes), .. })) => match decode(&bytes) {
             Ok(configuration) => Welcome::Joined { index, configuration: Box::new(configuration) },
             Err(_) => Welcome::Later,

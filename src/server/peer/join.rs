@@ -3,7 +3,7 @@
 use super::greeting::{self, Greeting, Hello, Me, Purpose, Rejection, Welcome, greet};
 use super::outbound::BACKOFF_LAST;
 use crate::engine::{Configuration, ConfigurationError, Index, MemberType, ServerId};
-use crate::server::pods::Standing;
+use crate::pods::Standing;
 use crate::transport::{Connection, Listener, Transport, secured};
 use copycat_runtime as runtime;
 use copycat_tls::Tls;

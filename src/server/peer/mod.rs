@@ -28,7 +28,7 @@ mod unreached;
 mod writing;
 
 use crate::engine::{Configuration, Identity, ServerId};
-use crate::server::monitor::Monitor;
+use crate::monitor::Monitor;
 use addresses::Hints;
 use greeting::{Hello, Me, Purpose, Rejection, WIRE_VERSION, Welcome, speaks};
 pub(crate) use inbound::{Hall, listen};

@@ -1,11 +1,11 @@
-//! The messages of a server without a cluster. [`crate::server::pods`] decides the steps of a pod.
+//! The messages of a server without a cluster. [`crate::pods`] decides the steps of a pod.
 
 use super::Door;
 use super::greeting::{Hello, Me, Purpose, Rejection, Welcome};
 use super::join::{JOIN_TIMEOUT, PAUSE, answer, ask};
 use crate::engine::consensus::Witness;
 use crate::engine::{Configuration, Index, MemberType, NamedSettings, ServerId};
-use crate::server::pods::{Newcomer, Standing, Step, Survey};
+use crate::pods::{Newcomer, Standing, Step, Survey};
 use crate::transport::{Listener, Transport};
 use copycat_runtime as runtime;
 use copycat_tls::Tls;

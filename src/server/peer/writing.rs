@@ -10,7 +10,7 @@ use super::packing::Packing;
 use super::queue::{Item, Leaving};
 use super::speed::Speed;
 use crate::engine::ServerId;
-use crate::server::inbox::{Event, Inbox};
+use crate::inbox::{Event, Inbox};
 use std::time::Duration;
 use tracing::error;
 
@@ -127,7 +127,7 @@ impl<'a> Writing<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::peer::queue::queue;
+    use crate::peer::queue::queue;
     use crate::wire;
     use copycat_protocol::{Request, Submit};
 

@@ -5,9 +5,9 @@ use crate::clock;
 use crate::engine::machine::{Ask, Outcome};
 use crate::engine::sessions::Submit;
 use crate::engine::{Consistency, Index};
+use crate::gate::{ASK_EVERY, Judge};
+use crate::requests::{Refusal, Reply, Request};
 use crate::secret;
-use crate::server::gate::{ASK_EVERY, Judge};
-use crate::server::requests::{Refusal, Reply, Request};
 use async_channel::{Receiver, Sender};
 use copycat_protocol::access::{
     ANONYMOUS, Access, AccessChange, AccessError, ClusterRight, Hash, MEMBER, Right, Rights,

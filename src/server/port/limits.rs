@@ -6,8 +6,8 @@ use crate::engine::machine::{
     Ask, Executor, Outcome, StateMachine, decode_operation, encode_operation,
 };
 use crate::engine::{Engine, MemberType};
-use crate::server::inbox::{Event, Inspector};
-use crate::server::memory;
+use crate::inbox::{Event, Inspector};
+use crate::memory;
 use crate::store::Store;
 use async_channel::Sender;
 use copycat_protocol::access::MEMBER;

@@ -4,7 +4,7 @@
 use super::Port;
 use crate::engine::machine::Ask;
 use crate::engine::{Consistency, Index};
-use crate::server::requests::{Refusal, Request};
+use crate::requests::{Refusal, Request};
 use copycat_protocol::access::{AccessError, Rights};
 use copycat_runtime as runtime;
 use futures_lite::future::or;

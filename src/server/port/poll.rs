@@ -6,8 +6,8 @@ use crate::clock;
 use crate::engine::machine::{Ask, Topic};
 use crate::engine::sessions::{EventPage, KeepAlive, SessionError, Submit};
 use crate::engine::{Consistency, Index};
-use crate::server::requests::{Refusal, Reply, Request};
-use crate::server::waiters::Waiter;
+use crate::requests::{Refusal, Reply, Request};
+use crate::waiters::Waiter;
 use copycat_protocol::access::{ANONYMOUS, AccessError, Rights};
 use copycat_protocol::format::legacy::Founding;
 use futures_lite::future::or;
@@ -30,7 +30,7 @@ pub(crate) struct Polled {
     pub(crate) wait: Duration,
 }
 
-type Announcement = crate::server::requests::Awaited;
+type Announcement = crate::requests::Awaited;
 type Heard = Option<Answered>;
 
 /// The reason why a held poll continues.

@@ -3,7 +3,7 @@
 //!
 //! Invariant: of the polls of one session on one server, at most one is not superseded.
 
-use crate::server::requests::Refusal;
+use crate::requests::Refusal;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

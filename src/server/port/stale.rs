@@ -3,8 +3,8 @@
 use super::{Answered, Port, Read};
 use crate::clock;
 use crate::engine::machine::Ask;
-use crate::server::inbox::{Event, Inspector};
-use crate::server::requests::Refusal;
+use crate::inbox::{Event, Inspector};
+use crate::requests::Refusal;
 use async_channel::Sender;
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
 //! The port of the store.
 
 use super::{Caller, Read, Typed};
+use crate::attendance::Attendance;
 use crate::engine::machine::Executor;
-use crate::server::attendance::Attendance;
-use crate::server::inbox::{Event, Inspector};
-use crate::server::memory;
+use crate::inbox::{Event, Inspector};
+use crate::memory;
 use crate::store::{self, Store};
 use copycat_protocol::access::{Access, AccessError, Rights};
 use copycat_protocol::store::waits::Host;

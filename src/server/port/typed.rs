@@ -6,8 +6,8 @@ use crate::engine::machine::{
     Ask, Codec, CompactionMode, Outcome, StateMachine, decode_output, decode_query_output,
 };
 use crate::engine::sessions::Submit;
-use crate::server::requests::Awaited;
-use crate::server::requests::{Refusal, Reply, ReplyTo, Request};
+use crate::requests::Awaited;
+use crate::requests::{Refusal, Reply, ReplyTo, Request};
 use copycat_protocol::Consistency;
 use std::marker::PhantomData;
 use std::ops::Deref;

@@ -96,7 +96,6 @@ impl Store {
     ///
     /// # Errors
     /// Returns the right that the caller lacks.
-    #[doc(hidden)]
     pub fn read_etcd(
         &self,
         query: &Query,
@@ -122,7 +121,6 @@ impl Store {
     }
 
     /// Returns the revision for a response's header.
-    #[doc(hidden)]
     #[must_use]
     pub fn revision(&self) -> i64 {
         self.history.revisions().latest.max(1).cast_signed()

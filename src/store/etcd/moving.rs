@@ -22,7 +22,6 @@ fn lease_ttl(left_ms: u64) -> i64 {
 
 impl Store {
     /// Returns the bytes of the memory quota that a key of etcd takes.
-    #[doc(hidden)]
     #[must_use]
     pub fn memory_of(row: Row<'_>) -> u64 {
         Weight::new(row.key, row.value.len(), "").lean
@@ -30,7 +29,6 @@ impl Store {
 
     /// Adds a new key with etcd's revisions to the state of a cluster that has not begun. If its
     /// lease was not granted, it never expires, as in etcd.
-    #[doc(hidden)]
     pub fn import_etcd(&mut self, row: Row<'_>) {
         let session = self.leases.session_of(row.lease).unwrap_or(0);
         let meta = Meta {
@@ -49,7 +47,6 @@ impl Store {
 
     /// Returns a function that lists all keys and leases of a frozen copy. The native session of an
     /// ephemeral key counts as a lease, and so does a TTL, or the key would stay in etcd for ever.
-    #[doc(hidden)]
     pub fn export_etcd(state: &Executor<Self>) -> impl FnOnce() -> Export + Send + use<> {
         let (store, left_ms) = (state.machine(), state.times_left());
         let (keys, leases, revision) = (store.keys.clone(), store.leases.clone(), store.revision());

@@ -44,7 +44,6 @@ impl Store {
     ///
     /// # Errors
     /// If the state at that index is not kept.
-    #[doc(hidden)]
     pub fn view(&self, range: &KeyRange, at: Index, latest: Index) -> Result<RangeView, Error> {
         if at < latest && !self.history.is_replicated {
             return Err(Error::NotFinalized);

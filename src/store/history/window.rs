@@ -58,7 +58,6 @@ impl Journal {
 impl Store {
     /// Returns the changes since the last call, and records further ones if `is_wanted`. Returns
     /// `None` if they were not recorded, or a snapshot has replaced the state.
-    #[doc(hidden)]
     pub fn take_journal(&mut self, is_wanted: bool) -> Option<Journal> {
         let reader = self.values.reader();
         let next = is_wanted.then(|| Journal {

@@ -146,7 +146,6 @@ impl Store {
     }
 
     /// Returns a function that finds the session with the most watches, in a frozen copy.
-    #[doc(hidden)]
     pub fn watch_limit(&self) -> impl FnOnce() -> limits::Usage + Send + use<> {
         let (parts, limit) = (self.parts.clone(), limits::Limit::SessionWatches);
         move || limit.fixed(parts.values().map(|part| part.watches.len()).max().unwrap_or(0))

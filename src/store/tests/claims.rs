@@ -2,7 +2,6 @@
 
 use super::*;
 use copycat_engine::encode;
-use copycat_engine::machine::SnapshotWriter;
 use copycat_engine::sessions::{DEFAULT_WINDOW_MS, EndReason, Limits, Register, Unregister};
 
 const LOCK: &[u8] = b"l";
@@ -56,13 +55,6 @@ impl Machine {
     fn value(&self) -> Option<String> {
         let value = self.state().0?.holders.first()?.value.clone()?;
         Some(String::from_utf8(value.bytes).expect("text"))
-    }
-
-    /// Returns the version of the store's part of a snapshot.
-    fn version(&self) -> u8 {
-        let mut writer = SnapshotWriter::new();
-        self.0.machine().freeze().expect("it freezes").write(&mut writer);
-        writer.finish().0[0]
     }
 }
 

@@ -254,14 +254,12 @@ pub fn renumber_snapshot(
 }
 
 /// Returns the snapshot file of a state that no log has led to. It has no log time.
-#[doc(hidden)]
 #[must_use]
 pub fn snapshot_without_log(index: u64, term: u64, payload: Vec<u8>) -> Vec<u8> {
     snapshot_of_entries(index, term, &[], payload)
 }
 
 /// Works like [`snapshot_without_log`] for a state that holds entries of that term.
-#[doc(hidden)]
 #[must_use]
 pub fn snapshot_of_entries(index: u64, term: u64, held: &[Reference], payload: Vec<u8>) -> Vec<u8> {
     let mut front = [1, term].map(u64::to_le_bytes).concat();

@@ -311,7 +311,6 @@ impl<D: Disk> Storage<D> {
     ///
     /// # Errors
     /// As [`Storage::append`]; nothing has changed then.
-    #[doc(hidden)]
     pub fn end_segment(&mut self) -> Result<(), AppendError> {
         self.log.roll().inspect_err(|error| self.note_failure(error))?;
         self.sequence += 1;

@@ -50,7 +50,6 @@ impl<D: Disk> Storage<D> {
     ///
     /// # Errors
     /// Any I/O error.
-    #[doc(hidden)]
     pub fn erase_damaged(&mut self) -> std::io::Result<()> {
         for name in self.disk.list()? {
             if names::is_set_aside(&name) && !self.kept.contains(&name) {

@@ -22,7 +22,8 @@ fn server(directory: &Directory) -> (SocketAddr, Vec<String>) {
 #[test]
 fn supplied_token_is_never_printed_or_revived() {
     let (_turn, directory) = (beside(), Directory::new());
-    let ((at, line), (secret, _)) = (server(&directory), copycat::secret::generate().unwrap());
+    let ((at, line), (secret, _)) =
+        (server(&directory), copycat_server::secret::generate().unwrap());
     fs::write(directory.join("token"), format!("\u{feff}{secret}\r\n")).unwrap();
     let start = || {
         let process = Process::start(directory.join("log"), &line);
@@ -55,7 +56,8 @@ fn supplied_token_is_never_printed_or_revived() {
 #[test]
 fn weak_or_missing_token_stops_the_start() {
     let directory = Directory::new();
-    let ((_, mut line), (good, _)) = (server(&directory), copycat::secret::generate().unwrap());
+    let ((_, mut line), (good, _)) =
+        (server(&directory), copycat_server::secret::generate().unwrap());
     let refused = |line: &[String]| {
         let said = copycat(line);
         assert_eq!(said.status.code(), Some(2), "{}", said.err);

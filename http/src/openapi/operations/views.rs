@@ -85,11 +85,11 @@ pub(super) fn all() -> Vec<Operation> {
         .fails(&[TIMED]),
         Operation::new("put", "/v1/cluster/level", "set_level", "Sets the feature level")
             .about(
-                "It is raised without a request when all members support a higher one. A lower \
-                 one, with which servers of the release before can be members again, is refused \
-                 once a feature above it was used. After you lower the level, the cluster does not \
-                 raise it by itself until you set the highest one. After an upgrade, `finalize` \
-                 turns the fixes of the new level on, and closes the way back.",
+                "It is raised without a request when all members support a higher one, and \
+                 finalized a day later. Until then, you can set a lower one, with which servers of \
+                 the release before can be members again. The cluster then does not raise it by \
+                 itself until you set the highest one. `finalize` turns the fixes of the level on \
+                 at once, and closes the way back.",
             )
             .takes(cluster::CHANGE, &[])
             .body(JSON, shape("NewLevel"))

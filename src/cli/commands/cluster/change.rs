@@ -9,7 +9,7 @@ use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
-use copycat::engine::MemberType;
+use copycat_engine::MemberType;
 use serde_json::{Value, json};
 use std::thread;
 use std::time::{Duration, Instant};

@@ -4,7 +4,7 @@ use super::cell;
 use crate::cli::http::client::Call;
 use crate::cli::{Failure, Target, duration, size};
 use clap::Args;
-use copycat::engine::Setting;
+use copycat_engine::Setting;
 use serde_json::{Map, Value};
 use std::fmt::Write;
 use std::time::Duration;

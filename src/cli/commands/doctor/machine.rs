@@ -33,7 +33,7 @@ pub(super) fn findings(data: Option<&Path>) -> Machine {
     };
     for copy in crate::cli::commands::check::servers(data.into())
         .iter()
-        .filter(|one| copycat::server::is_copy(one))
+        .filter(|one| copycat_server::is_copy(one))
     {
         let text = format!("{} was copied or put back", copy.display());
         findings.push(Finding::advice("copy", text, notes::OF_COPY));

@@ -14,7 +14,7 @@ use crate::cli::output::items::shown;
 use crate::cli::output::{destination, out};
 use crate::cli::{Failure, Target};
 use clap::Args;
-use copycat::store::Item;
+use copycat_store::Item;
 pub(super) use formats::UNFINISHED;
 use lines::Lines;
 use serde::{Deserialize, Serialize};

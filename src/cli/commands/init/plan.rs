@@ -3,7 +3,7 @@
 use super::options::Options;
 use crate::cli::config::addresses::are_same;
 use crate::cli::config::values::{CONFIG_DIR, expanded};
-use copycat::server::is_in_data;
+use copycat_server::is_in_data;
 use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::path::Path;

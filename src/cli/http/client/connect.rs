@@ -2,8 +2,8 @@
 
 use crate::cli::Endpoints;
 use crate::cli::http::trust::Trust;
-use copycat::transport::https::{self, Lookups, address_of, await_lookup};
 use copycat_runtime::names;
+use copycat_server::transport::https::{self, Lookups, address_of, await_lookup};
 use ureq::SendBody;
 use ureq::config::Config;
 use ureq::http::{Request, Uri, header::AUTHORIZATION};

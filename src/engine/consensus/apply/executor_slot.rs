@@ -181,7 +181,6 @@ impl<D: Disk> Engine<D> {
 
     /// Returns the state machine if it is here and of this type, for a change of what is no part of
     /// its replicated state.
-    #[doc(hidden)]
     pub fn machine_mut<M: StateMachine>(&mut self) -> Option<&mut M> {
         self.executor_slot.resident_mut()?.machine_mut()
     }

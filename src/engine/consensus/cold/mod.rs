@@ -158,13 +158,11 @@ impl<D: Disk> Engine<D> {
     /// Leaves the reads that wait for the disk to [`read_job`](Self::read_job), and checks the held
     /// entries in the background. The driver must also run the jobs of [`lend`](Self::lend), and
     /// should ask the other members for the [`damaged`](Self::damaged) entries.
-    #[doc(hidden)]
     pub fn read_elsewhere(&mut self) {
         self.cold.is_on = true;
     }
 
     /// Returns the next job. Its result belongs to [`has_read`](Self::has_read).
-    #[doc(hidden)]
     pub fn read_job(&mut self) -> Option<ReadJob> {
         self.cold.orders.pop_front().map(ReadJob)
     }
@@ -173,7 +171,6 @@ impl<D: Disk> Engine<D> {
     ///
     /// # Errors
     /// Returns an error if the server must stop.
-    #[doc(hidden)]
     pub fn has_read(&mut self, now: Now, done: ReadDone) -> Result<(), Fatal> {
         match done.0 {
             Done::Query(id, is_bulk, fetched) => self.fetched(id, is_bulk, fetched),
@@ -187,7 +184,6 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns a reader of all committed entries, for another thread.
-    #[doc(hidden)]
     pub fn committed_entries(&mut self) -> Option<LogReader> {
         self.storage.expose(self.commit);
         self.cold.log.clone()

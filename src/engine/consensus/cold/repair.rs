@@ -101,7 +101,6 @@ impl<D: Disk> Engine<D> {
 
     /// Returns the entries for which the other members are to be asked now. Their copies belong to
     /// [`mend`](Self::mend).
-    #[doc(hidden)]
     pub fn damaged(&mut self, now: Now) -> Vec<Index> {
         if self.cold.repairs.entries.is_empty() {
             return Vec::new();
@@ -119,7 +118,6 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Repairs a damaged entry with another member's copy. Call [`poll`](Self::poll) afterwards.
-    #[doc(hidden)]
     pub fn mend(&mut self, copy: EntryRef<'_>) {
         if self.cold.repairs.entries.contains_key(&copy.index) && self.storage.mend(copy) {
             let text = self.cold.repairs.entries.remove(&copy.index).and_then(|it| it.text);

@@ -23,7 +23,6 @@ const POLLS: u32 = 16;
 impl<D: Disk> Engine<D> {
     /// Reports that a new connection to a member was refused or reset: a hint that its process is
     /// gone.
-    #[doc(hidden)]
     pub fn connection_refused(&mut self, id: ServerId) {
         if self.leader != Some(id) || id == self.id || self.suspects {
             return;

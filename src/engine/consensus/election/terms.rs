@@ -42,7 +42,6 @@ impl<D: Disk> Engine<D> {
     ///
     /// # Panics
     /// Panics if there are other voters, which might use the same term.
-    #[doc(hidden)]
     pub fn skip_indexes(&mut self, now: Now, count: u64) -> Result<(), AppendError> {
         assert!(self.is_alone(), "entries without an election");
         self.set_vote(self.term() + 1, self.id);

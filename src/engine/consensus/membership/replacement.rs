@@ -202,7 +202,6 @@ impl Configuration {
 
 impl<D: Disk> Engine<D> {
     /// Sets the number of election timeouts after which a silent member is replaced.
-    #[doc(hidden)]
     pub fn replace_after(&mut self, timeouts: u32) {
         self.replacement_patience = timeouts;
     }

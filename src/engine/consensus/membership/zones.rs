@@ -24,7 +24,6 @@ impl Configuration {
 
 impl<D: Disk> Engine<D> {
     /// Sets this server's zone, and whether automatic replacement must leave its type alone.
-    #[doc(hidden)]
     pub fn set_place(&mut self, zone: String, is_barred: bool) {
         self.placement = Placement { zone, is_barred, stands_in_for: None };
     }
@@ -58,7 +57,6 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns the placements of the members.
-    #[doc(hidden)]
     pub fn layout(&self) -> Layout {
         let current = self.configurations.current();
         let placement = |&id: &ServerId| {

@@ -1,7 +1,7 @@
 //! Snapshots and compactions that a caller has requested and waits for.
 
 use crate::engine::{Engine, Index};
-use crate::server::inbox::{ChoreRefusal, Compacted, Taken};
+use crate::inbox::{ChoreRefusal, Compacted, Taken};
 use async_channel::Sender;
 use copycat_storage::{Disk, SegmentInfo};
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ type Answer<T> = Sender<Result<T, ChoreRefusal>>;
 
 /// The callers that wait for a snapshot or a compaction.
 #[derive(Debug, Default)]
-pub(in crate::server) struct Maintenance {
+pub(crate) struct Maintenance {
     /// The callers that wait for a snapshot at or above an index.
     snapshots: Vec<(Index, Answer<Taken>)>,
     compaction: Option<Compaction>,
@@ -46,11 +46,7 @@ fn failure<D: Disk>(engine: &Engine<D>) -> ChoreRefusal {
 
 impl Maintenance {
     /// Takes a snapshot, unless the latest one is current.
-    pub(in crate::server) fn take_snapshot<D: Disk>(
-        &mut self,
-        engine: &mut Engine<D>,
-        reply: Answer<Taken>,
-    ) {
+    pub(crate) fn take_snapshot<D: Disk>(&mut self, engine: &mut Engine<D>, reply: Answer<Taken>) {
         let applied = engine.applied();
         if let Some(info) = engine.storage().snapshot().filter(|info| info.index >= applied) {
             let _ = reply.try_send(Ok(Taken { new: false, info }));
@@ -64,7 +60,7 @@ impl Maintenance {
     }
 
     /// Compacts the log, unless another caller waits for that.
-    pub(in crate::server) fn compact<D: Disk>(
+    pub(crate) fn compact<D: Disk>(
         &mut self,
         engine: &mut Engine<D>,
         major: bool,
@@ -93,7 +89,7 @@ impl Maintenance {
 
     /// Replies to the callers whose request is done or has failed. Must be called after the engine
     /// was asked for its work.
-    pub(in crate::server) fn look<D: Disk>(&mut self, engine: &Engine<D>) {
+    pub(crate) fn look<D: Disk>(&mut self, engine: &Engine<D>) {
         if self.snapshots.is_empty() && self.compaction.is_none() {
             return;
         }

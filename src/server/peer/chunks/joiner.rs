@@ -1,7 +1,7 @@
 //! The receiving side.
 
 use super::{PAYLOADS, replace};
-use crate::server::peer::frame::{FRAME_LIMIT, Frame, Splice};
+use crate::peer::frame::{FRAME_LIMIT, Frame, Splice};
 use crate::wire::invalid;
 use copycat_protocol::Payload;
 use copycat_runtime::budget::Share;
@@ -14,7 +14,7 @@ use std::io;
 /// Invariant: those sizes add up to at most one longest frame. They take nothing from the members'
 /// budget until they are in a frame, or they could fill it, and keep their own further chunks out.
 #[derive(Debug, Default)]
-pub(in crate::server::peer) struct Joiner {
+pub(in crate::peer) struct Joiner {
     payloads: BTreeMap<u64, (Vec<u8>, usize)>,
 }
 

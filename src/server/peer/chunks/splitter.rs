@@ -3,7 +3,7 @@
 use super::{PAYLOADS, replace};
 use crate::engine::node::Preload;
 use crate::engine::{Message, RequestId, WireEntry, encode};
-use crate::server::peer::frame::{FRAME_LIMIT, Frame, Splice};
+use crate::peer::frame::{FRAME_LIMIT, Frame, Splice};
 use copycat_protocol::entries::Keyed;
 use copycat_protocol::{Kind, Payload};
 
@@ -56,7 +56,7 @@ impl Preloaded {
 /// The payloads that a connection sends in chunks. Every frame that this returns must be written,
 /// in that order.
 #[derive(Debug, Default)]
-pub(in crate::server::peer) struct Splitter {
+pub(in crate::peer) struct Splitter {
     numbers: u64,
     /// A request or a reply without its payload.
     long: Option<(Frame, Transfer)>,

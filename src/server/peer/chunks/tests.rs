@@ -1,7 +1,7 @@
 use super::*;
 use crate::engine::node::Preload;
 use crate::engine::{decode, encode};
-use crate::server::peer::frame::{FRAME_LIMIT, Splice};
+use crate::peer::frame::{FRAME_LIMIT, Splice};
 use copycat_protocol::entries::Keyed;
 use copycat_protocol::{CompactionMode, Kind, Request, Submit};
 use copycat_runtime::budget::Budget;

@@ -1,9 +1,9 @@
 use super::*;
 use crate::engine::{Configuration, Message};
-use crate::server::inbox::Arriving;
-use crate::server::peer::frame::{self};
-use crate::server::peer::greeting::{self, Greeting, Me};
-use crate::server::peer::writing::WRITE_BYTES;
+use crate::inbox::Arriving;
+use crate::peer::frame::{self};
+use crate::peer::greeting::{self, Greeting, Me};
+use crate::peer::writing::WRITE_BYTES;
 use crate::transport::LocalNetwork;
 use copycat_protocol::CompactionMode;
 use copycat_protocol::{Refusal, Request, Submit};

@@ -145,7 +145,6 @@ impl FileDisk {
     ///
     /// # Errors
     /// Any I/O error.
-    #[doc(hidden)]
     pub fn invalidate(&self) -> io::Result<()> {
         self.writable()?;
         new_file().create_new(true).open(self.file(RESTORING))?;

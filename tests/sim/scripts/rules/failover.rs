@@ -3,19 +3,19 @@
 use super::{Lab, assert_has, assert_lacks, started, three};
 use copycat_engine::{Input, LEVEL};
 
-/// Refuses the connections of these servers to server 3, which has greeted them with this level.
-fn refuse_at(level: u32, lab: &mut Lab, servers: &[u64]) {
+/// Refuses the connections of these servers to server 3.
+fn refuse_now(lab: &mut Lab, servers: &[u64]) {
     for &id in servers {
         let (cluster, http) = (lab.cluster(id), String::new());
-        lab.input(id, Input::Peer { id: 3, identity: 33, cluster, http, level });
+        lab.input(id, Input::Peer { id: 3, identity: 33, cluster, http, level: LEVEL });
         lab.running(id).connection_refused(3);
     }
 }
 
-/// Does that for this release, just after a heartbeat.
+/// Does that just after a heartbeat.
 fn refuse(lab: &mut Lab, servers: &[u64]) {
     lab.run("beat; beat");
-    refuse_at(LEVEL, lab, servers);
+    refuse_now(lab, servers);
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn one_successor_is_elected_as_soon_as_the_promise_ends() {
 fn longer_log_wins_an_early_election() {
     let lab = &mut three();
     lab.run("beat; put 3 a new; deliver 3 2; flush 2; drop 3 1; crash 3");
-    refuse_at(LEVEL, lab, &[1, 2]);
+    refuse_now(lab, &[1, 2]);
     lab.run("wait 125ms; settle");
     assert!(lab.leads(2), "{}", lab.trace);
 }
@@ -52,15 +52,6 @@ fn heartbeat_ends_a_suspicion() {
     let lab = &mut three();
     refuse(lab, &[1, 2]);
     assert_lacks(&lab.run("beat; crash 3; beat; beat; beat; beat"), "Poll");
-}
-
-/// Its lease lasts for most of the election timeout.
-#[test]
-fn leader_of_an_earlier_release_is_not_suspected() {
-    let lab = &mut three();
-    lab.run("beat");
-    refuse_at(5, lab, &[1, 2]);
-    assert_lacks(&lab.run("crash 3; beat; beat; beat; beat"), "Poll");
 }
 
 #[test]

@@ -201,7 +201,6 @@ impl<D: Disk> Installing<D> {
 impl<D: Disk> Engine<D> {
     /// Returns the sender of the snapshot that is being fetched, its sizes, and the bytes and the
     /// entries that are here.
-    #[doc(hidden)]
     pub fn fetching(&self) -> Option<(ServerId, SnapshotInfo, u64, u64)> {
         let Receiving { from, incoming, .. } = self.installing.receiving.as_ref()?;
         incoming.as_ref().map(|it| (*from, it.info(), it.received(), it.entries()))

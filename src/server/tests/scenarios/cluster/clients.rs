@@ -4,9 +4,9 @@
 use super::{Cluster, Event, MS, NETWORK, TIMEOUT};
 use crate::engine::machine::{Ask, Outcome, StateMachine};
 use crate::engine::{Consistency, Engine, Role, ServerId, node};
-use crate::server::{Request, understood};
 use crate::tests::scenarios::caller::Pick;
 use crate::wire::{ToClient, ToServer};
+use crate::{Request, understood};
 
 /// The delay before a client that has found no server tries again.
 const RETRY: u64 = 20 * MS;

@@ -12,12 +12,12 @@ fn main() {
     let is_release = var("PROFILE").is_ok_and(|profile| profile == "release")
         && !var("OUT_DIR").is_ok_and(|path| path.contains("/quick/build/"));
     // Without `.git`, git might find the repository of a program that has copied this crate.
-    if !is_release || var("COPYCAT_COMMIT").is_ok() || !Path::new(".git").exists() {
+    if !is_release || var("COPYCAT_COMMIT").is_ok() || !Path::new("../../.git").exists() {
         return;
     }
     // Not the files of git: a commit that changes no source is not worth a build.
     for source in ["src", "http/src", "storage/src", "web-ui", "Cargo.toml", "Cargo.lock"] {
-        println!("cargo::rerun-if-changed={source}");
+        println!("cargo::rerun-if-changed=../../{source}");
     }
     let describe = ["describe", "--always", "--dirty", "--exclude=*"];
     if let Ok(found) = Command::new("git").args(describe).output()

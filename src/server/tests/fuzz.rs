@@ -3,7 +3,6 @@
 //! arrived. `COPYCAT_TEST_LONG=1` runs forty times as many cases, `COPYCAT_FUZZ_SEED=n` uses
 //! another seed.
 
-use crate::access::{AccessChange, NewToken, Role};
 use crate::engine::machine::{Ask, Executor, MachineType, Outcome, encode_operation};
 use crate::engine::sessions::{
     Batch, EndReason, KeepAlive, Keyed, Limits, Register, SessionError, Submit, Unregister,
@@ -12,12 +11,13 @@ use crate::engine::{
     AppendOutcome, Change, Configuration, Consistency, Kind, MemberType, Message, SnapshotId, Want,
     WireEntry, decode, encode,
 };
-use crate::server::fuzzed;
+use crate::fuzzed;
 use crate::store::{
     Command, Condition, KeyRange, LockMode, LockValue, Operation, Permits, Predicate, Query, Scan,
     Store, Target,
 };
 use crate::wire::{self, Request, ToClient, ToServer};
+use copycat_protocol::access::{AccessChange, NewToken, Role};
 use copycat_protocol::{Refusal, Reply};
 use copycat_storage::EntryRef;
 use copycat_testkit::Mutator;

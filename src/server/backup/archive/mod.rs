@@ -5,7 +5,7 @@ mod location;
 mod medium;
 mod name;
 mod retention;
-#[cfg(feature = "cli")]
+#[cfg(feature = "remote-backups")]
 mod s3;
 #[cfg(test)]
 mod tests;
@@ -56,7 +56,7 @@ impl Location {
     }
 
     /// Works like [`open`](Self::open), with other variables and another timeout.
-    #[cfg_attr(not(feature = "cli"), allow(unused_variables))]
+    #[cfg_attr(not(feature = "remote-backups"), allow(unused_variables))]
     pub fn open_with(
         &self,
         variable: &dyn Fn(&str) -> Option<String>,
@@ -64,12 +64,12 @@ impl Location {
     ) -> io::Result<Archive> {
         let medium: Box<dyn Medium> = match self {
             Self::Directory(path) => Box::new(directory::Directory(path.clone())),
-            #[cfg(feature = "cli")]
+            #[cfg(feature = "remote-backups")]
             Self::S3 { bucket, prefix } => {
                 let folder = s3::Folder::open(bucket, prefix, variable, silence);
                 Box::new(folder.map_err(|e| at(self, &e))?)
             }
-            #[cfg(not(feature = "cli"))]
+            #[cfg(not(feature = "remote-backups"))]
             Self::S3 { .. } => return Err(at(self, &io::Error::other("this build lacks S3"))),
         };
         let verdicts = Verdicts::default();

@@ -167,7 +167,6 @@ impl<R: Read> Reader<R> {
     }
 
     /// Reads from the first part up to the cluster's id, and returns it if this version can.
-    #[doc(hidden)]
     pub fn cluster(mut self) -> Result<Option<u128>, BackupError> {
         let mut file = Vec::new();
         while let Some(Part::Snapshot(bytes)) = self.next_part()? {

@@ -1,8 +1,7 @@
 //! Transports between servers, and from native clients to servers: TCP, a network inside one
 //! process, or one that the embedding program implements.
 
-#[cfg(feature = "cli")]
-#[doc(hidden)]
+#[cfg(feature = "remote-backups")]
 pub mod https;
 mod local;
 pub(crate) mod secured;

@@ -189,7 +189,7 @@ impl Survivor {
     ) -> Result<Snapshot, ServerError> {
         let failed = |e: &dyn std::fmt::Display| at(&self.path, e);
         let mut executor =
-            Executor::of_log(Store::within(crate::server::process_memory().unwrap_or(u64::MAX)));
+            Executor::of_log(Store::within(crate::process_memory().unwrap_or(u64::MAX)));
         executor.read_from(storage.reader().ok_or_else(|| failed(&"it has no reader"))?.into());
         if storage.snapshot().is_some() {
             let payload = storage.snapshot_payload().map_err(|e| failed(&e))?;

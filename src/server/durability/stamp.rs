@@ -29,7 +29,6 @@ pub(crate) struct Stamp {
 }
 
 /// Returns whether a data directory is a copy on which no server has started yet.
-#[doc(hidden)]
 #[must_use]
 pub fn is_copy(directory: &Path) -> bool {
     Stamp::read(directory, u64::MAX).1

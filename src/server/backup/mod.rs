@@ -19,11 +19,9 @@
 //! end (kind 3): `number of parts before it u64, CRC32C of every byte before this part u32, 0 u32`.
 //! Nothing follows the end.
 
-#[doc(hidden)]
 pub mod archive;
 mod contents;
-#[cfg(feature = "cli")]
-#[doc(hidden)]
+#[cfg(feature = "remote-backups")]
 pub mod etcd;
 mod keys;
 pub(crate) mod lean;
@@ -36,7 +34,6 @@ mod target;
 mod thin;
 
 pub use contents::{Contents, has_state};
-#[doc(hidden)]
 pub use keys::SavedKeys;
 pub use reader::{Header, Part, Reader};
 pub use recover::{Remains, Survivor};

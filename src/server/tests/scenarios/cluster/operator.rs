@@ -2,9 +2,9 @@
 
 use super::clients::Asker;
 use super::{Cluster, TIMEOUT};
+use crate::Request;
 use crate::engine::machine::{Outcome, StateMachine};
 use crate::engine::{Change, Configuration, MemberType, ServerId, decode};
-use crate::server::Request;
 use copycat_sim::Node;
 
 impl<M: StateMachine + Default> Cluster<M> {

@@ -216,7 +216,7 @@ impl<M: StateMachine> Builder<M> {
             return Err(Error::Unreachable(why));
         }
         if self.token.as_ref().is_some_and(|secret| secret.0.len() > NAME) {
-            return Err(Error::Access(crate::access::AccessError::BadToken));
+            return Err(Error::Access(copycat_protocol::access::AccessError::BadToken));
         }
         let mut nonce = [0; 16];
         getrandom::fill(&mut nonce)

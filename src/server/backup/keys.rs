@@ -21,7 +21,6 @@ impl SavedKeys {
     }
 
     /// Does the same. The large values stay in a `file` with the same bytes, if there is one.
-    #[doc(hidden)]
     pub fn load_beside(from: &mut dyn Read, file: Option<File>) -> io::Result<Self> {
         let mut entries = SavedEntries::new(file);
         let from = BufReader::with_capacity(1 << 20, from);
@@ -63,7 +62,6 @@ impl SavedKeys {
     }
 
     /// Does the same, and ends with an error if a value cannot be read.
-    #[doc(hidden)]
     pub fn try_items(&self, prefix: &[u8]) -> impl Iterator<Item = io::Result<Item>> {
         let mut start = Some(prefix.to_vec());
         let pages = std::iter::from_fn(move || {

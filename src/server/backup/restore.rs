@@ -102,7 +102,6 @@ impl Restore {
     }
 
     /// Works like [`Restore::read`], for any stream.
-    #[doc(hidden)]
     pub fn stream(&self, backup: Box<dyn Read>) -> Result<Restored, ServerError> {
         self.read_at(backup, wall_ms())
     }
@@ -125,7 +124,6 @@ impl Restore {
     }
 
     /// Checks the members and the directory, ahead of long work on the backup.
-    #[doc(hidden)]
     pub fn check(&self) -> Result<(), ServerError> {
         self.configuration().and(self.is_empty())
     }
