@@ -1,6 +1,7 @@
 //! The etcd v3 API over Copycat's keys. This crate is internal, and may change in any release.
 //!
-//! It translates requests into the operations of [`copycat_protocol::store::etcd`]. The store decides
+//! It translates requests into the operations of [`copycat_protocol::store::etcd`].
+//! The store decides
 //! their outcomes.
 
 mod backend;

@@ -234,7 +234,7 @@ impl Event {
     /// Refuses a client's request that the driver will not handle. It certainly had no effect.
     pub(crate) fn refuse(self) {
         if let Self::Request { reply, .. } = self {
-            reply.answer(Err(Refusal::ShuttingDown.into()));
+            reply.answer(Err(Refusal::ShuttingDown));
         }
     }
 }
@@ -348,11 +348,7 @@ mod tests {
         drop(arriving);
         let heard = future::timeout(Duration::from_secs(20), answer.recv());
         let heard = task::block_on(heard).expect("an end of the waiting");
-        assert_eq!(
-            heard,
-            Ok(Err(Refusal::ShuttingDown.into())),
-            "it is certain that nothing was done"
-        );
+        assert_eq!(heard, Ok(Err(Refusal::ShuttingDown)), "it is certain that nothing was done");
         assert_eq!(task::block_on(inbox.ask(request(), timeout)), Err(Refusal::ShuttingDown));
         assert!(!inbox.offer(Event::Shutdown));
         inbox.deliver(Event::Shutdown);

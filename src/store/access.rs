@@ -1,8 +1,9 @@
 //! The rights that queries need. Lists leave out the names that the caller may not read.
 
-use super::{KeyRange, Query, history};
+use super::{KeyRange, Query};
 use copycat_protocol::access::{AccessError, ClusterRight, Need, Right, Rights, Space, Visible};
 use copycat_protocol::audit::Subjects;
+use copycat_protocol::store::history;
 
 /// Checks a query, and returns the names that its answer may list.
 pub(super) fn visible<'a>(query: &Query, rights: Rights<'a>) -> Result<Visible<'a>, AccessError> {
@@ -50,7 +51,7 @@ pub(super) fn add_subjects(query: &Query, subjects: &mut Subjects) {
         Query::Holdings { session, .. } | Query::LockDelay { session } => {
             subjects.add_need(Need::Session(*session));
         }
-        Query::History(query) => history::queries::add_query_subjects(query, subjects),
+        Query::History(query) => add_history_subjects(query, subjects),
         Query::Etcd(query) => query.add_subjects(subjects),
         Query::Locks { .. } | Query::LockStates { .. } | Query::Quotas | Query::HasOrphans(_) => {}
     }
@@ -79,4 +80,16 @@ pub(super) fn only_visible<I: Iterator>(
         }
     });
     found.fuse()
+}
+
+pub(crate) fn add_history_subjects(query: &history::Query, subjects: &mut Subjects) {
+    use history::{Diff, Query, Undo, Versions};
+    match query {
+        Query::Past(_, query) => add_subjects(query, subjects),
+        Query::Versions(Versions { range, .. })
+        | Query::Diff(Diff { range, .. })
+        | Query::Undoable(range, _)
+        | Query::Preview(Undo { range, .. }, _) => subjects.add_need(Need::Part(range)),
+        Query::Summary | Query::IndexAt(_) => {}
+    }
 }

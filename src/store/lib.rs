@@ -66,6 +66,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use watches::{Change, Watches};
 
+/// Number of holders and waiters after which a page of locks ends, so that an answer has a bounded
+/// size. The last lock of a page is complete.
+const LISTED: usize = 4096;
+
 /// Maximum size in bytes of a value that is written into each snapshot, which costs less than
 /// keeping its log entry. A larger value stays in the log, and a snapshot refers to it there. Part
 /// of the replicated state: never change it without a new feature level.

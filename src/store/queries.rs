@@ -1,13 +1,10 @@
 //! The dispatch of queries to their subjects.
 
+use crate::LISTED;
 use crate::{Answer, LockView, Query, Record, SessionId, Store, access, keys, locks};
 use copycat_engine::machine::QueryContext;
 use copycat_protocol::access::{AccessError, Visible};
 use std::sync::Arc;
-
-/// Number of holders and waiters after which a page of locks ends, so that an answer has a bounded
-/// size. The last lock of a page is complete.
-pub(crate) const LISTED: usize = 4096;
 
 impl Store {
     /// Returns a key with its value, for an answer.

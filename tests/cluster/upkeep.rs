@@ -169,7 +169,8 @@ fn idle_server_returns_the_memory_of_deleted_keys() {
     // Larger values would not be in memory.
     let (before, value) = (memory(), "x".repeat(1000));
     for batch in 0..120 {
-        let put = |n| serde_json::json!({"command": {"put": {"key": format!("k{batch}/{n}"), "value": value}}});
+        let put = |n| serde_json::json!({"put": {"key": format!("k{batch}/{n}"), "value": value}});
+        let put = |n| serde_json::json!({ "command": put(n) });
         c.ok("POST /v1/commands", &serde_json::Value::from_iter((0..1000).map(put)).to_string());
     }
     assert!(memory() > before + 100_000_000);

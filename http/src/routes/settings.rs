@@ -19,10 +19,8 @@ pub(super) async fn settings(Acting(app): Acting, uri: Uri) -> Result<Response, 
 pub(super) async fn set(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (timeout, new) = read::<json::NewSettings>(&app, request).await?;
     let (named, configuration) = new.named()?;
-    if new.history_bytes.is_some() {
-        if app.backend.keys().is_none() {
-            return Err(Problem::bad_request("history_bytes", "this state machine has no keys"));
-        }
+    if new.history_bytes.is_some() && app.backend.keys().is_none() {
+        return Err(Problem::bad_request("history_bytes", "this state machine has no keys"));
     }
     let answer = app.backend.change_settings(named, configuration, timeout).await;
     // The change is based on one configuration, so a repeat is refused.

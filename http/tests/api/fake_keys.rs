@@ -97,8 +97,7 @@ impl Keys for Fake {
             }
             Query::History(query) => {
                 state.past_queries.push((query, read));
-                let none = Answer::History(Err(history::Error::Future { latest: 0 }));
-                let answer = state.past_answers.pop_front().unwrap_or(none);
+                let answer = state.past_answers.pop_front().ok_or(Refusal::NoLeader)?;
                 return Ok(state.answer(answer));
             }
             query => (query, false),

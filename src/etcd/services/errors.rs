@@ -87,6 +87,7 @@ pub fn status_of(refusal: &Refusal) -> Status {
 }
 
 /// Works like [`status_of`], in the form that `map_err` takes.
+#[allow(clippy::needless_pass_by_value)]
 pub(super) fn of_refusal(refusal: Refusal) -> Status {
     status_of(&refusal)
 }

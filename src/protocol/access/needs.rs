@@ -1,10 +1,9 @@
 //! The rights that commands need.
 
 use super::error::Right::{self, Read, Write};
-use crate::audit::Subjects;
 use crate::ids::SessionId;
 use crate::ranges::KeyRange;
-use crate::store::{Command, Operation, Predicate, Target, history, quotas::Quota};
+use crate::store::{Command, Operation, Predicate, Target, history};
 
 /// One of the rights that a command needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +40,7 @@ impl Command {
                 need(Need::Range(&KeyRange::of_prefix(prefix.clone()), Write));
             }
             Self::DeleteRange { range, .. } | Self::DeleteAll { range } => {
-                need(Need::Range(range, Write))
+                need(Need::Range(range, Write));
             }
             Self::Create { prefix, .. } => need(Need::Range(&KeyRange::of_created(prefix), Write)),
             Self::Transaction { condition, then, otherwise, .. } => {
@@ -95,19 +94,6 @@ impl Command {
             | Self::Values(_) => need(Need::Admin),
         }
     }
-
-    /// Adds the keys and locks that the command is about to an audit record.
-    pub fn add_subjects(&self, subjects: &mut Subjects) {
-        match self {
-            Self::History(history::Command::Undo(undo)) => {
-                subjects.add_need(Need::Range(&undo.range, Write));
-            }
-            Self::Etcd(command) => command.add_subjects(subjects),
-            Self::SetQuota(Quota::Prefix { prefix, .. }) => subjects.add("prefix", prefix),
-            Self::EndWait { lock, .. } | Self::Abandon { lock, .. } => subjects.add("lock", lock),
-            _ => self.needs(&mut |need| subjects.add_need(need)),
-        }
-    }
 }
 
 impl Predicate {
@@ -144,7 +130,7 @@ impl Operation {
             }
             Self::Get { key } => need(Need::Key(key, Read)),
             Self::DeleteRange { range, .. } | Self::DeleteAll { range } => {
-                need(Need::Range(range, Write))
+                need(Need::Range(range, Write));
             }
             Self::List(scan) | Self::ListAll(scan) => need(Need::Range(&scan.range, Read)),
         }

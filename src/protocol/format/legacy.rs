@@ -2,11 +2,7 @@
 //!
 //! No other code knows these spellings, and no new one may be added.
 
-use crate::{Index, LevelChange, Term};
-use bincode::de::Decoder;
-use bincode::enc::Encoder;
-use bincode::error::{DecodeError, EncodeError};
-use bincode::{Decode, Encode};
+use crate::{Index, Term};
 
 /// Where settings lack their numbered fields, a limit on sessions that is a multiple of this prime
 /// stands for `auto`.
@@ -16,23 +12,6 @@ pub(crate) const SESSION_STEP: u64 = 8191;
 pub(crate) fn is_auto(sessions: u64) -> bool {
     sessions > 0 && sessions.is_multiple_of(SESSION_STEP)
 }
-
-/// The bit of an encoded [`LevelChange`] that finalizes.
-const FINALIZE: u32 = 1 << 31;
-
-impl Encode for LevelChange {
-    fn encode<E: Encoder>(&self, to: &mut E) -> Result<(), EncodeError> {
-        (self.level.min(FINALIZE - 1) | if self.finalize { FINALIZE } else { 0 }).encode(to)
-    }
-}
-
-impl<C> Decode<C> for LevelChange {
-    fn decode<D: Decoder<Context = C>>(from: &mut D) -> Result<Self, DecodeError> {
-        u32::decode(from).map(|it| Self { level: it & !FINALIZE, finalize: it & FINALIZE != 0 })
-    }
-}
-
-bincode::impl_borrow_decode!(LevelChange);
 
 /// Returns the allowed feature level, and whether it is held, as one number. It stands where the
 /// configurations of version 0.1.0 have a 0.

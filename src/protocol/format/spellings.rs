@@ -82,7 +82,7 @@ macro_rules! spellings {
                             })?
                             $(({ let $inner = field(from)?; $inner }))?
                         )),)*
-                        $((Ok(EXTENDED), second) if let Some(it) = $other(second, from)? => Ok(it),)?
+                        $((Ok(EXTENDED), _) if let Some(it) = $other(second, from)? => Ok(it),)?
                         _ => Err(Error::custom(concat!("an unknown kind of ", stringify!($name)))),
                     }
                 }

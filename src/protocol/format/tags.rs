@@ -4,7 +4,7 @@
 
 use super::spellings::{field, spellings};
 use crate::limited;
-use crate::store::{Answer, Command, Condition, Output, Query};
+use crate::store::{Answer, Command, Condition, Output, Put, Query};
 use serde::de::{Error, SeqAccess};
 use serde::ser::SerializeTupleVariant;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -201,18 +201,6 @@ fn encoded(value: &impl Serialize) -> ByteBuf {
 
 /// The lock and the fencing token of a [`Command::Guarded`].
 pub type Guard<'a> = (&'a [u8], u64);
-
-/// The fields of a [`Command::Put`] beside its condition, which may stay in the bytes of its entry.
-#[derive(Clone, Copy, Debug)]
-#[allow(missing_docs)]
-pub struct Put<'a> {
-    pub key: &'a [u8],
-    pub value: &'a [u8],
-    pub content_type: &'a str,
-    pub ttl_ms: u64,
-    pub ephemeral: bool,
-    pub keep: bool,
-}
 
 /// A put with at most one guard, which was read without copying it.
 #[derive(Clone, Debug)]

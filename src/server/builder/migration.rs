@@ -19,13 +19,13 @@ fn stored(settings: &Settings) -> Option<Configuration> {
 }
 
 /// Fails if a majority of the voters run the previous release below [`OLDEST_LEVEL`]. They would go
-/// on without this server, and its directory must stay fit for their release. `peer` is its address.
-pub(super) fn check(settings: &Settings, peer: &str) -> Result<(), ServerError> {
+/// on without this server, and its directory must stay fit for their release.
+pub(super) fn check(settings: &Settings, own_address: &str) -> Result<(), ServerError> {
     let Some(known) = stored(settings).filter(Configuration::needs_migration) else {
         return Ok(());
     };
     let identity = known.members.get(&settings.id).and_then(|it| it.identity).unwrap_or(0);
-    let (http, peer, given) = (String::new(), peer.to_string(), NamedSettings::default());
+    let (http, peer, given) = (String::new(), own_address.into(), NamedSettings::default());
     let me = Me { id: settings.id, identity, digest: 0, http, peer, given };
     let hello = Hello::new(&me, known.cluster, known.settings, Purpose::Members);
     let is_old = |id: &ServerId| {

@@ -269,9 +269,8 @@ impl<M: StateMachine> Builder<M> {
     }
 
     /// Keeps the cluster at a feature level after an upgrade, so that it can go back to the release
-    /// before. This server does not raise the level while it leads, and no leader finalizes a higher
-    /// one while it runs. A level below [`OLDEST_LEVEL`](crate::engine::OLDEST_LEVEL) counts as that.
-    #[must_use]
+    /// before. This server does not raise the level while it leads, and no leader finalizes a
+    /// higher one while it runs. A level below 7 counts as 7.
     pub fn hold_level(self, level: u32) -> Self {
         self.with(|s| s.hold_level = level)
     }

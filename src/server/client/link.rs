@@ -192,7 +192,7 @@ impl Search {
                 }
                 (Welcome::Elsewhere(there), ..) => address = elsewhere(&address, &there),
                 (Welcome::Version(wire::PREVIOUS), ..) if ours != wire::PREVIOUS => {
-                    ours = wire::PREVIOUS
+                    ours = wire::PREVIOUS;
                 }
                 (Welcome::Version(version), ..) => {
                     let text = format!(

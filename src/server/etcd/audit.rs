@@ -33,7 +33,8 @@ impl Pending<'_> {
     /// Ends the record with the index of a reply, or a refusal.
     pub(super) fn end(mut self, result: Result<u64, &Refusal>) {
         self.record.outcome = result.map_or_else(|it| it.outcome().name(), |_| "applied");
-        (self.record.index, self.record.code) = (result.ok(), result.err().map(|it| it.code()));
+        (self.record.index, self.record.code) =
+            (result.ok(), result.err().map(copycat_protocol::Refusal::code));
         self.is_recorded |= matches!(result, Err(Refusal::Access(_)));
     }
 

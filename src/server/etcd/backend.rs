@@ -71,7 +71,7 @@ impl EtcdBackend {
         let reply = self.port.execute(Command::Etcd(command), Caller::default(), timeout);
         match reply.await?.split() {
             (Output::Etcd(output), reply) => Ok(reply.with(output)),
-            _ => Err(Refusal::Internal.into()),
+            _ => Err(Refusal::Internal),
         }
     }
 }

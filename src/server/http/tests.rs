@@ -270,7 +270,7 @@ fn lock_delay_that_cannot_be_read_is_not_taken_for_none() {
         [(Refusal::Malformed, Err(Refusal::Malformed)), (Refusal::NoLeader, Err(Refusal::NoLeader))]
     {
         let refuse = async {
-            stage.query(&Query::LockDelay { session: 2 }).await.2.answer(Err(refusal.into()));
+            stage.query(&Query::LockDelay { session: 2 }).await.2.answer(Err(refusal));
         };
         assert_eq!(block_on(zip(stage.keys.lock_delay(2, read), refuse)).0, expected);
     }

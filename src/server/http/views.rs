@@ -141,7 +141,8 @@ const DISPUTED: &str = "the log of a voter lacks entries that are committed here
                         in this server's output";
 const UNAPPLIED: &str = "some committed entries are not yet applied on this server";
 const UNMIGRATED: &str = "the cluster is below feature level 7: start a majority of its servers \
-                          with this release, or run `copycat cluster level --finalize` at one of 0.5.0";
+                          with this release, or run `copycat cluster level --finalize` at one of \
+                          0.5.0";
 
 pub(super) fn checks(view: &View, monitor: &Monitor) -> Checks {
     let s = &view.status;

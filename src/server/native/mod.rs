@@ -367,13 +367,13 @@ impl Client<'_> {
         self.unsent.expect(number, expected);
         let reply = ReplyTo::Numbered(number, self.answers.clone());
         match way {
-            Way::Back(result) => reply.answer(result.map_err(Into::into)),
+            Way::Back(result) => reply.answer(result),
             Way::Driver(request) => match self.port.hand_in_for(request, REQUEST_TIMEOUT, reply) {
                 Ok(()) => {}
                 // Closes the connection, so that the client finds another server.
                 Err(Refusal::ShuttingDown) => return Err(io::Error::other("the server has ended")),
                 Err(refusal) => {
-                    ReplyTo::Numbered(number, self.answers.clone()).answer(Err(refusal.into()));
+                    ReplyTo::Numbered(number, self.answers.clone()).answer(Err(refusal));
                 }
             },
         }

@@ -359,8 +359,12 @@ mod tests {
     #[test]
     fn founders_agree_while_only_one_has_the_default_that_follows_the_memory() {
         for (sessions, agrees) in [(2 * 8191, true), (1000, false)] {
-            let (mut ours, theirs) = (door(1, 0), door(2, 0));
-            ours.me.given.set(Setting::Sessions, sessions);
+            let (ours, theirs) = (door(1, 0), door(2, 0));
+            let mut founding = ours.lock().configuration.as_ref().clone();
+            let default = copycat_protocol::Settings::default();
+            founding.settings =
+                Some(copycat_protocol::Settings { sessions, auto_sessions: agrees, ..default });
+            ours.update(0, &founding, &founding);
             assert_eq!(ours.judge(&theirs.hello(to(1))).is_ok(), agrees);
             assert_eq!(theirs.judge(&ours.hello(to(2))).is_ok(), agrees);
         }

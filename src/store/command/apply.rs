@@ -1,22 +1,10 @@
 //! The effect of each command.
 
+use super::Turn;
 use crate::keys::puts::{self, Guard, Put};
-use crate::keys::returning::Allowance;
-use crate::keys::whole::Whole;
 use crate::locks::LockRequest;
-use crate::{Command, Condition, Context, Event, KeyRange, Lock, Output, SessionId, Store};
+use crate::{Command, Condition, Context, Event, KeyRange, Lock, Output, Store};
 use copycat_engine::planted_here;
-
-/// The state that the parts of one entry share while they are applied.
-#[derive(Default)]
-pub(crate) struct Turn {
-    /// The caller's session, or 0.
-    pub(crate) session: SessionId,
-    /// The number of the entry's puts before this part, including those that are not executed.
-    pub(crate) place: u32,
-    pub(crate) allowance: Allowance,
-    pub(crate) whole: Whole,
-}
 
 impl Store {
     /// Returns the output of a command whose condition on a key does not hold.

@@ -8,6 +8,7 @@ pub(crate) mod cost;
 pub(crate) mod entry;
 mod growth;
 pub(crate) mod space;
+mod turn;
 pub(crate) mod validity;
 
-pub(crate) use apply::Turn;
+pub(crate) use turn::{Allowance, Turn};

@@ -1,6 +1,6 @@
 //! The commands of the etcd API.
 
-use super::{PlainPut, RESPONSE_BYTES};
+use super::{Applied, PlainPut, RESPONSE_BYTES};
 use crate::quotas::Weight;
 use crate::quotas::growth::Plan;
 use crate::{Context, Event, Output, Store};
@@ -9,10 +9,6 @@ use copycat_protocol::store::etcd::Command::{
     self, Alarm, Compact, Grant, KeepAlive, KeepAlives, Kv, Revoke,
 };
 use copycat_protocol::store::etcd::{Error, Response};
-use copycat_protocol::store::quotas::Exceeded;
-
-/// The result of a command, unless a quota declines it.
-pub(super) type Applied = Result<Result<Response, Exceeded>, Error>;
 
 /// A logged write checks the quotas itself, because etcd's other errors come first. So these plans
 /// are only those of a leader, before the log.

@@ -1,6 +1,6 @@
 //! Leases. Each is a session of the engine, which keeps its deadline and expires it.
 
-use super::{Alarms, FRAMING, RESPONSE_BYTES, command::Applied};
+use super::{Alarms, Applied, FRAMING, RESPONSE_BYTES};
 use crate::{Context, Event, Keys, Meta, SessionId, StateMachine, Store};
 use copycat_engine::machine::{Sessions, SnapshotError, SnapshotReader, SnapshotWriter};
 use copycat_protocol::format::legacy;

@@ -26,8 +26,12 @@ use copycat_protocol::access::{AccessError, Rights};
 use copycat_protocol::store::etcd::{
     Error, Found, Lacking, Operation, Query, Reply, Response, Row, Rows, SortTarget, Target, Unread,
 };
+use copycat_protocol::store::quotas::Exceeded;
 use plan::Plan;
 use std::ops::Range;
+
+/// The result of a command, unless a quota declines it.
+type Applied = Result<Result<Response, Exceeded>, Error>;
 
 /// The maximum size of a response in bytes, so that it fits into a message between servers. It
 /// decides outcomes, so a change needs a new feature level.

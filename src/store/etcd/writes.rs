@@ -2,7 +2,7 @@
 
 use super::plan::{Plan, Write};
 use super::puts::{PUT, load};
-use super::{RESPONSE_BYTES, command::Applied};
+use super::{Applied, RESPONSE_BYTES};
 use crate::quotas::Weight;
 use crate::{Context, Event, Life, Store, Value};
 use copycat_protocol::limited;

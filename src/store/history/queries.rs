@@ -2,23 +2,11 @@
 
 use crate::{Query as KeyQuery, Store, access};
 use copycat_engine::machine::QueryContext;
-use copycat_protocol::access::{AccessError, ClusterRight, Need, Right, Space, Visible};
-use copycat_protocol::audit::Subjects;
-use copycat_protocol::store::history::{Answer, Diff, Error, Query, Undo, Versions};
+use copycat_protocol::access::{AccessError, ClusterRight, Right, Space, Visible};
+use copycat_protocol::store::history::{Answer, Diff, Error, Query, Versions};
 
 /// The number of changes that are searched in a step of cost.
 const SEARCHED: u64 = 32;
-
-pub(crate) fn add_query_subjects(query: &Query, subjects: &mut Subjects) {
-    match query {
-        Query::Past(_, query) => access::add_subjects(query, subjects),
-        Query::Versions(Versions { range, .. })
-        | Query::Diff(Diff { range, .. })
-        | Query::Undoable(range, _)
-        | Query::Preview(Undo { range, .. }, _) => subjects.add_need(Need::Part(range)),
-        Query::Summary | Query::IndexAt(_) => {}
-    }
-}
 
 impl Store {
     pub(crate) fn effort_of_history_query(&self, query: Query) -> u64 {

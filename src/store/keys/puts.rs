@@ -3,9 +3,10 @@
 
 use crate::{Command, Operation, decode_operation, etcd};
 use copycat_engine::machine::CompactionMode;
-pub(crate) use copycat_protocol::format::tags::{Guard, Put};
+pub(crate) use copycat_protocol::format::tags::Guard;
 use copycat_protocol::format::tags::{PUT, rewritten};
 use copycat_protocol::limited;
+pub(crate) use copycat_protocol::store::Put;
 
 /// Returns the compaction mode of a put with this TTL.
 pub(crate) fn mode(ttl_ms: u64) -> CompactionMode {

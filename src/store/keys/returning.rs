@@ -1,7 +1,7 @@
 //! Removals of many keys, and commands that return what the keys were before.
 
 use super::list;
-use crate::command::Turn;
+use crate::command::{Allowance, Turn};
 use crate::{Command, Context, Event, KeyRange, Output, Record, SessionId, Store};
 
 /// Returns the size of a returned key, in bytes. It decides how many keys a command removes, so it
@@ -13,8 +13,6 @@ fn size(record: &Record) -> u64 {
 /// The sum of a command's limits from which it may exceed one of them, in bytes. A caller with less
 /// has asked for a small answer.
 const GENEROUS: u64 = 32 * 1024;
-/// The bytes by which a transaction may exceed its limit: the largest value of the APIs, and a key.
-const ONE_ITEM: u64 = (1024 + 4) * 1024;
 /// The size of the returned keys and values above which an answer counts as large, in bytes.
 const LARGE_ANSWER: u64 = 4096;
 
@@ -25,23 +23,6 @@ fn limits(command: &Command) -> u64 {
         Command::Guarded { command, .. } => limits(command),
         Command::Batch(commands) => commands.iter().map(limits).fold(0, u64::saturating_add),
         _ => 0,
-    }
-}
-
-/// The right of an entry to return one item above its limit. Without it, a large item would block
-/// its queue for all consumers with that limit.
-#[derive(Default)]
-pub(crate) struct Allowance(bool);
-
-impl Allowance {
-    /// Uses it up. Returns false if there is none.
-    fn spend(&mut self) -> bool {
-        std::mem::take(&mut self.0)
-    }
-
-    /// Returns a higher limit for a transaction that takes an item.
-    pub(crate) fn raise(&mut self, max_bytes: u64) -> Option<u64> {
-        self.spend().then(|| max_bytes.saturating_add(ONE_ITEM))
     }
 }
 

@@ -2,8 +2,8 @@
 
 use super::circles::STEPS;
 use super::{Holder, Lock, Waiter};
+use crate::LISTED;
 use crate::access::only_visible;
-use crate::queries::LISTED;
 use crate::{Answer, HolderState, LockState, LockValue, Store, WaiterState};
 use copycat_engine::machine::Sessions;
 use copycat_protocol::access::Visible;

@@ -26,7 +26,7 @@ mod values;
 mod whole;
 
 use super::*;
-use crate::queries::LISTED;
+use crate::LISTED;
 use copycat_engine::Kind;
 use copycat_engine::machine::{
     Executor, MachineType, Outcome, Topic, Traits, decode_operation, decode_output,

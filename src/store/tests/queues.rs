@@ -209,16 +209,15 @@ fn queued_upgrade_keeps_a_later_value() {
     let again = claim(Shared, 0, false, Some("new"));
     for (level, later, expected) in [
         (4, set("new"), "queued"),
-        (5, set("new"), "new"),
-        (5, set("old"), "old"),
-        (5, again, "new"),
+        (LEVEL, set("new"), "new"),
+        (LEVEL, set("old"), "old"),
+        (LEVEL, again, "new"),
     ] {
-        let (mut m, [a, b]) = held(level, Shared);
-        m.step(b, &claim(Shared, 0, false, Some("old")));
-        m.step(b, &claim(Exclusive, 0, true, Some("queued")));
-        let mut other = m.again();
-        for (m, setter, expected) in [(&mut m, b, expected), (&mut other, a, "queued")] {
-            m.step(setter, &later);
+        for (setter, expected) in [(1, expected), (0, "queued")] {
+            let (mut m, sessions @ [a, b]) = held(level, Shared);
+            m.step(b, &claim(Shared, 0, false, Some("old")));
+            m.step(b, &claim(Exclusive, 0, true, Some("queued")));
+            m.step(sessions[setter], &later);
             m.step(a, &release());
             assert_eq!(m.terms_of(b), Some((Exclusive, Some(text(expected)))));
         }

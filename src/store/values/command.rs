@@ -9,11 +9,11 @@ impl Store {
     pub(crate) fn apply_values(&mut self, command: &Command, context: &mut Context<Event>) {
         match *command {
             Command::Move { from, offset, ref value } => {
-                self.move_here((from, offset), value, context)
+                self.move_here((from, offset), value, context);
             }
             Command::Adopt { ref owner, ref value } => self.adopt(owner, value, context),
             Command::Moved(compact) if self.values.erasing == Some(compact) => {
-                self.end_moves(context)
+                self.end_moves(context);
             }
             Command::Moved(_) => {}
         }

@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     fn roster(ids: &[ServerId]) -> Configuration {
-        Configuration::bootstrap(ids.iter().map(|&id| (id, format!("host-{id}:1")))).into()
+        Configuration::bootstrap(ids.iter().map(|&id| (id, format!("host-{id}:1"))))
     }
 
     #[test]

@@ -89,7 +89,7 @@ impl Core {
             Err(refusal) => {
                 self.order.unsent(place);
                 self.queries.insert(place);
-                self.refused(now, refusal);
+                self.refused(now, &refusal);
             }
         }
     }
@@ -103,7 +103,7 @@ impl Core {
     }
 
     /// Delays the next attempt after a refusal.
-    fn refused(&mut self, now: Duration, refusal: Refusal) {
+    fn refused(&mut self, now: Duration, refusal: &Refusal) {
         self.backoff.fail(now);
         match refusal {
             // The server has found no leader for some time: another one may.
@@ -145,7 +145,7 @@ impl Core {
             _ => {}
         }
         self.commands.insert(place);
-        self.refused(now, refusal);
+        self.refused(now, &refusal);
     }
 
     /// Fails commands that are refused for good, once it is certain that their numbers are unused.

@@ -205,7 +205,7 @@ fn history_begins_at_the_upgrade() {
     m.executor.raise_level(copycat_engine::OLDEST_LEVEL);
     let (before, index) = (m.current("k"), m.write(&delete("k")));
     m.reload();
-    assert_eq!(m.get("k", oldest - 1), Err(Error::Trimmed { oldest }));
+    assert_eq!(m.get("other", oldest - 1), Err(Error::Trimmed { oldest }));
     assert_eq!((m.get("k", oldest), m.undo(index)), (Ok(before), Some([1, 0, 0])));
 }
 

@@ -31,8 +31,9 @@ fn delete_of_several_steps_comes_back_whole_exactly_if_the_forecast_says_so() {
 #[test]
 fn forecast_knows_the_memory_quota() {
     // The history takes more for a small key than the store does.
-    for (bytes, due) in [(1000, (true, 100)), (1, (false, 0))] {
-        let mut m = Logged::new();
+    for (bytes, due) in [(5000, (true, 100)), (1, (false, 0))] {
+        // Large values take memory only below level 7.
+        let mut m = Logged::at_level(6);
         fill(&mut m, 100, bytes);
         let bytes = (m.executor.machine().memory() + 200) * 4;
         m.extended(&KeyCommand::SetMemory { bytes });

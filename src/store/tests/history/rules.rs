@@ -44,7 +44,7 @@ fn audit_records_name_the_range_or_the_lease() {
     let undo = undo("app/", Scope::Index(1));
     names("app/", &|to| KeyCommand::History(Command::Undo(undo.clone())).add_subjects(to));
     let preview = Query::Preview(undo, 1);
-    names("app/", &|to| crate::history::queries::add_query_subjects(&preview, to));
+    names("app/", &|to| crate::access::add_history_subjects(&preview, to));
     names("00ff", &|to| etcd::Command::Revoke(255).add_subjects(to));
     names("00ff", &|to| etcd::Query::TimeToLive { id: 255, keys: false }.add_subjects(to));
 }

@@ -79,7 +79,7 @@ fn loaded_state_behaves_like_its_original() {
 fn loaded_state_behaves_like_its_original_through_an_upgrade() {
     for level in 4..LEVEL {
         (0..8).for_each(|seed| {
-            compare(u64::from(level) * 100 + seed, [level, OLDEST_LEVEL.max(level + 1)])
+            compare(u64::from(level) * 100 + seed, [level, OLDEST_LEVEL.max(level + 1)]);
         });
     }
 }

@@ -49,7 +49,7 @@ fn generators_lack_only_the_commands_of_leaders() {
 #[test]
 fn generators_lack_only_the_queries_that_name_no_key() {
     let text = &sample(|dice| (dice.query(), dice.extended_query()));
-    let source = include_str!("../../../protocol/store/queries.rs");
+    let source = include_str!("../../../protocol/store/queries/mod.rs");
     assert_eq!([missing_in(source, "Query", text), missing::<history::Query>(text)], [""; 2]);
     assert_eq!(missing::<etcd::Query>(text), "Status");
 }

@@ -1,8 +1,10 @@
 //! Queries of keys and locks, and their answers.
 
+pub mod history;
+
+use super::etcd;
 use super::quotas::Usage;
 use super::waits::Host;
-use super::{etcd, history};
 use crate::changes::{Changes, Follow};
 use crate::ids::SessionId;
 use crate::locks::{LockMode, LockPlace, LockState, LockView};

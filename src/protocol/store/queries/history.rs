@@ -14,7 +14,7 @@ pub const UNDO_INDEXES: usize = 10_000;
 /// A command on the history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Reverts changes. The output is [`Output::Undone`](super::Output::Undone).
+    /// Reverts changes. The output is [`Output::Undone`](crate::store::Output::Undone).
     Undo(Undo),
     /// Forgets the states before an index, and makes all servers rewrite their files without them.
     Compact(Index),
@@ -116,7 +116,7 @@ pub enum Error {
         index: Index,
     },
     /// A preview has found that the undo would exceed a quota.
-    Exceeded(super::quotas::Exceeded),
+    Exceeded(crate::store::quotas::Exceeded),
     /// The cluster cannot undo several indexes at once until it uses feature level 6.
     NotAtomic {
         /// True if undoing one would not push the others out of the history.
