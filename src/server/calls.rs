@@ -122,9 +122,6 @@ pub enum Error {
         /// The last applied index.
         latest: Index,
     },
-    /// The cluster keeps no history, because it does not use feature level 5.
-    #[error("history needs feature level 5: run `copycat cluster level --finalize`")]
-    NoHistory,
 }
 
 /// The reason why a session was lost.

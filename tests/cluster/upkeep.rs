@@ -198,6 +198,5 @@ fn metrics_keep_their_figures_beside_entries_of_great_effort() {
             assert!(has("\ncopycat_keys "));
         }
     });
-    // One key is that of `levelled`.
-    wait_for("the last figures", || has("\ncopycat_keys 1001\n").then_some(()));
+    wait_for("the last figures", || has("\ncopycat_keys 1000\n").then_some(()));
 }

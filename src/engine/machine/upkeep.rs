@@ -4,7 +4,6 @@ use super::{Codec, Resolve, Sessions, StateMachine};
 use copycat_protocol::Index;
 
 /// The limits of a leader, and the state that the engine keeps beside the machine.
-#[non_exhaustive]
 pub struct Upkeep<'a> {
     /// The feature level that commands may have.
     pub level: u32,
@@ -37,7 +36,8 @@ pub struct Upkeep<'a> {
     pub lag_ms: Option<i64>,
     /// The client sessions.
     pub sessions: &'a Sessions,
-    pub(crate) resolve: &'a Resolve<'a>,
+    /// Returns the bytes of the command of a held entry.
+    pub resolve: &'a Resolve<'a>,
 }
 
 impl std::fmt::Debug for Upkeep<'_> {

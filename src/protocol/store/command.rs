@@ -253,7 +253,7 @@ pub enum Command {
         value: LockValue,
     },
     /// Notifies the session of changes, like [`Watch`](Self::Watch). From now on, events of its
-    /// watches that overflow its queue become [`Event::Resync`], and do not end the session.
+    /// watches that overflow its queue become `Event::Resync`, and do not end the session.
     Subscribe {
         /// The watched key or prefix.
         target: Target,
@@ -275,14 +275,14 @@ pub enum Command {
         /// The keys.
         keys: Vec<serde_bytes::ByteBuf>,
     },
-    /// Replaces the queued events of these sessions' watches by [`Event::Resync`], as if their
+    /// Replaces the queued events of these sessions' watches by `Event::Resync`, as if their
     /// queues were full. Only a leader logs this.
     Resync {
         /// The sessions. Those that have not subscribed keep their events.
         sessions: Vec<SessionId>,
     },
     /// Bounds the events of each later entry. Beyond the bound, the watches of sessions that have
-    /// subscribed get [`Event::Resync`], as if their queues were full. Only a leader logs this.
+    /// subscribed get `Event::Resync`, as if their queues were full. Only a leader logs this.
     BoundEvents {
         /// The bound in bytes, with 64 more for each event.
         bytes: u64,

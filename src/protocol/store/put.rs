@@ -1,6 +1,6 @@
 //! The fields that all kinds of puts share.
 
-/// The fields of a [`Command::Put`](super::Command::Put) beside its condition, which may stay in the bytes of its entry.
+/// The fields of a put beside its condition, which may stay in the bytes of its entry.
 #[derive(Clone, Copy, Debug)]
 #[allow(missing_docs)]
 pub struct Put<'a> {

@@ -9,7 +9,7 @@ impl Keys {
     /// Reads a key as it was at an index. Returns `None` if it did not exist then.
     ///
     /// # Errors
-    /// Returns [`Error::Trimmed`], [`Error::FutureIndex`] or [`Error::NoHistory`] if the cluster
+    /// Returns [`Error::Trimmed`] or [`Error::FutureIndex`] if the cluster
     /// does not have that state. See also [`Client::query`](super::Client::query).
     pub async fn get_at(
         &self,
@@ -62,7 +62,6 @@ impl Keys {
                     continue;
                 }
                 Err(history::Error::Future { latest }) => Err(Error::FutureIndex { latest }),
-                Err(history::Error::NotFinalized) => Err(Error::NoHistory),
                 _ => Err(Error::Unexpected),
             };
         }

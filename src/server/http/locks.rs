@@ -93,7 +93,7 @@ impl StoreKeys {
         };
         let seen = or(self.until_over(&waiting, &waiter, &reply), begun.withdraw_at_stop()).await;
         let told = match seen {
-            Ok(seen) if known => self.as_repeats_hear(&command, caller, &waiting, seen).await,
+            Ok(seen) if known => self.outcome_from_log(&command, caller, &waiting, seen).await,
             seen => seen,
         };
         if !told.as_ref().is_err_and(Refusal::is_uncertain) {
@@ -243,7 +243,7 @@ impl StoreKeys {
     /// Returns the outcome of a wait as the log records it. It repeats the command, because that
     /// gives the same reply that a client gets for a repeat. Returns `seen`, the outcome that this
     /// server saw, if the log does not tell.
-    async fn as_repeats_hear(
+    async fn outcome_from_log(
         &self,
         command: &store::Command,
         caller: Caller,

@@ -106,7 +106,7 @@ impl ServerBackend {
                 Some(Err(refusal)) => Err(refusal.to_string()),
                 Some(Ok(answer)) => match runtime::timeout(left, answer.recv()).await {
                     Ok(Ok(Some(answer))) => read(&answer),
-                    Ok(Ok(None)) => Err("it runs an older release, which cannot be asked".into()),
+                    Ok(Ok(None)) => Err("its answer cannot be read".into()),
                     Ok(Err(_)) => Err(self.unconnected(member)),
                     Err(_) => Err(format!("no answer within {} ms", timeout.as_millis())),
                 },

@@ -221,7 +221,7 @@ pub(crate) fn cut(
         last = (last.0.saturating_add(step), last.1.saturating_add(passed));
     }
     (extent.revisions.lost, extent.dropped) = (last.0, extent.dropped + count);
-    let mut began = 0;
+    let mut began: Index = 0;
     if format >= TOUCHES {
         for _ in 0..state.take::<u64>()? {
             let Touch { index, time, .. } = state.take()?;

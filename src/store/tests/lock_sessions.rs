@@ -204,3 +204,19 @@ fn release_costs_the_ephemeral_keys_of_the_session_that_it_ends() {
     }
     assert_eq!(m.0.machine().lock_sessions_cost(b"l"), 3);
 }
+
+/// A repeat after the window would be a new request for the lock.
+#[test]
+fn keyed_wait_ends_within_half_of_the_idempotency_window() {
+    let mut m = Machine::new();
+    let idempotency_window = std::time::Duration::from_millis(600);
+    let settings = Some(copycat_engine::Settings { idempotency_window, ..Default::default() });
+    let configuration = copycat_engine::Configuration { settings, ..Default::default() };
+    m.entry(Kind::Configuration, 0, &copycat_engine::encode(&configuration));
+    m.opened("a", &exclusive(0));
+    m.opened("b", &exclusive(5000));
+    m.pass(299);
+    assert_eq!(m.view().queue.len(), 1);
+    m.pass(1);
+    assert_eq!(m.view().queue.len(), 0);
+}

@@ -3,6 +3,7 @@
 use super::*;
 use crate::values::reader::{Comparer, Reader};
 use copycat_engine::machine::values::{self as reading, LOGGED, Location};
+use copycat_engine::machine::{Upkeep, operation};
 use copycat_protocol::store::history;
 use copycat_protocol::store::values::{Command as Values, Owner};
 use copycat_storage::{Bounds, Entry, MemDisk, Options, Seed, Snapshot, Storage};
@@ -49,7 +50,11 @@ impl Member {
 
     /// Logs and applies a command. Returns its index and its output.
     fn log(&mut self, data: Vec<u8>) -> (u64, Vec<u8>) {
-        let (index, kind) = (self.executor.applied() + 1, Kind::Command as u8);
+        self.log_as(Kind::Command, data)
+    }
+
+    fn log_as(&mut self, kind: Kind, data: Vec<u8>) -> (u64, Vec<u8>) {
+        let (index, kind) = (self.executor.applied() + 1, kind as u8);
         let mode = CompactionMode::Snapshot as u8;
         let entry = Entry { index, term: 1, time: 1, session: 0, sequence: 0, kind, mode, data };
         self.storage.append(&entry).unwrap();
@@ -126,6 +131,39 @@ impl Member {
         self.storage.compacted(job.run()).unwrap();
         self.storage.flush_now().unwrap();
         self.storage.unpin(Duration::ZERO, Duration::ZERO, Duration::ZERO);
+    }
+
+    /// Returns the commands by which a leader would log values again.
+    fn wanted(&self, lacks_space: bool) -> Vec<Values> {
+        let (log, sessions) = (self.storage.reader().unwrap(), self.executor.sessions());
+        let resolve = |index| operation(&log.entry(index, true).ok()?.borrow());
+        let upkeep = Upkeep {
+            move_bytes: 1 << 20,
+            level: copycat_engine::LEVEL,
+            largest_command: 1 << 20,
+            dead_bytes: 0,
+            event_bytes: u64::MAX,
+            memory: None,
+            knows_all_memory: false,
+            disk: None,
+            knows_all_disks: false,
+            time: 1,
+            is_full: lacks_space,
+            lacks_space,
+            first_new: 0,
+            lag_ms: None,
+            sessions,
+            resolve: &resolve,
+        };
+        self.store().wanted_values(&upkeep)
+    }
+
+    /// Logs those until there are none.
+    fn keep_up(&mut self, lacks_space: bool) {
+        for _ in 0..5 {
+            self.wanted(lacks_space).into_iter().for_each(|it| _ = self.values(it));
+        }
+        assert_eq!(self.wanted(lacks_space), []);
     }
 
     /// Goes on from a snapshot.
@@ -314,4 +352,77 @@ fn value_of_an_earlier_release_is_adopted_only_if_it_is_unchanged() {
     let adopted = m.values(adopt(1));
     m.values(adopt(1));
     assert_eq!((m.held(), m.value("k"), m.record("k").version()), (vec![adopted], large(1), put));
+}
+
+#[test]
+fn erasure_frees_the_entry_in_which_a_small_secret_is_beside_a_large_value() {
+    for is_keyed in [false, true] {
+        let mut m = Member::new();
+        let batch = Command::Batch(vec![put_of("secret", b"s"), put_of("k", &large(2))]);
+        let operation = encode_operation(&batch);
+        let keyed = copycat_engine::sessions::Keyed { key: "key".into(), operation, window_ms: 1 };
+        let entry = match is_keyed {
+            true => m.log_as(Kind::KeyedCommand, keyed.encode()).0,
+            false => m.write(&batch),
+        };
+        m.delete("secret");
+        m.keep_up(false);
+        assert_eq!(m.held(), [entry], "too little of it is dead");
+        m.history(history::Command::Compact(m.executor.applied()));
+        m.keep_up(false);
+        assert!(m.store().history.erased() > 0 && !m.held().contains(&entry));
+        m.restart();
+        assert_eq!(m.value("k"), large(2));
+    }
+}
+
+#[test]
+fn value_leaves_an_entry_that_is_mostly_dead_or_worn_on_a_full_disk() {
+    let stays = |dead: usize, lacks_space| {
+        let mut m = Member::new();
+        let entry = m.batch(&[("dead", &vec![1; dead]), ("k", &large(2))]);
+        m.delete("dead");
+        m.history(history::Command::Clear);
+        m.keep_up(lacks_space);
+        assert_eq!(m.value("k"), large(2));
+        m.held().contains(&entry)
+    };
+    assert_eq!([10, 500, 2000].map(|dead| stays(dead, false)), [true, true, false]);
+    assert_eq!([10, 500].map(|dead| stays(dead, true)), [true, false]);
+}
+
+#[test]
+fn erasure_waits_for_a_large_value_that_only_the_history_has() {
+    let mut m = Member::new();
+    let entry = m.batch(&[("secret", b"s"), ("k", &large(2))]);
+    m.delete("secret");
+    let deleted = m.executor.applied();
+    m.delete("k");
+    m.history(history::Command::Compact(deleted));
+    assert_eq!((m.store().awaits_moves(), m.store().history.erased()), (true, 0));
+    m.keep_up(false);
+    assert!(m.store().history.erased() > 0 && !m.held().contains(&entry));
+}
+
+#[test]
+fn each_replaced_value_of_an_earlier_release_is_adopted_as_its_own() {
+    let mut m = Member::at_level(6);
+    let puts = [1, 2, 3, 4, 5].map(|byte| m.write(&put_of("k", &large(byte))));
+    m.history(history::Command::Compact(puts[1]));
+    m.executor.raise_level(copycat_engine::LEVEL);
+    m.keep_up(false);
+    m.restart();
+    let replaced = m.store().history.replaced_from(0).map(|(number, record)| {
+        (number, record.location().is_some(), m.store().item(record).value)
+    });
+    assert!(replaced.eq([2, 3, 4].map(|byte| (u64::from(byte) + 1, true, large(byte)))));
+    assert!(m.record("k").location().is_some() && m.value("k") == large(5));
+}
+
+#[test]
+fn clients_cannot_move_or_adopt_a_value() {
+    let adopt = Values::Adopt { owner: Owner::Key("k".into()), value: large(1) };
+    for command in [adopt, Values::Move { from: 1, offset: 0, value: large(1) }, Values::Moved(1)] {
+        assert_eq!(traits(&encode_operation(&Command::Values(command))), None);
+    }
 }

@@ -5,6 +5,7 @@ use crate::harness::{Cluster, Directory, beside, copycat, json, turn, wait_for};
 use crate::insistent::{STEADY, set_election_timeout};
 use async_std::task::block_on;
 use copycat::Error;
+use copycat::store::{Exceeded, QuotaLimit};
 use copycat_testkit::http::Answer;
 use serde_json::{Value, json};
 use std::thread;
@@ -71,7 +72,8 @@ fn data_above_a_quota_opens_and_only_growth_is_refused() {
     admin.done(&format!("DELETE /v1/locks/l?session={session}"));
     admin.done("PUT /v1/kv/a 987654321");
     let keys = native::connect(&cluster, &admin).unwrap();
-    assert_eq!(block_on(keys.put("b", "1").into_future()).err(), Some(Error::StorageFull));
+    let exceeded = Exceeded { limit: QuotaLimit::Bytes, most: 5, used: 10 };
+    assert_eq!(block_on(keys.put("b", "1").into_future()).err(), Some(Error::Quota(exceeded)));
     block_on(keys.delete("a").into_future()).unwrap();
     block_on(keys.put("b", "1").into_future()).unwrap();
 }
@@ -88,7 +90,8 @@ fn sessions_are_limited_per_token_and_the_change_is_audited() {
     for (caller, limit) in [(&web, 2), (&job, 1)] {
         assert_eq!(refused(&caller.send("POST /v1/sessions"), "sessions")["limit"], limit);
     }
-    assert_eq!(native::connect(&cluster, &web).err(), Some(Error::StorageFull));
+    let exceeded = Exceeded { limit: QuotaLimit::Sessions, most: 2, used: 2 };
+    assert_eq!(native::connect(&cluster, &web).err(), Some(Error::Quota(exceeded)));
     web.done(&format!("DELETE /v1/sessions/{first}"));
     web.session();
     let expected = json!([{ "token": "web", "sessions": { "used": 2, "limit": 2 } }]);

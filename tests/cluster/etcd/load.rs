@@ -160,11 +160,9 @@ fn defaults_follow_the_memory_and_a_short_history_is_reported() {
     await_metric(&cluster.servers[0], "copycat_history_full", &[], |it| it == 1.0);
     assert!(run(&cluster, "doctor").contains("under five minutes"));
     expect([65_536, 1 << 20]);
-    for spelling in ["8191", "auto"] {
-        run(&cluster, "cluster settings --sessions 1000");
-        expect([1000, 1 << 20]);
-        run(&cluster, &format!("cluster settings --sessions {spelling}"));
-        expect([32 * 8191, 1 << 20]);
+    for (sessions, bound) in [("8191", 8191), ("auto", 32 * 8191)] {
+        run(&cluster, &format!("cluster settings --sessions {sessions}"));
+        expect([bound, 1 << 20]);
     }
     assert!(json(&get(http, "/v1/cluster/settings")).to_string().contains("262112"));
 }

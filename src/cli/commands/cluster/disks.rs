@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::fmt::Write;
 
-/// Asks a server for them. One of an earlier release reports none.
+/// Asks a server for them.
 pub(in crate::cli) fn read(client: &Client) -> Vec<DiskUsage> {
     let server = client.call(&Call::new("GET", "/v1/server")).ok().and_then(|it| it.json().ok());
     of(&server.unwrap_or_default())

@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::cmp::Reverse;
 use std::time::Duration;
 
-/// Asks a server for its usage. One of an older release has none.
+/// Asks a server for its usage.
 pub(super) fn read(client: &Client, time: Duration) -> Option<Vec<Usage>> {
     let told = client.attempt(&Call::new("GET", "/v1/server/limits"), time).ok()?.json().ok()?;
     let usage = |one: &Value| {

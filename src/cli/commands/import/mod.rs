@@ -172,10 +172,6 @@ fn located(batch: &[Record], unit: &str, error: &str) -> String {
 /// Returns the limits of a large value, as far as the cluster tells them to this caller.
 fn limits_of(client: &Client) -> HttpConfig {
     let mut limits = HttpConfig::default().for_import();
-    // Earlier releases lack the route.
-    if client.call(&Call::new("GET", "/v1/import")).is_ok_and(|it| it.status == 404) {
-        return HttpConfig::default();
-    }
     let settings = client.call(&Call::new("GET", "/v1/cluster/settings")).and_then(|it| it.json());
     if let Some(bytes) = settings.unwrap_or_default()["largest_entry"].as_u64() {
         limits.value_bytes = bytes.try_into().unwrap_or(usize::MAX);

@@ -126,8 +126,8 @@ impl Seeker {
         }
     }
 
-    /// Takes a free lock and its session in one request, if the cluster can do that. A wait needs a
-    /// session beforehand, to keep its place from one request to the next.
+    /// Takes a free lock and its session in one request. A wait needs a session beforehand,
+    /// to keep its place from one request to the next.
     fn at_once(&self, until: Instant) -> Result<Option<(Arc<Lease>, u64)>, Failure> {
         let path = format!("/v1/locks/{}", segment(&self.name));
         let mut call = Client::with_plain_key(self.request(&path))?;

@@ -97,14 +97,9 @@ impl Client {
 
     /// Calls for a snapshot or a compaction, with the longest timeout that the server allows.
     pub(in crate::cli) fn maintain(&self, call: &Call<'_>) -> Result<Answer, Failure> {
-        let within = |timeout: &str| {
-            let mut call = call.clone();
-            call.query.push(("timeout", timeout.into()));
-            self.call(&call)
-        };
-        let answer = within("15m")?;
-        // Servers before 0.4.0 allow a minute.
-        if answer.code() == "bad_duration" { within("60s") } else { Ok(answer) }
+        let mut call = call.clone();
+        call.query.push(("timeout", "15m".into()));
+        self.call(&call)
     }
 
     fn send(&self, call: &Call<'_>, patience: Duration) -> Result<Answer, Failure> {

@@ -160,3 +160,24 @@ fn server_with_less_memory_archives_what_it_cannot_load() {
     assert!(m.summary().changes < 20);
     assert_eq!((m.listed("config"), whole.len()), (whole, 6));
 }
+
+#[test]
+fn old_version_keeps_its_ttl_through_a_restart() {
+    let mut m = small(Store::default());
+    let indexes = [7000, 0].map(|ttl_ms| m.write(&put_with("config", vec![1], ttl_ms, false)));
+    m.write(&put("config", 1));
+    m.count_on();
+    m.reload();
+    let ttl = |at| m.get("config", at).expect("it is archived").map(|it| it.ttl_ms);
+    assert_eq!(indexes.map(ttl), [Some(7000), Some(0)]);
+}
+
+#[test]
+fn lower_budget_shrinks_the_old_versions_to_its_share() {
+    let mut m = small(Store::default());
+    (0..8).for_each(|key| drop(m.edit(&format!("config/{key}"), 10)));
+    m.count_on();
+    assert!((BUDGET / 16..=BUDGET / 8).contains(&m.archive().bytes()));
+    m.run(Command::SetBudget(Some(BUDGET / 4)));
+    assert!((BUDGET / 64..=BUDGET / 32).contains(&m.archive().bytes()));
+}
