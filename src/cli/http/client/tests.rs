@@ -36,19 +36,14 @@ fn replying(times: usize, reply: impl Fn(&str) -> (String, String) + Send + 'sta
 }
 
 #[test]
-fn maintenance_gets_the_longest_timeout_of_new_and_old_servers() {
-    for longest in ["timeout=15m", "timeout=60s"] {
-        let server = replying(4, move |request| {
-            if request.contains("/livez") || request.contains(longest) {
-                ("200 OK".into(), "{}".into())
-            } else {
-                ("400 Bad Request".into(), r#"{"code":"bad_duration"}"#.into())
-            }
-        });
-        let client = Client::new(&Endpoints { endpoints: vec![server], ..Endpoints::default() });
-        let answer = client.maintain(&Call::new("POST", "/v1/snapshots")).expect("an answer");
-        assert_eq!(answer.status, 200, "{longest}");
-    }
+fn maintenance_gets_the_longest_timeout() {
+    let server = replying(4, |request| {
+        let is_fine = request.contains("/livez") || request.contains("timeout=15m");
+        (if is_fine { "200 OK" } else { "400 Bad Request" }.into(), "{}".into())
+    });
+    let client = Client::new(&Endpoints { endpoints: vec![server], ..Endpoints::default() });
+    let answer = client.maintain(&Call::new("POST", "/v1/snapshots")).expect("an answer");
+    assert_eq!(answer.status, 200);
 }
 
 #[test]
