@@ -179,9 +179,14 @@ impl Model {
         });
         let mut all = m.versions(range, only_deleted);
         let older = all.split_off(all.partition_point(|it| it.index > oldest));
-        if *range == KeyRange::of_key(range.prefix.clone()) {
-            let base = older.first().filter(|it| it.kind != ChangeKind::Deleted).map(|it| &it.item);
-            assert_eq!(base, self.states[&oldest].get(&range.prefix));
+        // Old versions have gaps where one was too large for their budget.
+        for version in older.iter().filter(|it| it.kind != ChangeKind::Deleted) {
+            assert_eq!(self.states[&version.index].get(&version.item.key), Some(&version.item));
+        }
+        if *range == KeyRange::of_key(range.prefix.clone())
+            && let Some(base) = self.states[&oldest].get(&range.prefix)
+        {
+            assert_eq!(older.first().map(|it| &it.item), Some(base));
         }
         let all: Vec<_> = all.into_iter().map(|it| (it.index, it.kind, it.item)).collect();
         assert_eq!(all, due.cloned().collect::<Vec<_>>());
