@@ -66,7 +66,7 @@ impl Request {
 }
 
 /// The number of the variants [`Submit::By`] and [`Ask::By`] in their encoding.
-const BY: u8 = 6;
+pub(crate) const BY: u8 = 6;
 
 /// A request inside of one with a token. It has no token itself: the decoder does not limit the
 /// depth of recursion.
@@ -92,7 +92,7 @@ impl<'de, C, T: Decode<C>> BorrowDecode<'de, C> for Inner<T> {
 }
 
 /// A request that the leader appends to the log.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Submit {
     /// An operation of the state machine.
     Command {
@@ -116,6 +116,9 @@ pub enum Submit {
         name: String,
         /// The idempotency key that identifies repeats of this request.
         key: Option<String>,
+        /// If the session expires, its locks stay unavailable for this long, in milliseconds of log
+        /// time.
+        lock_delay_ms: u64,
     },
     /// A keep-alive of a session, with acknowledgements of what its client has received.
     KeepAlive(KeepAlive),
@@ -123,17 +126,6 @@ pub enum Submit {
     Unregister {
         /// The session.
         session: SessionId,
-    },
-    /// The registration of a session whose locks are given to nobody for some time if it expires.
-    RegisterWithLockDelay {
-        /// The session ends if it is not kept alive for this long, in milliseconds of log time.
-        timeout_ms: u64,
-        /// The name given by the client.
-        name: String,
-        /// The idempotency key that identifies repeats of this request.
-        key: Option<String>,
-        /// The delay in milliseconds of log time.
-        lock_delay_ms: u64,
     },
     /// A change of roles and tokens.
     Access(Box<AccessChange>),
@@ -149,9 +141,8 @@ impl Submit {
         if token == ANONYMOUS {
             return self;
         }
-        if let Self::Command { key: Some(key), .. }
-        | Self::Register { key: Some(key), .. }
-        | Self::RegisterWithLockDelay { key: Some(key), .. } = &mut self
+        if let Self::Command { key: Some(key), .. } | Self::Register { key: Some(key), .. } =
+            &mut self
         {
             *key = format!("{token} {key}");
         }
@@ -205,7 +196,7 @@ impl Submit {
             Self::Command { session, sequence, .. } => *session == 0 && *sequence != 0,
             Self::KeepAlive(item) => item.session == 0,
             Self::Unregister { session } => *session == 0,
-            Self::Register { .. } | Self::RegisterWithLockDelay { .. } | Self::Access(_) => false,
+            Self::Register { .. } | Self::Access(_) => false,
             Self::By(_, Inner(inner)) => inner.lacks_session(),
         }
     }
@@ -216,7 +207,7 @@ impl Submit {
     pub fn is_repeatable(&self) -> bool {
         match self {
             Self::Command { sequence, key, .. } => *sequence != 0 || key.is_some(),
-            Self::Register { key, .. } | Self::RegisterWithLockDelay { key, .. } => key.is_some(),
+            Self::Register { key, .. } => key.is_some(),
             Self::KeepAlive(_) | Self::Unregister { .. } => true,
             Self::Access(_) => false,
             Self::By(_, Inner(inner)) => inner.is_repeatable(),
@@ -416,6 +407,7 @@ mod tests {
             timeout_ms: 1000,
             name: String::new(),
             key: key.map(str::to_string),
+            lock_delay_ms: 0,
         };
         assert!(!command(0, None).is_repeatable() && !register(None).is_repeatable());
         assert!(command(1, None).is_repeatable() && command(0, Some("k")).is_repeatable());

@@ -41,7 +41,7 @@ pub(crate) const LENGTH: usize = 4;
 pub(crate) struct Hello {
     pub(crate) magic: u32,
     pub(crate) version: u16,
-    /// The client's token. Without one, the greeting ends before it, as that of older clients does.
+    /// The client's token. Without one, the greeting ends before it.
     pub(crate) token: Option<Secret>,
 }
 
@@ -123,10 +123,10 @@ pub(crate) enum ToServer {
 }
 
 /// A request of a client.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
     /// Registers a session. A repeated request is recognised by its `key`.
-    Register { timeout_ms: u64, name: String, key: String },
+    Register { timeout_ms: u64, name: String, key: String, lock_delay_ms: u64 },
     /// A keep-alive. It acknowledges all replies through `sequence` and all events through
     /// `event_index`.
     KeepAlive { session: SessionId, sequence: u64, event_index: Index },
@@ -136,9 +136,59 @@ pub(crate) enum Request {
     Command { session: SessionId, sequence: u64, mode: u8, operation: Vec<u8> },
     /// A query, answered from a state at or above `index`.
     Query { session: SessionId, consistency: Consistency, index: Index, operation: Vec<u8> },
-    /// Registers a session whose locks are given to nobody for some time if it expires.
-    RegisterWithLockDelay { timeout_ms: u64, name: String, key: String, lock_delay_ms: u64 },
 }
+
+// A registration has two tags, one without its lock delay.
+impl Encode for Request {
+    fn encode<E: Encoder>(&self, to: &mut E) -> Result<(), error::EncodeError> {
+        match self {
+            Self::Register { timeout_ms, name, key, lock_delay_ms: 0 } => {
+                (0u8, timeout_ms, name, key).encode(to)
+            }
+            Self::KeepAlive { session, sequence, event_index } => {
+                (1u8, session, sequence, event_index).encode(to)
+            }
+            Self::Unregister { session } => (2u8, session).encode(to),
+            Self::Command { session, sequence, mode, operation } => {
+                (3u8, session, sequence, mode, operation).encode(to)
+            }
+            Self::Query { session, consistency, index, operation } => {
+                (4u8, session, consistency, index, operation).encode(to)
+            }
+            Self::Register { timeout_ms, name, key, lock_delay_ms } => {
+                (5u8, timeout_ms, name, key, lock_delay_ms).encode(to)
+            }
+        }
+    }
+}
+
+impl<C> Decode<C> for Request {
+    fn decode<D: Decoder<Context = C>>(from: &mut D) -> Result<Self, error::DecodeError> {
+        Ok(match u8::decode(from)? {
+            tag @ (0 | 5) => {
+                let (timeout_ms, name, key) = Decode::decode(from)?;
+                let lock_delay_ms = if tag == 5 { u64::decode(from)? } else { 0 };
+                Self::Register { timeout_ms, name, key, lock_delay_ms }
+            }
+            1 => {
+                let (session, sequence, event_index) = Decode::decode(from)?;
+                Self::KeepAlive { session, sequence, event_index }
+            }
+            2 => Self::Unregister { session: Decode::decode(from)? },
+            3 => {
+                let (session, sequence, mode, operation) = Decode::decode(from)?;
+                Self::Command { session, sequence, mode, operation }
+            }
+            4 => {
+                let (session, consistency, index, operation) = Decode::decode(from)?;
+                Self::Query { session, consistency, index, operation }
+            }
+            _ => return Err(error::DecodeError::Other("an unknown kind of request")),
+        })
+    }
+}
+
+bincode::impl_borrow_decode!(Request);
 
 /// A frame from a server to a client.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

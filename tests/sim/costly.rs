@@ -111,7 +111,14 @@ fn command(effort: u64, session: u64, sequence: u64) -> Submit {
 #[test]
 fn keep_alives_and_light_commands_overtake_costly_ones() {
     let lab = &mut start();
-    log(lab, repeat_n(Submit::Register { timeout_ms: 9000, name: String::new(), key: None }, 2), 9);
+    log(
+        lab,
+        repeat_n(
+            Submit::Register { timeout_ms: 9000, name: String::new(), key: None, lock_delay_ms: 0 },
+            2,
+        ),
+        9,
+    );
     let (session, other) = (lab.engine(1).commit_index(), lab.engine(1).commit_index() - 1);
     let item =
         KeepAlive { session, sequence: 0, event_index: 0, alive: true, server: 1, poll: false };
@@ -129,7 +136,11 @@ fn keep_alives_and_light_commands_overtake_costly_ones() {
 #[test]
 fn end_of_a_session_waits_for_its_commands() {
     let lab = &mut start();
-    log(lab, [Submit::Register { timeout_ms: 9000, name: String::new(), key: None }], 9);
+    log(
+        lab,
+        [Submit::Register { timeout_ms: 9000, name: String::new(), key: None, lock_delay_ms: 0 }],
+        9,
+    );
     let session = lab.engine(1).commit_index();
     let all = repeat_n(command(HUGE, session, 0), 3).chain([Submit::Unregister { session }]);
     assert!(log(lab, all, 9).into_iter().map(Result::unwrap).is_sorted());
@@ -205,7 +216,8 @@ fn long_list_of_sessions_is_costly() {
             .map(|limit| lab.engine(1).query_now(0, &Ask::Sessions { after: 0, limit }).is_some())
     };
     assert_eq!(is_light(lab), [true, true]);
-    let register = Submit::Register { timeout_ms: 9000, name: String::new(), key: None };
+    let register =
+        Submit::Register { timeout_ms: 9000, name: String::new(), key: None, lock_delay_ms: 0 };
     log(lab, repeat_n(register, 32), 9);
     assert_eq!(is_light(lab), [true, false]);
 }

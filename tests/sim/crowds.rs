@@ -52,7 +52,12 @@ fn command(key: Option<String>) -> Request {
 }
 
 fn register(key: Option<String>) -> Request {
-    Request::Submit(Submit::Register { timeout_ms: 60_000, name: String::new(), key })
+    Request::Submit(Submit::Register {
+        timeout_ms: 60_000,
+        name: String::new(),
+        key,
+        lock_delay_ms: 0,
+    })
 }
 
 #[test]

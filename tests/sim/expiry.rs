@@ -82,7 +82,12 @@ impl Server {
     }
 
     fn session(&mut self) -> u64 {
-        self.submit(Submit::Register { timeout_ms: 1000, name: String::new(), key: None });
+        self.submit(Submit::Register {
+            timeout_ms: 1000,
+            name: String::new(),
+            key: None,
+            lock_delay_ms: 0,
+        });
         match self.turn(true).as_slice() {
             [Ok(Reply { output: Outcome::Registered { session, .. }, .. })] => *session,
             other => panic!("{other:?}"),

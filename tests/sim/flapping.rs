@@ -16,7 +16,12 @@ fn three(seed: u64) -> Lab {
 }
 
 fn register(lab: &mut Lab) -> u64 {
-    let register = Submit::Register { timeout_ms: TIMEOUT / 1000, name: String::new(), key: None };
+    let register = Submit::Register {
+        timeout_ms: TIMEOUT / 1000,
+        name: String::new(),
+        key: None,
+        lock_delay_ms: 0,
+    };
     let index = call(lab, register).unwrap().index;
     pass(lab, SECOND / 5);
     index

@@ -15,7 +15,12 @@ fn requests() -> Vec<Request> {
         |consistency| Request::Query { consistency, index: 0, ask: Ask::Machine(get.clone()) };
     vec![
         Request::Submit(put(1)),
-        Request::Submit(Submit::Register { timeout_ms: 9000, name: String::new(), key: None }),
+        Request::Submit(Submit::Register {
+            timeout_ms: 9000,
+            name: String::new(),
+            key: None,
+            lock_delay_ms: 0,
+        }),
         read(Consistency::Linearizable),
         read(Consistency::Lease),
         read(Consistency::Sequential),

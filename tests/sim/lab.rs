@@ -97,7 +97,8 @@ pub(crate) fn put(key: u64) -> Submit {
 
 /// Opens a session that outlasts a test.
 pub(crate) fn session(lab: &mut Lab) -> u64 {
-    let register = Submit::Register { timeout_ms: 300_000, name: String::new(), key: None };
+    let register =
+        Submit::Register { timeout_ms: 300_000, name: String::new(), key: None, lock_delay_ms: 0 };
     call(lab, register).expect("a session").index
 }
 

@@ -8,7 +8,8 @@ use copycat_protocol::Refusal;
 
 /// Returns the id of a new session, and its distance from the index.
 fn register(lab: &mut Lab) -> (u64, u64) {
-    let submit = Submit::Register { timeout_ms: 60_000, name: String::new(), key: None };
+    let submit =
+        Submit::Register { timeout_ms: 60_000, name: String::new(), key: None, lock_delay_ms: 0 };
     let reply = call(lab, submit).unwrap();
     let Outcome::Registered { session, .. } = reply.output else { panic!("{reply:?}") };
     (session, session - reply.index)

@@ -169,7 +169,7 @@ impl<D: Disk> Engine<D> {
         let RoleState::Leader(leader) = &self.role else { return false };
         let bytes = match submit.inner() {
             Submit::Command { operation, .. } => operation.len(),
-            Submit::Register { .. } | Submit::RegisterWithLockDelay { .. } => 0,
+            Submit::Register { .. } => 0,
             // A token that fills the disk must be revocable.
             Submit::KeepAlive(_)
             | Submit::Unregister { .. }

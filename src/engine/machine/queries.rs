@@ -52,7 +52,7 @@ impl<M: StateMachine> Executor<M> {
                 command.authorize(&self.machine, &caller)?;
                 check_any(caller.rights)
             }
-            Submit::Register { .. } | Submit::RegisterWithLockDelay { .. } => caller.check_own(0),
+            Submit::Register { .. } => caller.check_own(0),
             Submit::KeepAlive(item) => caller.check_own(item.session),
             Submit::Unregister { session } => caller.check_own_or(*session, ClusterRight::Admin),
             Submit::Access(_) | Submit::By(..) => caller.rights.check_cluster(ClusterRight::Admin),

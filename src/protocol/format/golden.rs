@@ -366,7 +366,7 @@ fn requests() -> Vec<Request> {
             sequence: 5,
             key: key.clone(),
         }),
-        submit(Submit::Register { timeout_ms: 300, name: "s".into(), key }),
+        submit(Submit::Register { timeout_ms: 300, name: "s".into(), key, lock_delay_ms: 0 }),
         submit(Submit::KeepAlive(keep_alive())),
         submit(Submit::Unregister { session: 4 }),
         query(Consistency::Linearizable, Ask::Machine(operation.clone())),
@@ -392,7 +392,7 @@ fn requests() -> Vec<Request> {
         Request::Transfer(2),
         Request::Change(Change::Priority { id: 2, priority: 9, configuration: 7 }),
         Request::Change(Change::Level(crate::LevelChange { level: 2, finalize: false })),
-        submit(Submit::RegisterWithLockDelay {
+        submit(Submit::Register {
             timeout_ms: 300,
             name: "s".into(),
             key: None,

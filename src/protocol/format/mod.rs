@@ -12,6 +12,7 @@ mod roles;
 mod rules;
 pub mod skim;
 mod spellings;
+mod submit;
 pub mod tags;
 
 pub(crate) use roles::WithFields;

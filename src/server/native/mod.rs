@@ -209,21 +209,17 @@ pub(crate) fn understood(server: ServerId, request: wire::Request) -> Result<Req
         R::KeepAlive { session, .. } | R::Unregister { session } | R::Command { session, .. } => {
             Some(*session)
         }
-        R::Register { .. } | R::RegisterWithLockDelay { .. } | R::Query { .. } => None,
+        R::Register { .. } | R::Query { .. } => None,
     };
     // Only a query may have no session.
     if session == Some(0) {
         return Err(Refusal::Malformed);
     }
     Ok(match request {
-        R::Register { timeout_ms, name, key } => {
-            let timeout_ms = checked(timeout_ms, &name, &key)?;
-            Request::Submit(Submit::Register { timeout_ms, name, key: Some(key) })
-        }
-        R::RegisterWithLockDelay { timeout_ms, name, key, lock_delay_ms } => {
+        R::Register { timeout_ms, name, key, lock_delay_ms } => {
             let timeout_ms = checked(timeout_ms, &name, &key)?;
             let (lock_delay_ms, key) = (lock_delay_ms.min(*TIMEOUTS_MS.end()), Some(key));
-            Request::Submit(Submit::RegisterWithLockDelay { timeout_ms, name, key, lock_delay_ms })
+            Request::Submit(Submit::Register { timeout_ms, name, key, lock_delay_ms })
         }
         R::KeepAlive { session, sequence, event_index } => {
             let item =

@@ -56,9 +56,7 @@ impl<'a> Trail<'a> {
     pub(super) fn describe(&self, id: u64, request: &Request) -> Option<Begun> {
         self.port.audit.as_ref()?;
         let (name, session, mutates) = match *request {
-            Request::Register { .. } | Request::RegisterWithLockDelay { .. } => {
-                ("register", 0, true)
-            }
+            Request::Register { .. } => ("register", 0, true),
             Request::Unregister { session } => ("unregister", session, true),
             Request::Command { session, .. } => ("command", session, true),
             Request::KeepAlive { session, .. } => ("keep_alive", session, false),

@@ -264,11 +264,7 @@ impl Port {
     ) -> Answered {
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let (timeout_ms, lock_delay_ms) = (ms(session_timeout), ms(lock_delay));
-        let submit = match lock_delay_ms {
-            0 => Submit::Register { timeout_ms, name, key },
-            _ => Submit::RegisterWithLockDelay { timeout_ms, name, key, lock_delay_ms },
-        };
-        self.submit(submit, timeout).await
+        self.submit(Submit::Register { timeout_ms, name, key, lock_delay_ms }, timeout).await
     }
 
     /// Keeps a session alive. Acknowledges the replies through `sequence` and the events through

@@ -316,12 +316,12 @@ fn submits() -> Vec<Submit> {
             sequence: 300,
             key: Some("a key".into()),
         },
-        Submit::Register { timeout_ms: 70_000, name: "name".into(), key: None },
+        Submit::Register { timeout_ms: 70_000, name: "name".into(), key: None, lock_delay_ms: 0 },
         Submit::KeepAlive(KeepAlive::default()),
         Submit::Unregister { session: 7 },
         Submit::Access(Box::new(AccessChange::PutRole("a".into(), Role::admin()))).by(300),
         Submit::Access(Box::new(AccessChange::CreateToken(NewToken::admin([7; 32])))),
-        Submit::RegisterWithLockDelay {
+        Submit::Register {
             timeout_ms: 70_000,
             name: "name".into(),
             key: None,
@@ -368,7 +368,12 @@ fn frames_of_clients_are_read_or_refused() {
     let request = |request| ToServer::Request { id: 300, request };
     let (consistency, operation) = (Consistency::Linearizable, queries()[1].clone());
     let sent: Vec<Vec<u8>> = [
-        request(Request::Register { timeout_ms: 30_000, name: "name".into(), key: "key".into() }),
+        request(Request::Register {
+            timeout_ms: 30_000,
+            name: "name".into(),
+            key: "key".into(),
+            lock_delay_ms: 0,
+        }),
         request(Request::KeepAlive { session: 1, sequence: 300, event_index: 70_000 }),
         request(Request::Command {
             session: 1,

@@ -119,7 +119,12 @@ impl Lab {
                 let key = words.get(3).map(ToString::to_string);
                 self.submit(
                     number(1),
-                    Submit::Register { timeout_ms: number(2), name: "s".into(), key },
+                    Submit::Register {
+                        timeout_ms: number(2),
+                        name: "s".into(),
+                        key,
+                        lock_delay_ms: 0,
+                    },
                 );
             }
             "number" => {

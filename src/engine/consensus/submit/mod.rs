@@ -23,7 +23,6 @@ use crate::sessions::{
     Admission, Answer, KeepAlive, Keyed, Outcome, Pool, Register, Session, SessionError, Submit,
     hash, hash_of,
 };
-use copycat_protocol::access::TokenId;
 use copycat_protocol::format::legacy;
 use copycat_protocol::limits::Limit;
 use copycat_protocol::{Index, Now, Payload, RequestId, SessionId, Setting, Settings};
@@ -59,9 +58,7 @@ impl<D: Disk> Engine<D> {
             Submit::Command { session, sequence, .. } if *sequence > 0 => {
                 *sequence < self.expected(*session) || !self.state().sessions().is_open(*session)
             }
-            Submit::Command { key: Some(key), .. }
-            | Submit::Register { key: Some(key), .. }
-            | Submit::RegisterWithLockDelay { key: Some(key), .. } => {
+            Submit::Command { key: Some(key), .. } | Submit::Register { key: Some(key), .. } => {
                 self.state().sessions().keys.has(key, time)
                     || leader.sequencing.key(key).is_some_and(|logged| logged.end > time)
             }
@@ -104,7 +101,7 @@ impl<D: Disk> Engine<D> {
         let full = match submit {
             Submit::KeepAlive(_) => office.keep_alives.len() >= self.options.waiting_queries,
             _ if is_repeat => false,
-            Submit::Register { .. } | Submit::RegisterWithLockDelay { .. }
+            Submit::Register { .. }
                 if self.state().sessions().len() as u64 >= self.settings().sessions =>
             {
                 return Some(Refusal::from(Limit::Sessions).into());
@@ -133,10 +130,7 @@ impl<D: Disk> Engine<D> {
             }
             Submit::Access(change) if change.is_valid() => Ok(MODE),
             Submit::Access(_) | Submit::By(..) => Err(Refusal::Malformed.into()),
-            Submit::Register { .. }
-            | Submit::RegisterWithLockDelay { .. }
-            | Submit::KeepAlive(_)
-            | Submit::Unregister { .. } => Ok(MODE),
+            Submit::Register { .. } | Submit::KeepAlive(_) | Submit::Unregister { .. } => Ok(MODE),
         }
     }
 
@@ -245,11 +239,22 @@ impl<D: Disk> Engine<D> {
                 self.append_for(now, &[id], draft).map(drop)
             }
             Submit::By(..) => unreachable!("`mode_of` refuses a token inside of another"),
-            Submit::Register { timeout_ms, name, key } => {
-                self.register(now, id, (timeout_ms, name, key), 0, token)
-            }
-            Submit::RegisterWithLockDelay { timeout_ms, name, key, lock_delay_ms } => {
-                self.register(now, id, (timeout_ms, name, key), lock_delay_ms, token)
+            Submit::Register { timeout_ms, name, key, lock_delay_ms } => {
+                let register = Register {
+                    within: legacy::outer_sessions(&name),
+                    timeout_ms,
+                    name,
+                    key,
+                    limits: self.settings().session_limits,
+                    window_ms: self.window_ms(),
+                    lock_delay_ms,
+                };
+                let (hash, data) = (hash_of(&register), register.encode().into());
+                let draft = Draft { kind: Kind::Register, mode, session: 0, sequence: token, data };
+                match register.key {
+                    Some(key) => self.keyed(now, id, (key, hash, 0), draft),
+                    None => self.append_for(now, &[id], draft).map(drop),
+                }
             }
             Submit::KeepAlive(item) => {
                 if let Some(leader) = self.leading() {
@@ -266,33 +271,6 @@ impl<D: Disk> Engine<D> {
                     Draft { kind: Kind::Unregister, mode: MODE, session, sequence: 0, data };
                 self.append_for(now, &[id], draft).map(drop)
             }
-        }
-    }
-
-    /// Appends the registration of a session with this timeout, name and idempotency key.
-    fn register(
-        &mut self,
-        now: Now,
-        id: RequestId,
-        (timeout_ms, name, key): (u64, String, Option<String>),
-        lock_delay_ms: u64,
-        token: TokenId,
-    ) -> Result<(), Fatal> {
-        let register = Register {
-            within: legacy::outer_sessions(&name),
-            timeout_ms,
-            name,
-            key: key.clone(),
-            limits: self.settings().session_limits,
-            window_ms: self.window_ms(),
-            lock_delay_ms,
-        };
-        let hash = hash_of(&register);
-        let data = register.encode().into();
-        let draft = Draft { kind: Kind::Register, mode: MODE, session: 0, sequence: token, data };
-        match key {
-            Some(key) => self.keyed(now, id, (key, hash, 0), draft),
-            None => self.append_for(now, &[id], draft).map(drop),
         }
     }
 

@@ -29,7 +29,10 @@ use Deadline::*;
 type IsMet = Box<dyn Fn(&Rig) -> bool>;
 
 fn register(rig: &mut Rig, timeout_ms: u64) -> SessionId {
-    rig.commit(Submit::Register { timeout_ms, name: String::new(), key: None }.by(MEMBER))
+    rig.commit(
+        Submit::Register { timeout_ms, name: String::new(), key: None, lock_delay_ms: 0 }
+            .by(MEMBER),
+    )
 }
 
 fn repeatable(session: SessionId, sequence: u64, key: Option<String>) -> Submit {

@@ -148,7 +148,12 @@ fn staying_the_leader() {
 fn expiry_of_a_session() {
     needs_majority(STABLE, |case| {
         let mut rig = case.leader();
-        let last = rig.commit(Submit::Register { timeout_ms: T, name: String::new(), key: None });
+        let last = rig.commit(Submit::Register {
+            timeout_ms: T,
+            name: String::new(),
+            key: None,
+            lock_delay_ms: 0,
+        });
         rig.beat(T / HEARTBEAT - 1, &rig.others.clone());
         rig.beat(2, &case.answering);
         rig.engine.storage().last_index() > last

@@ -76,12 +76,8 @@ impl Core {
                 let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
                 let timeout_ms = ms(self.settings.timeout);
                 let name = self.settings.name.clone();
-                let request = match ms(self.settings.lock_delay) {
-                    0 => Request::Register { timeout_ms, name, key },
-                    lock_delay_ms => {
-                        Request::RegisterWithLockDelay { timeout_ms, name, key, lock_delay_ms }
-                    }
-                };
+                let lock_delay_ms = ms(self.settings.lock_delay);
+                let request = Request::Register { timeout_ms, name, key, lock_delay_ms };
                 self.request(About::Register { at: now }, request);
             }
             Phase::Open(open) => {

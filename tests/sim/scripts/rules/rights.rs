@@ -31,7 +31,7 @@ fn tenant(sessions: bool) -> AccessChange {
 }
 
 fn register() -> Submit {
-    Submit::Register { timeout_ms: 60_000, name: String::new(), key: None }
+    Submit::Register { timeout_ms: 60_000, name: String::new(), key: None, lock_delay_ms: 0 }
 }
 
 /// Returns a server, and the token and the session of each of two tenants.

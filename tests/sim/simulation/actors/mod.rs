@@ -359,13 +359,9 @@ impl Actors {
         let intent = self.all[self.of(request)].open.get(&request)?;
         let session = intent.session;
         let submit = match &intent.what {
-            What::Register { timeout_ms, key, lock_delay_ms: 0 } => {
-                let (name, key) = ("actor".into(), Some(key.clone()));
-                Submit::Register { timeout_ms: *timeout_ms, name, key }
-            }
             &What::Register { timeout_ms, ref key, lock_delay_ms } => {
                 let (name, key) = ("actor".into(), Some(key.clone()));
-                Submit::RegisterWithLockDelay { timeout_ms, name, key, lock_delay_ms }
+                Submit::Register { timeout_ms, name, key, lock_delay_ms }
             }
             What::Command { sequence, key, command } => Submit::Command {
                 operation: encode_operation(command).into(),

@@ -169,8 +169,7 @@ impl World {
     /// Executes a request on a server. Returns the request if it has to wait for its turn.
     pub(super) fn carry_out(&mut self, parked: Parked) -> Option<Parked> {
         let result = match &parked.request {
-            Request::Register { key, timeout_ms, .. }
-            | Request::RegisterWithLockDelay { key, timeout_ms, .. } => {
+            Request::Register { key, timeout_ms, .. } => {
                 let session = self.keys.get(key).copied().unwrap_or_else(|| {
                     self.index += 1;
                     self.sessions.insert(self.index, Session::default());
