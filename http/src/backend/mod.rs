@@ -81,15 +81,9 @@ pub trait KeyView: Send + Sync {
     /// Returns the index of the state.
     fn index(&self) -> u64;
     /// Returns a page with the caller's current rights, or `None` once the view has expired.
-    fn scan(&self, scan: Scan) -> Option<Result<Answer, Refusal>>;
-    /// Works like [`scan`](Self::scan), but also for values that have to be read from the disk.
-    async fn read(&self, scan: Scan) -> Option<Result<Answer, Refusal>> {
-        self.scan(scan)
-    }
+    async fn read(&self, scan: Scan) -> Option<Result<Answer, Refusal>>;
     /// Returns the largest folders, by the keys that the caller may read. This reads all keys.
-    fn largest(&self, _limit: usize) -> Option<Result<Vec<FolderSize>, Refusal>> {
-        None
-    }
+    fn largest(&self, limit: usize) -> Option<Result<Vec<FolderSize>, Refusal>>;
 }
 
 /// The interface to keys and locks. The rules of [`Backend`] apply here too.
@@ -131,14 +125,7 @@ pub trait Keys: Send + Sync {
         read: Read,
     ) -> Result<Reply<Changes>, Refusal>;
     /// Estimates the bytes of the keys and values that a command would return now.
-    fn reply_bytes(&self, _command: &Command) -> Option<u64> {
-        None
-    }
-    /// Returns the index that a caller's number stands for. It may be the id of a session, which
-    /// means its registration.
-    fn position(&self, after: u64) -> u64 {
-        after
-    }
+    fn reply_bytes(&self, command: &Command) -> Option<u64>;
     /// Works like [`changes`](Self::changes) for a stream that has got all up to `follow.after`.
     /// While that keeps up, it needs no history.
     async fn further_changes(
@@ -146,9 +133,7 @@ pub trait Keys: Send + Sync {
         follow: Follow,
         wait: Duration,
         read: Read,
-    ) -> Result<Reply<Changes>, Refusal> {
-        self.changes(follow, wait, read).await
-    }
+    ) -> Result<Reply<Changes>, Refusal>;
     /// Waits until a lock gets or loses a holder, or a holder changes its value, at an index above
     /// `after`. Without `after`, waits until a session holds the lock. `wait` and `read` are those
     /// of [`watch`](Self::watch).
@@ -168,14 +153,10 @@ pub trait Keys: Send + Sync {
         version: u64,
         wait: Duration,
         read: Read,
-    ) -> Result<Reply<Watched>, Refusal> {
-        self.watch(key, Some(version), wait, read).await
-    }
+    ) -> Result<Reply<Watched>, Refusal>;
 
     /// Waits until the server has been unready for longer than an election takes.
-    async fn outage(&self) {
-        std::future::pending::<()>().await;
-    }
+    async fn outage(&self);
 
     /// Requests a lock for a new session, which ends when it leaves that lock.
     async fn lock_in_new_session(
@@ -187,14 +168,7 @@ pub trait Keys: Send + Sync {
 
     /// Returns a view at the index `at`, or else at or after that of a sequential read. Returns
     /// `None` if this server lacks that state, or has too many views.
-    async fn view(
-        &self,
-        _range: KeyRange,
-        _at: Option<u64>,
-        _read: Read,
-    ) -> Option<Box<dyn KeyView>> {
-        None
-    }
+    async fn view(&self, range: KeyRange, at: Option<u64>, read: Read) -> Option<Box<dyn KeyView>>;
 }
 
 /// The interface to tokens, roles and the audit log. The rules of [`Backend`] apply here too.
@@ -211,14 +185,11 @@ pub trait Auth: Send + Sync {
         need: ClusterRight,
     ) -> (Option<Arc<Token>>, Result<(), Refusal>);
 
-    /// Works like [`admit`](Self::admit) for a request that takes or downloads a backup. By
-    /// default, only administrators may.
+    /// Works like [`admit`](Self::admit) for a request that takes or downloads a backup.
     async fn admit_to_backup(
         &self,
         secret: Option<&str>,
-    ) -> (Option<Arc<Token>>, Result<(), Refusal>) {
-        self.admit(secret, ClusterRight::Admin).await
-    }
+    ) -> (Option<Arc<Token>>, Result<(), Refusal>);
 
     /// Returns a backend whose requests are those of a token. It counts as a connection of that
     /// token until it is dropped.
@@ -228,9 +199,7 @@ pub trait Auth: Send + Sync {
     fn acting(&self, token: TokenId) -> Result<Arc<dyn Backend>, Refusal>;
 
     /// Works like [`acting`](Self::acting) for one request, beyond the token's connections.
-    fn acting_once(&self, token: TokenId) -> Result<Arc<dyn Backend>, Refusal> {
-        self.acting(token)
-    }
+    fn acting_once(&self, token: TokenId) -> Result<Arc<dyn Backend>, Refusal>;
 
     /// Returns the roles and tokens as this server knows them, and the log time.
     fn table(&self) -> (Arc<Access>, u64);
@@ -360,10 +329,8 @@ pub trait Backend: Send + Sync + 'static {
     async fn traffic(
         &self,
         members: &[u64],
-        _timeout: Duration,
-    ) -> Vec<Result<Vec<Traffic>, String>> {
-        vec![Ok(Vec::new()); members.len()]
-    }
+        timeout: Duration,
+    ) -> Vec<Result<Vec<Traffic>, String>>;
     /// Returns the times of an entry at each follower, as its leader saw them. `server` has
     /// answered the command. Waits a little for followers that are about to have the entry.
     async fn followers(&self, index: u64, server: u64) -> Vec<FollowerStages>;
@@ -373,7 +340,7 @@ pub trait Backend: Send + Sync + 'static {
     fn stages(&self, index: u64, elapsed: Duration) -> Option<Stages>;
     /// Notifies the member that has served a request of the trace that the request belongs to, for
     /// its log. `is_asked` means that the request had `?trace`.
-    fn traced(&self, _server: u64, _trace: u128, _index: u64, _is_asked: bool) {}
+    fn traced(&self, server: u64, trace: u128, index: u64, is_asked: bool);
     /// Returns the measurements of this server.
     fn figures(&self) -> Figures;
     /// Returns this server's id.
@@ -388,51 +355,33 @@ pub trait Backend: Send + Sync + 'static {
     fn checks(&self) -> Checks;
 
     /// Returns whether the server has begun to stop. Its waits then end early, and so do streams.
-    fn is_stopping(&self) -> bool {
-        false
-    }
+    fn is_stopping(&self) -> bool;
 
-    /// Works like [`Keys::position`] for any state machine.
-    fn index_of(&self, number: u64) -> u64 {
-        self.keys().map_or(number, |keys| keys.position(number))
-    }
+    /// Returns the index that a caller's number stands for. It may be the id of a session, which
+    /// means its registration.
+    fn index_of(&self, number: u64) -> u64;
 
     /// Returns a backend whose sequential reads accept any committed state, if those of this one
     /// need a leader first. They do until the server has caught up after its start.
-    fn accepting_stale(&self) -> Option<Arc<dyn Backend>> {
-        None
-    }
+    fn accepting_stale(&self) -> Option<Arc<dyn Backend>>;
 
     /// Reads the state that is recorded once a second. It waits only briefly for a busy server.
-    async fn inspect(&self) -> Inspection {
-        Inspection::default()
-    }
+    async fn inspect(&self) -> Inspection;
 
     /// Returns the last lag of log time that this server measured as the leader: the term, the log
     /// time after which it applies, and the lag in milliseconds.
-    fn time_lag(&self) -> Option<(u64, u64, i64)> {
-        None
-    }
+    fn time_lag(&self) -> Option<(u64, u64, i64)>;
 
     /// Sets the JSON that this server's reports have as their `sample`.
-    fn publish(&self, _sample: String) {}
+    fn publish(&self, sample: String);
 
     /// Returns the id of the token that registered each session, from this server's own state.
     /// Returns nothing if the server keeps no such state.
-    async fn owners(&self, _sessions: Vec<u64>, _read: Read) -> Result<Vec<u64>, Refusal> {
-        Ok(Vec::new())
-    }
+    async fn owners(&self, sessions: Vec<u64>, read: Read) -> Result<Vec<u64>, Refusal>;
 
     /// Returns the log time at which this version of a key expires, from this server's own state.
     /// A touch changes the time, and not the version.
-    async fn expiry(
-        &self,
-        _key: Vec<u8>,
-        _version: u64,
-        _read: Read,
-    ) -> Result<Option<u64>, Refusal> {
-        Ok(None)
-    }
+    async fn expiry(&self, key: Vec<u8>, version: u64, read: Read) -> Result<Option<u64>, Refusal>;
 
     /// Returns the feature level in use, below which the cluster cannot go back.
     fn used_level(&self) -> u32;
@@ -440,39 +389,25 @@ pub trait Backend: Send + Sync + 'static {
     fn finalizes_at(&self) -> Option<u64>;
 
     /// Returns the zones of the members.
-    fn layout(&self) -> Arc<Layout> {
-        Arc::default()
-    }
+    fn layout(&self) -> Arc<Layout>;
 
     /// Returns the status of automatic backups, if any member has a target.
-    fn backups(&self) -> Option<BackupStatus> {
-        None
-    }
+    fn backups(&self) -> Option<BackupStatus>;
 
     /// Returns the use of each member's disk, as far as it is known.
-    fn disks(&self) -> Vec<DiskUsage> {
-        Vec::new()
-    }
+    fn disks(&self) -> Vec<DiskUsage>;
 
     /// Returns the URL of this server's etcd port, if it has one.
-    fn etcd_url(&self) -> Option<String> {
-        None
-    }
+    fn etcd_url(&self) -> Option<String>;
 
     /// Returns the meter that this server's ports share. It is asked for once.
-    fn meter(&self) -> Meter {
-        Meter::default()
-    }
+    fn meter(&self) -> Meter;
 
     /// Returns the usage of the limits that the meter does not follow. It waits only briefly for a
     /// busy server.
-    async fn limits(&self) -> Vec<Usage> {
-        Vec::new()
-    }
+    async fn limits(&self) -> Vec<Usage>;
 
     /// Returns notes that do not affect readiness, such as members that this server cannot reach,
     /// and why.
-    fn notes(&self) -> Vec<String> {
-        Vec::new()
-    }
+    fn notes(&self) -> Vec<String>;
 }

@@ -58,7 +58,7 @@ async fn hold(
     read: Read,
 ) -> Result<Reply<bool>, Problem> {
     let (keys, range) = (app.keys()?, scan.range.clone());
-    let mut after = after.map(|it| keys.position(it));
+    let mut after = after.map(|it| app.backend.index_of(it));
     app.note_range(&range);
     if after.is_none() {
         let found =

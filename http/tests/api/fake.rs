@@ -78,6 +78,63 @@ impl Fake {
 
 #[async_trait]
 impl Backend for Fake {
+    async fn traffic(
+        &self,
+        members: &[u64],
+        _timeout: Duration,
+    ) -> Vec<Result<Vec<copycat_protocol::traffic::Traffic>, String>> {
+        vec![Ok(Vec::new()); members.len()]
+    }
+
+    fn traced(&self, _server: u64, _trace: u128, _index: u64, _is_asked: bool) {}
+
+    fn is_stopping(&self) -> bool {
+        false
+    }
+
+    fn index_of(&self, number: u64) -> u64 {
+        number
+    }
+
+    fn accepting_stale(&self) -> Option<Arc<dyn Backend>> {
+        None
+    }
+
+    async fn inspect(&self) -> copycat_http::Inspection {
+        copycat_http::Inspection::default()
+    }
+
+    fn time_lag(&self) -> Option<(u64, u64, i64)> {
+        None
+    }
+
+    fn publish(&self, _sample: String) {}
+
+    async fn owners(&self, _sessions: Vec<u64>, _read: Read) -> Result<Vec<u64>, Refusal> {
+        Ok(Vec::new())
+    }
+
+    async fn expiry(
+        &self,
+        _key: Vec<u8>,
+        _version: u64,
+        _read: Read,
+    ) -> Result<Option<u64>, Refusal> {
+        Ok(None)
+    }
+
+    fn disks(&self) -> Vec<copycat_http::DiskUsage> {
+        Vec::new()
+    }
+
+    fn etcd_url(&self) -> Option<String> {
+        None
+    }
+
+    async fn limits(&self) -> Vec<copycat_protocol::limits::Usage> {
+        Vec::new()
+    }
+
     fn auth(&self) -> &dyn copycat_http::Auth {
         self
     }

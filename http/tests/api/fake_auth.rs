@@ -11,6 +11,17 @@ use std::time::Duration;
 
 #[async_trait]
 impl Auth for Fake {
+    async fn admit_to_backup(
+        &self,
+        secret: Option<&str>,
+    ) -> (Option<Arc<Token>>, Result<(), Refusal>) {
+        self.admit(secret, ClusterRight::Admin).await
+    }
+
+    fn acting_once(&self, token: TokenId) -> Result<Arc<dyn Backend>, Refusal> {
+        self.acting(token)
+    }
+
     fn is_open(&self) -> bool {
         true
     }

@@ -15,6 +15,42 @@ use std::time::{Duration, Instant};
 
 #[async_trait]
 impl Keys for Fake {
+    fn reply_bytes(&self, _command: &Command) -> Option<u64> {
+        None
+    }
+
+    async fn further_changes(
+        &self,
+        follow: Follow,
+        wait: Duration,
+        read: Read,
+    ) -> Result<Reply<Changes>, Refusal> {
+        self.changes(follow, wait, read).await
+    }
+
+    async fn watch_version(
+        &self,
+        key: Vec<u8>,
+        version: u64,
+        wait: Duration,
+        read: Read,
+    ) -> Result<Reply<Watched>, Refusal> {
+        self.watch(key, Some(version), wait, read).await
+    }
+
+    async fn outage(&self) {
+        std::future::pending::<()>().await;
+    }
+
+    async fn view(
+        &self,
+        _range: KeyRange,
+        _at: Option<u64>,
+        _read: Read,
+    ) -> Option<Box<dyn copycat_http::KeyView>> {
+        None
+    }
+
     async fn command(
         &self,
         command: Command,

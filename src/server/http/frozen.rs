@@ -3,7 +3,7 @@
 use super::keys::StoreKeys;
 use crate::engine::MemberType;
 use crate::engine::machine::Executor;
-use crate::engine::machine::values::{Unread, if_cached};
+use crate::engine::machine::values::Unread;
 use crate::port::Typed;
 use crate::store::{RangeView, Store};
 use crate::values::with_values;
@@ -43,10 +43,6 @@ impl Frozen {
 impl KeyView for Frozen {
     fn index(&self) -> u64 {
         self.index
-    }
-
-    fn scan(&self, scan: Scan) -> Option<Result<Answer, Refusal>> {
-        if_cached(|| self.page(scan))?
     }
 
     async fn read(&self, scan: Scan) -> Option<Result<Answer, Refusal>> {

@@ -147,7 +147,7 @@ impl Keys for StoreKeys {
     }
 
     async fn view(&self, range: KeyRange, at: Option<u64>, read: Read) -> Option<Box<dyn KeyView>> {
-        self.freeze(range, at.map(|it| self.position(it)), read).await
+        self.freeze(range, at.map(|it| self.port.index_of(it)), read).await
     }
 
     async fn lock(
@@ -192,10 +192,6 @@ impl Keys for StoreKeys {
         self.follow(follow, wait, read, false).await
     }
 
-    fn position(&self, after: u64) -> u64 {
-        self.port.index_of(after)
-    }
-
     fn reply_bytes(&self, command: &Command) -> Option<u64> {
         self.port.peek_soon(|store| store.reply_bytes(command))
     }
@@ -216,7 +212,7 @@ impl Keys for StoreKeys {
         wait: Duration,
         read: Read,
     ) -> Result<Reply<WatchedLock>, Refusal> {
-        self.observe(lock, after.map(|it| self.position(it)), wait, read).await
+        self.observe(lock, after.map(|it| self.port.index_of(it)), wait, read).await
     }
 
     async fn watch(
@@ -226,7 +222,7 @@ impl Keys for StoreKeys {
         wait: Duration,
         read: Read,
     ) -> Result<Reply<Watched>, Refusal> {
-        self.wait_for_key(key, (after.map(|it| self.position(it)), false), wait, read).await
+        self.wait_for_key(key, (after.map(|it| self.port.index_of(it)), false), wait, read).await
     }
 
     async fn watch_version(
