@@ -267,7 +267,7 @@ impl Recorder {
                     if sample.gauges.is_object() {
                         apply(&mut server, &sample.gauges.take());
                     }
-                    self.take_time_lags(&server, &sample, frame.time_ms);
+                    lags::merge(&mut self.sample.time_lags, sample.time_lags.iter().copied());
                     self.take_news(id, sample, frame);
                     // These follow from the frame's time, and would be in every patch.
                     apply(&mut server, &json!({ "uptime_ms": null, "time_ms": null }));
@@ -298,19 +298,6 @@ impl Recorder {
             ("troubles", troubles.map_or_else(|| self.state["troubles"].clone(), |all| json!(all))),
         ];
         parts.into_iter().collect()
-    }
-
-    /// Merges a member's table. A leader of an older release has none, but reports its lag.
-    fn take_time_lags(&mut self, server: &Value, sample: &Sample, now: u64) {
-        let is_older = sample.time_lags.is_empty() && !sample.seconds.is_empty();
-        let reported = server["term"].as_u64().zip(server["time_lag_ms"].as_i64());
-        let row = |(term, lag_ms): (u64, i64)| TimeLag {
-            term,
-            after_ms: now.saturating_add_signed(lag_ms.saturating_neg()),
-            lag_ms,
-        };
-        let reported = reported.filter(|_| is_older && server["role"] == "leader").map(row);
-        lags::merge(&mut self.sample.time_lags, sample.time_lags.iter().copied().chain(reported));
     }
 
     /// Adds the requests and events of a member's sample that no earlier frame has.

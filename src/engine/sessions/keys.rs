@@ -89,11 +89,6 @@ impl Keys {
         self.get(key, time).is_some()
     }
 
-    /// Returns whether an answer for the key has expired at this log time, but is not dropped yet.
-    pub(crate) fn is_stale(&self, key: &str, time: u64) -> bool {
-        self.by_key.get(key).is_some_and(|kept| kept.end <= time)
-    }
-
     /// Decides on a command with this key at this log time.
     pub(crate) fn admit(&self, key: &str, hash: u64, time: u64) -> Admission {
         match self.get(key, time) {
@@ -293,7 +288,6 @@ mod tests {
         let mut keys = Keys::default();
         keys.keep("a".into(), 1, 2000, answer(5));
         assert!(keys.has("a", 1999) && !keys.has("a", 2000));
-        assert!(!keys.is_stale("a", 1999) && keys.is_stale("a", 2000) && !keys.is_stale("b", 2000));
         assert!(matches!(keys.admit("a", 1, 1999), Admission::Repeat(_)));
         assert!(matches!(keys.admit("a", 1, 2000), Admission::New));
         assert!(

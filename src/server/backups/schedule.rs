@@ -255,7 +255,7 @@ impl Schedule {
             Some(Record { attempt: (0, time), server, at: now - age.max(0), result })
         });
         let revised = lost.as_ref().map(|lost| {
-            // Release 0.3.0 takes only the time from a revision, which makes a backup due.
+            // With no backup left, the record is dated so that a new one is due.
             let none = (lost.at.saturating_sub(self.every.unwrap_or(0)), Saved::default());
             let (at, result) = found.clone().map_or(none, |it| (it.at, it.result));
             Record { attempt: lost.attempt, server, at, result }

@@ -20,9 +20,9 @@ use copycat_tls::Tls;
 const PONG: u8 = 1;
 pub(super) const OUTDATED: u8 = 2;
 pub(super) const ALL_READ: u8 = 3;
-/// Frames are arriving slowly. Earlier releases take this for the answer to a ping.
+/// Frames are arriving slowly.
 pub(super) const READING: u8 = 4;
-/// The first byte to a member: it may send chunks. Earlier releases neither send nor heed it.
+/// The first byte to a member: it may send chunks. A stranger may not.
 pub(super) const CHUNKS: u8 = 5;
 
 impl Door {

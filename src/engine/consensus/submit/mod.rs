@@ -421,16 +421,6 @@ impl<D: Disk> Engine<D> {
                         );
                     }
                     None => {
-                        // Servers of version 0.1.0 drop expired keys only after an entry was
-                        // applied. This tick is that entry.
-                        if self.state().sessions().keys.is_stale(&key, time) {
-                            let _ = self.append_own(
-                                now,
-                                Kind::Tick,
-                                CompactionMode::Release,
-                                Vec::new(),
-                            );
-                        }
                         let end = self.leader_time(now).saturating_add(self.window_ms());
                         if self.append_for(now, &[id], draft)? {
                             let logged = Logged { index: self.storage.last_index(), hash, end };
