@@ -12,7 +12,7 @@
 //!   (for example from a voter's answer to a poll), and in which no leader is known, it follows the
 //!   sender only if that is a member, or if no voter has led or stood for election for [`QUIET`]
 //!   election timeouts. It also follows it if no voter was heard at all for [`SILENT`] election
-//!   timeouts, or none has led or followed it for [`ADRIFT`]. A server that leads, or
+//!   timeouts, or none has led or followed it for [`NO_LEADER_TIMEOUTS`]. A server that leads, or
 //!   that hears its leader, trusts none of them.
 //! - A term far above the own one is never adopted. For nonvoting senders, the limit is [`LEAP`].
 //!
@@ -39,7 +39,7 @@ const QUIET: u32 = 2;
 /// Number of election timeouts after which the voters that were heard count as gone.
 const SILENT: u32 = 4;
 /// The same for voters that only ask for votes. They may be as outdated as this server.
-const ADRIFT: u32 = 10;
+const NO_LEADER_TIMEOUTS: u32 = 10;
 /// Maximum number of senders for which reported rejections are remembered.
 const TOLD: usize = 128;
 /// The reason for refusing a sender whose log differs from the committed part of this one.
@@ -89,7 +89,7 @@ impl<D: Disk> Engine<D> {
             | Message::Offer { .. }
             | Message::Piece { .. }
             | Message::Pieces { .. }
-                if !votes && self.leader != Some(from) && !self.is_forsaken(now) =>
+                if !votes && self.leader != Some(from) && !self.has_lost_all_voters(now) =>
             {
                 Err(
                     "it sends entries or a snapshot, but is not a voter in any configuration known \
@@ -129,7 +129,10 @@ impl<D: Disk> Engine<D> {
         // A sender that got this server's vote has asked for it by the rules, whatever was known
         // about it.
         let elected = own && self.storage.meta().vote == from;
-        if elected || self.configurations.have_voter(from, identity) || self.is_forsaken(now) {
+        if elected
+            || self.configurations.have_voter(from, identity)
+            || self.has_lost_all_voters(now)
+        {
             return Ok(());
         }
         let quiet = now.monotonic >= self.voters.active + self.election_timeout() * QUIET;
@@ -142,10 +145,10 @@ impl<D: Disk> Engine<D> {
 
     /// Returns whether this server knows no voter, or has heard none for so long that all may have
     /// been replaced.
-    fn is_forsaken(&self, now: Now) -> bool {
+    fn has_lost_all_voters(&self, now: Now) -> bool {
         let t = self.election_timeout();
-        let silent =
-            now.monotonic >= (self.voters.heard + t * SILENT).min(self.voters.led + t * ADRIFT);
+        let silent = now.monotonic
+            >= (self.voters.heard + t * SILENT).min(self.voters.led + t * NO_LEADER_TIMEOUTS);
         !self.configurations.have_voters() || silent && !self.hears_leader(now)
     }
 

@@ -24,7 +24,7 @@ impl Store {
     /// Returns the bytes of the memory quota that a key of etcd takes.
     #[must_use]
     pub fn memory_of(row: Row<'_>) -> u64 {
-        Weight::new(row.key, row.value.len(), "").lean
+        Weight::new(row.key, row.value.len(), "").memory_without_large_values
     }
 
     /// Adds a new key with etcd's revisions to the state of a cluster that has not begun. If its

@@ -29,9 +29,8 @@ const LEASE_RESERVE: u64 = 512 * 1024;
 pub(crate) struct Weight {
     keys: u64,
     pub(crate) bytes: u64,
-    /// The memory with all values in it, and without the large ones.
     memory: u64,
-    pub(crate) lean: u64,
+    pub(crate) memory_without_large_values: u64,
 }
 
 impl Weight {
@@ -40,7 +39,12 @@ impl Weight {
         // A timer has a copy of the key, and any key may get one later.
         let memory = bytes + (key.len() + content_type.len()) as u64 + OVERHEAD;
         let logged = || (2 * key.len() + type_bytes(content_type)) as u64 + LOGGED_OVERHEAD;
-        Self { keys: 1, bytes, memory, lean: if value >= LOGGED { logged() } else { memory } }
+        Self {
+            keys: 1,
+            bytes,
+            memory,
+            memory_without_large_values: if value >= LOGGED { logged() } else { memory },
+        }
     }
 
     pub(crate) fn of(record: &Record) -> Self {
@@ -49,12 +53,20 @@ impl Weight {
 
     /// Returns the memory, where large values are `logged` or are not.
     pub(crate) fn memory(self, logged: bool) -> u64 {
-        if logged { self.lean } else { self.memory }
+        if logged { self.memory_without_large_values } else { self.memory }
     }
 
     fn combine(self, other: Self, by: fn(u64, u64) -> u64) -> Self {
         let (keys, bytes) = (by(self.keys, other.keys), by(self.bytes, other.bytes));
-        Self { keys, bytes, memory: by(self.memory, other.memory), lean: by(self.lean, other.lean) }
+        Self {
+            keys,
+            bytes,
+            memory: by(self.memory, other.memory),
+            memory_without_large_values: by(
+                self.memory_without_large_values,
+                other.memory_without_large_values,
+            ),
+        }
     }
 }
 

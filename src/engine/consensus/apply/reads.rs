@@ -271,7 +271,7 @@ impl<D: Disk> Engine<D> {
 
     /// Performs a task once it is certain that this server led after now, as for a linearizable
     /// query.
-    pub(in crate::consensus) fn look(&mut self, id: RequestId, task: Task) {
+    pub(in crate::consensus) fn after_confirming_leadership(&mut self, id: RequestId, task: Task) {
         if self.reads.len() >= self.options.waiting_queries {
             return self.decline(id, Refusal::Overloaded(Some(Limit::Deferred)));
         }

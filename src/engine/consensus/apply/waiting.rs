@@ -16,12 +16,12 @@ pub(in crate::consensus) enum Task {
     Submit(Submit, Checked),
 }
 
-/// The waits that a submission has behind it.
+/// The checks that a submission has already passed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::consensus) struct Checked {
     /// A check has confirmed that this server leads, so it may report an unknown session or a
     /// missing right.
-    pub(in crate::consensus) office: bool,
+    pub(in crate::consensus) leadership: bool,
     /// The values that it reads were brought into the cache.
     pub(in crate::consensus) values: bool,
 }

@@ -66,8 +66,8 @@ impl Feeding {
 pub(in crate::consensus) struct FeedState {
     /// The server that fed this member last; `None` if the leader did.
     pub(in crate::consensus) from: Option<ServerId>,
-    pub(in crate::consensus) told: Index,
-    wants_told: Index,
+    pub(in crate::consensus) acked_index: Index,
+    requested_commit: Index,
     /// Time since which this member has been behind the leader without progress, and its commit
     /// index then.
     behind: Option<(Duration, Index)>,
@@ -292,7 +292,7 @@ impl<D: Disk> Engine<D> {
             Some(outcome) => self.send(from, Message::FeedReply { start, outcome, wants }),
             // A feed that brought nothing new is answered at once. Otherwise, a probe that matched
             // would wait for its reply.
-            None if commit <= durable => f.feed.told = 0,
+            None if commit <= durable => f.feed.acked_index = 0,
             None => {}
         }
         self.recover_lost_log();
@@ -307,8 +307,8 @@ impl<D: Disk> Engine<D> {
         let (wants, start) = (self.wants(), self.start);
         let RoleState::Follower(f) = &mut self.role else { return };
         let Some(from) = f.feed.from else { return };
-        if matched > f.feed.told || wants > f.feed.wants_told {
-            (f.feed.told, f.feed.wants_told) = (matched, wants);
+        if matched > f.feed.acked_index || wants > f.feed.requested_commit {
+            (f.feed.acked_index, f.feed.requested_commit) = (matched, wants);
             self.send(
                 from,
                 Message::FeedReply { start, outcome: AppendOutcome::Matched(matched), wants },

@@ -14,7 +14,7 @@ const EARLY_SPREAD: u32 = 3;
 /// The state of a follower.
 ///
 /// Invariant: the log equals the current leader's through `verified`, and durable matches were
-/// reported to the leader through `told` only.
+/// reported to the leader through `acked_index` only.
 #[derive(Debug)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub(in crate::consensus) struct Follower {
@@ -22,15 +22,16 @@ pub(in crate::consensus) struct Follower {
     /// Time of the leader's last message.
     pub(in crate::consensus) led_at: Duration,
     pub(in crate::consensus) verified: Index,
-    pub(in crate::consensus) told: Index,
+    pub(in crate::consensus) acked_index: Index,
     pub(in crate::consensus) round: u64,
-    pub(in crate::consensus) round_told: u64,
-    pub(in crate::consensus) wants_told: Index,
+    pub(in crate::consensus) acked_round: u64,
+    /// The highest index whose commit this server has asked the leader to announce.
+    pub(in crate::consensus) requested_commit: Index,
     /// The leader's commit index, which may be above the last entry here.
     pub(in crate::consensus) leader_commit: Index,
     pub(in crate::consensus) recover_to: Option<Index>,
-    lost_told: bool,
-    configuration_told: Index,
+    reported_lost: bool,
+    acked_configuration: Index,
     /// True if this server has let others stand for election since it last heard a leader.
     pub(in crate::consensus) gave_way: bool,
     /// The state of being fed, for a passive member.
@@ -43,14 +44,14 @@ impl Follower {
             deadline,
             led_at: Duration::ZERO,
             verified: 0,
-            told: 0,
+            acked_index: 0,
             round: 0,
-            round_told: 0,
-            wants_told: 0,
+            acked_round: 0,
+            requested_commit: 0,
             leader_commit: 0,
             recover_to: None,
-            lost_told: false,
-            configuration_told: 0,
+            reported_lost: false,
+            acked_configuration: 0,
             gave_way: false,
             feed: FeedState::default(),
         }
@@ -58,7 +59,7 @@ impl Follower {
 
     /// Resets the progress after the log was discarded.
     pub(in crate::consensus) fn forget_log(&mut self) {
-        (self.verified, self.told) = (0, 0);
+        (self.verified, self.acked_index) = (0, 0);
         self.feed = FeedState::default();
     }
 }
@@ -326,7 +327,7 @@ impl<D: Disk> Engine<D> {
         if let RoleState::Follower(f) = &mut self.role {
             // A deposed leader may get this reply, too, but the current one waits for its own.
             if self.leader == Some(to) {
-                f.round_told = f.round;
+                f.acked_round = f.round;
             }
             round = f.round;
         }
@@ -379,15 +380,20 @@ impl<D: Disk> Engine<D> {
         let matched = f.verified.min(durable);
         // The leader needs no reply for each entry of a nonvoting member, but one for each
         // configuration that it sent to it.
-        let configured = configuration > f.configuration_told;
-        let news = f.round > f.round_told || lost != f.lost_told;
-        let news =
-            news || if votes { matched > f.told || wants > f.wants_told } else { configured };
+        let configured = configuration > f.acked_configuration;
+        let news = f.round > f.acked_round || lost != f.reported_lost;
+        let news = news
+            || if votes {
+                matched > f.acked_index || wants > f.requested_commit
+            } else {
+                configured
+            };
         if !news || !term_durable {
             return;
         }
-        (f.told, f.round_told, f.wants_told, f.lost_told) = (matched, f.round, wants, lost);
-        f.configuration_told = configuration;
+        (f.acked_index, f.acked_round, f.requested_commit, f.reported_lost) =
+            (matched, f.round, wants, lost);
+        f.acked_configuration = configuration;
         let outcome = AppendOutcome::Matched(matched);
         let round = f.round;
         let reply = Message::AppendReply {

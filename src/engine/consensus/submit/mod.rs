@@ -13,19 +13,20 @@
 //! applied yet, and the leader may have been deposed. It therefore reports that a session has ended
 //! or never existed only after the same check as for a linearizable read.
 
+mod keyed;
+mod numbered;
+
 use super::apply::waiting::{Checked, Task};
 use super::{AppendError, Engine, Fatal, Kind, Refusal, Reply, RoleState, Unserved, encode};
 use crate::machine::CompactionMode;
 use crate::machine::Traits;
 use crate::message::WireEntry;
-use crate::sessions::sequencing::Logged;
 use crate::sessions::{
-    Admission, Answer, KeepAlive, Keyed, Outcome, Pool, Register, Session, SessionError, Submit,
-    hash, hash_of,
+    Answer, KeepAlive, Keyed, Outcome, Register, SessionError, Submit, hash, hash_of,
 };
 use copycat_protocol::format::legacy;
 use copycat_protocol::limits::Limit;
-use copycat_protocol::{Index, Now, Payload, RequestId, SessionId, Setting, Settings};
+use copycat_protocol::{Index, Now, Payload, RequestId, SessionId, Setting};
 use copycat_storage::Disk;
 
 /// Maximum number of keep-alives in one entry.
@@ -34,8 +35,6 @@ const KEEP_ALIVES: usize = 1024;
 /// Maximum advance of log time, in milliseconds, over entries that this leader has not applied.
 /// They may have set timers that it does not know of.
 const UNSEEN_MS: u64 = 50;
-/// More than the size of the key and the answer of a registration, in bytes.
-const REGISTRATION: u64 = 512;
 /// The largest answer that is expected for a keyed command, in KiB. Up to that, each step of its
 /// effort after the first is taken to copy a KiB.
 const ANSWER_KIB: u64 = 64;
@@ -164,9 +163,12 @@ impl<D: Disk> Engine<D> {
             && let Err(error) =
                 self.state().authorize(&submit, self.is_repeat(submit.inner(), time), time)
         {
-            match checked.office {
+            match checked.leadership {
                 true => self.decline(id, Refusal::Access(error)),
-                false => self.look(id, Task::Submit(submit, Checked { office: true, ..checked })),
+                false => self.after_confirming_leadership(
+                    id,
+                    Task::Submit(submit, Checked { leadership: true, ..checked }),
+                ),
             }
             return Ok(());
         }
@@ -182,11 +184,14 @@ impl<D: Disk> Engine<D> {
             && !self.state().sessions().is_open(session)
             && !self.repeats_release(submit.inner(), time)
         {
-            if checked.office {
+            if checked.leadership {
                 let error = self.state().sessions().missing(session, self.applied());
                 self.decline(id, Refusal::Session(error));
             } else {
-                self.look(id, Task::Submit(submit, Checked { office: true, ..checked }));
+                self.after_confirming_leadership(
+                    id,
+                    Task::Submit(submit, Checked { leadership: true, ..checked }),
+                );
             }
             return Ok(());
         }
@@ -365,183 +370,6 @@ impl<D: Disk> Engine<D> {
                 self.decline(id, Refusal::Overloaded(Some(limit)));
             }
             output => self.reply(id, Reply { term, event_index, ..self.answer_of(index, output) }),
-        }
-    }
-
-    /// Returns the maximum number of idempotency keys in a pool, and their maximum size.
-    pub(super) fn bounds_of(&self, pool: Pool) -> (u64, u64) {
-        let Settings { keys, key_bytes, sessions, .. } = *self.settings();
-        let keys = keys.min(self.within_memory(u64::MAX) / crate::sessions::memory::KEY);
-        if pool == Pool::Registrations {
-            // The share of one caller is enough for all sessions. A limit that follows the memory
-            // does not count: the pool would grow into the fixed bytes for commands.
-            let is_set = !self.settings().auto_sessions;
-            let sessions = if is_set { sessions } else { 0 };
-            let bytes = sessions.saturating_mul(REGISTRATION).max(key_bytes / 2);
-            return (sessions.saturating_mul(2).max(keys), bytes);
-        }
-        // When a command is applied, the bytes of both pools count.
-        let taken = self.state().sessions().keys.bytes_of(Pool::Registrations);
-        (keys, self.within_memory(key_bytes.saturating_sub(taken)))
-    }
-
-    fn keyed(
-        &mut self,
-        now: Now,
-        id: RequestId,
-        (key, hash, answer_bytes): (String, u64, u64),
-        draft: Draft,
-    ) -> Result<(), Fatal> {
-        let time = self.key_time(now);
-        match self.state().sessions().keys.admit(&key, hash, time) {
-            Admission::Repeat(answer) => self.tell(id, answer),
-            Admission::Refused(error) => self.decline(id, Refusal::Session(error)),
-            Admission::New => {
-                let pool =
-                    if draft.kind == Kind::Register { Pool::Registrations } else { Pool::Commands };
-                let most = self.bounds_of(pool);
-                let RoleState::Leader(leader) = &self.role else { return Ok(()) };
-                let (coming, kept) =
-                    (leader.sequencing.coming(&key), &self.state().sessions().keys);
-                // A key that expires before its entry is applied is new again, both here and when
-                // it is applied.
-                match leader.sequencing.key(&key).filter(|logged| logged.end > time) {
-                    Some(logged) if logged.hash == hash => self.join(id, logged.index),
-                    Some(_) => {
-                        self.decline(id, Refusal::Session(SessionError::IdempotencyMismatch));
-                    }
-                    None if !kept.has_room(pool, &key, coming, time, most)
-                        && !kept.replaces(pool, &key, time) =>
-                    {
-                        let lacks_bytes =
-                            kept.has_room(pool, &key, coming, time, (most.0, u64::MAX));
-                        self.decline(
-                            id,
-                            Refusal::Overloaded(Some(pool.limits()[usize::from(lacks_bytes)])),
-                        );
-                    }
-                    None => {
-                        let end = self.leader_time(now).saturating_add(self.window_ms());
-                        if self.append_for(now, &[id], draft)? {
-                            let logged = Logged { index: self.storage.last_index(), hash, end };
-                            if let Some(leader) = self.leading() {
-                                leader.sequencing.log_key(key, logged, answer_bytes);
-                            }
-                        }
-                    }
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn numbered(&mut self, now: Now, id: RequestId, submit: Submit) -> Result<(), Fatal> {
-        let Submit::Command { session, sequence, ref operation, .. } = submit else {
-            return Ok(());
-        };
-        let hash = hash(session, operation);
-        let until = now.monotonic + self.hold();
-        let Some(open) = self.state().sessions().get(session) else { return Ok(()) };
-        match open.admit(sequence, hash) {
-            Admission::Repeat(answer) => {
-                self.tell(id, answer);
-                return Ok(());
-            }
-            Admission::Refused(SessionError::SequenceGap { .. }) | Admission::New => {}
-            Admission::Refused(error) => {
-                self.decline(id, Refusal::Session(error));
-                return Ok(());
-            }
-        }
-        let expected = self.expected(session);
-        let Some(leader) = self.leading() else { return Ok(()) };
-        if let Some(logged) = leader.sequencing.number(session, sequence) {
-            if logged.hash == hash {
-                self.join(id, logged.index);
-            } else {
-                self.decline(id, Refusal::Session(SessionError::SequenceMismatch));
-            }
-            return Ok(());
-        }
-        if sequence > expected {
-            match leader.sequencing.hold((session, sequence), id, hash, submit, until) {
-                None => {}
-                Some(true) => self.decline(id, Refusal::Session(SessionError::SequenceMismatch)),
-                Some(false) => {
-                    self.decline(id, Refusal::Session(SessionError::SequenceGap { expected }));
-                }
-            }
-            return Ok(());
-        }
-        self.append_numbers(now, vec![id], submit)
-    }
-
-    /// Returns the number that a session's next command must have: one above the last one in the
-    /// log.
-    fn expected(&self, session: SessionId) -> u64 {
-        let applied = self.state().sessions().get(session).map_or(0, Session::sequence);
-        let RoleState::Leader(leader) = &self.role else { return applied + 1 };
-        leader.sequencing.last_number(session).map_or(applied, |(last, _)| last.max(applied)) + 1
-    }
-
-    /// Returns the limit on unacknowledged answers that keeps a session from submitting commands.
-    fn busy_at(&self, session: SessionId) -> Option<Limit> {
-        let (kept, bytes) = self.state().sessions().get(session).map_or((0, 0), Session::kept);
-        let RoleState::Leader(leader) = &self.role else { return None };
-        let coming = leader.sequencing.last_number(session).map_or(0, |(_, count)| count);
-        let Settings { session_answers: most, session_answer_bytes: most_bytes, .. } =
-            *self.settings();
-        let by_count = ((kept + coming) as u64 >= most).then_some(Limit::SessionAnswers);
-        by_count
-            .or((bytes >= most_bytes).then_some(Limit::SessionAnswerBytes))
-            .or_else(|| self.lacks_memory_for_answers(session).then_some(Limit::AnswerBytes))
-    }
-
-    /// Appends the command whose turn it is, and the held commands that follow it.
-    fn append_numbers(
-        &mut self,
-        now: Now,
-        requests: Vec<RequestId>,
-        submit: Submit,
-    ) -> Result<(), Fatal> {
-        let mut next = Some((requests, submit));
-        while let Some((requests, submit)) = next.take() {
-            let Submit::Command { operation, mode, session, sequence, .. } = submit else {
-                return Ok(());
-            };
-            if let Some(limit) = self.busy_at(session) {
-                for id in requests {
-                    self.decline(id, Refusal::SessionBusy(Some(limit)));
-                }
-                return Ok(());
-            }
-            let hash = hash(session, &operation);
-            let draft = Draft { kind: Kind::Command, mode, session, sequence, data: operation };
-            if !self.append_for(now, &requests, draft)? {
-                return Ok(());
-            }
-            let logged = Logged { index: self.storage.last_index(), hash, end: u64::MAX };
-            let Some(leader) = self.leading() else { return Ok(()) };
-            leader.sequencing.log_number(session, sequence, logged);
-            next = leader.sequencing.take(session, sequence + 1);
-        }
-        Ok(())
-    }
-
-    /// Declines the held commands whose turn did not come in time. They have no effect.
-    pub(super) fn refuse_overdue(&mut self, now: Now) {
-        if !self.is_resident() {
-            return;
-        }
-        let Some(leader) = self.leading() else { return };
-        for (session, id) in leader.sequencing.overdue(now.monotonic) {
-            let sessions = self.state().sessions();
-            // The session may have ended in the meantime.
-            let error = match sessions.is_open(session) {
-                true => SessionError::SequenceGap { expected: self.expected(session) },
-                false => sessions.missing(session, self.applied()),
-            };
-            self.decline(id, Refusal::Session(error));
         }
     }
 

@@ -235,7 +235,7 @@ impl<D: Disk> Engine<D> {
             }
             self.verify_committed(known);
             if let RoleState::Follower(f) = &mut self.role {
-                (f.told, f.feed.told) = (0, 0);
+                (f.acked_index, f.feed.acked_index) = (0, 0);
             }
             return;
         }
@@ -514,7 +514,7 @@ impl<D: Disk> Engine<D> {
         self.settle_term(info.term);
         self.set_commit(info.index);
         if let RoleState::Follower(f) = &mut self.role {
-            (f.verified, f.told, f.feed.told) = (0, 0, 0);
+            (f.verified, f.acked_index, f.feed.acked_index) = (0, 0, 0);
         }
         self.verify_committed(info.index);
         Ok(())
