@@ -137,9 +137,11 @@ fuzz: build ## all endpoints as /openapi.json has them, and as it has not, on a 
 clients: build ## the Python and TypeScript packages under faults, their recipes, generated clients, Terraform
 	@.ci/clients $(PROGRAM)
 
-short-workloads: build ## one minute of the `apps` workload, and a full server with 256 MiB
+short-workloads: build ## one minute of the `apps` workload
 	@tests/workloads/run $(PROGRAM) apps 60
-	tests/workloads/run $(PROGRAM) full 256
+
+full-server: build ## a server with 256 MiB, filled to each of its limits
+	@tests/workloads/run $(PROGRAM) full 256
 
 chart: build ## the Helm chart in a kube-apiserver, and its pods as local processes; needs root
 	@tests/system/chart/run $(PROGRAM)
