@@ -128,6 +128,20 @@ fn full_member_gives_up_its_log_only_when_the_others_commit_without_it() {
 }
 
 #[test]
+fn full_member_keeps_the_log_that_the_next_election_needs() {
+    let lab = &mut cramped();
+    // Its configuration says that the others are a majority. The offers go on, and then the
+    // leader is gone.
+    (0..150).for_each(|_| drop(lab.run("beat")));
+    lab.run("crash 3");
+    lab.sleep(5000);
+    lab.run("poll 1; start 3");
+    (0..50).for_each(|_| drop(lab.run("beat")));
+    assert_lacks(&lab.trace, "its log was given up");
+    assert!(lab.leads(3), "{}", lab.trace);
+}
+
+#[test]
 fn member_keeps_its_log_if_its_disk_has_just_got_room() {
     let (full, freed) = (&mut cramped(), &mut cramped());
     full.run("start 2");
