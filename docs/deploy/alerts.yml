@@ -157,6 +157,14 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its descriptors"
           runbook_url: "docs/operations.md#copycatdescriptorsscarce"
 
+      - alert: CopycatDamage
+        expr: copycat_damaged + copycat_lost_values > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has damaged files or lost values"
+          runbook_url: "docs/operations.md#copycatdamage"
+
       - alert: CopycatBackupsFail
         expr: max by (job) (copycat_backup_overdue + copycat_backup_failures) > 0
         for: 15m

@@ -82,6 +82,7 @@ pub use backend::{
 pub use backend::{BackupFailure, BackupStatus, DiskUsage, GoodBackup, KeyView};
 pub use backend::{BudgetUse, Inspection, SessionNote, Troubles};
 pub use backend::{ChangeKind, Changes, Follow, KeyChange};
+pub use backend::{Damage, DamagedKey};
 pub use config::HttpConfig;
 pub use extract::duration::parse_duration;
 pub use extract::size::parse_size;

@@ -2,7 +2,7 @@
 //!
 //! `docs/metrics.md` lists the metrics; a test compares that list with what is served.
 
-use crate::backend::{Backend, BackupStatus, BudgetUse, Distribution, Figures, Process};
+use crate::backend::{Backend, BackupStatus, BudgetUse, DiskUsage, Distribution, Figures, Process};
 use crate::config::HttpConfig;
 use crate::status::{ClusterView, ServerView};
 use copycat_protocol::limits::{Limit, Usage};
@@ -378,6 +378,15 @@ impl Scrape {
         }
     }
 
+    fn damage(&mut self, own: Option<&DiskUsage>) {
+        let of = |figure: fn(&DiskUsage) -> u64| own.map_or(0, figure);
+        let help = "Places in this server's files that are damaged, and not repaired yet.";
+        self.gauge("copycat_damaged", help, of(|it| it.damage.len() as u64));
+        self.counter("copycat_repairs_total", "Repairs of damaged files.", of(|it| it.repairs));
+        let help = "Keys whose values were damaged on all members.";
+        self.gauge("copycat_lost_values", help, of(|it| it.lost_values));
+    }
+
     fn backups(&mut self, status: &BackupStatus) {
         if let Some(last) = &status.last {
             let age = Duration::from_millis(last.age_ms);
@@ -519,6 +528,7 @@ pub(crate) fn text(
     let is_ready = backend.checks().0.iter().all(|(_, check)| check.is_ok());
     scrape.gauge("copycat_ready", "1 if /readyz answers 200, else 0.", u64::from(is_ready));
     scrape.storage(figures);
+    scrape.damage(backend.disks().iter().find(|it| it.server == server.id));
     if let Some(status) = backend.backups() {
         scrape.backups(&status);
     }

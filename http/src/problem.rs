@@ -128,7 +128,8 @@ impl Problem {
     /// Creates the error of a command that failed. With `harmless`, the request may be sent again
     /// even if its outcome is unknown, because it is idempotent or its repeat is recognised.
     pub(crate) fn of_command(refusal: Refusal, harmless: bool) -> Self {
-        let (outcome, is_fault) = (refusal.outcome(), refusal == Refusal::Internal);
+        let is_fault = matches!(refusal, Refusal::Internal | Refusal::ValueLost { .. });
+        let outcome = refusal.outcome();
         let problem = Self::of_query(refusal);
         match outcome {
             Outcome::NotApplied => problem,
@@ -225,6 +226,7 @@ impl Problem {
                 problem.with("field", setting.name())
             }
             Refusal::Access(error) => problem.of_access(error),
+            Refusal::ValueLost { key, .. } => crate::json::past::with_key(problem, &key),
             Refusal::Internal => Self::internal(),
             Refusal::TooLarge
             | Refusal::Malformed

@@ -168,6 +168,47 @@ pub enum Message {
         /// As many of the requested entries as fit into a message.
         entries: Vec<WireEntry>,
     },
+    /// A request for copies of entries, from a member with damage. Any member answers it.
+    Seek {
+        /// A random number that identifies this run of the sender.
+        start: u64,
+        /// The index and the term of each entry. There may be none.
+        wanted: Vec<(Index, Term)>,
+    },
+    /// The answer, about as many of those entries as fit into a message.
+    Found {
+        /// The number in the request.
+        start: u64,
+        /// The good copies.
+        entries: Vec<WireEntry>,
+        /// The other entries, with the damaged data of those that the sender has.
+        lacking: Vec<((Index, Term), Option<Payload>)>,
+        /// All that the sender has.
+        holdings: Box<Holdings>,
+    },
+    /// The commands that give up an entry of which no member has a good copy, for the leader.
+    Forfeit {
+        /// The index of the configuration whose members have all answered.
+        configuration: Index,
+        /// The encoded commands, in order.
+        commands: Vec<Vec<u8>>,
+    },
+}
+
+/// The log and the snapshot of a member, and what is left of its damaged ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct Holdings {
+    /// The runs of terms and the last index of each [`Outline`](copycat_storage::Outline).
+    pub outlines: Vec<(Vec<(Index, Term)>, Index)>,
+    /// The term and the index of the last entry that it may have acknowledged. `None` if it has
+    /// lost its log, and does not know that.
+    pub end: Option<(Term, Index)>,
+    /// An index that its log has reached.
+    pub reached: Index,
+    /// An index through which the entries are committed.
+    pub committed: Index,
+    /// The snapshot that it can send.
+    pub snapshot: Option<SnapshotId>,
 }
 
 /// The id of a snapshot. Snapshots with equal ids have the same bytes, whichever server took them.
@@ -218,7 +259,10 @@ impl Message {
             | Self::Offer { .. }
             | Self::Fetch { .. }
             | Self::Piece { .. }
-            | Self::Pieces { .. } => 0,
+            | Self::Pieces { .. }
+            | Self::Seek { .. }
+            | Self::Found { .. }
+            | Self::Forfeit { .. } => 0,
             Self::Poll { term, .. }
             | Self::PollReply { term, .. }
             | Self::Vote { term, .. }
@@ -244,13 +288,16 @@ impl Message {
             | Self::Feed { .. }
             | Self::Offer { .. }
             | Self::Piece { .. }
-            | Self::Pieces { .. } => true,
+            | Self::Pieces { .. }
+            | Self::Seek { .. } => true,
             Self::PollReply { .. }
             | Self::VoteReply { .. }
             | Self::AppendReply { .. }
             | Self::FeedReply { .. }
             | Self::FeedRequest { .. }
-            | Self::Fetch { .. } => false,
+            | Self::Fetch { .. }
+            | Self::Found { .. }
+            | Self::Forfeit { .. } => false,
         }
     }
 }

@@ -44,6 +44,7 @@ pub enum Code {
     TooManyRequests,
     HeadersTooLarge,
     Internal,
+    ValueLost,
     NoLeader,
     NotReady,
     Overloaded,
@@ -184,6 +185,9 @@ impl Code {
             ),
             Self::HeadersTooLarge => (431, "headers_too_large", "The header block is too long."),
             Self::Internal => (500, "internal", "A fault of the server."),
+            Self::ValueLost => {
+                (500, "value_lost", "A value was damaged on every member. Put or delete its key.")
+            }
             Self::NoLeader => (503, "no_leader", "No leader can be reached."),
             Self::NotReady => {
                 (503, "not_ready", "The server is not ready, or keeps no state to do this with.")

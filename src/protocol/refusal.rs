@@ -74,6 +74,18 @@ pub enum Refusal {
     /// receive a snapshot. Not applied.
     #[error("this server currently has no state: ask an active or a passive member")]
     Stateless,
+    /// The request needs a value that was damaged on all members.
+    #[error(
+        "the value of \"{}\" is lost, because it was damaged on every member: put or delete \
+         that key",
+        key.escape_ascii()
+    )]
+    ValueLost {
+        /// The key of that value.
+        key: Box<[u8]>,
+        /// True if the command was logged before that was known, and so may have had its effect.
+        maybe_applied: bool,
+    },
     /// The reply makes no sense, which is a bug. It is unknown whether a command took effect.
     #[error("the reply is invalid, which is a bug")]
     Internal,
@@ -105,9 +117,10 @@ impl Refusal {
     #[must_use]
     pub const fn outcome(&self) -> CommandOutcome {
         match self {
-            Self::Timeout { maybe_applied: true } | Self::LeaderLost | Self::Internal => {
-                CommandOutcome::Unknown
-            }
+            Self::Timeout { maybe_applied: true }
+            | Self::ValueLost { maybe_applied: true, .. }
+            | Self::LeaderLost
+            | Self::Internal => CommandOutcome::Unknown,
             _ => CommandOutcome::NotApplied,
         }
     }
@@ -155,6 +168,7 @@ impl Refusal {
             Self::Access(error) => error.code(),
             Self::Superseded => Code::Superseded,
             Self::Stateless => Code::NotReady,
+            Self::ValueLost { .. } => Code::ValueLost,
             Self::Internal => Code::Internal,
         }
     }
@@ -177,6 +191,7 @@ impl Encode for Refusal {
             Self::Configuration(error) => (8_u32, error).encode(encoder),
             Self::Access(error) => (9_u32, error).encode(encoder),
             Self::Quota(exceeded) => (10_u32, Compat(exceeded)).encode(encoder),
+            Self::ValueLost { key, maybe_applied } => (11_u32, key, maybe_applied).encode(encoder),
         }
     }
 }
@@ -195,6 +210,9 @@ impl<C> Decode<C> for Refusal {
             8 => Self::Configuration(Decode::decode(from)?),
             9 => Self::Access(Decode::decode(from)?),
             10 => Self::Quota(Compat::decode(from)?.0),
+            11 => {
+                Self::ValueLost { key: Decode::decode(from)?, maybe_applied: Decode::decode(from)? }
+            }
             _ => return Err(DecodeError::Other("a refusal of a later release")),
         })
     }

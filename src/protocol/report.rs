@@ -2,6 +2,7 @@
 
 use crate::format::fields::{Fields, List};
 use crate::{Index, numbered_fields};
+use serde::{Deserialize, Serialize};
 
 numbered_fields! {
     /// The state of a member's disk, and its location. Sizes are in bytes.
@@ -32,7 +33,29 @@ numbered_fields! {
         12 => is_barred: bool,
         /// True if its options keep the cluster below the newest feature level.
         13 => holds_level: bool,
+        /// The damage in its files that is not repaired yet.
+        14 => damage: Vec<Damage>,
+        /// The number of repairs since its start.
+        15 => repairs: u64,
+        /// The number of keys whose values are lost.
+        16 => lost_values: u64,
+        /// The first of those keys.
+        17 => lost_keys: Vec<Vec<u8>>,
+        /// The index of the last `copycat compact` whose values have left its files.
+        18 => erased: Option<Index>,
     }
+}
+
+/// The most keys that a [`Report`] names in one list.
+pub const NAMED_KEYS: usize = 16;
+
+/// Damage in a member's files.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Damage {
+    /// What is damaged, and what its repair waits for.
+    pub text: String,
+    /// The first keys whose values it concerns.
+    pub keys: Vec<Vec<u8>>,
 }
 
 impl Report {

@@ -38,6 +38,15 @@ pub enum Outcome {
     Overloaded,
     /// Nothing was done, since the caller lacks a token or a right.
     Denied(AccessError),
+    /// The command had its effect, but its output would have had a value that nobody can read.
+    ValueLost {
+        /// The key of that value.
+        key: Vec<u8>,
+        /// The size of the output, which counts in its place.
+        bytes: u64,
+        /// The CRC32C of the output, which counts in the digest.
+        checksum: u32,
+    },
 }
 
 impl Outcome {
@@ -46,6 +55,7 @@ impl Outcome {
     pub fn bytes(&self) -> u64 {
         match self {
             Self::Output(bytes) => bytes.len() as u64,
+            Self::ValueLost { bytes, .. } => *bytes,
             Self::Events(page) => page.batches.iter().map(Batch::bytes).sum(),
             _ => 0,
         }

@@ -110,6 +110,14 @@ pub enum Error {
     /// The client has no live token, or the token lacks a right. Not applied.
     #[error("{0}")]
     Access(AccessError),
+    /// The call needs a value that was damaged on all members. Put or delete its key.
+    #[error("the value of \"{}\" is lost: it was damaged on every member", key.escape_ascii())]
+    ValueLost {
+        /// The key of that value.
+        key: Vec<u8>,
+        /// The effect of the call.
+        outcome: Outcome,
+    },
     /// The state at the requested index has left the history.
     #[error("the state at this index is not kept: the oldest readable index is {oldest}")]
     Trimmed {
@@ -182,7 +190,7 @@ impl Error {
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Unknown => Outcome::Unknown,
-            Self::Timeout(outcome) => *outcome,
+            Self::Timeout(outcome) | Self::ValueLost { outcome, .. } => *outcome,
             Self::Unexpected => Outcome::Applied,
             _ => Outcome::NotApplied,
         }
@@ -203,6 +211,10 @@ impl From<Refusal> for Error {
             Refusal::Timeout { maybe_applied: false } => Self::Timeout(Outcome::NotApplied),
             Refusal::Timeout { maybe_applied: true } => Self::Timeout(Outcome::Unknown),
             Refusal::LeaderLost | Refusal::Internal => Self::Unknown,
+            Refusal::ValueLost { key, maybe_applied } => {
+                let outcome = if maybe_applied { Outcome::Unknown } else { Outcome::NotApplied };
+                Self::ValueLost { key: key.into(), outcome }
+            }
             Refusal::ShuttingDown => Self::Closed,
             Refusal::Stateless => Self::Unreachable(refusal.to_string()),
             Refusal::Session(error) => Self::SessionLost(error.into()),

@@ -37,6 +37,14 @@ impl Descriptors {
     }
 }
 
+/// Returns the size of the log that this process can keep open and mapped, if it has a limit.
+pub(crate) fn most_log_bytes(segment_size: u32) -> Option<u64> {
+    // The other half of each is for connections, and for the heap and the snapshots.
+    let files = getrlimit(Resource::Nofile).current.map(|files| files / 2);
+    let open = files.map(|files| files.saturating_mul(segment_size.into()));
+    open.into_iter().chain(getrlimit(Resource::As).current.map(|bytes| bytes / 2)).min()
+}
+
 /// Returns whether the process or the system has run out of descriptors.
 fn is_scarce(error: &io::Error) -> bool {
     error

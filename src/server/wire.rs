@@ -19,7 +19,7 @@ use copycat_runtime::budget::{Budget, Share};
 /// The version of the protocol between clients and servers. A server replies to a client of an
 /// unknown version with its own version.
 pub(crate) const VERSION: u16 = 2;
-/// The version of release 0.5.0, which lacks [`Refusal::Quota`].
+/// The version of release 0.5.0, which lacks [`Refusal::Quota`] and [`Refusal::ValueLost`].
 pub(crate) const PREVIOUS: u16 = 1;
 /// The magic number at the start of a client's greeting.
 pub(crate) const MAGIC: u32 = u32::from_le_bytes(*b"CCLI");
@@ -74,6 +74,7 @@ impl Hello {
     pub(crate) fn readable(&self, refusal: Refusal) -> Refusal {
         match refusal {
             Refusal::Quota(_) if self.version == PREVIOUS => Refusal::StorageFull,
+            Refusal::ValueLost { .. } if self.version == PREVIOUS => Refusal::Internal,
             other => other,
         }
     }

@@ -76,6 +76,22 @@ impl Hooks<Store> for StoreHooks {
         store.read_ahead(command);
     }
 
+    fn keys_in(&self, store: &Store, entry: u64) -> Vec<Vec<u8>> {
+        store.keys_in(entry)
+    }
+
+    fn forfeit(&self, store: &Store, entry: u64, copies: &[&[u8]]) -> Vec<Vec<u8>> {
+        store.forfeit(entry, copies)
+    }
+
+    fn is_forfeit(&self, command: &[u8], entry: u64) -> bool {
+        command == crate::values::lost::lose_command(entry)
+    }
+
+    fn lost_keys(&self, store: &Store) -> (u64, Vec<Vec<u8>>) {
+        store.lost_keys()
+    }
+
     fn shortage(&self, store: &Store, command: &dyn Fn() -> Option<Vec<u8>>) -> Option<String> {
         store.shortage(command)
     }

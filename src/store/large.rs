@@ -5,7 +5,6 @@
 
 use super::{Answer, Item, Listed, Listing, Query, Store};
 use crate::keys::sizes;
-use copycat_engine::machine::values;
 
 /// The size in bytes from which a value no longer fits into one packet with its reply.
 const LONG: usize = 1024;
@@ -37,12 +36,12 @@ pub fn joined(
 }
 
 impl Store {
-    /// Returns a copy of a key's value, if the key has this version, and no read of the disk is
-    /// needed for it.
+    /// Returns a copy of a key's value, if the key has this version. It may read the log, so the
+    /// caller makes an [attempt](copycat_engine::machine::values::attempt).
     #[must_use]
     pub fn value_of(&self, key: &[u8], version: u64) -> Option<Vec<u8>> {
         let record = self.keys.get(key).filter(|record| record.version() == version)?;
-        values::if_cached(|| self.values.reader().value(record).into_owned())
+        Some(self.values.reader().value(record).into_owned())
     }
 
     /// Returns whether a key's value is worth keeping off the link from the leader to a follower.

@@ -93,6 +93,10 @@ impl EntryRef<'_> {
     /// Returns the CRC32C of the whole entry, which does not depend on its position. Snapshots
     /// record it for each entry that they refer to.
     pub fn digest(&self) -> u32 {
+        crc32c::crc32c_append(self.fields_checksum(), self.data)
+    }
+
+    fn fields_checksum(&self) -> u32 {
         let mut head = [0; 42];
         for (at, field) in
             [self.index, self.term, self.time, self.session, self.sequence].iter().enumerate()
@@ -101,7 +105,7 @@ impl EntryRef<'_> {
         }
         head[40] = self.kind;
         head[41] = self.mode;
-        crc32c::crc32c_append(crc32c::crc32c(&head), self.data)
+        crc32c::crc32c(&head)
     }
 
     /// Returns a copy that owns its data.
@@ -186,12 +190,31 @@ pub(crate) fn encode(entry: EntryRef<'_>, mark: u64, salt: u32, offset: u32) -> 
 }
 
 fn header_crc(header: &[u8], salt: u32, offset: u32) -> u32 {
-    // A call costs more than these few bytes do.
+    crc32c::crc32c_append(salt, &covered(header, offset))
+}
+
+/// Returns the bytes that a header's checksum covers, in one piece: a call costs more than they do.
+fn covered(header: &[u8], offset: u32) -> [u8; HEADER] {
     let mut covered = [0; HEADER];
     put(&mut covered, 0, &offset.to_le_bytes());
     put(&mut covered, 4, &header[..4]);
     put(&mut covered, 8, &header[8..HEADER]);
-    crc32c::crc32c_append(salt, &covered)
+    covered
+}
+
+/// Returns the salt with which the bytes at `offset` are an intact entry, if there is one.
+pub(crate) fn salt_at(bytes: &[u8], offset: u32) -> Option<u32> {
+    let head = from(bytes, offset).get(..HEADER).filter(|head| u32_at(head, 0) != 0)?;
+    let salt = crate::crc::seed_of(u32_at(head, 4), &covered(head, offset));
+    read(bytes, offset, salt).is_ok().then_some(salt)
+}
+
+/// Returns the entry whose header is intact, and the [digest](EntryRef::digest) that it had when it
+/// was written.
+pub(crate) fn as_written(rest: &[u8], offset: u32, salt: u32) -> Option<(EntryRef<'_>, u32)> {
+    let (_, entry) = read_unchecked(rest, offset, salt).ok()?;
+    let seeds = [salt, entry.fields_checksum()];
+    Some((entry, crate::crc::reseeded(u32_at(rest, 56), entry.data.len(), seeds)))
 }
 
 /// Reads and checks the header at `offset` of a segment's `bytes`, but not the data.

@@ -19,6 +19,12 @@ pub struct Corrupt {
 }
 
 impl Corrupt {
+    /// Returns whether it is in the snapshot, rather than in the log.
+    #[must_use]
+    pub fn is_in_snapshot(&self) -> bool {
+        self.file == crate::snapshot::NAME
+    }
+
     /// Returns whether the disk has failed to read the bytes, rather than returned wrong ones.
     #[must_use]
     pub fn is_unreadable(&self) -> bool {
@@ -176,6 +182,8 @@ impl AppendError {
     pub(crate) fn create(error: io::Error) -> AppendError {
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => AppendError::Full(error),
+            // The address space has no room for another mapping.
+            io::ErrorKind::OutOfMemory => AppendError::Full(error),
             _ if is_out_of_descriptors(&error) => AppendError::Full(error),
             _ => AppendError::Disk(error),
         }

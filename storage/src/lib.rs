@@ -16,6 +16,7 @@ mod bytes;
 mod check;
 mod closer;
 mod configuration;
+mod crc;
 mod disk;
 mod entries;
 mod entry;
@@ -25,12 +26,15 @@ mod log;
 mod mapping;
 mod meta;
 mod names;
+mod outline;
 mod platform;
+mod remnants;
 mod snapshot;
 mod storage;
 
 pub use archive::Archive;
 pub use check::{Report, SegmentReport, check};
+pub use crc::stand_in;
 pub use disk::file::{
     DirectoryError, FileDisk, FileFlush, HISTORY, MappedFile, clear_directory, create_directory,
 };
@@ -44,7 +48,10 @@ pub use job::{FlushJob, Persisted};
 pub use log::{
     Bounds, Compacted, CompactionJob, LogReader, Lookup, PrepareJob, Prepared, SegmentInfo, Unread,
 };
-pub use meta::{Founding, Meta};
+pub use meta::{Former, Founding, Meta};
+pub use outline::Outline;
+pub use remnants::Remnants;
+pub use snapshot::check::SnapshotCheck;
 pub use snapshot::layout::Layout;
 pub use snapshot::{
     Incoming, InstallError, Reference, Refused, Rest, Sink, Snapshot, SnapshotInfo, SnapshotJob,

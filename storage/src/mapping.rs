@@ -113,15 +113,6 @@ impl Mapping {
             Mapping::Empty => true,
         })
     }
-
-    /// Returns all bytes for writing, or `None` if the mapping is read-only.
-    pub(crate) fn bytes_mut(&mut self) -> Option<&mut [u8]> {
-        match self {
-            Mapping::Write(map) => Some(map),
-            Mapping::Read(_) => None,
-            Mapping::Empty => Some(&mut []),
-        }
-    }
 }
 
 #[cfg(all(test, target_os = "linux"))]

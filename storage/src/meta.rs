@@ -24,7 +24,8 @@
 //! | 136 | 24 | index and term of the last entry, and the log time reached after it |
 //! | 160 | 8 | the index after the last skipped one |
 //! | 168 | 8 | the wall time at which the feature level was raised |
-//! | 176 | 336 | 0 |
+//! | 176 | 16 | index and term of [`Former`] |
+//! | 192 | 320 | 0 |
 
 use std::io;
 
@@ -55,6 +56,15 @@ pub enum Founding {
     Allowed,
     /// It has met such signs.
     Barred,
+}
+
+/// The end of a damaged log, which its server must reach again before it votes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Former {
+    /// The last index, which is not 0. Without a term, the log may have been longer.
+    pub index: u64,
+    /// The term of the last entry, if the damage has not hidden the end.
+    pub term: Option<u64>,
 }
 
 /// State that a server must remember besides its log.
@@ -95,6 +105,8 @@ pub struct Meta {
     pub committed: u64,
     /// The wall time in milliseconds at which the server learned of a raised feature level, or 0.
     pub raised_at: u64,
+    /// The end of the log while that is `lost` to damage.
+    pub former: Option<Former>,
 }
 
 impl Meta {
@@ -182,6 +194,8 @@ impl Record {
         put(&mut out, 136, self.idle.map(u64::to_le_bytes).as_flattened());
         put(&mut out, 160, &self.resumed_at.to_le_bytes());
         put(&mut out, 168, &meta.raised_at.to_le_bytes());
+        let former = meta.former.map_or([0; 2], |it| [it.index, it.term.unwrap_or(0)]);
+        put(&mut out, 176, former.map(u64::to_le_bytes).as_flattened());
         let crc = crc32c::crc32c(&out);
         put(&mut out, 12, &crc.to_le_bytes());
         out
@@ -205,6 +219,7 @@ impl Record {
             return Found::Future(format);
         }
         let flags = u16_at(bytes, 10);
+        let [index, term] = [176, 184].map(|at| Some(u64_at(bytes, at)).filter(|&it| it > 0));
         Found::Good(Record {
             counter: u64_at(bytes, 16),
             born: flags & BORN != 0,
@@ -233,6 +248,7 @@ impl Record {
                 promised: u64_at(bytes, 112),
                 committed: u64_at(bytes, 120),
                 raised_at: u64_at(bytes, 168),
+                former: index.map(|index| Former { index, term }),
             },
         })
     }
@@ -382,6 +398,7 @@ mod tests {
             idle: [10, 11, 12],
             resumed_at: 13,
             meta: Meta {
+                former: Some(Former { index: 14, term: Some(15) }),
                 identity: 1,
                 server: 2,
                 cluster: 3 << 100,

@@ -157,7 +157,7 @@ mod portable {
 mod tests {
     use super::*;
     use crate::mapping::Mapping;
-    use std::os::unix::fs::MetadataExt;
+    use std::os::unix::fs::{FileExt, MetadataExt};
 
     #[test]
     fn portable_file_is_private_and_can_be_flushed_while_mapped() -> io::Result<()> {
@@ -165,10 +165,10 @@ mod tests {
         assert_eq!((file.metadata()?.nlink(), file.metadata()?.mode() & 0o077), (0, 0));
         portable::flush(&file)?;
         allocate(&file, 3)?;
-        let mut mapping = Mapping::new(&file, true)?;
-        mapping.bytes_mut().expect("it is writable").copy_from_slice(b"abc");
+        let mapping = Mapping::new(&file, true)?;
+        file.write_all_at(b"abc", 0)?;
         portable::flush(&file)?;
-        assert_eq!(io::read_to_string(&file)?, "abc");
+        assert_eq!(mapping.bytes(), b"abc");
         Ok(())
     }
 }

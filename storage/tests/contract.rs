@@ -372,6 +372,7 @@ fn segments_grow_with_the_largest_entry<D: Disk>(disk: &D) {
 
 fn meta_and_configuration_survive_a_reopen<D: Disk>(disk: &D) {
     let mut meta = Meta {
+        former: None,
         identity: 42,
         server: 3,
         cluster: u128::MAX - 1,

@@ -25,7 +25,7 @@ pub use copycat_protocol::{
     Caller, Change, ConfigurationError, Consistency, MemberType, NamedSettings, Poll, Read,
     Refusal, Reply, Setting,
 };
-pub use disks::DiskUsage;
+pub use disks::{Damage, DamagedKey, DiskUsage};
 pub use locks::{LockOutput, LockRequest, WatchedLock};
 pub use monitoring::{
     BudgetUse, Distribution, Figures, FollowerStages, Inspection, Process, Report, SessionNote,

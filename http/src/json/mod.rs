@@ -31,7 +31,7 @@ mod sessions;
 mod settings;
 mod slow;
 mod snapshots;
-mod text;
+pub(crate) mod text;
 pub(crate) mod top;
 pub(crate) mod undo;
 mod view;

@@ -42,7 +42,7 @@ pub(super) fn key(bytes: &[u8]) -> (Cow<'_, str>, Option<Encoding>) {
 }
 
 /// Encodes a key like [`key`], into text that does not borrow from it.
-pub(super) fn owned(bytes: &[u8]) -> (String, Option<Encoding>) {
+pub(crate) fn owned(bytes: &[u8]) -> (String, Option<Encoding>) {
     let (text, encoding) = key(bytes);
     (text.into_owned(), encoding)
 }

@@ -24,6 +24,7 @@ pub(super) const BACKEND: &[Code] = &[
     Code::BadRequest,
     Code::ValueTooLarge,
     Code::Internal,
+    Code::ValueLost,
     Code::NoLeader,
     Code::Overloaded,
     Code::Timeout,
@@ -176,7 +177,7 @@ pub(super) fn schema() -> Value {
     });
     for (name, kind, description) in [
         ("latest", "integer", "The latest index, if a later one was asked for."),
-        ("key", "string", "The key whose change prevents an undo."),
+        ("key", "string", "The key whose value is lost, or whose change prevents an undo."),
         ("key_encoding", "string", "`base64`, unless it is text."),
         ("index", "integer", "The index of that change."),
     ] {
@@ -236,8 +237,9 @@ mod tests {
                 C::OutOfRange(_) => Refusal::Configuration(C::LevelTooLow(2)),
                 C::LevelTooLow(_) => Refusal::Configuration(C::LevelUnsupported(1)),
                 C::LevelUnsupported(_) => Refusal::Configuration(C::LevelInUse(2)),
-                C::LevelInUse(_) => Refusal::Stateless,
+                C::LevelInUse(_) => Refusal::ValueLost { key: [1].into(), maybe_applied: true },
             },
+            Refusal::ValueLost { .. } => Refusal::Stateless,
             Refusal::Stateless => Refusal::Access(AccessError::NoSuchRole),
             Refusal::Access(AccessError::NoSuchRole) => Refusal::Access(AccessError::NoSuchToken),
             Refusal::Access(AccessError::NoSuchToken) => Refusal::Access(AccessError::LastAdmin),

@@ -67,6 +67,8 @@ pub(super) fn all(has_keys: bool) -> Value {
     add::<ServerView>(&mut schemas);
     add::<crate::backend::BackupStatus>(&mut schemas);
     add::<crate::backend::DiskUsage>(&mut schemas);
+    add::<crate::backend::Damage>(&mut schemas);
+    add::<crate::backend::DamagedKey>(&mut schemas);
     add::<SettingsView>(&mut schemas);
     add::<json::NewSettings>(&mut schemas);
     add::<json::NewMemberType>(&mut schemas);

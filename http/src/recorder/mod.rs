@@ -213,7 +213,10 @@ impl Recorder {
         let trips = figures.round_trips.iter().map(|&(id, time)| (id.to_string(), micros(time)));
         let ends = self.config.tls.iter().flat_map(copycat_tls::Tls::ends);
         let first = ends.min_by_key(|&(_, end)| end);
+        let disk = self.backend.disks().into_iter().find(|it| it.server == self.backend.id());
         self.sample.gauges = json!({
+            "damage": disk.as_ref().and_then(|it| Some(&it.damage.first()?.text)),
+            "lost_values": disk.as_ref().map(|it| it.lost_values),
             "started_ms": started,
             "flush_us": flushing.checked_div(count(self.flushes).saturating_sub(count(before))),
             "disk_free_mib": figures.disk_free.map(|bytes| bytes >> 20),

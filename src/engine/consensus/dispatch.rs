@@ -53,11 +53,19 @@ impl<D: Disk> Engine<D> {
             }
             Message::FeedRequest { start, index } => self.on_feed_request(now, from, start, index),
             Message::Offer { snapshot } => self.on_offer(now, from, snapshot),
-            Message::Fetch { snapshot, want } => self.on_fetch(now, from, snapshot, want)?,
+            Message::Fetch { snapshot, want } => self.on_fetch(now, from, snapshot, want),
             Message::Piece { snapshot, offset, bytes } => {
                 self.on_piece(now, from, snapshot, offset, &bytes);
             }
             Message::Pieces { snapshot, entries } => self.on_pieces(now, from, snapshot, &entries),
+            Message::Seek { start, wanted } => self.on_seek(from, start, &wanted),
+            Message::Found { start, entries, lacking, holdings } if start == self.start => {
+                self.repairs.search.take(now.monotonic, from, entries, lacking, *holdings);
+            }
+            Message::Found { .. } => {}
+            Message::Forfeit { configuration, commands } => {
+                self.on_forfeit(now, configuration, commands)?;
+            }
             // These two do not change the term by themselves: a poll only asks, and a vote is
             // refused while a leader is heard.
             Message::Poll { term, last_index, last_term } => {
@@ -134,7 +142,10 @@ impl<D: Disk> Engine<D> {
             | Message::Offer { .. }
             | Message::Fetch { .. }
             | Message::Piece { .. }
-            | Message::Pieces { .. } => {}
+            | Message::Pieces { .. }
+            | Message::Seek { .. }
+            | Message::Found { .. }
+            | Message::Forfeit { .. } => {}
             Message::VoteReply { granted: true, .. } => self.on_vote_granted(now, from),
             Message::TimeoutNow { .. } => self.on_timeout_now(now, from),
             Message::VoteReply { .. }

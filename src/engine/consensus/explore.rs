@@ -52,6 +52,7 @@ where
             background: self.background.clone(),
             paused: None,
             cold: self.cold.clone(),
+            repairs: self.repairs.clone(),
             room: self.room.clone(),
             installing: self.installing.clone(),
             global: self.global,

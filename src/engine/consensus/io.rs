@@ -8,7 +8,7 @@ use crate::message::Message;
 use crate::sessions::Submit;
 use copycat_protocol::codec::DecodeError;
 use copycat_protocol::{Consistency, Identity, Index, Refusal, Reply, RequestId, ServerId};
-use copycat_storage::{AppendError, Corrupt, Disk, Persisted};
+use copycat_storage::{AppendError, Corrupt, Disk, OpenError, Persisted};
 use std::time::Duration;
 use thiserror::Error;
 
@@ -161,6 +161,9 @@ pub enum Fatal {
     /// The log cannot be read.
     #[error(transparent)]
     Corrupt(#[from] Corrupt),
+    /// Damaged files could not be set aside.
+    #[error(transparent)]
+    SetAside(#[from] OpenError),
     /// An entry cannot be applied.
     #[error(transparent)]
     Apply(#[from] ApplyError),

@@ -184,7 +184,7 @@ impl<D: Disk> Engine<D> {
 
     /// Checks that entries are a contiguous run, that their terms never decrease and are at most
     /// `most`, and that they leave committed entries alone.
-    fn judge_run(
+    pub(super) fn judge_run(
         &self,
         (previous_index, previous_term): (Index, Term),
         entries: &[WireEntry],
@@ -287,6 +287,12 @@ fn highest_term(message: &Message) -> Term {
     match message {
         Message::Feed { entries, .. } => entries.iter().map(|e| e.term).max().unwrap_or(0),
         Message::Offer { snapshot } => snapshot.term,
+        Message::Found { entries, holdings, .. } => entries
+            .iter()
+            .map(|e| e.term)
+            .chain(holdings.snapshot.map(|it| it.term))
+            .max()
+            .unwrap_or(0),
         _ => message.term(),
     }
 }

@@ -27,6 +27,7 @@ mod latency;
 mod limits;
 pub(crate) mod membership;
 mod memory;
+mod repair;
 mod replication;
 mod reports;
 mod restored;
@@ -166,6 +167,7 @@ pub struct Engine<D: Disk> {
     drained: Duration,
     reads: Reads,
     cold: cold::Cold,
+    repairs: repair::Repairs,
     latency: latency::Latency,
     /// The end of the last flush that hung.
     hung_at: Option<Duration>,
@@ -273,6 +275,7 @@ impl<D: Disk> Engine<D> {
             drained: Duration::ZERO,
             reads: Reads::default(),
             cold: cold::Cold::new(storage.reader()),
+            repairs: repair::Repairs::default(),
             latency: latency::Latency::default(),
             hung_at: None,
             agreed: (0, 0),
@@ -359,7 +362,8 @@ impl<D: Disk> Engine<D> {
         self.discard_state()?;
         self.look_for_room(now);
         self.background.pass_time(now.monotonic);
-        self.tend_log(now)?;
+        self.tend_log(now);
+        let repairs = self.repair(now)?;
         self.pass_time(now);
         self.time_raised_level(now);
         if matches!(self.role, RoleState::Leader(_)) {
@@ -377,7 +381,7 @@ impl<D: Disk> Engine<D> {
             self.advance_commit();
         }
         let copies = self.install_on(now)?;
-        let more = self.apply()? | copies | self.has_deferred();
+        let more = self.apply()? | repairs | copies | self.has_deferred();
         self.learn_global();
         self.retire(now);
         self.look_for_feeder(now);
@@ -428,6 +432,7 @@ impl<D: Disk> Engine<D> {
             self.feeding.deadline(),
             self.next_feed_request(),
             self.fetch_at(),
+            self.repair_at(),
             self.read_round_at(),
         ];
         others.into_iter().flatten().fold(next, Duration::min)

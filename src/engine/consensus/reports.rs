@@ -17,6 +17,7 @@ impl<D: Disk> Engine<D> {
     pub fn report(&self) -> Option<Report> {
         let files = self.storage.file_bytes();
         let [keys, history] = self.executor_slot.resident()?.disk_bytes();
+        let (lost_values, lost_keys) = self.executor_slot.resident()?.lost_keys();
         let keys = keys.min(files);
         let history = history.min(files - keys);
         let (log, segment) = (files - keys - history, self.storage.options().segment_size);
@@ -32,6 +33,11 @@ impl<D: Disk> Engine<D> {
             zone: self.placement.zone.clone(),
             is_barred: self.placement.is_barred,
             holds_level: self.holds_level(),
+            damage: self.damage(),
+            repairs: self.repairs.count,
+            lost_values,
+            lost_keys,
+            erased: Some(self.erased_through()),
             ..Report::default()
         })
     }

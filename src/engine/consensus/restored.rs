@@ -133,6 +133,9 @@ impl<D: Disk> Engine<D> {
         let is_undecided = || {
             self.configuration().is_voter(self.id) && (meta.cluster == 0 || self.is_at_restore())
         };
-        meta.origin != 0 && !is_current && (is_outdated() || is_undecided())
+        meta.origin != 0
+            && meta.former.is_none()
+            && !is_current
+            && (is_outdated() || is_undecided())
     }
 }

@@ -439,7 +439,14 @@ impl<M: StateMachine> Executor<M> {
             self.origins.insert(index, Origin { time, session, next_timer });
         }
         self.settle();
-        Outcome::Output(M::Codec::encode(&output))
+        let output = M::Codec::encode(&output);
+        match super::values::withhold() {
+            Some(key) => {
+                let (bytes, checksum) = (output.len() as u64, crc32c::crc32c(&output));
+                Outcome::ValueLost { key, bytes, checksum }
+            }
+            None => Outcome::Output(output),
+        }
     }
 
     /// Puts a feature level in use, as the entry of a configuration does.
@@ -541,6 +548,10 @@ impl<M: StateMachine> Executor<M> {
         for answer in answers {
             self.digest = match &answer.outcome {
                 Outcome::Output(bytes) => crc32c::crc32c_append(self.digest, bytes),
+                &Outcome::ValueLost { bytes, checksum, .. } => {
+                    let bytes = usize::try_from(bytes).expect("it was the size of an output");
+                    crc32c::crc32c_combine(self.digest, checksum, bytes)
+                }
                 other => crc32c::crc32c_append(self.digest, &encode(other)),
             };
         }

@@ -91,6 +91,27 @@ pub trait Hooks<M: StateMachine>: Sync {
     /// [Touches](ValueReader::touch) those that a command would probably read if it came next.
     fn read_ahead(&self, _machine: &M, _command: &[u8]) {}
 
+    /// Returns the first keys whose values are in an entry.
+    fn keys_in(&self, _machine: &M, _entry: Index) -> Vec<Vec<u8>> {
+        Vec::new()
+    }
+
+    /// Returns the commands after which the machine no longer holds a damaged entry, if there are
+    /// any. `copies` are the members' damaged data of that entry.
+    fn forfeit(&self, _machine: &M, _entry: Index, _copies: &[&[u8]]) -> Vec<Vec<u8>> {
+        Vec::new()
+    }
+
+    /// Returns whether a command is the last of those for an entry.
+    fn is_forfeit(&self, _command: &[u8], _entry: Index) -> bool {
+        false
+    }
+
+    /// Returns the number of keys whose values are lost, and the first of them.
+    fn lost_keys(&self, _machine: &M) -> (u64, Vec<Vec<u8>>) {
+        (0, Vec::new())
+    }
+
     /// Tells the machine of a change in the engine's replicated state.
     fn notify(&self, _machine: &mut M, _notice: Notice<'_>, _context: &mut Context<M::Event>) {}
 

@@ -32,6 +32,11 @@ pub(crate) trait Replica: Any + Send {
     fn has_logged_values(&self) -> bool;
     /// See [`Hooks::read_ahead`](super::Hooks::read_ahead).
     fn read_ahead(&self, command: &[u8]);
+    /// See [`Hooks::keys_in`](super::Hooks::keys_in), and the three methods after it.
+    fn keys_in(&self, entry: Index) -> Vec<Vec<u8>>;
+    fn forfeit(&self, entry: Index, copies: &[&[u8]]) -> Vec<Vec<u8>>;
+    fn is_forfeit(&self, command: &[u8], entry: Index) -> bool;
+    fn lost_keys(&self) -> (u64, Vec<Vec<u8>>);
     fn digest(&self) -> u32;
     fn digest_at(&self, index: Index) -> Option<u32>;
     fn effort(&self, entry: &EntryRef<'_>) -> u64;
@@ -107,6 +112,18 @@ impl<M: StateMachine> Replica for Executor<M> {
 
     fn read_ahead(&self, command: &[u8]) {
         M::hooks().read_ahead(self.machine(), command);
+    }
+    fn keys_in(&self, entry: Index) -> Vec<Vec<u8>> {
+        M::hooks().keys_in(self.machine(), entry)
+    }
+    fn forfeit(&self, entry: Index, copies: &[&[u8]]) -> Vec<Vec<u8>> {
+        M::hooks().forfeit(self.machine(), entry, copies)
+    }
+    fn is_forfeit(&self, command: &[u8], entry: Index) -> bool {
+        M::hooks().is_forfeit(command, entry)
+    }
+    fn lost_keys(&self) -> (u64, Vec<Vec<u8>>) {
+        M::hooks().lost_keys(self.machine())
     }
     fn digest(&self) -> u32 {
         Self::digest(self)

@@ -1,12 +1,16 @@
 //! Values that a state machine leaves in the log, and reads from there.
 //!
 //! The methods of a machine can neither fail nor wait. So their caller makes an [`attempt`], which
-//! collects the reads that did not succeed. The machine gets zeros for those, and the caller
+//! collects the reads that did not succeed. The machine gets other bytes for those, and the caller
 //! discards its result: it fetches the values and tries again, or stops the server.
+//!
+//! A logged command must be applied even if nobody has a value any more. Most commands only *show*
+//! it in their output, so their effect is the same without it. The other bytes have the value's size
+//! and checksum, so the digest is the same, too. Only the output is [withheld](withhold).
 
 use copycat_protocol::Index;
-use copycat_storage::LogReader;
 pub use copycat_storage::Unread;
+use copycat_storage::{LogReader, stand_in};
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -39,6 +43,12 @@ pub struct Location {
 }
 
 impl Location {
+    /// Returns the bytes that a machine gets for a value that it cannot read.
+    #[must_use]
+    pub fn stand_in(&self) -> Vec<u8> {
+        stand_in(self.length as usize, self.checksum)
+    }
+
     /// Returns the range of the value in the entry's data.
     #[must_use]
     pub fn range(&self) -> std::ops::Range<usize> {
@@ -125,31 +135,31 @@ impl ValueReader {
         }
     }
 
-    fn get(&self, item: Item) -> Option<Vec<u8>> {
+    fn get(&self, item: Item, shown: Option<&[u8]>) -> Option<Vec<u8>> {
         ATTEMPT.with_borrow_mut(|attempt| match attempt {
-            Some(attempt) => attempt.get(self, item),
+            Some(attempt) => attempt.get(self, item, shown),
             None => Some(self.load(item, true).unwrap_or_else(|e| panic!("a value is lost: {e}"))),
         })
     }
 
-    /// Returns a value, or as many zeros if the [`attempt`] fails.
+    /// Returns a value on which an effect depends, or `None` if the [`attempt`] fails.
     ///
     /// # Panics
     /// Outside of an attempt, if the value cannot be read.
     #[must_use]
-    pub fn read(&self, at: &Location) -> Vec<u8> {
-        self.try_read(at).unwrap_or_else(|| vec![0; at.length as usize])
+    pub fn read(&self, at: &Location) -> Option<Vec<u8>> {
+        self.get(Item::Value(*at), None)
     }
 
-    /// Works like [`read`](Self::read), for a caller that can do without the value.
+    /// Works like [`read`](Self::read) for the value of a key that only an output needs.
     #[must_use]
-    pub fn try_read(&self, at: &Location) -> Option<Vec<u8>> {
-        self.get(Item::Value(*at))
+    pub fn show(&self, at: &Location, key: &[u8]) -> Option<Vec<u8>> {
+        self.get(Item::Value(*at), Some(key))
     }
 
-    /// Works like [`try_read`](Self::try_read) for the command of a held entry.
+    /// Works like [`read`](Self::read) for the command of a held entry.
     pub(crate) fn command(&self, index: Index) -> Option<Vec<u8>> {
-        self.get(Item::Command(index))
+        self.get(Item::Command(index), None)
     }
 
     /// Tells the [`attempt`] that a value will be read. Returns whether it takes further ones.
@@ -160,7 +170,7 @@ impl ValueReader {
             if attempt.touched > TOUCHED.0 && !attempt.waits {
                 attempt.miss(self, Item::Value(*at));
             } else {
-                attempt.get(self, Item::Value(*at));
+                attempt.get(self, Item::Value(*at), None);
             }
             attempt.touched < TOUCHED.1
         })
@@ -230,12 +240,17 @@ pub enum Reading<'a> {
     Cached(Option<&'a mut Fetched>),
 }
 
+#[derive(Default)]
 struct Attempt {
     waits: bool,
     fetched: Fetched,
     touched: usize,
     wanted: Option<Wanted>,
     failed: Option<Unread>,
+    /// The key of the first value that has failed, as long as no effect depends on any of them.
+    shown: Option<Vec<u8>>,
+    /// True if an output with a damaged value may be withheld.
+    withholds: bool,
 }
 
 impl Attempt {
@@ -244,7 +259,14 @@ impl Attempt {
         self.wanted.get_or_insert_with(none).items.push(item);
     }
 
-    fn get(&mut self, reader: &ValueReader, item: Item) -> Option<Vec<u8>> {
+    fn fail(&mut self, why: Unread, shown: Option<&[u8]>) {
+        let shown = shown.filter(|_| !matches!(why, Unread::Gone(_)));
+        if self.failed.is_none() || self.shown.is_some() && shown.is_none() {
+            (self.failed, self.shown) = (Some(why), shown.map(Vec::from));
+        }
+    }
+
+    fn get(&mut self, reader: &ValueReader, item: Item, shown: Option<&[u8]>) -> Option<Vec<u8>> {
         let read = match self.fetched.items.get(&item) {
             Some(read) => read.clone(),
             // The work is repeated, so a value that is read now would be read twice.
@@ -254,14 +276,14 @@ impl Attempt {
         match read {
             Ok(bytes) => return Some(bytes),
             Err(Unread::Cold) => self.miss(reader, item),
-            Err(why) => _ = self.failed.get_or_insert(why),
+            Err(why) => self.fail(why, shown),
         }
         None
     }
 }
 
 thread_local! {
-    /// The attempt that this thread makes. The released signatures of a machine cannot pass it.
+    /// The attempt that this thread makes. The signatures of a machine do not pass it.
     static ATTEMPT: RefCell<Option<Attempt>> = const { RefCell::new(None) };
 }
 
@@ -281,14 +303,14 @@ pub fn attempt<T>(reading: Reading<'_>, work: impl FnOnce() -> T) -> (T, Option<
         Reading::Cached(it) => (it.as_ref().is_some_and(|it| it.fetches >= FETCHES), it),
     };
     let fetched = earlier.as_deref_mut().map(std::mem::take).unwrap_or_default();
-    let own = Attempt { waits, fetched, touched: 0, wanted: None, failed: None };
+    let own = Attempt { waits, fetched, ..Attempt::default() };
     let _outer = Outer(ATTEMPT.replace(Some(own)));
     let result = work();
     let Attempt { fetched, wanted, failed, .. } = ATTEMPT.take().expect("it was set above");
     if let Some(earlier) = earlier {
         *earlier = fetched;
     }
-    // Zeros may have led the work to values that it does not need.
+    // Other bytes may have led the work to values that it does not need.
     (result, wanted.map(Lack::Cold).or(failed.map(Lack::Failed)))
 }
 
@@ -308,4 +330,38 @@ pub fn waiting<T>(work: impl FnOnce() -> T) -> Result<T, Unread> {
         (_, Some(Lack::Failed(why))) => Err(why),
         (_, Some(Lack::Cold(_))) => Err(Unread::Cold),
     }
+}
+
+/// Works like [`waiting`] for the application of an entry. If it `withholds`, an output with a
+/// damaged value is no error.
+///
+/// # Errors
+/// If an effect depends on a value that cannot be read.
+pub fn applying<T>(withholds: bool, work: impl FnOnce() -> T) -> Result<T, Unread> {
+    waiting(|| {
+        ATTEMPT.with_borrow_mut(|it| it.iter_mut().for_each(|it| it.withholds = withholds));
+        work()
+    })
+}
+
+/// Tells the [`attempt`] that the machine has met the lost value of a key. All members have lost
+/// it at the same entry, so they agree on whatever follows from its [stand-in](Location::stand_in).
+///
+/// # Panics
+/// Outside of an attempt, where nothing would keep that from a client.
+pub fn lost(key: &[u8]) {
+    ATTEMPT.with_borrow_mut(|attempt| {
+        let attempt = attempt.as_mut().expect("a lost value is read only in an attempt");
+        attempt.fail(Unread::Lost(key.into()), Some(key));
+    });
+}
+
+/// Takes the failure of a command whose effect is right, and whose output is not. Returns the key
+/// of the value that this lacks.
+pub(super) fn withhold() -> Option<Vec<u8>> {
+    ATTEMPT.with_borrow_mut(|attempt| {
+        let attempt = attempt.as_mut().filter(|it| it.shown.is_some())?;
+        attempt.failed.take_if(|why| attempt.withholds || matches!(why, Unread::Lost(_)))?;
+        attempt.shown.take()
+    })
 }

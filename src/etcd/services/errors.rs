@@ -51,6 +51,11 @@ pub(super) fn replaced_by(command: &str) -> Status {
 pub(super) fn unread(why: Unread) -> Status {
     Status::unavailable(match why {
         Unread::Damaged => "copycat: a value is damaged on this server's disk",
+        Unread::Lost => {
+            let why = "copycat: a value is lost, because it was damaged on every member: put or \
+                       delete its key, which `copycat doctor` names";
+            return Status::data_loss(why);
+        }
         Unread::Gone | Unread::Cold => "copycat: the response took so long that a value is gone",
     })
 }
@@ -69,6 +74,7 @@ pub fn status_of(refusal: &Refusal) -> Status {
         (Refusal::LeaderLost, _) => {
             etcd(Code::Unavailable, "request timed out, possibly due to previous leader failure")
         }
+        (Refusal::ValueLost { .. }, _) => Status::data_loss(format!("copycat: {refusal}")),
         _ if refusal.is_uncertain() => timed_out(),
         (_, Native::Timeout) => timed_out(),
         (_, Native::NoLeader) => no_leader(),

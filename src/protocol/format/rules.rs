@@ -62,6 +62,10 @@ rules! {
         NestedKeep,
         /// A delete or a transaction's list without a limit takes its whole range, or nothing.
         WholeRanges,
+        /// A value that is damaged on all members can be given up.
+        LostValues,
+        /// A value does not hold the entry of a command that compares values.
+        ErasedConditions,
     }
 }
 

@@ -7,11 +7,14 @@ use std::fmt;
 /// The maximum number of prefixes with a quota, and of tokens with one.
 pub const MOST: usize = 1024;
 
+/// The number of times that the quota fits into a member's memory.
+pub const MEMORY_SHARES: u64 = 4;
+
 /// Returns the bytes that the data may take on a member with this much memory. The rest is for
 /// requests and for snapshots, during which the data can be in memory three times.
 #[must_use]
 pub const fn share_of(memory: u64) -> u64 {
-    memory / 4
+    memory / MEMORY_SHARES
 }
 
 /// Returns the bytes that the data may take of a disk's capacity for the state. The rest is for the

@@ -3,7 +3,7 @@
 use crate::Index;
 use serde::{Deserialize, Serialize};
 
-/// A command on the values in the log. None changes a key, and one that comes late has no effect.
+/// A command on the values in the log. One that comes late has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Takes a value out of an entry that has dead ones beside it.
@@ -26,6 +26,17 @@ pub enum Command {
     },
     /// Says that all values were moved for which the compact at this index has waited.
     Moved(Index),
+    /// Takes the intact value out of a damaged entry that has no other.
+    Rescue {
+        /// The index of that entry.
+        from: Index,
+        /// The value.
+        #[serde(with = "serde_bytes")]
+        value: Vec<u8>,
+    },
+    /// Gives up the entry at this index, of which no member has a good copy. The large values that
+    /// are still in it are lost.
+    Lose(Index),
 }
 
 /// The name of a record.

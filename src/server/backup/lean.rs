@@ -9,6 +9,7 @@ use super::{BackupError, Header, Part};
 use crate::engine::machine::skim::Holds;
 use crate::engine::machine::skim::cut_payload;
 use crate::store::{Uses, cut_history};
+use copycat_protocol::Refusal;
 use copycat_protocol::format::skim::{Piece, Skimmer};
 use copycat_storage::{DiskFile, Entry, Layout, SnapshotInfo, SnapshotStream};
 use std::io::{self, Error};
@@ -71,7 +72,7 @@ fn skim<E: From<Error>>(
     input: impl Iterator<Item = Result<Vec<u8>, E>>,
     log: Option<Log<'_>>,
 ) -> Result<(Vec<Piece>, Option<Left>), E> {
-    let (mut error, mut uses, mut thinned) = Default::default();
+    let (mut error, mut uses, mut thinned) = (None, Uses::default(), Thinned::default());
     let mut input = input.map_while(|it| it.map_err(|e| error = Some(e)).ok()).fuse();
     let mut bytes = Skimmer::new(&mut input, log.is_none());
     let holds = cut_payload(&mut bytes, |state| {
@@ -81,6 +82,10 @@ fn skim<E: From<Error>>(
     });
     let (holds, pieces) = (bytes.has_cut().then_some(holds), bytes.finish());
     error.map_or(Ok(()), Err)?;
+    if let Some(key) = uses.lost_key.take() {
+        let lost = Refusal::ValueLost { key: key.into(), maybe_applied: false };
+        return Err(Error::other(lost).into());
+    }
     let holds = holds.transpose().map_err(Error::other)?;
     Ok((pieces, holds.map(|holds| Left { holds, uses, thinned })))
 }
@@ -95,6 +100,7 @@ pub(crate) struct Lean {
 
 impl Lean {
     /// Prepares the backup of a server's snapshot. If that `has_keys`, this reads all of it.
+    /// If a value is lost, the error holds a [`Refusal`].
     pub(crate) fn of<F: DiskFile>(
         stream: SnapshotStream<F>,
         log: Log<'_>,

@@ -375,10 +375,12 @@ fn engine(
         lose_unflushed(settings, &mut engine)?;
     }
     engine.read_elsewhere();
-    if let (Some(super::Storage::Memory), Some(memory)) = (&settings.storage, memory) {
+    let most = match &settings.storage {
         // This disk is memory, and the large values must not take more of that than small ones may.
-        engine.limit_capacity(memory / 2);
-    }
+        Some(super::Storage::Memory) => memory.map(|bytes| bytes / 2),
+        _ => crate::descriptors::most_log_bytes(engine.storage().options().segment_size),
+    };
+    most.into_iter().for_each(|bytes| engine.limit_capacity(bytes));
     if !initial.members.is_empty() && !engine.configuration().same_members(initial) {
         tracing::warn!(
             "server {}: {} knows other members or addresses than --bootstrap lists: the members \

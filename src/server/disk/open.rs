@@ -4,21 +4,13 @@ use crate::builder::plan::{Settings, Storage as Place};
 use crate::clock;
 use crate::durability::prepare;
 use crate::durability::stamp::{self, Stamp};
-use crate::engine::{Configuration, Index, ServerId, decode};
-use crate::peer::greeting::Me;
-use crate::peer::has_leader;
+use crate::engine::{Configuration, Index, decode};
 use crate::{ServerError, ServerErrorKind};
 use copycat_storage::{
-    AnyDisk, Corrupt, DirectoryError, Disk, FileDisk, Meta, OpenError, RamDisk, Seed, Storage,
-    stored_configuration,
+    AnyDisk, Corrupt, DirectoryError, Disk, FileDisk, Former, Meta, OpenError, RamDisk, Remnants,
+    Seed, Storage, stored_configuration,
 };
-use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::thread;
-use std::time::{Duration, Instant};
-
-/// The time for which a server with a damaged log looks for a leader before it gives up.
-const REPAIR_PATIENCE: Duration = Duration::from_secs(30);
 
 /// Returns the location of the storage for messages.
 pub(crate) fn place(settings: &Settings) -> String {
@@ -42,16 +34,18 @@ pub(crate) fn random() -> Result<u64, ServerError> {
 pub fn remedy(others: Option<bool>) -> &'static str {
     match others {
         Some(true) => {
-            "start the other servers first: while they have a leader, a start here gets the log \
-             back from them; or bring back what was here (is the right disk mounted?)"
+            "start it and the other servers: it gets what it lacks from them; or bring back what \
+             was here (is the right disk mounted?)"
         }
         Some(false) => {
             "no other server has its data: bring back what was here (is the right disk mounted?), \
-             or restore a backup into another directory"
+             restore a backup into another directory, or keep what is intact with `copycat \
+             recover --salvage`"
         }
         None => {
-            "bring back what was here (is the right disk mounted?); or, if it has peers, start it \
-             while they have a leader: then it gets the log back from them"
+            "bring back what was here (is the right disk mounted?); or start it and its peers, \
+             from which it gets what it lacks; without peers, `copycat recover --salvage` keeps \
+             what is intact"
         }
     }
 }
@@ -150,7 +144,7 @@ pub(crate) fn open(settings: &Settings, traces: &mut Traces) -> Result<Kept, Ser
         None => return Err(ServerError::new("no storage is given: name a directory, or memory")),
     };
     match Storage::open(disk.clone(), log_options(settings), seed()?) {
-        Err(OpenError::Corrupt(damage)) => repair(settings, disk, &damage),
+        Err(OpenError::Corrupt(damage)) => repair(settings, disk, &damage, false),
         opened => opened.map_err(|e| ServerError::new(format!("{}: {e}", place(settings)))),
     }
     .and_then(|storage| prepared(settings, storage))
@@ -254,6 +248,8 @@ fn look_for_older_log(
         "server {id}: {place}: {what}; it does not count towards a quorum until it has all of \
          the log again from its leader; wait for that"
     );
+    let index = meta.promised.max(meta.committed);
+    meta.former = meta.former.or(Some(Former { index, term: None }));
     meta.lost = true;
     Ok(())
 }
@@ -312,69 +308,40 @@ pub(crate) fn reopen(
     disk: AnyDisk,
     damage: &Corrupt,
 ) -> Result<Kept, ServerError> {
-    prepared(settings, repair(settings, disk, damage)?)
+    prepared(settings, repair(settings, disk, damage, !damage.is_in_snapshot())?)
 }
 
-/// Returns the peer addresses of the other members, from the start parameters and from the stored
-/// configuration.
-fn peers(settings: &Settings, stored: Configuration) -> Vec<String> {
-    let listed = settings.bootstrap.iter().map(|(id, at)| (*id, at.clone()));
-    let members = listed.chain(stored.members.into_iter().map(|(id, member)| (id, member.peer)));
-    let others =
-        members.filter(|(id, _): &(ServerId, String)| *id != settings.id).map(|(_, at)| at);
-    let others: BTreeSet<String> = others.chain(settings.join.iter().cloned()).collect();
-    others.into_iter().collect()
-}
-
-/// Repairs a directory with damage. The log is given up, term and vote are kept, and the rest comes
-/// from the peers. This is done only if they continue without this server, because otherwise its
-/// files may be the only copy.
+/// Sets the files of a damaged directory aside, and keeps term and vote. The engine then builds a
+/// new log from those files and from the peers. `is_needed` says that the state cannot be loaded
+/// without the damaged entry.
 ///
 /// # Errors
-/// Returns an error that describes the damage if no peer knows a leader. Nothing was changed then.
+/// Returns an error that describes the damage if there are no peers, and the files are not enough.
+/// Nothing was changed then.
 fn repair(
     settings: &Settings,
     disk: AnyDisk,
     damage: &Corrupt,
+    is_needed: bool,
 ) -> Result<Storage<AnyDisk>, ServerError> {
     let (directory, id) = (place(settings), settings.id);
-    let digest = Configuration::bootstrap(settings.bootstrap.iter().cloned()).digest();
-    // A certificate names the advertised address, which may not be the one that is listened on.
-    let listed = settings.bootstrap.iter().find(|(listed, _)| *listed == id).map(|(_, at)| at);
-    let peer = settings.advertise_peer.as_ref().or(listed).or(settings.peer.as_ref());
-    let (http, peer) =
-        (settings.http.clone().unwrap_or_default(), peer.cloned().unwrap_or_default());
-    let me = Me { id, identity: 0, digest, http, peer, given: settings.given.clone() };
+    let failed = |e| ServerError::new(format!("{directory}: {e}"));
     let stored =
         stored_configuration(&disk).and_then(|bytes| decode::<(Index, Configuration)>(&bytes).ok());
     let (_, stored) = stored.unwrap_or_default();
-    let cluster = stored.cluster;
-    let peers = peers(settings, stored);
-    if peers.is_empty() {
+    let members = stored.members.keys().chain(settings.bootstrap.iter().map(|(id, _)| id));
+    let is_alone = settings.join.is_empty() && members.into_iter().all(|&member| member == id);
+    if is_alone && (is_needed || !Remnants::of_directory(&disk).map_err(failed)?.are_enough()) {
+        let remedy = remedy(Some(false));
         return Err(ServerError::new(format!(
-            "{directory}: {damage}; nothing was changed; {}",
-            remedy(Some(false))
+            "{directory}: {damage}; nothing was changed; {remedy}"
         )));
     }
-    tracing::warn!(
-        "server {id}: {directory}: {damage}; asking the peers whether they go on without this \
-         server: make sure that they run"
-    );
-    let begun = Instant::now();
-    while !has_leader(&me, cluster, &*settings.transport, &peers) {
-        if begun.elapsed() >= REPAIR_PATIENCE {
-            return Err(ServerError::new(format!(
-                "{directory}: {damage}; no peer knows a leader, so nothing was changed; {}",
-                remedy(Some(true))
-            )));
-        }
-        thread::sleep(Duration::from_millis(500));
-    }
     let opened = Storage::open_damaged(disk, log_options(settings), seed()?, Some(damage.clone()));
-    let (storage, _) = opened.map_err(|e| ServerError::new(format!("{directory}: {e}")))?;
+    let (storage, _) = opened.map_err(failed)?;
     tracing::warn!(
-        "server {id}: {directory}: what was here is set aside until the log is back, which comes \
-         from the peers; {}; check the disk",
+        "server {id}: {directory}: {damage}; what was here is set aside until the log is back, \
+         which comes from the intact entries and from the peers; {}; check the disk",
         if damage.is_missing() {
             "nothing was deleted"
         } else {

@@ -26,8 +26,8 @@ fn has_willing_majority(configuration: &Configuration, refused: &BTreeSet<Server
 
 impl Driver {
     /// Renames a file whose bytes have changed, so that it is not read again. The next start finds
-    /// that it is missing and gets the log back from the peers. The only voter keeps all of its
-    /// files.
+    /// that it is missing, and builds a new log from its intact entries and from the peers. The
+    /// only voter keeps all of its files.
     pub(super) fn set_aside(&self, corrupt: &Corrupt) {
         if self.engine.configuration().voters().eq([self.id]) {
             return;

@@ -36,7 +36,10 @@ impl Driver {
                 Input::Worked(worked)
             }
             Event::Worked(Err(panic)) | Event::Read(Err(panic)) => resume_unwind(panic),
-            Event::Read(Ok(done)) => return Ok(self.engine.has_read(now, done)?),
+            Event::Read(Ok(done)) => {
+                self.engine.has_read(now, done);
+                return Ok(());
+            }
             Event::Mend(copy) => {
                 self.engine.mend(copy.borrow());
                 return Ok(());

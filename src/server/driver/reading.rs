@@ -46,18 +46,14 @@ impl Driver {
             let (inbox, run) = (self.inbox.clone(), AssertUnwindSafe(|| job.run()));
             runtime::spawn_blocking(move || inbox.deliver(Event::Read(catch_unwind(run))));
         }
-        for index in self.engine.damaged(now) {
-            let members = self.engine.configuration().members.keys().copied();
-            let others: Vec<_> = members.filter(|&member| member != self.id).collect();
-            let (inbox, (reply, answers)) = (self.inbox.clone(), async_channel::unbounded());
-            for member in others {
-                self.ask(member, Question::Entry(index), reply.clone());
-            }
+        for (member, index) in self.engine.damaged(now) {
+            let (inbox, (reply, answer)) = (self.inbox.clone(), async_channel::bounded(1));
+            self.ask(member, Question::Entry(index), reply);
             runtime::spawn(runtime::timeout(PATIENCE, async move {
-                while let Ok(answer) = answers.recv().await {
-                    if let Some(copy) = answer.as_deref().and_then(decode_copy) {
-                        inbox.bring(Event::Mend(copy)).await;
-                    }
+                if let Some(copy) =
+                    answer.recv().await.ok().flatten().as_deref().and_then(decode_copy)
+                {
+                    inbox.bring(Event::Mend(copy)).await;
                 }
             }));
         }

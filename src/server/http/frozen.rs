@@ -48,6 +48,9 @@ impl KeyView for Frozen {
     async fn read(&self, scan: Scan) -> Option<Result<Answer, Refusal>> {
         match with_values(|| self.page(scan.clone())).await {
             Err(Unread::Damaged(_)) => Some(Err(Refusal::Internal)),
+            Err(Unread::Lost(key)) => {
+                Some(Err(Refusal::ValueLost { key: key.into(), maybe_applied: false }))
+            }
             page => page.ok()?,
         }
     }

@@ -5,6 +5,7 @@
 use super::keys::StoreKeys;
 use crate::clock;
 use crate::store::large::{joined, without_value};
+use crate::values::if_intact;
 use copycat_http::{Answer, Query, Read, Refusal, Reply};
 use copycat_protocol::access::{Right, Space};
 
@@ -15,18 +16,18 @@ impl StoreKeys {
         self.port.reads_value_here(key) && self.port.allows(Space::Keys, key, Right::Read)
     }
 
-    /// Answers a [`Query::Get`]. `own` returns this server's value, if it has that of a version at
-    /// hand. If not, the leader is asked again, for the value too.
+    /// Answers a [`Query::Get`]. `own` returns this server's value, if it has that of a version.
+    /// If not, the leader is asked again, for the value too.
     pub(super) async fn get_large(
         &self,
         key: &[u8],
         read: Read,
-        own: impl FnOnce(u64) -> Option<Vec<u8>>,
+        own: impl Fn(u64) -> Option<Vec<u8>>,
     ) -> Result<Reply<Answer>, Refusal> {
         let end = clock::monotonic() + read.timeout;
         // In this order, no copy of the value takes memory while there is no leader.
         let (reply, page) = self.port.look(&without_value(key), read).await?;
-        if let Some(answer) = joined(key, page, own) {
+        if let Some(answer) = if_intact(|| joined(key, page.clone(), &own)).await.flatten() {
             return Ok(reply.with(answer));
         }
         let rest = Read { timeout: end.saturating_sub(clock::monotonic()), ..read };

@@ -36,6 +36,7 @@ use copycat_http::{
     Keys, NamedSettings, Poll, Read, Refusal, Registered, Reply, Report, SegmentView, ServerView,
     SessionPage, SessionView, SettingsView, SnapshotTaken, Stages, Told, Unanswered,
 };
+use copycat_protocol::access::{Right, Space};
 use copycat_protocol::layout::Layout;
 use copycat_protocol::limits::Usage;
 use copycat_protocol::traffic::Traffic;
@@ -371,7 +372,9 @@ impl Backend for ServerBackend {
     }
 
     fn disks(&self) -> Vec<DiskUsage> {
-        self.port.monitor().reports().iter().map(|(&id, it)| DiskUsage::new(id, it)).collect()
+        let may_read = |key: &[u8]| self.port.allows(Space::Keys, key, Right::Read);
+        let reports = self.port.monitor().reports().clone();
+        reports.iter().map(|(&id, it)| DiskUsage::new(id, it, may_read)).collect()
     }
 
     fn notes(&self) -> Vec<String> {

@@ -98,7 +98,7 @@ impl ServerBackend {
         let read = move |index| reader.entry(index, true).ok();
         let lean = runtime::spawn_blocking(move || Lean::of(whole, &read, has_keys)).await;
         drop(turn);
-        let lean = lean.map_err(|e| broken(&e))?;
+        let lean = lean.map_err(|e| e.downcast().unwrap_or_else(|e| broken(&e)))?;
         let info = lean.info;
         let (encoder, first) = Encoder::begin(&info);
         let job = Job { log, stream, lean, encoder, place: 0 };

@@ -198,19 +198,3 @@ pub(crate) fn check_unclaimed(
         _ => Ok(()),
     }
 }
-
-/// Returns whether one of these members knows a leader other than this server. A majority then
-/// continues without it. `cluster` is 0 if this server does not know its cluster. Otherwise, a
-/// server of another cluster does not count, since these addresses may have been used again.
-pub(crate) fn has_leader(
-    me: &Me,
-    cluster: u128,
-    transport: &dyn Transport,
-    addresses: &[String],
-) -> bool {
-    let hello = Hello::new(me, cluster, None, Purpose::Look);
-    addresses.iter().any(|address| {
-        let answer = runtime::block_on(ask(transport, address, &hello, LOOK));
-        matches!(answer, Ok(Welcome::Leader { leader: Some(leader) }) if leader != me.id)
-    })
-}

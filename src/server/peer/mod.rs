@@ -32,7 +32,7 @@ use crate::monitor::Monitor;
 use addresses::Hints;
 use greeting::{Hello, Me, Purpose, Rejection, WIRE_VERSION, Welcome, speaks};
 pub(crate) use inbound::{Hall, listen};
-pub(crate) use join::{PAUSE, REMEDY, answer, check_unclaimed, claim_of, has_leader, join};
+pub(crate) use join::{PAUSE, REMEDY, answer, check_unclaimed, claim_of, join};
 pub(crate) use links::Links;
 use outbound::Peer;
 use std::collections::VecDeque;

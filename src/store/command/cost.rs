@@ -54,6 +54,9 @@ impl Store {
             C::Acknowledge { keys } => keys.len() as u64,
             C::History(command) => 1 + self.history_cost(command),
             C::Etcd(command) => self.etcd_cost(command),
+            C::Values(values::Command::Rescue { .. } | values::Command::Lose(_)) => {
+                1 + self.keys.len() as u64 / 8
+            }
             C::Values(values::Command::Moved(_)) => 1 + self.history.archive.len() / 8,
             C::Touch { .. }
             | C::Watch { .. }

@@ -3,7 +3,7 @@
 use super::validity::{self, DECODED_BYTES, is_put_small};
 use super::{Turn, space};
 use crate::etcd::PlainPut;
-use crate::keys::puts;
+use crate::keys::{conditions, puts};
 use crate::quotas::growth::{Execution, Plan};
 use crate::values::incoming::Incoming;
 use crate::{Command, Context, Event, Output, SessionId, Store};
@@ -15,8 +15,9 @@ use copycat_protocol::OLDEST_LEVEL;
 use copycat_protocol::access::{AccessError, Need, Right};
 use copycat_protocol::format::Feature;
 use copycat_protocol::format::tags::{BorrowedPut, EXTENDED};
+use copycat_protocol::store::quotas::MEMORY_SHARES;
 use copycat_protocol::store::quotas::{Exceeded, Limit, disk_share_of, share_of};
-use copycat_protocol::store::values::Command::{Adopt, Move};
+use copycat_protocol::store::values::Command::{Adopt, Move, Rescue};
 use copycat_protocol::store::{etcd, history};
 use copycat_protocol::{audit::Subjects, limited};
 
@@ -108,7 +109,9 @@ impl<'a> Entry<'a> {
             Self::Other(Command::Etcd(etcd::Command::Kv(operation))) => {
                 crate::etcd::each_put(operation, |put| visit(&put.value));
             }
-            Self::Other(Command::Values(Move { value, .. } | Adopt { value, .. })) => visit(value),
+            Self::Other(Command::Values(
+                Move { value, .. } | Adopt { value, .. } | Rescue { value, .. },
+            )) => visit(value),
             Self::Other(command) => puts::each_value(command, visit),
         }
     }
@@ -124,6 +127,8 @@ impl<'a> Entry<'a> {
         if store.values.is_on && bytes.len() >= LOGGED {
             self.each_value(&mut |value| incoming.add(bytes, value));
         }
+        incoming.compares = Feature::ErasedConditions.is_in(context.level())
+            && matches!(self, Self::Other(command) if conditions::has_values(command));
         store.values.expect(incoming);
         let (index, turn) = (context.index(), &mut Turn { session, ..Turn::default() });
         if let Err(why) = self.check(store, Some(index), store.quotas.memory, context.level()) {
@@ -246,11 +251,17 @@ impl Store {
 
     /// Checks an encoded command on the leader, if it may exceed the memory of the smallest voter.
     pub(crate) fn check_before_log(&self, command: &[u8], memory: u64) -> Result<(), Exceeded> {
-        if self.memory() + command.len() as u64 * EXPANSION <= share_of(memory) {
+        let batches = self.batch_memory();
+        if self.memory() + batches + command.len() as u64 * EXPANSION <= share_of(memory) {
             return Ok(());
         }
         // What a lower level forbids is declined when it is applied.
         let level = copycat_engine::LEVEL;
-        Entry::new(command).map_or(Ok(()), |entry| entry.check(self, None, Some(memory), level))
+        let rest = memory.saturating_sub(batches * MEMORY_SHARES);
+        let checked = Entry::new(command).map(|entry| entry.check(self, None, Some(rest), level));
+        checked.unwrap_or(Ok(())).map_err(|why| match why.limit {
+            Limit::Memory => Exceeded { most: share_of(memory), used: why.used + batches, ..why },
+            _ => why,
+        })
     }
 }

@@ -61,6 +61,7 @@ fn read_rows(all: &impl Rows, rows: Range<usize>, waits: bool) -> Result<Vec<Lac
         (lacking, None) => Ok(lacking),
         (_, Some(Lack::Cold(_))) => Err(Unread::Cold),
         (_, Some(Lack::Failed(values::Unread::Damaged(_)))) => Err(Unread::Damaged),
+        (_, Some(Lack::Failed(values::Unread::Lost(_)))) => Err(Unread::Lost),
         (_, Some(Lack::Failed(_))) => Err(Unread::Gone),
     }
 }

@@ -127,7 +127,7 @@ fn satisfies(compare: &Compare, record: Option<&Record>, values: &Values) -> boo
         (Target::Lease(id), _) => found.lease.cmp(id),
         (Target::Value(value), Some(record)) => match compare.result {
             Relation::Equal | Relation::NotEqual => values.equals(record, value).cmp(&true),
-            Relation::Greater | Relation::Less => values.value(record)[..].cmp(value),
+            Relation::Greater | Relation::Less => values.decisive(record)[..].cmp(value),
         },
         (Target::Value(_), None) => return false,
     };

@@ -15,7 +15,7 @@ pub(super) fn ranks(records: &[&Record], values: &Reader) -> Vec<usize> {
     while let Some((alike, depth)) = open.pop() {
         let (width, mut rank) = ((PARTS.0 / alike.len().max(1)).max(PARTS.1), 0);
         let part = |at: usize| -> (Vec<u8>, usize) {
-            let value = values.value(records[at]);
+            let value = values.decisive(records[at]);
             (value[depth..value.len().min(depth + width)].into(), at)
         };
         let mut parts: Vec<_> = alike.into_iter().map(part).collect();

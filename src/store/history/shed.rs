@@ -130,10 +130,12 @@ impl Shed {
 
     /// Returns the same stubs with the present locations of their values.
     pub(crate) fn resolved(&self, moves: &Moves) -> Self {
+        self.changed(|stub| Stub { logged: stub.logged.map(|at| moves.resolve(at)), ..stub })
+    }
+
+    pub(super) fn changed(&self, change: impl FnMut(Stub) -> Stub) -> Self {
         let mut all = Self { base: self.base, last: self.base, ..Self::default() };
-        for stub in self.stubs() {
-            all.push(Stub { logged: stub.logged.map(|at| moves.resolve(at)), ..stub });
-        }
+        self.stubs().map(change).for_each(|stub| all.push(stub));
         all
     }
 

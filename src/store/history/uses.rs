@@ -1,7 +1,9 @@
 //! The history's uses of the values in the log.
 
 use super::{History, Kept};
-use crate::{Context, Event, Record, Store};
+use crate::{Context, Event, Meta, Record, Store};
+use copycat_engine::Index;
+use copycat_engine::machine::Held;
 use copycat_engine::machine::values::Location;
 
 /// The uses that have begun and ended since the store last looked.
@@ -40,6 +42,30 @@ impl History {
         self.kept.replace_before(at, record);
         self.totals.combine(self.kept[at].totals(self.counts_once), u64::strict_add);
         self.unlogged -= 1;
+    }
+
+    /// Releases an entry that replaced records hold. Their values go into the snapshots instead.
+    pub(crate) fn release_entry(&mut self, entry: Index, context: &mut Context<Event>) {
+        let holding = self.kept.from(0).enumerate().filter_map(|(at, change)| {
+            let old =
+                change.before.as_ref().filter(|it| it.is_in_log() && it.version() == entry)?;
+            Some((at, old.with(Meta { in_log: false, ..old.meta() })))
+        });
+        for (at, record) in Vec::from_iter(holding) {
+            self.totals.combine(self.kept[at].totals(self.counts_once), u64::strict_sub);
+            self.kept.replace_before(at, record);
+            self.totals.combine(self.kept[at].totals(self.counts_once), u64::strict_add);
+            context.release(Held::at(entry));
+        }
+        self.shed = self.shed.changed(|mut stub| {
+            if stub.held.take_if(|held| *held == entry).is_some() {
+                self.totals.combine(stub.totals, u64::strict_sub);
+                stub.totals.held = stub.logged.map_or(0, |_| stub.totals.held);
+                self.totals.combine(stub.totals, u64::strict_add);
+                context.release(Held::at(entry));
+            }
+            stub
+        });
     }
 
     /// Returns all its uses.

@@ -1,6 +1,7 @@
 //! Keys: their records, the tree that orders them, and their reads and writes.
 
 pub(super) mod batches;
+pub(crate) mod conditions;
 pub(super) mod defrag;
 pub(super) mod folders;
 pub(super) mod list;

@@ -7,6 +7,7 @@ pub(crate) use copycat_protocol::format::tags::Guard;
 use copycat_protocol::format::tags::{PUT, rewritten};
 use copycat_protocol::limited;
 pub(crate) use copycat_protocol::store::Put;
+use copycat_protocol::store::etcd::Command::Kv;
 
 /// Returns the compaction mode of a put with this TTL.
 pub(crate) fn mode(ttl_ms: u64) -> CompactionMode {
@@ -102,8 +103,8 @@ pub(crate) fn carried(operation: &[u8], index: u64) -> Option<(Load, Pairs)> {
     Some((load, pairs))
 }
 
-/// Returns an encoded command with empty values in its puts, except for those that are live. They
-/// are told by their numbers and values.
+/// Returns an encoded command without the values in its conditions and puts, except for the live
+/// ones. They are told by their numbers and values.
 pub(crate) fn emptied(operation: &[u8], is_live: impl Fn(u32, &[u8]) -> bool) -> Option<Vec<u8>> {
     let mut places = 0..;
     let mut empty = |value: &mut Vec<u8>| {
@@ -111,13 +112,12 @@ pub(crate) fn emptied(operation: &[u8], is_live: impl Fn(u32, &[u8]) -> bool) ->
             value.clear();
         }
     };
-    if let Some(mut operation) = etcd::operation_in(operation) {
-        etcd::change_values(&mut operation, &mut empty);
-        let command = copycat_protocol::store::etcd::Command::Kv(operation);
-        return Some(crate::encode_operation(&Command::Etcd(command)));
-    }
     let mut command = decode_operation(operation)?;
-    change_values(&mut command, &mut empty);
+    match &mut command {
+        Command::Etcd(Kv(operation)) => etcd::change_values(operation, &mut empty),
+        other => change_values(other, &mut empty),
+    }
+    super::conditions::remove(&mut command);
     Some(crate::encode_operation(&command))
 }
 

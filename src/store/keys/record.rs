@@ -345,6 +345,11 @@ impl Record {
         if self.has(IN_LOG | IS_LOGGED) { self.value_len() as u64 } else { 0 }
     }
 
+    /// Returns the CRC32C of the value.
+    pub(crate) fn checksum(&self) -> u32 {
+        self.value_mark().map_or_else(|(_, checksum)| checksum, crc32c::crc32c)
+    }
+
     /// Returns what tells values apart without a read of the log.
     pub(crate) fn value_mark(&self) -> Result<&[u8], (u32, u32)> {
         match self.location() {

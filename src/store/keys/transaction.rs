@@ -50,7 +50,7 @@ impl Store {
             }
             Predicate::ValueBetween { key, above, below } => {
                 let there = self.keys.get(key.as_slice());
-                let value = there.map(|record| self.values.reader().value(record));
+                let value = there.map(|record| self.values.reader().decisive(record));
                 value.is_some_and(|it| is_between(&*it, above.as_deref(), below.as_deref()))
             }
             Predicate::NumberBetween { key, above, below } => {

@@ -34,7 +34,7 @@ impl Store {
     ) -> bool {
         let Value { value, content_type, life, session, place } = value;
         let logged = self.values.log(place, value, context);
-        let in_log = logged.is_none() && value.len() > INLINE;
+        let in_log = logged.is_none() && value.len() > INLINE && !self.values.hides_secret();
         let contents =
             logged.unwrap_or_else(|| Contents::new(value.into(), |bytes| context.share(bytes)));
         let meta = Meta { in_log, place, session, ..Meta::default() };
@@ -77,7 +77,8 @@ impl Store {
         let record = Record::new(key, value, content_type, meta, author);
         self.values.add(&record, context);
         let (reader, read) = (self.values.reader(), OnceCell::new());
-        let value = || bytes.unwrap_or_else(|| read.get_or_init(|| reader.lacking(&record)));
+        let logged = || &**read.get_or_init(|| reader.decisive(&record));
+        let value = || (!reader.is_lost(&record)).then(|| bytes.unwrap_or_else(logged));
         let change = Change::Put { record: &record, value: &value, created: there.is_none() };
         self.watches.tell(key, &change, &self.parts, context);
         self.sizes.add(&record);

@@ -23,6 +23,8 @@ use std::collections::BTreeMap;
 /// The memory of the data from which a leader logs the members' limit, in bytes. Any member has
 /// room for less, so an empty cluster logs nothing.
 const LOGGED_FROM: u64 = 1024 * 1024;
+/// The memory in bytes for an entry in which a large value has neighbours.
+const BATCH: u64 = 192;
 
 /// The quotas in force. Snapshots contain this type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,6 +118,12 @@ impl Store {
         self.sizes.weight.memory(self.values.is_on) + self.coordination_bytes()
     }
 
+    /// Estimates the memory of the batches in bytes. Only a leader counts it against the quota,
+    /// before it logs a command, so it decides the outcome of no entry.
+    pub(crate) fn batch_memory(&self) -> u64 {
+        self.values.batches() * BATCH
+    }
+
     pub(crate) fn usage(&self, context: &QueryContext<'_>) -> Usage {
         let Quotas { bytes, memory, prefixes, sessions, tokens } = self.quotas.clone();
         let unused = |most| Gauge { used: 0, most };
@@ -128,7 +136,7 @@ impl Store {
         }
         Usage {
             bytes: Gauge { used: self.sizes.weight.bytes, most: bytes },
-            memory: Gauge { used: self.memory(), most: memory.map(share_of) },
+            memory: Gauge { used: self.memory() + self.batch_memory(), most: memory.map(share_of) },
             prefixes,
             sessions,
             tokens: tokens.into_iter().collect(),
@@ -156,7 +164,7 @@ impl Store {
         let figures = [
             ("stored_bytes", Some(self.sizes.weight.bytes)),
             ("stored_quota_bytes", self.quotas.bytes),
-            ("memory_bytes", Some(self.memory())),
+            ("memory_bytes", Some(self.memory() + self.batch_memory())),
             ("memory_quota_bytes", self.quotas.memory.map(share_of)),
             ("fullest_prefix_percent", Some(self.quotas.fullest_prefix())),
         ];

@@ -41,6 +41,7 @@ pub fn cut_history(
             _ => state.bytes.cut(false),
         }
         uses.values = take(&mut fields.values);
+        uses.note_lost(&fields.lost);
         last = Some((place, fields));
         Ok(shed.count)
     })?;

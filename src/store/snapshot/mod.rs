@@ -20,7 +20,7 @@ use crate::history::removed::{FrozenRemoved, Local, Removed};
 use crate::history::shed::Shed;
 use crate::history::snapshot::FrozenHistory;
 use crate::quotas::Quotas;
-use crate::values::{FrozenValues, StoredValues};
+use crate::values::{FrozenValues, StoredValues, lost::StoredLost};
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Frozen, SnapshotError, SnapshotReader, SnapshotWriter};
 use imbl::OrdMap;
@@ -48,6 +48,7 @@ copycat_protocol::numbered_fields! {
         4 => archive: Archive,
         5 => archived: Locations,
         6 => values: StoredValues,
+        7 => lost: StoredLost,
     }
 }
 
@@ -127,7 +128,7 @@ impl Frozen for FrozenStore {
         let moves = self.values.moves.clone();
         self.fields.shed = self.fields.shed.resolved(&moves);
         self.fields.archived = self.fields.archive.locations(&moves);
-        self.fields.values = self.values.stored();
+        (self.fields.values, self.fields.lost) = (self.values.stored(), self.values.lost.stored());
         writer.write(&(VERSION, self.last_token, self.last_watch, self.keys.len() as u64));
         take(&mut self.keys).consume(|record| {
             records::write(record, &moves, writer);
@@ -195,7 +196,7 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>, empty: Store) -> Result<Stor
         read_leases(reader, version, &mut store)?;
     }
     if version >= 9 {
-        let StoreFields { alarms, shed, lock_sessions, archive, archived, values } =
+        let StoreFields { alarms, shed, lock_sessions, archive, archived, values, lost } =
             reader.read()?;
         let archive = archive.located(archived, reader, store.values.keeps_copies())?;
         store.lock_sessions = lock_sessions.into_iter().collect();
@@ -204,7 +205,7 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>, empty: Store) -> Result<Stor
         store.history.prepend(shed);
         let has_large = store.sizes.loggable > 0;
         let keys = store.keys.iter().take_while(|_| has_large).filter_map(Record::location);
-        store.values.thaw(values, keys.chain(store.history.uses()));
+        store.values.thaw(values, lost, keys.chain(store.history.uses()));
         if reader.is_restored() {
             store.history.archive.erase(u64::MAX);
         }

@@ -71,6 +71,9 @@ pub(crate) fn logged(
         return Ok(Contents::Logged(at, None));
     }
     let (command, first) = (reader.operation(&Held::at(at.index))?, at.offset as usize);
+    if crate::values::lost::is_lose_command(&command) {
+        return Ok(Contents::Logged(at, Some(at.stand_in().into())));
+    }
     let value = command.get(first..first + at.length as usize);
     let value = value.filter(|it| crc32c::crc32c(it) == at.checksum).ok_or_else(|| {
         SnapshotError::Malformed(format!("entry {} holds no such value", at.index))

@@ -7,7 +7,7 @@
 
 use super::records::Skipped;
 use crate::keys::puts;
-use crate::values::{StoredValues, incoming::find};
+use crate::values::{StoredValues, incoming::find, lost::StoredLost};
 use copycat_engine::Index;
 use std::collections::{BTreeSet, HashSet};
 
@@ -39,6 +39,8 @@ pub struct Uses {
     thinned: BTreeSet<Index>,
     /// The large values of the thinned commands, with their new offsets.
     moved: Vec<Large>,
+    /// A key whose value is lost, if any is.
+    pub lost_key: Option<Vec<u8>>,
 }
 
 /// Returns the part of a sorted list that belongs to an entry.
@@ -64,6 +66,14 @@ impl Uses {
             written: begin + written.at,
             widths: written.widths,
         }));
+    }
+
+    /// Looks whether a record that was added has a lost value.
+    pub(super) fn note_lost(&mut self, lost: &StoredLost) {
+        let keys_of =
+            |it: &Large| Some(&lost[lost.binary_search_by_key(&it.index, |it| it.0).ok()?].1);
+        let keys = self.large.iter().find_map(keys_of);
+        self.lost_key = keys.map(|keys| keys.first().map(|key| key.to_vec()).unwrap_or_default());
     }
 
     /// Ends the adding.

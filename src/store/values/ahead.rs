@@ -132,7 +132,8 @@ impl<'a> Guess<'a> {
                 continue;
             }
             let alike = store.keys.get(old.key()).filter(|it| comparer.known([old, it]).is_none());
-            if alike.is_some() || store.watches.effort(old.key()) > 0 {
+            let is_lost = store.values.reader().is_lost(old);
+            if alike.is_some() || is_lost || store.watches.effort(old.key()) > 0 {
                 self.records([old].into_iter().chain(alike));
             }
         }

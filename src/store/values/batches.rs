@@ -177,6 +177,10 @@ impl Batches {
         }
     }
 
+    pub(super) fn has(&self, index: Index) -> bool {
+        self.all.0.contains_key(&index)
+    }
+
     pub(super) fn len(&self) -> usize {
         self.all.0.len()
     }

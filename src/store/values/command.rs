@@ -16,6 +16,8 @@ impl Store {
                 self.end_moves(context);
             }
             Command::Moved(_) => {}
+            Command::Rescue { from, ref value } => self.rescue(from, value, context),
+            Command::Lose(entry) => self.lose(entry, context),
         }
     }
 

@@ -29,6 +29,8 @@ pub(crate) struct Incoming {
     /// The offset behind the last of them.
     end: usize,
     pub(super) shape: Shape,
+    /// True if the command has a value in a condition.
+    pub(crate) compares: bool,
 }
 
 impl Incoming {

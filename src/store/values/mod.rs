@@ -5,13 +5,14 @@
 //!
 //! # Invariants
 //! - Each use retains the entry in which the value now is, once.
-//! - A value is moved at most once, since it then has an entry of its own.
+//! - A moved value has an entry of its own. A [lost](lost) one is in the entry that gave it up.
 //! - No outcome depends on the uses, which differ with the archive between servers.
 
 pub(crate) mod ahead;
 mod batches;
 pub(crate) mod command;
 pub(crate) mod incoming;
+pub(crate) mod lost;
 pub(crate) mod reader;
 pub(crate) mod upkeep;
 
@@ -52,6 +53,7 @@ pub(crate) struct FrozenValues {
     pub(crate) moves: Moves,
     batches: Shapes,
     erasing: Option<Index>,
+    pub(crate) lost: lost::Lost,
 }
 
 impl FrozenValues {
@@ -101,6 +103,11 @@ impl Values {
         self.incoming.0 = incoming;
     }
 
+    /// Returns whether that command compares values, which must not outlive their keys in it.
+    pub(crate) fn hides_secret(&self) -> bool {
+        self.incoming.0.compares
+    }
+
     /// Returns the location of the value of a put of that command, if it can stay there.
     fn locate(&self, place: u32, value: &[u8], context: &Context<Event>) -> Option<Location> {
         let offset = self.incoming.0.offsets.get(place as usize).copied().flatten();
@@ -118,7 +125,9 @@ impl Values {
         value: &[u8],
         context: &Context<Event>,
     ) -> Option<Contents<'static>> {
-        let (at, shape) = (self.locate(place, value, context)?, self.incoming.0.shape);
+        let (at, mut shape) = (self.locate(place, value, context)?, self.incoming.0.shape);
+        // A condition counts as a put whose value is dead.
+        shape.puts += u32::from(self.hides_secret());
         if shape.puts > 1 || shape.bytes / 2 > at.length {
             self.batches.open(at.index, Shape { start: at.start, ..shape });
         }
@@ -137,6 +146,7 @@ impl Values {
 
     pub(crate) fn add_at(&mut self, at: Location, context: &mut Context<Event>) {
         self.uses += 1;
+        self.reader.0.count_lost(at, 1);
         if let Some(forward) = self.reader.0.moves.0.get_mut(&(at.index, at.offset)) {
             forward.uses += 1;
             return context.retain(forward.index);
@@ -147,6 +157,7 @@ impl Values {
 
     pub(crate) fn remove_at(&mut self, at: Location, context: &mut Context<Event>) {
         self.uses -= 1;
+        self.reader.0.count_lost(at, -1);
         let (moves, old) = (&mut self.reader.0.moves.0, (at.index, at.offset));
         let Some(forward) = moves.get_mut(&old) else {
             self.batches.remove(at);
@@ -161,12 +172,22 @@ impl Values {
 
     pub(crate) fn freeze(&self) -> FrozenValues {
         let (moves, batches) = (self.reader.0.moves.clone(), self.batches.all.clone());
-        FrozenValues { moves, batches, erasing: self.erasing }
+        FrozenValues { moves, batches, erasing: self.erasing, lost: self.reader.0.lost.clone() }
     }
 
     /// Completes the state of a snapshot with all uses.
-    pub(crate) fn thaw(&mut self, stored: StoredValues, uses: impl Iterator<Item = Location>) {
-        self.erasing = stored.erasing;
-        self.batches = Batches::of(stored.batches, uses.inspect(|_| self.uses += 1));
+    pub(crate) fn thaw(
+        &mut self,
+        stored: StoredValues,
+        lost: lost::StoredLost,
+        uses: impl Iterator<Item = Location>,
+    ) {
+        (self.erasing, self.reader.0.lost) = (stored.erasing, lost.into());
+        let uses = uses.inspect(|&at| {
+            self.uses += 1;
+            self.reader.0.count_lost(at, 1);
+        });
+        self.batches = Batches::of(stored.batches, uses);
+        self.reader.0.lost.drop_unused();
     }
 }

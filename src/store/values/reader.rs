@@ -2,7 +2,7 @@
 
 use crate::{Item, Meta, Record};
 use copycat_engine::Index;
-use copycat_engine::machine::values::{Location, ValueReader};
+use copycat_engine::machine::values::{self, Location, ValueReader};
 use imbl::OrdMap;
 use std::borrow::Cow;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -36,6 +36,7 @@ pub(crate) struct Reader {
     /// `None` if there is no log, so that records keep their values.
     pub(super) log: Option<ValueReader>,
     pub(crate) moves: Moves,
+    pub(super) lost: super::lost::Lost,
     /// The store's moves as of its last one, for copies that have outlived their files.
     latest: Arc<Mutex<Moves>>,
     is_copy: bool,
@@ -69,25 +70,58 @@ impl Reader {
         Some((log, at))
     }
 
-    /// Returns a record's value, as [`ValueReader::read`] does.
+    /// Returns whether a record's value is lost.
+    pub(crate) fn is_lost(&self, record: &Record) -> bool {
+        !self.lost.is_empty()
+            && record.location().is_some_and(|at| self.lost.has(self.moves.resolve(at).index))
+    }
+
+    /// Returns a record's value, or `None` if the attempt fails.
+    fn get<'a>(&self, record: &'a Record, is_shown: bool) -> Option<Cow<'a, [u8]>> {
+        if self.is_lost(record) {
+            values::lost(record.key());
+            return None;
+        }
+        let Some((log, at)) = self.find(record) else {
+            return record.resident().map(Cow::Borrowed);
+        };
+        if is_shown { log.show(&at, record.key()) } else { log.read(&at) }.map(Cow::Owned)
+    }
+
+    fn or_stand_in<'a>(&self, record: &'a Record, is_shown: bool) -> Cow<'a, [u8]> {
+        let stand_in = || record.location().map(|at| at.stand_in()).unwrap_or_default().into();
+        self.get(record, is_shown).unwrap_or_else(stand_in)
+    }
+
+    /// Returns a record's value for an output or an answer.
     pub(crate) fn value<'a>(&self, record: &'a Record) -> Cow<'a, [u8]> {
-        record.resident().map_or_else(|| self.lacking(record).into(), Cow::Borrowed)
+        self.or_stand_in(record, true)
     }
 
-    /// Returns a record's value if the record lacks it, or else no bytes.
+    /// Returns a record's value for a decision or an event, which cannot be withheld.
+    pub(crate) fn decisive<'a>(&self, record: &'a Record) -> Cow<'a, [u8]> {
+        self.or_stand_in(record, false)
+    }
+
+    /// Returns a record's [value](Self::value) if the record lacks it, or else no bytes.
     pub(crate) fn lacking(&self, record: &Record) -> Vec<u8> {
-        self.find(record).map_or_else(Vec::new, |(log, at)| log.read(&at))
+        let value = self.value(record);
+        if record.resident().is_some() { Vec::new() } else { value.into_owned() }
     }
 
-    /// Returns whether a record has this value.
+    /// Returns whether a record has this value. If that cannot be read, its checksum decides.
     pub(crate) fn equals(&self, record: &Record, value: &[u8]) -> bool {
         record.value_len() == value.len()
             && record.location().is_none_or(|at| at.checksum == crc32c::crc32c(value))
-            && *self.value(record) == *value
+            && self.get(record, true).is_none_or(|own| *own == *value)
     }
 
     /// See [`ValueReader::touch`].
     pub(crate) fn touch(&self, record: &Record) -> bool {
+        if self.is_lost(record) {
+            values::lost(record.key());
+            return false;
+        }
         self.find(record).is_none_or(|(log, at)| log.touch(&at))
     }
 }
@@ -139,7 +173,10 @@ impl<'a> Comparer<'a> {
             && self.known([a, b]).unwrap_or_else(|| {
                 self.read < self.most && {
                     self.read += 2 * a.value_len() as u64;
-                    self.reader.value(a) == self.reader.value(b)
+                    match [a, b].map(|it| self.reader.get(it, true)) {
+                        [Some(a), Some(b)] => a == b,
+                        _ => a.checksum() == b.checksum(),
+                    }
                 }
             })
     }

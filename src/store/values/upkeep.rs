@@ -74,10 +74,10 @@ impl Store {
         };
         let fitting = batches
             .survivors(least)
-            .filter(|at| u64::from(at.length) + FRAMING <= upkeep.largest_command);
+            .filter(|at| u64::from(at.length) + FRAMING <= upkeep.largest_move);
         let moves = fitting.take_while(|at| room.take(at.length as usize)).filter_map(|at| {
             let value = match log {
-                Some(log) => log.try_read(&at)?,
+                Some(log) => log.read(&at)?,
                 None => {
                     let (first, command) = (at.offset as usize, upkeep.operation(at.index)?);
                     command.get(first..first + at.length as usize)?.to_vec()

@@ -43,10 +43,11 @@ pub(super) struct Watches {
 
 /// A change of a key.
 pub(super) enum Change<'a> {
-    /// `value` may read the log, so it is called only for a watch that wants it.
+    /// `value` may read the log, so it is called only for a watch that wants it. A lost value
+    /// is `None`.
     Put {
         record: &'a Record,
-        value: &'a dyn Fn() -> &'a [u8],
+        value: &'a dyn Fn() -> Option<&'a [u8]>,
         created: bool,
     },
     Delete {
@@ -70,7 +71,7 @@ impl Change<'_> {
             Change::Put { record, value, created } => Event::Put {
                 watch,
                 key,
-                value: values.then(|| serde_bytes::ByteBuf::from(value().to_vec())),
+                value: values.then(value).flatten().map(serde_bytes::ByteBuf::from),
                 content_type: record.content_type().to_string(),
                 version: record.version(),
                 created,

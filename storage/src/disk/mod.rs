@@ -126,7 +126,7 @@ pub trait DiskFile: Send + Sync + 'static {
     /// and in any order, in whole sectors of 512 bytes, and need not do so before a flush.
     ///
     /// # Panics
-    /// Panics if the range is not inside the file, or if the disk was opened read-only.
+    /// Panics if the range is not inside the file.
     fn write(&mut self, offset: u64, data: &[u8]);
 
     /// Writes `head` and `data` one after the other, like [`write`](Self::write), to a file that
@@ -136,6 +136,11 @@ pub trait DiskFile: Send + Sync + 'static {
         if !data.is_empty() {
             self.write(offset + head.len() as u64, data);
         }
+    }
+
+    /// Returns whether the system has refused a write. Every flush then fails.
+    fn has_failed(&self) -> bool {
+        false
     }
 
     /// Returns the number of bytes of small records that are best appended at once.

@@ -15,6 +15,7 @@ use crate::disk::{Disk, DiskFile, Flush, Trail};
 use crate::entry;
 use crate::error::WorkError;
 use crate::log::header::{self, SegmentHeader};
+use crate::log::reader::LogReader;
 use crate::log::segment::{Left, Segment, Source};
 use crate::log::writer::{Contents, Writer};
 use crate::snapshot::SnapshotFile;
@@ -88,6 +89,8 @@ pub struct CompactionJob<D: Disk> {
     pub(crate) salt: u32,
     pub(crate) epoch: u32,
     pub(crate) failed: Arc<AtomicBool>,
+    /// It is told of the damaged entries that stay.
+    pub(crate) reporter: LogReader,
     /// The first of `sources`, while it is scanned.
     pub(crate) scanning: Option<Scanned<D::File>>,
     /// Segments that were scanned and are to be rewritten together.
@@ -231,7 +234,7 @@ impl<D: Disk> CompactionJob<D> {
     /// steps. After an error it calls [`CompactionJob::fail`].
     ///
     /// # Errors
-    /// Any I/O error, or a damaged entry.
+    /// Any I/O error.
     pub fn step(&mut self, bytes: usize) -> Result<bool, WorkError> {
         if self.writing.is_some() {
             self.write(bytes)?;
@@ -332,12 +335,13 @@ impl<D: Disk> CompactionJob<D> {
             let mut length = segment.size_at(position);
             if !referred || position + 1 == segment.entries() {
                 segment.follow(trail, index);
-                let header = segment.peek(index)?.ok_or(WorkError::Missing(index))?;
-                if !referred && self.is_due(index, header.mode, released) {
+                // The snapshot covers a damaged entry, and nobody can be sent it.
+                let header = segment.peek(index).ok().flatten();
+                if !referred && header.is_none_or(|it| self.is_due(index, it.mode, released)) {
                     *dropped += 1;
                     continue;
                 }
-                length = header.length;
+                length = header.map_or(length, |it| it.length);
             }
             keep.push(index);
             contents.add(length - entry::HEADER);
@@ -351,7 +355,7 @@ impl<D: Disk> CompactionJob<D> {
             self.scanning = Some(scanned);
             return Ok(None);
         }
-        if self.kind == Kind::Major && *dropped == 0 && segment.has_remains()? {
+        if self.kind == Kind::Major && *dropped == 0 && segment.has_remains() {
             *dropped = 1;
         }
         for file in self.keep.iter().map(|snapshot| &snapshot.file).chain([&segment.file]) {
@@ -451,10 +455,24 @@ impl<D: Disk> CompactionJob<D> {
                 return Ok(());
             }
             scanned.segment.follow(&mut scanned.trail, *index);
-            let entry = scanned.segment.get(*index)?.ok_or(WorkError::Missing(*index))?;
-            writing.writer.push_flushing(entry)?;
+            let length = match scanned.segment.get(*index) {
+                Ok(entry) => {
+                    let entry = entry.ok_or(WorkError::Missing(*index))?;
+                    writing.writer.push_flushing(entry)?;
+                    entry.data.len()
+                }
+                Err(damage) => {
+                    self.reporter.report(damage);
+                    let mut data = scanned.segment.raw_data(*index).unwrap_or_default();
+                    if let Ok(Some(header)) = scanned.segment.peek(*index) {
+                        data.truncate(header.length - entry::HEADER);
+                    }
+                    writing.writer.push_damaged(*index, &data);
+                    data.len()
+                }
+            };
             writing.at += 1;
-            left = left.saturating_sub(entry::footprint(entry.data.len()));
+            left = left.saturating_sub(entry::footprint(length));
         }
         let Some(writing) = self.writing.take() else {
             return Ok(());

@@ -98,10 +98,7 @@ impl SegmentHeader {
         if raw.len() < HEADER {
             return Err(corrupt("the file is too short"));
         }
-        let mut copy = [0; HEADER];
-        copy.copy_from_slice(raw);
-        put(&mut copy, 12, &[0; 4]);
-        if raw[..8] != MAGIC[..] || u32_at(raw, 12) != crc32c::crc32c(&copy) {
+        if Self::intact(raw).is_none() {
             return Err(corrupt("wrong checksum of the segment header"));
         }
         let format = u16_at(raw, 8);
@@ -113,20 +110,7 @@ impl SegmentHeader {
                 known: FORMAT,
             });
         }
-        let header = SegmentHeader {
-            sealed: u16_at(raw, 10) & SEALED != 0,
-            installed: u16_at(raw, 10) & INSTALLED != 0,
-            sparse: u16_at(raw, 10) & SPARSE != 0,
-            id: u32_at(raw, 16),
-            version: u32_at(raw, 20),
-            size: u32_at(raw, 24),
-            salt: u32_at(raw, 28),
-            first: u64_at(raw, 32),
-            mark: u64_at(raw, 40),
-            created: u64_at(raw, 48),
-            prev: u32_at(raw, 56),
-            prev_count: u32_at(raw, 60),
-        };
+        let header = Self::fields(raw);
         if header.id != id || header.version != version {
             return Err(corrupt("the header belongs to another file"));
         }
@@ -144,6 +128,31 @@ impl SegmentHeader {
             return Err(corrupt("the header has inconsistent fields"));
         }
         Ok(Some(header))
+    }
+
+    /// Returns the header if its checksum is right, whatever has happened to the rest of the file.
+    pub(crate) fn intact(bytes: &[u8]) -> Option<SegmentHeader> {
+        let mut copy = *bytes.first_chunk::<HEADER>()?;
+        put(&mut copy, 12, &[0; 4]);
+        let is_intact = copy.starts_with(MAGIC) && u32_at(bytes, 12) == crc32c::crc32c(&copy);
+        is_intact.then(|| Self::fields(bytes))
+    }
+
+    fn fields(raw: &[u8]) -> SegmentHeader {
+        SegmentHeader {
+            sealed: u16_at(raw, 10) & SEALED != 0,
+            installed: u16_at(raw, 10) & INSTALLED != 0,
+            sparse: u16_at(raw, 10) & SPARSE != 0,
+            id: u32_at(raw, 16),
+            version: u32_at(raw, 20),
+            size: u32_at(raw, 24),
+            salt: u32_at(raw, 28),
+            first: u64_at(raw, 32),
+            mark: u64_at(raw, 40),
+            created: u64_at(raw, 48),
+            prev: u32_at(raw, 56),
+            prev_count: u32_at(raw, 60),
+        }
     }
 
     /// Returns the first index of the segment before this one, provided that segment is not

@@ -16,6 +16,8 @@ mod open;
 mod places;
 mod prepare;
 mod reader;
+mod remnant;
+mod rewrite;
 mod scan;
 mod segment;
 mod settled;
@@ -35,6 +37,7 @@ pub use segment::SegmentInfo;
 pub(crate) use given_up::inspect;
 pub(crate) use header::{SegmentHeader, is_temporary, name as segment_name, parse};
 pub(crate) use open::{found, fresh};
+pub(crate) use remnant::Remnant;
 pub(crate) use scan::{Floor, Part, Plan};
 pub(crate) use segment::{Segment, Source};
 pub(crate) use verify::{entry_at, inspect_alone, verify};
@@ -455,6 +458,15 @@ impl<D: Disk> Log<D> {
             header,
             keep,
         ))
+    }
+
+    pub(crate) fn is_preparing(&self) -> bool {
+        self.preparing
+    }
+
+    /// Returns whether a write to one of the files that are still flushed has failed.
+    pub(crate) fn has_failed_write(&self) -> bool {
+        self.segments.iter().rev().take(2).any(|segment| segment.file.has_failed())
     }
 
     pub(crate) fn has_spare(&self) -> bool {

@@ -3,10 +3,10 @@
 //! # Invariants
 //! - The shelves mirror the first segments of the log, as far as the log has exposed them. Exposed
 //!   entries are in their files, and are never truncated.
-//! - The file of a replaced segment stays open while a pin from before its replacement exists, but
-//!   only until [`Log::unpin`] says otherwise.
+//! - The file of a replaced segment stays open while a pin exists that was made while it was in the
+//!   log, but only until [`Log::unpin`] says otherwise.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
@@ -35,6 +35,9 @@ pub enum Unread {
     /// The entry is damaged.
     #[error(transparent)]
     Damaged(Corrupt),
+    /// The value of this key was damaged on all members, and is given up.
+    #[error("the value of \"{}\" is lost", .0.escape_ascii())]
+    Lost(Vec<u8>),
 }
 
 struct File {
@@ -51,6 +54,8 @@ struct Shelf {
     places: Places,
     /// The offset at which the entries of `places` end.
     end: u32,
+    /// The number of the first pin that may need it.
+    first_pin: u64,
 }
 
 /// The place of an entry.
@@ -109,30 +114,47 @@ impl Found {
 /// A claim on the present files, which is true if it was used since the last look.
 type Pin = AtomicBool;
 
-/// Shelves that the log has replaced.
+/// A shelf that the log has replaced.
 struct Retired {
-    shelves: Vec<Shelf>,
-    /// The pins that were made since the replacement before this one.
-    pins: Weak<Pin>,
-    /// The time at which [`Log::unpin`] has first seen the shelves, and the last one at which it
-    /// has seen those pins in use.
-    times: Option<[Duration; 2]>,
+    shelf: Shelf,
+    /// The number of the last pin that may need it.
+    last_pin: u64,
+    /// The time at which [`Log::unpin`] has first seen it.
+    since: Option<Duration>,
 }
 
 #[derive(Default)]
 struct State {
     shelves: Vec<Shelf>,
-    retired: VecDeque<Retired>,
+    retired: Vec<Retired>,
+    /// The pin on the present files, and its number.
     pin: Arc<Pin>,
+    number: u64,
+    /// The earlier pins by their numbers, with the last time at which they were seen in use.
+    pins: BTreeMap<u64, (Weak<Pin>, Option<Duration>)>,
     damage: BTreeMap<u64, Corrupt>,
 }
 
 impl State {
+    /// Begins another pin, because the files change. Returns its number.
+    fn next_pin(&mut self) -> u64 {
+        let pin = Arc::downgrade(&std::mem::take(&mut self.pin));
+        self.pins.insert(self.number, (pin, None));
+        self.pins.retain(|_, (pin, _)| pin.strong_count() > 0);
+        self.number += 1;
+        self.number
+    }
+
     fn retire(&mut self, shelves: Vec<Shelf>) {
-        let pins = Arc::downgrade(&std::mem::take(&mut self.pin));
-        if pins.strong_count() > 0 || !self.retired.is_empty() {
-            self.retired.push_back(Retired { shelves, pins, times: None });
-        }
+        let last_pin = self.next_pin() - 1;
+        let retired = shelves.into_iter().map(|shelf| Retired { shelf, last_pin, since: None });
+        self.retired.extend(retired);
+        self.close_unpinned();
+    }
+
+    fn close_unpinned(&mut self) {
+        let pins = &self.pins;
+        self.retired.retain(|it| pins.range(it.shelf.first_pin..=it.last_pin).next().is_some());
     }
 }
 
@@ -178,7 +200,8 @@ impl LogReader {
         let state = self.state();
         let mut retired = state.retired.iter().rev().filter(|_| self.pin.is_some());
         let current = find(&state.shelves, index).map(|found| (found, true));
-        current.or_else(|| Some((retired.find_map(|it| find(&it.shelves, index))?, false)))
+        let old = |it: &Retired| find(std::slice::from_ref(&it.shelf), index);
+        current.or_else(|| Some((retired.find_map(old)?, false)))
     }
 
     /// Returns whether it finds an entry at an index.
@@ -198,13 +221,18 @@ impl LogReader {
             // Nothing needs that file any more.
             Err(Unread::Damaged(_)) if !is_current => Err(Unread::Gone(index)),
             Err(Unread::Damaged(found)) => {
-                let damage = &mut self.state_mut().damage;
-                if damage.len() < DAMAGED {
-                    damage.insert(index, found.clone());
-                }
+                self.report(found.clone());
                 Err(Unread::Damaged(found))
             }
             other => other,
+        }
+    }
+
+    /// Records a damaged entry for [`take_damage`](Self::take_damage).
+    pub fn report(&self, found: Corrupt) {
+        let damage = &mut self.state_mut().damage;
+        if damage.len() < DAMAGED {
+            damage.insert(found.index, found);
         }
     }
 
@@ -246,26 +274,40 @@ impl<D: Disk> Log<D> {
         self.active().file.reader().map(|_| self.reader.clone())
     }
 
-    fn shelf(&self, position: usize) -> Option<Shelf> {
+    /// Returns a reader to which a job can [report](LogReader::report).
+    pub(crate) fn reporter(&self) -> LogReader {
+        self.reader.clone()
+    }
+
+    fn shelf(&self, position: usize, first_pin: u64) -> Option<Shelf> {
         let segment = &self.segments[position];
         let (name, salt, reader) = (segment.name(), segment.header.salt, segment.file.reader()?);
         let (file, first) = (Arc::new(File { name, salt, reader }), segment.first());
-        Some(Shelf { file, first, last: first - 1, places: Places::Offsets(Vec::new()), end: 0 })
+        let places = Places::Offsets(Vec::new());
+        Some(Shelf { file, first, last: first - 1, places, end: 0, first_pin })
+    }
+
+    /// Makes the readers use the present file of a segment.
+    pub(super) fn reopen_shelf(&self, position: usize) {
+        let mut state = self.reader.state_mut();
+        if let Some((own, new)) = state.shelves.get_mut(position).zip(self.shelf(position, 0)) {
+            own.file = new.file;
+        }
     }
 
     /// Lets readers see the entries through an index.
     pub(crate) fn expose(&mut self, through: u64) {
         let reader = self.reader.clone();
-        let shelves = &mut reader.state_mut().shelves;
-        for position in shelves.len().saturating_sub(1)..self.segments.len() {
+        let state = &mut *reader.state_mut();
+        for position in state.shelves.len().saturating_sub(1)..self.segments.len() {
             if self.segments[position].first() > through.min(self.segments[position].last) {
                 break;
             }
-            if position == shelves.len() {
-                let Some(shelf) = self.shelf(position) else { break };
-                shelves.push(shelf);
+            if position == state.shelves.len() {
+                let Some(shelf) = self.shelf(position, state.next_pin()) else { break };
+                state.shelves.push(shelf);
             }
-            self.fill(&mut shelves[position], position, through);
+            self.fill(&mut state.shelves[position], position, through);
         }
     }
 
@@ -287,9 +329,10 @@ impl<D: Disk> Log<D> {
     /// Makes the readers follow a compaction, which has replaced the segments at some positions by
     /// one. They must have been exposed.
     pub(super) fn reshelve(&mut self, replaced: Range<usize>) {
-        let Some(mut shelf) = self.shelf(replaced.start) else { return };
+        let Some(mut shelf) = self.shelf(replaced.start, 0) else { return };
         self.fill(&mut shelf, replaced.start, u64::MAX);
         let mut state = self.reader.state_mut();
+        shelf.first_pin = state.number + 1;
         let old = state.shelves.splice(replaced, [shelf]).collect();
         state.retire(old);
     }
@@ -312,23 +355,26 @@ impl<D: Disk> Log<D> {
         if self.reader.state().retired.is_empty() {
             return;
         }
-        let retired = &mut self.reader.state_mut().retired;
-        for Retired { pins, times, .. } in retired.iter_mut() {
-            let [_, used] = times.get_or_insert([now; 2]);
-            if pins.upgrade().is_some_and(|pin| pin.swap(false, Relaxed)) {
-                *used = now;
-            }
-        }
-        let is_late = |[since, used]: [Duration; 2]| since + most <= now || used + idle <= now;
-        let is_over =
-            |it: &mut Retired| it.pins.strong_count() == 0 || it.times.is_some_and(is_late);
-        while retired.pop_front_if(is_over).is_some() {}
+        let state = &mut *self.reader.state_mut();
+        state.pins.retain(|_, (pin, used)| {
+            let Some(pin) = pin.upgrade() else { return false };
+            let last = used.filter(|_| !pin.swap(false, Relaxed)).unwrap_or(now);
+            *used = Some(last);
+            now < last + idle
+        });
+        state.retired.retain_mut(|it| now < *it.since.get_or_insert(now) + most);
+        state.close_unpinned();
     }
 
     /// See [`Storage::mend`](crate::Storage::mend).
     pub(crate) fn mend(&mut self, entry: entry::EntryRef<'_>) -> bool {
         self.term(entry.index) == Some(entry.term)
             && self.segment_of(entry.index).is_some_and(|at| self.segments[at].mend(entry))
+    }
+
+    /// See [`Storage::damaged_data`](crate::Storage::damaged_data).
+    pub(crate) fn damaged_data(&self, index: u64) -> Option<Vec<u8>> {
+        self.segments[self.segment_of(index)?].raw_data(index)
     }
 
     /// Closes all files of the readers, which may outlive the log.

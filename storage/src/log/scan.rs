@@ -81,12 +81,14 @@ pub(crate) struct Walk {
 }
 
 /// Reads and checks the entries of a segment from the first one on, up to index `to` or a bad
-/// position.
-pub(crate) fn walk(bytes: &[u8], header: &SegmentHeader, to: u64) -> Walk {
+/// position. Like those of a sealed segment, the data of the entries through `covered` are left to
+/// their readers.
+pub(crate) fn walk(bytes: &[u8], header: &SegmentHeader, covered: u64, to: u64) -> Walk {
     let mut walk = Walk { end: narrow(header::HEADER), ..Walk::default() };
     let mut index = header.first;
     while index <= to {
-        let (head, entry) = match entry::read(bytes, walk.end, header.salt) {
+        let read = if index <= covered { entry::read_unchecked } else { entry::read_in };
+        let (head, entry) = match read(entry::from(bytes, walk.end), walk.end, header.salt) {
             Ok(found) => found,
             Err(bad) => {
                 walk.bad = Some(bad);
@@ -242,13 +244,13 @@ pub(super) fn scan<D: Disk>(
         }
     };
     // Everything that the snapshot covers was flushed before the snapshot was.
-    read_chain(used, &unused, &chain, floor.max(snapshot.index), &mut plan)?;
+    read_chain(used, &unused, &chain, [snapshot.index, floor.max(snapshot.index)], &mut plan)?;
     check_floor(&plan, snapshot)?;
     Ok(plan)
 }
 
 /// Returns whether a file is a sealed segment whose header and table can be read.
-fn is_sealed(name: &str, file: &impl DiskFile) -> bool {
+pub(super) fn is_sealed(name: &str, file: &impl DiskFile) -> bool {
     let (bytes, len) = (file.bytes(), file.len());
     let ends_well = |tail: usize| file.is_readable(len.saturating_sub(tail as u64)..len);
     file.is_readable(0..header::HEADER as u64)
@@ -362,7 +364,7 @@ fn read_chain<F: DiskFile>(
     used: Vec<File<F>>,
     unused: &[File<F>],
     chain: &[u32],
-    floor: u64,
+    [covered, floor]: [u64; 2],
     plan: &mut Plan<F>,
 ) -> Result<(), OpenError> {
     let mut contents = Vec::new();
@@ -370,7 +372,7 @@ fn read_chain<F: DiskFile>(
     for (i, id) in chain.iter().enumerate() {
         let file = find(&used, *id);
         let bound = chain.get(i + 1).map(|next| find(&used, *next).header.first);
-        let (content, last) = read_segment(file, bound)?;
+        let (content, last) = read_segment(file, covered, bound)?;
         let runs = content.runs();
         // Both segments passed their own checks, so only a faulty program can have written falling
         // terms.
@@ -432,11 +434,12 @@ fn find<F>(used: &[File<F>], id: u32) -> &File<F> {
 /// and its last index.
 fn read_segment<F: DiskFile>(
     file: &File<F>,
+    covered: u64,
     bound: Option<u64>,
 ) -> Result<(Content, u64), OpenError> {
     let (bytes, header) = (file.file.bytes(), &file.header);
     if !header.sealed {
-        let walk = walk(bytes, header, bound.map_or(u64::MAX, |bound| bound - 1));
+        let walk = walk(bytes, header, covered, bound.map_or(u64::MAX, |bound| bound - 1));
         let last = header.first + walk.offsets.len() as u64 - 1;
         return Ok((Content::Walked(walk), last));
     }

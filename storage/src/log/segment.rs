@@ -335,21 +335,20 @@ impl<F: DiskFile> Segment<F> {
 
     /// Returns whether the bytes of truncated or torn entries follow the last entry of a sealed
     /// segment.
-    pub(crate) fn has_remains(&self) -> Result<bool, Corrupt> {
+    pub(crate) fn has_remains(&self) -> bool {
         static ZEROS: [u8; 4096] = [0; _];
-        let Some((offset, last)) = self.offset(self.last).zip(self.peek(self.last)?) else {
-            return Ok(false);
-        };
+        let Ok(last) = self.peek(self.last) else { return false };
+        let Some((offset, last)) = self.offset(self.last).zip(last) else { return false };
         let end = at(offset) + last.length;
         let unused = self.file.bytes().get(end..at(self.table_start())).unwrap_or_default();
         if !self.file.is_readable(end as u64..self.table_start().into()) {
-            return Ok(true);
+            return true;
         }
         let mut trail = Trail::at(end);
-        Ok(unused.chunks(ZEROS.len()).enumerate().any(|(i, page)| {
+        unused.chunks(ZEROS.len()).enumerate().any(|(i, page)| {
             trail.follow(&self.file, end + i * ZEROS.len());
             !ZEROS.starts_with(page)
-        }))
+        })
     }
 
     /// Moves the trail of a reader to the entry at `index`.
@@ -397,7 +396,7 @@ impl<F: DiskFile> Segment<F> {
         let head = entry::encode(entry, header.map_or(0, |it| it.mark), self.header.salt, offset);
         let is_same = match header {
             Some(_) => own.starts_with(&head),
-            None => self.size_at(position) == entry::footprint(entry.data.len()),
+            None => self.size_at(position) >= entry::footprint(entry.data.len()),
         };
         if !is_same {
             return false;
@@ -405,6 +404,24 @@ impl<F: DiskFile> Segment<F> {
         self.file.append(offset.into(), &head, entry.data);
         self.mark_dirty(offset, head.len() + entry.data.len());
         true
+    }
+
+    /// Returns the bytes in the place of an entry's data, with their padding, and unchecked. Those
+    /// that the disk cannot read are zeros.
+    pub(crate) fn raw_data(&self, index: u64) -> Option<Vec<u8>> {
+        let length = self.size_at(self.position(index)?).saturating_sub(entry::HEADER);
+        let bytes = self.bytes_from(index, usize::MAX).ok().flatten().map_or(&[][..], |it| it.1);
+        let mut data: Vec<u8> = bytes.iter().skip(entry::HEADER).take(length).copied().collect();
+        data.resize(length, 0);
+        Some(data)
+    }
+
+    /// Returns the reference to an entry as it was written, if its header is intact.
+    pub(crate) fn reference_as_written(&self, index: u64) -> Option<Reference> {
+        let (offset, bytes) = self.bytes_from(index, entry::HEADER).ok()??;
+        let (entry, digest) = entry::as_written(bytes, offset, self.header.salt)?;
+        let (term, length) = (entry.term, narrow(entry.data.len()));
+        (entry.index == index).then_some(Reference { index, term, length, digest })
     }
 
     /// Returns the checked header of the entry at `index`, without looking at the entry's data.

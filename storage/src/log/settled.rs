@@ -230,6 +230,7 @@ impl<D: Disk> Log<D> {
             salt: self.make.salt,
             epoch: self.epoch,
             failed: self.failed(),
+            reporter: self.reporter(),
             scanning: None,
             group: Vec::new(),
             writing: None,

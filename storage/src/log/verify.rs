@@ -13,7 +13,7 @@ pub(crate) fn verify<F: DiskFile>(part: &Part<F>) -> (Walk, Option<Corrupt>) {
     if let Content::Sparse(table) = &part.content {
         return verify_sparse(part, table);
     }
-    let walk = walk(part.file.file.bytes(), &part.file.header, part.last);
+    let walk = walk(part.file.file.bytes(), &part.file.header, 0, part.last);
     let index = part.file.header.first + walk.offsets.len() as u64;
     let problem = walk.bad.filter(|_| index <= part.last).map(|bad| Corrupt {
         file: part.file.name.clone(),
@@ -109,7 +109,7 @@ pub(crate) fn inspect_alone<D: Disk>(disk: &D, name: &str) -> Result<Option<Alon
         }));
     }
     let to = if header.sealed { header.mark } else { u64::MAX };
-    let walk = walk(file.file.bytes(), header, to);
+    let walk = walk(file.file.bytes(), header, 0, to);
     let index = header.first + walk.offsets.len() as u64;
     let mut problem = None;
     if let Some(bad) = walk.bad

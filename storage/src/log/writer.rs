@@ -77,16 +77,22 @@ impl<F: DiskFile> Writer<F> {
 
     /// Writes the next entry.
     pub(crate) fn push(&mut self, entry: EntryRef<'_>) {
-        debug_assert!(
-            self.taken.last().is_none_or(|last| last.0 < entry.index),
-            "entries in order"
-        );
-        let offset = self.end;
         // Everything that a settled segment covers was durable before the segment was started.
-        let head = entry::encode(entry, self.header.mark, self.header.salt, offset);
-        self.buffer.append(&mut self.file, offset, &head, entry.data);
-        self.taken.push((entry.index, offset));
-        self.end = offset + narrow(entry::footprint(entry.data.len()));
+        let head = entry::encode(entry, self.header.mark, self.header.salt, self.end);
+        self.put(entry.index, &head, entry.data);
+    }
+
+    /// Writes the data of a damaged entry without a header, so that no checksum vouches for them.
+    /// The intact values among them can still be read, and a good copy can take their place.
+    pub(crate) fn push_damaged(&mut self, index: u64, data: &[u8]) {
+        self.put(index, &[0; entry::HEADER], data);
+    }
+
+    fn put(&mut self, index: u64, head: &[u8], data: &[u8]) {
+        debug_assert!(self.taken.last().is_none_or(|last| last.0 < index), "entries in order");
+        self.buffer.append(&mut self.file, self.end, head, data);
+        self.taken.push((index, self.end));
+        self.end += narrow(entry::footprint(data.len()));
     }
 
     /// Writes the next entry, and flushes the file now and then.

@@ -54,7 +54,7 @@ pub(super) const RUN: usize = 16;
 pub(crate) const REFERENCE: usize = 24;
 
 /// Description of a snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotInfo {
     /// Index of the last entry whose effect it holds.
     pub index: u64,
@@ -102,7 +102,8 @@ impl Reference {
     }
 
     /// Returns whether this refers to `entry`.
-    pub(crate) fn describes(&self, entry: EntryRef<'_>) -> bool {
+    #[must_use]
+    pub fn describes(&self, entry: EntryRef<'_>) -> bool {
         (entry.index, entry.term) == (self.index, self.term) && entry.digest() == self.digest
     }
 }

@@ -261,13 +261,27 @@ impl<D: Disk> Incoming<D> {
                 entry.index
             )));
         }
-        while self.groups[self.segments.len()].last < entry.index {
+        self.write_next(entry.index, |writer| writer.push(entry))
+    }
+
+    /// Takes what damage has left of the next entry's data.
+    pub(crate) fn push_damaged(&mut self, mut data: Vec<u8>) -> Result<(), InstallError> {
+        let Reference { index, length, .. } =
+            self.next().ok_or(InstallError::Order { expected: 0 })?;
+        data.resize(length as usize, 0);
+        self.write_next(index, |writer| writer.push_damaged(index, &data))
+    }
+
+    fn write_next(
+        &mut self,
+        index: u64,
+        write: impl FnOnce(&mut Writer<D::File>),
+    ) -> Result<(), InstallError> {
+        while self.groups[self.segments.len()].last < index {
             self.close()?;
         }
         self.open()?;
-        if let Some(writer) = &mut self.writer {
-            writer.push(entry);
-        }
+        self.writer.as_mut().map(write);
         self.next += 1;
         Ok(())
     }

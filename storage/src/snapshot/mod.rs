@@ -4,6 +4,7 @@
 //! it needs (the log through its index, and the entries that it refers to) is durable before that
 //! rename, because the flush job that renames it flushes the log first.
 
+pub(crate) mod check;
 mod file;
 mod incoming;
 mod job;
@@ -91,6 +92,8 @@ pub(crate) struct Snapshots<F> {
     /// The snapshot that the next flush makes durable.
     pub(crate) commit: Option<Commit<F>>,
     pub(crate) work: Work,
+    /// True if the file of `current` is damaged or missing. One at the same index may replace it.
+    pub(crate) is_damaged: bool,
     /// Snapshots being streamed. The entries that they refer to stay.
     streams: Vec<Weak<SnapshotFile<F>>>,
     /// Set if compaction ignores the snapshots.
@@ -105,6 +108,7 @@ impl<F: DiskFile> Snapshots<F> {
             forget: false,
             commit: None,
             work: Work::Idle,
+            is_damaged: false,
             streams: Vec::new(),
             #[cfg(feature = "planted-bugs")]
             ignored: false,
@@ -124,7 +128,7 @@ impl<F: DiskFile> Snapshots<F> {
 
     /// Gives up all snapshots. Returns the name of a file that is no longer needed.
     pub(crate) fn give_up(&mut self) -> Option<&'static str> {
-        self.current = None;
+        (self.current, self.is_damaged) = (None, false);
         self.streams.clear();
         self.forget = true;
         if let Some(commit) = self.commit.as_mut().filter(|commit| commit.in_flight) {

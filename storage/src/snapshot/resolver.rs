@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use crate::bytes::at;
 use crate::disk::{Disk, DiskFile, Trail};
-use crate::entry::{self, EntryRef};
+use crate::entry;
 use crate::error::WorkError;
-use crate::log::{Log, Segment, Source};
+use crate::log::{Log, LogReader, Segment, Source};
 use crate::snapshot::file::{HEADER, REFERENCE, Reference, SnapshotFile};
 
 /// The approximate number of segments' worth of entries that a snapshot reads although the last one
@@ -95,7 +95,8 @@ impl<D: Disk> Reader<D> {
         Reader { disk, sources, open: None, trail: Trail::default() }
     }
 
-    fn get(&mut self, index: u64) -> Result<EntryRef<'_>, WorkError> {
+    /// Returns the segment with an entry.
+    fn segment(&mut self, index: u64) -> Result<&Segment<D::File>, WorkError> {
         let place = self.sources.partition_point(|source| source.header.first <= index);
         let place = place.checked_sub(1).ok_or(WorkError::Missing(index))?;
         if self.open.as_ref().is_none_or(|(open, _)| *open != place) {
@@ -103,7 +104,7 @@ impl<D: Disk> Reader<D> {
         }
         let (_, segment) = self.open.as_ref().ok_or(WorkError::Missing(index))?;
         segment.follow(&mut self.trail, index);
-        segment.get(index)?.ok_or(WorkError::Missing(index))
+        Ok(segment)
     }
 }
 
@@ -112,6 +113,9 @@ pub(super) struct Resolver<D: Disk> {
     log: Reader<D>,
     last: Option<Unchecked<D::File>>,
     earlier: Option<Earlier<D::File>>,
+    /// The last snapshot if its tables are intact.
+    intact: Option<Arc<SnapshotFile<D::File>>>,
+    reporter: LogReader,
     /// The index of the new snapshot.
     index: u64,
     segment_size: u32,
@@ -124,13 +128,16 @@ impl<D: Disk> Resolver<D> {
         index: u64,
         last: Option<Arc<SnapshotFile<D::File>>>,
     ) -> Self {
-        let (segment_size, log) = (log.segment_size(), Reader::new(disk, log.sources(index)));
-        Self { log, last: last.map(Unchecked::new), earlier: None, index, segment_size }
+        let (segment_size, reporter) = (log.segment_size(), log.reporter());
+        let (log, last) = (Reader::new(disk, log.sources(index)), last.map(Unchecked::new));
+        Self { log, last, earlier: None, intact: None, reporter, index, segment_size }
     }
 
     /// Checks the last snapshot, and takes the bytes from `left`. Returns whether that is done.
     pub(super) fn prepare(&mut self, left: &mut usize) -> bool {
         if let Some(last) = self.last.take_if(|last| last.step(left)) {
+            let is_intact = last.checksum == last.snapshot.info().checksum;
+            self.intact = is_intact.then(|| last.snapshot.clone());
             self.earlier = Earlier::new(last, self.segment_size, self.index);
         }
         self.last.is_none()
@@ -144,7 +151,19 @@ impl<D: Disk> Resolver<D> {
         if let Some(reference) = self.earlier.as_mut().and_then(|it| it.reference(index)) {
             return Ok((reference, COPIED));
         }
-        let entry = self.log.get(index)?;
+        let segment = self.log.segment(index)?;
+        let entry = match segment.get(index) {
+            Ok(entry) => entry.ok_or(WorkError::Missing(index))?,
+            // The snapshot goes on to refer to the entry that a repair brings back.
+            Err(damage) => {
+                self.reporter.report(damage.clone());
+                let earlier = || self.intact.as_ref()?.reference_to(index, &mut 0);
+                return Ok((
+                    segment.reference_as_written(index).or_else(earlier).ok_or(damage)?,
+                    COPIED,
+                ));
+            }
+        };
         let (term, digest, size) = (entry.term, entry.digest(), entry.data.len());
         let length = u32::try_from(size).map_err(|_| WorkError::Missing(index))?;
         Ok((Reference { index, term, length, digest }, entry::HEADER + size))

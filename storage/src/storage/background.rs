@@ -8,6 +8,7 @@ use crate::entry::EntryRef;
 use crate::error::{AppendError, Corrupt, WorkError};
 use crate::log::{Bounds, Compacted, CompactionJob, Lookup};
 use crate::meta::Meta;
+use crate::snapshot::check::SnapshotCheck;
 use crate::snapshot::{
     Begun, Commit, Contents, Incoming, InstallError, NAME, RECEIVING, Reference, Refused, Snapshot,
     SnapshotInfo, SnapshotJob, SnapshotSource, SnapshotState, SnapshotStream, StageJob, Staged,
@@ -78,6 +79,22 @@ impl<D: Disk> Storage<D> {
         })
     }
 
+    /// Returns a check of the snapshot's file, if there is one and the disk has readers.
+    pub fn snapshot_check(&self) -> Option<SnapshotCheck> {
+        SnapshotCheck::of(self.snapshots.current.as_ref()?)
+    }
+
+    /// Records that the snapshot's file is damaged. Nothing is compacted until another one, which
+    /// may have the same index, has replaced it.
+    pub fn distrust_snapshot(&mut self) {
+        self.snapshots.is_damaged = self.snapshots.current.is_some();
+    }
+
+    /// Returns whether the snapshot's file is known to be damaged or missing.
+    pub fn is_snapshot_damaged(&self) -> bool {
+        self.snapshots.is_damaged
+    }
+
     /// Returns whether another snapshot is written and becomes durable with the next flush.
     pub fn is_snapshot_pending(&self) -> bool {
         self.snapshots.pending().is_some()
@@ -136,12 +153,13 @@ impl<D: Disk> Storage<D> {
     }
 
     fn snapshot_job(&mut self, index: u64, time: u64, what: Contents) -> Option<SnapshotJob<D>> {
-        if !self.can_take_snapshot() || index <= self.snapshots.floor() {
+        let least = self.snapshots.floor() + u64::from(!self.snapshots.is_damaged);
+        if !self.can_take_snapshot() || index < least {
             return None;
         }
         let term = self.log.term(index).expect("a snapshot at an index that is in the log");
         self.snapshots.work = Work::Snapshot;
-        let last = self.snapshots.current.clone();
+        let last = self.snapshots.current.clone().filter(|_| !self.snapshots.is_damaged);
         Some(SnapshotJob::new(self.disk.clone(), &self.log, (index, term, time), what, last))
     }
 
@@ -256,8 +274,8 @@ impl<D: Disk> Storage<D> {
     /// Returns the bounds, limited to the durable snapshot, or `None` if no compaction can start
     /// now.
     fn bounded(&self, bounds: Bounds) -> Option<Bounds> {
-        if self.snapshots.work != Work::Idle || self.snapshots.commit.is_some() || self.has_failed()
-        {
+        let is_idle = self.snapshots.work == Work::Idle && self.snapshots.commit.is_none();
+        if !is_idle || self.snapshots.is_damaged || self.has_failed() {
             return None;
         }
         let durable = self.snapshots.current.as_ref()?.info().index;
@@ -340,14 +358,15 @@ impl<D: Disk> Storage<D> {
     /// Returns the entries that a snapshot being received needs from the index `first` on, up to
     /// one that is here.
     pub fn wanted(&self, incoming: &Incoming<D>, first: u64) -> impl Iterator<Item = Reference> {
-        incoming.needs(first).take_while(|reference| !self.has(reference))
+        incoming.needs(first).take_while(|reference| self.own(reference).is_none())
     }
 
-    fn has(&self, reference: &Reference) -> bool {
-        // Compare the term first, which does not require reading the entry. An entry that is
-        // damaged here counts as missing.
-        self.log.term(reference.index) == Some(reference.term)
-            && matches!(self.log.get(reference.index), Ok(Some(it)) if reference.describes(it))
+    /// Returns an entry that a snapshot refers to, if it is intact in the log or in the remnants.
+    fn own(&self, reference: &Reference) -> Option<EntryRef<'_>> {
+        // Compare the term first, which does not require reading the entry.
+        let logged = (self.log.term(reference.index) == Some(reference.term))
+            .then(|| self.log.get(reference.index).ok()?.filter(|&it| reference.describes(it)));
+        logged.flatten().or_else(|| self.remnants()?.referred(reference))
     }
 
     /// Takes the next entry that a snapshot being received needs.
@@ -364,7 +383,20 @@ impl<D: Disk> Storage<D> {
         incoming.push(entry.into())
     }
 
-    /// Copies up to `most` entries from the log here, as long as it contains the next one needed.
+    /// Takes the damaged data of the next entry, of which nobody has a good copy.
+    ///
+    /// # Errors
+    /// As [`stage`](Self::stage).
+    pub fn stage_damaged(
+        &mut self,
+        incoming: &mut Incoming<D>,
+        data: Vec<u8>,
+    ) -> Result<(), InstallError> {
+        self.give_ids(incoming);
+        incoming.push_damaged(data)
+    }
+
+    /// Copies up to `most` entries from the files here, as long as they have the next one needed.
     /// Returns the number of copied entries.
     ///
     /// # Errors
@@ -378,8 +410,7 @@ impl<D: Disk> Storage<D> {
         let mut copied = 0;
         while copied < most
             && let Some(reference) = incoming.next()
-            && self.has(&reference)
-            && let Ok(Some(entry)) = self.log.get(reference.index)
+            && let Some(entry) = self.own(&reference)
         {
             incoming.push(entry)?;
             copied += 1;
@@ -469,7 +500,7 @@ impl<D: Disk> Storage<D> {
     pub(super) fn committed(&mut self) {
         let commit = self.snapshots.commit.take().expect("a snapshot was to be renamed");
         if !commit.dropped {
-            self.snapshots.current = Some(commit.snapshot);
+            (self.snapshots.current, self.snapshots.is_damaged) = (Some(commit.snapshot), false);
         }
     }
 

@@ -18,6 +18,7 @@ use crate::error::{AppendError, Corrupt, OpenError};
 use crate::job::{FlushJob, Persisted};
 use crate::log::{self, Log, Prepared, SegmentInfo};
 use crate::meta::{Meta, MetaFiles, Record};
+use crate::remnants::Remnants;
 use crate::snapshot::Snapshots;
 
 pub use files::stored_configuration;
@@ -142,6 +143,8 @@ pub struct Storage<D: Disk> {
     unsaved: Option<String>,
     /// Files that a repair has set aside until it is complete.
     kept: Vec<String>,
+    /// Their contents.
+    remnants: Option<Arc<Remnants<D::File>>>,
     /// Sequence number of the last write.
     sequence: u64,
     /// Sequence number of the last write that counts as durable.
@@ -221,7 +224,10 @@ impl<D: Disk> Storage<D> {
     }
 
     /// Replaces the meta record: in memory now, on the disk with the flush that covers this write.
-    pub fn set_meta(&mut self, meta: Meta) {
+    pub fn set_meta(&mut self, mut meta: Meta) {
+        if !meta.lost {
+            (meta.former, self.remnants) = (None, None);
+        }
         if self.record.meta != meta {
             self.record.meta = meta;
             self.note_record_changed();
@@ -472,7 +478,7 @@ impl<D: Disk> Storage<D> {
         // would keep both.
         let log = log || rename.is_some() || self.log.is_anew() || self.log.has_replaced();
         // The configuration must not be ahead of the log either.
-        let log = log || self.configuration_dirty;
+        let log = log || self.configuration_dirty || self.log.has_failed_write();
         let configuration =
             std::mem::take(&mut self.configuration_dirty).then(|| self.configuration.clone());
         self.configuration_out = configuration.is_some();

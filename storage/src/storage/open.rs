@@ -1,11 +1,14 @@
 //! Opening a directory, based on its examination.
 
+use std::sync::Arc;
+
 use crate::configuration;
 use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::log::{self, Make};
 use crate::meta::MetaFiles;
 use crate::names::{self, is_kept, is_leftover};
+use crate::remnants::Remnants;
 use crate::snapshot::{self, Snapshots};
 use crate::storage::{Missing, Opened, Options, Seed, Storage, files, look, missing_log, repair};
 
@@ -86,10 +89,11 @@ impl<D: Disk> Storage<D> {
             let delete = |source| OpenError::io("delete", snapshot::NAME, source);
             disk.remove(snapshot::NAME).map_err(delete)?;
         }
-        let mut kept = Vec::new();
+        let (mut kept, mut remnants) = (Vec::new(), None);
         if record.meta.lost {
             repair::keep_returned(&disk, &mut plan.dead, record.ids_before())?;
             kept = names::list(&disk)?.into_iter().filter(|name| is_kept(name)).collect();
+            remnants = Some(Arc::new(Remnants::set_aside(&disk)?));
         } else {
             // These files belong to a completed repair. If one remains it does no harm, and a later
             // open deletes it.
@@ -126,6 +130,7 @@ impl<D: Disk> Storage<D> {
             configuration_out: false,
             unsaved: None,
             kept,
+            remnants,
             sequence: 0,
             durable: 0,
             flushed: 0,

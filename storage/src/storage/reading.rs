@@ -5,6 +5,8 @@ use std::time::Duration;
 use crate::disk::Disk;
 use crate::entry::EntryRef;
 use crate::log::LogReader;
+use crate::outline::Outline;
+use crate::remnants::Remnants;
 use crate::storage::Storage;
 
 impl<D: Disk> Storage<D> {
@@ -24,6 +26,21 @@ impl<D: Disk> Storage<D> {
     /// is free only after that. `now` is any monotonic time.
     pub fn unpin(&self, now: Duration, idle: Duration, most: Duration) {
         self.log.unpin(now, idle, most);
+    }
+
+    /// Returns the terms of the log, unless it is empty.
+    pub fn outline(&self) -> Option<Outline> {
+        Outline::new(self.log.runs_through(u64::MAX), self.last_index())
+    }
+
+    /// Returns the files that a repair has set aside, until it is complete.
+    pub fn remnants(&self) -> Option<&Remnants<D::File>> {
+        self.remnants.as_deref()
+    }
+
+    /// Returns the bytes in the place of an entry's data, whatever they are, and maybe some more.
+    pub fn damaged_data(&self, index: u64) -> Option<Vec<u8>> {
+        self.log.damaged_data(index)
     }
 
     /// Writes another server's copy of an entry over the damaged one: in memory now, on the disk

@@ -5,13 +5,14 @@ use crate::error::{Corrupt, OpenError};
 use crate::log;
 use crate::meta::{self, MetaFiles};
 use crate::names::{self, DAMAGED, KEPT, is_kept, is_leftover};
-use crate::snapshot;
+use crate::remnants::Remnants;
+use crate::snapshot::{self, Work};
 use crate::storage::{Missing, Options, Seed, Storage, choose_meta};
 
 impl<D: Disk> Storage<D> {
     /// Opens a directory like [`Storage::open`], but accepts damage. From a damaged directory it
-    /// keeps the identity, the term, the vote and the configuration, and gives up log and snapshot.
-    /// The server is then one that lost its log, and `meta().lost` is durable *before* anything is
+    /// keeps the identity, the term, the vote and the configuration. Log and snapshot become the
+    /// [`remnants`](Self::remnants), and `meta().lost` is durable *before* anything is
     /// taken away. Nothing is deleted: the damaged file becomes `NAME.damaged` (a newer one
     /// replaces it, and only an erasure deletes it), and the others become `NAME.kept`. The latter
     /// are deleted when `meta().lost` is cleared, that is, when their replacement is durable.
@@ -43,6 +44,39 @@ impl<D: Disk> Storage<D> {
         };
         set_aside(&disk, seed, &damage)?;
         Ok((Storage::open_with(disk, options, seed, Missing::Begin)?, Some(damage)))
+    }
+
+    /// Does the same to an open storage. Returns false, and changes nothing, while a job runs. The
+    /// sequence of writes goes on, and all of them are durable. Earlier readers find nothing.
+    ///
+    /// # Errors
+    /// Any I/O error. The storage must not be used afterwards.
+    pub fn set_aside(&mut self, damage: &Corrupt) -> Result<bool, OpenError> {
+        if self.flushing || self.snapshots.work != Work::Idle || self.log.is_preparing() {
+            return Ok(false);
+        }
+        self.flush_now().map_err(|source| OpenError::directory("flush", source))?;
+        let (identity, salt, now_ms) = (self.meta().identity, self.log.salt(), self.log.now());
+        let (seed, known) = (Seed { identity, salt, now_ms }, Some(damage.clone()));
+        let (new, _) = Self::open_damaged(self.disk.clone(), self.options, seed, known)?;
+        let sequence = self.sequence;
+        *self = Self { sequence, durable: sequence, flushed: sequence, ..new };
+        Ok(true)
+    }
+
+    /// Looks for files that were deleted while they were open. Writes one segment again, and
+    /// returns its name. A missing snapshot counts as [damaged](Self::is_snapshot_damaged).
+    ///
+    /// # Errors
+    /// Any I/O error.
+    pub fn rewrite_missing(&mut self) -> std::io::Result<Option<String>> {
+        let names = self.disk.list()?;
+        if self.snapshots.commit.is_none() && !names.iter().any(|name| name == snapshot::NAME) {
+            self.distrust_snapshot();
+        }
+        let name = self.log.rewrite_missing(&names)?;
+        self.sequence += u64::from(name.is_some());
+        Ok(name)
     }
 
     /// Lets a flush delete the damaged files that were kept for inspection, as soon as no repair is
@@ -83,6 +117,15 @@ fn set_aside<D: Disk>(disk: &D, seed: Seed, damage: &Corrupt) -> Result<(), Open
             remove(disk, name)?;
         }
         sync(disk)?;
+    }
+    if !record.meta.lost {
+        // A server that stops at damage renames the file.
+        let is_current = |name: &&String| {
+            let parsed = log::parse(names::stem_of_set_aside(name).unwrap_or(name));
+            !is_kept(name) && parsed.is_none_or(|(id, _)| id > record.ids_before())
+        };
+        let former = Remnants::read(disk, names.iter().filter(is_current))?.former(&record.meta);
+        record.meta.former = Some(former);
     }
     record.counter += 1;
     record.born = true;

@@ -4,6 +4,7 @@
 use crate::simulation::events::Event;
 use crate::simulation::server::Server;
 use crate::simulation::world::World;
+use copycat_engine::machine::values::if_cached;
 use copycat_engine::machine::{Outcome, decode_query_output, encode_operation};
 use copycat_engine::{Reply, RequestId};
 use copycat_store::Store;
@@ -18,11 +19,12 @@ const ASKED_AGAIN: &str = "large reads asked again";
 fn own_value(server: &Server, key: &[u8], version: u64) -> Option<Vec<u8>> {
     let engine = server.engine.as_ref()?;
     let store = engine.machine_now::<Store>()?;
+    let value_of = |version| if_cached(|| store.value_of(key, version)).flatten();
     #[cfg(feature = "planted-bugs")]
     if server.options.bug == Some(copycat_engine::Bug::ValueOfAnyVersion) {
-        return (1..=engine.storage().last_index()).rev().find_map(|any| store.value_of(key, any));
+        return (1..=engine.storage().last_index()).rev().find_map(value_of);
     }
-    store.value_of(key, version)
+    value_of(version)
 }
 
 impl World {

@@ -3,7 +3,7 @@
 use crate::simulation::events::Event;
 use crate::simulation::world::{ELECTION_TIMEOUT, World};
 use copycat_engine::consensus::{ReadDone, ReadJob};
-use copycat_storage::{Disk, Entry};
+use copycat_storage::Disk;
 
 /// Names in reports of what must happen in some runs.
 pub(crate) const SEEN: [&str; 4] = [READ, SLOW, OVERTAKEN, REPAIRED];
@@ -19,8 +19,6 @@ pub(crate) enum Read {
     /// It runs. The number is that of the compactions and installs before it was ordered.
     Job(ReadJob, u64),
     Done(ReadDone),
-    /// Another member's copy of a damaged entry arrives.
-    Copy(Entry),
 }
 
 impl World {
@@ -32,24 +30,12 @@ impl World {
         20 + self.rng.below(self.profile.flush_max)
     }
 
-    /// Starts a server's reads, and asks the others for its damaged entries. Sometimes its cache is
-    /// emptied.
+    /// Starts a server's reads. Sometimes its cache is emptied.
     pub(crate) fn begin_reads(&mut self, at: usize) {
-        let (now, life) = (self.servers[at].now(self.time), self.servers[at].life);
+        let life = self.servers[at].life;
         while let Some(job) = self.servers[at].engine_mut().read_job() {
             let (delay, read) = (self.read_time(), Read::Job(job, self.servers[at].rewrites));
             self.schedule(delay, Event::Read { at, life, read });
-        }
-        for index in self.servers[at].engine_mut().damaged(now) {
-            for other in (0..self.servers.len()).filter(|&other| other != at) {
-                let is_cut = self.links.is_cut(other as u64 + 1, at as u64 + 1, self.time);
-                let engine = self.servers[other].engine.as_mut().filter(|_| !is_cut);
-                let copy = engine.and_then(|it| it.committed_entries()?.entry(index, true).ok());
-                if let Some(read) = copy.map(Read::Copy) {
-                    let delay = self.read_time();
-                    self.schedule(delay, Event::Read { at, life, read });
-                }
-            }
         }
         if self.rng.chance(self.profile.evictions, 1000) {
             self.servers[at].disk.evict();
@@ -73,12 +59,7 @@ impl World {
                 self.schedule(delay, Event::Read { at, life, read });
                 return Ok(());
             }
-            Read::Done(done) => {
-                if let Err(e) = self.servers[at].engine_mut().has_read(now, done) {
-                    return self.stopped(at, &e);
-                }
-            }
-            Read::Copy(entry) => self.servers[at].engine_mut().mend(entry.borrow()),
+            Read::Done(done) => self.servers[at].engine_mut().has_read(now, done),
         }
         self.act(at, None)
     }

@@ -2,16 +2,21 @@
 
 use super::cell;
 use crate::cli::http::client::{Call, Client};
-use copycat_http::DiskUsage;
+use copycat_http::{DamagedKey, DiskUsage};
 use copycat_text::escape;
 use serde::Deserialize;
 use serde_json::Value;
 use std::fmt::Write;
 
+/// Asks a server for its description, which has them.
+pub(in crate::cli) fn server(client: &Client) -> Value {
+    let server = client.call(&Call::new("GET", "/v1/server")).ok().and_then(|it| it.json().ok());
+    server.unwrap_or_default()
+}
+
 /// Asks a server for them.
 pub(in crate::cli) fn read(client: &Client) -> Vec<DiskUsage> {
-    let server = client.call(&Call::new("GET", "/v1/server")).ok().and_then(|it| it.json().ok());
-    of(&server.unwrap_or_default())
+    of(&server(client))
 }
 
 /// Returns those in the description of a server or a cluster.
@@ -21,6 +26,29 @@ pub(in crate::cli) fn of(description: &Value) -> Vec<DiskUsage> {
         (disk.summary, disk.remedy) = (escape::field(&disk.summary), escape::field(&disk.remedy));
     }
     all
+}
+
+fn naming(keys: &[DamagedKey]) -> String {
+    let base64 = |it: &DamagedKey| if it.is_encoded() { " (base64)" } else { "" };
+    let names = keys.iter().map(|it| format!("\"{}\"{}", escape::field(&it.key), base64(it)));
+    let names = Vec::from_iter(names).join(", ");
+    if keys.is_empty() { names } else { format!("; keys: {names}") }
+}
+
+/// Describes each damage of a member that is not repaired yet.
+pub(in crate::cli) fn damage(disk: &DiskUsage) -> impl Iterator<Item = String> {
+    disk.damage.iter().map(|it| {
+        format!("server {}: {}{}", disk.server, escape::field(&it.text), naming(&it.keys))
+    })
+}
+
+/// Describes the lost values, as the leader counts them if there is one.
+pub(in crate::cli) fn lost(all: &[DiskUsage], leader: Option<u64>) -> Option<String> {
+    let own = all.iter().max_by_key(|it| (Some(it.server) == leader, it.lost_values))?;
+    (own.lost_values > 0).then(|| {
+        let (count, keys) = (own.lost_values, naming(&own.lost_keys));
+        format!("values that are lost, because they were damaged on every member: {count}{keys}")
+    })
 }
 
 /// Describes the fullest disk.

@@ -245,8 +245,13 @@ impl Seen {
         if let Some(extent) = told.get("history") {
             let _ = writeln!(text, "history: {}", history::summary(extent));
         }
-        if let Some(summary) = disks::summary(&disks::of(&told)) {
+        let all = disks::of(&told);
+        if let Some(summary) = disks::summary(&all) {
             let _ = writeln!(text, "disk: {summary}");
+        }
+        let lost = disks::lost(&all, told["leader"].as_u64());
+        for damage in all.iter().flat_map(disks::damage).chain(lost) {
+            let _ = writeln!(text, "damage: {damage}");
         }
         if let Ok(status) = BackupStatus::deserialize(&told["backup"]) {
             let _ = writeln!(text, "backups: {}", backups::summary(&status));

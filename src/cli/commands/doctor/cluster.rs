@@ -123,7 +123,8 @@ fn leader(cluster: &Value, seen: &[Seen]) -> Finding {
         None if lost > 0 && lost * 2 >= voters => Finding::fault(
             "leader",
             format!("none can be elected: {lost} of the {voters} voters have lost their logs"),
-            "bring back their latest log files; or stop all servers, and run copycat recover",
+            "start all members, and bring back their latest log files; or stop all servers, and \
+             run copycat recover",
         ),
         None => Finding::fault(
             "leader",

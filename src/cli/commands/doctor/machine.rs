@@ -84,6 +84,10 @@ fn file_system(directory: &Path) -> Option<Finding> {
         ),
         0x6969 | 0xff53_4d42 | 0xfe53_4d42 => ("on a network share", "use a local disk"),
         0x6573_5546 => ("on a FUSE file system", "use ext4 or XFS on a local disk"),
+        0x9123_683e | 0x2fc1_2fc1 => (
+            "on a copy-on-write file system (Btrfs or ZFS), where a full disk stops the server",
+            "use ext4 or XFS, or keep other programs from filling it",
+        ),
         _ => return None,
     };
     Some(Finding::advice("disk", format!("{place} is {what}"), remedy))

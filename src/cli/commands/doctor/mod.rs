@@ -2,6 +2,7 @@
 
 mod backups;
 mod cluster;
+mod damage;
 mod history;
 mod limits;
 mod machine;
@@ -110,6 +111,7 @@ impl Doctor {
         let more = checks.into_iter().filter(|_| nobody.is_none()).map(|check| check(&client));
         let mut all: Vec<_> = machine.findings.into_iter().chain(cluster).chain(more).collect();
         if nobody.is_none() {
+            all.extend(damage::findings(&client));
             all.extend(roles::findings(&client));
         }
         match self.target.output {

@@ -1,15 +1,21 @@
 //! `copycat compact`
 
-use crate::cli::http::client::Call;
+use crate::cli::commands::cluster::disks;
+use crate::cli::http::client::{Call, Client};
+use crate::cli::output::out;
 use crate::cli::{Failure, Target};
 use clap::Args;
 use serde_json::json;
+use std::time::{Duration, Instant};
+
+/// The time for which a full or damaged disk may hold up an erasure, and anything else.
+const PATIENCE: [Duration; 2] = [Duration::from_secs(15), Duration::from_secs(15 * 60)];
 
 #[derive(Args)]
 #[command(after_help = "This applies to all keys, and cannot be undone. Current values stay. To \
     remove a secret, delete or replace it, and give the index of that change, which `copycat \
-    history KEY` shows. Its bytes stay in the servers' files until each has compacted its log, \
-    which it starts by itself, and in earlier backups.\n\nExample:\n  copycat compact 1234")]
+    history KEY` shows. The command ends when its bytes have left the files of all running \
+    members, and fails if one cannot erase them. They stay in earlier backups.\n\nExample:\n  copycat compact 1234")]
 pub(in crate::cli) struct Compact {
     /// Oldest index that stays readable
     index: u64,
@@ -21,7 +27,50 @@ impl Compact {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
         let body = Some(json!({ "index": self.index }).to_string().into_bytes());
         let call = Call { body, ..Call::new("POST", "/v1/compact") };
-        let answer = self.target.client().call(&call)?.expect(&[200])?.json()?;
+        let client = self.target.client();
+        let answer = client.call(&call)?.expect(&[200])?.json()?;
+        await_erasure(&client, answer["index"].as_u64().unwrap_or(0))?;
         self.target.print_done(&answer, |it| format!("oldest readable index: {}", it["oldest"]))
+    }
+}
+
+/// Waits until the running members have erased what the compact at an index has removed.
+fn await_erasure(client: &Client, index: u64) -> Result<(), Failure> {
+    let (begun, mut unhindered) = (Instant::now(), Instant::now());
+    loop {
+        let view = client.call(&Call::new("GET", "/v1/cluster"))?.expect(&[200])?.json()?;
+        let members = view["members"].as_array().into_iter().flatten();
+        let (running, stopped): (Vec<_>, Vec<_>) = members
+            .filter(|it| it["type"] != "reserve")
+            .partition(|it| it["status"] == "available");
+        let all = disks::of(&client.call(&Call::new("GET", "/v1/server"))?.expect(&[200])?.json()?);
+        let open = Vec::from_iter(running.iter().filter_map(|member| {
+            let disk = all.iter().find(|it| member["id"] == it.server);
+            let is_open = disk.is_none_or(|it| it.erased_index.is_some_and(|done| done < index));
+            is_open.then_some((&member["id"], disk))
+        }));
+        let Some((waiting, _)) = open.first() else {
+            for member in stopped {
+                out::note(format!("server {} is down, and erases when it is back", member["id"]));
+            }
+            return Ok(());
+        };
+        let obstacle = open.iter().filter_map(|it| it.1).find_map(|disk| {
+            disks::damage(disk).next().or_else(|| disk.full.then(|| disk.complaint()))
+        });
+        let why = match obstacle {
+            Some(why) => (unhindered.elapsed() >= PATIENCE[0]).then_some(why),
+            None => {
+                unhindered = Instant::now();
+                (begun.elapsed() >= PATIENCE[1]).then(|| format!("server {waiting} is not done"))
+            }
+        };
+        if let Some(why) = why {
+            return Err(Failure::new(format!(
+                "the history is compacted, but its values are still in the files: {why}; the \
+                 erasure goes on when it can"
+            )));
+        }
+        std::thread::sleep(Duration::from_millis(100));
     }
 }

@@ -62,8 +62,12 @@ impl<D: Disk> Engine<D> {
     ) -> Result<(), Fatal> {
         match lack {
             Lack::Cold(wanted) => self.order(waiting, wanted),
-            Lack::Failed(Unread::Damaged(damage)) => {
-                self.await_repair(now, waiting, damage.index)?;
+            Lack::Failed(Unread::Damaged(damage)) => self.await_repair(now, waiting, damage.index),
+            Lack::Failed(Unread::Lost(key)) => {
+                self.decline(
+                    waiting.id,
+                    Refusal::ValueLost { key: key.into(), maybe_applied: false },
+                );
             }
             Lack::Failed(why) => return Err(why.into()),
         }
@@ -84,15 +88,14 @@ impl<D: Disk> Engine<D> {
         aside.reading.insert(id, waiting);
     }
 
-    fn await_repair(&mut self, now: Now, mut waiting: Waiting, index: Index) -> Result<(), Fatal> {
-        self.note_damage(now)?;
-        if self.cold.repairs.has_failed(index) {
+    fn await_repair(&mut self, now: Now, mut waiting: Waiting, index: Index) {
+        self.note_damage();
+        if self.repairs.has_failed(index, now.monotonic) {
             self.decline(waiting.id, Refusal::Internal);
         } else {
             waiting.fetched = Fetched::default();
             self.reads.aside.damaged.push((index, waiting));
         }
-        Ok(())
     }
 
     /// Returns a command if it can be logged now, or else lets it wait for its values.
@@ -135,8 +138,8 @@ impl<D: Disk> Engine<D> {
         id: RequestId,
         is_bulk: bool,
         damaged: Option<Index>,
-    ) -> Result<(), Fatal> {
-        let Some(mut waiting) = self.reads.aside.end_job(id, is_bulk) else { return Ok(()) };
+    ) {
+        let Some(mut waiting) = self.reads.aside.end_job(id, is_bulk) else { return };
         if let Some(index) = damaged {
             return self.await_repair(now, waiting, index);
         }
@@ -144,12 +147,14 @@ impl<D: Disk> Engine<D> {
             checked.values = true;
         }
         self.reads.retry(waiting);
-        Ok(())
     }
 
     /// Lets requests try again whose wait is over. Returns whether there may be more.
     pub(super) fn resume_aside(&mut self, now: Now) -> bool {
-        let is_over = |it: &mut (Index, Waiting)| !self.cold.repairs.awaits(it.0, now.monotonic);
+        let held = self.executor_slot.resident().map(crate::machine::Replica::held);
+        let is_over = |(index, _): &mut (Index, Waiting)| {
+            !self.repairs.awaits(*index, now.monotonic) || held.is_some_and(|it| !it.has(*index))
+        };
         let mut due: Vec<_> =
             self.reads.aside.damaged.extract_if(.., is_over).map(|(_, it)| it).collect();
         let next = self.reads.aside.next();

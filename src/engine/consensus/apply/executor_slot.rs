@@ -89,6 +89,7 @@ pub struct ApplyJob {
     entries: Vec<WireEntry>,
     /// The lowest entry that is not applied if it may need a damaged value.
     careful_from: Index,
+    withholds: bool,
 }
 
 /// An [`ApplyJob`] that has run.
@@ -124,15 +125,16 @@ pub(super) fn read_ahead(executor: &dyn Replica, entry: &copycat_storage::EntryR
 }
 
 /// Applies an entry, unless this server has too little memory for it. After an error, the state may
-/// be wrong.
+/// be wrong. For `withholds`, see [`values::applying`].
 pub(super) fn apply(
     executor: &mut dyn Replica,
     entry: copycat_storage::EntryRef<'_>,
     shared: Option<&Payload>,
+    withholds: bool,
 ) -> Result<Applied, Fatal> {
     match executor.shortage(&entry) {
         Some(why) => Err(Fatal::Snapshot(entry.index, why)),
-        None => Ok(values::waiting(|| executor.apply(entry, shared))??),
+        None => Ok(values::applying(withholds, || executor.apply(entry, shared))??),
     }
 }
 
@@ -154,7 +156,7 @@ impl ApplyJob {
                 stalled = Some((entry.index, damage.index));
                 break;
             }
-            match apply(&mut *self.executor, entry.borrow(), shared(entry)) {
+            match apply(&mut *self.executor, entry.borrow(), shared(entry), self.withholds) {
                 Ok(one) => applied.push((weight(entry.data.len()), one)),
                 Err(e) => {
                     error = Some(e);
@@ -309,7 +311,14 @@ impl<D: Disk> Engine<D> {
         for index in next..=until {
             entries.push(match self.recent.get(index) {
                 Some(entry) => entry.clone(),
-                None => self.storage.get(index)?.ok_or(Fatal::Missing(index))?.to_owned().into(),
+                None => match self.storage.get(index) {
+                    Ok(entry) => entry.ok_or(Fatal::Missing(index))?.to_owned().into(),
+                    Err(_) if index > next => break,
+                    Err(damage) => {
+                        self.stall(damage);
+                        return Ok(None);
+                    }
+                },
             });
         }
         let is_cheap = || self.state().effort(&entries[0].borrow()) < self.options.lent_effort;
@@ -317,14 +326,12 @@ impl<D: Disk> Engine<D> {
             return Ok(None);
         }
         self.storage.expose(until);
-        // An entry waits for a repair only once. It may not need the value after all.
-        let has_waited =
-            self.cold.repairs.stalled.is_some_and(|(entry, damaged)| {
-                entry == next && self.cold.repairs.has_failed(damaged)
-            });
+        let stalled = self.repairs.stalled.filter(|&(entry, _)| entry == next);
+        let has_waited = stalled.is_some_and(|(_, damaged)| self.goes_without(next, damaged));
         let careful_from =
             self.cold.elsewhere().map_or(Index::MAX, |_| next + u64::from(has_waited));
-        Ok(Some(ApplyJob { executor: self.take_out(), loader: None, entries, careful_from }))
+        let (withholds, executor) = (self.can_lose_values(), self.take_out());
+        Ok(Some(ApplyJob { executor, loader: None, entries, careful_from, withholds }))
     }
 
     /// Lends out the executor, which must be here, to have its state replaced.
@@ -335,12 +342,13 @@ impl<D: Disk> Engine<D> {
         let executor = self.take_out();
         // The entries that it held went with the old log, and their set is freed with the job.
         self.executor_slot = ExecutorSlot::Out(self.seen(), Live::default());
-        ApplyJob { executor, loader: Some(Box::new(load)), entries: Vec::new(), careful_from: 0 }
+        let loader: Option<Loader> = Some(Box::new(load));
+        ApplyJob { executor, loader, entries: Vec::new(), careful_from: 0, withholds: false }
     }
 
     /// Drops a state that has failed to apply an entry, so that nobody reads it before the server
     /// has stopped.
-    pub(super) fn distrust(&mut self, error: Fatal) -> Fatal {
+    pub(in crate::consensus) fn distrust(&mut self, error: Fatal) -> Fatal {
         drop(self.take_out());
         error
     }
@@ -377,9 +385,14 @@ impl<D: Disk> Engine<D> {
             self.answer_commands(applied);
         }
         if let Some(error) = error {
-            return Err(self.distrust(error));
+            return if was_loading {
+                self.drop_unloadable(error)
+            } else {
+                Err(self.distrust(error))
+            };
         }
-        self.cold.repairs.stalled = stalled;
+        self.repairs.stalled = stalled;
+        self.note_damage();
         if was_loading {
             self.loaded();
         }

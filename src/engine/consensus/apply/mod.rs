@@ -31,10 +31,10 @@ impl<D: Disk> Engine<D> {
             return Ok(false);
         }
         let until = self.commit.min(self.applied() + self.options.apply_batch);
-        let (first, mut left) = (self.applied() + 1, BYTES);
+        let (first, mut left, withholds) = (self.applied() + 1, BYTES, self.can_lose_values());
         while self.applied() < until && left > 0 {
             let index = self.applied() + 1;
-            if self.cold.lent == index {
+            if self.cold.lent == index || self.is_stalled() {
                 return Ok(false);
             }
             if self.recent.get(index).is_none_or(|entry| entry.data.len() >= values::LOGGED) {
@@ -44,7 +44,13 @@ impl<D: Disk> Engine<D> {
             let recent = self.recent.get(index);
             let entry = match recent {
                 Some(entry) => entry.borrow(),
-                None => self.storage.get(index)?.ok_or(Fatal::Missing(index))?,
+                None => match self.storage.get(index) {
+                    Ok(entry) => entry.ok_or(Fatal::Missing(index))?,
+                    Err(damage) => {
+                        self.stall(damage);
+                        return Ok(false);
+                    }
+                },
             };
             let (bytes, effort) = (weight(entry.data.len()), executor.effort(&entry));
             if effort >= self.options.lent_effort {
@@ -56,10 +62,11 @@ impl<D: Disk> Engine<D> {
                 self.cold.lent = index;
                 return Ok(false);
             }
-            let applied = match executor_slot::apply(executor, entry, recent.and_then(shared)) {
-                Ok(applied) => applied,
-                Err(error) => return Err(self.distrust(error)),
-            };
+            let applied =
+                match executor_slot::apply(executor, entry, recent.and_then(shared), withholds) {
+                    Ok(applied) => applied,
+                    Err(error) => return Err(self.distrust(error)),
+                };
             if let RoleState::Leader(leader) = &mut self.role {
                 leader.expiry.note_applied(&entry, executor.sessions(), self.clock.last().0);
             }

@@ -6,7 +6,7 @@ use crate::consensus::submit::Draft;
 use crate::consensus::{Engine, Fatal, Kind};
 use crate::machine::values::{self, Lack, Reading, Unread, ValueReader};
 use crate::machine::{Upkeep, operation};
-use copycat_protocol::access::{ANONYMOUS, MEMBER};
+use copycat_protocol::access::{ANONYMOUS, MEMBER, TokenId};
 use copycat_protocol::{Index, Now};
 use copycat_storage::Disk;
 use std::time::Duration;
@@ -31,6 +31,17 @@ pub(in crate::consensus) struct NextUpkeep {
 }
 
 impl<D: Disk> Engine<D> {
+    /// Returns the token of the commands that a leader logs by itself.
+    pub(in crate::consensus) fn own_token(&self) -> TokenId {
+        if self.state().access().is_enabled() { MEMBER } else { ANONYMOUS }
+    }
+
+    /// Returns the size of the largest of those commands. A value that was logged under a higher
+    /// limit must still be moved, and from level 8 on, members enlarge their files for it.
+    pub(in crate::consensus) fn largest_own_entry(&self) -> u64 {
+        if self.can_lose_values() { u32::MAX.into() } else { self.largest_entry() }
+    }
+
     /// Logs the commands that the state machine asks for. Heartbeats make sure that an idle leader
     /// gets here, too.
     pub(in crate::consensus) fn keep_up(&mut self, now: Now) -> Result<(), Fatal> {
@@ -76,6 +87,7 @@ impl<D: Disk> Engine<D> {
             move_bytes,
             level: self.configuration().feature_level.used,
             largest_command: self.largest_entry(),
+            largest_move: self.largest_own_entry(),
             dead_bytes: if is_full { u64::MAX } else { self.options.snapshot_bytes / DEAD_SHARE },
             event_bytes: self.within_memory(self.options.event_bytes),
             memory: self.least_memory(),
@@ -99,7 +111,7 @@ impl<D: Disk> Engine<D> {
             }
             (_, fetched) => self.cold.upkeep = fetched.map(|_| Default::default()),
         }
-        let sequence = if self.state().access().is_enabled() { MEMBER } else { ANONYMOUS };
+        let sequence = self.own_token();
         for (data, mode) in commands {
             let draft = Draft {
                 kind: Kind::Command,

@@ -8,14 +8,13 @@
 //! Without [`Engine::read_elsewhere`], all these reads wait on the caller's thread.
 
 mod lagging;
-pub(super) mod repair;
 mod scrub;
 
 use super::{Engine, Fatal};
 use crate::machine::values::{Fetched, Reading, Unread, Wanted};
 use crate::message::SnapshotId;
 use copycat_protocol::{Index, Now, RequestId, ServerId};
-use copycat_storage::{Disk, Entry, LogReader};
+use copycat_storage::{Disk, Entry, LogReader, SnapshotCheck, SnapshotInfo};
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -37,6 +36,7 @@ pub(super) enum Order {
     /// Bring those of a member that lags into the cache, from an index on.
     Lagging(ServerId, Index, Entries),
     Scrub(Entries),
+    ScrubSnapshot(SnapshotCheck),
 }
 
 /// Some entries to read, up to a size in bytes.
@@ -71,6 +71,8 @@ enum Done {
     Lagging(ServerId, RangeInclusive<Index>),
     /// The last index that was read, and the cost of all in bytes.
     Scrub(Index, u64),
+    /// The snapshot, and whether it is intact.
+    ScrubSnapshot(SnapshotInfo, bool),
 }
 
 /// Reads for another thread. Several may run at once, and end in any order.
@@ -105,6 +107,7 @@ impl ReadJob {
                 let (last, bytes) = scrub::run(entries);
                 Done::Scrub(last, bytes)
             }
+            Order::ScrubSnapshot(check) => Done::ScrubSnapshot(check.info(), check.run()),
         })
     }
 }
@@ -123,7 +126,6 @@ pub(super) struct Cold {
     pub(super) lent: Index,
     /// The time of the next look at the files that readers keep.
     at: Duration,
-    pub(super) repairs: repair::Repairs,
     scrub: scrub::Scrub,
     warmed: lagging::Warmed,
 }
@@ -149,7 +151,7 @@ impl From<Unread> for Fatal {
         match why {
             Unread::Damaged(damage) => Self::Corrupt(damage),
             Unread::Gone(index) => Self::Missing(index),
-            _ => unreachable!("a read that may wait is not cold"),
+            _ => unreachable!("a read that may wait is not cold, and a lost value is withheld"),
         }
     }
 }
@@ -157,7 +159,7 @@ impl From<Unread> for Fatal {
 impl<D: Disk> Engine<D> {
     /// Leaves the reads that wait for the disk to [`read_job`](Self::read_job), and checks the held
     /// entries in the background. The driver must also run the jobs of [`lend`](Self::lend), and
-    /// should ask the other members for the [`damaged`](Self::damaged) entries.
+    /// should ask members of the previous release for the [`damaged`](Self::damaged) entries.
     pub fn read_elsewhere(&mut self) {
         self.cold.is_on = true;
     }
@@ -168,19 +170,16 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Takes the result of a job. Call [`poll`](Self::poll) afterwards.
-    ///
-    /// # Errors
-    /// Returns an error if the server must stop.
-    pub fn has_read(&mut self, now: Now, done: ReadDone) -> Result<(), Fatal> {
+    pub fn has_read(&mut self, now: Now, done: ReadDone) {
         match done.0 {
             Done::Query(id, is_bulk, fetched) => self.fetched(id, is_bulk, fetched),
-            Done::Command(id, is_bulk, damaged) => self.warmed(now, id, is_bulk, damaged)?,
+            Done::Command(id, is_bulk, damaged) => self.warmed(now, id, is_bulk, damaged),
             Done::Upkeep(fetched) => self.cold.upkeep = Some(fetched),
-            Done::Pieces(to, snapshot, entries) => self.send_pieces(now, to, snapshot, entries)?,
+            Done::Pieces(to, snapshot, entries) => self.send_pieces(now, to, snapshot, entries),
             Done::Lagging(to, read) => drop(self.cold.warmed.insert(to, Some(read))),
             Done::Scrub(last, bytes) => self.cold.scrub.note_read(now.monotonic, last, bytes),
+            Done::ScrubSnapshot(info, is_intact) => self.scrubbed_snapshot(now, info, is_intact),
         }
-        Ok(())
     }
 
     /// Returns a reader of all committed entries, for another thread.
@@ -189,17 +188,15 @@ impl<D: Disk> Engine<D> {
         self.cold.log.clone()
     }
 
-    /// Handles the damage that readers have found. Once per heartbeat interval, also closes the
-    /// files that they have kept for too long, and goes on with the check of the log.
-    pub(super) fn tend_log(&mut self, now: Now) -> Result<(), Fatal> {
-        self.note_damage(now)?;
+    /// Once per heartbeat interval, closes the files that readers have kept for too long, and goes
+    /// on with the check of the log.
+    pub(super) fn tend_log(&mut self, now: Now) {
         if now.monotonic >= self.cold.at {
             self.cold.at = now.monotonic + self.heartbeat_interval();
             let is_short = self.room.is_full || self.is_pressed() || self.is_clearing();
             self.unpin(now.monotonic, is_short);
             self.scrub(now.monotonic);
         }
-        Ok(())
     }
 
     /// Closes the replaced files that readers have kept for too long, or `all` of them.

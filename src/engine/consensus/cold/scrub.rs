@@ -1,10 +1,10 @@
-//! The check of all held entries. It finds damage while other members still have good copies, even
-//! in values that nobody reads.
+//! The check of all that the next start or a request may need: the snapshot, the held entries, and
+//! those after the snapshot. It finds damage while the state and other members have good copies.
 
 use super::{Entries, Order};
 use crate::consensus::Engine;
-use copycat_protocol::Index;
-use copycat_storage::Disk;
+use copycat_protocol::{Index, Now};
+use copycat_storage::{Disk, SnapshotInfo};
 use std::time::Duration;
 
 /// The most that one job reads: bytes and entries.
@@ -46,6 +46,13 @@ pub(super) fn run(entries: Entries) -> (Index, u64) {
 }
 
 impl<D: Disk> Engine<D> {
+    pub(super) fn scrubbed_snapshot(&mut self, now: Now, info: SnapshotInfo, is_intact: bool) {
+        self.cold.scrub.note_read(now.monotonic, 0, info.size);
+        if !is_intact && self.storage.snapshot() == Some(info) {
+            self.replace_snapshot("a checksum is wrong, or the disk cannot read it");
+        }
+    }
+
     /// Orders the next step, if one is due.
     pub(super) fn scrub(&mut self, now: Duration) {
         let (rest, applied) = (self.election_timeout() * LEAST_REST, self.applied());
@@ -53,9 +60,15 @@ impl<D: Disk> Engine<D> {
         if scrub.is_reading || now < *scrub.at.get_or_insert(now + rest) || !self.cold.is_on {
             return;
         }
+        let is_new = scrub.left.is_none();
         let (first, last) = *scrub.left.get_or_insert((0, applied));
-        let held = self.held().indexes_from(first).take_while(|&index| index <= last);
-        let indexes: Vec<_> = held.take(STEP.1).collect();
+        if let Some(check) = is_new.then(|| self.storage.snapshot_check()).flatten() {
+            self.cold.scrub.is_reading = true;
+            return self.cold.orders.push_back(Order::ScrubSnapshot(check));
+        }
+        let covered = self.storage.snapshot().map_or(0, |it| it.index).min(last);
+        let held = self.held().indexes_from(first).take_while(|&index| index <= covered);
+        let indexes: Vec<_> = held.chain(first.max(covered + 1)..=last).take(STEP.1).collect();
         match self.committed_entries().filter(|_| !indexes.is_empty()) {
             Some(log) => {
                 self.cold.scrub.is_reading = true;

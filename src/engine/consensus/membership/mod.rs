@@ -424,7 +424,14 @@ impl<D: Disk> Engine<D> {
             }
             Err(e) => return Err(e.into()),
         }
+        self.forget_state();
+        Ok(())
+    }
+
+    /// Drops the state, and all that is known of a log that the storage no longer has.
+    pub(super) fn forget_state(&mut self) {
         self.recent.clear();
+        self.repairs.forget_log();
         self.configurations.roll_back(0);
         for id in self.reads.abandon() {
             self.decline(id, Unserved::NotLeader { leader: self.leader });
@@ -445,7 +452,6 @@ impl<D: Disk> Engine<D> {
         if let RoleState::Follower(f) = &mut self.role {
             f.forget_log();
         }
-        Ok(())
     }
 
     /// Adopts the committed configuration that the leader sent to this nonvoting member.

@@ -231,6 +231,9 @@ impl<D: Disk> Engine<D> {
                 } else {
                     None
                 };
+                if self.can_lose_values() {
+                    self.storage.fit(entry.data.len());
+                }
                 let appended = match self.append_entry(&entry) {
                     Err(AppendError::Full(_)) if self.is_needed(now, index, commit) => {
                         self.append_anyway(&entry)
@@ -291,8 +294,8 @@ impl<D: Disk> Engine<D> {
     /// # Errors
     /// Returns an error if the entries differ.
     fn compare_committed(&self, entry: &WireEntry) -> Result<(), Fatal> {
-        match self.storage.get(entry.index)? {
-            Some(own) if own != entry.borrow() => Err(Fatal::Forgotten(entry.index)),
+        match self.storage.get(entry.index) {
+            Ok(Some(own)) if own != entry.borrow() => Err(Fatal::Forgotten(entry.index)),
             _ => Ok(()),
         }
     }
@@ -307,6 +310,7 @@ impl<D: Disk> Engine<D> {
             Err(e) => return Err(e.into()),
         }
         self.recent.clear();
+        self.repairs.withheld = self.repairs.withheld.min(last);
         self.configurations.roll_back(last);
         // A feed may replace entries that a deposed leader sent.
         if let RoleState::Follower(f) = &mut self.role {

@@ -2,7 +2,6 @@
 //! from here, which spares each of these a checksum, and each message a copy.
 
 use crate::consensus::apply::executor_slot::weight;
-use crate::consensus::snapshot::damage::Damage;
 use crate::consensus::{Engine, Fatal, RoleState};
 use crate::message::WireEntry;
 use copycat_protocol::Index;
@@ -19,8 +18,6 @@ const ENTRIES: usize = 8192;
 pub(in crate::consensus) struct Recent {
     entries: VecDeque<WireEntry>,
     bytes: u64,
-    /// Kept here because it is void at the same times.
-    pub(in crate::consensus) damage: Damage,
 }
 
 impl Recent {
@@ -85,9 +82,13 @@ impl<D: Disk> Engine<D> {
         }
         match self.storage.entries(from, count, bytes) {
             Ok(entries) => Ok(entries.into_iter().map(Into::into).collect()),
+            Err(found) if found.index > from => {
+                self.entries_from(from, usize::try_from(found.index - from).unwrap_or(1))
+            }
             Err(found) => {
-                self.recent.damage.index = found.index.max(from);
-                self.cannot_send(found).map(|()| Vec::new())
+                self.repairs.withheld = self.repairs.withheld.max(from);
+                self.begin_repair(found);
+                Ok(Vec::new())
             }
         }
     }

@@ -157,10 +157,15 @@ impl<D: Disk> Engine<D> {
     /// Requests a snapshot as soon as possible. Returns whether one will be taken: not if the last
     /// snapshot already covers everything that is applied.
     pub fn request_snapshot(&mut self) -> bool {
-        let newer = self.applied() > self.storage.snapshot().map_or(0, |s| s.index);
         self.background.failed = None;
-        self.background.wanted = newer && self.is_stateful();
+        self.background.wanted = self.improves_snapshot(self.applied()) && self.is_stateful();
         self.background.wanted
+    }
+
+    /// Returns whether a snapshot at an index would be better than the one that is here.
+    fn improves_snapshot(&self, index: Index) -> bool {
+        let own = self.storage.snapshot().map_or(0, |it| it.index);
+        index > own || index == own && self.storage.is_snapshot_damaged()
     }
 
     /// Returns whether a snapshot or a compaction is running or wanted.
@@ -211,7 +216,7 @@ impl<D: Disk> Engine<D> {
             || grown >= enough && !is_put_off(grown, age, segment, free);
         let (entry, configuration) = self.configurations.committed();
         let applied = self.applied();
-        let news = applied > self.storage.snapshot().map_or(0, |s| s.index)
+        let news = self.improves_snapshot(applied)
             && configuration.feature_level.used >= crate::OLDEST_LEVEL;
         if !due || !news || entry > applied || !self.is_stateful() || self.is_receiving() {
             self.background.wanted &= news;
@@ -252,7 +257,7 @@ impl<D: Disk> Engine<D> {
         match worked {
             Worked::Written(contents) => {
                 // A snapshot that was installed in the meantime is newer.
-                let newer = contents.index > self.storage.snapshot().map_or(0, |s| s.index);
+                let newer = self.improves_snapshot(contents.index);
                 let contents = Some(contents).filter(|_| newer && !void && self.is_stateful());
                 if let Some(first) = contents.as_ref().filter(|_| self.checks_next_snapshot()) {
                     self.read_back(first)?;
@@ -278,10 +283,7 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Handles the failure of a snapshot or a compaction. It is tried again when there is a new
-    /// reason, unless that is of no use: damage that is not repaired makes all later ones fail, and
-    /// the log would grow until the disk is full. This server then stops, and its next start gets
-    /// the log back from the others. But if they are no majority without it, it goes on: they could
-    /// not give the log back, and its state may be the only good one.
+    /// reason.
     pub(super) fn work_has_failed(
         &mut self,
         what: &'static str,
@@ -291,25 +293,11 @@ impl<D: Disk> Engine<D> {
             return Err(AppendError::Failed.into());
         }
         self.background.failed = Some(Failed { is_full: error.is_full() });
-        match error {
-            WorkError::Corrupt(damage) if !self.tries_repair(&damage) && self.is_dispensable() => {
-                Err(damage.into())
-            }
-            error => {
-                self.complain(what, error);
-                Ok(())
-            }
+        self.complain(what, &error);
+        if let WorkError::Corrupt(damage) = error {
+            self.found_damage(damage);
         }
-    }
-
-    /// Returns whether the other voters are a majority, counting those that are available.
-    pub(in crate::consensus) fn is_dispensable(&self) -> bool {
-        let members = &self.configuration().members;
-        let others = self
-            .configuration()
-            .voters()
-            .filter(|&voter| voter != self.id && members[&voter].status == MemberStatus::Available);
-        others.count() >= self.quorum()
+        Ok(())
     }
 
     pub(in crate::consensus) fn complain(

@@ -41,6 +41,11 @@ impl Erasure {
 }
 
 impl<D: Disk> Engine<D> {
+    /// Returns the index up to which all that the state machine has forgotten has left the files.
+    pub(in crate::consensus) fn erased_through(&self) -> Index {
+        self.background.erasure.done
+    }
+
     /// Takes the next step of an erasure, if one is due. Returns the job of the last step.
     pub(super) fn erasing(&mut self, now: Duration) -> Option<Work<D>> {
         let pause = if self.work_failed().is_some() { RETRY } else { PAUSE };

@@ -3,7 +3,6 @@
 pub(super) mod background;
 mod backlog;
 mod compacting;
-pub(super) mod damage;
 mod erasure;
 mod first;
 pub(super) mod installing;

@@ -325,13 +325,15 @@ impl<D: Disk> Engine<D> {
         self.end_what_is_over(now);
         let (index, term) = (self.storage.last_index() + 1, self.term());
         let time = self.leader_time(now);
-        let (bytes, most) =
-            (data.len(), usize::try_from(self.largest_entry()).unwrap_or(usize::MAX));
+        let most =
+            if requests.is_empty() { self.largest_own_entry() } else { self.largest_entry() };
+        let (bytes, most) = (data.len(), usize::try_from(most).unwrap_or(usize::MAX));
         let entry =
             WireEntry { index, term, time, session, sequence, kind: kind as u8, mode, data };
         let appended = if bytes > most {
             Err(AppendError::TooLarge { bytes, most })
         } else {
+            self.storage.fit(bytes);
             self.append_entry(&entry)
         };
         let refusal = match appended {
@@ -363,6 +365,9 @@ impl<D: Disk> Engine<D> {
         match outcome {
             Outcome::Refused(error) => self.decline(id, Refusal::Session(error)),
             Outcome::Denied(error) => self.decline(id, Refusal::Access(error)),
+            Outcome::ValueLost { key, .. } => {
+                self.decline(id, Refusal::ValueLost { key: key.into(), maybe_applied: true });
+            }
             Outcome::Overloaded => {
                 let entry = self.storage.get(index).ok().flatten();
                 let is_numbered = entry.is_some_and(|entry| entry.kind == Kind::Command as u8);

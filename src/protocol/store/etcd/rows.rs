@@ -70,6 +70,8 @@ pub enum Unread {
     Damaged,
     /// The rows are so old that the log has dropped one.
     Gone,
+    /// One was damaged on all members.
+    Lost,
 }
 
 /// The pauses after which a damaged value is read again, since another member may have repaired it.

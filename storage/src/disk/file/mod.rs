@@ -450,16 +450,20 @@ pub struct MappedFile {
     /// The offset up to which appends need no zeros ahead; 0 before the first one.
     ahead: usize,
     tried: Tried,
+    /// The error of the first write that failed. Where a file system copies each block that is
+    /// written, as Btrfs and ZFS do, allocated space does not prevent that.
+    error: Option<Arc<io::Error>>,
 }
 
 impl MappedFile {
     pub(crate) fn new(file: Arc<File>, mapping: Mapping) -> MappedFile {
-        MappedFile { file, mapping, ahead: 0, tried: Tried::default() }
+        MappedFile { file, mapping, ahead: 0, tried: Tried::default(), error: None }
     }
 
     fn unread(file: File, writable: bool) -> io::Result<MappedFile> {
         let mapping = Mapping::new(&file, writable)?;
-        Ok(MappedFile { file: Arc::new(file), ahead: 0, tried: Tried::none_of(&mapping), mapping })
+        let tried = Tried::none_of(&mapping);
+        Ok(MappedFile { file: Arc::new(file), mapping, ahead: 0, tried, error: None })
     }
 }
 
@@ -496,20 +500,15 @@ impl DiskFile for MappedFile {
     }
 
     fn write(&mut self, offset: u64, data: &[u8]) {
-        let bytes =
-            self.mapping.bytes_mut().expect("a file opened for reading only is not written");
-        bytes[position(offset)..][..data.len()].copy_from_slice(data);
+        assert!(offset + data.len() as u64 <= self.len(), "a write stays inside the file");
+        // Through the mapping, an error would be a signal.
+        if let Err(error) = self.file.write_all_at(data, offset) {
+            self.error.get_or_insert(error.into());
+        }
     }
 
-    fn append(&mut self, offset: u64, head: &[u8], data: &[u8]) {
-        let middle = offset + head.len() as u64;
-        assert!(middle + data.len() as u64 <= self.len(), "an append stays inside the file");
-        for (at, bytes) in [(offset, head), (middle, data)] {
-            // After an error the mapping is tried. If the disk has failed, the flush reports that.
-            if self.file.write_all_at(bytes, at).is_err() {
-                self.write(at, bytes);
-            }
-        }
+    fn has_failed(&self) -> bool {
+        self.error.is_some()
     }
 
     fn buffer_size(&self) -> usize {
@@ -547,7 +546,7 @@ impl DiskFile for MappedFile {
     }
 
     fn flusher(&self, _range: Range<u64>) -> FileFlush {
-        FileFlush { file: Arc::clone(&self.file) }
+        FileFlush { file: Arc::clone(&self.file), error: self.error.clone() }
     }
 }
 
@@ -555,11 +554,15 @@ impl DiskFile for MappedFile {
 #[derive(Debug)]
 pub struct FileFlush {
     file: Arc<File>,
+    error: Option<Arc<io::Error>>,
 }
 
 impl Flush for FileFlush {
     fn run(&self) -> io::Result<()> {
-        platform::flush(&self.file)
+        match &self.error {
+            Some(error) => Err(io::Error::new(error.kind(), error.clone())),
+            None => platform::flush(&self.file),
+        }
     }
 }
 

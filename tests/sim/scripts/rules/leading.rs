@@ -119,7 +119,7 @@ fn old_entries_wait_for_a_read_on_another_thread_and_heartbeats_do_not() {
     assert_eq!(lab.running(1).storage().last_index(), 2, "{trace}");
     let (now, leader) = (lab.now(), lab.running(3));
     while let Some(job) = leader.read_job() {
-        leader.has_read(now, job.run()).expect("it goes on");
+        leader.has_read(now, job.run());
     }
     lab.run("poll 3; settle");
     assert!(lab.running(1).storage().last_index() >= 4, "{}", lab.trace);

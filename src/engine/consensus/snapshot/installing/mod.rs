@@ -6,6 +6,7 @@
 //! and lost pieces are requested again. A transfer can continue with any server that has the same
 //! snapshot. Everything in a snapshot is committed, so these messages carry no term.
 
+mod rebuilding;
 mod sending;
 mod skipping;
 mod window;
@@ -280,7 +281,7 @@ impl<D: Disk> Engine<D> {
     fn fetch(&mut self, now: Now) {
         let (piece, too_long) = (self.options.piece_bytes as u64, self.election_timeout());
         while !self.is_clearing()
-            && let Some(r) = &mut self.installing.receiving
+            && let Some(r) = self.installing.receiving.as_mut().filter(|r| r.from != self.id)
         {
             r.window.arrived(now.monotonic, r.position(), too_long);
             let request = r.window.has_room().then(|| r.request(&self.storage, piece));
@@ -297,7 +298,7 @@ impl<D: Disk> Engine<D> {
     fn fetch_again(&mut self, now: Now) {
         let Some(r) = &mut self.installing.receiving else { return };
         r.asked = now.monotonic;
-        if r.window.end().is_some() {
+        if r.window.end().is_some() || r.from == self.id {
             r.window.restart();
         } else {
             let (from, snapshot) = (r.from, r.id);
@@ -400,6 +401,9 @@ impl<D: Disk> Engine<D> {
             self.install(now, staged)?;
         }
         self.drop_idle_streams(now);
+        if self.copy_own_bytes(now) {
+            return Ok(true);
+        }
         let Some(r) = &self.installing.receiving else { return Ok(false) };
         let is_idle = now.monotonic >= r.excused.max(r.got + self.election_timeout() * KEPT);
         if is_idle || !self.is_stateful() || r.id.index <= self.commit {
@@ -498,11 +502,15 @@ impl<D: Disk> Engine<D> {
             return Ok(());
         }
         self.recent.clear();
+        self.repairs.forget_log();
         (self.installing.stalls, self.installing.cramped) = (STALLS, None);
         // The whole log is gone, and with it its uncommitted configurations, even those below the
         // snapshot.
         self.configurations.roll_back(0);
-        self.become_snapshot(self.options.machine_thread || self.options.lent_effort < u64::MAX)?;
+        let lends = self.options.machine_thread || self.options.lent_effort < u64::MAX;
+        if let Err(error) = self.become_snapshot(lends) {
+            return self.drop_unloadable(error);
+        }
         self.clock.note(info.time, now);
         // The answers to requests at or below the snapshot's index are not known here.
         while let Some(&(at, _, _, id)) = self.pending.first()

@@ -1,6 +1,6 @@
 //! The side that has the snapshot.
 
-use super::{ENTRIES, Engine, Fatal, KEPT, Outgoing};
+use super::{ENTRIES, Engine, KEPT, Outgoing};
 use crate::consensus::cold::{Entries, Order};
 use crate::message::{Message, SnapshotId, Want, WireEntry};
 use copycat_protocol::{Index, Now, ServerId};
@@ -22,7 +22,7 @@ impl<D: Disk> Engine<D> {
     pub(in crate::consensus) fn has_entries_from(&self, next: Index) -> bool {
         next >= self.storage.contiguous_from()
             && next > self.storage.resumed_at()
-            && !self.withholds(next)
+            && next > self.repairs.withheld
     }
 
     /// Offers the snapshot to a member that has the log through `has`, unless it is fetching one. A
@@ -55,11 +55,17 @@ impl<D: Disk> Engine<D> {
         from: ServerId,
         snapshot: SnapshotId,
         want: Want,
-    ) -> Result<(), Fatal> {
-        self.answer_fetch(now, from, snapshot, want).or_else(|found| {
-            self.installing.outgoing.remove(&from);
-            self.cannot_send(found)
-        })
+    ) {
+        if let Err(found) = self.answer_fetch(now, from, snapshot, want) {
+            self.cannot_send(from, found);
+        }
+    }
+
+    /// Handles damage in a piece. The member asks again, and gets the entry once that is repaired,
+    /// or else is offered a snapshot that does not need it.
+    fn cannot_send(&mut self, to: ServerId, found: Corrupt) {
+        self.installing.outgoing.remove(&to);
+        self.found_damage(found);
     }
 
     fn answer_fetch(
@@ -144,23 +150,17 @@ impl<D: Disk> Engine<D> {
         to: ServerId,
         snapshot: SnapshotId,
         entries: Vec<Result<Entry, Unread>>,
-    ) -> Result<(), Fatal> {
+    ) {
         self.installing.reading.remove(&to);
         if let Some(outgoing) = self.installing.outgoing.get_mut(&to)
             && SnapshotId::from(outgoing.stream.info()) == snapshot
         {
             outgoing.wanted.pop_front();
             if let Err(found) = self.answer_with(now, to, snapshot, entries) {
-                self.note_damage(now)?;
-                // The member asks again.
-                if self.cold.repairs.has_failed(found.index) {
-                    self.installing.outgoing.remove(&to);
-                    self.cannot_send(found)?;
-                }
+                self.cannot_send(to, found);
             }
         }
         self.order_pieces(to);
-        Ok(())
     }
 
     fn answer_with(
@@ -174,7 +174,7 @@ impl<D: Disk> Engine<D> {
         for entry in read {
             match entry {
                 Ok(entry) => entries.push(WireEntry::from(entry)),
-                Err(Unread::Damaged(found)) => return Err(found),
+                Err(Unread::Damaged(found)) if entries.is_empty() => return Err(found),
                 // The log was replaced after the stream began, so the snapshot is no longer
                 // available here.
                 Err(_) if entries.is_empty() => {

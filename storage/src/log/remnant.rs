@@ -1,0 +1,162 @@
+//! The entries of a segment's file, as far as damage has left them.
+
+use crate::bytes::{at, is_zero, narrow};
+use crate::disk::{DiskFile, Trail};
+use crate::entry::{self, EntryRef};
+use crate::log::header::{self, SegmentHeader};
+use crate::log::sparse::Sparse;
+use crate::log::table::Table;
+use crate::outline::Outline;
+
+/// The bytes behind a damaged header in which an intact entry is sought, to learn the salt.
+const SEARCHED: usize = 64 << 10;
+
+/// A segment's file that may be damaged anywhere.
+pub(crate) struct Remnant<F> {
+    file: F,
+    pub(crate) id: u32,
+    pub(crate) version: u32,
+    /// `None` if it is damaged, or was never written.
+    pub(crate) header: Option<SegmentHeader>,
+    salt: u32,
+    /// The index and the offset of each entry whose place is known.
+    places: Vec<(u64, u32)>,
+    /// The terms of its entries. A damaged header between two terms separates two outlines.
+    pub(crate) outlines: Vec<Outline>,
+    /// The highest index that it records as flushed.
+    pub(crate) mark: u64,
+    /// True if it has an index table, or says so.
+    pub(crate) is_full: bool,
+}
+
+impl<F: DiskFile> Remnant<F> {
+    pub(crate) fn read(file: F, (id, version): (u32, u32)) -> Self {
+        let is_readable = file.is_readable(0..(header::HEADER + SEARCHED) as u64);
+        let bytes = if is_readable { file.bytes() } else { &[] };
+        let header = SegmentHeader::intact(bytes);
+        let mut offsets = (header::HEADER..SEARCHED.min(bytes.len())).step_by(8).map(narrow);
+        let salt = header.as_ref().map(|it| it.salt);
+        let salt = salt.or_else(|| offsets.find_map(|offset| entry::salt_at(bytes, offset)));
+        let (mark, is_full) = header.as_ref().map_or((0, false), |it| (it.mark, it.sealed));
+        let (places, outlines, salt) = (Vec::new(), Vec::new(), salt.unwrap_or(0));
+        let mut found = Self { file, id, version, header, salt, places, outlines, mark, is_full };
+        if !found.read_table() {
+            found.search();
+        }
+        found.file.release(0..found.file.len());
+        found
+    }
+
+    /// Takes the places from the index table. Returns whether it is intact.
+    fn read_table(&mut self) -> bool {
+        let Some(header) = self.header.as_ref().filter(|it| it.sealed) else { return false };
+        if !super::scan::is_sealed(&header::name(header.id, header.version), &self.file) {
+            return false;
+        }
+        let (bytes, SegmentHeader { first, mark, salt, .. }) = (self.file.bytes(), header.clone());
+        let runs = if header.sparse {
+            let Ok(table) = Sparse::read(bytes, first, mark, salt) else { return false };
+            self.places.extend((0..table.count).map(|i| (table.index(i), table.offset(i))));
+            table.runs
+        } else {
+            let Ok(table) = Table::read(bytes, first, salt) else { return false };
+            self.places.extend((first..).zip((0..table.count).map(|i| table.offset(i))));
+            table.runs
+        };
+        self.outlines.extend(Outline::new(runs, mark));
+        true
+    }
+
+    /// Finds the entries by their headers.
+    fn search(&mut self) {
+        let (bytes, mut trail) = (self.file.bytes(), Trail::default());
+        let mut last = self.header.as_ref().map_or(0, |it| it.first.saturating_sub(1));
+        let (mut offset, mut end, mut runs) = (header::HEADER, header::HEADER, Vec::new());
+        let has_holes = self.header.as_ref().is_some_and(|it| it.sparse);
+        while offset + entry::HEADER <= bytes.len().min(at(u32::MAX)) {
+            trail.follow(&self.file, offset);
+            let is_readable = self.file.is_readable(offset as u64..(offset + entry::HEADER) as u64);
+            let head = is_readable.then(|| entry::header(bytes, narrow(offset), self.salt).ok());
+            let Some(head) = head.flatten().filter(|head| head.index > last) else {
+                offset += 8;
+                continue;
+            };
+            if offset > end && head.index > last + 1 && last > 0 && !has_holes {
+                self.places.push((last + 1, narrow(end)));
+            }
+            if runs.last().is_none_or(|&(_, term)| term != head.term) {
+                if head.index > last + 1 {
+                    self.outlines.extend(Outline::new(std::mem::take(&mut runs), last));
+                }
+                runs.push((head.index, head.term));
+            }
+            self.places.push((head.index, narrow(offset)));
+            (last, self.mark) = (head.index, self.mark.max(head.mark));
+            offset += entry::footprint(head.length - entry::HEADER);
+            end = offset;
+        }
+        self.outlines.extend(Outline::new(runs, last));
+        let footer = self.file.len().saturating_sub(32)..self.file.len();
+        self.is_full |= !self.file.is_readable(footer.clone())
+            || !is_zero(&bytes[bytes.len().saturating_sub(32)..]);
+    }
+
+    /// Makes it count only for entries that a digest identifies.
+    pub(crate) fn disown(&mut self) {
+        self.outlines.clear();
+    }
+
+    /// Returns its first index; 0 if it is unused, or nothing tells.
+    pub(crate) fn first(&self) -> u64 {
+        let found = || self.places.first().map_or(0, |place| place.0);
+        self.header.as_ref().map_or_else(found, |it| it.first)
+    }
+
+    /// Returns whether no bytes are missing at its end, as far as that can be told.
+    pub(crate) fn has_its_size(&self) -> bool {
+        let (len, header) = (self.file.len(), self.header.as_ref());
+        header.map_or(len > 0 && len.is_multiple_of(4096), |it| len >= it.size.into())
+            && self.file.is_readable(0..len)
+    }
+
+    /// Returns whether it was created and never used.
+    pub(crate) fn is_unused(&self) -> bool {
+        let is_blank = || is_zero(self.file.bytes().get(header::HEADER..).unwrap_or_default());
+        self.first() == 0 && self.has_its_size() && is_blank()
+    }
+
+    /// Returns the indexes whose places are known.
+    pub(crate) fn indexes(&self) -> impl Iterator<Item = u64> {
+        self.places.iter().map(|place| place.0)
+    }
+
+    /// Returns the offset of an entry, and the readable bytes from there to the next one.
+    fn place(&self, index: u64) -> Option<(u32, &[u8])> {
+        let is_near = (self.places.first()?.0..=self.places.last()?.0).contains(&index);
+        let found = is_near.then(|| self.places.binary_search_by_key(&index, |it| it.0))?.ok()?;
+        let offset = self.places[found].1;
+        let end = self.places.get(found + 1).map_or(self.file.len(), |next| next.1.into());
+        let is_readable = self.file.is_readable(offset.into()..end);
+        Trail::at(at(offset)).follow(&self.file, usize::try_from(end).ok()?);
+        let bytes = self.file.bytes().get(at(offset)..usize::try_from(end).ok()?);
+        Some((offset, bytes.filter(|_| is_readable).unwrap_or_default()))
+    }
+
+    /// Returns the entry at an index, if it is intact.
+    pub(crate) fn entry(&self, index: u64) -> Option<EntryRef<'_>> {
+        let (offset, bytes) = self.place(index)?;
+        let (_, entry) = entry::read_in(bytes, offset, self.salt).ok()?;
+        (entry.index == index).then_some(entry)
+    }
+
+    /// Returns the bytes in the place of an entry's data, whatever they are. Returns `None` if the
+    /// file never had that entry, or has lost its part.
+    pub(crate) fn data(&self, index: u64, term: u64) -> Option<&[u8]> {
+        let is_dense = self.header.as_ref().is_some_and(|it| !it.settled());
+        let is_inside = is_dense && (self.first()..=self.places.last()?.0).contains(&index);
+        let (offset, bytes) = self.place(index).or(is_inside.then_some((0, &[])))?;
+        let length = entry::header_in(bytes, offset, self.salt).map_or(bytes.len(), |it| it.length);
+        let own = self.outlines.iter().find_map(|it| it.term(index));
+        own.is_none_or(|own| own == term).then(|| bytes.get(entry::HEADER..length).unwrap_or(&[]))
+    }
+}
