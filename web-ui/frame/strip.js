@@ -1,9 +1,10 @@
 // The incident strip: the worst alarm, and on request all of them with causes and commands.
 
 import { alarms, beginning } from "../lib/alarms.js";
-import { curl } from "../lib/api.js";
+import { curl, get, named } from "../lib/api.js";
 import { outages } from "../lib/axis.js";
-import { duration, located, time } from "../lib/format.js";
+import { duration, located, time, visible } from "../lib/format.js";
+import { useAsked } from "../lib/hooks.js";
 import { html, useEffect, useState } from "../lib/html.js";
 import { age, live } from "../lib/live.js";
 import { Badge } from "../lib/parts.js";
@@ -80,6 +81,21 @@ export function Strip({ moment, found }) {
   `;
 }
 
+/**
+ * Names the keys of an alarm. They are not recorded, since not every user may read them.
+ * @param {{alarm: Alarm}} props
+ */
+function DamagedKeys({ alarm: { id, damaged } }) {
+  const { data } = useAsked(() => get("/v1/server"), [damaged], { every: 5000, quiet: true });
+  const disk = data?.disks?.find((/** @type {any} */ it) => it.server === damaged);
+  /** @type {any[]} */
+  const damage = disk?.damage ?? [];
+  /** @type {any[]} */
+  const keys = id === "lost" ? disk?.lost_keys : damage.flatMap((it) => it.keys);
+  const names = (keys ?? []).map((it) => visible(named(it, "key").text));
+  return names.length > 0 && ` Keys: ${names.join(", ")}.`;
+}
+
 /** @param {{alarm: Alarm, moment: Moment, open: boolean}} props */
 function One({ alarm: a, moment, open }) {
   const { since, older } = beginning(a, moment);
@@ -101,6 +117,7 @@ function One({ alarm: a, moment, open }) {
             </a>
           `}${" "}
           <span class="cure">${a.next}</span>
+          ${a.damaged && !moment.past && html`<${DamagedKeys} alarm=${a} />`}
           ${probed.length > 0 && ` From this browser, ${probed.join(", ")}.`}
         </p>
         ${open && a.cause && html`<p class="note">${a.cause}</p>`}

@@ -21,6 +21,7 @@ import { tape, total } from "./tape.js";
  * @property {Record<string, string>} [params]
  * @property {(string | import("./api.js").Call)[]} [commands]
  * @property {number} [since]
+ * @property {number} [damaged] the member whose damaged and lost keys belong to it
  */
 
 /** Lag in entries and in milliseconds above which a member is behind. */
@@ -46,6 +47,12 @@ function* ofCluster({ members, cluster, server }) {
   } else if (!cluster.leader) {
     const next = "A majority answers, so an election should end this. If not, read the votes.";
     yield { id: "leader", kind: "bad", title: "No leader.", next, page: "elections", commands };
+  }
+  if (server.lost_values) {
+    const title = `Lost to damage on every member: ${count(server.lost_values, "value")}.`;
+    const next = "Put or delete their keys. Backups fail until then.";
+    const doctor = ["copycat doctor"];
+    yield { id: "lost", kind: "bad", title, next, commands: doctor, damaged: server.id };
   }
   for (const zone of q.spare < 0 ? [] : (cluster.critical_zones ?? [])) {
     yield {
@@ -138,6 +145,11 @@ function* ofMember(m, { cluster, server, time: now }) {
     const next = "Run copycat doctor for the remedy. Writes stop when no majority has space.";
     const commands = [`copycat log compact --endpoint ${quoted(String(m.http))}`];
     yield { ...alarm("disk", "bad", `The disk of ${where} is full.`, next), commands };
+  }
+  if (report.damage) {
+    const next = "Start all members, so that it finds a good copy. Then check its disk.";
+    const found = alarm("damage", "bad", `${name} has damaged files.`, next);
+    yield { ...found, cause: visible(report.damage), commands: ["copycat doctor"], damaged: m.id };
   }
   const unapplied = report.commit_index - report.applied_index;
   if (report.log_lost) {
