@@ -22,6 +22,7 @@ mod memory;
 mod queries;
 mod quotas;
 mod replies;
+pub mod salvage;
 mod snapshot;
 mod values;
 mod watches;

@@ -3,13 +3,32 @@
 /// The polynomial, with its bits reversed.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
-/// Returns the seed with which these bytes have this checksum.
-pub(crate) fn seed_of(checksum: u32, bytes: &[u8]) -> u32 {
-    let back = |state: u32, _| match state >> 31 {
+/// Returns the state one bit earlier.
+fn back(state: u32) -> u32 {
+    match state >> 31 {
         0 => state << 1,
         _ => (state ^ POLYNOMIAL) << 1 | 1,
-    };
-    !bytes.iter().rev().fold(!checksum, |state, &byte| (0..8).fold(state, back) ^ u32::from(byte))
+    }
+}
+
+/// Returns the seed with which these bytes have this checksum.
+pub(crate) fn seed_of(checksum: u32, bytes: &[u8]) -> u32 {
+    let step = |state, &byte| (0..8).fold(state, |state, _| back(state)) ^ u32::from(byte);
+    !bytes.iter().rev().fold(!checksum, step)
+}
+
+/// Flips the one bit, if there is one, by which these bytes miss this checksum. Returns whether
+/// they have it. Two flipped bits are never taken for one.
+pub(crate) fn correct(bytes: &mut [u8], checksum: u32) -> bool {
+    let mut state = crc32c::crc32c(bytes) ^ checksum;
+    if state == 0 {
+        return true;
+    }
+    let flipped = (0..bytes.len() * 8).rev().find(|_| {
+        state = back(state);
+        state == 1
+    });
+    flipped.inspect(|bit| bytes[bit / 8] ^= 1 << (bit % 8)).is_some()
 }
 
 /// Returns the checksum that `length` bytes have with the second seed, given that with the first.
@@ -30,6 +49,18 @@ pub fn stand_in(length: usize, checksum: u32) -> Vec<u8> {
 mod tests {
     use super::*;
     use crc32c::{crc32c, crc32c_append};
+
+    #[test]
+    fn one_flipped_bit_is_corrected_and_two_are_not() {
+        let good = Vec::from_iter(0..40_u8);
+        for (first, second) in (0..320).flat_map(|first| (0..=first).map(move |it| (first, it))) {
+            let mut bytes = good.clone();
+            bytes[first / 8] ^= 1 << (first % 8);
+            bytes[second / 8] ^= u8::from(first != second) << (second % 8);
+            assert_eq!(correct(&mut bytes, crc32c(&good)), first == second);
+            assert_eq!(bytes == good, first == second);
+        }
+    }
 
     #[test]
     fn seeds_and_stand_ins_fit() {

@@ -55,8 +55,8 @@ pub use snapshot::check::SnapshotCheck;
 pub use snapshot::layout::Layout;
 pub use snapshot::{
     Incoming, InstallError, Reference, Refused, Rest, Sink, Snapshot, SnapshotInfo, SnapshotJob,
-    SnapshotSource, SnapshotState, SnapshotStream, StageJob, Staged, Written, renumber_snapshot,
-    snapshot_of_entries, snapshot_without_log,
+    SnapshotSource, SnapshotState, SnapshotStream, StageJob, Staged, Written, correct_snapshot,
+    renumber_snapshot, snapshot_of_entries, snapshot_without_log,
 };
 pub use storage::{
     DEFAULT_SEGMENT, Keep, MAX_SEGMENT, MIN_SEGMENT, Opened, Options, Seed, Storage,

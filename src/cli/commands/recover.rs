@@ -1,20 +1,21 @@
 //! `copycat recover`
 
 use crate::cli::config::addresses::{self, Members};
-use crate::cli::output::out;
+use crate::cli::http::listing;
+use crate::cli::output::{items::shown, out};
 use crate::cli::{Failure, Format};
 use clap::Args;
-use copycat_server::backup::{Remains, Restore, Restored, Survivor};
+use copycat_server::backup::{Losses, Recovered, Remains, Restore, Restored, Survivor};
 use serde_json::{Value, json};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 #[derive(Args)]
 #[command(
-    after_help = "For when a majority of the servers is lost for good, and only then: a cluster \
-                  that still has a majority needs none of this. Without --to it is a dry run. The \
-                  directories that are left are never changed.\n\nExamples:\n  copycat recover \
-                  ./s2 ./s3\n  copycat recover ./s2 ./s3 --to ./new --bootstrap \
+    after_help = "For when a majority of the servers is lost for good, or no server can repair \
+                  some damage. A cluster that works needs none of this. Without --to it is a dry \
+                  run. The directories that are left are never changed.\n\nExamples:\n  \
+                  copycat recover ./s2 ./s3\n  copycat recover ./s2 ./s3 --to ./new --bootstrap \
                   1=127.0.0.1:9700\n\nThe new cluster has an id of its own; its indexes, versions \
                   and lock tokens go on above the old ones. With one member, --to is its data \
                   directory; with several, --to has one for each: server-1, server-2, …: bring \
@@ -36,6 +37,9 @@ pub(in crate::cli) struct Recover {
     #[arg(long, value_name = "N", default_value_t = Restore::SKIP, hide_default_value = true)]
     #[arg(requires = "to")]
     skip: u64,
+    /// Drop and list the keys that are damaged in all of the directories
+    #[arg(long)]
+    salvage: bool,
     /// Output format
     #[arg(long, value_enum, default_value = "text")]
     output: Format,
@@ -47,9 +51,10 @@ type Useless = (PathBuf, String);
 fn line(one: &Survivor) -> String {
     let (index, term) = one.last;
     let lost = if one.lost { "; it may lack entries that it had acknowledged" } else { "" };
+    let damage = one.damage.as_ref().map(|it| format!("; damaged: {it}")).unwrap_or_default();
     format!(
         "{}: server {}, term {}, last entry {index} (of term {term}), durable through {} at least, \
-         committed through {} at least{lost}",
+         committed through {} at least{lost}{damage}",
         one.path.display(),
         one.server,
         one.term,
@@ -62,7 +67,8 @@ fn line(one: &Survivor) -> String {
 fn lacks(remains: &Remains) -> String {
     let (index, _) = remains.survivors[remains.best].last;
     let missing: Vec<String> = remains.missing.iter().map(ToString::to_string).collect();
-    match (missing.is_empty(), remains.may_lack) {
+    let is_damaged = remains.salvages || remains.survivors.iter().any(|one| one.damage.is_some());
+    let lacks = match (missing.is_empty(), remains.may_lack) {
         (true, false) => "nothing that was acknowledged is missing".into(),
         (true, true) => "it is not known which servers were members, so writes that were \
                          acknowledged may be missing: bring back another directory if you can"
@@ -77,7 +83,29 @@ fn lacks(remains: &Remains) -> String {
              was any: bring back one of their directories if you can",
             missing.join(", ")
         ),
-    }
+    };
+    if is_damaged { format!("apart from damage, {lacks}") } else { lacks }
+}
+
+/// Describes what damage has cost, and adds that to the JSON.
+fn losses(losses: &Losses, found: &mut Value) -> String {
+    let Losses { keys, hidden } = losses;
+    let named = |key: &Vec<u8>| {
+        let item = listing::item(key.clone(), Vec::new());
+        json!({ "key": item["key"], "key_encoding": item["key_encoding"] })
+    };
+    found["dropped"] = keys.iter().map(named).collect();
+    found["hidden"] = json!(hidden);
+    let keys = keys
+        .iter()
+        .map(|key| format!("dropped: {}\n", shown(&String::from_utf8_lossy(key).into())));
+    let unknown = hidden.iter().map(|it| format!("unknown which keys are affected: {it}\n"));
+    let rest = match (losses.keys.len(), hidden.is_empty()) {
+        (0, true) => "Damage has cost no key.".to_owned(),
+        (count, true) => format!("Keys dropped: {count}. All others are intact."),
+        (count, false) => format!("Keys dropped: {count}. Check the others against a backup."),
+    };
+    keys.chain(unknown).chain([rest]).collect()
 }
 
 fn text(remains: &Remains, useless: &[Useless]) -> String {
@@ -110,6 +138,7 @@ fn told(remains: &Remains, useless: &[Useless]) -> Value {
             "durable_index": one.durable,
             "commit_index": one.committed,
             "log_lost": one.lost,
+            "damage": one.damage,
         })
     });
     let useless = useless
@@ -169,6 +198,7 @@ impl Recover {
         let directories: Vec<PathBuf> =
             self.directories.into_iter().flat_map(super::check::servers).collect();
         let (mut remains, useless) = survey(directories)?;
+        remains.salvages = self.salvage;
         if self.output == Format::Text {
             out::line(text(&remains, &useless))?;
         }
@@ -192,7 +222,8 @@ impl Recover {
                 return Err(Failure::with_code(text, 2));
             }
             let token = add_admin.then(|| remains.add_admin()).transpose()?;
-            let made = remains.recover(Path::new(&to), &list.0, self.skip)?;
+            let Recovered { members: made, losses: lost, token: only } =
+                remains.recover(Path::new(&to), &list.0, self.skip)?;
             if let Some((.., restored)) = made.first() {
                 super::snapshot::note_clock(restored);
             }
@@ -204,7 +235,13 @@ impl Recover {
                 })
                 .collect();
             let mut text = start(&made, &list);
-            if let Some(token) = token {
+            if self.salvage {
+                text = format!("{}\n{text}", losses(&lost, &mut found));
+            }
+            if only.is_some() {
+                text.push_str("\nAll roles and tokens are lost.");
+            }
+            if let Some(token) = token.or(only) {
                 let _ = write!(text, "\nThe new admin token, shown only once: {token}");
                 found["token"] = token.into();
             }
@@ -213,6 +250,10 @@ impl Recover {
             }
             return out::of_change(out::line(found));
         }
-        if self.output == Format::Json { out::line(found) } else { Ok(()) }
+        let lost = self.salvage.then(|| remains.losses()).transpose()?;
+        match (lost.map(|it| losses(&it, &mut found)), self.output) {
+            (_, Format::Json) => out::line(found),
+            (text, _) => text.map_or(Ok(()), out::line),
+        }
     }
 }

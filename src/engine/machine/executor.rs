@@ -342,6 +342,12 @@ impl<M: StateMachine> Executor<M> {
         Ok(Applied { index, term, answers, held, overflowed, released, frees, unheld, work })
     }
 
+    /// Makes this the index of the next entry, for a log that has lost some. No other server agrees
+    /// with the state from then on.
+    pub fn resume_at(&mut self, index: Index) {
+        self.applied = index - 1;
+    }
+
     /// Returns the reason why this process has too little memory to apply an entry, if it has.
     pub fn shortage(&self, entry: &EntryRef<'_>) -> Option<String> {
         M::hooks().shortage(&self.machine, &|| super::operation(entry))

@@ -216,7 +216,7 @@ pub fn convert(
     let front = encode(&(1_u64, configuration));
     let length = u32::try_from(front.len()).expect("it has no members").to_le_bytes();
     let payload = frozen.append_to([&length[..], &front].concat());
-    let file = snapshot_of_entries(index, TERM, &held, payload);
+    let file = snapshot_of_entries((index, TERM, 0), &held, payload);
     let header =
         Header { index, term: TERM, snapshot: file.len() as u64, entries: held.len() as u64 };
     Ok((Converted { header, file, source: snapshot, large }, report))

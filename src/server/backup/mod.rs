@@ -36,7 +36,7 @@ mod thin;
 pub use contents::{Contents, has_state};
 pub use keys::SavedKeys;
 pub use reader::{Header, Part, Reader};
-pub use recover::{Remains, Survivor};
+pub use recover::{Losses, Recovered, Remains, Survivor};
 pub use restore::{Restore, Restored};
 
 use copycat_storage::{EntryRef, SnapshotInfo};

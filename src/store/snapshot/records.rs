@@ -288,7 +288,8 @@ fn fetch(
         let operation = reader.operation(&Held::at(index))?;
         let malformed = || SnapshotError::Malformed(format!("entry {index} holds no such put"));
         let (mut only, mut carried) = (single(&operation), Vec::new());
-        if only.is_none() {
+        let is_lost = only.is_none() && operation == crate::salvage::stand_in(index);
+        if only.is_none() && !is_lost {
             let (load, pairs) = puts::carried(&operation, index).ok_or_else(malformed)?;
             tally.batches.begin(index, load);
             carried = pairs;
@@ -298,6 +299,7 @@ fn fetch(
             let value = match (only.take(), carried.get_mut(place)) {
                 (Some((key, value)), _) if (key, place) == (stored.key, 0) => value.into(),
                 (_, Some((key, value))) if key == stored.key => take(value).into(),
+                _ if is_lost => crate::salvage::UNKNOWN.into(),
                 _ => return Err(malformed()),
             };
             created(*at, stored.restore(Contents::new(value, Payload::copied), known, &mut tally));

@@ -101,14 +101,18 @@ impl Store {
             self.values_in(entry).into_keys().map(|at| moves.resolve(at)).collect();
         let intact = places.into_iter().filter_map(|at| {
             let mut found = copies.iter().filter_map(|data| data.get(at.range()));
-            let value = found.find(|value| crc32c::crc32c(value) == at.checksum)?.to_vec();
-            Some(match self.values.batches.has(entry) {
-                true => Command::Move { from: entry, offset: at.offset, value },
-                false => Command::Rescue { from: entry, value },
-            })
+            let value = found.find(|value| crc32c::crc32c(value) == at.checksum)?;
+            Some(self.relog(at, value.to_vec()))
         });
-        let intact = intact.map(|it| encode_operation(&crate::Command::Values(it)));
         intact.chain([lose_command(entry)]).collect()
+    }
+
+    /// Returns the command that takes an intact value out of its damaged entry.
+    pub(crate) fn relog(&self, at: Location, value: Vec<u8>) -> Vec<u8> {
+        encode_operation(&crate::Command::Values(match self.values.batches.has(at.index) {
+            true => Command::Move { from: at.index, offset: at.offset, value },
+            false => Command::Rescue { from: at.index, value },
+        }))
     }
 
     /// Makes the current entry the place of a value, which was first logged `at`.

@@ -28,6 +28,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::bytes::{align8, put, u16_at, u32_at, u64_at};
+use crate::crc::correct;
 use crate::disk::{DiskFile, Trail};
 use crate::entry::EntryRef;
 use crate::error::{Corrupt, OpenError};
@@ -254,18 +255,41 @@ pub fn renumber_snapshot(
     Some(assemble(head, kept, file))
 }
 
+/// Returns a snapshot file without its damage, if no checksum covers more than one flipped bit.
+#[must_use]
+pub fn correct_snapshot(mut file: Vec<u8>) -> Option<Vec<u8>> {
+    let mut header: [u8; HEADER] = *file.first_chunk()?;
+    let checksum = u32_at(&header, 12);
+    put(&mut header, 12, &[0; 4]);
+    let own = crc32c::crc32c(&header);
+    let checksum = if (own ^ checksum).is_power_of_two() { own } else { checksum };
+    correct(&mut header, checksum);
+    put(&mut header, 12, &checksum.to_le_bytes());
+    put(&mut file, 0, &header);
+    let head = Head::decode(NAME, &file, file.len() as u64).ok()?;
+    let (front, payload) = file.split_at_mut(head.front());
+    correct(&mut front[HEADER..], head.info.checksum).then_some(())?;
+    let sums = &front[HEADER + tables_len(head.runs, size(head.info.references), 0)..];
+    let mut blocks = payload.chunks_mut(BLOCK).zip(sums.chunks(4));
+    blocks.all(|(block, sum)| correct(block, u32_at(sum, 0))).then_some(file)
+}
+
 /// Returns the snapshot file of a state that no log has led to. It has no log time.
 #[must_use]
 pub fn snapshot_without_log(index: u64, term: u64, payload: Vec<u8>) -> Vec<u8> {
-    snapshot_of_entries(index, term, &[], payload)
+    snapshot_of_entries((index, term, 0), &[], payload)
 }
 
-/// Works like [`snapshot_without_log`] for a state that holds entries of that term.
+/// Works like [`snapshot_without_log`] for a state with a log time that holds entries of that term.
 #[must_use]
-pub fn snapshot_of_entries(index: u64, term: u64, held: &[Reference], payload: Vec<u8>) -> Vec<u8> {
+pub fn snapshot_of_entries(
+    (index, term, time): (u64, u64, u64),
+    held: &[Reference],
+    payload: Vec<u8>,
+) -> Vec<u8> {
     let mut front = [1, term].map(u64::to_le_bytes).concat();
     front.extend(held.iter().flat_map(Reference::encode));
-    assemble(Head::new(index, term, 0, payload.len(), held.len(), 1), front, payload)
+    assemble(Head::new(index, term, time, payload.len(), held.len(), 1), front, payload)
 }
 
 /// Adds the checksums of a payload to the runs and references.

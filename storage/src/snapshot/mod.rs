@@ -16,7 +16,8 @@ mod writer;
 use std::sync::{Arc, Weak};
 
 pub use file::{
-    Reference, SnapshotInfo, renumber_snapshot, snapshot_of_entries, snapshot_without_log,
+    Reference, SnapshotInfo, correct_snapshot, renumber_snapshot, snapshot_of_entries,
+    snapshot_without_log,
 };
 pub use incoming::{Incoming, InstallError, Refused, StageJob, Staged};
 pub use job::{SnapshotJob, Written};

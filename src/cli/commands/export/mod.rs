@@ -129,7 +129,8 @@ impl Export {
                 let name = shown(&String::from_utf8_lossy(&last).into());
                 let wanted = self.wanted(Some(index), Some(last));
                 let answer = wanted.insist(client, PATIENCE)?;
-                let is_gone = ["changes_trimmed", "bad_request"].contains(&answer.code().as_str());
+                let gone = ["changes_trimmed", "bad_request", "value_lost"];
+                let is_gone = gone.contains(&answer.code().as_str());
                 if is_chosen || !is_gone {
                     out::note(format_args!("continuing behind {name}, at index {index}"));
                     return Listing::new(client, wanted, answer);
