@@ -4,6 +4,7 @@
 
 mod node;
 mod reading;
+mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -12,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::disk::{Disk, DiskFile, FileReader, Flush};
 use node::{Node, PAGE};
+use view::{Flips, View};
 
 /// A change of the directory that is not durable yet.
 #[derive(Clone, Debug)]
@@ -115,11 +117,11 @@ impl Inner {
 /// process.
 ///
 /// A mapped [`MemFile`] holds its own copy of the bytes. So a file may have only one mapping at a
-/// time for writing, and a change by [`MemDisk::corrupt`] is visible only to mappings made
-/// afterwards.
+/// time for writing.
 #[derive(Clone, Debug, Default)]
 pub struct MemDisk {
     inner: Arc<Mutex<Inner>>,
+    flips: Arc<Flips>,
 }
 
 impl MemDisk {
@@ -130,7 +132,8 @@ impl MemDisk {
 
     /// Creates an empty disk whose files have this [`DiskFile::buffer_size`], instead of 0.
     pub fn buffered(buffer_size: usize) -> MemDisk {
-        MemDisk { inner: Arc::new(Mutex::new(Inner { buffer_size, ..Inner::default() })) }
+        let inner = Arc::new(Mutex::new(Inner { buffer_size, ..Inner::default() }));
+        MemDisk { inner, flips: Arc::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -230,6 +233,7 @@ impl MemDisk {
         }
         node.current[at] ^= mask;
         node.durable[at] ^= mask;
+        self.flips.add(id, at, mask);
         Ok(())
     }
 
@@ -279,7 +283,7 @@ impl MemDisk {
             readers: BTreeMap::new(),
             ..*inner
         };
-        MemDisk { inner: Arc::new(Mutex::new(copy)) }
+        MemDisk { inner: Arc::new(Mutex::new(copy)), flips: Arc::default() }
     }
 
     /// Returns the damage done by all crashes so far: torn pages, lost writes (by sector), and
@@ -329,7 +333,12 @@ impl Disk for MemDisk {
         inner.nodes.insert(id, Node::new(size));
         inner.names.insert(name.to_owned(), id);
         inner.changes.push(Change::Create(name.to_owned(), id));
-        Ok(MemFile { disk: self.clone(), id, life: inner.life, bytes: vec![0; size] })
+        Ok(MemFile {
+            disk: self.clone(),
+            id,
+            life: inner.life,
+            view: View::new(id, &self.flips, vec![0; size]),
+        })
     }
 
     fn open(&self, name: &str) -> io::Result<MemFile> {
@@ -346,7 +355,12 @@ impl Disk for MemDisk {
             node.current[range.clone()].copy_from_slice(&node.durable[range]);
             node.journal.remove(&page);
         }
-        Ok(MemFile { disk: self.clone(), id, life, bytes: node.current.clone() })
+        Ok(MemFile {
+            disk: self.clone(),
+            id,
+            life,
+            view: View::new(id, &self.flips, node.current.clone()),
+        })
     }
 
     fn open_cached(&self, name: &str) -> io::Result<MemFile> {
@@ -360,7 +374,12 @@ impl Disk for MemDisk {
         inner.alive()?;
         let (id, life) = (inner.id(name)?, inner.life);
         let node = inner.nodes.get(&id).ok_or_else(power_cut)?;
-        Ok(MemFile { disk: self.clone(), id, life, bytes: node.current.clone() })
+        Ok(MemFile {
+            disk: self.clone(),
+            id,
+            life,
+            view: View::new(id, &self.flips, node.current.clone()),
+        })
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -411,18 +430,18 @@ pub struct MemFile {
     disk: MemDisk,
     id: u64,
     life: u64,
-    bytes: Vec<u8>,
+    view: View,
 }
 
 impl DiskFile for MemFile {
     type Flush = MemFlush;
 
     fn len(&self) -> u64 {
-        self.bytes.len() as u64
+        self.bytes().len() as u64
     }
 
     fn bytes(&self) -> &[u8] {
-        &self.bytes
+        self.view.bytes()
     }
 
     fn reader(&self) -> Option<Box<dyn FileReader>> {
@@ -431,7 +450,7 @@ impl DiskFile for MemFile {
 
     fn write(&mut self, offset: u64, data: &[u8]) {
         let start = usize::try_from(offset).expect("an offset inside a file in memory");
-        self.bytes[start..start + data.len()].copy_from_slice(data);
+        self.view.bytes_mut()[start..start + data.len()].copy_from_slice(data);
         let mut inner = self.disk.lock();
         if inner.life != self.life || inner.change().is_err() {
             return;
@@ -449,7 +468,7 @@ impl DiskFile for MemFile {
 
     fn zero_ahead(&mut self, range: Range<u64>) {
         let start = usize::try_from(range.start).expect("an offset inside a file in memory");
-        let lost = crate::bytes::not_zero(&self.bytes[start..]);
+        let lost = crate::bytes::not_zero(&self.bytes()[start..]);
         assert!(lost.is_empty(), "a real disk might lose bytes behind offset {start}");
     }
 
