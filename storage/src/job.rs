@@ -147,7 +147,7 @@ impl<D: Disk> FlushJob<D> {
         // Delete files last: everything that replaces them is durable only now.
         if !self.log.remove.is_empty() {
             for name in &self.log.remove {
-                self.disk.remove(name)?;
+                crate::log::compaction::remove_leftover(&self.disk, name)?;
             }
             self.disk.sync_dir()?;
         }

@@ -19,6 +19,7 @@ use crate::log::reader::LogReader;
 use crate::log::segment::{Left, Segment, Source};
 use crate::log::writer::{Contents, Writer};
 use crate::snapshot::SnapshotFile;
+use crate::snapshot::resolver::Unchecked;
 
 /// Maximum number of segments that one minor compaction reads.
 pub(crate) const MOST_SOURCES: usize = 64;
@@ -84,6 +85,8 @@ pub struct CompactionJob<D: Disk> {
     pub(crate) runs: Vec<(u64, u64)>,
     /// Snapshots whose references stay: the durable one, and those being streamed.
     pub(crate) keep: Vec<Arc<SnapshotFile<D::File>>>,
+    /// Those that are not checked yet. A damaged reference would cost the entry that it named.
+    pub(crate) unchecked: Vec<Unchecked<D::File>>,
     /// Size in bytes up to which neighbours are merged.
     pub(crate) size: usize,
     pub(crate) salt: u32,
@@ -234,8 +237,15 @@ impl<D: Disk> CompactionJob<D> {
     /// steps. After an error it calls [`CompactionJob::fail`].
     ///
     /// # Errors
-    /// Any I/O error.
+    /// Any I/O error, or a damaged snapshot.
     pub fn step(&mut self, bytes: usize) -> Result<bool, WorkError> {
+        let mut left = bytes.max(1);
+        while let Some(checked) = self.unchecked.pop_if(|it| it.step(&mut left)) {
+            checked.result()?;
+        }
+        if !self.unchecked.is_empty() {
+            return Ok(false);
+        }
         if self.writing.is_some() {
             self.write(bytes)?;
             return Ok(false);
@@ -496,7 +506,7 @@ impl<D: Disk> CompactionJob<D> {
     }
 }
 
-/// Deletes the file that an earlier attempt left under a temporary name.
+/// Deletes a file that is no longer needed, unless it is gone.
 pub(crate) fn remove_leftover<D: Disk>(disk: &D, name: &str) -> io::Result<()> {
     match disk.remove(name) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

@@ -11,6 +11,7 @@ use crate::error::{AppendError, Corrupt};
 use crate::log::compaction::{self, Bounds, Compacted, CompactionJob, Kind, MOST_SOURCES, Output};
 use crate::log::segment::{Segment, Source};
 use crate::log::{Anew, Log, SegmentHeader, header};
+use crate::snapshot::resolver::Unchecked;
 use crate::snapshot::{SnapshotFile, referred};
 
 /// Number of small neighbours that a minor compaction merges even if they have nothing to drop.
@@ -225,6 +226,7 @@ impl<D: Disk> Log<D> {
             bounds,
             runs: sources.back().map_or_else(Vec::new, |source| self.runs_through(source.last)),
             sources,
+            unchecked: keep.iter().cloned().map(Unchecked::new).collect(),
             keep,
             size: self.make.size as usize,
             salt: self.make.salt,

@@ -332,12 +332,24 @@ impl<F: DiskFile> SnapshotFile<F> {
         Ok(found)
     }
 
+    /// Checks that the tables are those with this checksum.
+    pub(crate) fn compare_tables(&self, checksum: u32) -> Result<(), Corrupt> {
+        let wrong = || corrupt(self.name, HEADER, 0, "wrong checksum of the snapshot's tables");
+        (checksum == self.head.info.checksum).then_some(()).ok_or_else(wrong)
+    }
+
+    /// Checks that header and tables have not changed since the file was opened.
+    fn check_front(&self) -> Result<(), Corrupt> {
+        let (header, tables) = self.file.bytes()[..self.head.front()].split_at(HEADER);
+        if *header != self.head.encode() {
+            return Err(corrupt(self.name, 0, 0, "wrong checksum of the snapshot's header"));
+        }
+        self.compare_tables(crc32c::crc32c(tables))
+    }
+
     /// Checks the tables, all bytes of which must be there.
     pub(crate) fn check_tables(&self) -> Result<(), Corrupt> {
-        let front = self.head.front();
-        if crc32c::crc32c(&self.file.bytes()[HEADER..front]) != self.head.info.checksum {
-            return Err(corrupt(self.name, HEADER, 0, "wrong checksum of the snapshot's tables"));
-        }
+        self.compare_tables(crc32c::crc32c(&self.file.bytes()[HEADER..self.head.front()]))?;
         let info = &self.head.info;
         let runs = self.runs();
         let rising = runs.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 < pair[1].1);
@@ -483,6 +495,9 @@ impl<F: DiskFile> SnapshotFile<F> {
         let bytes = self.file.bytes();
         let from = size(offset).min(bytes.len());
         let to = from.saturating_add(most).min(bytes.len());
+        if from == 0 {
+            self.check_front()?;
+        }
         self.release_behind(from..to);
         let front = self.head.front();
         if to > front && to > from {

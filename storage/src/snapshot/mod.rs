@@ -9,7 +9,7 @@ mod file;
 mod incoming;
 mod job;
 pub(crate) mod layout;
-mod resolver;
+pub(crate) mod resolver;
 mod source;
 mod writer;
 

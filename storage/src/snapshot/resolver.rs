@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::bytes::at;
 use crate::disk::{Disk, DiskFile, Trail};
 use crate::entry;
-use crate::error::WorkError;
+use crate::error::{Corrupt, WorkError};
 use crate::log::{Log, LogReader, Segment, Source};
 use crate::snapshot::file::{HEADER, REFERENCE, Reference, SnapshotFile};
 
@@ -17,8 +17,10 @@ const STRIPE: u64 = 256;
 /// The part of a step's bytes that a reference takes if its entry is not read.
 const COPIED: usize = 16;
 
-/// The last snapshot, while its tables are checked. They may have changed since they were written.
-struct Unchecked<F> {
+/// A snapshot, while its tables are checked. They may have changed since they were written.
+#[derive(Debug)]
+#[cfg_attr(feature = "planted-bugs", derive(Clone))]
+pub(crate) struct Unchecked<F> {
     snapshot: Arc<SnapshotFile<F>>,
     /// The number of references that are passed, and the size of their entries in bytes.
     next: usize,
@@ -29,12 +31,17 @@ struct Unchecked<F> {
 }
 
 impl<F: DiskFile> Unchecked<F> {
-    fn new(snapshot: Arc<SnapshotFile<F>>) -> Self {
+    pub(crate) fn new(snapshot: Arc<SnapshotFile<F>>) -> Self {
         Self { snapshot, next: 0, entries: 0, offset: HEADER, checksum: 0 }
     }
 
+    /// Returns the result, once all of the tables are passed.
+    pub(crate) fn result(&self) -> Result<(), Corrupt> {
+        self.snapshot.compare_tables(self.checksum)
+    }
+
     /// Reads on, and takes the bytes from `left`. Returns whether all of the tables are passed.
-    fn step(&mut self, left: &mut usize) -> bool {
+    pub(crate) fn step(&mut self, left: &mut usize) -> bool {
         let snapshot = &self.snapshot;
         let to = snapshot.references().min(self.next + left.div_ceil(REFERENCE));
         let size = |i| entry::footprint(at(snapshot.reference(i).length)) as u64;
@@ -136,7 +143,7 @@ impl<D: Disk> Resolver<D> {
     /// Checks the last snapshot, and takes the bytes from `left`. Returns whether that is done.
     pub(super) fn prepare(&mut self, left: &mut usize) -> bool {
         if let Some(last) = self.last.take_if(|last| last.step(left)) {
-            let is_intact = last.checksum == last.snapshot.info().checksum;
+            let is_intact = last.result().is_ok();
             self.intact = is_intact.then(|| last.snapshot.clone());
             self.earlier = Earlier::new(last, self.segment_size, self.index);
         }
