@@ -138,6 +138,13 @@ impl<D: Disk> Engine<D> {
         }
     }
 
+    /// Returns whether the state or the next start needs an entry.
+    pub(super) fn needs_entry(&self, index: Index) -> bool {
+        self.storage.snapshot().is_none_or(|it| it.index < index)
+            || self.storage.references_between(index, index) > 0
+            || self.held().has(index)
+    }
+
     /// Takes the next step for an entry of which no copy has come so far.
     fn go_without(&mut self, now: Now, id @ (index, _): EntryId) -> Result<(), Fatal> {
         let is_hopeless = self.awaited(id).is_empty();
@@ -157,7 +164,7 @@ impl<D: Disk> Engine<D> {
         }
         let is_held = self.held().has(index);
         let is_covered = self.storage.snapshot().is_some_and(|it| it.index >= index);
-        if !is_held && is_covered && self.storage.references_between(index, index) == 0 {
+        if !self.needs_entry(index) {
             self.repairs.entries.remove(&index);
             self.note_repair("a damaged entry is no longer needed", damage);
             return Ok(());

@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// The number of election timeouts after which all that has failed is tried again.
 const AGAIN: u32 = 30;
+/// The number of election timeouts for which only a leader is asked for the entries of a snapshot.
+const LATE: u32 = 3;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rebuild {
@@ -63,7 +65,6 @@ impl<D: Disk> Engine<D> {
         *survey_at = is_alone.then(|| survey_at.unwrap_or_default());
         if !is_needed {
             self.repairs.rebuild = Rebuild::default();
-            return Ok(false);
         }
         if self.is_receiving() {
             return Ok(self.complete_snapshot(now, is_alone));
@@ -194,7 +195,11 @@ impl<D: Disk> Engine<D> {
     /// Finds the entries that the sender of a snapshot cannot read. Returns whether there is more
     /// to do at once.
     fn complete_snapshot(&mut self, now: Now, is_alone: bool) -> bool {
-        let Some((snapshot, wanted)) = self.late_entries(now, WANTED) else { return false };
+        // A leader gives such an entry up, and then has another snapshot. But it may need this
+        // member to commit that.
+        let wait =
+            if is_alone { self.heartbeat_interval() * 2 } else { self.election_timeout() * LATE };
+        let Some((snapshot, wanted)) = self.late_entries(now, wait, WANTED) else { return false };
         let mut has_more = false;
         for reference in &wanted {
             let Some(copy) = self.repairs.search.take_copy((reference.index, reference.term))
@@ -208,8 +213,7 @@ impl<D: Disk> Engine<D> {
         let Some(&next) = ids.first().filter(|_| !has_more) else { return has_more };
         self.repairs.rebuild.next = Some(next);
         ids.into_iter().for_each(|id| _ = self.repairs.search.seek(now.monotonic, id));
-        // A leader gives such an entry up, and then has another snapshot.
-        if !is_alone || !self.awaited(next).is_empty() {
+        if !self.awaited(next).is_empty() {
             return false;
         }
         let others = self.repairs.search.get(next).into_iter().flat_map(|it| it.lacking.values());
@@ -248,7 +252,10 @@ impl<D: Disk> Engine<D> {
         let (rebuild, answered) = (&self.repairs.rebuild, &self.repairs.search.holdings);
         let silent = self.holders().filter(|it| !answered.contains_key(it));
         let silent = Vec::from_iter(silent.map(|it| it.to_string()));
-        let lacked = rebuild.next.filter(|&id| self.awaited(id).is_empty());
+        let snapshots = || answered.values().filter_map(|it| it.0.snapshot);
+        let is_covered =
+            |at| snapshots().any(|it| it.index >= at && !rebuild.useless.contains(&it));
+        let lacked = rebuild.next.filter(|&id| self.awaited(id).is_empty() && !is_covered(id.0));
         let state = match rebuild.missing.first().or(lacked.as_ref()) {
             _ if self.repairs.search.survey_at.is_none() => {
                 "it gets the log from the leader".into()

@@ -62,19 +62,20 @@ impl Search {
         lacking: Vec<(EntryId, Option<Payload>)>,
         holdings: Holdings,
     ) {
-        if !entries.is_empty() {
-            // The answer may have ended before the rest.
-            let open = self.sought.values_mut().filter(|it| !it.lacking.contains_key(&from));
-            open.for_each(|it| it.ask_at = now);
-        }
+        let mut is_news = false;
         for entry in entries {
             if let Some(sought) = self.sought.get_mut(&(entry.index, entry.term)) {
-                sought.copy = Some(entry);
+                is_news |= sought.copy.replace(entry).is_none();
             }
         }
         for (id, data) in lacking {
-            self.sought.get_mut(&id).map(|sought| sought.lacking.insert(from, data));
+            is_news |=
+                self.sought.get_mut(&id).is_some_and(|it| it.lacking.insert(from, data).is_none());
         }
+        // The answer may have ended before the rest. All members get the next request, so a
+        // repeated answer must not cause one.
+        let open = self.sought.values_mut().filter(|it| !it.lacking.contains_key(&from));
+        open.filter(|_| is_news).for_each(|it| it.ask_at = now);
         self.holdings.insert(from, (holdings, now));
     }
 }
@@ -115,7 +116,10 @@ impl<D: Disk> Engine<D> {
         }
         search.survey_at = search.survey_at.map(|_| now + timeout / 2);
         for member in Vec::from_iter(self.holders().filter(|&it| self.can_seek_at(it))) {
-            self.send(member, Message::Seek { start: self.start, wanted: wanted.clone() });
+            // Its answer has a limited size, which the same damaged data must not always fill.
+            let (mut wanted, sought) = (wanted.clone(), &self.repairs.search.sought);
+            wanted.sort_by_key(|id| sought[id].lacking.contains_key(&member));
+            self.send(member, Message::Seek { start: self.start, wanted });
         }
     }
 
@@ -135,7 +139,10 @@ impl<D: Disk> Engine<D> {
                 Ok(None) => {}
                 Err(damage) => {
                     damaged = self.storage.damaged_data(index);
-                    self.begin_repair(damage);
+                    // Otherwise two members would ask each other for ever.
+                    if self.needs_entry(index) {
+                        self.begin_repair(damage);
+                    }
                 }
             }
         }
@@ -155,6 +162,7 @@ impl<D: Disk> Engine<D> {
                     bytes += entry.data.len();
                     entries.push(entry);
                 }
+                Err(_) if self.may_be_incoming(id.0) => {}
                 Err(data) => {
                     bytes += data.as_ref().map_or(0, |it| it.len());
                     lacking.push((id, data));

@@ -4,8 +4,9 @@
 use super::window::Position;
 use crate::consensus::Engine;
 use crate::message::{SnapshotId, WireEntry};
-use copycat_protocol::{Now, ServerId};
+use copycat_protocol::{Index, Now, ServerId};
 use copycat_storage::{Disk, Reference};
+use std::time::Duration;
 
 impl<D: Disk> Engine<D> {
     /// Begins to fetch a snapshot from a member, or from the files that were set aside here.
@@ -36,17 +37,24 @@ impl<D: Disk> Engine<D> {
         self.installing.receiving.is_some()
     }
 
-    /// Returns the snapshot and the next entries that it needs, unless its sender delivers them.
+    /// Returns the snapshot and the next entries that it needs, if its sender has been silent.
     pub(in crate::consensus) fn late_entries(
         &self,
         now: Now,
+        wait: Duration,
         most: usize,
     ) -> Option<(SnapshotId, Vec<Reference>)> {
         let receiving = self.installing.receiving.as_ref()?;
         let incoming = receiving.incoming.as_ref().filter(|it| it.received() == it.info().size)?;
-        let late_at = receiving.excused.max(receiving.got + self.heartbeat_interval() * 2);
+        let late_at = receiving.excused.max(receiving.got + wait);
         let is_late = receiving.from == self.id || now.monotonic >= late_at;
         is_late.then(|| (receiving.id, self.storage.wanted(incoming, 0).take(most).collect()))
+    }
+
+    /// Returns whether an entry may have come with a snapshot that is not installed yet.
+    pub(in crate::consensus) fn may_be_incoming(&self, index: Index) -> bool {
+        let is_passed = |it: &super::Receiving<D>| it.position() > Position::Entry(index);
+        self.installing.receiving.as_ref().map_or(self.is_receiving(), is_passed)
     }
 
     /// Takes the next of them, or its damaged data.
