@@ -18,7 +18,7 @@ type State = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// The beginning of each value. A number of eight digits follows.
 const MARK: &str = "value-";
-const HEAD: usize = MARK.len() + 8;
+pub(crate) const HEAD: usize = MARK.len() + 8;
 
 pub(crate) fn value(number: u64, padding: usize) -> Vec<u8> {
     format!("{MARK}{number:08}{:padding$}", "").into()

@@ -5,6 +5,7 @@
 mod admission;
 mod costly;
 mod crowds;
+mod damage;
 mod desk;
 mod divergence;
 mod etcd;

@@ -3,10 +3,11 @@
 use crate::links::{Burst, Link};
 use crate::node::{Frame, Node, Outgoing, bootstrap};
 use crate::queue::{Queue, Ticket};
+use copycat_engine::consensus::ReadJob;
 use copycat_engine::node::{Caller, Request};
 use copycat_engine::{
-    Configuration, Engine, Fatal, Input, LEVEL, Now, Output, Payload, Refusal, Reply, RequestId,
-    Role, ServerId, encode,
+    ApplyJob, Configuration, Engine, Fatal, Input, LEVEL, Now, Output, Payload, Refusal, Reply,
+    RequestId, Role, ServerId, encode,
 };
 use copycat_storage::Disk;
 use copycat_testkit::Rng;
@@ -52,6 +53,8 @@ enum Step<D: Disk> {
     Preloaded(ServerId, u64, RequestId),
     Flushed,
     Worked,
+    Read(ReadJob),
+    Apply(Box<ApplyJob>),
     Wake,
 }
 
@@ -308,6 +311,8 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
                 let worked = node.work.take().and_then(|work| work.run(usize::MAX, || true));
                 node.step(now, Input::Worked(worked.expect("work runs to its end")))?;
             }
+            Step::Read(job) => node.engine_mut().has_read(now, job.run()),
+            Step::Apply(job) => node.engine_mut().take_back(job.run())?,
             Step::Wake => {}
         }
         Ok(())
@@ -411,6 +416,9 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
             }
         }
         self.begin_jobs(at);
+        if self.node(at).repairs {
+            self.begin_reads(at)?;
+        }
         let (time, host) = (self.time, self.host(at));
         if let Some(deadline) = host.stops_at
             && (host.node.engine().role() != Role::Leader
@@ -492,6 +500,18 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
             let delay = 100 + self.rng.below(2000) + slow.unwrap_or(&0);
             self.after(delay, at, end);
         }
+    }
+
+    /// Starts the jobs of a server that reads its log on other threads.
+    fn begin_reads(&mut self, at: ServerId) -> Result<(), Fatal> {
+        let engine = self.node_mut(at).engine_mut();
+        let lent = engine.lend()?.map(|job| Step::Apply(job.into()));
+        let reads = std::iter::from_fn(|| engine.read_job()).map(Step::Read);
+        for step in Vec::from_iter(reads.chain(lent)) {
+            let delay = 20 + self.rng.below(500);
+            self.after(delay, at, step);
+        }
+        Ok(())
     }
 
     fn set_alarm(&mut self, at: ServerId) {

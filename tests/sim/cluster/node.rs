@@ -7,7 +7,7 @@ use copycat_engine::{
     Configuration, Engine, Fatal, Identity, Index, Input, Now, Options, Output, Refusal, Reply,
     RequestId, ServerId, Unserved, Work,
 };
-use copycat_storage::{Disk, FlushJob, MemDisk, Seed, Storage};
+use copycat_storage::{Corrupt, Disk, FlushJob, MemDisk, Seed, Storage};
 use std::time::Duration;
 
 /// Returns the first configuration of a cluster of these servers.
@@ -65,6 +65,8 @@ pub struct Node<D: Disk = MemDisk, C = Nobody> {
     pub joined: Option<(Index, Configuration)>,
     /// The election timeouts after which it replaces a member; `None` means as a real server.
     pub replace_after: Option<u32>,
+    /// True if it expects damage, and reads its log in jobs, as a real server does.
+    pub repairs: bool,
     /// The number of starts. Events for an earlier life are dropped.
     pub life: u64,
     /// The engine, or `None` while the server is down.
@@ -90,6 +92,7 @@ impl<D: Disk, C: Caller> Node<D, C> {
             joined: None,
             // The faults of random runs last only seconds.
             replace_after: Some(0),
+            repairs: false,
             life: 0,
             engine: None,
             desk: Desk::new(id, 0),
@@ -98,16 +101,33 @@ impl<D: Disk, C: Caller> Node<D, C> {
         }
     }
 
-    /// Opens the disk. Panics if it is damaged.
+    /// Opens the disk. Panics if it is damaged, unless the server [repairs](Self::repairs).
     pub fn open(&self) -> Storage<D> {
+        self.open_despite(None)
+    }
+
+    fn open_despite(&self, known: Option<Corrupt>) -> Storage<D> {
         let seed = Seed { identity: self.identity, salt: 7, now_ms: 1000 };
         let options = copycat_storage::Options { segment_size: self.segment_size };
-        Storage::open(self.disk.clone(), options, seed).expect("the disk opens")
+        let opened = match self.repairs {
+            true => Storage::open_damaged(self.disk.clone(), options, seed, known).map(|it| it.0),
+            false => Storage::open(self.disk.clone(), options, seed),
+        };
+        opened.expect("the disk opens")
     }
 
     /// Starts the server. Panics if that fails.
     pub fn start(&mut self, now: Now, seed: u64, initial: &Configuration) {
-        self.start_on(self.open(), now, seed, initial).expect("the engine starts");
+        let started = match self.start_on(self.open(), now, seed, initial) {
+            Err(Fatal::Corrupt(damage)) if self.repairs => {
+                self.start_on(self.open_despite(Some(damage)), now, seed, initial)
+            }
+            started => started,
+        };
+        started.expect("the engine starts");
+        if self.repairs {
+            self.engine_mut().read_elsewhere();
+        }
     }
 
     /// Starts the server on storage that the caller has opened.

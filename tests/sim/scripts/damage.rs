@@ -39,21 +39,18 @@ fn snapshot_of_damage(lab: &mut Lab) -> Result<(), Fatal> {
 }
 
 #[test]
-fn damage_found_by_a_snapshot_stops_a_server_that_the_others_can_replace() {
-    let mut lab = with_a_value("cluster 1 2 3 leader=1");
-    match snapshot_of_damage(&mut lab) {
-        Err(Fatal::Corrupt(damage)) => assert_eq!(damage.file, LOG),
-        other => panic!("{other:?}"),
-    }
-}
-
-#[test]
-fn server_that_is_needed_survives_damage_found_by_a_snapshot() {
-    for cluster in ["cluster 1 leader=1", "cluster 1 2 leader=1"] {
+fn snapshot_goes_on_past_damage_and_has_it_repaired() {
+    for (cluster, told) in [
+        ("cluster 1 leader=1", "no good copy of a damaged entry"),
+        ("cluster 1 2 leader=1", "damage was repaired"),
+        ("cluster 1 2 3 leader=1", "damage was repaired"),
+    ] {
         let mut lab = with_a_value(cluster);
         snapshot_of_damage(&mut lab).expect("it goes on");
-        let told = format!("{:?}", lab.running(1).take_outputs());
-        assert!(told.contains("Trouble") && told.contains("is damaged"), "{cluster}: {told}");
+        lab.order("wait 1ms");
+        settle(&mut lab);
+        assert!(lab.trace.contains(told), "{cluster}: {}", lab.trace);
+        assert!(lab.running(1).storage().snapshot().is_some(), "{cluster}");
     }
 }
 
