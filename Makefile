@@ -20,7 +20,7 @@ SEEDS_OF_TWO ?= 10000
 STEPS ?= 4200
 # The length of a run of `workloads`, which outlasts the idempotency window.
 WORKLOAD_SECONDS ?= 720
-WORKLOADS ?= apps zones kubernetes discovery years full
+WORKLOADS ?= apps zones kubernetes discovery years full shapes
 # Tests run the code that ships. Only the simulator and one storage test get `planted-bugs`, which
 # also shrinks tree nodes and snapshot pieces.
 SHIPPED = --workspace --exclude copycat-sim
@@ -160,10 +160,10 @@ mutants: ## one-line slips that unit tests and scripts miss; hours, needs cargo-
 campaign: ## the long versions, some six hours: the targets from here to `idle`
 	@.ci/stages campaign
 
-workloads: build ## applications (also across zones), Kubernetes and service discovery through faults, the last two also on etcd; six runs of 12 minutes, then years of overwrites, and a full server
+workloads: build ## applications (also across zones), Kubernetes and service discovery through faults, the last two also on etcd; six runs of 12 minutes, then years of overwrites, and full servers
 	@status=0
 	for workload in $(WORKLOADS); do
-		[[ $$workload =~ years|full ]] && seconds= || seconds=$(WORKLOAD_SECONDS)
+		[[ $$workload =~ years|full|shapes ]] && seconds= || seconds=$(WORKLOAD_SECONDS)
 		tests/workloads/run $(PROGRAM) $$workload $$seconds || status=1
 	done
 	exit $$status
