@@ -36,6 +36,8 @@ pub struct Report {
     /// Reason why [`Storage::open`](crate::Storage::open) would refuse the directory, or `None` if
     /// it would open it.
     pub refusal: Option<String>,
+    /// True if that is damage, which a repair may overcome.
+    pub is_damaged: bool,
     /// The snapshot, if there is one with an intact header and tables.
     pub snapshot: Option<SnapshotInfo>,
 }
@@ -132,6 +134,7 @@ pub fn check<D: Disk>(disk: &D) -> Report {
         }
         Err(error) => (Some(error), None),
     };
+    report.is_damaged = matches!(refusal, Some(OpenError::Corrupt(_)));
     report.refusal = refusal.map(|error| error.to_string());
     let record = check_meta(disk, &names, &mut report);
     if let Some((snapshot, plan)) = read.or_else(|| read_log(disk, &names, &mut report)) {

@@ -42,6 +42,13 @@ fn move_back(data: &Path, away: &Path) {
     }
 }
 
+/// Checks that a snapshot is still there, under any name.
+fn assert_kept(data: &Path, before: &Files) {
+    let now = files(data);
+    assert!(before.get("snapshot").is_none_or(|old| now.values().any(|it| it == old)));
+    assert_eq!(now["configuration"], before["configuration"]);
+}
+
 /// A single server that is its whole cluster.
 struct One {
     directory: Directory,
@@ -218,17 +225,13 @@ fn leader_of_another_cluster_does_not_cause_a_repair() {
         cluster.servers[..2].iter_mut().all(Server::is_ready).then_some(())
     });
     cluster.servers[2].start();
-    // A server with a missing log asks without an identity.
-    let refused = format!("whose directory has identity {:016x}, is refused", 0);
-    wait_for("its question to be refused", || {
-        let mut others = cluster.servers[..2].iter();
-        others.any(|server| server.process().output().contains(&refused)).then_some(())
-    });
+    cluster.servers[2].process().wait_for_output("it belongs to another cluster");
     cluster.servers[2].kill();
-    assert!(files(&data) == before, "something was changed");
+    assert_kept(&data, &before);
     move_back(&data, &away);
-    let check = copycat(&["check", &data.display().to_string()]);
-    assert!(check.status.success(), "{}{}", check.out, check.err);
+    let found = recover(&[&data.display().to_string(), "--salvage"]);
+    assert!(found["directories"][0]["last_index"].as_u64() > Some(20), "{found}");
+    assert_eq!(found["dropped"], serde_json::json!([]));
 }
 
 #[test]
@@ -266,7 +269,7 @@ fn put_back_a_log_after(signal: Signal) {
 }
 
 #[test]
-fn three_servers_without_logs_change_nothing() {
+fn three_servers_without_logs_lose_nothing() {
     let _turn = turn();
     let mut cluster = Cluster::start();
     put_many(cluster.servers[0].http, 0..50);
@@ -283,21 +286,14 @@ fn three_servers_without_logs_change_nothing() {
         .collect();
     cluster.servers.iter_mut().for_each(Server::start);
     for server in &cluster.servers {
-        wait_for("it to ask its peers", || {
-            server.process().output().contains("asking the peers").then_some(())
-        });
+        server.process().wait_for_output("is set aside");
     }
-    // Without a leader, the servers would ask for half a minute and then report what to do.
-    std::thread::sleep(Duration::from_secs(2));
+    // One has a snapshot, but nothing proves that no entry followed it.
+    std::thread::sleep(Duration::from_secs(3));
+    assert!(cluster.some_leader().is_none());
     cluster.servers.iter_mut().for_each(Server::kill);
     for (data, away, before) in &moved {
-        assert!(files(data) == *before, "something was changed in {}", data.display());
-        let check = copycat(&["check", &data.display().to_string()]);
-        assert!(
-            !check.status.success() && check.out.contains("start the other servers first"),
-            "{}",
-            check.out
-        );
+        assert_kept(data, before);
         move_back(data, away);
     }
     cluster.servers.iter_mut().for_each(Server::start);

@@ -74,6 +74,7 @@ mod public_url;
 mod rebuilt;
 mod recover;
 mod requests;
+mod salvage;
 mod scheduled;
 mod scripts;
 mod service;

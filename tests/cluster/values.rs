@@ -35,7 +35,7 @@ pub fn wrapped(directory: &Directory, words: &str) -> String {
     script.display().to_string()
 }
 
-fn value(number: usize, bytes: usize) -> String {
+pub fn value(number: usize, bytes: usize) -> String {
     format!("<value {number:06}>").repeat(bytes / 14)
 }
 
@@ -49,7 +49,7 @@ fn place(server: &Server, number: usize) -> Option<(PathBuf, u64)> {
     })
 }
 
-fn damage(server: &Server, number: usize) {
+pub fn damage(server: &Server, number: usize) {
     let (path, at) = place(server, number).expect("it is in the log");
     File::options().write(true).open(path).unwrap().write_all_at(b"!", at + 200).unwrap();
 }
@@ -110,28 +110,72 @@ fn damage_that_a_snapshot_finds_is_repaired_without_a_restart() {
 }
 
 #[test]
-fn single_server_refuses_a_damaged_value_and_serves_the_others() {
+fn value_without_a_good_copy_is_the_only_loss() {
     let _turn = turn();
-    let (mut cluster, mut c) = filled(1);
-    let at = cluster.servers[0].http;
-    damage(&cluster.servers[0], 1);
-    let compare = json!({"if": {"key": "1", "value": value(1, 100_000)}, "then": []}).to_string();
-    for _ in 0..2 {
-        assert_eq!(get(at, "/v1/kv/1").status, 500);
-        let kind = [("Content-Type", "application/json")];
-        assert_eq!(ask(at, "POST", "/v1/transactions", &kind, compare.as_bytes()).status, 500);
-        assert!(get(at, "/v1/kv/2").text() == value(2, 100_000));
-        cluster.servers[0].process().wait_for_output("a held entry is damaged");
-        cluster.servers[0].kill();
-        cluster.servers[0].start();
-        cluster.wait_until_ready();
+    for servers in [1, 3] {
+        let (mut cluster, mut c) = filled(servers);
+        let (at, folder) = (cluster.servers[0].http, Directory::new());
+        let run = |line: &[&str]| copycat(&[line, &["--endpoint", &at.to_string()]].concat());
+        let restart = |cluster: &mut Cluster| {
+            cluster.servers.iter_mut().for_each(Server::kill);
+            cluster.servers.iter_mut().for_each(Server::start);
+            cluster.wait_until_ready();
+        };
+        cluster.servers.iter().for_each(|server| damage(server, 1));
+        for _ in 0..2 {
+            restart(&mut cluster);
+            for at in cluster.addresses() {
+                let read = || json(&get(at, "/v1/kv/1?consistency=sequential"));
+                wait_for("the loss", || (read()["code"] == "value_lost").then_some(()));
+                assert!(get(at, "/v1/kv/2").text() == value(2, 100_000));
+            }
+        }
+        let doctor =
+            wait_for("doctor", || Some(run(&["doctor"])).filter(|it| it.out.contains("lost")));
+        assert!(!doctor.status.success() && doctor.out.contains("\"1\""), "{}", doctor.out);
+        assert!(run(&["status"]).out.contains("\"1\""));
+        assert!(get(at, "/metrics").text().contains("\ncopycat_lost_values 1\n"));
+        // The erasure of its remains goes on without it.
+        let erased = run(&["compact", &c.index("PUT /v1/kv/later", "").to_string()]);
+        assert!(erased.status.success(), "{}", erased.err);
+        assert!(cluster.servers.iter().all(|server| place(server, 1).is_none()));
+        let [backup, export] = ["backup", "export"].map(|it| folder.join(it).display().to_string());
+        let copies = [vec!["snapshot", "save", &backup], vec!["export", &export, "--resume"]];
+        for (line, file) in copies.iter().zip([&backup, &export]) {
+            let said = run(line);
+            assert!(
+                said.err.contains("\"1\" is lost") && fs::metadata(file).is_err(),
+                "{}",
+                said.err
+            );
+        }
+        c.ok("PUT /v1/kv/1", &value(99, 5000));
+        for line in &copies {
+            let said = run(line);
+            assert!(said.status.success(), "{}", said.err);
+        }
+        wait_for("health", || run(&["doctor"]).out.find("lost").is_none().then_some(()));
     }
-    // The steps of the warning.
-    let index = c.index("PUT /v1/kv/1", &value(99, 5000));
-    c.ok("POST /v1/compact", &json!({"index": index}).to_string());
-    wait_for("the end of the entry", || place(&cluster.servers[0], 1).is_none().then_some(()));
-    let saved = copycat(&["snapshot", "save", "-", "--endpoint", &at.to_string()]);
-    assert!(saved.status.success(), "{}", saved.err);
+}
+
+#[test]
+fn value_is_not_given_up_while_a_member_is_down() {
+    let _turn = turn();
+    let (mut cluster, _) = filled(3);
+    cluster.servers.iter_mut().for_each(Server::kill);
+    for server in &mut cluster.servers[..2] {
+        damage(server, 1);
+        server.start();
+    }
+    let at = cluster.servers[0].http;
+    wait_for("the report", || {
+        assert!(get(at, "/v1/kv/1").status >= 500);
+        let said = copycat(&["doctor", "--endpoint", &at.to_string()]);
+        said.out.find("server 3 may have a good copy").filter(|_| !said.status.success())
+    });
+    cluster.servers[2].start();
+    let answer = wait_for("the value", || Some(get(at, "/v1/kv/1")).filter(|it| it.status == 200));
+    assert!(answer.text() == value(1, 100_000));
 }
 
 #[test]

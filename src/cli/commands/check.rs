@@ -205,6 +205,12 @@ fn start(report: &Report) -> String {
     let others = stored.map(|(_, known)| known.members.keys().any(|&id| id != own));
     let is_older = report.meta.as_ref().is_some_and(|m| m.older_copy(report.last).is_some());
     let does = match &report.refusal {
+        Some(_) if report.is_damaged && others == Some(true) => {
+            "the server sets its files aside, and builds a new log".to_owned()
+        }
+        Some(refusal) if report.is_damaged => {
+            format!("refused, unless the intact entries make up for it ({refusal})")
+        }
         Some(refusal) => format!("refused ({refusal})"),
         None if is_older && is_alone => "refused (the log is an older copy)".to_owned(),
         None if is_older => {
@@ -212,7 +218,7 @@ fn start(report: &Report) -> String {
              its leader"
                 .to_owned()
         }
-        None => "the server runs until it reads damaged data".to_owned(),
+        None => "the server runs, and repairs the damage when it reads it".to_owned(),
     };
     format!("{does}. What helps: {}", copycat_server::remedy(others))
 }

@@ -28,6 +28,7 @@ fn large_payloads(frame: &Frame) -> Vec<&[u8]> {
         Frame::Consensus(
             Message::Append { entries, .. }
             | Message::Feed { entries, .. }
+            | Message::Found { entries, .. }
             | Message::Pieces { entries, .. },
         ) => return entries.iter().map(|entry| &*entry.data).filter(is_large).collect(),
         Frame::Request { request, .. } => request.command(),

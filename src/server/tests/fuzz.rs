@@ -303,6 +303,14 @@ fn messages() -> Vec<Message> {
         Message::Fetch { snapshot, want: Want::Entries(vec![1, 2, 300]) },
         Message::Piece { snapshot, offset: 300, bytes: vec![7; 100] },
         Message::Pieces { snapshot, entries: vec![entry(9)] },
+        Message::Seek { start: 1, wanted: vec![(2, 1), (300, 3)] },
+        Message::Found {
+            start: 1,
+            entries: vec![entry(2)],
+            lacking: vec![((3, 1), Some(vec![7; 30].into()))],
+            holdings: Box::default(),
+        },
+        Message::Forfeit { configuration: 2, commands: vec![vec![1, 2]] },
     ]
 }
 

@@ -104,7 +104,9 @@ const STARTS: usize = 4;
 /// Small log files, and snapshots only on request.
 const SMALL: [&str; 6] =
     ["--segment-size", "2097152", "--largest-entry", "1048576", "--snapshot-bytes", "1000000000"];
-/// Time limit for servers to serve or to give up. They ask their peers for help for half a minute.
+/// The time after which a server without its log counts as helpless.
+const REPAIR: Duration = Duration::from_secs(10);
+/// Time limit for servers to serve or to give up.
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// All keys, with values and versions.
@@ -114,7 +116,7 @@ type State = BTreeMap<String, (String, u64)>;
 enum Standing {
     Coming,
     Ready,
-    /// It runs, and needs others that have a leader.
+    /// It runs, and no member has what it lacks.
     Helpless,
     Ended,
 }
@@ -133,24 +135,21 @@ fn has_ended(server: &mut Server) -> bool {
     server.has_ended()
 }
 
-fn standing(server: &mut Server) -> Standing {
+/// `has_time` is true while a server that has lost its log may still be building a new one.
+fn standing(server: &mut Server, has_time: bool) -> Standing {
     if has_ended(server) {
         return Standing::Ended;
     }
     if is_ready(server.http) {
         return Standing::Ready;
     }
-    // The long run waits until it has asked in vain.
-    let said = server.process().output();
-    let asks = !long() && said.contains("asking the peers") && !said.contains("is set aside");
     let lost = || peek(server.http, "/v1/server").is_some_and(|view| view["log_lost"] == true);
-    if asks || lost() { Standing::Helpless } else { Standing::Coming }
+    if !has_time && lost() { Standing::Helpless } else { Standing::Coming }
 }
 
 /// Returns whether a server has examined its directory.
 fn has_opened(server: &mut Server) -> bool {
-    let said = server.process().output();
-    server.has_ended() || said.contains("peers at") || said.contains("asking the peers")
+    server.has_ended() || server.process().output().contains("peers at")
 }
 
 /// Returns the number of servers that may vote.
@@ -158,11 +157,16 @@ fn able(found: &[Standing]) -> usize {
     found.iter().filter(|s| matches!(s, Standing::Coming | Standing::Ready)).count()
 }
 
-/// Waits until the servers' standings are as wanted, and returns them.
-fn settle(servers: &mut [Server], done: impl Fn(&[Standing]) -> bool) -> Vec<Standing> {
+/// Waits until the servers' standings are as wanted, and returns them. A repair takes up to `time`.
+fn settle(
+    servers: &mut [Server],
+    time: Duration,
+    done: impl Fn(&[Standing]) -> bool,
+) -> Vec<Standing> {
     let begin = Instant::now();
     loop {
-        let found: Vec<Standing> = servers.iter_mut().map(standing).collect();
+        let found: Vec<Standing> =
+            servers.iter_mut().map(|it| standing(it, begin.elapsed() < time)).collect();
         if done(&found) {
             return found;
         }
@@ -335,11 +339,13 @@ impl Lane {
                 // They would elect a leader in this time, if they did not wait for the rest.
                 thread::sleep(Duration::from_secs(2));
             } else {
-                settle(damaged, |all| !all.contains(&Standing::Coming) || able(all) < majority);
+                settle(damaged, Duration::from_secs(2), |all| {
+                    !all.contains(&Standing::Coming) || able(all) < majority
+                });
             }
         }
         others.iter_mut().for_each(Server::start);
-        let found = settle(&mut self.cluster.servers, |found| {
+        let found = settle(&mut self.cluster.servers, REPAIR, |found| {
             let settled = found.iter().all(|s| matches!(s, Standing::Ready | Standing::Ended));
             settled || able(found) < majority
         });
@@ -392,7 +398,7 @@ impl Lane {
         let servers = &mut self.cluster.servers;
         servers.iter().for_each(Server::clear_output);
         servers.iter_mut().for_each(Server::start);
-        let found = settle(servers, |found| {
+        let found = settle(servers, LIMIT, |found| {
             found.iter().all(|s| *s == Standing::Ready) || found.contains(&Standing::Ended)
         });
         assert!(!found.contains(&Standing::Ended), "{damage:?}: a start has made it worse");

@@ -273,6 +273,10 @@ fn leader_survives_forged_replies() {
             SnapshotId { index: previous_index, term: conflict(previous_index), checksum: 1 };
         for to in [1, 3] {
             lab.forge((2, 22), to, Message::Offer { snapshot });
+            let wanted = numbers.map(|index| (index, previous_index)).to_vec();
+            lab.forge((2, 22), to, Message::Seek { start: 1, wanted });
+            let (configuration, commands) = (previous_index, vec![vec![255; 9], Vec::new()]);
+            lab.forge((2, 22), to, Message::Forfeit { configuration, commands });
             for offset in numbers {
                 lab.forge((2, 22), to, Message::Fetch { snapshot, want: Want::Bytes(offset) });
                 lab.forge((2, 22), to, Message::Piece { snapshot, offset, bytes: vec![0; 100] });
