@@ -58,6 +58,11 @@ pub enum Founding {
     Barred,
 }
 
+/// Returns the era of the segment with this id.
+pub(crate) fn era_of(id: u32) -> u32 {
+    id.saturating_sub(1) >> ERA_BITS
+}
+
 /// The end of a damaged log, which its server must reach again before it votes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Former {

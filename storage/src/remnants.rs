@@ -9,6 +9,9 @@ use crate::names::{self, stem_of_set_aside};
 use crate::outline::Outline;
 use crate::snapshot::{self, Reference, SnapshotFile, SnapshotInfo};
 
+/// The number of references by which a snapshot is compared with a log.
+const COMPARED: usize = 64;
+
 /// The files of a log and its snapshot, which need not fit together. Reading them changes nothing.
 pub struct Remnants<F> {
     /// In the order of their ids and versions.
@@ -24,6 +27,21 @@ impl<F> std::fmt::Debug for Remnants<F> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Remnants").field("outlines", &self.outlines).finish_non_exhaustive()
     }
+}
+
+/// Returns whether a snapshot is of another cluster: its first references describe other entries
+/// than those with the same index and term.
+fn is_foreign<F: DiskFile>(snapshot: &SnapshotFile<F>, files: &[Remnant<F>]) -> bool {
+    let references = (0..snapshot.references().min(COMPARED)).map(|i| snapshot.reference(i));
+    let mut verdicts = references
+        .flat_map(|reference| {
+            let entries = files.iter().filter_map(move |file| file.entry(reference.index));
+            entries
+                .filter(move |it| it.term == reference.term)
+                .map(move |it| reference.describes(it))
+        })
+        .peekable();
+    verdicts.peek().is_some() && !verdicts.any(|is_same| is_same)
 }
 
 impl<F: DiskFile> Remnants<F> {
@@ -62,6 +80,7 @@ impl<F: DiskFile> Remnants<F> {
             }
         }
         files.sort_by_key(|file| (file.id, file.version));
+        snapshots.retain(|snapshot| !is_foreign(snapshot, &files));
         let snapshot = snapshots.into_iter().max_by_key(|it| it.info().index);
         let mut found = Self { files, snapshot, outlines: Vec::new(), meta: None };
         found.drop_strangers();

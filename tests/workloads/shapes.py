@@ -51,7 +51,8 @@ def send(line: str, body: str, server: Server) -> None:
     length, numbers = len(body.replace("#", "0" * 8)), itertools.count()
     request = f"{line} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n\r\n{body}"
     with ExitStack() as stack:
-        links = [stack.enter_context(socket.create_connection((host, int(port)))) for _ in range(99)]
+        connect = partial(socket.create_connection, (host, int(port)))
+        links = [stack.enter_context(connect()) for _ in range(100)]
         answers: list[bytes] = []
         while not any(it.startswith(b"HTTP/1.1 507") for it in answers):
             for link in links:

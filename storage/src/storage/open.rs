@@ -44,6 +44,7 @@ impl<D: Disk> Storage<D> {
         missing: Missing,
     ) -> Result<Storage<D>, OpenError> {
         options.check()?;
+        repair::keep_returned(&disk, seed.identity)?;
         let found = look(&disk, seed.identity)?;
         let lost = missing_log(&found.record, found.snapshot.as_ref(), &found.plan);
         let log_lost = lost.is_some();
@@ -91,7 +92,6 @@ impl<D: Disk> Storage<D> {
         }
         let (mut kept, mut remnants) = (Vec::new(), None);
         if record.meta.lost {
-            repair::keep_returned(&disk, &mut plan.dead, record.ids_before())?;
             kept = names::list(&disk)?.into_iter().filter(|name| is_kept(name)).collect();
             remnants = Some(Arc::new(Remnants::set_aside(&disk)?));
         } else {

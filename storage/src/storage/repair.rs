@@ -156,32 +156,55 @@ fn set_aside<D: Disk>(disk: &D, seed: Seed, damage: &Corrupt) -> Result<(), Open
     Ok(())
 }
 
-/// Takes a file out of use. If an earlier, incomplete repair has already taken a file of this name
-/// out of use, that file is what the server had, and the present one is only what that repair has
-/// brought so far. It is then deleted.
+/// Takes a file out of use. Of two snapshots, the better one stays.
 fn keep<D: Disk>(disk: &D, name: &str) -> Result<(), OpenError> {
-    let aside = format!("{name}{KEPT}");
-    if names::list(disk)?.contains(&aside) {
+    let (aside, names) = (format!("{name}{KEPT}"), names::list(disk)?);
+    let index_without = |other: &str| {
+        let files = Remnants::read(disk, names.iter().filter(|it| *it != other));
+        files.map(|it| it.snapshot().map(|it| it.index))
+    };
+    if name == snapshot::NAME
+        && names.contains(&aside)
+        && index_without(&aside)? < index_without(name)?
+    {
         remove(disk, name)
     } else {
         rename(disk, name, &aside)
     }
 }
 
-/// Sets aside files of the abandoned log that were put back while its repair is incomplete, like
-/// the other files of that log. Removes them from `dead`, the list of files that the open deletes.
-pub(crate) fn keep_returned<D: Disk>(
-    disk: &D,
-    dead: &mut Vec<String>,
-    ids_before: u32,
-) -> Result<(), OpenError> {
-    let (returned, rest) = std::mem::take(dead)
-        .into_iter()
-        .partition(|name| log::parse(name).is_some_and(|(id, _)| id <= ids_before));
-    *dead = rest;
-    let returned: Vec<String> = returned;
-    for name in &returned {
-        keep(disk, name)?;
+/// Sets aside the files of the abandoned log that were put back while its repair is incomplete.
+/// They replace those of the same names, and may show where that log ended.
+pub(crate) fn keep_returned<D: Disk>(disk: &D, identity: u64) -> Result<(), OpenError> {
+    let names = names::list(disk)?;
+    let survey = meta::survey(disk, &names)?;
+    let (mut record, _) = choose_meta(&survey, &names, identity)?;
+    let id = |name: &String| log::parse(name).map(|(id, _)| id);
+    let logs = names.iter().filter(|name| id(name).is_some());
+    let (old, new): (Vec<_>, Vec<_>) = logs.partition(|name| id(name) <= Some(record.ids_before()));
+    let era = old.last().and_then(|name| id(name)).map(meta::era_of);
+    if !record.meta.lost || era.is_none() || new.is_empty() {
+        return Ok(());
     }
-    if returned.is_empty() { Ok(()) } else { sync(disk) }
+    if record.meta.former.is_some_and(|it| it.term.is_none()) {
+        let is_of_log = |name: &&String| {
+            let stem = names::stem_of_set_aside(name);
+            let is_replaced = old.iter().any(|it| stem == Some(it.as_str()));
+            let parsed = log::parse(stem.unwrap_or(name));
+            !is_replaced && parsed.map(|(id, _)| meta::era_of(id)) == era
+        };
+        let files = Remnants::read(disk, names.iter().filter(is_of_log))?;
+        let found = Some(files.former(&record.meta)).filter(|it| it.term.is_some());
+        (record.counter, record.meta.former) = (record.counter + 1, found.or(record.meta.former));
+        MetaFiles::settle(disk, &names, &survey, &record)
+            .map_err(|source| OpenError::io("write", "the meta files", source))?;
+    }
+    for name in old {
+        keep(disk, name)?;
+        let replaced = format!("{name}{DAMAGED}");
+        if names.contains(&replaced) {
+            remove(disk, &replaced)?;
+        }
+    }
+    sync(disk)
 }

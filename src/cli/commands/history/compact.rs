@@ -15,7 +15,8 @@ const PATIENCE: [Duration; 2] = [Duration::from_secs(15), Duration::from_secs(15
 #[command(after_help = "This applies to all keys, and cannot be undone. Current values stay. To \
     remove a secret, delete or replace it, and give the index of that change, which `copycat \
     history KEY` shows. The command ends when its bytes have left the files of all running \
-    members, and fails if one cannot erase them. They stay in earlier backups.\n\nExample:\n  copycat compact 1234")]
+    members, and fails if one cannot erase them. They stay in earlier backups.\n\nExample:\n  \
+    copycat compact 1234")]
 pub(in crate::cli) struct Compact {
     /// Oldest index that stays readable
     index: u64,

@@ -80,7 +80,7 @@ impl<D: Disk> Engine<D> {
         let former = self.storage.meta().former.and_then(|it| Some((it.term?, it.index)));
         if former.is_some_and(|former| end >= former) {
             self.end_rebuild();
-        } else if let Some(own) = self.own_snapshot().filter(|_| end.1 == 0) {
+        } else if let Some(own) = self.own_snapshot().filter(|own| own.index > end.1) {
             self.take_snapshot_from(now, self.id, own);
             return Ok(self.is_receiving());
         } else if let Some(best) = self.best_log().filter(|best| best.end() > end) {

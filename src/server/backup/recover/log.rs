@@ -1,8 +1,9 @@
 //! One log, put together from the intact entries of all directories.
 
 use super::Survivor;
+use crate::backup::contents::parts;
 use crate::engine::machine::values::{Location, Unread};
-use crate::engine::{Index, Term};
+use crate::engine::{Configuration, Index, Term, decode};
 use copycat_storage::{Corrupt, Disk, DiskFile, Entry, EntryRef, FileDisk, Layout, Outline};
 use copycat_storage::{Reference, Remnants, correct_snapshot};
 use std::borrow::Cow;
@@ -30,9 +31,16 @@ impl<'a> Base<'a> {
                 files.find_map(|file| correct_snapshot(file.bytes().to_vec())).map(Cow::Owned)
             })?;
             let layout = Layout::read(&file, file.len() as u64)?;
-            Some(Self { file, layout })
+            Some(Self { file, layout }).filter(|it| [0, one.cluster].contains(&it.cluster()))
         });
         all.max_by_key(|it| (it.layout.info().index, matches!(it.file, Cow::Borrowed(_))))
+    }
+
+    /// Returns the id of its cluster; 0 for the first snapshot after a restore.
+    fn cluster(&self) -> u128 {
+        let found =
+            parts(self.payload()).and_then(|it| decode::<(Index, Configuration)>(it.0).ok());
+        found.map_or(0, |(_, configuration)| configuration.cluster)
     }
 
     fn part(&self, range: Range<u64>) -> &[u8] {
