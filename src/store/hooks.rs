@@ -121,8 +121,14 @@ impl Hooks<Store> for StoreHooks {
         }
     }
 
-    fn decline_command(&self, store: &Store, command: &[u8], room: Capacity) -> Option<Vec<u8>> {
-        let checked = store.check_before_log(command, room.memory);
+    fn decline_command(
+        &self,
+        store: &Store,
+        command: &[u8],
+        room: Capacity,
+        level: u32,
+    ) -> Option<Vec<u8>> {
+        let checked = store.check_before_log(command, room.memory, level);
         checked
             .and_then(|()| store.check_disk(command, room))
             .err()

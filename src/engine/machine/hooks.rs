@@ -117,7 +117,13 @@ pub trait Hooks<M: StateMachine>: Sync {
 
     /// Returns the output with which a leader declines a command instead of logging it, if it does.
     /// The result need not be deterministic.
-    fn decline_command(&self, _machine: &M, _command: &[u8], _room: Capacity) -> Option<Vec<u8>> {
+    fn decline_command(
+        &self,
+        _machine: &M,
+        _command: &[u8],
+        _room: Capacity,
+        _level: u32,
+    ) -> Option<Vec<u8>> {
         None
     }
 

@@ -99,7 +99,7 @@ impl<M: StateMachine> Replica for Executor<M> {
         Self::authorize(self, submit, is_repeat, time)
     }
     fn decline_command(&self, command: &[u8], room: Capacity) -> Option<Vec<u8>> {
-        M::hooks().decline_command(self.machine(), command, room)
+        M::hooks().decline_command(self.machine(), command, room, self.context.level)
     }
 
     fn read_from(&mut self, reader: ValueReader) {

@@ -66,6 +66,8 @@ rules! {
         LostValues,
         /// A value does not hold the entry of a command that compares values.
         ErasedConditions,
+        /// The memory quota counts the entries in which large values have neighbours.
+        CountedBatches,
     }
 }
 

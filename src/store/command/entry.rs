@@ -250,8 +250,13 @@ impl Store {
     }
 
     /// Checks an encoded command on the leader, if it may exceed the memory of the smallest voter.
-    pub(crate) fn check_before_log(&self, command: &[u8], memory: u64) -> Result<(), Exceeded> {
-        let batches = self.batch_memory();
+    pub(crate) fn check_before_log(
+        &self,
+        command: &[u8],
+        memory: u64,
+        level: u32,
+    ) -> Result<(), Exceeded> {
+        let batches = self.batch_memory(level);
         if self.memory() + batches + command.len() as u64 * EXPANSION <= share_of(memory) {
             return Ok(());
         }

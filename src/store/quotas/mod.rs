@@ -11,6 +11,7 @@ use crate::keys::list;
 use crate::{Command, Output};
 use crate::{KeyRange, Keys, Record, Store};
 use copycat_engine::machine::{QueryContext, Upkeep};
+use copycat_protocol::format::Feature;
 use copycat_protocol::limits;
 use copycat_protocol::store::limits::KEY_BYTES;
 use copycat_protocol::store::quotas::{
@@ -120,8 +121,8 @@ impl Store {
 
     /// Estimates the memory of the batches in bytes. Only a leader counts it against the quota,
     /// before it logs a command, so it decides the outcome of no entry.
-    pub(crate) fn batch_memory(&self) -> u64 {
-        self.values.batches() * BATCH
+    pub(crate) fn batch_memory(&self, level: u32) -> u64 {
+        if Feature::CountedBatches.is_in(level) { self.values.batches() * BATCH } else { 0 }
     }
 
     pub(crate) fn usage(&self, context: &QueryContext<'_>) -> Usage {
@@ -136,7 +137,10 @@ impl Store {
         }
         Usage {
             bytes: Gauge { used: self.sizes.weight.bytes, most: bytes },
-            memory: Gauge { used: self.memory() + self.batch_memory(), most: memory.map(share_of) },
+            memory: Gauge {
+                used: self.memory() + self.batch_memory(context.level),
+                most: memory.map(share_of),
+            },
             prefixes,
             sessions,
             tokens: tokens.into_iter().collect(),
@@ -164,7 +168,7 @@ impl Store {
         let figures = [
             ("stored_bytes", Some(self.sizes.weight.bytes)),
             ("stored_quota_bytes", self.quotas.bytes),
-            ("memory_bytes", Some(self.memory() + self.batch_memory())),
+            ("memory_bytes", Some(self.memory() + self.batch_memory(copycat_engine::LEVEL))),
             ("memory_quota_bytes", self.quotas.memory.map(share_of)),
             ("fullest_prefix_percent", Some(self.quotas.fullest_prefix())),
         ];

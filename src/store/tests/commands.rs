@@ -123,21 +123,32 @@ fn a_prefix_is_removed_at_once_and_in_bounds() {
 }
 
 #[test]
+fn value_does_not_keep_the_one_that_its_condition_has_named() {
+    let mut m = Machine::with_history(0);
+    m.put("a", LARGE[0], Condition::Always);
+    let old = Predicate::Value { key: b"a".to_vec(), value: LARGE[0].into() };
+    let output = m.transaction(old, vec![put("a", LARGE[1])], vec![]);
+    assert!(matches!(output, Output::Transaction { succeeded: true, .. }));
+    assert_eq!(m.0.live(), 0);
+}
+
+#[test]
 fn transaction_runs_one_branch_and_reads_its_own_writes() {
     use Predicate as P;
     let mut m = Machine::with_history(0);
     m.put("a", LARGE[0], Condition::Always);
     let key = || b"a".to_vec();
     let swap = || P::Value { key: key(), value: LARGE[0].into() };
+    let there = P::Exists { key: key(), exists: true };
     let then = vec![
         put("a", LARGE[1]),
         get("a"),
         put("b", LARGE[1]),
         Operation::Delete { key: b"zz".to_vec() },
     ];
-    let Output::Transaction { succeeded: true, results } = m.transaction(swap(), then, vec![])
+    let Output::Transaction { succeeded: true, results } = m.transaction(there, then, vec![])
     else {
-        panic!("the value is the first");
+        panic!("the key is there");
     };
     assert_eq!(results[0], OperationOutput::Put { created: false });
     assert!(matches!(&results[1], OperationOutput::Value(Some(i))

@@ -255,7 +255,7 @@ fn quotas_decline_whole_commands() {
     let status = Response::Status { bytes: 101, is_full: true, alarms: Vec::new() };
     assert_eq!(m.read(Query::Status).map(|it| it.result), Some(Ok(status)));
     let large = encode_operation(&KeyCommand::Etcd(each([put("a", 9000, 0)])));
-    let checks = [9000, 1 << 40].map(|it| Store::default().check_before_log(&large, it).is_ok());
+    let checks = [9000, 1 << 40].map(|it| Store::default().check_before_log(&large, it, 8).is_ok());
     assert_eq!(checks, [false, true]);
 }
 
