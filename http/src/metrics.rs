@@ -382,7 +382,7 @@ impl Scrape {
         let of = |figure: fn(&DiskUsage) -> u64| own.map_or(0, figure);
         let help = "Places in this server's files that are damaged, and not repaired yet.";
         self.gauge("copycat_damaged", help, of(|it| it.damage.len() as u64));
-        self.counter("copycat_repairs_total", "Repairs of damaged files.", of(|it| it.repairs));
+        self.counter("copycat_repairs", "Repairs of damaged files.", of(|it| it.repairs));
         let help = "Keys whose values were damaged on all members.";
         self.gauge("copycat_lost_values", help, of(|it| it.lost_values));
     }

@@ -322,7 +322,11 @@ fn damage_covered_by_the_snapshot_is_not_a_torn_tail() {
     snapshot(&mut storage, 6, Vec::new(), Vec::new());
     drop(storage);
     let last = 64 + 5 * 168;
+    // Only a reader of that entry needs its data.
     disk.corrupt("0000000001-0001.log", last + 80, 1).unwrap();
+    let storage = try_open(&disk.fork(), 4096, 1).unwrap();
+    assert!(storage.last_index() == 6 && storage.get(6).is_err() && storage.get(5).is_ok());
+    disk.corrupt("0000000001-0001.log", last + 8, 1).unwrap();
     let error = try_open(&disk, 4096, 1).unwrap_err();
     let OpenError::Corrupt(corrupt) = error else { panic!("{error}") };
     assert_eq!(

@@ -358,7 +358,8 @@ impl<D: Disk> Log<D> {
         let state = &mut *self.reader.state_mut();
         state.pins.retain(|_, (pin, used)| {
             let Some(pin) = pin.upgrade() else { return false };
-            let last = used.filter(|_| !pin.swap(false, Relaxed)).unwrap_or(now);
+            let is_used = pin.swap(false, Relaxed);
+            let last = used.filter(|_| !is_used).unwrap_or(now);
             *used = Some(last);
             now < last + idle
         });

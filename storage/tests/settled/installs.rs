@@ -213,7 +213,7 @@ fn a_damaged_directory_is_set_aside<D: Disk>(disk: &D, other: &D) {
     let mut to = open(other, 4096);
     assert!(to.meta().lost);
     let (incoming, asked) = receive(&mut from, &mut to);
-    assert_eq!(asked, live);
+    assert!(asked.is_empty(), "its own entries are intact: {asked:?}");
     let staged = to.received(incoming).unwrap().run().unwrap();
     to.install(staged).unwrap();
     flush(&mut to);

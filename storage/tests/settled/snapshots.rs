@@ -155,16 +155,28 @@ fn damage_of_an_old_entry_is_found_by_one_of_the_next_snapshots() {
     for index in 502..=700 {
         let spec = Snapshot { index, references: held.clone(), ..Snapshot::default() };
         let result = storage.take_snapshot(spec).unwrap().run();
-        match storage.snapshotted(result) {
-            Ok(_) => spared += 1,
-            Err(error) => assert!(matches!(error, WorkError::Corrupt(_)), "{error}"),
-        }
+        storage.snapshotted(result).unwrap();
+        spared += u32::from(storage.reader().unwrap().take_damage().is_empty());
         flush(&mut storage);
     }
     assert!((150..195).contains(&spared), "{spared} of 199");
 }
 
-/// Flips a bit of a file that is in use. A file of a `MemDisk` would not show that.
+#[test]
+fn damaged_references_stop_a_compaction_and_a_transfer() {
+    let disk = MemDisk::new();
+    let (mut storage, mut log) = (open(&disk, 4096), Vec::new());
+    fill(&mut storage, &mut log, 100, 1, 100);
+    settle(&mut storage);
+    snapshot(&mut storage, 90, &[2, 8], b"");
+    // Behind the header and one run of terms, entry 2 becomes entry 3.
+    disk.corrupt("snapshot", 96 + 16, 1).unwrap();
+    let mut job = storage.plan_major(everything()).unwrap();
+    assert!(matches!(job.step(4096), Err(WorkError::Corrupt(it)) if it.is_in_snapshot()));
+    assert!(storage.stream().unwrap().chunk(0, 128).is_err());
+}
+
+/// Flips a bit of a file that is in use.
 fn flip(disk: &FileDisk, name: &str, offset: u64) {
     let mut file = disk.open(name).unwrap();
     file.write(offset, &[file.bytes()[offset as usize] ^ 1]);

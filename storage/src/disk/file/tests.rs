@@ -64,7 +64,7 @@ fn unreadable_bytes_are_an_error_of_their_own() {
 }
 
 #[test]
-fn failed_append_goes_through_the_mapping() {
+fn failed_append_fails_the_flush_and_leaves_the_mapping_alone() {
     let path = std::env::temp_dir().join(format!("copycat-fallback-{}", std::process::id()));
     let disk = FileDisk::open(&path).expect("a directory");
     let mut file = disk.create("log", 4096).expect("a file");
@@ -73,7 +73,8 @@ fn failed_append_goes_through_the_mapping() {
     file.append(2, b"head", b"data");
     let found = fs::read(path.join("log")).expect("the file");
     fs::remove_dir_all(path).expect("it is ours");
-    assert_eq!(&found[..11], b"\0\0headdata\0");
+    assert_eq!(found[..11], [0; 11]);
+    assert!(file.has_failed() && file.flusher(0..4096).run().is_err());
 }
 
 #[test]
