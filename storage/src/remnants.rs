@@ -144,7 +144,6 @@ impl<F: DiskFile> Remnants<F> {
         };
         let top = &self.files[at];
         let flushed = self.files[at..].iter().map(|file| file.mark).fold(least, u64::max);
-        // A power cut may have torn the entries that were not flushed.
         let mut last = flushed.max(top.first().saturating_sub(1));
         while top.entry(last + 1).is_some() {
             last += 1;
@@ -154,6 +153,8 @@ impl<F: DiskFile> Remnants<F> {
             false => top.outlines.iter().find_map(|it| it.term(last)),
         };
         let is_top = top.first() > 0 && !top.is_full && top.has_its_size() && meta.boot == 0;
+        // Behind them, a torn write cannot be told from a damaged entry that was acknowledged.
+        let is_top = is_top && top.ends_with(last);
         Former { index: last, term: term.filter(|_| is_top || last == meta.promised) }
     }
 

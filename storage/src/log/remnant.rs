@@ -119,6 +119,18 @@ impl<F: DiskFile> Remnant<F> {
             && self.file.is_readable(0..len)
     }
 
+    /// Returns whether nothing follows the entry at an index, not even a part of another one.
+    pub(crate) fn ends_with(&self, index: u64) -> bool {
+        let end = match self.place(index) {
+            Some((offset, bytes)) => entry::header_in(bytes, offset, self.salt)
+                .map_or(bytes.len(), |it| it.length)
+                .saturating_add(at(offset)),
+            None => header::HEADER,
+        };
+        let size = self.header.as_ref().map_or(self.file.bytes().len(), |it| at(it.size));
+        self.file.bytes().get(end..size).is_some_and(is_zero)
+    }
+
     /// Returns whether it was created and never used.
     pub(crate) fn is_unused(&self) -> bool {
         let is_blank = || is_zero(self.file.bytes().get(header::HEADER..).unwrap_or_default());

@@ -56,15 +56,14 @@ impl Run {
     }
 
     /// Changes a disk, unless that would look like the torn end of a write, which nobody can tell
-    /// from damage.
-    fn spoil(&mut self, id: u64, name: &str, change: impl Fn(&MemDisk)) -> bool {
+    /// from damage, or `erases` the last entries without a trace.
+    fn spoil(&mut self, id: u64, name: &str, erases: bool, change: impl Fn(&MemDisk)) -> bool {
         let (disk, fork) = (self.disk(id), self.disk(id).fork());
         let end =
             Remnants::of_directory(&disk).unwrap().outlines().first().map_or(0, |it| it.end().1);
         change(&fork);
-        if reach(&fork) < end
-            || Remnants::of_directory(&fork).unwrap().end().index < end && self.harm != Harm::Files
-        {
+        let former = Remnants::of_directory(&fork).unwrap().end();
+        if reach(&fork) < end || erases && former.term.is_some() && former.index < end {
             return false;
         }
         change(&disk);
@@ -115,7 +114,7 @@ impl Run {
                     .for_each(|at| disk.corrupt(name, at as u64, bytes[at]).unwrap()),
                 _ => disk.corrupt(name, at as u64, bit).unwrap(),
             };
-            if !bytes.is_empty() && self.spoil(id, name, change) {
+            if !bytes.is_empty() && self.spoil(id, name, kind != "bytes of files flipped", change) {
                 self.count(kind, (id, name, at));
             }
         }
@@ -163,7 +162,7 @@ impl Run {
         for (id, (name, start)) in holders {
             let first = start + offset_in(&entry.data).unwrap() + HEAD;
             let at = first as u64 + self.rng.below((value.len() - HEAD) as u64);
-            if self.spoil(id, &name, |disk| disk.corrupt(&name, at, 1).unwrap()) {
+            if self.spoil(id, &name, false, |disk| disk.corrupt(&name, at, 1).unwrap()) {
                 self.count(kind, (number, entry.index));
             }
         }

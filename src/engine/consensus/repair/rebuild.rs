@@ -26,6 +26,8 @@ pub(super) struct Rebuild {
     retry_at: Duration,
     /// The entry that it waits for.
     next: Option<EntryId>,
+    /// The time from which it waits for no member, once it has reached its old end.
+    ends_at: Option<Duration>,
 }
 
 /// Returns whether a log with this end has all committed entries that its server had acknowledged,
@@ -78,17 +80,27 @@ impl<D: Disk> Engine<D> {
         }
         let end = (self.storage.last_term(), self.storage.last_index());
         let former = self.storage.meta().former.and_then(|it| Some((it.term?, it.index)));
-        if former.is_some_and(|former| end >= former) {
+        let is_back = former.is_some_and(|former| end >= former);
+        // Damage may have erased the last entries without a trace. A member that is up has them.
+        let wait = now.monotonic + self.election_timeout();
+        let has_waited =
+            is_back && now.monotonic >= *self.repairs.rebuild.ends_at.get_or_insert(wait);
+        if has_waited {
             self.end_rebuild();
         } else if let Some(own) = self.own_snapshot().filter(|own| own.index > end.1) {
             self.take_snapshot_from(now, self.id, own);
             return Ok(self.is_receiving());
         } else if let Some(best) = self.best_log().filter(|best| best.end() > end) {
             return self.follow_log(now, &best);
-        } else if self.all_voters_allow(end) {
+        } else if is_back && self.silent().is_empty() || self.all_voters_allow(end) {
             self.end_rebuild();
         }
         Ok(false)
+    }
+
+    /// Returns the members that have not answered since this start.
+    fn silent(&self) -> Vec<ServerId> {
+        self.holders().filter(|it| !self.repairs.search.holdings.contains_key(it)).collect()
     }
 
     fn all_voters_allow(&self, end: (Term, Index)) -> bool {
@@ -250,8 +262,7 @@ impl<D: Disk> Engine<D> {
     pub(super) fn describe_rebuild(&self) -> Option<String> {
         self.storage.meta().former?;
         let (rebuild, answered) = (&self.repairs.rebuild, &self.repairs.search.holdings);
-        let silent = self.holders().filter(|it| !answered.contains_key(it));
-        let silent = Vec::from_iter(silent.map(|it| it.to_string()));
+        let silent = Vec::from_iter(self.silent().iter().map(ToString::to_string));
         let snapshots = || answered.values().filter_map(|it| it.0.snapshot);
         let is_covered =
             |at| snapshots().any(|it| it.index >= at && !rebuild.useless.contains(&it));
