@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const SEGMENT: u64 = 2 << 20;
 const SMALL: &[&str] =
@@ -176,7 +176,7 @@ fn files(directory: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn corruption_is_repaired_in_a_minority_and_refused_in_a_majority() {
+fn corruption_is_repaired_in_a_minority_and_in_a_majority() {
     let _turn = turn();
     let mut shape = Shape::start(3, SMALL);
     let servers: Vec<SocketAddr> = (1..=3).map(|id| shape.http(id)).collect();
@@ -209,37 +209,16 @@ fn corruption_is_repaired_in_a_minority_and_refused_in_a_majority() {
             assert_eq!(mine.text(), get(shape.http(1), &format!("/v1/kv/over/{n}")).text());
         }
     }
-    // With two of three servers damaged, no server discards anything.
+    let before = get(shape.http(1), "/v1/kv/over/7").text();
     (1..=3).for_each(|id| shape.stop(id));
     for id in [1, 2] {
         flip(&PathBuf::from(shape.data(id)).join("snapshot"));
     }
-    let logs = |shape: &Shape| [1, 2].map(|id| used(Path::new(&shape.data(id))));
-    let before = logs(&shape);
     (1..=3).for_each(|id| shape.run(id, &["--bootstrap", &list]));
-    thread::sleep(Duration::from_secs(5));
-    for id in [1, 2] {
-        let begun = Instant::now();
-        let (fine, output) = loop {
-            if let Some(ended) = shape.has_ended(id) {
-                break ended;
-            }
-            assert!(begun.elapsed() < Duration::from_secs(60), "server {id} goes on");
-            thread::sleep(Duration::from_millis(100));
-        };
-        assert!(
-            !fine && output.contains("no peer knows a leader") && output.contains("snapshot"),
-            "{output}"
-        );
+    for id in 1..=3 {
+        shape.wait_until_ready(id);
+        assert_eq!(get(shape.http(id), "/v1/kv/over/7?consistency=sequential").text(), before);
     }
-    assert_eq!(before, logs(&shape), "nothing was taken away");
-}
-
-/// Returns the snapshot and the log files that hold entries. A preallocated file has no first index
-/// yet.
-fn used(directory: &Path) -> Vec<PathBuf> {
-    let holds = |f: &PathBuf| f.ends_with("snapshot") || fs::read(f).unwrap()[32..40] != [0; 8];
-    files(directory).into_iter().filter(holds).collect()
 }
 
 /// A small in-memory disk, unmounted when dropped.

@@ -2,7 +2,7 @@
 
 use crate::disks::put;
 use crate::harness::Shape;
-use crate::harness::{Directory, ask, beside, get, json, wait_for};
+use crate::harness::{Directory, beside, get, wait_for};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::process::Command;
@@ -22,15 +22,12 @@ fn only_voter_outlives_damage_that_it_finds_while_sending() {
     let place = std::fs::read(&path).unwrap().windows(1000).position(|it| it == value).unwrap();
     File::options().write(true).open(path).unwrap().write_all_at(b"!", place as u64).unwrap();
     shape.join(2, &[1], "passive");
-    wait_for_line(&shape, "cannot be sent what it lacks");
-    assert!(get(at, "/v1/kv/key").body == value);
-    let index = json(&ask(at, "PUT", "/v1/kv/key", &[], &value))["index"].take();
-    // The history keeps the replaced value.
-    let compact = format!(r#"{{"index":{index}}}"#);
-    assert_eq!(ask(at, "POST", "/v1/compact", &[], compact.as_bytes()).status, 200);
-    assert!(ask(at, "POST", "/v1/snapshots", &[], b"").status < 300);
+    wait_for_line(&shape, "no good copy of a damaged entry");
     shape.wait_until_ready(2);
     shape.wait_until_caught_up(2);
+    for id in [1, 2] {
+        assert!(get(shape.http(id), "/v1/kv/key?consistency=sequential").body == value);
+    }
 }
 
 /// An ext4 file system in a file.

@@ -123,6 +123,16 @@ fn recovery_takes_each_entry_from_a_directory_that_has_it() {
 }
 
 #[test]
+fn restored_directory_is_recovered_whole() {
+    let _turn = turn();
+    let (cluster, directory) = (stopped(1), Directory::new());
+    let between = directory.join("between");
+    let to = ["--to", text(&between), "--bootstrap", "1=127.0.0.1:1"];
+    recover(&[&[text(&cluster.servers[0].data)], &to[..]].concat());
+    New::of(&[text(&between)]).assert_all_but(&[]);
+}
+
+#[test]
 fn salvage_without_a_snapshot_says_so_and_stays_closed() {
     let _turn = turn();
     let mut cluster = Cluster::start_some(1, &SMALL, |_, _, _| {});

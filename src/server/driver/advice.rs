@@ -2,17 +2,8 @@
 
 /// A part of a warning, and the advice for it. The first match counts.
 const ADVICE: [(&str, &str); 16] = [
-    (
-        "cannot be sent what it lacks",
-        "its memory may have the only good copy of a small value, so do not stop it: once the \
-         damaged value is written again or deleted, drop it from the history by copycat compact, \
-         and take a snapshot",
-    ),
-    (
-        "a held entry is damaged",
-        "reads of its value fail here: start a member that has it, or put or delete the key and \
-         run copycat compact, or restore a backup",
-    ),
+    ("no good copy", "start all members, and see what copycat doctor says"),
+    ("is no longer needed", "check the disk, and replace it if this repeats"),
     ("damage was repaired", "check the disk, and replace it if this repeats"),
     (
         "has diverged",

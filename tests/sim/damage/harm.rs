@@ -114,7 +114,14 @@ impl Run {
                     .for_each(|at| disk.corrupt(name, at as u64, bytes[at]).unwrap()),
                 _ => disk.corrupt(name, at as u64, bit).unwrap(),
             };
-            if !bytes.is_empty() && self.spoil(id, name, kind != "bytes of files flipped", change) {
+            // A running server goes on writing to a deleted file for a moment. If a majority did,
+            // those writes would have no copy at all.
+            let is_open =
+                self.lab.node(id).is_up() && name != "snapshot" && kind == "files deleted";
+            if !bytes.is_empty()
+                && (!is_open || id == 2)
+                && self.spoil(id, name, kind != "bytes of files flipped", change)
+            {
                 self.count(kind, (id, name, at));
             }
         }

@@ -188,7 +188,12 @@ impl Run {
     fn check(&mut self, at: u64, key: &[u8]) {
         let expected = self.keys.get(key).map(|&number| self.values[number].0.clone());
         match self.read(at, key) {
-            Ok(found) => assert!(found == expected, "WRONG VALUE: {} at {at}", key.escape_ascii()),
+            Ok(found) => {
+                let index_of = |value: &Vec<u8>| self.values.iter().find(|it| it.0 == *value);
+                let [has, had] =
+                    [&found, &expected].map(|it| it.as_ref().map(|it| index_of(it).map(|it| it.1)));
+                assert!(found == expected, "WRONG VALUE at {at}: that of {has:?}, not {had:?}");
+            }
             Err(key) => self.assert_doomed(&key),
         }
     }

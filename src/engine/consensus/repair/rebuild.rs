@@ -129,7 +129,9 @@ impl<D: Disk> Engine<D> {
         let front = remnants.snapshot_prefix(4 + length as usize)?;
         let (_, configuration): (Index, Configuration) = decode(&front[4..]).ok()?;
         let id = SnapshotId::from(remnants.snapshot()?);
-        let is_ours = [0, self.cluster()].contains(&configuration.cluster);
+        // A restored cluster begins with the snapshot of another one.
+        let is_ours =
+            self.storage.meta().origin != 0 || [0, self.cluster()].contains(&configuration.cluster);
         (is_ours && !self.repairs.rebuild.useless.contains(&id)).then_some(id)
     }
 

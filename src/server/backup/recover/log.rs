@@ -31,12 +31,15 @@ impl<'a> Base<'a> {
                 files.find_map(|file| correct_snapshot(file.bytes().to_vec())).map(Cow::Owned)
             })?;
             let layout = Layout::read(&file, file.len() as u64)?;
-            Some(Self { file, layout }).filter(|it| [0, one.cluster].contains(&it.cluster()))
+            // A restored cluster begins with the snapshot of another one.
+            let is_restored = one.files.meta().is_none_or(|it| it.origin != 0);
+            Some(Self { file, layout })
+                .filter(|it| is_restored || [0, one.cluster].contains(&it.cluster()))
         });
         all.max_by_key(|it| (it.layout.info().index, matches!(it.file, Cow::Borrowed(_))))
     }
 
-    /// Returns the id of its cluster; 0 for the first snapshot after a restore.
+    /// Returns the id of its cluster, or 0.
     fn cluster(&self) -> u128 {
         let found =
             parts(self.payload()).and_then(|it| decode::<(Index, Configuration)>(it.0).ok());
