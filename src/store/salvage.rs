@@ -1,7 +1,7 @@
 //! The part of a salvage that knows keys and commands.
 //!
-//! A small value that cannot be read is [`UNKNOWN`] while the log is replayed. So its key keeps its
-//! version, a later put heals it, and whatever copies it is known by that mark in the end.
+//! A small value that cannot be read is a mark while the log is replayed. So its key keeps its
+//! version, a later put heals it, and its copies are known in the end.
 
 use crate::keys::{conditions, puts};
 use crate::{Command, Condition, Record, Store, decode_operation, encode_operation};

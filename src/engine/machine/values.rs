@@ -6,7 +6,7 @@
 //!
 //! A logged command must be applied even if nobody has a value any more. Most commands only *show*
 //! it in their output, so their effect is the same without it. The other bytes have the value's
-//! size and checksum, so the digest is the same, too. Only the output is [withheld](withhold).
+//! size and checksum, so the digest is the same, too. Only the output is withheld.
 
 use copycat_protocol::Index;
 pub use copycat_storage::Unread;
