@@ -68,6 +68,10 @@ impl<D: Disk> Engine<D> {
         if !is_needed {
             self.repairs.rebuild = Rebuild::default();
         }
+        // Its own snapshot may wait for a member that is long gone, and keep out the leader's.
+        if self.hears_leader(now) && self.fetching().is_some_and(|(from, ..)| from == self.id) {
+            self.abandon();
+        }
         if self.is_receiving() {
             return Ok(self.complete_snapshot(now, is_alone));
         }
