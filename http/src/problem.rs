@@ -226,7 +226,7 @@ impl Problem {
                 problem.with("field", setting.name())
             }
             Refusal::Access(error) => problem.of_access(error),
-            Refusal::ValueLost { key, .. } => crate::json::past::with_key(problem, &key),
+            Refusal::ValueLost { key, .. } => with_key(problem, &key),
             Refusal::Internal => Self::internal(),
             Refusal::TooLarge
             | Refusal::Malformed
@@ -306,6 +306,14 @@ impl IntoResponse for Problem {
         let kind = HeaderValue::from_static("application/problem+json");
         response.headers_mut().insert(header::CONTENT_TYPE, kind);
         response
+    }
+}
+
+/// Adds a key to an error.
+pub(crate) fn with_key(problem: Problem, key: &[u8]) -> Problem {
+    match crate::json::text::owned(key) {
+        (key, None) => problem.with("key", key),
+        (key, Some(_)) => problem.with("key", key).with("key_encoding", "base64"),
     }
 }
 

@@ -5,6 +5,9 @@ use std::io;
 
 use rustix::io::Errno;
 
+/// File name of the snapshot in effect.
+pub(crate) const SNAPSHOT: &str = "snapshot";
+
 /// Damage to bytes that were once intact on the disk. A power cut never causes it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Corrupt {
@@ -22,7 +25,7 @@ impl Corrupt {
     /// Returns whether it is in the snapshot, rather than in the log.
     #[must_use]
     pub fn is_in_snapshot(&self) -> bool {
-        self.file == crate::snapshot::NAME
+        self.file == SNAPSHOT
     }
 
     /// Returns whether the disk has failed to read the bytes, rather than returned wrong ones.

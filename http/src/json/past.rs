@@ -3,7 +3,6 @@
 use super::Key;
 use super::text::{self, Encoding};
 use crate::backend::ChangeKind;
-use crate::problem::Problem;
 use copycat_protocol::store::history::{Difference, Summary, Version};
 use serde::Serialize;
 use std::borrow::Cow;
@@ -16,14 +15,6 @@ const LATEST_MS: u64 = 253_402_300_799_999;
 pub(super) fn rfc3339(ms: u64) -> String {
     let time = UNIX_EPOCH + Duration::from_millis(ms.min(LATEST_MS));
     humantime::format_rfc3339_millis(time).to_string()
-}
-
-/// Adds a key to an error.
-pub(crate) fn with_key(problem: Problem, key: &[u8]) -> Problem {
-    match text::owned(key) {
-        (key, None) => problem.with("key", key),
-        (key, Some(_)) => problem.with("key", key).with("key_encoding", "base64"),
-    }
 }
 
 /// The extent of the history.

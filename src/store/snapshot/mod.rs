@@ -20,7 +20,7 @@ use crate::history::removed::{FrozenRemoved, Local, Removed};
 use crate::history::shed::Shed;
 use crate::history::snapshot::FrozenHistory;
 use crate::quotas::Quotas;
-use crate::values::{FrozenValues, StoredValues, lost::StoredLost};
+use crate::values::{FrozenValues, StoredValues, given_up::StoredLost};
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Frozen, SnapshotError, SnapshotReader, SnapshotWriter};
 use imbl::OrdMap;

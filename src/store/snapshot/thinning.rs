@@ -7,7 +7,7 @@
 
 use super::records::Skipped;
 use crate::keys::puts;
-use crate::values::{StoredValues, incoming::find, lost::StoredLost};
+use crate::values::{StoredValues, given_up::StoredLost, incoming::find};
 use copycat_engine::Index;
 use std::collections::{BTreeSet, HashSet};
 

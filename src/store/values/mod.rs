@@ -11,6 +11,7 @@
 pub(crate) mod ahead;
 mod batches;
 pub(crate) mod command;
+pub(crate) mod given_up;
 pub(crate) mod incoming;
 pub(crate) mod lost;
 pub(crate) mod reader;
@@ -53,7 +54,7 @@ pub(crate) struct FrozenValues {
     pub(crate) moves: Moves,
     batches: Shapes,
     erasing: Option<Index>,
-    pub(crate) lost: lost::Lost,
+    pub(crate) lost: given_up::Lost,
 }
 
 impl FrozenValues {
@@ -179,7 +180,7 @@ impl Values {
     pub(crate) fn thaw(
         &mut self,
         stored: StoredValues,
-        lost: lost::StoredLost,
+        lost: given_up::StoredLost,
         uses: impl Iterator<Item = Location>,
     ) {
         (self.erasing, self.reader.0.lost) = (stored.erasing, lost.into());

@@ -34,7 +34,7 @@ use crate::entry::EntryRef;
 use crate::error::{Corrupt, OpenError};
 
 /// File name of the snapshot in effect.
-pub(crate) const NAME: &str = "snapshot";
+pub(crate) const NAME: &str = crate::error::SNAPSHOT;
 /// File name of a snapshot that this server is writing.
 pub(crate) const WRITING: &str = "snapshot.tmp";
 /// File name of a snapshot that is being received from another server.

@@ -5,8 +5,8 @@ pub(crate) mod writes;
 
 use super::App;
 use crate::backend::{self, Consistency, Read, Reply};
-use crate::json::past::with_key;
 use crate::problem::Problem;
+use crate::problem::with_key;
 use copycat_protocol::Code;
 use copycat_protocol::store::history::{Answer, Error, Query, Summary};
 use std::time::Duration;

@@ -1,17 +1,15 @@
 //! One log, put together from the intact entries of all directories.
 
-use super::Survivor;
+use super::survivor::{Files, Survivor};
 use crate::backup::contents::parts;
 use crate::engine::machine::values::{Location, Unread};
 use crate::engine::{Configuration, Index, Term, decode};
-use copycat_storage::{Corrupt, Disk, DiskFile, Entry, EntryRef, FileDisk, Layout, Outline};
-use copycat_storage::{Reference, Remnants, correct_snapshot};
+use copycat_storage::{Corrupt, Disk, DiskFile, Entry, EntryRef, Layout, Outline};
+use copycat_storage::{Reference, correct_snapshot};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-
-pub(super) type Files = Remnants<<FileDisk as Disk>::File>;
 
 /// A snapshot's file.
 pub(super) struct Base<'a> {

@@ -1,6 +1,5 @@
 //! What a data directory says about its server and its log.
 
-use super::log::Files;
 use crate::backup::contents::parts;
 use crate::backup::target::at;
 use crate::durability::is_unflushed;
@@ -9,8 +8,11 @@ use crate::error::ServerError;
 use copycat_storage::{
     Archive, DirectoryError, FileDisk, OpenError, Outline, stored_configuration,
 };
+use copycat_storage::{Disk, Remnants};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+pub(super) type Files = Remnants<<FileDisk as Disk>::File>;
 
 /// More bytes than a configuration has.
 const CONFIGURATION: usize = 1 << 20;
