@@ -52,7 +52,7 @@ pub const NAMED_KEYS: usize = 16;
 /// Damage in a member's files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Damage {
-    /// What is damaged, and what its repair waits for.
+    /// A description of the damage, and of what its repair waits for.
     pub text: String,
     /// The first keys whose values it concerns.
     pub keys: Vec<Vec<u8>>,

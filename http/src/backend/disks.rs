@@ -47,7 +47,7 @@ pub struct DiskUsage {
 /// Damage in a member's files.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Damage {
-    /// What is damaged, and what its repair waits for.
+    /// A description of the damage, and of what its repair waits for.
     pub text: String,
     /// The first keys whose values it concerns, as far as the caller may read them.
     pub keys: Vec<DamagedKey>,

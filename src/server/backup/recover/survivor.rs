@@ -1,4 +1,4 @@
-//! What a data directory says about its server and its log.
+//! The server and the end of the log that a data directory records.
 
 use crate::backup::contents::parts;
 use crate::backup::target::at;
