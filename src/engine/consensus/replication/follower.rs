@@ -231,9 +231,6 @@ impl<D: Disk> Engine<D> {
                 } else {
                     None
                 };
-                if self.can_lose_values() {
-                    self.storage.fit(entry.data.len());
-                }
                 let appended = match self.append_entry(&entry) {
                     Err(AppendError::Full(_)) if self.is_needed(now, index, commit) => {
                         self.append_anyway(&entry)

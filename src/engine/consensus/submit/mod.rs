@@ -333,7 +333,6 @@ impl<D: Disk> Engine<D> {
         let appended = if bytes > most {
             Err(AppendError::TooLarge { bytes, most })
         } else {
-            self.storage.fit(bytes);
             self.append_entry(&entry)
         };
         let refusal = match appended {
