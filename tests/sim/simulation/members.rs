@@ -415,7 +415,10 @@ impl World {
         let stateful = self.stateful();
         let applied = |s: &Server| s.engine.as_ref().map(|e| e.status().applied);
         let first = stateful.first().and_then(|s| applied(s));
-        let settled = configuration.members.values().all(|m| m.becoming.is_none());
+        // A promotion waits for ever for a member whose disk is gone.
+        let is_there = |id| self.servers[Self::at(id)].is_meant_by(&configuration);
+        let settled =
+            configuration.members.iter().all(|(&id, m)| m.becoming.is_none() || !is_there(id));
         let same = |s: &&Server| {
             applied(s) == first && s.engine().storage().last_index() == first.unwrap_or(0)
         };

@@ -34,6 +34,9 @@ impl Invariants {
             };
             let crc = crc32c::crc32c_append(crc32c::crc32c(entry.data), &[entry.kind, entry.mode]);
             self.appended.entry((index, entry.term)).or_insert(time);
+            if index > self.committed.len() as Index {
+                self.proposed.entry((index, entry.term)).or_insert_with(|| entry.to_owned());
+            }
             if entry.kind == Kind::Configuration as u8
                 && !self.configurations.contains_key(&(index, entry.term))
             {
@@ -154,8 +157,8 @@ impl Invariants {
                 ));
             }
             self.committed.push(term);
-            let entry =
-                engine.storage().get(index).map_err(|e| e.to_string())?.ok_or("no entry")?;
+            let entry = self.proposed.remove(&(index, term)).ok_or("no entry")?;
+            let entry = entry.borrow();
             let mut applied = self.reference.apply(entry).map_err(|e| e.to_string())?;
             if let Some(Outcome::Output(output)) = applied.answers.pop().map(|a| a.outcome) {
                 self.model.check_output(entry, &output)?;

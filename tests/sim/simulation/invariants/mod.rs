@@ -15,7 +15,7 @@ use copycat_engine::{
     AppendOutcome, Configuration, Index, Kind, MemberType, Message, Options, Role, Status, Term,
     decode,
 };
-use copycat_storage::{EntryRef, Lookup, MemDisk, Storage};
+use copycat_storage::{Entry, EntryRef, Lookup, MemDisk, Storage};
 use copycat_store::{Answer, Command, Listed, Listing, Query, Store};
 use copycat_testkit::Rng;
 use std::collections::BTreeMap;
@@ -65,6 +65,8 @@ pub(crate) struct Invariants {
     /// The time at which each entry was first seen in a log, by index and term, in simulated
     /// microseconds.
     appended: BTreeMap<(Index, Term), u64>,
+    /// The entries that are not committed yet, as they were first seen. A file may rot before then.
+    proposed: BTreeMap<(Index, Term), Entry>,
     /// The log time of the last committed entry, and its time in `appended`.
     last_times: Option<(u64, u64)>,
     /// The least lead of log time over the fastest clock at any committed entry, in microseconds.
@@ -110,6 +112,7 @@ impl Invariants {
             broken: None,
             entries: BTreeMap::new(),
             appended: BTreeMap::new(),
+            proposed: BTreeMap::new(),
             last_times: None,
             least_lead: i64::MAX,
             model: Model::default(),
