@@ -4,6 +4,7 @@
 
 #![allow(clippy::unwrap_used, clippy::cast_possible_truncation)]
 
+mod cases;
 mod harm;
 
 use crate::history::{extended, value};
@@ -60,7 +61,12 @@ impl Run {
         let mut rng = Rng::new(seed);
         let harm = [Harm::Files, Harm::Values, Harm::Losses][seed as usize % 3];
         let least = if harm == Harm::Losses { 1 } else { 2 };
-        let members = Vec::from_iter(1..=[least, 2, 3, 3, 3, 5][rng.below(6) as usize]);
+        let size = [least, 2, 3, 3, 3, 5][rng.below(6) as usize];
+        Self::of_size(seed, rng, harm, size)
+    }
+
+    fn of_size(seed: u64, mut rng: Rng, harm: Harm, size: u64) -> Self {
+        let members = Vec::from_iter(1..=size);
         let snapshot_bytes = [3_000, 12_000, 1 << 20][rng.below(3) as usize];
         let piece_bytes = [512, 1 << 18][rng.below(2) as usize];
         let options = Options { snapshot_bytes, piece_bytes, ..Options::default() };
