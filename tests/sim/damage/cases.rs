@@ -44,4 +44,6 @@ fn own_snapshot_that_waits_for_an_absent_member_gives_way_to_the_leader() {
     run.idle(5);
     run.start_all();
     run.check(3, b"key");
+    run.idle(5);
+    assert_eq!(run.lab.engine(3).report().unwrap().repairs, 1, "a log from the leader counts too");
 }

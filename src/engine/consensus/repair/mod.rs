@@ -35,6 +35,8 @@ pub(super) struct Repairs {
     incurable: Option<Corrupt>,
     pub(super) search: search::Search,
     rebuild: rebuild::Rebuild,
+    /// True if files were set aside at the last look.
+    had_files_aside: bool,
     /// The time of the next look for deleted files, and the error of the last one.
     look_at: Duration,
     look_error: Option<String>,
@@ -58,6 +60,15 @@ impl<D: Disk> Engine<D> {
         self.set_files_aside(now)?;
         self.look_for_deleted_files(now.monotonic);
         let has_more = self.rebuild(now)?;
+        let has_files_aside = self.storage.meta().former.is_some();
+        if std::mem::replace(&mut self.repairs.had_files_aside, has_files_aside) && !has_files_aside
+        {
+            let last = self.storage.last_index();
+            self.note_repair(
+                "damage was repaired",
+                format!("the log is back through entry {last}"),
+            );
+        }
         self.send_seeks(now.monotonic);
         Ok(has_more)
     }

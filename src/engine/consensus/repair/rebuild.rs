@@ -118,11 +118,6 @@ impl<D: Disk> Engine<D> {
         if self.storage.durable_index() == self.storage.last_index() {
             self.storage.set_meta(Meta { lost: false, promised: 0, ..self.storage.meta().clone() });
             self.term_sequence = self.storage.write_sequence();
-            let last = self.storage.last_index();
-            self.note_repair(
-                "damage was repaired",
-                format!("the log is back through entry {last}"),
-            );
         }
     }
 
