@@ -155,14 +155,16 @@ impl<D: Disk> Engine<D> {
 
     /// Checks that a configuration has the current voters, or that a majority of its voters has
     /// answered since a time, and stored what was committed then. One that was stopped just before
-    /// counts as heard for another T, and one with a hung or full disk for ever.
+    /// counts as heard for another T, and one with a hung or full disk for ever. A full one that
+    /// lags may be about to give up its log.
     fn check_quorum_since(
         &self,
         next: &Configuration,
         (time, commit): (Duration, Index),
     ) -> Result<(), ConfigurationError> {
         let RoleState::Leader(leader) = &self.role else { return Err(ConfigurationError::Busy) };
-        let is_fresh = |p: &Progress| p.answered >= Some(time) && p.counted() >= commit.max(1);
+        let needed = |p: &Progress| if p.is_full { self.commit } else { commit }.max(1);
+        let is_fresh = |p: &Progress| p.answered >= Some(time) && p.counted() >= needed(p);
         let works = |id: &ServerId| *id == self.id || leader.progress.get(id).is_some_and(is_fresh);
         let counts = [next.voters().count(), next.voters().filter(works).count()];
         let [voters, available] = counts.map(|n| u32::try_from(n).unwrap_or(u32::MAX));

@@ -171,6 +171,24 @@ fn change_of_the_voters() {
     });
 }
 
+/// It may be about to give up its log, and then nobody could be elected.
+#[test]
+fn change_does_not_count_on_a_full_voter_that_lags() {
+    let mut rig = Rig::leader(&[Active; 3], options());
+    let (configuration, asked) = (rig.engine.configuration().index, rig.engine.commit_index());
+    let change = Change::Type { id: ME, member_type: Passive, configuration, force: false };
+    rig.time += 1;
+    rig.request(|id| Input::Change { id, change });
+    rig.submit(command(0));
+    rig.acknowledge(&[2]);
+    (rig.full, rig.stalled_at) = (vec![3], asked);
+    rig.acknowledge(&[3]);
+    assert!(rig.engine.commit_index() > asked && rig.engine.configuration().is_voter(ME));
+    rig.stalled_at = rig.engine.commit_index();
+    rig.acknowledge(&[3]);
+    assert!(!rig.engine.configuration().is_voter(ME));
+}
+
 #[test]
 fn plan_of_a_change() {
     needs_majority(&[Some(ME), Some(2)], |case| {
