@@ -56,10 +56,10 @@ impl World {
         let Some(leader) = self.leader() else { return Ok(()) };
         let current = self.servers[leader].engine().configuration();
         let heard = |&v: &ServerId| self.is_whole(v, current);
-        let others =
-            current.voters().filter(|&v| v != self.servers[leader].id).filter(heard).count();
+        let others = current.voters().filter(|&v| v != self.servers[leader].id).filter(heard);
+        let others = Vec::from_iter(others);
         // If a change left two voters, they could not spare one.
-        if self.may_change(leader) || others < current.voters().count() / 2 + 1 {
+        if self.may_change(leader) || others.len() < current.voters().count() / 2 + 1 {
             return Ok(());
         }
         self.count("deaf leader");
@@ -69,7 +69,12 @@ impl World {
         }
         let goal = self.workload.acknowledged + 10;
         self.until("while the leader is deaf", |w| {
+            // The news that one of them had lost entries may have been on its way.
+            let has_lost = |&id: &ServerId| {
+                w.servers[Self::at(id)].engine.as_ref().is_some_and(|it| it.status().lost_log)
+            };
             w.workload.acknowledged >= goal && w.leader() != Some(leader)
+                || others.iter().any(has_lost)
         })?;
         self.links.heal();
         Ok(())

@@ -357,11 +357,17 @@ impl World {
         // A pending change might leave fewer voters than it takes.
         let harmless =
             |wish: &Wish| matches!(wish, Wish::Transfer(_) | Wish::Change(Change::Join { .. }));
+        // So might a deposed leader's change that is still in a voter's log.
+        let agrees = |id: ServerId| {
+            let engine = self.servers[Self::at(id)].engine.as_ref();
+            engine.is_some_and(|it| it.configuration().voters().eq(current.voters()))
+        };
         self.operator.open.values().all(|(wish, _)| harmless(wish))
             && !self.has_abandoned_request()
             && current.voters().count() >= 3
             && current.is_voter(self.servers[at].id)
             && committed.voters().eq(current.voters())
+            && current.voters().all(agrees)
             && current.voters().all(whole)
     }
 

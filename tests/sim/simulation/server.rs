@@ -63,6 +63,8 @@ pub(crate) struct Server {
     pub repair: Option<u64>,
     /// True if a byte on its disk was flipped and this was not noticed yet.
     pub flipped: bool,
+    /// True once a start has found one.
+    pub had_damage: bool,
     /// The damage that ended its last life.
     pub damage: Option<Corrupt>,
     /// True if a start found damage and gave up the log.
@@ -126,6 +128,7 @@ impl Server {
             lost_when_down: false,
             repair: None,
             flipped: false,
+            had_damage: false,
             damage: None,
             repaired: false,
             owes: None,
@@ -199,7 +202,8 @@ impl Server {
             if !self.flipped && !self.log_gone {
                 return Err(format!("nothing was flipped, and yet: {damage:?}"));
             }
-            (self.flipped, self.repaired) = (false, true);
+            self.had_damage |= std::mem::take(&mut self.flipped);
+            self.repaired = true;
         }
         Ok(storage)
     }
@@ -292,7 +296,7 @@ impl Server {
             (false, false, false, None);
         self.seed = rng.next_u64();
         self.identity = self.seed | 1;
-        (self.joined, self.owes, self.lapse) = (None, None, None);
+        (self.joined, self.owes, self.lapse, self.had_damage) = (None, None, None, false);
     }
 
     /// Returns true if an earlier disk with this identity held the entry durably. Its

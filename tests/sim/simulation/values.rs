@@ -70,9 +70,12 @@ impl World {
             return;
         }
         let disk = self.servers[at].disk.clone();
+        let durable = disk.fork();
+        durable.crash(&mut || 0);
         let mut sealed = disk.list().expect("the disk lists");
-        sealed.retain(|name| name.ends_with(".log"));
-        // In the last two, a changed byte can look like a torn tail.
+        sealed
+            .retain(|name| name.ends_with(".log") && durable.get(name).ok() == disk.get(name).ok());
+        // In the last two that outlive a power cut, a changed byte can look like a torn tail.
         for name in sealed.iter().rev().skip(2).take(3) {
             let bytes = disk.get(name).expect("it is listed");
             let first = self.rng.below(bytes.len() as u64) as usize;

@@ -19,17 +19,19 @@ impl Invariants {
         let server = &servers[at];
         let storage = server.engine().storage();
         let seen = &mut self.seen[at];
-        let last = storage.last_index();
+        let (last, snapshot) = (storage.last_index(), storage.snapshot().map_or(0, |s| s.index));
         let from = committed.min(seen.commit).min(seen.compared).max(1);
         for index in from..=last {
             let looked = match storage.lookup(index) {
                 Err(_) if server.flipped => continue,
+                // A rebuilt snapshot keeps the place of an entry that no member had.
+                Err(_) if server.had_damage && index <= snapshot => continue,
                 looked => looked.map_err(|e| format!("UNREADABLE: server {}: {e}", server.id))?,
             };
             let entry = match looked {
                 Lookup::Entry(entry) => entry,
                 // Holes may only exist at or below the durable snapshot.
-                Lookup::Hole if index <= storage.snapshot().map_or(0, |s| s.index) => continue,
+                Lookup::Hole if index <= snapshot => continue,
                 _ => return Err(format!("HOLE: server {} has no entry {index}", server.id)),
             };
             let crc = crc32c::crc32c_append(crc32c::crc32c(entry.data), &[entry.kind, entry.mode]);
