@@ -6,6 +6,7 @@ use crate::config::HttpConfig;
 use crate::extract::params;
 use crate::problem::Problem;
 use crate::recorder::{Recorder, Tape};
+use crate::rendered::Documents;
 use crate::slow::Slow;
 use axum::extract::FromRequestParts;
 use axum::http::HeaderValue;
@@ -42,6 +43,7 @@ pub(crate) struct App {
     pub(crate) log_turn: Arc<async_lock::Mutex<()>>,
     /// The turns of requests with `precheck`, by a hash. Each has the index of its last command.
     pub(crate) turns: Arc<[async_lock::Mutex<u64>; 256]>,
+    pub(crate) documents: Arc<Documents>,
     /// Returns the OpenAPI document of a server with or without keys and locks, below a path.
     pub(crate) openapi: fn(bool, &str) -> String,
 }
@@ -66,6 +68,7 @@ impl App {
             slow: Arc::new(Slow::new(config.slow, backend.id())),
             tape: Arc::default(),
             log_turn: Arc::default(),
+            documents: Arc::default(),
             turns: Arc::new(std::array::from_fn(|_| 0.into())),
             budget: Budgets::new(&config, &meter),
             meter,

@@ -62,6 +62,7 @@ mod patch;
 mod problem;
 mod public;
 mod recorder;
+mod rendered;
 mod routes;
 mod serve;
 mod slow;

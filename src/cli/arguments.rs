@@ -78,7 +78,9 @@ fn fault(path: &str, command: &Command, given: &ArgMatches, all: &ArgMatches) ->
     }
     let calls = command.get_arguments().any(|arg| arg.get_id() == "endpoints");
     // A child process inherits the certificates, and may call other endpoints.
-    let has_child = path == "shell" || is_given("command") || is_given("exec");
+    let has_child = path == "shell"
+        || ["exec", "check"].into_iter().any(is_given)
+        || path != "run" && is_given("command");
     let trust = ["ca", "tls"].into_iter().find(|id| calls && !has_child && is_given(id))?;
     let is_plain = |url: &String| url.starts_with("http://");
     let is_unused = Endpoints::from_arg_matches(all).ok()?.urls().iter().all(is_plain);

@@ -25,12 +25,10 @@ pub(super) fn open(path: &Path, what: &str) -> Result<File, Failure> {
     file.map_err(|e| failure(path, e))
 }
 
-/// Reads a file or standard input as text, and returns at most `limit` bytes of UTF-8.
-pub(super) fn read_text(path: &Path, limit: u64, what: &str) -> Result<Vec<u8>, Failure> {
-    let from = copycat_text::reader(open(path, what)?).map_err(|e| failure(path, e))?;
-    let text = read(from, limit, what).map_err(|e| failure(path, e.text))?;
-    copycat_text::utf8(&text, 1).map_err(|e| failure(path, e))?;
-    Ok(text)
+/// Reads a file or standard input of at most `limit` bytes as text.
+pub(super) fn read_text(path: &Path, limit: u64, what: &str) -> Result<String, Failure> {
+    let bytes = read(open(path, what)?, limit, what).map_err(|e| failure(path, e.text))?;
+    copycat_text::decode(&bytes).map(Into::into).map_err(|e| failure(path, e))
 }
 
 /// Reads at most `limit` bytes. A server would refuse more and close the connection while they are

@@ -79,6 +79,8 @@ enum Command {
     Import(commands::import::Import),
     /// Prints changes of keys as they happen
     Watch(commands::watch::Watch),
+    /// Runs a command with keys as its environment
+    Run(commands::run::Run),
     /// Runs a command while holding a lock
     Lock(commands::lock::Lock),
     /// Runs a command while leading an election
@@ -130,7 +132,7 @@ impl Command {
     fn activity(&self) -> Option<&'static str> {
         match self {
             Self::Dev(_) | Self::Server(_) | Self::Watch(_) | Self::Shell(_) => None,
-            Self::Export(_) | Self::Import(_) | Self::Bench(_) => None,
+            Self::Export(_) | Self::Import(_) | Self::Bench(_) | Self::Run(_) => None,
             Self::Guarded(_) | Self::LockSupervise(_) | Self::Completions(_) => None,
             Self::Lock(_) | Self::Elect(_) | Self::Semaphore(_) => Some("waiting for the lock"),
             Self::Check(_) | Self::Doctor(_) => Some("checking"),
@@ -368,6 +370,7 @@ fn carry_out(command: Command) -> ExitCode {
         Command::Import(c) => c.run(),
         Command::Watch(c) => c.run(),
         // These return the exit code of another command.
+        Command::Run(c) => return c.run().map_or_else(report, ExitCode::from),
         Command::Lock(c) => return c.run().map_or_else(report, ExitCode::from),
         Command::Elect(c) => return c.run().map_or_else(report, ExitCode::from),
         Command::Semaphore(c) => return c.run().map_or_else(report, ExitCode::from),

@@ -6,7 +6,7 @@ use std::fmt::Write;
 
 const GROUPS: [(&str, &str); 7] = [
     ("Setup", "dev init server cert config"),
-    ("Key", "get put delete add touch list watch txn import export"),
+    ("Key", "get put delete add touch list watch run txn import export"),
     ("History", "history diff undo compact"),
     ("Lock and session", "lock elect semaphore session"),
     ("Cluster", "status top doctor cluster auth quota bench"),

@@ -3,7 +3,7 @@
 use super::output::out;
 use super::{Failure, platform, service};
 use copycat_server::Stopper;
-pub(super) use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
+pub(super) use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 use signal_hook::flag::register_conditional_shutdown;
 use signal_hook::iterator::Signals;
 use std::sync::Arc;

@@ -9,25 +9,23 @@ const ACTIVE: &str = "PS0 PS1 PS2 PS3 PS4 PROMPT PROMPT_COMMAND BASH_ENV BASHPID
     MAILCHECK RANDOM SRANDOM OPTIND HISTCMD HISTSIZE SECONDS LINENO UID EUID GID EGID PPID SHLVL \
     COLUMNS LINES TMOUT LD_PRELOAD LD_AUDIT";
 
-/// Reads a value that begins with a quote, as a shell joins its parts. Returns the text after it.
+/// Reads a value that begins with a quote. Returns the text after it.
 fn quoted<'a>(text: &'a str, value: &mut String) -> Option<&'a str> {
-    let (mut rest, mut quote) = (text.chars(), None);
+    let mut rest = text.chars();
+    let quote = rest.next()?;
     loop {
-        let before = rest.as_str();
-        match (quote, rest.next()) {
-            (None, None | Some(' ' | '\t' | '\r' | '\n')) => return Some(before),
-            (Some(_), None) => return None,
-            (None, Some(c @ ('"' | '\''))) => quote = Some(c),
-            (Some(open), Some(c)) if c == open => quote = None,
-            (None, Some('\\')) => value.push(rest.next()?),
-            (Some('"'), Some('\\')) => match rest.next()? {
+        match rest.next()? {
+            // A shell's way to write an apostrophe.
+            '\'' if quote == '\'' && rest.as_str().starts_with(r"\''") => value.push(rest.nth(2)?),
+            c if c == quote => return Some(rest.as_str()),
+            '\\' if quote == '"' => match rest.next()? {
                 'n' => value.push('\n'),
                 'r' => value.push('\r'),
                 't' => value.push('\t'),
                 c @ ('"' | '\\' | '$' | '`') => value.push(c),
                 c => value.extend(['\\', c]),
             },
-            (_, Some(c)) => value.push(c),
+            c => value.push(c),
         }
     }
 }
@@ -48,24 +46,27 @@ fn assignment(text: &str) -> Result<(&str, String, &str), &'static str> {
     if name.is_empty() || name.contains(|c: char| c.is_whitespace() || "'\"".contains(c)) {
         return Err("expected NAME=VALUE");
     }
-    if !after.starts_with(['"', '\'']) {
+    if !after.starts_with(['"', '\'', '`']) {
         let comment = [" #", "\t#"].into_iter().filter_map(|it| raw.find(it)).min();
         return Ok((name, raw[..comment.unwrap_or(raw.len())].trim().into(), first_line(text).1));
     }
     let mut value = String::new();
     match first_line(quoted(after, &mut value).ok_or("a quote is not closed")?) {
         (tail, rest) if is_blank(tail) => Ok((name, value, rest)),
-        _ => Err("text follows the closing quote"),
+        _ => Err("text follows the closing quote: put the value in another kind of quotes"),
     }
 }
 
-pub(crate) fn read(mut text: &str) -> Result<Vec<Entry>, Error> {
-    let (mut entries, mut line) = (Vec::new(), 1);
+pub(crate) fn read(text: &str) -> Result<Vec<Entry>, Error> {
+    let text = text.replace(if text.contains('\n') { "\r\n" } else { "\r" }, "\n");
+    let (mut text, mut entries, mut line) = (text.as_str(), Vec::new(), 1);
     while !text.is_empty() {
+        // Joined files have a mark at the start of each.
+        text = text.trim_start_matches('\u{feff}');
         let (first, mut rest) = first_line(text);
         if !is_blank(first) {
             let (name, value, further) = assignment(text).map_err(|why| Error::at(line, why))?;
-            entries.push(Entry { name: name.into(), value, is_json: false, line });
+            entries.push(Entry::text(name.into(), value, line));
             rest = further;
         }
         line += text[..text.len() - rest.len()].matches('\n').count();
@@ -74,14 +75,13 @@ pub(crate) fn read(mut text: &str) -> Result<Vec<Entry>, Error> {
     Ok(entries)
 }
 
-/// Writes keys as assignments that a shell can read. Each character that a variable's name cannot
-/// have becomes `_`.
+/// Returns the keys by their variables. Each character that such a name cannot have becomes `_`.
 ///
 /// # Errors
-/// Returns the reason why a key cannot be written.
-pub fn write(entries: &[Entry]) -> Result<String, String> {
-    let (mut text, mut taken) = (String::new(), BTreeMap::new());
-    for Entry { name: key, value, .. } in entries {
+/// Returns the reason why a key cannot be a variable.
+pub fn variables(entries: &[Entry]) -> Result<BTreeMap<String, &Entry>, String> {
+    let mut all = BTreeMap::new();
+    for entry @ Entry { name: key, value, .. } in entries {
         let mut name = key.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         if name.chars().next().is_none_or(|first| first.is_ascii_digit()) {
             name.insert(0, '_');
@@ -92,10 +92,36 @@ pub fn write(entries: &[Entry]) -> Result<String, String> {
         if ACTIVE.split(' ').any(|it| it == name) && !value.bytes().all(|it| it.is_ascii_digit()) {
             return Err(format!("the key {key:?} would become {name}, which can run code"));
         }
-        text += &format!("{name}='{}'\n", value.replace('\'', r"'\''"));
-        if let Some(other) = taken.insert(name.clone(), key) {
+        if let Some(Entry { name: other, .. }) = all.insert(name.clone(), entry) {
             return Err(format!("the keys {other:?} and {key:?} would both become {name}"));
         }
+    }
+    Ok(all)
+}
+
+/// Writes a value with the fewest quotes. Docker removes none, and systemd and the dotenv libraries
+/// join no parts.
+fn write_value(value: &str, to: &mut String) {
+    if value.chars().all(|c| c.is_alphanumeric() || "_-.,:/@%+=?*".contains(c)) {
+        to.push_str(value);
+    } else if !value.contains('\'') {
+        to.extend(["'", value, "'"]);
+    } else {
+        let escaped = |c| "\"\\$`".contains(c).then_some('\\').into_iter().chain([c]);
+        to.extend(['"'].into_iter().chain(value.chars().flat_map(escaped)).chain(['"']));
+    }
+}
+
+/// Writes keys as assignments of their [`variables`].
+///
+/// # Errors
+/// Returns the reason why a key cannot be written.
+pub fn write(entries: &[Entry]) -> Result<String, String> {
+    let mut text = String::new();
+    for (name, entry) in variables(entries)? {
+        text.extend([&name, "="]);
+        write_value(&entry.value, &mut text);
+        text.push('\n');
     }
     Ok(text)
 }

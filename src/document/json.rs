@@ -9,6 +9,18 @@ fn invalid(line: usize, error: &serde_json::Error) -> Error {
     Error::at(line.max(1), format!("invalid JSON: {}", error.to_string().replace(&place, "")))
 }
 
+/// Also takes comments and trailing commas, as the readers of .NET and VS Code do.
+pub(crate) fn read_with_comments(text: &str) -> Result<Rc<Node>, Error> {
+    let mut blanked = text.to_string();
+    // The error of an unclosed comment has no line.
+    if json_strip_comments::strip(&mut blanked).is_err() {
+        return read(text);
+    }
+    // The line breaks in a comment are blanked too.
+    let kept = |(at, it)| if text.as_bytes()[at] == b'\n' { '\n' } else { it };
+    read(&String::from_iter(blanked.char_indices().map(kept)))
+}
+
 pub(crate) fn read(text: &str) -> Result<Rc<Node>, Error> {
     serde_json::from_str::<serde::de::IgnoredAny>(text).map_err(|e| invalid(e.line(), &e))?;
     let (mut open, mut rest, mut line) = (Open::default(), text, 1);

@@ -1,7 +1,9 @@
 //! Keys as nested JSON or YAML, which an import turns into the same keys.
 
-use crate::tree::{self, Room, is_hidden, is_literal, quote};
-use crate::{Entry, json};
+use crate::scalar::{self, Meaning};
+use crate::tree::{self, Node, Room, UNQUOTED, Value, is_hidden, is_literal, quote};
+use crate::{Entry, Format, JSON, TOML, YAML, json};
+use std::rc::Rc;
 
 /// The number of levels below which names keep their slashes. Lists in values may add as many.
 const LEVELS: usize = tree::DEPTH / 2;
@@ -42,14 +44,36 @@ fn nested(entries: &[Entry]) -> Vec<(&str, Field<'_>)> {
     nest(&sorted, 0, 1)
 }
 
-/// Returns whether a value can stand without quotes, and be imported with the same bytes.
-fn is_raw(Entry { value, is_json, .. }: &Entry) -> bool {
-    let is_list = || {
-        let (mut again, mut room) = (String::new(), Room::for_text(value.len()));
-        let node = json::read(value).ok().filter(|node| node.depth <= LEVELS);
-        node.is_some_and(|node| room.json(&node, &mut again).is_ok()) && again == *value
+/// A value as its media type has it.
+enum Typed<'a> {
+    Text,
+    /// One that JSON can have without quotes. A list comes with the values that had no quotes. An
+    /// object stays a string, because an import would make it several keys.
+    Literal,
+    List(Rc<Node>, Vec<&'a str>),
+    /// One of YAML or TOML, without quotes.
+    Yaml(Meaning),
+    Toml(Meaning),
+}
+
+fn typed(Entry { value, content_type, .. }: &Entry) -> Typed<'_> {
+    let trimmed = value.trim_ascii();
+    let list = |unquoted| {
+        let (mut again, mut room) = (String::new(), Room::new(Format::Json, value.len(), None));
+        let node = trimmed.starts_with('[').then(|| json::read(value).ok()).flatten();
+        let node = node.filter(|it| it.depth <= LEVELS && room.json(it, &mut again).is_ok());
+        node.map_or(Typed::Text, |it| Typed::List(it, unquoted))
     };
-    *is_json && (is_literal(value) || value == "{}" || value.starts_with('[') && is_list())
+    match &**content_type {
+        JSON if is_literal(trimmed) || trimmed == "{}" => Typed::Literal,
+        JSON => list(Vec::new()),
+        YAML => Typed::Yaml(scalar::meaning(value)),
+        TOML => Typed::Toml(scalar::meaning(value)),
+        other => match other.strip_prefix(UNQUOTED) {
+            Some(words) => list(words.trim_end_matches('"').split(',').collect()),
+            None => Typed::Text,
+        },
+    }
 }
 
 fn write_json(fields: &[(&str, Field<'_>)], indent: &str, to: &mut String) {
@@ -60,8 +84,11 @@ fn write_json(fields: &[(&str, Field<'_>)], indent: &str, to: &mut String) {
         to.push_str(": ");
         match field {
             Field::Map(inner) => write_json(inner, &format!("{indent}  "), to),
-            Field::Value(entry) if is_raw(entry) => to.push_str(&entry.value),
-            Field::Value(entry) => quote(&entry.value, to),
+            Field::Value(entry) => match typed(entry) {
+                Typed::Literal | Typed::List(..) => to.push_str(entry.value.trim_ascii()),
+                Typed::Yaml(Meaning::Json(it)) | Typed::Toml(Meaning::Json(it)) => to.push_str(&it),
+                _ => quote(&entry.value, to),
+            },
         }
     }
     to.extend(["\n", indent, "}"]);
@@ -72,7 +99,7 @@ fn write_json(fields: &[(&str, Field<'_>)], indent: &str, to: &mut String) {
 pub fn to_json(entries: &[Entry]) -> String {
     let mut text = String::new();
     write_json(&nested(entries), "", &mut text);
-    text + "\n"
+    if entries.is_empty() { "{}\n".into() } else { text + "\n" }
 }
 
 /// Writes a string, without quotes if no version of YAML takes it for anything else.
@@ -96,6 +123,55 @@ fn is_block(text: &str) -> bool {
         && !lines.contains(|c| is_hidden(c) && c != '\n')
 }
 
+fn write_literal(literal: &str, to: &mut String) {
+    to.push_str(scalar::for_yaml(literal).as_deref().unwrap_or(literal));
+}
+
+/// Writes a list, or a part of one, in a single line.
+fn write_flow(node: &Node, unquoted: &[&str], to: &mut String) {
+    let (all, is_map) = match &node.value {
+        Value::Bare(it) if unquoted.contains(&&**it) => return to.push_str(it),
+        Value::Bare(it) => return write_literal(it, to),
+        Value::Text(it)
+            if unquoted.contains(&&**it) && scalar::meaning(it) == Meaning::Disputed =>
+        {
+            return to.push_str(it);
+        }
+        Value::Text(it) => return quote(it, to),
+        Value::List(all) => (all, false),
+        Value::Map(all) => (all, true),
+    };
+    to.push(if is_map { '{' } else { '[' });
+    for (at, part) in all.iter().enumerate() {
+        let is_name = is_map && at % 2 == 0;
+        to.extend((at > 0).then_some(if is_map && !is_name { ':' } else { ',' }));
+        write_flow(part, if is_name { &[] } else { unquoted }, to);
+    }
+    to.push(if is_map { '}' } else { ']' });
+}
+
+fn write_value(entry @ Entry { value, .. }: &Entry, indent: &str, to: &mut String) {
+    match typed(entry) {
+        Typed::Literal => write_literal(value.trim_ascii(), to),
+        Typed::List(node, unquoted) => write_flow(&node, &unquoted, to),
+        Typed::Yaml(Meaning::Json(_) | Meaning::Disputed) | Typed::Toml(Meaning::Disputed) => {
+            to.push_str(value);
+        }
+        Typed::Toml(Meaning::Json(literal)) => write_literal(&literal, to),
+        Typed::Toml(Meaning::Text) if value.ends_with("nan") && value.len() <= 4 => {
+            to.push_str(".nan");
+        }
+        Typed::Toml(Meaning::Text) if ["inf", "+inf", "-inf"].contains(&&**value) => {
+            to.push_str(&value.replace("inf", ".inf"));
+        }
+        _ if is_block(value) => {
+            to.push('|');
+            value.lines().for_each(|line| to.extend(["\n", indent, "  ", line]));
+        }
+        _ => write_word(value, to),
+    }
+}
+
 fn write_yaml(fields: &[(&str, Field<'_>)], indent: &str, to: &mut String) {
     for (name, field) in fields {
         let mut word = String::new();
@@ -109,14 +185,9 @@ fn write_yaml(fields: &[(&str, Field<'_>)], indent: &str, to: &mut String) {
                 to.push('\n');
                 write_yaml(inner, &format!("{indent}  "), to);
             }
-            Field::Value(entry) if is_raw(entry) => to.extend([" ", &entry.value, "\n"]),
-            Field::Value(entry) if is_block(&entry.value) => {
-                to.push_str(" |\n");
-                entry.value.lines().for_each(|line| to.extend([indent, "  ", line, "\n"]));
-            }
             Field::Value(entry) => {
-                to.push(' ');
-                write_word(&entry.value, to);
+                to.extend((!entry.value.is_empty() || entry.content_type != YAML).then_some(' '));
+                write_value(entry, indent, to);
                 to.push('\n');
             }
         }

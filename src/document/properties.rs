@@ -43,25 +43,32 @@ fn split(line: &str) -> (&str, &str) {
     (name, rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(SPACE))
 }
 
-pub(crate) fn read(text: &str) -> Result<Vec<Entry>, Error> {
+/// Returns the documents that are not empty, each with its first line. Spring Boot separates them
+/// by the comment `#---`.
+pub(crate) fn read(text: &str) -> Result<Vec<(usize, Vec<Entry>)>, Error> {
     let text = text.replace("\r\n", "\n");
-    let mut lines = (1..).zip(text.split(['\n', '\r']).map(|it| it.trim_start_matches(SPACE)));
-    let mut entries = Vec::new();
-    while let Some((line, mut part)) = lines.next() {
+    let mut lines = (1..).zip(text.split(['\n', '\r']));
+    let (mut documents, mut entries) = (Vec::new(), Vec::new());
+    while let Some((line, written)) = lines.next() {
+        if matches!(written.trim_end(), "#---" | "!---") {
+            documents.push(std::mem::take(&mut entries));
+        }
+        let mut part = written.trim_start_matches('\u{feff}').trim_start_matches(SPACE);
         if part.is_empty() || part.starts_with(['#', '!']) {
             continue;
         }
         let mut whole = String::new();
         while (part.len() - part.trim_end_matches('\\').len()) % 2 == 1 {
             whole += &part[..part.len() - 1];
-            part = lines.next().map_or("", |(_, next)| next);
+            part = lines.next().map_or("", |(_, next)| next.trim_start_matches(SPACE));
         }
         whole += part;
         let (name, value) = split(&whole);
         let (name, value) = unescape(name)
             .zip(unescape(value))
             .ok_or_else(|| Error::at(line, "\\u needs four hexadecimal digits of a character"))?;
-        entries.push(Entry { name, value, is_json: false, line });
+        entries.push(Entry::text(name, value, line));
     }
-    Ok(entries)
+    documents.push(entries);
+    Ok(documents.into_iter().filter_map(|all| Some((all.first()?.line, all))).collect())
 }

@@ -3,13 +3,17 @@ use crate::*;
 use proptest::prelude::*;
 use proptest::sample::select;
 
+fn read(format: Format, text: &str) -> Vec<Entry> {
+    parse(format, text, Options::default()).unwrap()
+}
+
 fn keys(format: Format, text: &str) -> Vec<String> {
-    let entries = parse(format, text).unwrap();
+    let entries = read(format, text);
     entries.iter().map(|it| format!("{}={}", it.name, it.value)).collect()
 }
 
 fn entry(name: &str, value: &str) -> Entry {
-    Entry { name: name.into(), value: value.into(), is_json: false, line: 0 }
+    Entry::text(name.into(), value.into(), 0)
 }
 
 #[test]
@@ -29,7 +33,7 @@ fn names_join_and_values_keep_their_spelling() {
     let toml = "v = 1.10\n[a]\nn = 1_000\nd = 2026-05-01T12:00:00Z\n[[l]]\nz = 0x1F\nb = 'x'";
     assert_eq!(
         keys(Toml, toml),
-        ["a/d=2026-05-01T12:00:00Z", "a/n=1_000", r#"l=[{"z":"0x1F","b":"x"}]"#, "v=1.10"]
+        ["a/d=2026-05-01T12:00:00Z", "a/n=1_000", r#"l=[{"z":31,"b":"x"}]"#, "v=1.10"]
     );
     assert_eq!(keys(Yaml, "# nothing\n"), [""; 0]);
 }
@@ -63,7 +67,12 @@ fn errors_name_their_line() {
     let chain = String::from_iter(["a0: &a0 x\n".into()].into_iter().chain(chain));
     let deep = "[".repeat(100_000) + &"]".repeat(100_000);
     for (format, text, line, cause) in [
-        (Json, "{\n\"a\": 1,\n}", 3, "invalid JSON"),
+        (Json, "{/* a\nb */\n\"a\": 1 2}", 3, "invalid JSON"),
+        (Json, "{\n/* a", 2, "invalid JSON"),
+        (Properties, "a=1\n#---\na=2", 3, "second of 2 documents"),
+        (Properties, "a=1\n<<<<<<< HEAD\nb=1\n=======\nb=2\n>>>>>>> x\n", 2, "conflict"),
+        (Env, "A=\"[\"a\"]\"", 1, "closing quote"),
+        (Env, "A=\"x\nB=\"y\"\n", 1, "closing quote"),
         (Json, "", 1, "invalid JSON"),
         (Json, "{\n\"a\": \"\\ud83d\"}", 2, "invalid JSON"),
         (Json, "{\"a\": 1,\n\"a\": 2}", 2, "twice"),
@@ -72,11 +81,11 @@ fn errors_name_their_line() {
         (Json, &deep, 1, "deeper"),
         (Yaml, &deep, 1, ""),
         (Yaml, "a: 1\nb: c: d", 2, "invalid YAML"),
-        (Yaml, "a: 1\n---\nb: 2", 3, "second document"),
+        (Yaml, "a: 1\n---\nb: 2", 3, "second of 2 documents"),
         (Yaml, "a: 1\nb: !vault x", 2, "!vault"),
         (Yaml, "a: &a\n  b: *a", 2, "alias"),
         (Yaml, "a: 1\n? [b]\n: c", 2, "cannot be a name"),
-        (Yaml, &laughs, 1, "far larger"),
+        (Yaml, &laughs, 1, "too large"),
         (Yaml, &chain, 66, "deeper"),
         (Toml, "a = 1\nb = ", 2, "invalid TOML"),
         (Toml, &format!("a = {deep}"), 1, "invalid TOML"),
@@ -84,7 +93,7 @@ fn errors_name_their_line() {
         (Env, "\nA=\"1", 2, "not closed"),
         (Properties, "a=\\\n1\nb=\\u12", 3, "\\u"),
     ] {
-        let error = parse(format, text).unwrap_err();
+        let error = parse(format, text, Options::default()).unwrap_err();
         assert!(error.line == line && error.message.contains(cause), "{text:.40}: {error:?}");
     }
     assert_eq!(check(Yaml, "- !Ref a\n---\nb"), Ok(()));
@@ -93,22 +102,54 @@ fn errors_name_their_line() {
 #[test]
 fn exports_keep_types_and_are_easy_to_read() {
     let yaml = "db:\n  hosts: [\"a\",1]\n  port: 5432\n  tls: \"no\"\nmotd: |\n  a\n  b\nname: x\n";
-    assert_eq!(to_yaml(&parse(Yaml, yaml).unwrap()), yaml);
+    assert_eq!(to_yaml(&read(Yaml, yaml)), yaml);
     let json = "{\n  \"a\": \"1\",\n  \"a/b\": {\n    \"c\": 1.10\n  }\n}\n";
-    assert_eq!(to_json(&parse(Json, json).unwrap()), json);
+    assert_eq!(to_json(&read(Json, json)), json);
+    let put = [("l", " [1, 2]\n"), ("n", "5\n"), ("o", "{\"a\":1}")];
+    let put = put.map(|(name, value)| Entry { content_type: JSON.into(), ..entry(name, value) });
+    assert_eq!(to_yaml(&put), "l: [1,2]\n\"n\": 5\no: \"{\\\"a\\\":1}\"\n");
+}
+
+#[test]
+fn values_without_quotes_keep_their_meaning() {
+    let yaml = "a: False\nb:\nc: 0x1F\nd: .5\ne: no\nf: 0755\nl: [no,0755,\"on\",1e3]\n";
+    assert_eq!(to_yaml(&read(Yaml, yaml)), yaml);
+    let json =
+        r#"{"a":false,"b":null,"c":31,"d":0.5,"e":"no","f":"0755","l":["no","0755","on",1e3]}"#;
+    assert_eq!(to_json(&read(Yaml, yaml)).replace(['\n', ' '], ""), json);
+    let toml = "a = 0o17\nb = 1e3\nc = -inf\nd = 07:32:00";
+    assert_eq!(to_yaml(&read(Toml, toml)), "a: 15\nb: 1.0e+3\nc: -.inf\nd: \"07:32:00\"\n");
+}
+
+#[test]
+fn files_are_read_as_their_own_programs_read_them() {
+    for (format, text, wanted) in [
+        (Json, "{ // c\n\"a\": [1, /* \"x\" */ \"//\",],\n}", &[r#"a=[1,"//"]"#][..]),
+        (Yaml, "a:\n  b: [\n    1\n  ]\n  c: |\n    x\n    ]\n", &["a/b=[1]", "a/c=x\n]\n"]),
+        (Yaml, "a: ! 'x:'\nb: ! 1", &["a=x:", "b=1"]),
+        (Toml, "a = \"\"\"\r\n1\r\n2\"\"\"\r\n", &["a=1\n2"]),
+        (Env, "A=\"1\r\n2\"#c\r\n\u{feff}B=`'\" #`\nC='a'\\''b'", &["A=1\n2", "B='\" #", "C=a'b"]),
+    ] {
+        assert_eq!(keys(format, text), wanted);
+    }
+    let second = Options { document: 2.try_into().ok(), ..Options::default() };
+    for (format, text) in [(Yaml, "---\n---\na: 1\n---\nb: x"), (Properties, "a=1\n#---\nb=x")] {
+        assert_eq!(parse(format, text, second).unwrap()[0].name, "b");
+    }
+    assert!(parse(Json, "{}", second).unwrap_err().message.contains("no document 2"));
 }
 
 #[test]
 fn no_key_becomes_shell_code() {
-    let text = to_env(&[entry("1 $(x);/é", "'$(x)'\n"), entry("UID", "1000")]).unwrap();
-    assert_eq!(text, "_1___x____=''\\''$(x)'\\''\n'\nUID='1000'\n");
+    let text = env::write(&[entry("1 $(x);/é", "'$(x)'\n"), entry("UID", "1000")]).unwrap();
+    assert_eq!(text, "UID=1000\n_1___x____=\"'\\$(x)'\n\"\n");
     for (entries, cause) in [
         (vec![entry("RANDOM", "a[$(x)]")], "can run code"),
         (vec![entry("PROMPT/COMMAND", "x")], "can run code"),
         (vec![entry("a/b", ""), entry("a.b", "")], "both"),
         (vec![entry("a", "\0")], "zero byte"),
     ] {
-        assert!(to_env(&entries).unwrap_err().contains(cause));
+        assert!(env::write(&entries).unwrap_err().contains(cause));
     }
 }
 
@@ -160,21 +201,29 @@ proptest! {
         let long =
             [("n".repeat(2000), ("x".into(), false)), ("z/".repeat(99), ("[[1]]".into(), true))];
         let given = std::collections::BTreeMap::from_iter(given.into_iter().chain(long));
-        let entries = given
-            .iter()
-            .map(|(name, (value, is_json))| Entry { is_json: *is_json, ..entry(name, value) });
-        let entries = Vec::from_iter(entries);
-        let wanted = Vec::from_iter(entries.iter().map(|it| format!("{}={}", it.name, it.value)));
+        let entries = Vec::from_iter(given.iter().map(|(name, (value, is_json))| Entry {
+            content_type: if *is_json { JSON } else { TEXT }.into(),
+            ..entry(name, value)
+        }));
+        let wanted = Vec::from_iter(entries.iter().map(|Entry { name, value, content_type, .. }| {
+            // JSON that is exported without quotes loses its spaces.
+            match content_type == JSON && !value.contains('"') && json::read(value).is_ok() {
+                true => format!("{name}={}", String::from_iter(value.split_whitespace())),
+                false => format!("{name}={value}"),
+            }
+        }));
         prop_assert_eq!(&keys(Json, &to_json(&entries)), &wanted);
         prop_assert_eq!(&keys(Yaml, &to_yaml(&entries)), &wanted);
-        let value = &entries[0].value;
-        prop_assert_eq!(keys(Env, &to_env(&[entry("A", value)]).unwrap()), [format!("A={value}")]);
+        // The reader takes these for the line ends of Windows.
+        let value = &entries[0].value.replace('\r', "\r ");
+        let written = env::write(&[entry("A", value)]).unwrap();
+        prop_assert_eq!(keys(Env, &written), [format!("A={value}")]);
     }
 
     #[test]
     fn no_text_makes_a_parser_panic(parts in prop::collection::vec(text(ODD), 0..4)) {
         for format in [Json, Yaml, Toml, Env, Properties] {
-            let _ = parse(format, &parts.concat());
+            let _ = parse(format, &parts.concat(), Options::default());
         }
     }
 }

@@ -33,6 +33,10 @@ impl Source<'_> {
     fn node(&self, value: &Spanned<DeValue<'_>>) -> Result<Rc<Node>, Error> {
         let converted = match value.get_ref() {
             DeValue::String(text) => Value::Text(text.to_string()),
+            // YAML has no time of day.
+            DeValue::Datetime(it) if it.date.is_none() => {
+                Value::Text(self.text[value.span()].into())
+            }
             DeValue::Table(table) => self.map(table)?,
             DeValue::Array(items) => {
                 Value::List(items.iter().map(|it| self.node(it)).collect::<Result<_, _>>()?)

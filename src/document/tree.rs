@@ -1,6 +1,8 @@
 //! The values of a nested format, and their conversion to keys.
 
-use crate::{Entry, Error};
+use crate::scalar::{self, Meaning};
+use crate::{Entry, Error, Format, JSON, TEXT, TOML, YAML};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::rc::Rc;
@@ -11,6 +13,10 @@ pub(crate) const DEPTH: usize = 64;
 const GROWTH: (usize, usize) = (32, 1 << 20);
 /// The bytes that a value counts as, beside its text.
 const OVERHEAD: usize = 16;
+/// The beginning of the media type of a list with [disputed](Meaning::Disputed) values that had no
+/// quotes. They follow with commas between them, as far as a media type has room.
+pub(crate) const UNQUOTED: &str = "application/json; unquoted=\"";
+const TYPE_BYTES: usize = 255;
 
 #[derive(Debug)]
 pub(crate) enum Value {
@@ -95,16 +101,24 @@ pub(crate) fn quote(text: &str, to: &mut String) {
 }
 
 /// The bytes that are left for the result. Aliases and long names can multiply a small file.
-pub(crate) struct Room(usize);
+pub(crate) struct Room {
+    bytes: usize,
+    format: Format,
+    /// The disputed values of the current list, each with `false` if it had quotes anywhere.
+    disputed: BTreeMap<String, bool>,
+}
 
 impl Room {
-    pub(crate) fn for_text(bytes: usize) -> Self {
-        Self(bytes.saturating_mul(GROWTH.0).saturating_add(GROWTH.1))
+    /// Creates the room for a file of so many bytes.
+    pub(crate) fn new(format: Format, bytes: usize, most: Option<usize>) -> Self {
+        let bytes = bytes.saturating_mul(GROWTH.0).saturating_add(GROWTH.1);
+        Self { bytes: bytes.min(most.unwrap_or(bytes)), format, disputed: BTreeMap::new() }
     }
 
     fn take(&mut self, bytes: usize, line: usize) -> Result<(), Error> {
-        let message = "aliases or long names make the keys far larger than the file";
-        self.0 = self.0.checked_sub(OVERHEAD + bytes).ok_or_else(|| Error::at(line, message))?;
+        let message = "the keys are too large: aliases or long names can multiply a file's size";
+        let left = self.bytes.checked_sub(OVERHEAD + bytes);
+        self.bytes = left.ok_or_else(|| Error::at(line, message))?;
         Ok(())
     }
 
@@ -144,9 +158,24 @@ impl Room {
         let length = if let Value::Text(it) | Value::Bare(it) = &node.value { it.len() } else { 0 };
         self.take(length, node.line)?;
         match &node.value {
-            Value::Bare(it) if it.is_empty() || it == "~" => to.push_str("null"),
-            Value::Bare(it) if is_literal(it) => to.push_str(it),
-            Value::Bare(it) | Value::Text(it) => quote(it, to),
+            Value::Bare(it) if is_literal(it) => {
+                if self.is_respelled(it) {
+                    self.disputed.insert(it.clone(), true);
+                }
+                to.push_str(it);
+            }
+            Value::Bare(it) | Value::Text(it) => {
+                let is_bare = matches!(node.value, Value::Bare(_));
+                match scalar::meaning(it) {
+                    Meaning::Json(json) if is_bare => to.push_str(&json),
+                    meaning => {
+                        if meaning == Meaning::Disputed {
+                            *self.disputed.entry(it.clone()).or_insert(true) &= is_bare;
+                        }
+                        quote(it, to);
+                    }
+                }
+            }
             Value::List(items) => {
                 to.push('[');
                 for (at, item) in items.iter().enumerate() {
@@ -169,6 +198,32 @@ impl Room {
         Ok(())
     }
 
+    /// Returns whether an export to YAML would give a literal of JSON another meaning than here.
+    fn is_respelled(&self, literal: &str) -> bool {
+        self.format == Format::Yaml && scalar::for_yaml(literal).is_some()
+    }
+
+    /// Returns the media type of a value without quotes.
+    fn type_of(&self, bare: &str) -> &'static str {
+        match self.format {
+            _ if is_literal(bare) && !self.is_respelled(bare) => JSON,
+            Format::Toml => TOML,
+            _ if scalar::meaning(bare) == Meaning::Text => TEXT,
+            _ => YAML,
+        }
+    }
+
+    /// Returns the media type of the list that was just written.
+    fn type_of_list(&mut self) -> Cow<'static, str> {
+        let mut words = String::new();
+        for (word, _) in std::mem::take(&mut self.disputed).into_iter().filter(|it| it.1) {
+            if UNQUOTED.len() + words.len() + word.len() < TYPE_BYTES {
+                words.extend([&word, ","]);
+            }
+        }
+        words.strip_suffix(',').map_or(JSON.into(), |all| format!("{UNQUOTED}{all}\"").into())
+    }
+
     fn flatten(
         &mut self,
         (prefix, map): (&str, &[Rc<Node>]),
@@ -176,35 +231,37 @@ impl Room {
     ) -> Result<(), Error> {
         for (name, line, node) in self.fields(map)? {
             let (name, mut json) = (format!("{prefix}{name}"), String::new());
-            let (value, is_json) = match &node.value {
+            let (value, content_type) = match &node.value {
                 Value::Map(inner) if !inner.is_empty() => {
                     self.take(name.len(), line)?;
                     self.flatten((&(name + "/"), inner), to)?;
                     continue;
                 }
-                Value::Text(it) => (it.clone(), false),
-                Value::Bare(it) => (it.clone(), is_literal(it)),
+                Value::Text(it) => (it.clone(), TEXT.into()),
+                Value::Bare(it) => (it.clone(), self.type_of(it).into()),
                 Value::List(_) | Value::Map(_) => {
-                    self.json(node, &mut json).map(|()| (json, true))?
+                    self.json(node, &mut json)?;
+                    (json, self.type_of_list())
                 }
             };
             self.take(name.len() + value.len(), line)?;
-            if let Some(other) = to.insert(name.clone(), Entry { name, value, is_json, line }) {
+            let entry = Entry { name, value, content_type, line };
+            if let Some(other) = to.insert(entry.name.clone(), entry) {
                 let message = format!("the key {:?} is also in line {}", other.name, other.line);
                 return Err(Error::at(line, message));
             }
         }
         Ok(())
     }
-}
 
-/// Returns the keys of a file with so many bytes, in order.
-pub(crate) fn flatten(root: &Node, bytes: usize) -> Result<Vec<Entry>, Error> {
-    let Value::Map(map) = &root.value else {
-        let message = "the top level must have names; store a list or a text with `copycat put`";
-        return Err(Error::at(root.line, message));
-    };
-    let mut entries = BTreeMap::new();
-    Room::for_text(bytes).flatten(("", map), &mut entries)?;
-    Ok(entries.into_values().collect())
+    /// Returns the keys of a document, in order.
+    pub(crate) fn keys(mut self, root: &Node) -> Result<Vec<Entry>, Error> {
+        let Value::Map(map) = &root.value else {
+            let why = "the top level must have names; store a list or a text with `copycat put`";
+            return Err(Error::at(root.line, why));
+        };
+        let mut entries = BTreeMap::new();
+        self.flatten(("", map), &mut entries)?;
+        Ok(entries.into_values().collect())
+    }
 }

@@ -29,6 +29,8 @@ pub enum Code {
     SequenceAcknowledged,
     Superseded,
     EventsGap,
+    KeyEphemeral,
+    NotADocument,
     SessionExpired,
     FeedTrimmed,
     ChangesTrimmed,
@@ -139,6 +141,12 @@ impl Code {
                 "events_gap",
                 "The requested events were acknowledged and are no longer kept.",
             ),
+            Self::KeyEphemeral => {
+                (409, "key_ephemeral", "An import names a key that belongs to a session.")
+            }
+            Self::NotADocument => {
+                (409, "not_a_document", "The format cannot have one of the keys, which it names.")
+            }
             Self::SessionExpired => (410, "session_expired", "The session has ended."),
             Self::FeedTrimmed => (
                 410,

@@ -16,6 +16,15 @@ pub(super) fn visible<'a>(query: &Query, rights: Rights<'a>) -> Result<Visible<'
         Query::Scan(scan) => rights.visible(Space::Keys, &scan.range),
         Query::Changes(follow) => rights.visible(Space::Keys, &follow.range),
         Query::Count { range, .. } => rights.visible(Space::Keys, range),
+        Query::Import(import) => {
+            let mut verdict = Ok(());
+            import.needs(Right::Read, &mut |need| match need {
+                _ if verdict.is_err() => {}
+                Need::Key(key, right) => verdict = rights.check(Space::Keys, key, right),
+                _ => verdict = rights.check_range(&import.range, Right::Read),
+            });
+            verdict.map(|()| Visible::ALL)
+        }
         Query::Lock { lock }
         | Query::Stays { lock, .. }
         | Query::Place { lock, .. }
@@ -42,6 +51,7 @@ pub(super) fn add_subjects(query: &Query, subjects: &mut Subjects) {
         Query::Scan(scan) => subjects.add_need(Need::Part(&scan.range)),
         Query::Changes(follow) => subjects.add_need(Need::Part(&follow.range)),
         Query::Count { range, .. } => subjects.add_need(Need::Part(range)),
+        Query::Import(import) => subjects.add_need(Need::Part(&import.range)),
         Query::Lock { lock }
         | Query::Stays { lock, .. }
         | Query::Place { lock, .. }
@@ -89,6 +99,7 @@ pub(crate) fn add_history_subjects(query: &history::Query, subjects: &mut Subjec
         Query::Versions(Versions { range, .. })
         | Query::Diff(Diff { range, .. })
         | Query::Undoable(range, _)
+        | Query::Reversal(Undo { range, .. })
         | Query::Preview(Undo { range, .. }, _) => subjects.add_need(Need::Part(range)),
         Query::Summary | Query::IndexAt(_) => {}
     }

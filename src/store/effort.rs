@@ -1,9 +1,11 @@
 //! Estimates of the keys that a task changes or reads, and of the events that it sends.
 
 use super::{KeyRange, Query, Record, SessionId, Store, TimerData, access};
+use crate::command::entry::LONG;
 use crate::keys::list;
-use copycat_engine::machine::{decode_operation, total_effort};
-use copycat_protocol::{access::Rights, format::tags::GET};
+use copycat_engine::machine::{GREAT_EFFORT, decode_operation, total_effort};
+use copycat_protocol::access::Rights;
+use copycat_protocol::format::tags::{GET, IMPORT};
 
 /// The number of keys from which a range is taken to have as many as its query allows.
 const FEW: u64 = 32;
@@ -38,6 +40,9 @@ impl Store {
     pub(super) fn estimate_as(&self, query: &[u8], rights: Rights<'_>) -> u64 {
         if let [GET, ..] = query {
             return 1;
+        }
+        if query.len() >= LONG && query[0] == IMPORT {
+            return query.len() as u64 * GREAT_EFFORT / LONG as u64;
         }
         let Some(query) = decode_operation(query) else { return 0 };
         let Ok(visible) = access::visible(&query, rights) else { return 0 };
@@ -83,6 +88,7 @@ impl Store {
                 let part = self.parts.get(&session);
                 part.map_or(1, |it| limit.min((it.keys.len() + it.locks.len()) as u64))
             }
+            Query::Import(import) => self.import_cost(&import),
             Query::History(query) => self.effort_of_history_query(query),
             Query::Etcd(query) => self.effort_of_etcd_query(&query),
             _ => 1,

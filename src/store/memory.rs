@@ -39,6 +39,13 @@ impl OwnMemory {
 }
 
 impl Store {
+    fn lacks_for_imports(&self, command: &Command) -> bool {
+        match command {
+            Command::Import(it) => it.unchanged_since.is_some_and(|it| self.lacks_to_check(it)),
+            other => other.parts().iter().any(|part| self.lacks_for_imports(part)),
+        }
+    }
+
     /// Returns the reason why this server cannot go on with an entry that has this command.
     pub(crate) fn shortage(&self, command: &dyn Fn() -> Option<Vec<u8>>) -> Option<String> {
         let (own, data) = (self.own_memory.0, self.memory());
@@ -56,7 +63,7 @@ impl Store {
                     lacks |= self.history.lacks_revision(range.revision);
                 }
             }),
-            _ => {}
+            other => lacks = self.lacks_for_imports(&other),
         }
         lacks.then(|| own.too_little("keys and history that this entry reads", data + kept + shed))
     }

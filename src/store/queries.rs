@@ -65,6 +65,8 @@ impl Store {
             Query::HasOrphans(host) => {
                 Answer::HasOrphans(!self.hosted(|other| host.replaces(other)).is_empty())
             }
+            Query::Import(import) if !import.is_valid() => return Ok(None),
+            Query::Import(import) => Answer::Import(self.preview_import(&import, context.index)),
             Query::Quotas => Answer::Quotas(self.usage(context)),
             Query::History(query) => {
                 return Ok(self.query_history(query, context)?.map(Answer::History));

@@ -64,8 +64,8 @@ pub(crate) fn read(file: &Path) -> Result<Vec<u8>, TlsError> {
         }
         _ => TlsError::of(file, e),
     })?;
-    let lines = text.split(|&b| b == b'\n').map(|line| copycat_text::unmarked(line).trim_ascii());
-    Ok(lines.collect::<Vec<_>>().join(&b'\n'))
+    let lines = text.split('\n').map(|line| copycat_text::unmarked(line).trim_ascii());
+    Ok(lines.collect::<Vec<_>>().join("\n").into())
 }
 
 /// Returns the certificates in the bytes of a file, at least one.

@@ -67,10 +67,14 @@ fn import_writes_only_the_difference_in_one_entry_and_is_undone() {
 
     desk.file("a.env", format!("{many}changed=2\nnew=\x1b\n"));
     let line = ["import", &file, "--prefix", "app", "--prune"];
+    let preview = desk.0.fine(&[&line[..], &["--dry-run"]].concat());
+    let (differences, rest) = preview.split_once("to import only").unwrap();
     assert_eq!(
-        desk.0.fine(&[&line[..], &["--dry-run"]].concat()),
-        "- app/changed\t1\n+ app/changed\t2\n+ app/new\t\\u{1b}\n- app/pruned\t1\n\
-         would create keys: 1, change: 1, delete: 1, leave unchanged: 3000\n"
+        differences,
+        "- app/changed\t1\n+ app/changed\t2\n+ app/new\t\\u{1b}\n- app/pruned\t1\n"
+    );
+    assert!(
+        rest.ends_with("\nwould create keys: 1, change: 1, delete: 1, leave unchanged: 3000\n")
     );
     assert_eq!(desk.keys("app"), before);
     let said = desk.0.run(&line);
@@ -93,13 +97,61 @@ fn import_writes_only_the_difference_in_one_entry_and_is_undone() {
 
 #[test]
 fn import_that_needs_several_entries_says_so_first() {
-    let (_turn, desk) = (beside(), Desk::new(&["--operations", "4"]));
+    let (_turn, desk) = (beside(), Desk::new(&["--json-bytes", "1500000"]));
     (0..5).for_each(|n| _ = desk.file(&format!("large/{n}"), vec![b'x'; 1_000_000]));
-    let small = desk.file("small.env", "a=1\nb=1\nc=1\nd=1\ne=1\n");
+    let lines = (0..5).map(|n| format!("k{n}={}\n", "x".repeat(500_000)));
+    let small = desk.file("small.env", String::from_iter(lines));
     for (path, prefix) in [(desk.path("large"), "l/"), (small, "s/")] {
         let said = desk.0.run(&["import", &path, "--prefix", prefix]);
         assert!(said.err.starts_with("warning: this import is not atomic"), "{}", said.err);
         assert_eq!(desk.0.fine(&["list", prefix, "--count"]), "5\n");
+    }
+}
+
+#[test]
+fn large_import_with_few_changes_is_one_entry() {
+    let (_turn, desk) = (beside(), Desk::new(&[]));
+    (0..9).for_each(|n| _ = desk.file(&format!("large/{n}"), vec![b'x'; 1_000_000]));
+    let line = ["import", &desk.path("large"), "--prefix", "l/", "--prune"];
+    desk.0.fine(&line);
+    ["l/", "l/4a", "l/z"].into_iter().for_each(|key| _ = desk.0.fine(&["put", key, "stray"]));
+    ["large/0", "large/8"].into_iter().for_each(|name| _ = desk.file(name, vec![b'y'; 1_000_000]));
+    let done = desk.0.parsed(&line);
+    let counts = ["changed", "deleted", "unchanged"].map(|it| done[it].as_u64().unwrap());
+    assert_eq!((counts, done["indexes"].as_array().unwrap().len()), ([2, 3, 7], 1));
+}
+
+#[test]
+fn folder_follows_inner_links_and_prunes_nothing_that_it_skips() {
+    let (_turn, desk) = (beside(), Desk::new(&[]));
+    desk.file("in/..data/db/main.conf", "a");
+    desk.file("in/app.json", "{");
+    desk.file("in/app.json~", "old");
+    for (target, link) in [("..data/db", "in/db"), ("..", "in/..data/db/up"), ("/", "in/out")] {
+        std::os::unix::fs::symlink(target, desk.1.join(link)).unwrap();
+    }
+    let line = ["import", &desk.path("in"), "--prefix", "c/", "--prune"];
+    assert!(desk.0.run(&line).err.contains("app.json: line 1: invalid JSON"));
+    assert_eq!(desk.keys("c/"), "app.json={\ndb/main.conf=a\n");
+    assert_eq!(desk.0.parsed(&["get", "c/app.json"])["content_type"], "text/plain; charset=utf-8");
+    desk.0.fine(&["put", "c/out/x", "1"]);
+    assert!(desk.0.fails(1, &line).contains("c/out/x"));
+}
+
+#[test]
+fn name_of_a_file_decides_between_a_document_and_an_export() {
+    let (_turn, desk) = (beside(), Desk::new(&[]));
+    let file = desk.file("a.json", r#"{"key":"k","value":"it's"}"#);
+    desk.0.fails(2, &["import", &file]);
+    desk.0.fine(&["import", &file, "--prefix", "c"]);
+    desk.0.fine(&["export", &desk.path("c.env"), "--prefix", "c"]);
+    assert_eq!(fs::read_to_string(desk.path("c.env")).unwrap(), "key=k\nvalue=\"it's\"\n");
+    desk.0.fails(2, &["export", &desk.path("c.toml"), "--prefix", "c"]);
+    for name in ["typo.yaml", "typo.ndjson"] {
+        let line = ["export", &desk.path(name), "--prefix", "typo/"];
+        desk.0.fails(3, &line);
+        assert!(!desk.1.join(name).exists());
+        desk.0.fine(&[&line[..], &["--allow-empty"]].concat());
     }
 }
 
@@ -109,7 +161,7 @@ fn exports_are_imported_unchanged_and_stay_data() {
     let value = "'; touch pwned; $(touch pwned)\n";
     desk.file("in/a b/$(touch pwned)", value);
     desk.file("in/.git/config", "left out");
-    desk.file("in/app.json", "[1, 2]");
+    desk.file("in/app.json", "[1,2]");
     std::os::unix::fs::symlink(desk.file("outside", "secret"), desk.1.join("in/link")).unwrap();
     assert_eq!(desk.0.parsed(&["import", &desk.path("in"), "--prefix", "c/"])["created"], 2);
     for format in ["json", "yaml", "dir"] {

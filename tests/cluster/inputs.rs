@@ -84,7 +84,7 @@ fn settings_are_cleaned_or_their_source_is_named() {
     ] {
         refused(&run("copycat server", "", &[(name, value)]), &format!("{name}{why}"));
     }
-    refused(&run("copycat config check f", b"\n# caf\xe9", &[]), "f: line 2: byte 0xe9");
+    refused(&run("copycat config check f", b"\n# caf\xe9", &[]), "f: line 2 is not text");
 }
 
 #[test]

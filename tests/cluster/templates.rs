@@ -114,3 +114,36 @@ fn running_command_ends_with_the_watch_but_a_daemon_stays() {
     fs::remove_file(files.join("in")).unwrap();
     wait_for("the daemon", || files.join("alive").exists().then_some(()));
 }
+
+#[test]
+fn nginx_keeps_a_valid_file_and_reloads_seldom() {
+    let _turn = beside();
+    if std::process::Command::new("nginx").arg("-v").output().is_err() {
+        return copycat_testkit::skip("nginx is not installed");
+    }
+    let (cluster, files) = (cluster(), Directory::new());
+    let template = "pid pid; error_log stderr; events {} \
+        http { access_log off; client_body_temp_path t; proxy_temp_path t; fastcgi_temp_path t; \
+         uwsgi_temp_path t; scgi_temp_path t; upstream web { server 127.0.0.1:{{ keys.port }};\n\
+         {% for name, value in keys.items() if name.startswith('web/') %}server {{ value }};\n\
+         {% endfor %} } }";
+    let check = r#"nginx -q -t -e stderr -p "$PWD" -c "$COPYCAT_DRAFT""#;
+    let flags = ["--check", check, "--exec", "echo >>reloads", "--settle", "2s"];
+    let watching = watch(&cluster, &files, template, &flags);
+    let reloads = || text(&files.join("reloads")).lines().count();
+    wait_for("the first file", || (reloads() == 1).then_some(()));
+    let mut client = Insistent::new(&cluster.addresses(), 0);
+    (1..=50)
+        .for_each(|n| _ = client.ok(&format!("PUT /v1/kv/w/web/{n}"), &format!("127.0.0.1:{n}")));
+    let servers = || text(&files.join("out")).matches("server 127").count();
+    wait_for("all servers", || (servers() == 51 && reloads() > 1).then_some(()));
+    assert!(reloads() <= 10, "{}", reloads());
+
+    client.ok("PUT /v1/kv/w/web/1", "127.0.0.1:1 nonsense");
+    wait_for("the check", || watching.err().contains("--check failed").then_some(()));
+    let once = watch(&cluster, &files, template, &["--check", check, "--once"]).said();
+    assert_eq!(once.status.code(), Some(1), "{}", once.err);
+    assert!(servers() == 51 && !text(&files.join("out")).contains("nonsense"));
+    client.ok("DELETE /v1/kv/w/web/1", "");
+    wait_for("the repair", || (servers() == 50).then_some(()));
+}

@@ -10,7 +10,7 @@ use crate::problem::Problem;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fence {
     lock: Vec<u8>,
-    token: u64,
+    pub(crate) token: u64,
 }
 
 impl Fence {

@@ -78,6 +78,12 @@ impl Params {
         self.0.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_slice())
     }
 
+    /// Refuses the first of these parameters that is given.
+    pub(crate) fn refuse(&self, names: &[&str], why: &str) -> Result<(), Problem> {
+        let given = names.iter().find(|name| self.bytes(name).is_some());
+        given.map_or(Ok(()), |name| Err(Problem::bad_request(name, why)))
+    }
+
     pub(crate) fn text(&self, name: &str) -> Result<Option<&str>, Problem> {
         self.bytes(name)
             .map(|bytes| {

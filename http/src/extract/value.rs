@@ -36,6 +36,20 @@ pub(crate) async fn read_json(
     read(limit, too_large, headers, body).await
 }
 
+/// Reads a configuration file, which is the whole body of a request.
+pub(crate) async fn read_document(
+    config: &HttpConfig,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<Vec<u8>, Problem> {
+    let limit = config.json_bytes;
+    let too_large = || {
+        let detail = format!("an import has at most {limit} bytes here: use `copycat import`");
+        Problem::new(Code::BodyTooLarge, detail)
+    };
+    read(limit, too_large, headers, body).await
+}
+
 /// Refuses a body, where it would otherwise be dropped without a word.
 pub(crate) async fn read_nothing(
     headers: &HeaderMap,

@@ -1,6 +1,8 @@
-//! Shapes of `POST /v1/documents`.
+//! Shapes of `POST /v1/documents`, and of an import.
 
+use super::past::KeyDifference;
 use copycat_document::{Entry, Error, Format};
+use copycat_protocol::store::import::Imported;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -43,7 +45,7 @@ pub(crate) struct Document {
 pub(crate) struct DocumentKey {
     key: String,
     value: String,
-    content_type: &'static str,
+    content_type: String,
 }
 
 /// The first error in a document.
@@ -66,7 +68,7 @@ pub(crate) struct ParsedDocument {
 impl From<Result<Vec<Entry>, Error>> for ParsedDocument {
     fn from(parsed: Result<Vec<Entry>, Error>) -> Self {
         let key = |it: Entry| DocumentKey {
-            content_type: it.content_type(),
+            content_type: it.content_type.into(),
             key: it.name,
             value: it.value,
         };
@@ -76,5 +78,30 @@ impl From<Result<Vec<Entry>, Error>> for ParsedDocument {
                 Self { keys: Vec::new(), error: Some(DocumentError { line: line as u64, message }) }
             }
         }
+    }
+}
+
+/// The number of keys for each effect of an import.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ImportResult<'a> {
+    /// The index of the import. That of a dry run is the one to pass as `unchanged_since`.
+    index: u64,
+    dry_run: bool,
+    created: u64,
+    changed: u64,
+    deleted: u64,
+    unchanged: u64,
+    /// Of a dry run: each key that would change, in order. `to` has no version yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    differences: Option<Vec<KeyDifference<'a>>>,
+}
+
+impl ImportResult<'_> {
+    /// Creates the result without any differences.
+    pub(crate) fn new(imported: Imported, index: u64, dry_run: bool) -> Self {
+        let Imported { created, changed, deleted, unchanged } = imported;
+        let differences = dry_run.then(Vec::new);
+        Self { index, dry_run, created, changed, deleted, unchanged, differences }
     }
 }

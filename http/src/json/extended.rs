@@ -4,6 +4,7 @@
 use super::text;
 use copycat_protocol::store::Command;
 use copycat_protocol::store::history::{self, Scope, Undo};
+use copycat_protocol::store::import::Import;
 use copycat_protocol::store::quotas::Quota;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -26,6 +27,12 @@ impl From<&Command> for ExtendedCommand {
         let tagged = match command {
             Command::History(command) => of_history(command),
             Command::Etcd(command) => super::etcd::command(command),
+            Command::Import(Import { range, puts, prune, unchanged_since }) => json!({ "import": {
+                "prefix": range.prefix,
+                "keys": puts.len(),
+                "prune": prune,
+                "unchanged_since": unchanged_since,
+            } }),
             other => json!(other),
         };
         let (variant, fields) = match tagged {

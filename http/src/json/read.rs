@@ -8,7 +8,14 @@ use serde_json::error::Category;
 
 /// Parses a body, regardless of its `Content-Type`.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], depth: usize) -> Result<T, Problem> {
-    let body = &*copycat_text::decode(body).map_err(|e| Problem::bad_request("body", e))?;
+    let text = copycat_text::decode(body).map_err(|e| {
+        let problem = Problem::bad_request("body", &e);
+        match e.downcast::<copycat_text::Damage>() {
+            Ok(at) => problem.with("line", at.line).with("column", at.column),
+            Err(_) => problem,
+        }
+    })?;
+    let body = text.as_bytes();
     if body.trim_ascii().is_empty() {
         return Err(Problem::bad_request("body", "empty: send JSON"));
     }

@@ -73,6 +73,8 @@ pub(super) const MEMBERS: &[Code] = &[Code::MemberNotFound, Code::ConfigurationC
 pub(super) const LEVELLED: &[Code] = &[Code::LevelTooLow];
 /// Errors of requests that name a past state.
 pub(super) const PAST: &[Code] = &[Code::ChangesTrimmed];
+pub(super) const IMPORTS: &[Code] = &[Code::KeyEphemeral, Code::ChangesTrimmed];
+pub(super) const DOCUMENTS: &[Code] = &[Code::NotADocument, Code::BodyTooLarge];
 pub(super) const SETTINGS: &[Code] = &[Code::ConfigurationConflict];
 pub(super) const READY: &[Code] = &[Code::NotReady];
 

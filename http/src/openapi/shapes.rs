@@ -51,6 +51,7 @@ pub(super) fn all(has_keys: bool) -> Value {
     add::<json::top::TopSizes>(&mut schemas);
     add::<json::documents::Document>(&mut schemas);
     add::<json::documents::ParsedDocument>(&mut schemas);
+    add::<json::documents::ImportResult<'_>>(&mut schemas);
     add::<json::SlowRequests>(&mut schemas);
     add::<json::ClusterReport>(&mut schemas);
     add::<json::Dashboard>(&mut schemas);

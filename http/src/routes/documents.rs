@@ -1,4 +1,4 @@
-//! `POST /v1/documents`: the parsers of `copycat import`, for the dashboard.
+//! `POST /v1/documents`: the parsers of an import, which store nothing.
 
 use super::{Acting, cluster, of_server};
 use crate::extract::params::Params;
@@ -9,10 +9,13 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
-use copycat_document::Format;
+use copycat_document::{Format, Options};
 use copycat_protocol::Code;
 
 pub(crate) const PATH: &str = "/v1/documents";
+
+/// Held while a text is parsed, even if its client leaves: a parser takes much memory.
+pub(super) static PARSER: async_lock::Mutex<()> = async_lock::Mutex::new(());
 
 /// The maximum size of a text in bytes. A parser takes up to a hundred times as much memory.
 const TEXT_BYTES: usize = 128 * 1024;
@@ -28,7 +31,7 @@ fn read(Document { format, text, check }: Document) -> Result<ParsedDocument, Pr
     }
     let parsed = match check {
         true => copycat_document::check(format, &text).map(|()| Vec::new()),
-        false => copycat_document::parse(format, &text),
+        false => copycat_document::parse(format, &text, Options::default()),
     };
     Ok(parsed.into())
 }
@@ -37,9 +40,7 @@ pub(super) async fn parse(Acting(app): Acting, request: Request) -> Result<Respo
     let (parts, body) = request.into_parts();
     Params::parse(parts.uri.query(), cluster::READ)?.timeout()?;
     let body = read_json(&app.config, &parts.headers, body).await?;
-    // One at a time, even if its client leaves: each takes memory outside the budget.
-    static TURN: async_lock::Mutex<()> = async_lock::Mutex::new(());
-    let (turn, depth) = (TURN.lock().await, app.config.json_depth);
+    let (turn, depth) = (PARSER.lock().await, app.config.json_depth);
     let respond = move || {
         let (_turn, Object(document)) = (turn, json::parse(&body, depth)?);
         Ok::<_, Problem>(json::response(StatusCode::OK, &read(document)?))

@@ -1,7 +1,7 @@
 //! `/v1/kv/{key}`, and `/v1/kv?key=…` for keys whose path a client would normalise: single keys.
 
 use super::submit::{at, internal, mismatch, returned, submit};
-use super::{Acting, App, item, list, locate, past, post, remove, stamped, wait};
+use super::{Acting, App, document, item, list, locate, past, post, remove, stamped, wait};
 use crate::backend::{Answer, Command, Output, Query};
 use crate::extract::at::At;
 use crate::extract::caller::Claims;
@@ -24,8 +24,28 @@ pub(crate) const DELETE: &[&str] = &["return", "session", "lock", "token", "time
 pub(crate) const READ: &[&str] =
     &["meta", "preview", "wait", "after", "at", "consistency", "index", "timeout"];
 /// The parameters of `/v1/kv`: those of a single key, and those of many.
-pub(crate) const PUT_NAMED: &[&str] =
-    &["key", "ttl", "ephemeral", "keep", "return", "session", "lock", "token", "timeout"];
+pub(crate) const PUT_NAMED: &[&str] = &[
+    "key",
+    "ttl",
+    "ephemeral",
+    "keep",
+    "return",
+    "prefix",
+    "format",
+    "prune",
+    "dry_run",
+    "unchanged_since",
+    "create",
+    "document",
+    "all",
+    "allow_empty",
+    "start",
+    "end",
+    "session",
+    "lock",
+    "token",
+    "timeout",
+];
 pub(crate) const DELETE_NAMED: &[&str] = &[
     "key", "prefix", "start", "end", "limit", "all", "return", "precheck", "session", "lock",
     "token", "timeout",
@@ -47,6 +67,9 @@ pub(crate) const READ_NAMED: &[&str] = &[
     "cursor",
     "separator",
     "values",
+    "format",
+    "all",
+    "allow_empty",
     "consistency",
     "index",
     "timeout",
@@ -67,6 +90,23 @@ const OF_MANY: &[&str] = &[
     "values",
     "all",
     "precheck",
+    "format",
+];
+/// Parameters of a put or a read that need `format`, and those that exclude it.
+const OF_DOCUMENT: &[&str] =
+    &["prune", "dry_run", "unchanged_since", "create", "document", "all", "allow_empty"];
+const OF_KEYS: &[&str] = &[
+    "ttl",
+    "ephemeral",
+    "keep",
+    "return",
+    "order",
+    "count",
+    "limit",
+    "max_bytes",
+    "cursor",
+    "separator",
+    "values",
 ];
 
 /// Handles `/v1/kv/{key}`, `/v1/kv?key=…` and `/v1/kv?prefix=…`.
@@ -79,6 +119,13 @@ pub(super) async fn handle(Acting(app): Acting, request: Request) -> Result<Resp
         (&Method::DELETE, Some(key)) => Box::pin(delete(app, key, params, headers)).await,
         (&Method::POST, Some(key)) => Box::pin(post::change(app, key, params, request)).await,
         (_, Some(key)) => get(app, key, params, headers).await,
+        (&Method::PUT, None) if params.bytes("format").is_some() => {
+            Box::pin(document::import::import(app, params, request)).await
+        }
+        (&Method::PUT, None) if params.bytes("prefix").is_some() => Err(Problem::bad_request(
+            "prefix",
+            "an import needs format, which names that of its body",
+        )),
         (&Method::PUT, None) => {
             Err(Problem::bad_request("key", "missing: write /v1/kv/{key} or /v1/kv?key=…"))
         }
@@ -86,7 +133,10 @@ pub(super) async fn handle(Acting(app): Acting, request: Request) -> Result<Resp
         (&Method::POST, None) => Box::pin(post::create(app, params, request)).await,
         (_, None) => {
             conditions::refuse_for_read(headers)?;
-            Box::pin(list::list(app, params, headers)).await
+            match params.bytes("format") {
+                Some(_) => Box::pin(document::read::read(app, params, headers)).await,
+                None => Box::pin(list::list(app, params, headers)).await,
+            }
         }
     }
 }
@@ -106,8 +156,14 @@ fn parse(request: &Request) -> Result<(Option<Vec<u8>>, Params), Problem> {
     } else {
         (OF_ONE, "needs a key")
     };
-    if let Some(name) = excluded.iter().find(|name| params.bytes(name).is_some()) {
-        return Err(Problem::bad_request(name, why));
+    params.refuse(excluded, why)?;
+    match params.bytes("format") {
+        _ if *method == Method::DELETE => {}
+        None => params.refuse(OF_DOCUMENT, "needs format")?,
+        Some(_) => {
+            let bounds: &[&str] = if *method == Method::PUT { &[] } else { &["start", "end"] };
+            params.refuse(&[OF_KEYS, bounds].concat(), "cannot be combined with format")?;
+        }
     }
     Ok((key.map(|key| key::checked(key.to_vec())).transpose()?, params))
 }

@@ -50,7 +50,7 @@ pub(super) async fn list(
 
 /// Waits until a key in the range changes above `after` or, without `after`, until there is a key.
 /// Returns false if the wait timed out.
-async fn hold(
+pub(super) async fn hold(
     app: &App,
     scan: Scan,
     after: Option<u64>,

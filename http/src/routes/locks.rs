@@ -5,7 +5,9 @@ use super::paging::{self, Page};
 use super::stream::{self, Part};
 use super::submit::{at, internal, submit};
 use super::{Acting, App, item, sessions, stamped, wait};
-use crate::backend::{Answer, Command, LockState, Output, Query, Read, Reply, WatchedLock};
+use crate::backend::{
+    Answer, Command, HolderState, LockState, Output, Query, Read, Reply, WatchedLock,
+};
 use crate::extract::caller::Claims;
 use crate::extract::conditions::etag;
 use crate::extract::cursor;
@@ -219,13 +221,22 @@ pub(super) async fn verify(
     let token = params
         .number("token")?
         .ok_or_else(|| Problem::bad_request("token", "missing: name the token to verify"))?;
-    let found = for_token(app.keys()?, &lock, token, read).await;
+    let (holder, from) = holder(&app, &lock, token, read).await?.split();
+    let body = json::Held::new(&lock, holder.session, token, holder.mode, from.index);
+    Ok(stamped(json::response(StatusCode::OK, &body), &from))
+}
+
+/// Returns the holder with a fencing token, or the error of a stale one.
+pub(super) async fn holder(
+    app: &App,
+    lock: &[u8],
+    token: u64,
+    read: Read,
+) -> Result<Reply<HolderState>, Problem> {
+    let found = for_token(app.keys()?, lock, token, read).await;
     let (LockState { holders, .. }, from) = found.map_err(Problem::of_query)?.split();
     match holders.iter().find(|holder| holder.token == token) {
-        Some(holder) => {
-            let body = json::Held::new(&lock, holder.session, token, holder.mode, from.index);
-            Ok(stamped(json::response(StatusCode::OK, &body), &from))
-        }
+        Some(holder) => Ok(from.with(holder.clone())),
         None => Err(at(stale(&holders), &from)),
     }
 }

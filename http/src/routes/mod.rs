@@ -10,6 +10,7 @@ pub(crate) mod commands;
 mod compress;
 mod count;
 mod dashboard;
+mod document;
 pub(crate) mod documents;
 pub(crate) mod events;
 pub(crate) mod feed;

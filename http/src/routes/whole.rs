@@ -19,18 +19,18 @@ pub(super) const LINES: &str = "application/x-ndjson";
 type Position = (Option<Vec<u8>>, u64);
 
 /// The pages of one state. They come from a view while there is one, and else from the history.
-struct Pages {
+pub(super) struct Pages {
     app: Shared,
     listing: Listing,
     view: Option<Box<dyn KeyView>>,
     read: Read,
     /// The reply of the first page.
-    from: Reply<()>,
+    pub(super) from: Reply<()>,
 }
 
 impl Pages {
     /// Fixes the state of a list. Returns its first page again if that is of this state.
-    async fn open(
+    pub(super) async fn open(
         app: Shared,
         mut listing: Listing,
         read: Read,
@@ -50,12 +50,12 @@ impl Pages {
         Ok((Arc::new(Self { app, listing, view, read, from }), first))
     }
 
-    fn start(&self) -> Position {
+    pub(super) fn start(&self) -> Position {
         (self.listing.0.from.clone(), self.from.index)
     }
 
     /// Reads a page.
-    async fn page(&self, (key, index): Position) -> Result<Found, Problem> {
+    pub(super) async fn page(&self, (key, index): Position) -> Result<Found, Problem> {
         let (mut listing, read) = (self.listing.clone(), Read { index, ..self.read });
         listing.0.from = key;
         if let Some(view) = &self.view

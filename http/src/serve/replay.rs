@@ -43,7 +43,7 @@ impl Incident {
         } else {
             copycat_text::read(file, LARGEST)?
         };
-        let found: Value = serde_json::from_slice(&text).unwrap_or_default();
+        let found: Value = serde_json::from_str(&text).unwrap_or_default();
         if found["format"] != "copycat-incident" || !found["frames"][0].is_object() {
             return Err(io::Error::other(
                 "not an incident; \"Save incident\" in the dashboard makes one",

@@ -9,7 +9,7 @@ use copycat_http::{
     LockRequest, Operation, OperationOutput, Output, Predicate, Query, Read, Refusal, Reply, Scan,
     Watched, WatchedLock,
 };
-use copycat_protocol::store::history;
+use copycat_protocol::store::{history, import::Imported};
 use copycat_protocol::{locks::NewSession, store::Locked};
 use std::time::{Duration, Instant};
 
@@ -130,6 +130,9 @@ impl Keys for Fake {
         let (query, is_past) = match query {
             Query::History(history::Query::Past(_, query)) if state.past_answers.is_empty() => {
                 (*query, true)
+            }
+            Query::History(history::Query::Reversal(_)) if state.past_answers.is_empty() => {
+                return Ok(state.answer(Answer::History(Ok(history::Answer::Reversal(None)))));
             }
             Query::History(query) => {
                 state.past_queries.push((query, read));
@@ -312,6 +315,7 @@ impl State {
                 }
                 None => Output::KeyNotFound,
             },
+            Command::Import(_) => Output::Imported(Ok(Imported::default())),
             other => panic!("{other:?} is a plain one"),
         }
     }

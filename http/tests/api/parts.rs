@@ -37,12 +37,15 @@ fn is_satisfied(operation: &str, name: &str, request: &Value, seen: &Seen) -> bo
         ("poll_feed" | "get_dashboard" | "get_settings" | "list_entries", "timeout") => true,
         // It permits all keys, and the other parts name fewer.
         (_, "all") => operation != "get_view",
+        // It permits a prefix or a body without keys.
+        (_, "allow_empty") => true,
         // The whole state is a valid answer to a revalidation, and to a reconnect.
         ("get_key" | "list_keys" | "get_lock", "If-None-Match") => !is_given("wait"),
         ("get_dashboard", "Last-Event-ID") => true,
         // The other name of a session or a position says the same, or a later position.
         (_, "Last-Event-ID") => request["query"].get("after").is_some(),
         (_, "after") => request["header"].get("Last-Event-ID").is_some(),
+        ("query", "start") => request["body"]["query"]["list"].get("cursor").is_some(),
         (_, "meta") => is_given("preview"),
         ("remove_quota", "sessions") => is_given("token"),
         // A repeat is based on an old configuration, or finds its work done.
@@ -58,6 +61,7 @@ fn is_satisfied(operation: &str, name: &str, request: &Value, seen: &Seen) -> bo
         ("parse_document", "text" | "format") => request["body"]["check"] == true,
         // A dry run changes nothing, so it is safe to retry.
         ("undo", "Idempotency-Key") => request["body"]["dry_run"] == true,
+        ("put_named_key", "Idempotency-Key") => is_given("dry_run"),
         _ => false,
     }
 }

@@ -120,10 +120,13 @@ impl Sampler {
             return self.pick(list(&scalars(&of.name, schema))).clone();
         };
         let mut object = Map::new();
+        // An import needs so many parameters at once that chance alone would not bring them.
+        let is_import = fields.contains_key("prune") && self.rng.chance(1, 2);
         for (name, field) in fields {
             let part = inner(format!("{}/{name}", of.at), name, field);
             let chances = if self.tested.contains(&part.id) { 2 } else { 3 };
             let is_wanted = !is_deep && self.rng.chance(chances, (fields.len() as u64).max(4) + 1);
+            let is_wanted = is_wanted || is_import && matches!(&**name, "format" | "prefix");
             if is_wanted || list(&schema["required"]).contains(&json!(name)) {
                 object.insert(name.clone(), self.value(&part, parts));
                 parts.push(part);

@@ -6,6 +6,7 @@ use copycat_http::{
     Answer, ClusterEvent, Command, EntryView, Event, Item, Listed, Listing, LockRequest, Operation,
     OperationOutput, Output, Poll, Predicate, Query, Read, Refusal, Told,
 };
+use copycat_protocol::store::import::Preview;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -302,6 +303,10 @@ impl State {
             return match query {
                 Query::Get { key } => Answer::Value { item: self.item(&key), changed: 0 },
                 Query::Scan(scan) => self.scan(&scan),
+                Query::Import(_) => {
+                    let (imported, differences) = Default::default();
+                    Answer::Import(Ok(Preview { imported, differences, next: None }))
+                }
                 Query::Count { .. } => self.count(&query),
                 Query::LockState { lock, .. } => {
                     let (lock, changed) = self.lock_state(&lock);

@@ -161,6 +161,13 @@ pub(in crate::cli) struct Writer {
     /// Session that makes the change; if it has ended, nothing is changed
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
     session: Option<u64>,
+    #[command(flatten)]
+    fence: Fence,
+}
+
+/// The lock that a change depends on.
+#[derive(Args)]
+pub(in crate::cli) struct Fence {
     /// Change something only while --lock-token holds this lock
     #[arg(long, value_name = "NAME", requires = "lock_token")]
     lock: Option<OsString>,
@@ -169,14 +176,19 @@ pub(in crate::cli) struct Writer {
     lock_token: Option<u64>,
 }
 
+impl Fence {
+    /// Returns the query parameters.
+    pub(in crate::cli) fn parameters(&self) -> Vec<(&'static str, Vec<u8>)> {
+        let lock = self.lock.as_ref().map(|lock| ("lock", lock.as_bytes().to_vec()));
+        lock.into_iter().chain(self.lock_token.map(|token| number("token", token))).collect()
+    }
+}
+
 impl Writer {
     /// Returns the query parameters.
     pub(in crate::cli) fn parameters(&self) -> Vec<(&'static str, Vec<u8>)> {
-        let number = |number: u64| number.to_string().into_bytes();
-        let lock = self.lock.as_ref().map(|lock| ("lock", lock.as_bytes().to_vec()));
-        let session = self.session.map(|session| ("session", number(session)));
-        let token = self.lock_token.map(|token| ("token", number(token)));
-        session.into_iter().chain(lock).chain(token).collect()
+        let session = self.session.map(|session| number("session", session));
+        session.into_iter().chain(self.fence.parameters()).collect()
     }
 
     /// Fails as a change would if the session has ended, or the token does not hold the lock.
@@ -184,7 +196,7 @@ impl Writer {
         if let Some(session) = self.session {
             client.call(&Call::new("GET", &format!("/v1/sessions/{session}")))?.expect(&[200])?;
         }
-        if let Some((lock, token)) = self.lock.as_ref().zip(self.lock_token) {
+        if let Some((lock, token)) = self.fence.lock.as_ref().zip(self.fence.lock_token) {
             let path = format!("/v1/locks/{}/verify", segment(lock.as_bytes()));
             let call = Call { query: vec![number("token", token)], ..Call::new("GET", &path) };
             client.call(&call)?.expect(&[200])?;

@@ -24,6 +24,7 @@ pub(super) mod man;
 mod pod_restore;
 pub(super) mod quota;
 pub(super) mod recover;
+pub(super) mod run;
 pub(super) mod semaphore;
 pub(super) mod server;
 pub(super) mod sessions;

@@ -28,7 +28,7 @@ pub(in crate::cli) struct Txn {
 
 impl Txn {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
-        let body = Some(input::read_text(&self.file, input::JSON_BYTES, "a transaction")?);
+        let body = Some(input::read_text(&self.file, input::JSON_BYTES, "a transaction")?.into());
         let query = self.writer.parameters();
         let call = Call { query, body, ..Call::new("POST", "/v1/transactions") };
         let answer = self.target.client().call(&call)?.expect(&[200])?.json()?;

@@ -45,6 +45,11 @@ impl Answer {
             .map_err(|e| Failure::new(format!("the server's answer is not valid JSON: {e}")))
     }
 
+    /// Takes the unread body of a successful answer to a call with an `Accept` header.
+    pub(in crate::cli) fn stream(&mut self) -> Option<impl std::io::Read + use<>> {
+        self.stream.take().map(ureq::Body::into_reader)
+    }
+
     pub(in crate::cli) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).and_then(|v| v.to_str().ok())
     }

@@ -1,7 +1,7 @@
 //! Ranges of keys, as the flags `--prefix`, `--start` and `--end` give them.
 
 use super::client::Query;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 
 /// The path of all keys.
@@ -11,14 +11,6 @@ pub(in crate::cli) const PATH: &str = "/v1/kv";
 pub(in crate::cli) fn bounds([prefix, start, end]: [Option<OsString>; 3]) -> Query {
     let all = [("prefix", prefix), ("start", start), ("end", end)];
     all.into_iter().filter_map(|(name, key)| Some((name, key?.into_vec()))).collect()
-}
-
-/// Returns the prefix of the keys of a configuration file. A word gets a slash, so that `app` does
-/// not cover `apple`.
-pub(in crate::cli) fn folder(prefix: &OsStr) -> Vec<u8> {
-    let bytes = prefix.as_encoded_bytes();
-    let is_word = bytes.last().is_some_and(|last| !last.is_ascii_punctuation());
-    [bytes, if is_word { b"/" } else { b"" }].concat()
 }
 
 /// Adds the empty prefix to bounds that have none, which makes a read of them a list.

@@ -1,6 +1,7 @@
 //! The difference between two states of a key, as text.
 
 use super::items::{escaped, line, name, shown};
+use crate::cli::http::lease;
 use serde_json::Value;
 use similar::TextDiff;
 use std::time::Duration;
@@ -24,9 +25,11 @@ fn hunks(from: &Value, to: &Value) -> Option<String> {
 /// Formats the change from one item to another. Either may be null.
 pub(in crate::cli) fn lines(from: &Value, to: &Value) -> String {
     let is_retyped = !from.is_null() && !to.is_null() && from["content_type"] != to["content_type"];
-    let kind = |item: &Value| match is_retyped {
-        true => format!("\t{}", shown(&item["content_type"])),
-        false => String::new(),
+    let kind = |item: &Value| {
+        let kind = is_retyped.then(|| format!("\t{}", shown(&item["content_type"])));
+        let ttl = item["ttl_ms"].as_u64().filter(|_| from["ttl_ms"] != to["ttl_ms"]);
+        let ttl = ttl.map(|ms| format!("\tTTL {}", lease::text(Duration::from_millis(ms))));
+        kind.into_iter().chain(ttl).collect::<String>()
     };
     if let Some(hunks) = hunks(from, to) {
         return format!("~ {}{}{}\n{hunks}", name(to), kind(from), kind(to));

@@ -3,6 +3,7 @@
 use super::error::Right::{self, Read, Write};
 use crate::ids::SessionId;
 use crate::ranges::KeyRange;
+use crate::store::import::Import;
 use crate::store::{Command, Operation, Predicate, Target, history};
 
 /// One of the rights that a command needs.
@@ -48,6 +49,7 @@ impl Command {
                 then.iter().chain(otherwise).for_each(|operation| operation.needs(need));
             }
             Self::Batch(commands) => commands.iter().for_each(|command| command.needs(need)),
+            Self::Import(import) => import.needs(Write, need),
             Self::Guarded { lock, command, .. } => {
                 need(Need::Lock(lock, Read));
                 command.needs(need);
@@ -93,6 +95,19 @@ impl Command {
             | Self::History(_)
             | Self::Values(_) => need(Need::Admin),
         }
+    }
+}
+
+impl Import {
+    /// Calls `need` with each right that it needs, to `Write` or only to `Read` for a preview.
+    pub fn needs(&self, right: Right, need: &mut dyn FnMut(Need<'_>)) {
+        if self.prune {
+            return need(Need::Range(&self.range, right));
+        }
+        if self.unchanged_since.is_some() {
+            need(Need::Range(&self.range, Read));
+        }
+        self.each_put().for_each(|(put, _)| need(Need::Key(put.key, right)));
     }
 }
 

@@ -146,3 +146,23 @@ fn etcd_replies_keep_their_bytes() {
         assert_eq!(encode(&output), [&[0xf0, 4, 2], bytes].concat());
     }
 }
+
+#[test]
+fn imports_keep_their_bytes() {
+    use crate::store::import::{Import, Imported, Obstacle};
+    let put = decode(&[0, 1, 7, 1, 8, 0, 0, 0, 1]).unwrap();
+    let range = crate::ranges::KeyRange::of_prefix(vec![7]);
+    let import = Import { range, puts: vec![put], prune: true, unchanged_since: Some(9) };
+    let bytes = [26, 1, 7, 0, 0, 1, 0, 1, 7, 1, 8, 0, 0, 0, 1, 1, 1, 9];
+    assert_eq!(encode(&Command::Import(import)), bytes);
+    for (result, bytes) in [
+        (Ok(Imported { created: 1, changed: 2, deleted: 3, unchanged: 4 }), &[0, 1, 2, 3, 4][..]),
+        (Err(Obstacle::Changed { key: vec![7], index: 8 }), &[1, 0, 1, 7, 8]),
+        (Err(Obstacle::Unproven { oldest: 8 }), &[1, 1, 8]),
+        (Err(Obstacle::Future { latest: 8 }), &[1, 2, 8]),
+        (Err(Obstacle::Ephemeral(vec![7])), &[1, 3, 1, 7]),
+        (Err(Obstacle::TooManyKeys), &[1, 4]),
+    ] {
+        assert_eq!(encode(&Output::Imported(result)), [&[32], bytes].concat());
+    }
+}

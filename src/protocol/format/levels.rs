@@ -19,6 +19,7 @@ impl Command {
         let own = match self {
             Self::Put { keep: true, .. } => Feature::NestedKeep.level(),
             Self::DeleteAll { .. } => Feature::WholeRanges.level(),
+            Self::Import(_) => Feature::Imports.level(),
             Self::Transaction { then, otherwise, .. } => {
                 then.iter().chain(otherwise).map(Operation::level).fold(OLDEST_LEVEL, u32::max)
             }

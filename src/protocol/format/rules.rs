@@ -68,6 +68,8 @@ rules! {
         ErasedConditions,
         /// The memory quota counts the entries in which large values have neighbours.
         CountedBatches,
+        /// An import is one command, and an undo reaches the old versions of keys.
+        Imports,
     }
 }
 

@@ -16,6 +16,8 @@ pub const PUT: u8 = 0;
 pub const GUARDED: u8 = 5;
 /// The tag of [`Query::Get`].
 pub const GET: u8 = 0;
+/// The tag of [`Query::Import`].
+pub const IMPORT: u8 = 14;
 const ACQUIRE: u8 = 11;
 const CLAIM: u8 = 18;
 /// The tag after which a second one follows.
@@ -56,6 +58,7 @@ spellings! {
         23 => Resync { sessions },
         24 => BoundEvents { bytes },
         25 => DeleteAll { range },
+        26 => Import(argument),
         EXTENDED 0 => SetQuota(argument),
         EXTENDED 1 => SetMemory { bytes },
         EXTENDED 2 => Wait { ticket, request as lock_request },
@@ -104,6 +107,7 @@ spellings! {
         29 => LimitMismatch { limit, permits },
         30 => UpkeepDone,
         31 => RangeTooLarge,
+        32 => Imported(result),
         EXTENDED 0 => Done,
         EXTENDED 1 => TooManyQuotas,
         EXTENDED 2 => Undone(undone),
@@ -131,6 +135,7 @@ spellings! {
         11 => LockDelay { session },
         12 => Changes(follow),
         13 => Meta { key as bytes },
+        IMPORT => Import(import),
         EXTENDED 0 => Quotas,
         EXTENDED 1 => Wait { lock as bytes, session, mode, index, server, is_due },
         EXTENDED 2 => HasOrphans(host),
@@ -155,6 +160,7 @@ spellings! {
         10 => LockDelay(delay),
         11 => Changes(changes),
         12 => Meta { item, changed_by },
+        13 => Import(result),
         EXTENDED 0 => Quotas(usage),
         EXTENDED 1 => Wait { place, was_absent },
         EXTENDED 2 => HasOrphans(has),

@@ -3,6 +3,7 @@
 mod command;
 pub mod etcd;
 mod event;
+mod item;
 pub mod limits;
 mod output;
 mod put;
@@ -13,9 +14,10 @@ mod transactions;
 pub mod values;
 pub mod waits;
 
-pub use command::{ACKNOWLEDGED_KEYS, Command, Condition, Target};
+pub use command::{ACKNOWLEDGED_KEYS, Command, Condition, Target, import};
 pub use event::Event;
+pub use item::{Item, Listed};
 pub use output::{Locked, Output};
 pub use put::Put;
-pub use queries::{Answer, Item, Listed, Listing, Query, history};
+pub use queries::{Answer, Listing, Query, history};
 pub use transactions::{Operation, OperationOutput, Predicate};

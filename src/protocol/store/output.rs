@@ -1,5 +1,6 @@
 //! The outputs of the store's commands.
 
+use super::import::{Imported, Obstacle};
 use super::quotas::Exceeded;
 use super::{Item, OperationOutput, etcd, history};
 use crate::ids::SessionId;
@@ -172,6 +173,8 @@ pub enum Output {
     Exceeded(Exceeded),
     /// Nothing was changed, since a range that was to be deleted or listed whole is too large.
     RangeTooLarge,
+    /// The result of an import.
+    Imported(Result<Imported, Obstacle>),
 }
 
 /// The result of a request for a lock in a new session.

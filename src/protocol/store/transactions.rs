@@ -1,7 +1,7 @@
 //! The conditions and the operations of transactions.
 
 use super::Put;
-use super::queries::{Item, Listed};
+use super::item::{Item, Listed};
 use crate::ids::SessionId;
 use crate::ranges::{KeyRange, Scan};
 use serde::{Deserialize, Serialize};

@@ -93,6 +93,7 @@ impl Store {
                 }
                 Err(output) => output,
             },
+            C::Import(ref import) => Output::Imported(self.import(import, turn, context)),
             C::Inline { ref keys } => self.inline(keys, context),
             C::Transaction { ref condition, ref then, ref otherwise, max_bytes } => {
                 self.transaction(condition, [then, otherwise], max_bytes, turn, context)

@@ -4,6 +4,7 @@ use crate::effort::{LISTED, read_cost};
 use crate::keys::list;
 use crate::{Command, KeyRange, Operation, Store};
 use copycat_engine::machine::{GREAT_EFFORT, total_effort};
+use copycat_protocol::store::import::Import;
 use copycat_protocol::store::limits::WHOLE_KEYS;
 use copycat_protocol::store::{history, quotas::Quota, values};
 
@@ -25,6 +26,7 @@ impl Store {
             }
             C::DeleteRange { range, limit } => self.range_cost(range, *limit),
             C::DeleteAll { range } => self.range_cost(range, WHOLE_KEYS),
+            C::Import(import) => self.import_cost(import),
             C::Inline { keys } => keys.len() as u64,
             C::Transaction { then, otherwise, .. } => {
                 total_effort(then.iter().chain(otherwise).map(|it| self.operation_cost(it)))
@@ -68,6 +70,16 @@ impl Store {
             | C::SetMemory { .. }
             | C::Values(_) => 1,
         }
+    }
+
+    pub(crate) fn import_cost(&self, import: &Import) -> u64 {
+        let puts = import
+            .each_put()
+            .map(|(put, _)| self.key_cost(put.key) + self.keys.get(put.key).map_or(0, read_cost));
+        let scans = import.prune || import.unchanged_since.is_some();
+        let range = scans.then(|| self.range_cost(&import.range, WHOLE_KEYS));
+        let search = import.unchanged_since.map(|since| self.history.count_after(since) / LISTED);
+        total_effort(puts.chain(range).chain(search))
     }
 
     fn operation_cost(&self, operation: &Operation) -> u64 {
@@ -126,7 +138,9 @@ impl Interplay {
             Command::Transaction { then, otherwise, .. } => {
                 then.iter().chain(otherwise).fold(self, Self::after_operation)
             }
-            Command::Batch(all) => all.iter().fold(self, Self::after),
+            Command::Batch(_) | Command::Import(_) => {
+                command.parts().iter().fold(self, Self::after)
+            }
             Command::Guarded { command, .. } | Command::Returning { command, .. } => {
                 self.after(command)
             }

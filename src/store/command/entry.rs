@@ -23,7 +23,7 @@ use copycat_protocol::{audit::Subjects, limited};
 
 /// The size in bytes from which a command with parts is not decoded for an estimate. It counts
 /// as a great effort for each so many bytes.
-const LONG: usize = 32 * 1024;
+pub(crate) const LONG: usize = 32 * 1024;
 /// The most memory that one byte of an encoded command can claim.
 const EXPANSION: u64 = 64;
 

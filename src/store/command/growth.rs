@@ -5,6 +5,7 @@ use crate::keys::puts::Put;
 use crate::quotas::Weight;
 use crate::quotas::growth::{Execution, Plan};
 use crate::{Command, Condition, KeyRange, Operation};
+use copycat_protocol::store::import::Import;
 
 impl<'a> Plan<'a> {
     pub(super) fn add_put(&mut self, put: Put<'a>, condition: &Condition, execution: Execution) {
@@ -44,6 +45,7 @@ impl<'a> Plan<'a> {
             C::DeleteRange { range, limit } => self.remove_range(range, *limit, is_certain),
             // It may be refused, while the other parts of its batch are executed.
             C::DeleteAll { .. } => {}
+            C::Import(import) => self.add_import(import, execution == Execution::OnlyCommand),
             C::Transaction { condition, then, otherwise, .. } => {
                 let is_known = execution == Execution::OnlyCommand;
                 let branches: [&[_]; 2] = match is_known {
@@ -92,6 +94,22 @@ impl<'a> Plan<'a> {
             | C::SetMemory { .. }
             | C::Acknowledge { .. }
             | C::Values(_) => {}
+        }
+    }
+
+    /// Only as the whole command is an import certain to have either all its effects or none.
+    fn add_import(&mut self, import: &'a Import, is_certain: bool) {
+        let store = self.store;
+        for (put, only_creates) in import.each_put() {
+            if !(is_certain && only_creates && store.version(put.key).is_some()) {
+                let weight = Weight::new(put.key, put.value.len(), put.content_type);
+                self.write(put.key.into(), weight, is_certain);
+            }
+        }
+        // It hardly adds more than it has puts, so this check stays quick.
+        let freed = if is_certain { DELETED_KEYS + import.puts.len() as u64 } else { 0 };
+        for (_, record) in (0..freed).zip(store.pruned(import)) {
+            self.write(record.key().into(), Weight::default(), true);
         }
     }
 

@@ -29,6 +29,9 @@ pub(crate) fn mode(command: &Command) -> CompactionMode {
         | C::DeleteRange { .. }
         | C::DeleteAll { .. }
         | C::Etcd(etcd::Command::Revoke(_)) => Tombstone,
+        C::Import(import) => {
+            last_dropped(import.puts.iter().map(mode).chain(import.prune.then_some(Tombstone)))
+        }
         C::Etcd(etcd::Command::Kv(operation)) if deletes(operation) => Tombstone,
         C::Etcd(etcd::Command::Kv(_)) | C::Acknowledge { .. } => Release,
         C::Transaction { then, otherwise, .. } => {
@@ -57,6 +60,7 @@ pub(crate) fn frees(command: &Command) -> bool {
         C::Batch(_) | C::Guarded { .. } | C::Returning { .. } => {
             !command.parts().is_empty() && command.parts().iter().all(frees)
         }
+        C::Import(import) => import.prune && import.puts.is_empty(),
         C::Etcd(etcd::Command::Kv(operation)) => {
             deletes(operation) && crate::etcd::load(operation).0 == 0
         }

@@ -100,6 +100,7 @@ impl Sums {
             }
             C::DeletePrefix { limit, .. } | C::DeleteRange { limit, .. } => self.delete(*limit),
             C::DeleteAll { .. } => self.take_whole(),
+            C::Import(import) => self.take_whole() && import.is_valid(),
             C::Transaction { then, otherwise, max_bytes, .. } => {
                 let mut all = then.iter().chain(otherwise);
                 self.count((then.len() + otherwise.len()) as u64)

@@ -16,6 +16,7 @@ mod defaults;
 mod erasure;
 mod forecast;
 pub(crate) mod log;
+mod old;
 pub(crate) mod past;
 pub(crate) mod queries;
 mod quiet;

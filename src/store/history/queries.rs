@@ -1,9 +1,10 @@
 //! The queries of the history, with their rights and costs.
 
+use super::undo::base;
 use crate::{Query as KeyQuery, Store, access};
 use copycat_engine::machine::QueryContext;
 use copycat_protocol::access::{AccessError, ClusterRight, Right, Space, Visible};
-use copycat_protocol::store::history::{Answer, Diff, Error, Query, Versions};
+use copycat_protocol::store::history::{Answer, Diff, Error, Query, Scope, Undo, Versions};
 
 /// The number of changes that are searched in a step of cost.
 const SEARCHED: u64 = 32;
@@ -27,6 +28,8 @@ impl Store {
                 search(0) + limit.min(self.history.count_after(0))
             }
             Query::Preview(undo, _) => self.effort_of_undo(&undo),
+            Query::Reversal(undo) if base(&undo.scope) >= self.history.floor() => 1,
+            Query::Reversal(_) => search(0) + self.keys.len() as u64,
             Query::Undoable(range, _) => self.query_cost(KeyQuery::Count { range, from: None }),
         }
     }
@@ -47,10 +50,23 @@ impl Store {
             }
             Query::Preview(undo, _) if !undo.scope.is_valid() => return Ok(None),
             Query::Preview(undo, _) => self.authorize_undo(undo, rights).map(|()| Visible::ALL)?,
-            Query::IndexAt(_) => rights.visible(Space::Keys, &crate::KeyRange::default())?,
+            Query::Reversal(undo) if !undo.scope.is_valid() => return Ok(None),
+            Query::Reversal(_) | Query::IndexAt(_) => {
+                rights.visible(Space::Keys, &crate::KeyRange::default())?
+            }
             Query::Summary => rights.check_cluster(ClusterRight::Read).map(|()| Visible::ALL)?,
         };
-        Ok(self.answer_history(query, context, &visible).transpose())
+        let whole = match &query {
+            Query::Reversal(Undo { range, scope: Scope::To { .. } }) => Some(range.clone()),
+            _ => None,
+        };
+        let answer = self.answer_history(query, context, &visible).transpose();
+        // It takes the rights of the undo that it stands for.
+        if let Some(Ok(Answer::Reversal(Some(all)))) = &answer {
+            whole.map_or(Ok(()), |range| rights.check_range(&range, Right::Write))?;
+            all.iter().try_for_each(|it| rights.check(Space::Keys, &it.key, Right::Write))?;
+        }
+        Ok(answer)
     }
 
     fn answer_history(
@@ -91,11 +107,15 @@ impl Store {
             Query::Versions(versions) => self.versions(&versions, visible),
             Query::Diff(diff) => {
                 let to = diff.to.unwrap_or(latest);
-                history.check(diff.from, latest).and(history.check(to, latest))?;
-                self.diff(&diff, to, visible)
+                match history.check(diff.from, latest).and(history.check(to, latest)) {
+                    Ok(()) => self.diff(&diff, to, visible),
+                    Err(error) if diff.from.max(to) > latest => return Err(error),
+                    Err(error) => self.old_diff(&diff, (to, level), visible).ok_or(error)?,
+                }
             }
             Query::Preview(undo, limit) => self.preview(&undo, limit, context)?,
             Query::Undoable(range, limit) => self.undoable(&range, limit, level),
+            Query::Reversal(undo) => Answer::Reversal(self.reversals(&undo, level)),
         }))
     }
 }

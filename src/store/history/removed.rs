@@ -98,6 +98,12 @@ impl Removed {
         (self.floor < first).then_some(gone)
     }
 
+    /// Returns the removals after an index in order, if all of them are remembered.
+    pub(crate) fn after_index(&self, after: u64) -> Option<impl Iterator<Item = (&[u8], u64)>> {
+        let first = self.order.partition_point(|(index, _)| *index <= after);
+        (self.floor <= after).then(|| self.order.range(first..).map(|(at, key)| (&**key, *at)))
+    }
+
     /// Returns whether certainly no key in a span was removed at these indexes. Unless
     /// `may_be_back`, this is faster, and overlooks keys that were created again.
     pub(crate) fn spared(&self, span: &Span, at: RangeInclusive<u64>, may_be_back: bool) -> bool {

@@ -147,7 +147,7 @@ impl Shed {
 
 impl History {
     /// Returns the oldest index that this server can read.
-    pub(super) fn floor(&self) -> Index {
+    pub(crate) fn floor(&self) -> Index {
         self.extent.floor.max(self.shed.last.0)
     }
 

@@ -27,7 +27,7 @@ fn count(plan: &Plan) -> Undone {
 }
 
 /// Returns the step that takes a key from its current record back to an old one, if it needs any.
-fn step(
+pub(super) fn step(
     [old, current]: [Option<&Record>; 2],
     level: u32,
     values: &mut Comparer<'_>,

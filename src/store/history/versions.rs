@@ -13,7 +13,7 @@ use copycat_protocol::store::history::{Answer, Diff, Difference, Version, Versio
 const EXAMINED: usize = 128 * 1024;
 
 /// A touch makes no version, so the TTL that a version had is not known.
-fn item(record: &Record, values: Option<&Reader>) -> Item {
+pub(super) fn item(record: &Record, values: Option<&Reader>) -> Item {
     Item { ttl_ms: 0, ..record.item(values) }
 }
 

@@ -4,6 +4,7 @@ pub(super) mod batches;
 pub(crate) mod conditions;
 pub(super) mod defrag;
 pub(super) mod folders;
+mod import;
 pub(super) mod list;
 pub(super) mod puts;
 mod queues;

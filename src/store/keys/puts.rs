@@ -8,6 +8,7 @@ use copycat_protocol::format::tags::{PUT, rewritten};
 use copycat_protocol::limited;
 pub(crate) use copycat_protocol::store::Put;
 use copycat_protocol::store::etcd::Command::Kv;
+use copycat_protocol::store::import::Import;
 
 /// Returns the compaction mode of a put with this TTL.
 pub(crate) fn mode(ttl_ms: u64) -> CompactionMode {
@@ -35,7 +36,9 @@ pub(crate) fn puts(command: &Command) -> u32 {
     match command {
         Command::Put { .. } | Command::Create { .. } => 1,
         Command::Transaction { then, otherwise, .. } => puts_of(then) + puts_of(otherwise),
-        Command::Batch(commands) => commands.iter().map(puts).sum(),
+        Command::Batch(commands) | Command::Import(Import { puts: commands, .. }) => {
+            commands.iter().map(puts).sum()
+        }
         Command::Guarded { command, .. } | Command::Returning { command, .. } => puts(command),
         _ => 0,
     }
@@ -56,7 +59,9 @@ pub(crate) fn each_value(command: &Command, visit: &mut dyn FnMut(&[u8])) {
         Command::Transaction { then, otherwise, .. } => {
             then.iter().chain(otherwise).filter_map(Operation::put).for_each(|it| visit(it.value));
         }
-        Command::Batch(commands) => commands.iter().for_each(|it| each_value(it, visit)),
+        Command::Batch(commands) | Command::Import(Import { puts: commands, .. }) => {
+            commands.iter().for_each(|it| each_value(it, visit));
+        }
         Command::Guarded { command, .. } | Command::Returning { command, .. } => {
             each_value(command, visit);
         }
@@ -74,7 +79,9 @@ fn put_bytes(command: &Command) -> u64 {
         Command::Transaction { then, otherwise, .. } => {
             then.iter().chain(otherwise).filter_map(Operation::put).map(size).sum()
         }
-        Command::Batch(commands) => commands.iter().map(put_bytes).sum(),
+        Command::Batch(commands) | Command::Import(Import { puts: commands, .. }) => {
+            commands.iter().map(put_bytes).sum()
+        }
         Command::Guarded { command, .. } | Command::Returning { command, .. } => put_bytes(command),
         _ => 0,
     }
@@ -135,7 +142,9 @@ fn change_values(command: &mut Command, change: &mut dyn FnMut(&mut Vec<u8>)) {
                 }
             }
         }
-        Command::Batch(commands) => commands.iter_mut().for_each(|it| change_values(it, change)),
+        Command::Batch(commands) | Command::Import(Import { puts: commands, .. }) => {
+            commands.iter_mut().for_each(|it| change_values(it, change));
+        }
         Command::Guarded { command, .. } | Command::Returning { command, .. } => {
             change_values(command, change);
         }
@@ -160,7 +169,7 @@ fn values(command: Command, index: u64, to: &mut Pairs) {
                 _ => None,
             }));
         }
-        Command::Batch(commands) => {
+        Command::Batch(commands) | Command::Import(Import { puts: commands, .. }) => {
             commands.into_iter().for_each(|command| values(command, index, to));
         }
         Command::Guarded { command, .. } | Command::Returning { command, .. } => {

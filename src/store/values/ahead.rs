@@ -73,6 +73,17 @@ impl<'a> Guess<'a> {
         match command {
             Command::Batch(all) => all.iter().for_each(|it| self.command(it)),
             Command::Guarded { command, .. } => self.command(command),
+            Command::Import(import) => {
+                let compared = import.each_put().filter(|(_, only_creates)| !only_creates);
+                let is_alike = |it: &Record, value: &[u8]| {
+                    let checksum = || crc32c::crc32c(value);
+                    it.location().is_some_and(|at| at.checksum == checksum())
+                        && !self.store.values.reader().is_lost(it)
+                };
+                let alike = compared
+                    .filter_map(|(put, _)| keys.get(put.key).filter(|it| is_alike(it, put.value)));
+                self.records(Vec::from_iter(alike));
+            }
             Command::Etcd(api::Command::Kv(operation)) => self.etcd(operation),
             Command::History(history::Command::Undo(undo)) => self.undo(undo),
             Command::Transaction { condition, then, otherwise, .. } => {

@@ -34,6 +34,7 @@ fn command_line_and_native_client_use_certificates_and_a_token() {
         "add n 1",
         "delete n",
         "put table/key value",
+        "put table/env/name value",
         "txn tests/cluster/commands.json",
         "session list",
         "status",

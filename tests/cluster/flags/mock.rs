@@ -25,6 +25,7 @@ fn answer(request: &str, backup: &[u8]) -> (u16, Vec<u8>) {
     let items = ["a/1", "a/2", "a/3"].map(item);
     let mut all = json!({
         "index": 5, "id": 1, "leader": 1, "session": 7, "token": 9, "version": 5, "deleted": 3,
+        "created": 1, "changed": 1, "unchanged": 1,
         "succeeded": true, "supported_level": 7, "configuration_index": 1,
         "members": [{ "id": 1, "type": "active" }],
         "items": items, "versions": items, "differences": [], "changes": [],

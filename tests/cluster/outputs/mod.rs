@@ -111,7 +111,9 @@ impl Stage {
                 .contains("404")
                 .then_some(())
         });
-        assert_eq!(ask(http, "PUT", "/v1/kv/table/key", &[], b"value").status, 201);
+        for path in ["/v1/kv/table/key", "/v1/kv/table/env/name"] {
+            assert_eq!(ask(http, "PUT", path, &[], b"value").status, 201);
+        }
         let made_up = answering("Copycat-Served-By: 3", MEMBERS);
         let stage = Self { http, made_up, directory, next: AtomicU32::new(0), _server: server };
         let backup = stage.directory.join("backup").display().to_string();

@@ -15,10 +15,10 @@ use copycat_engine::machine::{Ask, Outcome, decode_query_output, encode_operatio
 use copycat_engine::node::Request;
 use copycat_engine::sessions::Submit;
 use copycat_engine::{Consistency, Fatal, Index, Options, Refusal, Reply, Status};
-use copycat_protocol::store::history;
+use copycat_protocol::store::{history, import::Import};
 use copycat_sim::{News, Node};
 use copycat_storage::Disk;
-use copycat_store::{Answer, Command, Condition, Operation, Predicate, Query, Store};
+use copycat_store::{Answer, Command, Condition, KeyRange, Operation, Predicate, Query, Store};
 use copycat_testkit::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -256,6 +256,15 @@ impl Run {
                     vec![Operation::Put { key: key.clone(), value, content_type, ttl_ms: 0 }];
                 let condition = Predicate::Value { key, value: old };
                 Command::Transaction { condition, then, otherwise: Vec::new(), max_bytes: 1 << 20 }
+            }
+            6 => {
+                // It compares the others, and finds them unchanged.
+                let others =
+                    self.keys.iter().filter(|it| *it.0 > key && !self.doomed.contains(it.1));
+                let others = others.take(2).map(|(key, &number)| self.put(&(key.clone(), number)));
+                let puts = [plain.clone()].into_iter().chain(others).collect();
+                let range = KeyRange::default();
+                Command::Import(Import { range, puts, prune: false, unchanged_since: None })
             }
             _ => plain.clone(),
         };

@@ -51,7 +51,14 @@ fn said(command: &backend::Command) -> Option<Said> {
         }
         backend::Command::Wait { request, .. }
         | backend::Command::LockInNewSession { request, .. } => said(request),
-        other if !other.is_composable() => Some(Said::Extended(other.into())),
+        backend::Command::Guarded { command, .. }
+            if matches!(**command, backend::Command::Import(_)) =>
+        {
+            said(command)
+        }
+        other if !other.is_composable() || matches!(other, backend::Command::Import(_)) => {
+            Some(Said::Extended(other.into()))
+        }
         other => Some(Said::One(Box::new(one(other)?))),
     }
 }

@@ -1,10 +1,10 @@
 //! The operations of `/v1/kv`.
 
 use super::super::errors::{
-    BACKEND, BY_PATH, CONDITIONAL, FENCED, MISSING, NO_BODY, NUMBERED, NUMBERS, PAST, RAW_BODY,
-    READ, RETURNS, TIMED,
+    BACKEND, BY_PATH, CONDITIONAL, DOCUMENTS, FENCED, IMPORTS, MISSING, NO_BODY, NUMBERED, NUMBERS,
+    PAST, RAW_BODY, READ, RETURNS, TIMED,
 };
-use super::{ANY, JSON, LINES, OF_COMMAND, Operation, bytes, shape, text};
+use super::{ANY, JSON, LINES, OF_COMMAND, Operation, TEXT, bytes, shape, text};
 use crate::routes::{kv, post};
 use serde_json::{Value, json};
 
@@ -14,6 +14,10 @@ const WRITE: &[&str] =
 const PUT: &str = "The body is the value, at most 1 MiB, and its `Content-Type` is kept. The type \
                    that curl sends for forms counts as none: `text/plain; charset=utf-8` if the \
                    value is UTF-8, else `application/octet-stream`.";
+const IMPORT: &str = "With `format`, it atomically gives each key of the body its value and media \
+                      type, and no TTL. Keys that are so already are not written. The body may \
+                      have 4 MiB, 100,000 keys and 64 levels of nesting. With `key`, the \
+                      parameters and answers are those of `/v1/kv/{key}`.";
 const CHANGE: &str = "With `add`, adds to a key whose value is a decimal integer of 64 bits; a key \
                       that does not exist counts as 0. An existing key keeps its media type, \
                       lifetime and session. With `touch`, gives the key a new lifetime; its value \
@@ -31,11 +35,15 @@ const GET: &str = "The value's bytes with their type, or, with `meta`, JSON. Wit
                    wait that names no version ends with 404 if the key does not exist. A value \
                    that was stored as JSON comes as it is: the shape is that of `meta`.";
 
-fn put(path: &'static str, id: &'static str) -> Operation {
-    Operation::new("put", path, id, "Sets a key")
-        .about(PUT)
+fn put(path: &'static str, id: &'static str, result: Value) -> Operation {
+    let summary = if path.ends_with('}') {
+        "Sets a key"
+    } else {
+        "Imports a document; with `key`, sets that one"
+    };
+    Operation::new("put", path, id, summary)
         .body(ANY, bytes())
-        .answers(200, "The key was changed.", vec![(JSON, shape("Written"))])
+        .answers(200, "The key was changed, or the import is done.", vec![(JSON, result)])
         .answers(201, "The key was created.", vec![(JSON, shape("Written"))])
         .stamped(&["Copycat-Event-Index", "ETag", "Location"])
         .fails(&[BACKEND, TIMED, NUMBERED, FENCED, CONDITIONAL, RAW_BODY, RETURNS])
@@ -56,7 +64,7 @@ pub(super) fn one_key() -> Vec<Operation> {
             .answers(304, "The caller has this version already.", vec![])
             .stamped(&["Copycat-Consistency", "ETag", "Copycat-Wait"])
             .fails(&[BACKEND, TIMED, READ, MISSING, CONDITIONAL, BY_PATH, PAST]),
-        put(PATH, "put_key").takes(kv::PUT, WRITE).fails(&[BY_PATH]),
+        put(PATH, "put_key", shape("Written")).about(PUT).takes(kv::PUT, WRITE).fails(&[BY_PATH]),
         Operation::new("delete", PATH, "delete_key", "Deletes a key")
             .about("It is no error that the key does not exist.")
             .takes(kv::DELETE, WRITE)
@@ -80,7 +88,8 @@ pub(super) fn one_key() -> Vec<Operation> {
 
 pub(super) fn keys() -> Vec<Operation> {
     const PATH: &str = "/v1/kv";
-    let page = json!({ "anyOf": [shape("Page"), shape("Count"), shape("Key")] });
+    let page =
+        json!({ "anyOf": [shape("Page"), shape("Count"), shape("Key"), { "type": "object" }] });
     vec![
         Operation::new("get", PATH, "list_keys", "Lists keys in order; with `key`, reads that one")
             .about(
@@ -94,18 +103,29 @@ pub(super) fn keys() -> Vec<Operation> {
                  Beyond that, and at a reserve or lagging member, a list reads the history and \
                  fails if that is trimmed.\n\nWith `count`, it returns only the number of keys, \
                  which above a million is of one state only while the history has it. With `key`, \
-                 the parameters and answers are those of `/v1/kv/{key}`.",
+                 the parameters and answers are those of `/v1/kv/{key}`.\n\nWith `format`, it \
+                 returns one document of up to 100,000 keys and 16 MiB, also with `at` or `wait`. \
+                 As in an import, `app` means `app/`, and an empty prefix needs `all`.",
             )
             .takes(kv::READ_NAMED, &["If-Match", "If-None-Match", "Copycat-Index"])
             .answers(
                 200,
                 "The list or a page; with `key`, the value.",
-                vec![(JSON, page), (LINES, text()), (ANY, bytes())],
+                vec![
+                    (JSON, page),
+                    (LINES, text()),
+                    (copycat_document::YAML, text()),
+                    (TEXT, text()),
+                    (ANY, bytes()),
+                ],
             )
             .answers(304, "The caller has this version already.", vec![])
             .stamped(&["Copycat-Consistency", "ETag", "Copycat-Wait", "Link"])
-            .fails(&[BACKEND, TIMED, READ, MISSING, CONDITIONAL, PAST]),
-        put(PATH, "put_named_key").takes(kv::PUT_NAMED, WRITE),
+            .fails(&[BACKEND, TIMED, READ, MISSING, CONDITIONAL, PAST, DOCUMENTS]),
+        put(PATH, "put_named_key", json!({ "anyOf": [shape("Written"), shape("ImportResult")] }))
+            .about(IMPORT)
+            .takes(kv::PUT_NAMED, WRITE)
+            .fails(&[IMPORTS]),
         Operation::new(
             "delete",
             PATH,

@@ -1,5 +1,6 @@
 //! The history of keys: past reads, versions, differences and undo.
 
+mod old;
 pub(crate) mod reads;
 pub(crate) mod writes;
 

@@ -47,11 +47,6 @@ pub(crate) const DIFF: &[&str] = &[
     "timeout",
 ];
 
-fn refuse(params: &Params, names: &[&str], why: &str) -> Result<(), Problem> {
-    let given = names.iter().find(|name| params.bytes(name).is_some());
-    given.map_or(Ok(()), |name| Err(Problem::bad_request(name, why)))
-}
-
 pub(crate) async fn history(
     Acting(app): Acting,
     uri: Uri,
@@ -59,10 +54,10 @@ pub(crate) async fn history(
 ) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), HISTORY)?;
     if params.bytes("key").or(params.bytes("prefix")).is_some() {
-        refuse(&params, &["time", "age"], "cannot be combined with key or prefix")?;
+        params.refuse(&["time", "age"], "cannot be combined with key or prefix")?;
         return versions(&app, scan::key_or_range(&params)?, false, &params, &headers).await;
     }
-    refuse(&params, &["limit", "cursor", "values"], "needs a key or a prefix")?;
+    params.refuse(&["limit", "cursor", "values"], "needs a key or a prefix")?;
     let query = at::time(&params)?.map_or(Query::Summary, Query::IndexAt);
     let reply = ask(&app, query, params.read(&headers)?, "time").await?;
     let response = match reply.output {

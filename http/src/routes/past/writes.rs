@@ -61,7 +61,7 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
         undo.scope.indexes().iter().for_each(|it| subjects.add(subject, it.to_string().as_bytes()));
         subjects.add_need(Need::Range(&undo.range, Right::Write));
     });
-    if let Some(limit) = preview {
+    if preview.is_some() {
         app.note(|subjects| subjects.add("dry_run", b"true"));
         if caller.sequence.is_some() {
             return Err(Problem::bad_request("Copycat-Sequence", "a dry run is no command"));
@@ -70,6 +70,11 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
             return Err(Problem::bad_request("Copycat-Session", "a dry run is no command"));
         }
         app.await_room(timeout).await?;
+    }
+    if let Some(reply) = super::old::undo(&app, &undo, (preview, &caller), fresh(timeout)).await? {
+        return Ok(stamped(json::response(StatusCode::OK, &reply.output), &reply));
+    }
+    if let Some(limit) = preview {
         let reply = ask(&app, Query::Preview(undo, limit), fresh(timeout), field).await?;
         let Answer::Preview(undone, steps) = &reply.output else { return Err(Problem::internal()) };
         let body = shapes::UndoResult::new(*undone, Some(steps), reply.index);

@@ -2,6 +2,7 @@
 
 use super::{Export, create};
 use crate::cli::Failure;
+use crate::cli::commands::import::files::Kind as Imported;
 use crate::cli::http::listing;
 use crate::cli::output::items::{name, shown};
 use crate::cli::output::{destination, out};
@@ -23,14 +24,44 @@ pub(in crate::cli) const UNFINISHED: &str = ".copycat-unfinished";
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Kind {
+    /// A line of JSON for each key, with its media type and TTL
+    Ndjson,
     /// A nested JSON object
     Json,
     /// Nested YAML
     Yaml,
-    /// Lines of NAME='VALUE', with _ for / in names
+    /// Lines of NAME=VALUE, with _ for / in names
     Env,
     /// A folder, with a file for each key
     Dir,
+}
+
+impl Kind {
+    /// Returns the format that a file's name shows, as an import reads it.
+    pub(super) fn of_path(path: &Path) -> Result<Self, Failure> {
+        Ok(match Imported::of_path(path) {
+            Some(Imported::Json) => Self::Json,
+            Some(Imported::Yaml) => Self::Yaml,
+            Some(Imported::Env) => Self::Env,
+            Some(Imported::Toml | Imported::Properties) => {
+                let why = "an export cannot have that format: choose another name, or --format";
+                return Err(Failure::with_code(format!("{}: {why}", path.display()), 2));
+            }
+            Some(Imported::Ndjson | Imported::Dir) | None => Self::Ndjson,
+        })
+    }
+}
+
+/// Returns the entry of a document for an item. `skip` is the length of its prefix.
+pub(in crate::cli) fn entry(item: &Value, skip: usize) -> Option<Entry> {
+    let name = String::from_utf8(listing::key(item).split_off(skip)).ok()?;
+    let content_type = item["content_type"].as_str().unwrap_or_default().to_string().into();
+    Some(Entry {
+        name,
+        value: String::from_utf8(listing::value(item)).ok()?,
+        content_type,
+        line: 0,
+    })
 }
 
 fn refused(item: &Value, why: &str) -> Failure {
@@ -40,20 +71,14 @@ fn refused(item: &Value, why: &str) -> Failure {
 /// Returns the text of a file with the keys. `skip` is the length of their prefix.
 fn document(kind: Kind, items: &[Value], skip: usize) -> Result<String, Failure> {
     let entry = |item: &Value| {
-        let [name, value] =
-            [listing::key(item).split_off(skip), listing::value(item)].map(String::from_utf8);
-        let (name, value) = name
-            .ok()
-            .zip(value.ok())
-            .ok_or_else(|| refused(item, "is not text: use --format dir, or no --format"))?;
-        Ok(Entry { name, value, is_json: item["content_type"] == "application/json", line: 0 })
+        entry(item, skip).ok_or_else(|| refused(item, "is not text: use --format dir or ndjson"))
     };
     let entries = items.iter().map(entry).collect::<Result<Vec<_>, Failure>>()?;
     match kind {
         Kind::Yaml => Ok(copycat_document::to_yaml(&entries)),
-        Kind::Env => copycat_document::to_env(&entries)
+        Kind::Env => copycat_document::env::write(&entries)
             .map_err(|why| Failure::new(format!("{why}; nothing was exported"))),
-        Kind::Json | Kind::Dir => Ok(copycat_document::to_json(&entries)),
+        _ => Ok(copycat_document::to_json(&entries)),
     }
 }
 
@@ -157,6 +182,8 @@ impl Export {
             *if stays { &mut keys } else { &mut left_out } += 1;
             stays
         });
+        let mut items = items.peekable();
+        self.check_keys(u64::from(items.peek().is_some()))?;
         if kind == Kind::Dir {
             write_folder(&self.file, items, skip)?;
             return self.report(index, keys, left_out);

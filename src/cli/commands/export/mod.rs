@@ -8,14 +8,14 @@ use crate::cli::http::client::Client;
 use crate::cli::http::lease::PATIENCE;
 use crate::cli::http::listing::{self, Listing, Wanted};
 use crate::cli::http::moment::At;
-use crate::cli::http::range;
 use crate::cli::output::ahead;
 use crate::cli::output::items::shown;
 use crate::cli::output::{destination, out};
 use crate::cli::{Failure, Target};
 use clap::Args;
 use copycat_store::Item;
-pub(super) use formats::UNFINISHED;
+use formats::Kind;
+pub(super) use formats::{UNFINISHED, entry};
 use lines::Lines;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -36,8 +36,9 @@ use std::path::{Path, PathBuf};
                   use `copycat snapshot save`.\n\nThe keys are written to FILE.part, which is \
                   renamed at the end. If the export is interrupted, --resume continues after the \
                   last key in it, or starts over if its state has left the history.\n\n\
-                  With --format, the keys become a configuration file or a folder, as `copycat \
-                  import --prefix` reads them: without their prefix and their TTLs.\n\n\
+                  With --format, or a name that ends in .json, .yaml or .env, the keys become a \
+                  configuration file or a folder, as `copycat import --prefix` reads them: \
+                  without their prefix and their TTLs.\n\n\
                   Examples:\n  copycat export --prefix app/ --format yaml\n  \
                   copycat export before.ndjson --at 10m\n  \
                   copycat export keys.ndjson\n  copycat export keys.ndjson --prefix app/ \
@@ -56,9 +57,12 @@ pub(in crate::cli) struct Export {
     /// Export only keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: OsString,
-    /// Write a configuration file, or a new folder with a file for each key
-    #[arg(long, value_enum, conflicts_with = "resume")]
-    format: Option<formats::Kind>,
+    /// Format of the file [default: by its name, else ndjson]
+    #[arg(long, value_enum)]
+    format: Option<Kind>,
+    /// Accept a prefix that has no keys
+    #[arg(long, requires = "prefix")]
+    allow_empty: bool,
     /// Continue an interrupted export; give the same --prefix and --at
     #[arg(long)]
     resume: bool,
@@ -100,6 +104,17 @@ fn note(path: &Path, text: &[u8]) -> std::io::Result<()> {
 }
 
 impl Export {
+    /// Refuses an export without keys, whose prefix is probably mistyped.
+    fn check_keys(&self, keys: u64) -> Result<(), Failure> {
+        if keys > 0 || self.prefix.is_empty() || self.allow_empty {
+            return Ok(());
+        }
+        let prefix = shown(&self.prefix.to_string_lossy().into());
+        let text =
+            format!("no lasting key begins with {prefix}; if that is right, give --allow-empty");
+        Err(Failure::with_code(text, 3))
+    }
+
     fn wanted(&self, at: Option<u64>, after: Option<Vec<u8>>) -> Wanted {
         let bounds = vec![("prefix", self.prefix.as_bytes().to_vec())];
         Wanted { bounds, values: true, at, after, ..Wanted::default() }
@@ -156,14 +171,13 @@ impl Export {
             return Err(Failure::new(format!("{}: {}", source.name, super::from_etcd::ADVICE)));
         }
         let (name, place) = (source.name.clone(), self.file.display());
-        let part =
-            (self.file != Path::new("-") && self.format != Some(formats::Kind::Dir)).then(|| {
-                let input = fs::canonicalize(&name).ok();
-                if input.is_some() && input == self.file.canonicalize().ok() {
-                    return Err(Failure::with_code(format!("{place} is the backup itself"), 2));
-                }
-                destination::part_of(&self.file, self.force)
-            });
+        let part = (self.file != Path::new("-") && self.format != Some(Kind::Dir)).then(|| {
+            let input = fs::canonicalize(&name).ok();
+            if input.is_some() && input == self.file.canonicalize().ok() {
+                return Err(Failure::with_code(format!("{place} is the backup itself"), 2));
+            }
+            destination::part_of(&self.file, self.force)
+        });
         let part = part.transpose()?;
         let saved = source.keys()?;
         let (prefix, lines) = (self.prefix.as_bytes(), Lines::default());
@@ -175,12 +189,14 @@ impl Export {
         }
         let Some(part) = part else {
             let (keys, left_out) = ahead::write_within(4, |to| lines.write(prefix, next, to))?;
+            self.check_keys(keys)?;
             return self.report(saved.index(), keys, left_out);
         };
         let failed = |e: std::io::Error| Failure::new(format!("{}: {e}", part.display()));
         let mut to = BufWriter::new(create(&part).map_err(failed)?);
         let written = lines.write(prefix, next, &mut |line| to.write_all(line).map_err(failed));
         let written = written.and_then(|counts| {
+            self.check_keys(counts.0)?;
             to.flush().and_then(|()| to.get_ref().sync_all()).map(|()| counts).map_err(failed)
         });
         let (keys, left_out) = written.inspect_err(|_| drop(fs::remove_file(&part)))?;
@@ -189,13 +205,18 @@ impl Export {
     }
 
     pub(in crate::cli) fn run(mut self) -> Result<(), Failure> {
-        let is_folder = self.format == Some(formats::Kind::Dir);
+        let kind = self.format.map_or_else(|| Kind::of_path(&self.file), Ok)?;
+        self.format = Some(kind).filter(|&it| it != Kind::Ndjson);
+        if self.resume && self.format.is_some() {
+            return Err(Failure::with_code("--resume continues only the format ndjson", 2));
+        }
+        let is_folder = self.format == Some(Kind::Dir);
         if self.force && (is_folder || self.file == Path::new("-")) {
             let text = "--force replaces a file, but neither a folder nor standard output";
             return Err(Failure::with_code(text, 2));
         }
         if self.format.is_some() {
-            self.prefix = OsString::from_vec(range::folder(&self.prefix));
+            self.prefix = OsString::from_vec(copycat_document::folder(self.prefix.as_bytes()));
         }
         if let Some(backup) = &self.from_backup {
             return self.run_offline(backup);
@@ -212,6 +233,7 @@ impl Export {
             let mut listing = self.start(&client, self.at.index(&client)?)?;
             let (keys, left_out) =
                 ahead::write(|to| Lines::default().write(prefix, || listing.next(), to))?;
+            self.check_keys(keys)?;
             return self.report(listing.index, keys, left_out);
         }
         let place = self.file.display();
@@ -246,6 +268,7 @@ impl Export {
             let (index, mut to) = (listing.index, BufWriter::new(&file));
             let next = || listing.next();
             let counts = done.write(prefix, next, &mut |it| to.write_all(it).map_err(failed))?;
+            self.check_keys(counts.0)?;
             to.flush().map(|()| (index, counts)).map_err(failed)
         });
         let (index, (keys, left_out)) = written.map_err(|failure| {

@@ -1,16 +1,13 @@
-//! Configuration files, and folders of files, as keys.
+//! The formats of files, and the keys of a configuration file.
 
-use super::record::{Extent, Record, Sink};
-use crate::cli::commands::export::UNFINISHED;
+use super::record::{Record, Sink};
+use crate::cli::Failure;
 use crate::cli::http::listing::item;
 use crate::cli::output::items::shown;
-use crate::cli::output::out;
-use crate::cli::{Failure, input};
 use clap::ValueEnum;
-use copycat_document::Format;
-use copycat_http::HttpConfig;
+use copycat_document::{Error, Format, Options};
 use serde_json::Value;
-use std::fs::{self, File};
+use std::num::NonZeroUsize;
 use std::path::Path;
 
 /// The maximum size of a configuration file in bytes.
@@ -18,12 +15,12 @@ pub(super) const BYTES: u64 = 64 << 20;
 
 /// The format of what is imported.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum Kind {
+pub(in crate::cli) enum Kind {
     /// The lines of `copycat export`
     Ndjson,
     /// A JSON object
     Json,
-    /// One YAML document
+    /// YAML
     Yaml,
     /// TOML
     Toml,
@@ -37,7 +34,7 @@ pub(super) enum Kind {
 
 impl Kind {
     /// Returns the format that a path shows.
-    pub(super) fn of_path(path: &Path) -> Option<Self> {
+    pub(in crate::cli) fn of_path(path: &Path) -> Option<Self> {
         if path != Path::new("-") && path.is_dir() {
             return Some(Self::Dir);
         }
@@ -54,11 +51,11 @@ impl Kind {
     }
 
     /// Tells the two kinds of JSON apart.
-    pub(super) fn of_text(text: &[u8]) -> Option<Self> {
-        let first = text.trim_ascii_start().split(|&byte| byte == b'\n').next()?;
-        let line = serde_json::from_slice::<Value>(first).unwrap_or_default();
+    pub(super) fn of_text(text: &str) -> Option<Self> {
+        let first = text.trim_start().lines().next()?;
+        let line = serde_json::from_str::<Value>(first).unwrap_or_default();
         let is_export = line["key"].is_string() && line["value"].is_string();
-        first.starts_with(b"{").then_some(if is_export { Self::Ndjson } else { Self::Json })
+        first.starts_with('{').then_some(if is_export { Self::Ndjson } else { Self::Json })
     }
 
     pub(super) fn document(self) -> Option<Format> {
@@ -73,64 +70,42 @@ impl Kind {
     }
 }
 
-fn record(number: u64, key: Vec<u8>, value: Vec<u8>, content_type: Option<&str>) -> Record {
+/// Returns whether a text is one line with a key and a value, which no export has ended.
+pub(super) fn is_ambiguous(text: &str) -> bool {
+    Kind::of_text(text) == Some(Kind::Ndjson)
+        && serde_json::from_str::<Value>(text).is_ok_and(|it| !it["end"].is_object())
+}
+
+/// Returns the record of a key. It leaves out what the server assumes, to keep requests short.
+pub(super) fn record(
+    number: u64,
+    key: Vec<u8>,
+    value: Vec<u8>,
+    content_type: Option<&str>,
+) -> Record {
     let (bytes, mut put) = (key.len() + value.len(), item(key, value));
-    put["content_type"] = content_type.into();
+    if let Some(fields) = put.as_object_mut() {
+        fields.retain(|name, value| !name.ends_with("encoding") || value != "utf-8");
+    }
+    if let Some(named) = content_type.filter(|&it| it != copycat_document::TEXT) {
+        put["content_type"] = named.into();
+    }
     Record { number, put, bytes }
+}
+
+pub(super) fn flaw(error: Error) -> String {
+    format!("line {}: {}", error.line, shown(&error.message.into()))
 }
 
 /// Passes on the keys of a configuration file.
 pub(super) fn document(
-    (format, text): (Format, &[u8]),
+    (format, text, document): (Format, &str, Option<NonZeroUsize>),
     prefix: &[u8],
     sink: Sink<'_>,
 ) -> Result<(), Failure> {
-    let text = copycat_text::utf8(text, 1).map_err(Failure::new)?;
-    let entries = copycat_document::parse(format, text)
-        .map_err(|e| Failure::new(format!("line {}: {}", e.line, shown(&e.message.into()))))?;
-    entries.into_iter().try_for_each(|entry| {
-        let (key, kind) = ([prefix, entry.name.as_bytes()].concat(), entry.content_type());
-        sink(record(entry.line as u64, key, entry.value.into(), Some(kind)))
+    let entries = copycat_document::parse(format, text, Options { document, most_bytes: None });
+    entries.map_err(|e| Failure::new(flaw(e)))?.into_iter().try_for_each(|entry| {
+        let key = [prefix, entry.name.as_bytes()].concat();
+        sink(record(entry.line as u64, key, entry.value.into(), Some(&entry.content_type)))
     })
-}
-
-/// Passes on a key for each file below `root`. A link counts only if it leads to a file there.
-pub(super) fn folder(root: &Path, prefix: &[u8], sink: Sink<'_>) -> Result<Extent, Failure> {
-    let mut extent = Extent::default();
-    let named = |path: &Path| shown(&path.to_string_lossy().into());
-    let failed = |path: &Path, why: String| Failure::new(format!("{}: {why}", named(path)));
-    let (inside, mut count) = (root.canonicalize().map_err(Failure::new)?, 0);
-    let mut folders = vec![(root.to_path_buf(), prefix.to_vec())];
-    while let Some((folder, prefix)) = folders.pop() {
-        let entries = fs::read_dir(&folder).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-        for entry in entries.map_err(|e| failed(&folder, e.to_string()))? {
-            let (path, name) = (entry.path(), entry.file_name().into_encoded_bytes());
-            // Kubernetes keeps the files of a volume behind links, in folders such as `..data`.
-            if name == b".git" || name.starts_with(b"..") && path.is_dir() {
-                continue;
-            }
-            if name == UNFINISHED.as_bytes() {
-                extent = Extent::Partial(format!("{} marks an unfinished export", named(&path)));
-                continue;
-            }
-            let key = [&prefix[..], &name].concat();
-            if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                folders.push((path, [&key[..], b"/"].concat()));
-            } else if path.is_file() && path.canonicalize().is_ok_and(|it| it.starts_with(&inside))
-            {
-                let file = File::open(&path).map_err(|e| failed(&path, e.to_string()))?;
-                let value = input::read(file, HttpConfig::default().value_bytes as u64, "a value");
-                let kind = match Kind::of_path(&path) {
-                    Some(Kind::Json) => Some("application/json"),
-                    Some(Kind::Yaml) => Some("application/yaml"),
-                    _ => None,
-                };
-                count += 1;
-                sink(record(count, key, value.map_err(|e| failed(&path, e.text))?, kind))?;
-            } else {
-                out::note(format_args!("warning: {} is no file of this folder", named(&path)));
-            }
-        }
-    }
-    Ok(extent)
 }

@@ -1,13 +1,17 @@
 //! `copycat import`
 
 mod compared;
-mod files;
+mod deploy;
+pub(super) mod files;
+mod folder;
 mod foreign;
 mod lines;
-mod plan;
 mod record;
+mod request;
 mod source;
+mod steps;
 
+use super::keys::Fence;
 use crate::cli::http::answer::UNKNOWN;
 use crate::cli::http::client::{Call, Client};
 use crate::cli::http::lease::{ATTEMPT, PATIENCE};
@@ -23,6 +27,7 @@ use source::Source;
 use std::cell::LazyCell;
 use std::ffi::OsString;
 use std::io::Read;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -37,7 +42,7 @@ const BATCH_PATIENCE: Duration = Duration::from_secs(30);
 #[command(group(ArgGroup::new("emptied").multiple(true).args(["from_etcd", "prune"])))]
 #[command(
     after_help = "With --prefix, it reads a configuration file or a folder. Nested names join with \
-                  /, and a list is stored as JSON. Only keys whose values differ are written, \
+                  /, and a list is stored as JSON. Only keys that differ are written, \
                   atomically if they fit into one entry.\n\nOtherwise, the file is that of \
                   `copycat export`: one JSON object per line, with the fields \
                   of the `put` of POST /v1/commands. A list that was fetched with `Accept: \
@@ -45,7 +50,8 @@ const BATCH_PATIENCE: Duration = Duration::from_secs(30);
                   write; that of a pipe waits in TMPDIR. Keys that exist are replaced, so an \
                   import can be repeated. If it is interrupted, it says how many lines are done; \
                   --skip leaves them out the next time.\n\nExamples:\n  copycat import app.yaml \
-                  --prefix app/ --dry-run\n  copycat import conf.d --prefix app/ --prune\n  \
+                  --prefix app/ --prune --dry-run\n  copycat import app.yaml --prefix app/ --prune \
+                  --unchanged-since 42\n  copycat import conf.d --prefix app/ --prune\n  \
                   copycat import keys.ndjson\n  \
                   copycat import keys.ndjson --create --skip 12000\n  \
                   zcat keys.ndjson.gz | copycat import -\n  etcdctl get '' --prefix -w json | \
@@ -60,9 +66,18 @@ pub(in crate::cli) struct Import {
     /// Format of the file [default: by its name]
     #[arg(long, value_enum, conflicts_with_all = ["from_etcd", "from_consul", "skip"])]
     format: Option<files::Kind>,
-    /// Only print the difference
+    /// Document to import from a file that has several, from 1
+    #[arg(long, value_name = "N", conflicts_with_all = ["from_etcd", "from_consul", "skip"])]
+    document: Option<NonZeroUsize>,
+    /// Only print the difference, and the index for --unchanged-since
     #[arg(long, conflicts_with = "skip")]
     dry_run: bool,
+    /// End a dry run with exit code 4 if there is a difference
+    #[arg(long, requires = "dry_run")]
+    exit_code: bool,
+    /// Import nothing if a key with the prefix has changed after this index
+    #[arg(long, value_name = "INDEX", conflicts_with = "skip")]
+    unchanged_since: Option<u64>,
     /// Also delete the keys with the prefix that the file lacks, except ephemeral ones; an export
     /// must be complete
     #[arg(long, requires = "prefix", conflicts_with = "skip")]
@@ -82,7 +97,10 @@ pub(in crate::cli) struct Import {
     create: bool,
     /// Number of lines, or items of etcd or Consul, at the beginning that are already imported
     #[arg(long, value_name = "LINES", default_value_t = 0, hide_default_value = true)]
+    #[arg(conflicts_with_all = ["lock", "lock_token"])]
     skip: u64,
+    #[command(flatten)]
+    fence: Fence,
     #[command(flatten)]
     target: Target,
 }
@@ -247,7 +265,7 @@ impl Import {
     }
 
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
-        if self.is_compared() {
+        if self.is_compared()? {
             return self.run_compared();
         }
         let (client, skip, unit) = (self.target.client(), self.skip, self.unit());

@@ -18,6 +18,8 @@ pub(super) enum Told {
     Alive(Duration),
     /// The job must stop.
     Stop,
+    /// The job is to get this signal.
+    Signal(i32),
     /// `copycat lock` is gone.
     Gone,
 }
@@ -44,6 +46,7 @@ impl Told {
         match self {
             Self::Alive(until) => write(control, &format!("alive {}\n", until.as_millis())),
             Self::Stop => write(control, "stop\n"),
+            Self::Signal(number) => write(control, &format!("signal {number}\n")),
             Self::Gone => {}
         }
     }
@@ -53,6 +56,7 @@ impl Told {
             Some(("alive", until)) => {
                 until.parse().ok().map(|ms| Self::Alive(Duration::from_millis(ms)))
             }
+            Some(("signal", number)) => number.parse().ok().map(Self::Signal),
             None if line == "stop" => Some(Self::Stop),
             _ => None,
         }

@@ -29,6 +29,7 @@ pub(in crate::cli) fn connect(child: &mut Command, cluster: &Endpoints) {
 /// A command line with its environment.
 pub(in crate::cli) struct Invocation<'a> {
     pub(in crate::cli) command: &'a [OsString],
-    pub(in crate::cli) cluster: &'a Endpoints,
+    /// The cluster that it may call with this process's token.
+    pub(in crate::cli) cluster: Option<&'a Endpoints>,
     pub(in crate::cli) variables: &'a [(&'a str, OsString)],
 }

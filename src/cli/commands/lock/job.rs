@@ -1,11 +1,11 @@
 //! The command that runs while a lock is held. Its supervisor starts it, limits its time, and asks
 //! it to stop.
 
+use super::Happening;
 use super::control::{Said, Told, send_stdin};
 use super::environment::{Invocation, connect};
 use super::processes::kill_all;
 use super::timing::Timing;
-use super::{Happening, LOOK};
 use crate::cli::platform::{adopt_orphans, own_program};
 use crate::cli::{Failure, signals};
 use rustix::process::getpgrp;
@@ -14,7 +14,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Child, ExitStatus};
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::Sender;
 use std::thread;
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ impl Job {
         Self::spawn(invocation, times, &[], std::io::stdin(), teller)
     }
 
-    fn spawn(
+    pub(super) fn spawn(
         invocation: &Invocation<'_>,
         (ttl, until): (Duration, Duration),
         flags: &[&str],
@@ -67,7 +67,10 @@ impl Job {
             supervisor.args(["--group", &getpgrp().as_raw_nonzero().to_string()]);
         }
         supervisor.args(flags).arg("--").args(invocation.command);
-        connect(supervisor.envs(invocation.variables.iter().cloned()), invocation.cluster);
+        supervisor.envs(invocation.variables.iter().cloned());
+        if let Some(cluster) = invocation.cluster {
+            connect(&mut supervisor, cluster);
+        }
         let supervisor =
             supervisor.stdin(OwnedFd::from(its)).process_group(0).spawn().map_err(Failure::new)?;
         let listening = control.try_clone().map_err(Failure::new)?;
@@ -95,6 +98,14 @@ impl Job {
         }
     }
 
+    /// Passes a signal on to the command, unless a terminal has sent it there too.
+    pub(super) fn signal(&self, signal: i32) {
+        let is_typed = [signals::SIGINT, signals::SIGQUIT].contains(&signal);
+        if !is_typed || self.leads || !in_foreground() {
+            Told::Signal(signal).write(&self.control);
+        }
+    }
+
     /// Kills the job, everything that it has started, and the supervisor, without asking them to
     /// stop.
     pub(super) fn kill(&mut self) {
@@ -105,30 +116,6 @@ impl Job {
     pub(super) fn end(mut self) {
         let _ = self.supervisor.wait();
     }
-}
-
-/// Runs a command without a lock or input, and returns its exit code. The command and its children
-/// are stopped when `must_stop` returns true, or this process dies. A command that ends by itself
-/// may leave a daemon behind.
-pub(in crate::cli) fn run_supervised(
-    invocation: &Invocation<'_>,
-    mut must_stop: impl FnMut() -> bool,
-) -> Result<u8, Failure> {
-    // This ttl gives a grace period of 3 s, and the deadline is never reached.
-    let times = (Duration::from_secs(12), Duration::from_millis(u64::MAX));
-    let (teller, happenings) = channel();
-    let stdin = File::open("/dev/null").map_err(Failure::new)?;
-    let job = Job::spawn(invocation, times, &["--spare-daemons"], stdin, teller)?;
-    let ended = loop {
-        match happenings.recv_timeout(LOOK) {
-            Ok(Happening::Job(Said::Ended(code))) => break Ok(code),
-            Err(RecvTimeoutError::Timeout) if must_stop() => job.stop(),
-            Err(RecvTimeoutError::Timeout) => {}
-            _ => break Err(Failure::new("its supervisor was killed")),
-        }
-    };
-    job.end();
-    ended
 }
 
 /// Returns whether the supervisor should have killed the job by now.

@@ -10,6 +10,7 @@ mod control;
 mod environment;
 mod job;
 mod processes;
+mod service;
 mod supervise;
 mod timing;
 
@@ -23,7 +24,7 @@ use clap::Args;
 use control::Said;
 pub(in crate::cli) use environment::{Invocation, connect};
 use job::Job;
-pub(in crate::cli) use job::run_supervised;
+pub(in crate::cli) use service::{Service, run_supervised};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -202,7 +203,7 @@ impl Task {
         ];
         crate::cli::output::progress::end();
         let Work { command, cluster, ttl } = &self.work;
-        let invocation = Invocation { command, cluster, variables: &environment };
+        let invocation = Invocation { command, cluster: Some(cluster), variables: &environment };
         let mut job = Job::start(&invocation, (*ttl, lease.alive_until()), teller)?;
         let mut lost = None;
         let ended = loop {

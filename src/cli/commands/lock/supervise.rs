@@ -15,7 +15,7 @@ use crate::cli::output::out;
 use crate::cli::platform::{TRACKS_ORPHANS, adopt_orphans};
 use crate::cli::{Failure, signals};
 use clap::Args;
-use rustix::process::{Pid, Signal, WaitStatus};
+use rustix::process::{Pid, Signal, WaitStatus, kill_process};
 use std::ffi::OsString;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
@@ -149,6 +149,7 @@ impl Supervisor {
                     self.until = self.until.max(until);
                 }
                 Ok(Heard::Told(Told::Stop)) => self.ask(),
+                Ok(Heard::Told(Told::Signal(number))) => self.pass_on(number),
                 Ok(Heard::Told(Told::Gone)) => {
                     self.lost = true;
                     self.ask();
@@ -219,6 +220,16 @@ impl Supervisor {
             self.signal(Signal::TERM);
             // Stopped processes only handle the signal once they continue.
             self.signal(Signal::CONT);
+        }
+    }
+
+    /// Sends a signal to the job. Only one that ends it also goes to its children: a server passes
+    /// on a reload itself.
+    fn pass_on(&self, number: i32) {
+        match Signal::from_named_raw(number) {
+            Some(signal @ (Signal::TERM | Signal::INT)) => self.signal(signal),
+            Some(signal) if self.ended.is_none() => _ = kill_process(self.job, signal),
+            _ => {}
         }
     }
 

@@ -20,6 +20,28 @@ pub(in crate::cli) struct Rendered {
     marker: Option<PathBuf>,
 }
 
+/// The next text of a file. It is deleted unless it is published.
+pub(in crate::cli) struct Draft<'a> {
+    pub(in crate::cli) path: PathBuf,
+    of: &'a Rendered,
+}
+
+impl Draft<'_> {
+    /// Replaces the file atomically.
+    pub(in crate::cli) fn publish(self) -> Result<(), Failure> {
+        let marker = self.of.marker.as_ref().filter(|marker| !marker.exists());
+        let marked = marker.map_or(Ok(()), |marker| File::create_new(marker).map(drop));
+        let published = marked.and_then(|()| destination::publish(&self.path, &self.of.path, true));
+        published.map_err(|e| self.of.unwritten(&e))
+    }
+}
+
+impl Drop for Draft<'_> {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.path);
+    }
+}
+
 impl Rendered {
     pub(in crate::cli) fn new(
         to: &Path,
@@ -55,23 +77,26 @@ impl Rendered {
         let _ = self.marker.as_ref().map(fs::remove_file);
     }
 
-    /// Replaces the file atomically, unless it has this text and mode. Returns true if it did.
-    pub(in crate::cli) fn write(&self, text: &str) -> Result<bool, Failure> {
+    /// Writes a text beside the file, unless the file has this text and mode.
+    pub(in crate::cli) fn draft(&self, text: &str) -> Result<Option<Draft<'_>>, Failure> {
         let has_mode = |mode| fs::metadata(&self.path).is_ok_and(|it| it.mode() & 0o7777 == mode);
         if fs::read(&self.path).is_ok_and(|there| there == text.as_bytes())
             && self.mode.is_none_or(has_mode)
         {
-            return Ok(false);
+            return Ok(None);
         }
         let random = getrandom::u32().map_err(Failure::new)?;
-        let draft = self.path.with_file_name(format!(".copycat-{random:08x}"));
-        self.replace(&draft, text).map(|()| true).map_err(|e| {
-            let _ = fs::remove_file(&draft);
-            Failure::new(format!("cannot write {}: {e}", self.path.display()))
-        })
+        let path = self.path.with_file_name(format!(".copycat-{random:08x}"));
+        // A check may change its directory.
+        let draft = Draft { path: std::path::absolute(&path).unwrap_or(path), of: self };
+        self.fill(&draft.path, text).map(|()| Some(draft)).map_err(|e| self.unwritten(&e))
     }
 
-    fn replace(&self, draft: &Path, text: &str) -> io::Result<()> {
+    fn unwritten(&self, error: &io::Error) -> Failure {
+        Failure::new(format!("cannot write {}: {error}", self.path.display()))
+    }
+
+    fn fill(&self, draft: &Path, text: &str) -> io::Result<()> {
         self.path.parent().map_or(Ok(()), fs::create_dir_all)?;
         let old = fs::metadata(&self.path).ok();
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(draft)?;
@@ -82,11 +107,7 @@ impl Rendered {
         if let Some(mode) = self.mode {
             file.set_permissions(Permissions::from_mode(mode))?;
         }
-        file.sync_all()?;
-        if let Some(marker) = self.marker.as_ref().filter(|marker| !marker.exists()) {
-            File::create_new(marker)?;
-        }
-        destination::publish(draft, &self.path, true)
+        file.sync_all()
     }
 
     /// Gives the draft the access rights of the old file, or warns. Only root can give a file away,

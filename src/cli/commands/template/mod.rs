@@ -33,7 +33,7 @@ impl Source {
         let name = path.display().to_string();
         let text = input::read_text(path, LIMIT, "a template")
             .map_err(|failure| Failure::with_code(format!("--template {}", failure.text), 2))?;
-        Ok(Self { name, text: String::from_utf8_lossy(&text).into() })
+        Ok(Self { name, text })
     }
 
     /// Returns the stack in bytes that a thread needs for this template. MiniJinja recurses without

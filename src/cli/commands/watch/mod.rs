@@ -21,6 +21,8 @@ use std::time::Duration;
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("what").required(true).args(["key", "prefix"])))]
+#[command(group(ArgGroup::new("commands").multiple(true).args(["exec", "check"])))]
+#[command(group(ArgGroup::new("effects").multiple(true).args(["exec", "template"])))]
 #[command(
     after_help = "Each change is one line: `put KEY VERSION [VALUE]`, `delete KEY VERSION` or \
                   `expire KEY VERSION` (the version that was deleted); with --output json, one \
@@ -31,7 +33,7 @@ use std::time::Duration;
                   keys.port }}, or {% for name, value in keys.items() %}. The filters tojson and \
                   fromjson write and read JSON. While a key that it needs is missing, the file \
                   stays as it is; a faulty template ends the watch with exit code 2.\n\nA failed \
-                  --exec is retried after 1 s, then less often, down to every 30 s. With \
+                  command is retried after 1 s, then less often, down to every 30 s. With \
                   --template, a hidden .pending file beside --to makes the next start retry it, \
                   too. If the last run of --count or --once fails, the exit code is 1. A command \
                   that still runs when the watch ends gets SIGTERM, with its children, and SIGKILL \
@@ -40,7 +42,8 @@ use std::time::Duration;
                   a closed output pipe ends it with 141.\n\nExamples:\n  copycat watch \
                   config --values\n  copycat watch --prefix app/ --output json\n  copycat watch \
                   deploy/go --count 1 && ./deploy.sh\n  copycat watch --prefix web/ --template \
-                  web.j2 --to web.conf --exec 'nginx -s reload'"
+                  web.j2 --to web.conf --settle 1s \\\n    --check 'nginx -t -c \
+                  \"$COPYCAT_DRAFT\"' --exec 'nginx -s reload'"
 )]
 pub(in crate::cli) struct Watch {
     /// Key to watch
@@ -61,9 +64,16 @@ pub(in crate::cli) struct Watch {
     /// whenever the file was rewritten. COPYCAT_WATCH_INDEX is the index
     #[arg(long, value_name = "CMD")]
     exec: Option<OsString>,
-    /// Stop the command after this time, and count it as failed [default: no limit]
-    #[arg(long, value_name = "TIME", value_parser = duration, requires = "exec")]
+    /// Shell command that must accept the file in COPYCAT_DRAFT before that replaces --to
+    #[arg(long, value_name = "CMD", requires = "to", conflicts_with_all = ["key", "after"])]
+    check: Option<OsString>,
+    /// Stop a command after this time, and count it as failed [default: no limit]
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "commands")]
     exec_timeout: Option<Duration>,
+    /// Wait until no key has changed for this time, but at most four times as long
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "effects")]
+    #[arg(conflicts_with = "once")]
+    settle: Option<Duration>,
     /// End once the template has rendered and the command has run
     #[arg(long, requires = "template", conflicts_with_all = ["count", "key", "after"])]
     once: bool,
@@ -97,9 +107,10 @@ impl Watch {
 
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
         let is_json = self.target.output == Format::Json;
-        if self.renders_to_output() && (self.values || is_json || self.mode.is_some()) {
-            let text = "--to - prints only the rendered text: leave out --values, --output and \
-                        --mode";
+        let needs_file = self.mode.is_some() || self.check.is_some();
+        if self.renders_to_output() && (self.values || is_json || needs_file) {
+            let text = "--to - prints only the rendered text: leave out --values, --output, \
+                        --check and --mode";
             return Err(Failure::with_code(text, 2));
         }
         let source = self.template.as_deref().map(Source::read).transpose()?;
@@ -109,14 +120,17 @@ impl Watch {
         let reactor = Reactor {
             file: file.transpose()?,
             command: self.exec.clone(),
+            check: self.check.clone(),
             timeout: self.exec_timeout,
+            settle: self.settle.unwrap_or_default(),
             has_goal: self.once || self.count.is_some(),
             cluster: self.target.cluster.clone(),
         };
         let inbox = Arc::new(Inbox::default());
         let (of_signals, of_changes) = (Arc::clone(&inbox), Arc::clone(&inbox));
         let ending = vec![signals::SIGINT, signals::SIGTERM];
-        let ending = if self.exec.is_some() { signals::heeded(&ending) } else { ending };
+        let has_child = self.exec.is_some() || self.check.is_some();
+        let ending = if has_child { signals::heeded(&ending) } else { ending };
         signals::on_each(&ending, move |signal| of_signals.interrupt(signal))?;
         let mut thread = thread::Builder::new();
         if let Some(source) = &source {

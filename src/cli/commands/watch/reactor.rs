@@ -8,11 +8,14 @@ use crate::cli::commands::template::Rendered;
 use crate::cli::output::out;
 use crate::cli::{Endpoints, Failure};
 use std::ffi::{OsStr, OsString};
+use std::path::Path;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The first and the longest pause before a failed command runs again.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+/// The multiple of `--settle` after which changes that go on have their effects all the same.
+const SETTLES: u32 = 4;
 
 /// The state of the keys at an index.
 pub(super) struct Update {
@@ -66,11 +69,42 @@ impl Inbox {
     }
 }
 
+/// The time of a next attempt, which recedes with each failure.
+#[derive(Clone, Copy)]
+struct Due {
+    at: Instant,
+    pause: Duration,
+}
+
+impl Due {
+    fn at(at: Instant) -> Self {
+        Self { at, pause: PAUSES.0 }
+    }
+
+    fn again(self) -> Self {
+        Self { at: Instant::now() + self.pause, pause: (self.pause * 2).min(PAUSES.1) }
+    }
+
+    fn has_come(self) -> bool {
+        self.at <= Instant::now()
+    }
+}
+
+/// An update that waits for the keys to settle, or for another check.
+struct Waiting {
+    update: Update,
+    due: Due,
+    /// The time from which further changes no longer delay it.
+    latest: Instant,
+}
+
 pub(super) struct Reactor {
     /// Without a file, a rendered text goes to standard output.
     pub(super) file: Option<Rendered>,
+    pub(super) check: Option<OsString>,
     pub(super) command: Option<OsString>,
     pub(super) timeout: Option<Duration>,
+    pub(super) settle: Duration,
     /// True if the watch is to end by itself, so that a signal is no success.
     pub(super) has_goal: bool,
     pub(super) cluster: Endpoints,
@@ -78,44 +112,82 @@ pub(super) struct Reactor {
 
 impl Reactor {
     pub(super) fn run(&self, inbox: &Inbox) -> Result<(), Failure> {
-        let (mut index, mut due, mut pause) = (0, None::<Instant>, PAUSES.0);
+        let (mut index, mut waiting, mut reload) = (0, None::<Waiting>, None::<Due>);
         let mut is_owed = self.file.as_ref().is_some_and(Rendered::awaits_reload);
-        let mut printed = None;
+        let (mut printed, mut is_first) = (None, true);
         loop {
-            let wait = due.map_or(PAUSES.1, |due| due.saturating_duration_since(Instant::now()));
+            let next = waiting.iter().map(|it| it.due).chain(reload).map(|it| it.at).min();
+            let wait = next.map_or(PAUSES.1, |at| at.saturating_duration_since(Instant::now()));
             let News { update, end, signal } = inbox.take(wait);
             if let Some(signal) = signal {
                 return self.interrupted(signal);
             }
             if let Some(update) = update {
-                index = update.index;
-                let has_changed = match (&self.file, update.text) {
-                    (_, None) => true,
-                    (Some(file), Some(text)) => file.write(&text)?,
-                    (None, text) if text == printed => false,
-                    (None, Some(text)) => {
-                        out::raw(printed.insert(text).as_bytes()).map(|()| true)?
+                // A program may wait for the first text of its file.
+                let is_urgent = std::mem::take(&mut is_first) && update.text.is_some();
+                let (now, settle) = (Instant::now(), self.settle * u32::from(!is_urgent));
+                let latest = waiting.map_or(now + settle * SETTLES, |it| it.latest);
+                waiting = Some(Waiting { update, due: Due::at(latest.min(now + settle)), latest });
+            }
+            if let Some(it) = waiting.take_if(|it| it.due.has_come() || end.is_some()) {
+                match self.publish(&it.update, &mut printed, inbox)? {
+                    Some(has_changed) => {
+                        index = it.update.index;
+                        if std::mem::take(&mut is_owed) || has_changed {
+                            reload = Some(Due::at(Instant::now()));
+                        }
                     }
-                };
-                if std::mem::take(&mut is_owed) || has_changed {
-                    (due, pause) = (Some(Instant::now()), PAUSES.0);
+                    None => {
+                        let latest = Instant::now() + self.settle * SETTLES;
+                        waiting = Some(Waiting { due: it.due.again(), latest, ..it });
+                    }
                 }
             }
-            if due.take_if(|due| *due <= Instant::now()).is_some()
-                && let Some(command) = &self.command
-                && let Err(why) = self.execute(command, index, inbox)
-            {
-                if let Some(signal) = inbox.news().signal {
-                    return self.interrupted(signal);
-                }
-                out::note(format_args!("warning: the command of --exec failed ({why})"));
-                (due, pause) = (Some(Instant::now() + pause), (pause * 2).min(PAUSES.1));
+            if let Some(due) = reload.take_if(|due| due.has_come()) {
+                reload = (!self.reload(index, inbox)).then(|| due.again());
+            }
+            if let Some(signal) = inbox.news().signal {
+                return self.interrupted(signal);
             }
             if let Some(result) = end {
-                let failed = |_| Err(Failure::new("the last run of --exec has failed"));
-                return result.and(due.map_or(Ok(()), failed));
+                let failed = waiting.map(|_| "--check").or(reload.map(|_| "--exec"));
+                let failed =
+                    failed.map(|it| Failure::new(format!("the last run of {it} has failed")));
+                return result.and(failed.map_or(Ok(()), Err));
             }
         }
+    }
+
+    /// Writes the text of an update. Returns whether it is a change, or `None` if its check fails.
+    fn publish(
+        &self,
+        Update { index, text }: &Update,
+        printed: &mut Option<String>,
+        inbox: &Inbox,
+    ) -> Result<Option<bool>, Failure> {
+        let draft = match (&self.file, text) {
+            (_, None) => return Ok(Some(true)),
+            (Some(file), Some(text)) => file.draft(text)?,
+            (None, text) if text == printed => None,
+            (None, Some(text)) => {
+                return out::raw(printed.insert(text.clone()).as_bytes()).map(|()| Some(true));
+            }
+        };
+        let Some(draft) = draft else { return Ok(Some(false)) };
+        if let Some(check) = &self.check
+            && !self.execute((check, "--check"), *index, Some(&draft.path), inbox)
+        {
+            return Ok(None);
+        }
+        draft.publish().map(|()| Some(true))
+    }
+
+    /// Runs the command of `--exec`, if there is one. Returns false if it fails.
+    fn reload(&self, index: u64, inbox: &Inbox) -> bool {
+        let is_done =
+            self.command.iter().all(|it| self.execute((it, "--exec"), index, None, inbox));
+        self.file.iter().filter(|_| is_done).for_each(Rendered::reloaded);
+        is_done
     }
 
     fn interrupted(&self, signal: i32) -> Result<(), Failure> {
@@ -123,12 +195,20 @@ impl Reactor {
         if self.has_goal { Err(Failure::with_code("", code)) } else { Ok(()) }
     }
 
-    /// Runs the command once. Returns the reason if it fails.
-    fn execute(&self, command: &OsStr, index: u64, inbox: &Inbox) -> Result<(), String> {
+    /// Runs the command of a flag once. Returns false and warns if it fails.
+    fn execute(
+        &self,
+        (command, flag): (&OsStr, &str),
+        index: u64,
+        draft: Option<&Path>,
+        inbox: &Inbox,
+    ) -> bool {
+        let mut variables = vec![("COPYCAT_WATCH_INDEX", index.to_string().into())];
+        variables.extend(draft.map(|path| ("COPYCAT_DRAFT", path.into())));
         let invocation = Invocation {
             command: &["sh".into(), "-c".into(), command.into()],
-            cluster: &self.cluster,
-            variables: &[("COPYCAT_WATCH_INDEX", index.to_string().into())],
+            cluster: Some(&self.cluster),
+            variables: &variables,
         };
         let (begun, mut was_stopped) = (Instant::now(), false);
         let code = run_supervised(&invocation, || {
@@ -136,13 +216,15 @@ impl Reactor {
             was_stopped = is_late || inbox.news().signal.is_some();
             was_stopped
         });
-        match code.map_err(|failure| failure.text)? {
-            _ if was_stopped => Err("it did not end within --exec-timeout".into()),
-            0 => {
-                self.file.iter().for_each(Rendered::reloaded);
-                Ok(())
-            }
-            code => Err(format!("exit status: {code}")),
-        }
+        let why = match code {
+            Ok(0) if !was_stopped => return true,
+            _ if inbox.news().signal.is_some() => return false,
+            Err(failure) => failure.text,
+            Ok(_) if was_stopped => "it did not end within --exec-timeout".into(),
+            Ok(code) => format!("exit status: {code}"),
+        };
+        let effect = if draft.is_some() { "; the file stays as it is" } else { "" };
+        out::note(format_args!("warning: the command of {flag} failed ({why}){effect}"));
+        false
     }
 }

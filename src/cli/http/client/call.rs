@@ -24,7 +24,7 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn is_write(&self) -> bool {
-        self.method != "GET"
+        self.method != "GET" && self.query.iter().all(|(name, _)| *name != "dry_run")
     }
 
     pub(super) fn has_key(&self) -> bool {

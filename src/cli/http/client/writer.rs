@@ -40,7 +40,7 @@ impl Client {
         self.with_key(Call { body: Some(body.to_string().into()), ..Call::new("POST", path) })
     }
 
-    pub(super) fn with_key<'a>(&self, mut call: Call<'a>) -> Result<Call<'a>, Failure> {
+    pub(in crate::cli) fn with_key<'a>(&self, mut call: Call<'a>) -> Result<Call<'a>, Failure> {
         let mut writer = self.writer();
         if writer.number == 0 {
             getrandom::fill(&mut writer.name).map_err(Failure::new)?;

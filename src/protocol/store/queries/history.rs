@@ -52,6 +52,8 @@ pub enum Query {
     Preview(Undo, u64),
     /// Asks whether the history could hold a delete of the first so many keys of a range.
     Undoable(KeyRange, u64),
+    /// Plans an undo from the old versions of keys, if the history no longer has its changes.
+    Reversal(Undo),
 }
 
 /// The answer to a [`Query`].
@@ -89,6 +91,24 @@ pub enum Answer {
         /// True if those are all.
         is_whole: bool,
     },
+    /// The steps in key order. `None` if the history still has the changes, or the old versions
+    /// lack some.
+    Reversal(Option<Vec<Reversal>>),
+}
+
+/// The step of an undo for one key, as the old versions give it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reversal {
+    /// The key.
+    pub key: Vec<u8>,
+    /// The effect.
+    pub step: Step,
+    /// The key as it is to be restored.
+    pub item: Option<Item>,
+    /// The version that the key must have; 0 if it must not exist.
+    pub version: u64,
+    /// The index of a later change, which is a conflict.
+    pub conflict: Option<Index>,
 }
 
 /// The reason why an operation on the history had no effect.

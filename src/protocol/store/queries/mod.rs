@@ -3,6 +3,7 @@
 pub mod history;
 
 use super::etcd;
+use super::item::{Item, Listed};
 use super::quotas::Usage;
 use super::waits::Host;
 use crate::changes::{Changes, Follow};
@@ -116,6 +117,8 @@ pub enum Query {
     History(history::Query),
     /// A read of the etcd API.
     Etcd(etcd::Query),
+    /// Asks for the effect that an import would have.
+    Import(super::import::Import),
     /// Asks how long a lock session has waited for its lock.
     Waited {
         /// The lock's name.
@@ -157,36 +160,6 @@ pub struct Listing {
     pub separator: Option<Vec<u8>>,
     /// Include the values. They are empty otherwise.
     pub values: bool,
-}
-
-/// A key with its value and metadata.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Item {
-    /// The key.
-    #[serde(with = "serde_bytes")]
-    pub key: Vec<u8>,
-    /// The key's value.
-    #[serde(with = "serde_bytes")]
-    pub value: Vec<u8>,
-    /// The value's media type.
-    pub content_type: String,
-    /// The index of the key's last change.
-    pub version: u64,
-    /// The index of the put that created the key.
-    pub created_index: u64,
-    /// Lifetime of the key from its last change on, in milliseconds; 0 if it does not expire.
-    pub ttl_ms: u64,
-    /// The session that the key is removed with; 0 if it is not ephemeral.
-    pub session: SessionId,
-}
-
-/// An item of a key listing.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Listed {
-    /// A key.
-    Key(Item),
-    /// All keys with this prefix.
-    Prefix(#[serde(with = "serde_bytes")] Vec<u8>),
 }
 
 /// The answer to a query.
@@ -275,6 +248,8 @@ pub enum Answer {
     History(Result<history::Answer, history::Error>),
     /// The reply to a read of the etcd API.
     Etcd(etcd::Reply),
+    /// The effect that an import would have.
+    Import(Result<super::import::Preview, super::import::Obstacle>),
     /// See [`Locked::waited_ms`](super::Locked::waited_ms). `None` if the session does not
     /// hold the lock.
     Waited(Option<u64>),

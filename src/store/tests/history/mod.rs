@@ -5,6 +5,7 @@ mod archive;
 mod cases;
 mod etcd;
 mod forecast;
+mod imports;
 mod index;
 mod model;
 mod pages;

@@ -6,6 +6,7 @@ use copycat_protocol::store::etcd::{
     self, Alarm, AlarmKind, Compare, Keys, Operation, Relation, Target,
 };
 use copycat_protocol::store::history::{self, Diff, Scope, Undo, Versions};
+use copycat_protocol::store::import::Import;
 use copycat_protocol::store::quotas::Quota;
 use copycat_protocol::store::waits::{Host, Ticket};
 use copycat_protocol::store::{Command, Query};
@@ -54,7 +55,8 @@ impl Dice {
             (2, key, value) => O::Put { key, value, content_type: String::new(), ttl_ms: 0 },
             (_, key, value) => O::PutKeeping { key, value, content_type: String::new(), ttl_ms: 0 },
         };
-        match self.below(4) {
+        match self.below(6) {
+            4 | 5 => Command::Import(self.import()),
             0 => Command::DeleteAll { range: self.range() },
             1 => Command::Batch(vec![self.whole_command(session), self.command(session)]),
             _ => Command::Transaction {
@@ -64,6 +66,24 @@ impl Dice {
                 max_bytes: 9999,
             },
         }
+    }
+
+    fn import(&mut self) -> Import {
+        use crate::Condition::{Absent, Always};
+        let (range, condition) = (self.range(), self.pick(&[Always, Always, Absent]));
+        let keys = std::collections::BTreeSet::from_iter((0..4).map(|_| self.name()));
+        let put = |key| Command::Put {
+            key,
+            value: self.value(),
+            content_type: String::new(),
+            ttl_ms: self.duration(),
+            ephemeral: false,
+            keep: false,
+            condition: condition.clone(),
+        };
+        let puts = keys.into_iter().filter(|key| range.contains(key)).map(put).collect();
+        let unchanged_since = self.one_in(3).then(|| self.index());
+        Import { range, puts, prune: self.flip(), unchanged_since }
     }
 
     /// Returns a command that affects all callers.
@@ -87,7 +107,9 @@ impl Dice {
     pub(super) fn extended_query(&mut self) -> Query {
         let (range, index, limit) = (self.range(), self.index(), self.pick(&[1, 99]));
         let (values, only_deleted) = (self.flip(), self.one_in(4));
-        Query::History(match self.below(14) {
+        Query::History(match self.below(16) {
+            14 => history::Query::Reversal(self.undo()),
+            15 => return Query::Import(self.import()),
             0 | 1 => history::Query::Past(index, self.key_query().into()),
             2 => history::Query::Versions(Versions {
                 range,

@@ -38,7 +38,7 @@ fn generators_lack_only_the_commands_of_leaders() {
     let text = &sample(|dice| {
         (dice.command(7), dice.extended_command(7), dice.admin_command(), dice.whole_command(7))
     });
-    let source = include_str!("../../../protocol/store/command.rs");
+    let source = include_str!("../../../protocol/store/command/mod.rs");
     assert_eq!(missing_in(source, "Command", text), "Inline Resync BoundEvents SetMemory Values");
     assert_eq!([missing::<Operation>(text), missing::<Predicate>(text)], [""; 2]);
     assert_eq!(missing::<history::Command>(text), "SetDefaultBudget SetLag Clear Forget");

@@ -1,11 +1,14 @@
 //! The commands of the store.
 
+pub mod import;
+
 use super::quotas::Quota;
 use super::waits::{Host, Ticket};
 use super::{Operation, Predicate, etcd, history, values};
 use crate::ids::SessionId;
 use crate::locks::{LockMode, LockValue, NewSession, Permits};
 use crate::ranges::KeyRange;
+use import::Import;
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of keys in one [`Command::Acknowledge`].
@@ -347,6 +350,8 @@ pub enum Command {
         /// The range.
         range: KeyRange,
     },
+    /// Atomically gives keys their values, media types and TTLs. It writes only those that differ.
+    Import(Import),
 }
 
 impl Command {
@@ -354,7 +359,7 @@ impl Command {
     #[must_use]
     pub fn parts(&self) -> &[Self] {
         match self {
-            Self::Batch(parts) => parts,
+            Self::Batch(parts) | Self::Import(Import { puts: parts, .. }) => parts,
             Self::Guarded { command, .. }
             | Self::Returning { command, .. }
             | Self::Wait { request: command, .. }

@@ -1,5 +1,7 @@
 //! Descriptions and schemas of parameters and headers.
 
+mod documents;
+
 use super::operations::Operation;
 use serde_json::{Map, Value, json};
 
@@ -41,6 +43,7 @@ type Meaning = (&'static str, Value);
 pub(super) fn query(name: &str, operation: &str) -> Value {
     let (description, schema) = of_past(name, operation)
         .or_else(|| of_lock_sessions(name, operation))
+        .or_else(|| documents::parameter(name, operation))
         .or_else(|| of_keys(name, operation))
         .or_else(|| of_pages(name, operation))
         .or_else(|| of_waits(name, operation))
@@ -48,10 +51,7 @@ pub(super) fn query(name: &str, operation: &str) -> Value {
         .unwrap_or_else(|| of_all(name));
     let required = matches!(
         (operation, name),
-        ("put_named_key", "key")
-            | ("diff", "from")
-            | ("verify", "token")
-            | ("remove_member", "configuration")
+        ("diff", "from") | ("verify", "token") | ("remove_member", "configuration")
     );
     json!({ "name": name, "in": "query", "required": required, "description": description,
         "schema": schema })

@@ -1,0 +1,143 @@
+//! `PUT /v1/kv?prefix=…&format=…`: an import, or its dry run.
+
+use super::body::Reading;
+use crate::app::{App, Shared};
+use crate::backend::{Answer, Caller, Command, Consistency, Output, Query, Read, Reply, Scan};
+use crate::extract::caller::Claims;
+use crate::extract::fence::Fence;
+use crate::extract::params::Params;
+use crate::extract::{conditions, scan};
+use crate::json::documents::ImportResult;
+use crate::json::{self, past::KeyDifference};
+use crate::problem::{Problem, with_key};
+use crate::routes::stream::{self, Part};
+use crate::routes::submit::{at, internal, submit};
+use crate::routes::{locks, paging, stamped};
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::response::Response;
+use copycat_protocol::Code;
+use copycat_protocol::store::import::{Import, Obstacle, Preview};
+use copycat_protocol::store::limits::WHOLE_KEYS;
+use std::sync::Arc;
+use std::time::Duration;
+
+fn problem(obstacle: Obstacle) -> Problem {
+    let named = |code, key: &[u8], why: &str| {
+        let detail = format!("{:?} {why}; nothing was imported", String::from_utf8_lossy(key));
+        with_key(Problem::new(code, detail), key)
+    };
+    match obstacle {
+        Obstacle::Changed { key, index } => {
+            let why = format!("has changed since, at index {index}");
+            named(Code::VersionMismatch, &key, &why).with("index", index)
+        }
+        Obstacle::Ephemeral(key) => named(Code::KeyEphemeral, &key, "belongs to a session"),
+        Obstacle::Unproven { oldest } => {
+            let detail = format!(
+                "the history cannot show that nothing has changed before index {oldest}; nothing \
+                 was imported: make another dry run"
+            );
+            Problem::new(Code::ChangesTrimmed, detail).with("oldest", oldest)
+        }
+        Obstacle::Future { latest } => {
+            let detail = format!("this index is in the future; the latest is {latest}");
+            Problem::bad_request("unchanged_since", detail).with("latest", latest)
+        }
+        Obstacle::TooManyKeys => {
+            let detail = format!("an import prunes at most {WHOLE_KEYS} keys; nothing was done");
+            Problem::new(Code::BodyTooLarge, detail)
+        }
+        Obstacle::Exceeded(exceeded) => Problem::of_quota(&exceeded),
+    }
+}
+
+pub(in crate::routes) async fn import(
+    app: &Shared,
+    params: &Params,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (parts, body) = request.into_parts();
+    conditions::refuse(&parts.headers, "an import takes unchanged_since instead")?;
+    let bound = |name| params.bytes(name).map(<[u8]>::to_vec);
+    let range = scan::range(super::prefix(params)?, bound("start"), bound("end"));
+    let range = range.map_err(scan::refused)?;
+    let (fence, caller) = (Fence::parse(params)?, Claims::parse(params, &parts.headers)?.caller()?);
+    let (prune, allow_empty) = (params.flag("prune")?, params.flag("allow_empty")?);
+    if allow_empty && !prune {
+        return Err(Problem::bad_request("allow_empty", "needs prune"));
+    }
+    let unchanged_since = params.number("unchanged_since")?.map(|it| app.backend.index_of(it));
+    let (timeout, is_dry) = (params.timeout()?, params.flag("dry_run")?);
+    let reading = Reading::new(params, range.clone())?;
+    app.note(|subjects| subjects.add("prefix", &range.prefix));
+    let puts = reading.puts(app, &parts.headers, body).await?;
+    if puts.is_empty() && prune && !allow_empty {
+        let detail = "the body has no keys; to delete all with this prefix, give allow_empty";
+        return Err(Problem::bad_request("allow_empty", detail));
+    }
+    let import = Import { range, puts, prune, unchanged_since };
+    if is_dry {
+        return dry_run(app, import, (fence, caller), timeout).await;
+    }
+    let command = Fence::around(fence, Command::Import(import))?;
+    let reply = submit(app, command, caller, timeout).await?;
+    let Output::Imported(result) = &reply.output else { return Err(internal()) };
+    let imported = result.clone().map_err(|it| at(problem(it).final_for_a_repeat(), &reply))?;
+    let body = ImportResult::new(imported, reply.index, false);
+    Ok(stamped(json::response(StatusCode::OK, &body), &reply))
+}
+
+/// Compares the keys of an import from `start` on.
+async fn preview(
+    app: &App,
+    import: &Import,
+    start: Option<Vec<u8>>,
+    read: Read,
+) -> Result<Reply<Preview>, Problem> {
+    let mut rest = Import { puts: Vec::new(), range: import.range.clone(), ..*import };
+    if let Some(start) = start {
+        (rest.range.start, rest.unchanged_since) = (start, None);
+    }
+    let before = import.each_put().take_while(|(put, _)| !rest.range.contains(put.key)).count();
+    rest.puts = import.puts[before..].to_vec();
+    let reply = app.keys()?.query(Query::Import(rest), read).await.map_err(Problem::of_query)?;
+    match reply.split() {
+        (Answer::Import(Ok(preview)), from) => Ok(from.with(preview)),
+        (Answer::Import(Err(obstacle)), from) => Err(at(problem(obstacle), &from)),
+        _ => Err(Problem::internal()),
+    }
+}
+
+async fn dry_run(
+    app: &Shared,
+    import: Import,
+    (fence, caller): (Option<Fence>, Caller),
+    timeout: Duration,
+) -> Result<Response, Problem> {
+    app.note(|subjects| subjects.add("dry_run", b"true"));
+    if caller.session.is_some() {
+        return Err(Problem::bad_request("session", "a dry run is no command"));
+    }
+    let read = Read { consistency: Consistency::Linearizable, index: 0, timeout };
+    if let Some(fence) = fence {
+        locks::holder(app, fence.lock(), fence.token, read).await?;
+    }
+    // Only this read goes to the leader, so that the body stays here.
+    let (range, from, descending, separator) = (import.range.clone(), None, false, None);
+    let scan = Scan { range, from, descending, limit: 1, max_bytes: 0, separator, values: false };
+    let fresh = app.keys()?.query(Query::Scan(scan), read).await.map_err(Problem::of_query)?;
+    app.await_room(timeout).await?;
+    let (first, reply) =
+        preview(app, &import, None, paging::after(read, fresh.index)).await?.split();
+    let empty = ImportResult::new(first.imported, reply.index, true);
+    let part = |Preview { differences, next, .. }| {
+        Part::of(differences.iter().filter_map(|it| KeyDifference::new(it, true)), next.map(Some))
+    };
+    let (shared, import, read) = (app.clone(), Arc::new(import), paging::after(read, reply.index));
+    let response = stream::document(app, &empty, (None, Some(part(first))), move |start| {
+        let (app, import) = (shared.clone(), import.clone());
+        async move { Ok(part(preview(&app, &import, start, read).await?.output)) }
+    });
+    Ok(stamped(response, &reply))
+}

@@ -1,0 +1,170 @@
+//! `GET /v1/kv?prefix=…&format=…`: a document of one state, at once or after a change.
+
+use super::KEYS;
+use crate::app::Shared;
+use crate::backend::{Consistency, Item, KeyRange, Listed, Read, Refusal, Scan};
+use crate::extract::at::At;
+use crate::extract::conditions;
+use crate::extract::params::Params;
+use crate::extract::scan::{LARGEST_PAGE, PAGE_BYTES};
+use crate::problem::{Problem, with_key};
+use crate::rendered::{Latest, Text, Wanted};
+use crate::routes::listing::Listing;
+use crate::routes::submit::at;
+use crate::routes::whole::Pages;
+use crate::routes::{item, list, stamped, wait};
+use axum::http::{HeaderMap, HeaderValue, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use copycat_document::{Entry, Format};
+use copycat_protocol::Code;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// The maximum size of the keys and values of a document in bytes.
+const BYTES: usize = 16 << 20;
+/// The size of those up to which it is rendered without another thread.
+const SHORT: usize = 16 << 10;
+
+/// The body of a response, which keeps its document for the polls that wait for memory.
+struct Sent {
+    text: Bytes,
+    _latest: Arc<Latest>,
+}
+
+impl AsRef<[u8]> for Sent {
+    fn as_ref(&self) -> &[u8] {
+        &self.text
+    }
+}
+
+impl Wanted {
+    fn scan(&self) -> Scan {
+        let (range, from, separator) = (KeyRange::of_prefix(self.prefix.clone()), None, None);
+        let (limit, max_bytes) = (LARGEST_PAGE, PAGE_BYTES);
+        Scan { range, from, descending: false, limit, max_bytes, separator, values: true }
+    }
+
+    fn entry(&self, Item { key, value, content_type, .. }: Item) -> Result<Entry, Problem> {
+        let name = str::from_utf8(&key[self.prefix.len()..]).ok().map(String::from);
+        let Some((name, value)) = name.zip(String::from_utf8(value).ok()) else {
+            let detail = format!("the key {:?} is not text", String::from_utf8_lossy(&key));
+            return Err(with_key(Problem::new(Code::NotADocument, detail), &key));
+        };
+        Ok(Entry { name, value, content_type: content_type.into(), line: 0 })
+    }
+
+    fn text(&self, items: Vec<Item>) -> Result<Bytes, Problem> {
+        let entries = items.into_iter().map(|it| self.entry(it)).collect::<Result<Vec<_>, _>>()?;
+        Ok(match self.format {
+            Format::Yaml => copycat_document::to_yaml(&entries),
+            Format::Env => copycat_document::env::write(&entries)
+                .map_err(|why| Problem::new(Code::NotADocument, why))?,
+            _ => copycat_document::to_json(&entries),
+        }
+        .into())
+    }
+
+    /// Reads all keys but the ephemeral ones from one state, and renders them.
+    async fn render(&self, app: &Shared, state: At, read: Read) -> Result<Text, Problem> {
+        let listing = Listing(self.scan(), state);
+        let first = listing.read(app, read).await?;
+        let (pages, mut first) = Pages::open(app.clone(), listing, read, first).await?;
+        let (mut position, mut items, mut bytes) = (Some(pages.start()), Vec::new(), 0);
+        let mut share = app.budget.answers.share();
+        while let Some(next) = position {
+            let found = match first.take() {
+                Some(first) => first,
+                None => pages.page(next).await?,
+            };
+            position = found.next.map(|key| (Some(key), found.from.index));
+            for listed in found.items {
+                if let Listed::Key(item @ Item { session: 0, .. }) = listed {
+                    bytes += item.key.len() + item.value.len();
+                    items.push(item);
+                }
+            }
+            if items.len() > KEYS || bytes > BYTES {
+                let detail = format!(
+                    "a document has at most {KEYS} keys and {BYTES} bytes: use `copycat export`"
+                );
+                return Err(at(Problem::new(Code::BodyTooLarge, detail), &pages.from));
+            }
+            // The keys, and the text that is made of them.
+            if !share.reserve(2 * (bytes + size_of_val(&*items)), read.timeout).await {
+                return Err(Problem::of_limit(copycat_protocol::limits::Limit::HttpBytesOut));
+            }
+        }
+        let (wanted, is_long) = (self.clone(), bytes > SHORT);
+        let text = move || (!items.is_empty()).then(|| wanted.text(items)).transpose();
+        let text = if is_long { copycat_runtime::compute(text).await } else { text() };
+        Ok(pages.from.clone().with(text.map_err(|problem| at(problem, &pages.from))?))
+    }
+
+    /// Returns a text of the state at `read.index` or a later one.
+    async fn shared(&self, app: &Shared, latest: &Latest, read: Read) -> Result<Text, Problem> {
+        let mut latest = latest.lock().await;
+        match latest.as_ref().filter(|it| it.index >= read.index) {
+            Some(text) => Ok(text.clone()),
+            None => Ok(latest.insert(self.render(app, At::Now, read).await?).clone()),
+        }
+    }
+
+    fn respond(&self, text: Text, allow_empty: bool, latest: Option<Arc<Latest>>) -> Response {
+        let (text, from) = text.split();
+        let Some(text) = text.or_else(|| self.text(Vec::new()).ok().filter(|_| allow_empty)) else {
+            let prefix = String::from_utf8_lossy(&self.prefix);
+            let detail = format!("there are no keys with the prefix {prefix:?}");
+            return at(Problem::new(Code::KeyNotFound, detail), &from).into_response();
+        };
+        let body = match latest {
+            Some(latest) => Bytes::from_owner(Sent { text, _latest: latest }),
+            None => text,
+        };
+        let kind = HeaderValue::from_static(match self.format {
+            Format::Yaml => copycat_document::YAML,
+            Format::Env => copycat_document::TEXT,
+            _ => copycat_document::JSON,
+        });
+        stamped(([(header::CONTENT_TYPE, kind)], body).into_response(), &from)
+    }
+}
+
+pub(in crate::routes) async fn read(
+    app: &Shared,
+    params: &Params,
+    headers: &HeaderMap,
+) -> Result<Response, Problem> {
+    let format =
+        super::format(params).filter(|it| !matches!(it, Format::Toml | Format::Properties));
+    let format = format.ok_or_else(|| Problem::bad_request("format", "give json, yaml or env"))?;
+    let token = app.token.as_ref().map(|token| token.id);
+    let wanted = Wanted { prefix: super::prefix(params)?, format, token };
+    let (read, state) = (params.read(headers)?, At::parse(params)?);
+    let allow_empty = params.flag("allow_empty")?;
+    app.note_range(&wanted.scan().range);
+    let Some(asked) = params.wait()? else {
+        if params.bytes("after").is_some() {
+            return Err(Problem::bad_request("after", "needs wait"));
+        }
+        return Ok(wanted.respond(wanted.render(app, state, read).await?, allow_empty, None));
+    };
+    conditions::refuse(headers, conditions::NO_POSITION)?;
+    let after = wait::seen(params, headers)?;
+    let (used, begun) = (asked.min(app.config.wait), Instant::now());
+    let (changed, from) = list::hold(app, wanted.scan(), after, used, read).await?.split();
+    let held = wait::held(app, begun, used);
+    if !changed && after.is_none() && held < used {
+        return Err(Problem::of_query(Refusal::ShuttingDown));
+    }
+    let mut response = if changed || after.is_none() {
+        let read = Read { consistency: Consistency::Sequential, index: from.index, ..read };
+        let latest = app.documents.latest(&wanted);
+        let text = Box::pin(wanted.shared(app, &latest, read)).await?;
+        wanted.respond(text, allow_empty, Some(latest))
+    } else {
+        item::not_modified(None, &from)
+    };
+    wait::tell(&mut response, asked, held);
+    Ok(response)
+}

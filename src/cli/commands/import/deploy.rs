@@ -1,0 +1,108 @@
+//! The course of an import that the server compares, and its output.
+
+use super::super::history::Deletion;
+use super::Import;
+use super::request::{Report, Request};
+use super::steps::{self, Steps};
+use crate::cli::http::answer::UNKNOWN;
+use crate::cli::http::client::Client;
+use crate::cli::output::{difference, out};
+use crate::cli::{Failure, Format};
+use serde_json::json;
+
+/// The number of comparisons after which `--create` gives way to other writers.
+const ROUNDS: usize = 5;
+
+fn warn_of(steps: usize) {
+    if steps > 1 {
+        steps::warn(format_args!("it is too large for one entry, and takes {steps} steps"));
+    }
+}
+
+impl Import {
+    fn preview(&self, client: &Client, request: &Request) -> Result<(), Failure> {
+        let report = request.compare(client)?;
+        if !request.fits_one_entry() {
+            warn_of(steps::split(&report.differences).len());
+        }
+        let Report { created, changed, deleted, unchanged, index, differences } = &report;
+        if self.target.output == Format::Json {
+            let mut told = json!(report);
+            (told["dry_run"], told["differences"]) = (true.into(), json!(differences));
+            out::line(told)?;
+        } else {
+            let lines = differences.iter().map(|it| difference::lines(&it["from"], &it["to"]));
+            out::raw(lines.collect::<String>().as_bytes())?;
+            out::line(format_args!(
+                "to import only while the keys are as they are now: --unchanged-since {index}\n\
+                 would create keys: {created}, change: {changed}, delete: {deleted}, leave \
+                 unchanged: {unchanged}"
+            ))?;
+        }
+        match self.exit_code && report.changes() > 0 {
+            true => Err(Failure::with_code("", 4)),
+            false => Ok(()),
+        }
+    }
+
+    fn in_steps(&self, request: &Request, steps: &mut Steps<'_>) -> Result<Report, Failure> {
+        // With --create, a key that another writer has made is as good as any.
+        let rounds = if self.create && self.unchanged_since.is_none() { ROUNDS } else { 1 };
+        for _ in 0..rounds {
+            let earlier: u64 = steps.done.iter().map(|(_, keys)| keys).sum();
+            let mut report = request.compare(steps.client)?;
+            let all = steps::split(&report.differences);
+            steps.is_atomic &= all.len() < 2;
+            warn_of(all.len());
+            if all
+                .iter()
+                .try_fold(true, |is_whole, it| Ok::<_, Failure>(is_whole && steps.send(it)?))?
+            {
+                report.created += earlier;
+                report.unchanged = report.unchanged.saturating_sub(earlier);
+                report.index = steps.done.last().map_or(report.index, |(index, _)| *index);
+                return Ok(report);
+            }
+        }
+        Err(Failure::with_code("a key has changed after it was compared, and stays as it is", 4))
+    }
+
+    pub(super) fn deploy(
+        &self,
+        client: &Client,
+        prefix: Vec<u8>,
+        request: &Request,
+    ) -> Result<(), Failure> {
+        if self.dry_run {
+            return self.preview(client, request);
+        }
+        let (fence, done) = (self.fence.parameters(), Vec::new());
+        let mut steps = Steps { client, fence, is_atomic: true, done };
+        let result = match request.apply(client)? {
+            Some(it) => {
+                steps.done.extend((it.changes() > 0).then(|| (it.index, it.changes())));
+                Ok(it)
+            }
+            None => self.in_steps(request, &mut steps),
+        };
+        let done =
+            Deletion { bounds: vec![("prefix", prefix)], steps: steps.done, is_in_doubt: false };
+        done.print_hint(&self.target.cluster);
+        let report = result.map_err(|failure| match done.steps.len() {
+            0 => failure,
+            steps => Failure::with_code(
+                format!("{}; {steps} steps are done: import again for the rest", failure.text),
+                UNKNOWN,
+            ),
+        })?;
+        let (mut told, Report { created, changed, deleted, unchanged, .. }) =
+            (json!(report), report);
+        told["indexes"] = done.steps.iter().map(|(index, _)| *index).collect();
+        self.target.print_done(&told, |_| {
+            format!(
+                "created keys: {created}, changed: {changed}, deleted: {deleted}, \
+                 unchanged: {unchanged}"
+            )
+        })
+    }
+}

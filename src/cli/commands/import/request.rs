@@ -1,0 +1,132 @@
+//! An import as requests to the server, which compares it with the keys.
+
+use super::BATCH_PATIENCE;
+use crate::cli::http::answer::Answer;
+use crate::cli::http::client::{Call, Client, Query, number};
+use crate::cli::http::lease::ATTEMPT;
+use crate::cli::http::range::PATH;
+use crate::cli::{Failure, input};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::time::Instant;
+
+/// The number of keys from which an import is not tried as one request.
+const KEYS: usize = 100_000;
+
+/// A key, and its put as JSON.
+pub(super) type Put = (Vec<u8>, String);
+
+/// The response to an import, or to its dry run.
+#[derive(Default, Deserialize, Serialize)]
+pub(super) struct Report {
+    pub(super) created: u64,
+    pub(super) changed: u64,
+    pub(super) deleted: u64,
+    pub(super) unchanged: u64,
+    pub(super) index: u64,
+    #[serde(default, skip_serializing)]
+    pub(super) differences: Vec<Value>,
+}
+
+impl Report {
+    fn of(answer: Answer) -> Result<Self, Failure> {
+        let mut answer = answer.expect(&[200])?;
+        let report = match answer.stream() {
+            Some(body) => serde_json::from_reader(std::io::BufReader::new(body)),
+            None => serde_json::from_slice(&answer.body),
+        };
+        report.map_err(|e| Failure::new(format!("the server's answer is incomplete: {e}")))
+    }
+
+    pub(super) fn changes(&self) -> u64 {
+        self.created + self.changed + self.deleted
+    }
+
+    /// Adds the report of the following keys. The earlier index holds for both.
+    fn join(mut self, later: Self) -> Self {
+        self.differences.extend(later.differences);
+        Self {
+            created: self.created + later.created,
+            changed: self.changed + later.changed,
+            deleted: self.deleted + later.deleted,
+            unchanged: self.unchanged + later.unchanged,
+            index: self.index.min(later.index),
+            differences: self.differences,
+        }
+    }
+}
+
+pub(super) struct Request {
+    /// The parameters that all its requests have.
+    pub(super) query: Query,
+    /// The puts in key order.
+    pub(super) puts: Vec<Put>,
+}
+
+/// Returns the body for some puts, unless no server takes one of that size.
+fn body(puts: &[Put]) -> Option<Vec<u8>> {
+    let bytes = puts.iter().map(|(_, json)| json.len() as u64 + 1).sum::<u64>() + 2;
+    let json = || Vec::from_iter(puts.iter().map(|(_, json)| json.as_str())).join(",");
+    (puts.len() == 1 || bytes <= input::JSON_BYTES && puts.len() <= KEYS)
+        .then(|| format!("[{}]", json()).into())
+}
+
+fn is_too_large(answer: &Answer) -> bool {
+    answer.status == 413
+}
+
+impl Request {
+    pub(super) fn new(prefix: &[u8], flags: &[(&'static str, bool)], puts: Vec<Put>) -> Self {
+        let given = flags.iter().filter(|it| it.1).map(|it| (it.0, Vec::new()));
+        let query = [("prefix", prefix.into()), ("format", "puts".into())];
+        Self { query: query.into_iter().chain(given).collect(), puts }
+    }
+
+    pub(super) fn unchanged_since(&mut self, index: Option<u64>) {
+        self.query.extend(index.map(|index| number("unchanged_since", index)));
+    }
+
+    pub(super) fn fits_one_entry(&self) -> bool {
+        body(&self.puts).is_some()
+    }
+
+    /// Carries it out as one entry. Returns `None` if it is too large for that, or the cluster's
+    /// feature level has no such entry.
+    pub(super) fn apply(&self, client: &Client) -> Result<Option<Report>, Failure> {
+        let Some(body) = body(&self.puts) else { return Ok(None) };
+        let call = Call { query: self.query.clone(), body: Some(body), ..Call::new("PUT", PATH) };
+        let call = client.with_key(call)?;
+        let answer = client.insist(&call, ATTEMPT * 6, Instant::now() + BATCH_PATIENCE)?;
+        let takes_steps = is_too_large(&answer) || answer.code() == "level_too_low";
+        (!takes_steps).then(|| Report::of(answer)).transpose()
+    }
+
+    /// Returns the differences, from as many dry runs as its size takes.
+    pub(super) fn compare(&self, client: &Client) -> Result<Report, Failure> {
+        self.compare_part(client, 0..self.puts.len())
+    }
+
+    fn compare_part(
+        &self,
+        client: &Client,
+        part: std::ops::Range<usize>,
+    ) -> Result<Report, Failure> {
+        if let Some(body) = body(&self.puts[part.clone()]) {
+            // The parts leave no gap, so that each key to prune is in one of them.
+            let bound = |name, at| {
+                self.puts.get(at).filter(|_| at > 0).map(|it: &Put| (name, it.0.clone()))
+            };
+            let bounds = [bound("start", part.start), bound("end", part.end)].into_iter().flatten();
+            let query = self.query.iter().cloned().chain(bounds).chain([("dry_run", Vec::new())]);
+            let (query, headers) = (query.collect(), vec![("Accept", "application/json".into())]);
+            let call = Call { query, headers, body: Some(body), ..Call::new("PUT", PATH) };
+            let answer = client.insist(&call, ATTEMPT * 6, Instant::now() + BATCH_PATIENCE)?;
+            if !is_too_large(&answer) || part.len() < 2 {
+                return Report::of(answer);
+            }
+        }
+        let middle = part.start.midpoint(part.end);
+        let first = self.compare_part(client, part.start..middle)?;
+        Ok(first.join(self.compare_part(client, middle..part.end)?))
+    }
+}

@@ -1,0 +1,70 @@
+//! A command that runs under a supervisor, but without a lock.
+
+use super::control::Said;
+use super::environment::Invocation;
+use super::job::Job;
+use super::{Happening, LOOK};
+use crate::cli::Failure;
+use std::fs::File;
+use std::os::fd::AsFd;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::time::Duration;
+
+/// The command and its children are stopped if this process dies. A command that ends by itself may
+/// leave a daemon behind.
+pub(in crate::cli) struct Service {
+    job: Job,
+    happenings: Receiver<Happening>,
+}
+
+impl Service {
+    /// Starts a command. `grace` is its time between SIGTERM and SIGKILL, up to 5 s.
+    pub(in crate::cli) fn start(
+        invocation: &Invocation<'_>,
+        stdin: impl AsFd,
+        grace: Duration,
+    ) -> Result<Self, Failure> {
+        // The grace period is a quarter of the ttl, and the deadline is never reached.
+        let (times, (teller, happenings)) =
+            ((grace * 4, Duration::from_millis(u64::MAX)), channel());
+        Ok(Self {
+            job: Job::spawn(invocation, times, &["--spare-daemons"], stdin, teller)?,
+            happenings,
+        })
+    }
+
+    pub(in crate::cli) fn stop(&self) {
+        self.job.stop();
+    }
+
+    pub(in crate::cli) fn signal(&self, signal: i32) {
+        self.job.signal(signal);
+    }
+
+    /// Returns the exit code. Until then, it calls `look` every moment.
+    pub(in crate::cli) fn wait(self, mut look: impl FnMut(&Self)) -> Result<u8, Failure> {
+        let ended = loop {
+            match self.happenings.recv_timeout(LOOK) {
+                Ok(Happening::Job(Said::Ended(code))) => break Ok(code),
+                Err(RecvTimeoutError::Timeout) => look(&self),
+                _ => break Err(Failure::new("its supervisor was killed")),
+            }
+        };
+        self.job.end();
+        ended
+    }
+}
+
+/// Runs a command without input, and returns its exit code. It is stopped when `must_stop` returns
+/// true.
+pub(in crate::cli) fn run_supervised(
+    invocation: &Invocation<'_>,
+    mut must_stop: impl FnMut() -> bool,
+) -> Result<u8, Failure> {
+    let stdin = File::open("/dev/null").map_err(Failure::new)?;
+    Service::start(invocation, stdin, Duration::from_secs(3))?.wait(|service| {
+        if must_stop() {
+            service.stop();
+        }
+    })
+}

@@ -1,0 +1,160 @@
+//! States from before the history, as far as the old versions of keys and the remembered removals
+//! prove them. Where they leave a doubt about one key, there is no answer.
+
+use super::undo::base;
+use super::versions::item;
+use crate::keys::list::{ITEMS, PAGE_BYTES};
+use crate::values::reader::Comparer;
+use crate::{ChangeKind, KeyRange, Record, Store};
+use copycat_engine::Index;
+use copycat_protocol::access::Visible;
+use copycat_protocol::format::Feature;
+use copycat_protocol::store::history::{Answer, Diff, Difference, Reversal, Scope, Step, Undo};
+use std::collections::BTreeMap;
+
+/// The maximum size of the keys and values of an undo in bytes, which is one transaction.
+const REVERTED: u64 = 4 << 20;
+
+/// The states of a range from an index on.
+struct Past<'a> {
+    store: &'a Store,
+    range: &'a KeyRange,
+    since: Index,
+    /// The indexes of each key's removals, if all are remembered.
+    removals: Option<BTreeMap<&'a [u8], Vec<Index>>>,
+}
+
+impl<'a> Past<'a> {
+    /// Returns the keys that have changed in order, if they are known.
+    fn changed(&self) -> Option<impl Iterator<Item = &[u8]>> {
+        let is_one = *self.range == KeyRange::of_key(self.range.prefix.clone());
+        let removed: Vec<&[u8]> = match &self.removals {
+            Some(all) => all.keys().copied().collect(),
+            None => vec![is_one.then_some(&self.range.prefix[..])?],
+        };
+        let mut removed = removed.into_iter().peekable();
+        let put = self.store.keys.stamped(&self.range.span(), 0, self.since + 1);
+        let mut put = put.map(Record::key).peekable();
+        Some(std::iter::from_fn(move || {
+            let next = put.peek().into_iter().chain(removed.peek()).min().copied()?;
+            put.next_if_eq(&next);
+            removed.next_if_eq(&next);
+            Some(next)
+        }))
+    }
+
+    /// Returns whether the version with which a record's key was created is still kept.
+    fn has_creation(&self, record: &Record) -> bool {
+        let created = record.meta().created_index;
+        created >= self.store.history.floor()
+            || self.store.old_version(record.key(), created).is_some()
+    }
+
+    /// Returns the record of a key at an index, or `Err` if that is not known.
+    fn record(&self, key: &[u8], at: Index) -> Result<Option<&'a Record>, ()> {
+        let (store, floor) = (self.store, self.store.history.floor());
+        let later = store.record_at(key, at.max(floor));
+        if at >= floor || later.is_some_and(|it| it.version() <= at) {
+            return Ok(later);
+        }
+        let archived = || store.history.archive.of(key).map(|old| (old.index, &old.record));
+        if let Some((_, it)) = archived().find(|(end, it)| (it.version()..*end).contains(&at)) {
+            return Ok(Some(it));
+        }
+        // It was absent if the next version that was removed, or that is left, began later.
+        let removals = self.removals.as_ref().ok_or(())?.get(key).into_iter().flatten();
+        let next = match removals.copied().find(|&index| index > at && index <= floor) {
+            Some(removal) => Some(archived().find(|it| it.0 == removal).ok_or(())?.1),
+            None => later,
+        };
+        next.is_none_or(|it| it.meta().created_index > at).then_some(None).ok_or(())
+    }
+}
+
+impl Store {
+    /// Returns `None` if a restore or an erasure has come after the index, or no versions are kept.
+    fn past_since<'a>(&'a self, range: &'a KeyRange, since: Index, level: u32) -> Option<Past<'a>> {
+        let history = &self.history;
+        let first = history.began.max(history.extent.erased).max(history.erasing().unwrap_or(0));
+        if since < first || !Feature::Imports.is_in(level) || history.archive_budget(level) == 0 {
+            return None;
+        }
+        let removals = self.removed.after_index(since).map(|all| {
+            let mut by_key = BTreeMap::<_, Vec<_>>::new();
+            for (key, index) in all.filter(|(key, _)| range.contains(key)) {
+                by_key.entry(key).or_default().push(index);
+            }
+            by_key
+        });
+        Some(Past { store: self, range, since, removals })
+    }
+
+    /// Compares two states, of which one is older than the history.
+    pub(super) fn old_diff(
+        &self,
+        query: &Diff,
+        (to, level): (Index, u32),
+        visible: &Visible<'_>,
+    ) -> Option<Answer> {
+        let past = self.past_since(&query.range, query.from.min(to), level)?;
+        let mut comparer = Comparer::new(self.values.reader(), u64::MAX);
+        let values = query.values.then_some(self.values.reader());
+        let (mut differences, mut bytes) = (Vec::new(), 0);
+        for (count, key) in (0..).zip(past.changed()?.filter(|key| visible.has(key))) {
+            if count >= query.limit.clamp(1, ITEMS) || bytes + comparer.read >= PAGE_BYTES {
+                return Some(Answer::Diff { differences, next: Some(key.into()) });
+            }
+            let records = [past.record(key, query.from).ok()?, past.record(key, to).ok()?];
+            if !comparer.is_same(records) {
+                // A diff reaches as far as the list of a key's versions does.
+                let [older, newer] =
+                    if query.from < to { records } else { [records[1], records[0]] };
+                if older.is_none() && !newer.is_some_and(|it| past.has_creation(it)) {
+                    return None;
+                }
+                bytes += records.iter().flatten().map(|it| it.bytes()).sum::<u64>();
+                let [from, to] = records.map(|record| record.map(|it| item(it, values)));
+                differences.push(Difference { from, to });
+            }
+        }
+        Some(Answer::Diff { differences, next: None })
+    }
+
+    /// Plans an undo of one index, or to one, that is older than the history.
+    pub(super) fn reversals(&self, undo: &Undo, level: u32) -> Option<Vec<Reversal>> {
+        let base = Some(base(&undo.scope)).filter(|&it| it < self.history.floor())?;
+        let past = self.past_since(&undo.range, base, level)?;
+        let mut comparer = Comparer::new(self.values.reader(), u64::MAX);
+        let (mut all, mut bytes) = (Vec::new(), 0);
+        for key in past.changed()? {
+            let (old, current) = (past.record(key, base).ok()?, self.keys.get(key));
+            let changed = current.map_or_else(|| self.removed.last(key), Record::version);
+            let (expected, seen) = match undo.scope {
+                Scope::Index(index) | Scope::Revive(index) => {
+                    let after = past.record(key, index).ok()?;
+                    let mut ended = self.history.archive.of(key).filter(|it| it.index == index);
+                    if after.map(Record::version) == old.map(Record::version)
+                        || ended.any(|it| it.kind == ChangeKind::Expired)
+                    {
+                        continue;
+                    }
+                    (after, index)
+                }
+                Scope::To { unchanged_since, .. } => (current, unchanged_since.unwrap_or(changed)),
+                Scope::Indexes(_) => return None,
+            };
+            let (version, conflict) =
+                (expected.map_or(0, Record::version), (changed > seen).then_some(changed));
+            let step = super::undo::step([old, expected], level, &mut comparer).map(|it| it.0);
+            let Some(step) = step.or(conflict.map(|_| Step::Skip)) else { continue };
+            let restored = old.filter(|_| step == Step::Restore);
+            bytes += key.len() as u64 + restored.map_or(0, Record::bytes);
+            if bytes > REVERTED {
+                return None;
+            }
+            let item = restored.map(|it| self.item(it));
+            all.push(Reversal { key: key.into(), step, item, version, conflict });
+        }
+        Some(all)
+    }
+}
