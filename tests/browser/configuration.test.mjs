@@ -163,10 +163,16 @@ describe("configuration", { timeout: 900_000 }, () => {
     await page.getByLabel("Delete the keys").check();
     await says("dialog", /creates 2 keys.*deletes 1/s);
     await inspect(page, "import");
+    // A hotfix after the preview is never reverted unseen.
+    await cluster.put("in/extra", "hotfix");
+    await button("Import", page.getByRole("dialog")).click();
+    await says("dialog", /have changed since the last preview/);
+    await says("dialog", /creates 2 keys.*deletes 1/s);
+    assert.deepEqual(await keys("in/"), ["in/extra=hotfix"]);
     await confirm("Import");
     assert.deepEqual(await keys("in/"), ['in/db/on=["no"]', "in/db/v=1.10"]);
     await undo();
-    assert.deepEqual(await keys("in/"), ["in/extra=x"]);
+    assert.deepEqual(await keys("in/"), ["in/extra=hotfix"]);
 
     const picture = Buffer.from([137, 0, 255]);
     await choose("in/", "Import");
@@ -187,6 +193,19 @@ describe("configuration", { timeout: 900_000 }, () => {
     await says("dialog", /creates 1 key, overwrites 0/);
     await confirm("Import");
     assert.deepEqual(await bytes("in/img/a"), picture);
+  });
+
+  test("a large folder is imported without its leftovers, and says what is broken", async () => {
+    await cluster.put("big/gone", "x");
+    for (let n = 0; n < 5; n += 1) file(`big/${n}`, "x".repeat(1_000_000));
+    file("big/0~", "old");
+    await choose("big/", "Import");
+    await page.getByLabel("Delete the keys").check();
+    await page.getByLabel("Or a folder").setInputFiles(join(file("big/a.json", "{"), ".."));
+    await says("dialog", /creates 6 keys.*deletes 1.*a.json is stored as plain.*not atomic/s);
+    await confirm("Import");
+    const { items } = await cluster.get(1, "/v1/kv?prefix=big/&values=none");
+    assert.equal(items.map((it) => it.key.slice(4)).join(), "0,1,2,3,4,a.json");
   });
 
   test("a counter is at the top, and floods neither the changes nor old versions", async () => {

@@ -66,7 +66,7 @@ export function tokens(line, language) {
  * Has the server read a configuration file.
  * @param {{format: string, text: string, check?: boolean}} document
  */
-export async function parsed(document) {
+async function parsed(document) {
   const headers = { "Content-Type": "application/json" };
   const call = { method: "POST", path: "/v1/documents", headers, body: JSON.stringify(document) };
   return (await ask(call)).json;

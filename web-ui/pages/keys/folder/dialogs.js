@@ -8,14 +8,21 @@ import { html, useEffect, useMemo, useState } from "../../../lib/html.js";
 import { saveFile } from "../../../lib/incident.js";
 import { Curl, Field, NameText, Trouble } from "../../../lib/parts.js";
 import { excerpt } from "../value.js";
-import { valuesOf } from "./files.js";
+import { sourceOf } from "./files.js";
+import { applyWhole, compared } from "./import.js";
 import { exported } from "./lines.js";
-import { apply, calls, copies, deletes, puts, read, refusal } from "./plan.js";
+import { apply, areAlike, calls, copies, deletes, read } from "./plan.js";
 
 /** @typedef {import("./plan.js").Change} Change */
 /** @typedef {Awaited<ReturnType<typeof apply>> & {first: string, target?: string}} Done */
 /** @typedef {{prefix: string, onClose: () => void, onDone: (done: Done) => void}} Props */
-/** @typedef {{changes: Change[], notes?: (string | false)[], target?: string}} Plan */
+/**
+ * @typedef {object} Plan
+ * @property {Change[]} changes
+ * @property {(string | false)[]} [notes]
+ * @property {string} [target]
+ * @property {import("../../../lib/api.js").Call} [whole] the call that makes all changes or none
+ */
 
 /** Maximum number of keys that a preview names. */
 const NAMED = 100;
@@ -35,6 +42,12 @@ function lasting(items) {
 async function undoNote(prefix) {
   const { undoable } = await get(`/v1/undoable?prefix=${prefix}`).catch(() => ({}));
   return !undoable && "The history may not keep all of this, so it may not be undone.";
+}
+
+/** Describes what changes beside a value. @param {any} from @param {any} to */
+function sideEffects(from, to) {
+  const type = from.content_type !== to.content_type && `It becomes ${visible(to.content_type)}.`;
+  return [type, from.ttl_ms && !to.ttl && "It loses its TTL."].filter(Boolean).join(" ");
 }
 
 /** @param {{changes: Change[]}} props */
@@ -59,6 +72,7 @@ function Changes({ changes }) {
               <code class="muted one-line">
                 ${from && `${excerpt(from).slice(0, 30)} → `}${excerpt(to)}
               </code>
+              ${from && html`<span class="note">${sideEffects(from, to)}</span>`}
             `}
           </div>
         </li>
@@ -81,19 +95,34 @@ function Changes({ changes }) {
  * }} props `plan` is called again when a value in `about` changes
  */
 function Preview({ title, verb, plan, about, isReady = true, children, onClose, onDone }) {
-  const asked = useAsked(async () => ({ about, plan: await plan() }), about);
-  const isCurrent = isReady && asked.data?.about.every((it, at) => it === about[at]);
+  const [round, setRound] = useState(0);
+  const all = [...about, round];
+  const asked = useAsked(async () => ({ all, plan: await plan() }), all);
+  const isCurrent = isReady && asked.data?.all.every((it, at) => it === all[at]);
   const current = isCurrent ? asked.data?.plan : undefined;
   const steps = useMemo(() => calls(current?.changes ?? []), [current]);
   const [busy, setBusy] = useState(false);
   const run = async () => {
+    if (!current) return;
     setBusy(true);
-    const first = current?.changes[0].id ?? "";
-    onDone({ ...(await apply(steps)), first, target: current?.target });
+    const done = current.whole && (await applyWhole(current.whole));
+    // A change of another key in the folder leaves the preview valid.
+    const again = done === null && (await plan().catch(() => null));
+    if (done === null && !(again && areAlike(again.changes, current.changes))) {
+      setBusy(false);
+      return setRound(round + 1);
+    }
+    const first = current.changes[0].id;
+    onDone({ ...(done ?? (await apply(steps))), first, target: current.target });
     onClose();
   };
-  const parts = steps.length > 1 && `It is not atomic: it takes ${steps.length} writes.`;
-  const notes = [...(current?.notes ?? []), parts].filter(Boolean);
+  const isSplit = steps.length > 1 && !current?.whole;
+  const notes = [
+    round > 0 && "Keys have changed since the last preview, so nothing was done. This one is new.",
+    ...(current?.notes ?? []),
+    isSplit && `It is not atomic: it takes ${steps.length} writes.`,
+  ].filter(Boolean);
+  const call = steps.length > 0 && (current?.whole ?? (!isSplit && steps[0]));
   return html`
     <${Dialog} title=${title} onClose=${onClose}>
       <div class="dialog-body">
@@ -104,7 +133,7 @@ function Preview({ title, verb, plan, about, isReady = true, children, onClose, 
         <${Trouble} problem=${asked.problem} />
       </div>
       <footer class="dialog-foot">
-        ${steps.length === 1 && html`<${Curl} call=${() => steps[0]} />`}
+        ${call && html`<${Curl} call=${() => call} />`}
         <span class="spring"></span>
         <button type="button" onClick=${onClose}>Cancel</button>
         <button
@@ -164,9 +193,7 @@ export function Import({ prefix, ...rest }) {
   const [prunes, setPrunes] = useState(false);
   const plan = async () => {
     if (files.length === 0) return null;
-    const values = await valuesOf(files, prefix, prunes);
-    if (values.size === 0) throw refusal("it has no keys");
-    return { changes: puts(values, await read(prefix), prunes) };
+    return compared(await sourceOf(files, prefix, prunes), prefix, prunes);
   };
   const choose = (/** @type {any} */ e) => setFiles([...e.currentTarget.files]);
   const title = prefix ? `Import into ${shown(prefix)}` : "Import";

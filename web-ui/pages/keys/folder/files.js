@@ -1,8 +1,8 @@
 // The keys in files that a user has chosen.
 
 import { base64, percent, toBytes, utf8 } from "../../../lib/api.js";
-import { bytes as size, visible } from "../../../lib/format.js";
-import { parsed } from "../syntax.js";
+import { count, bytes as size, visible } from "../../../lib/format.js";
+import { flawOf } from "../syntax.js";
 import { EDITABLE } from "../value.js";
 import { imported } from "./lines.js";
 import { refusal } from "./plan.js";
@@ -21,42 +21,57 @@ const BYTES = 64 * 1024 * 1024;
 
 const formatOf = (/** @type {File} */ file) => FORMATS.find(([it]) => it.test(file.name))?.[1];
 
-/** @param {File} file */
-async function textOf(file) {
-  const bytes = new Uint8Array(await file.arrayBuffer());
-  const wide = { 255: "utf-16le", 254: "utf-16be" }[bytes[0]];
-  const text = wide ? new TextDecoder(wide).decode(bytes) : utf8(bytes);
-  if (text === null) throw refusal(`${visible(file.name)} is not text: save it as UTF-8`);
-  return text.replace(/^\ufeff/, "");
-}
+/** The names of the files that editors, merges and file managers leave. */
+const LEFTOVER = /(~|\.orig|\.rej|\.DS_Store)$|^\..*\.sw[po]$|^#.*#$|^\.#/;
 
-/** @param {File} file @param {string} prefix @returns {Promise<[string, any]>} */
-async function whole(file, prefix) {
-  const name = file.webkitRelativePath.replace(/^[^/]*\//, "") || file.name;
-  if (file.size > EDITABLE) throw refusal(`${visible(name)} has more than ${size(EDITABLE)}`);
-  const bytes = new Uint8Array(await file.arrayBuffer());
+/**
+ * A configuration file that the server reads, or else values by key. `skipped` has the keys of the
+ * files that are left out.
+ * @typedef {{format: string, body: Uint8Array} | {values: Map<string, any>}} Contents
+ * @typedef {Contents & {skipped: string[], notes: string[]}} Source
+ */
+
+const bytesOf = async (/** @type {File} */ file) => new Uint8Array(await file.arrayBuffer());
+const nameOf = (/** @type {File} */ it) => it.webkitRelativePath.replace(/^[^/]*\//, "") || it.name;
+
+/** @param {File} file @param {string[]} notes */
+async function whole(file, notes) {
+  const name = visible(nameOf(file));
+  if (file.size > EDITABLE) throw refusal(`${name} has more than ${size(EDITABLE)}`);
+  const bytes = await bytesOf(file);
   const [text, format] = [utf8(bytes), formatOf(file)];
-  const value = text === null ? { value: base64(bytes), encoding: "base64" } : { value: text };
-  const content_type = format === "json" || format === "yaml" ? `application/${format}` : undefined;
-  return [prefix + percent(toBytes(name)), { ...value, content_type }];
+  if (text === null) return { value: base64(bytes), encoding: "base64" };
+  if (/^<{7} .*^>{7} /ms.test(text)) throw refusal(`Git has marked a conflict in ${name}`);
+  if (format !== "json" && format !== "yaml") return { value: text };
+  const flaw = await flawOf(text, format);
+  if (flaw) notes.push(`${name} is stored as plain text. ${flaw.message}`);
+  return { value: text, content_type: flaw ? undefined : `application/${format}` };
 }
 
 /**
- * Returns the values by key. A single configuration file has many keys, and any other file is one.
- * @param {File[]} files @param {string} prefix @param {boolean} prunes
- * @returns {Promise<Map<string, any>>}
+ * Reads the files. A single configuration file has many keys, and any other file is one.
+ * @param {File[]} files @param {string} prefix @param {boolean} prunes @returns {Promise<Source>}
  */
-export async function valuesOf(files, prefix, prunes) {
+export async function sourceOf(files, prefix, prunes) {
   const wanted = files.filter((file) => !/\/\.git(\/|$)/.test(file.webkitRelativePath));
   if (wanted.reduce((sum, file) => sum + file.size, 0) > BYTES)
     throw refusal(`this has more than ${size(BYTES)}: use the command line`);
-  const [file] = files;
-  const format = files.length === 1 && !file.webkitRelativePath && formatOf(file);
-  if (!format) return new Map(await Promise.all(wanted.map((it) => whole(it, prefix))));
-  const text = await textOf(file);
-  if (format === "ndjson") return imported(text, prefix, prunes);
-  const { keys, error } = await parsed({ format, text });
-  if (error) throw refusal(`line ${error.line}: ${visible(error.message)}`);
-  const entry = (/** @type {any} */ { key, ...put }) => [prefix + percent(toBytes(key)), put];
-  return new Map(keys.map(entry));
+  const [first] = files;
+  const format = files.length === 1 && !first.webkitRelativePath && formatOf(first);
+  /** @type {Source & {values: Map<string, any>}} */
+  const source = { values: new Map(), skipped: [], notes: [] };
+  if (format === "ndjson") {
+    const text = utf8(await bytesOf(first));
+    if (text === null) throw refusal(`${visible(first.name)} is not text: save it as UTF-8`);
+    return { ...source, values: imported(text.trimStart(), prefix, prunes) };
+  }
+  if (format) return { format, body: await bytesOf(first), skipped: [], notes: [] };
+  for (const file of wanted) {
+    const id = prefix + percent(toBytes(nameOf(file)));
+    if (file.webkitRelativePath && LEFTOVER.test(file.name)) source.skipped.push(id);
+    else source.values.set(id, await whole(file, source.notes));
+  }
+  if (source.skipped.length > 0)
+    source.notes.push(`It skips ${count(source.skipped.length, "leftover")} of editors.`);
+  return source;
 }

@@ -1,8 +1,8 @@
-// The changes that rename, copy, delete or import a folder. Each is a transaction on the versions
-// that its preview has shown, so it never overwrites what others write meanwhile.
+// The changes of a folder, key by key. Each is a transaction on the versions that its preview
+// has shown, so it never overwrites what others write meanwhile.
 
-import { ask, fields, get, named, Problem, percent, valueOf as bytesOf } from "../../../lib/api.js";
-import { apiDuration, bytes, number } from "../../../lib/format.js";
+import { ask, fields, get, named, Problem } from "../../../lib/api.js";
+import { apiDuration, bytes, number, visible } from "../../../lib/format.js";
 
 /** Maximum numbers of keys and of characters of their values in a folder. */
 const KEYS = 10000;
@@ -45,29 +45,8 @@ export function contentsOf({ value, encoding, content_type, ttl_ms }) {
   return { value, encoding, content_type, ttl: ttl_ms ? apiDuration(ttl_ms) : undefined };
 }
 
-/** @param {any} a @param {any} b */
-function isSame(a, b) {
-  if ((a.encoding ?? "utf-8") === (b.encoding ?? "utf-8")) return a.value === b.value;
-  return percent(bytesOf(a)) === percent(bytesOf(b));
-}
-
 /** @param {any[]} items @returns {Change[]} */
 export const deletes = (items) => items.map((from) => ({ action: "delete", id: idOf(from), from }));
-
-/**
- * Returns the changes that give a folder these values. Ephemeral keys are never pruned.
- * @param {Map<string, any>} values by key @param {any[]} present @param {boolean} prunes
- */
-export function puts(values, present, prunes) {
-  const items = new Map(present.map((item) => [idOf(item), item]));
-  /** @type {Change[]} */
-  const changes = [...values].flatMap(([id, to]) => {
-    const from = items.get(id);
-    return from && isSame(from, to) ? [] : [{ action: from ? "change" : "create", id, from, to }];
-  });
-  const others = present.filter((item) => prunes && !item.session && !values.has(idOf(item)));
-  return [...changes, ...deletes(others)];
-}
 
 /**
  * Returns the changes that copy or rename a folder.
@@ -80,9 +59,16 @@ export function copies(items, present, [prefix, target], renames) {
     const id = target + source.slice(prefix.length);
     if (sources.has(id)) throw refusal("the two folders have keys in common");
     const from = others.get(id);
+    if (from?.session) throw refusal(`${visible(from.key)} is ephemeral, and in the way`);
     const change = { id, from, to: contentsOf(item), source: renames ? item : undefined };
     return { action: from ? "change" : "create", ...change };
   });
+}
+
+/** Returns true if two previews show the same. @param {Change[]} a @param {Change[]} b */
+export function areAlike(a, b) {
+  const mark = (/** @type {Change} */ { id, from }) => `${id} ${from?.version} ${from?.ttl_ms}`;
+  return a.length === b.length && a.every((change, at) => mark(change) === mark(b[at]));
 }
 
 /** @param {Change} change */
