@@ -31,7 +31,7 @@ class Threaded:
 
     def __getattr__(self, name):
         found = getattr(self.inner, "close" if name == "aclose" else name)
-        if name in ("lock", "semaphore", "elect", "session", "watch"):
+        if name in ("lock", "semaphore", "elect", "session", "watch", "watch_document"):
             return lambda *args, **kwargs: Threaded(found(*args, **kwargs))
         if name == "lost":
             return Threaded(found)

@@ -36,6 +36,23 @@ class Both(Fixture):
             self.assertTrue(all(await soon(waits)))
         self.assertEqual(len(cluster.values(key + "/pop")), 1)
 
+    async def test_document_is_reloaded_through_outages_and_unusable_states(self):
+        proxy, key = self.proxy(), self.key
+        client, path = self.connect(proxy.url, timeout=1), f"PUT kv?prefix={key}&format=yaml&prune"
+        await self.fails(anext(client.watch_document(key)), "key_not_found")
+        cluster.call(path, body="db: {value: 1}")
+        documents = client.watch_document(key)
+        self.assertEqual(await soon(anext(documents)), {"db": {"value": 1}})
+        proxy.default = refuse(503, "no_leader", 1)
+        with self.assertLogs("copycat") as logs:
+            later = asyncio.ensure_future(anext(documents))
+            await in_thread(eventually, lambda: logs.output, "an outage")
+            await self.client.put(key + "/binary", b"\xff")
+            proxy.default = relay
+            await in_thread(eventually, lambda: "stays" in logs.output[-1], "a warning")
+        cluster.call(path, body="db: {value: True}")
+        self.assertIs((await soon(later))["db"]["value"], True)
+
     async def test_sequential_reads_need_no_quorum(self):
         own = await self.own_cluster(size=2)
         client, stale = self.connect(own.urls[0]), {"consistency": "sequential"}

@@ -247,7 +247,7 @@ def tls_with_tokens(world):
     same(client.ask("put", key="other", value=""), {"error": "forbidden", "outcome": "not_applied"})
 
     file = cluster.path / "token"
-    file.write_text(f"{token}\r\n", encoding="utf-16")
+    file.write_text(f"{token}\r\n", encoding="utf-8-sig")
     both = {"COPYCAT_TOKEN_FILE": str(file), "COPYCAT_TOKEN": "ct_overridden"}
     same(world.client(*cluster.urls, COPYCAT_CA=cluster.ca, **both).ok("get", key="k/n"), "30")
 

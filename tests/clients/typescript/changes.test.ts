@@ -26,6 +26,27 @@ function clientWith(variables: Record<string, string>, url: string) {
   }
 }
 
+test("a document is reloaded through outages and unusable states", async () => {
+  let refused = -1;
+  using proxy = await serve((request, response) =>
+    refused-- > 0 ? response.writeHead(503).end() : forward(server.url, [request, response]),
+  );
+  await using client = new Client(proxy.url, { timeoutMs: 2000 });
+  const deploy = (body: string) =>
+    fetch(`${server.url}/v1/kv?prefix=doc&format=yaml&prune`, { method: "PUT", body });
+  await assert.rejects(direct.watchDocument("doc").next(), { code: "key_not_found" });
+  await deploy("db: {value: 1}");
+  await until(() => client.list("doc").catch(() => false));
+  const documents = client.watchDocument("doc");
+  assert.deepEqual((await documents.next()).value, { db: { value: 1 } });
+  await direct.put("doc/binary", Uint8Array.of(255));
+  refused = 5;
+  const later = documents.next();
+  await until(() => refused < 0);
+  await deploy("db: {value: False}");
+  assert.deepEqual((await later).value, { db: { value: false } });
+});
+
 test("unlimited waits outlast an outage", async () => {
   let status = 0;
   using proxy = await serve((request, response) =>

@@ -10,7 +10,7 @@ import { endOf, now } from "./time.js";
 import { Transport } from "./transport.js";
 import { bytes, checked, decodeItem, decodeKey, decodeValue, digits } from "./values.js";
 import type { Data, Difference, Holder, Revision, WireItem, WireKey, WireValue } from "./values.js";
-import { type Update, type WatchOptions, watch } from "./watch.js";
+import { type Update, type WatchOptions, watch, watchDocument } from "./watch.js";
 
 /** A client of one cluster. It fails over, and a write that it retries is applied once. */
 export class Client extends Keys {
@@ -79,6 +79,17 @@ export class Client extends Keys {
    */
   watch(prefix: Data, options: WatchOptions = {}): AsyncGenerator<Update, void> {
     return watch(this.#transport, checked(prefix), options);
+  }
+
+  /**
+   * Yields the keys with a prefix as one nested document, at once and after each change, until the
+   * client closes. Only the first read fails in an outage, or if the prefix has no keys.
+   */
+  watchDocument<T = Record<string, unknown>>(
+    prefix: Data,
+    { signal }: { signal?: AbortSignal } = {},
+  ): AsyncGenerator<T, void> {
+    return watchDocument<T>(this.#transport, checked(prefix), signal);
   }
 
   /** Returns the retained changes of a key, the newest first. */

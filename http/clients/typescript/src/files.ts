@@ -33,11 +33,11 @@ export async function readToken(path: string): Promise<string> {
   const data = await buffer(createReadStream(path, { end: TOKEN_FILE_BYTES })).catch(({ code }) => {
     throw new CopycatError("unauthenticated", `cannot read COPYCAT_TOKEN_FILE: ${code}`);
   });
-  const encoding = data[0] === 0xff ? "utf-16le" : data[0] === 0xfe ? "utf-16be" : "utf-8";
-  const text = new TextDecoder(encoding).decode(data).trim();
+  const text = new TextDecoder().decode(data).trim();
   const token = text.replace(/^["']|["']$/g, "");
   if (data.length <= TOKEN_FILE_BYTES && /^[!-~]+$/.test(token)) return token;
-  throw new CopycatError("unauthenticated", "COPYCAT_TOKEN_FILE must name a file with one token");
+  const why = "COPYCAT_TOKEN_FILE must name a file with one token, in UTF-8";
+  throw new CopycatError("unauthenticated", why);
 }
 
 async function readCa(file: string): Promise<string> {

@@ -17,6 +17,8 @@ export interface Expected {
   missing?: string;
   /** A success is the bytes of a value, and not JSON. */
   raw?: boolean;
+  /** A success is a document of the user, which stays text. */
+  document?: boolean;
 }
 
 const decoder = new TextDecoder();
@@ -63,6 +65,7 @@ export function interpret(endpoint: string, response: Head, data: Uint8Array, ca
     return new CopycatError("bad_reply", `${endpoint} sent a value without its version as ETag`);
   }
   const content = decoder.decode(data);
+  if (isOurs && isSuccess && call.document) return { body: content, index };
   if (isOurs && contentType.startsWith(NDJSON)) {
     const items = content.trimEnd().split("\n").map(parse);
     const last = items.pop();

@@ -69,6 +69,34 @@ export async function* watch(transport: Transport, prefix: Data, options: WatchO
   }
 }
 
+const UNUSABLE = ["not_a_document", "body_too_large", "value_lost"];
+const UNUSABLE_PAUSE_MS = 2500;
+
+export async function* watchDocument<T>(transport: Transport, prefix: Data, signal?: AbortSignal) {
+  const call = { params: { prefix, format: "json" }, document: true, signal };
+  let { body: known, index: after } = await transport.request<string>("GET", "kv", call);
+  yield JSON.parse(known) as T;
+  for (;;) {
+    let text: string | null;
+    try {
+      const params = { ...call.params, after };
+      const poll = { ...call, params, missing: "key_not_found", waitMs: Infinity };
+      ({ body: text, index: after } = await transport.request<string | null>("GET", "kv", poll));
+    } catch (error) {
+      if (transport.closing.aborted) return;
+      const { code, retryAfterMs } = error as CopycatError;
+      const isUnusable = UNUSABLE.includes(code);
+      if (!isUnusable && !transport.isOutage(error)) throw error;
+      const pause = Math.max(retryAfterMs, isUnusable ? UNUSABLE_PAUSE_MS : OUTAGE_PAUSE_MS);
+      await sleep(pause, [signal, transport.closing]);
+      continue;
+    }
+    if (text === null || text === known) continue;
+    known = text;
+    yield JSON.parse(known) as T;
+  }
+}
+
 async function list(transport: Transport, prefix: Data, how: WatchOptions & { least?: number }) {
   const { items, index } = await (how.exact ? readKey : readPrefix)(transport, prefix, how);
   const changes = items.map(({ key, value, version }) => ({ key, value, index: version }));

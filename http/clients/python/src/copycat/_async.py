@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator
+from copy import deepcopy
 from typing import TypeVar, cast
 
 from ._awaiting import AsyncExpiry, AsyncTransport
@@ -9,7 +10,7 @@ from ._client import BaseClient
 from ._jobs import BaseJob
 from ._leases import BaseLock, BaseSession, Lease
 from ._plan import Awaiting
-from ._values import Consistency, Data, Update
+from ._values import Consistency, Data, Json, Update
 
 Self = TypeVar("Self", bound="_Context")
 
@@ -78,6 +79,13 @@ class AsyncClient(BaseClient[AsyncSession, AsyncLock, AsyncJob], Awaiting):
             update = await self._transport.run(self._next_update(prefix, exact, after, consistency))
             after = update.index
             yield update
+
+    async def watch_document(self, prefix: Data) -> AsyncGenerator[Json, None]:
+        """Yields the keys with a prefix as one document, as `Client.watch_document` does."""
+        last = None
+        while True:
+            last = await self._transport.run(self._next_document(prefix, last))
+            yield deepcopy(last[1])
 
     async def aclose(self) -> None:
         """Ends the client's sessions and locks, gives back its jobs, and closes its connections."""

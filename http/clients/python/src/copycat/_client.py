@@ -10,17 +10,18 @@ from ._credentials import Trust
 from ._errors import CopycatError
 from ._keys import Keys, end_of
 from ._leases import BaseLock, BaseSession
-from ._plan import Plan, now, operation
+from ._plan import Plan, Sleep, now, operation
 from ._process import PerProcess
 from ._queues import Retries
 from ._settings import Settings
-from ._transport import LONGEST_POLL, Transport
+from ._transport import LONGEST_POLL, Transport, log
 from ._values import (
     Change,
     Consistency,
     Data,
     Difference,
     Holder,
+    Json,
     Revision,
     Update,
     item_of,
@@ -185,3 +186,30 @@ class BaseClient(Keys, Generic[S, L, J]):
             if changes:
                 return Update(page["index"], False, changes)
             params["after"] = page["index"]
+
+    def _next_document(
+        self, prefix: Data, last: tuple[int, Json] | None
+    ) -> Plan[tuple[int, Json]]:
+        """Waits for a document other than the last one. Returns it with its index."""
+        params = {"prefix": raw(prefix), "format": "json"}
+        if last is None:
+            reply = yield from self._transport.request("GET", "kv", params)
+            return reply.at, reply.body
+        after, known = last
+        while True:
+            try:
+                reply = yield from self._transport.request(
+                    "GET", "kv", params | {"after": after},
+                    missing="key_not_found", wait=LONGEST_POLL,
+                )
+            except CopycatError as error:
+                if error.code not in ("not_a_document", "body_too_large", "value_lost"):
+                    yield from self._transport.endure(error, math.inf)
+                    continue
+                log.warning("the last document stays: %s", error)
+                yield Sleep(LONGEST_POLL)
+                continue
+            # Python takes 1 and true for equal, but their texts differ.
+            if reply.body and repr(reply.body) != repr(known):
+                return reply.at, reply.body
+            after = reply.at

@@ -1,6 +1,5 @@
 """The token and the certificates, which are read again when their files change."""
 
-import codecs
 import os
 import re
 import ssl
@@ -74,10 +73,9 @@ def _read_token(path: str) -> str:
             data = file.read(TOKEN_FILE_BYTES + 1)
     except OSError as error:
         raise ValueError(f"cannot read COPYCAT_TOKEN_FILE: {error.strerror}") from None
-    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    token = data.decode("utf-16" if is_utf16 else "utf-8-sig", "replace").strip().strip("\"'")
+    token = data.decode("utf-8-sig", "replace").strip().strip("\"'")
     if len(data) > TOKEN_FILE_BYTES or not re.fullmatch("[!-~]+", token):
-        raise ValueError("COPYCAT_TOKEN_FILE must name a file with one token")
+        raise ValueError("COPYCAT_TOKEN_FILE must name a file with one token, in UTF-8")
     return token
 
 

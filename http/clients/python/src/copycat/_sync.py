@@ -2,6 +2,7 @@
 
 from collections.abc import Generator
 from contextlib import closing
+from copy import deepcopy
 from typing import TypeVar, cast
 
 from ._blocking import BlockingExpiry, BlockingTransport
@@ -9,7 +10,7 @@ from ._client import BaseClient
 from ._jobs import BaseJob
 from ._leases import BaseLock, BaseSession, Lease
 from ._plan import Blocking
-from ._values import Consistency, Data, Update
+from ._values import Consistency, Data, Json, Update
 
 Self = TypeVar("Self", bound="_Context")
 
@@ -78,6 +79,16 @@ class Client(BaseClient[Session, Lock, Job], Blocking):
             update = self._transport.run(self._next_update(prefix, exact, after, consistency))
             after = update.index
             yield update
+
+    def watch_document(self, prefix: Data) -> Generator[Json, None, None]:
+        """Yields the keys with a prefix as one nested document, at once and after each change.
+
+        Only the first read fails in an outage, or if the prefix has no keys.
+        """
+        last = None
+        while True:
+            last = self._transport.run(self._next_document(prefix, last))
+            yield deepcopy(last[1])
 
     def close(self) -> None:
         """Ends the client's sessions and locks, gives back its jobs, and closes its connections."""
