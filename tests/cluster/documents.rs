@@ -4,6 +4,7 @@ use crate::commands::Alone;
 use crate::harness::{Cluster, Directory, ask, beside, json};
 use copycat_testkit::http::Answer;
 use serde_json::{Value, json};
+use std::process::Command;
 use std::{fs, thread};
 
 fn call(server: &Alone, line: &str, body: &str) -> Answer {
@@ -83,6 +84,21 @@ fn guards_refuse_without_any_effect() {
     assert_eq!(document(&server), json!({ "a": 1 }));
     call(&server, &format!("{IMPORT}&allow_empty"), "");
     assert_eq!(server.fine(&["list", "app/"]), "app/own\n");
+}
+
+#[test]
+fn file_whose_lines_curl_has_joined_is_refused() {
+    let (_turn, server, folder) = (beside(), Alone::start(), Directory::new());
+    for (format, text) in [("env", "a=1\nb=2\n"), ("yaml", "a: 1 # one\nb: 2\n")] {
+        fs::write(folder.join("file"), text).unwrap();
+        let url = format!("http://{}/v1/kv?prefix=app&format={format}", server.0.servers[0].http);
+        for (flag, answer) in [("-d", "with -T FILE"), ("--data-binary", r#""dry_run":false"#)] {
+            let mut curl = Command::new("curl");
+            curl.args(["-s", "-X", "PUT", flag, "@file", &url]).current_dir(folder.join("."));
+            let said = String::from_utf8(curl.output().unwrap().stdout).unwrap();
+            assert!(said.contains(answer), "{said}");
+        }
+    }
 }
 
 #[test]

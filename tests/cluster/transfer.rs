@@ -137,6 +137,7 @@ fn export_is_not_resumed_with_a_wider_prefix() {
     wait_for("an answer", || fs::read(format!("{file}.part.state")).ok()?.pop());
     drop(first);
     let (_server, http) = server(&directory);
+    assert!(copycat(&["put", "ab", "", "--endpoint", &http.to_string()]).status.success());
     let resume = |prefix| {
         copycat(&["export", &file, "--resume", "--prefix", prefix, "--endpoint", &http.to_string()])
     };

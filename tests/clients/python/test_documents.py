@@ -24,7 +24,7 @@ TEXT = ["a", "'", '"', "\\", "$x", "`", "\n", " ", "#", "=", "é", "~", ":", "*"
 
 
 def through(source, body, target):
-    done = cluster.call(f"PUT kv?prefix=meaning&format={source}&prune", body=body)
+    done = cluster.call(f"PUT kv?prefix=meaning&format={source}&prune", body=body.encode())
     assert "code" not in done, (body, done)
     return cluster.text(f"GET /v1/kv?prefix=meaning&format={target}", 0)
 

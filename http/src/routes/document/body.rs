@@ -11,7 +11,7 @@ use crate::json::{self, Object, decode};
 use crate::problem::Problem;
 use crate::routes::documents::PARSER;
 use axum::body::Body;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, header};
 use copycat_document::{Entry, Format, Options};
 use copycat_protocol::Code;
 use copycat_protocol::limits::Limit;
@@ -44,6 +44,26 @@ fn key_of(put: &Command) -> &[u8] {
     if let Command::Put { key, .. } = put { key } else { &[] }
 }
 
+/// Refuses a file that `curl -d @FILE` has sent as one line, where the first value or comment would
+/// swallow the other keys.
+fn check_lines(format: Format, headers: &HeaderMap, body: &[u8]) -> Result<(), Problem> {
+    let has =
+        |name, start: &[u8]| headers.get(name).is_some_and(|it| it.as_bytes().starts_with(start));
+    let count = |marks: &[u8]| body.iter().filter(|it| marks.contains(it)).count();
+    let seems_joined = || match format {
+        Format::Json => false,
+        Format::Yaml | Format::Toml => count(b"#") > 0,
+        Format::Env => count(b"=#") > 1,
+        Format::Properties => count(b"=:#") > 1,
+    };
+    let is_form = has(header::CONTENT_TYPE, b"application/x-www-form-urlencoded");
+    if is_form && has(header::USER_AGENT, b"curl/") && count(b"\n") == 0 && seems_joined() {
+        let detail = "it has no line break, as `curl -d` removes them: send the file with -T FILE";
+        return Err(Problem::bad_request("body", detail));
+    }
+    Ok(())
+}
+
 impl Reading {
     pub(super) fn new(params: &Params, range: KeyRange) -> Result<Self, Problem> {
         let format = super::format(params);
@@ -68,6 +88,7 @@ impl Reading {
         body: Body,
     ) -> Result<Vec<Command>, Problem> {
         let body = read_document(&app.config, headers, body).await?;
+        self.format.map_or(Ok(()), |format| check_lines(format, headers, &body))?;
         let (turn, config) = (PARSER.lock().await, app.config.clone());
         let mut share = app.budget.shares().body;
         copycat_runtime::spawn_blocking(move || {
