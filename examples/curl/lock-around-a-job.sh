@@ -40,9 +40,12 @@ leave() {
 trap leave EXIT && trap 'exit 130' INT && trap 'exit 143' TERM
 trap 'echo "${0##*/}: the lock $lock is lost" >&2; wait; job=""; exit 70' USR1
 
+# Within another lock's job, the name passes that session on, so that the servers find a deadlock.
+name=${0##*/}${COPYCAT_LOCK_TOKEN:+${COPYCAT_SESSION:+ (within $COPYCAT_SESSION)}}
 until [ "$session" ] && renew; do
     insist 3 GET "locks/$lock" || die 69 # This finds a server that is worth waiting at.
-    ask 35 PUT "locks/$lock?ttl=${TTL}s&wait=30s" || { sleep 1 && continue; }
+    ask 35 PUT "locks/$lock?ttl=${TTL}s&wait=30s" -G --data-urlencode "session_name=$name" ||
+        { sleep 1 && continue; }
     grep -q '"lock_held"' "$reply" && continue
     [ "$status" = 200 ] || die 69
     session=$(number session) token=$(number token)

@@ -91,11 +91,13 @@ enum Command {
     Guarded(commands::guarded::Guarded),
     #[command(hide = true)]
     LockSupervise(commands::lock::Supervise),
+    /// Lists locks with their holders and waiters, revokes them, and removes waiters
+    Locks(commands::locks::Locks),
     /// Shows, creates and closes sessions (similar to etcd leases)
     Session(commands::sessions::Session),
     /// Prints the members, the leader and each member's progress (also `cluster status`)
     Status(commands::cluster::Status),
-    /// Shows the busiest keys, prefixes, tokens and addresses, and the largest prefixes
+    /// Shows the busiest keys, prefixes, locks, tokens and addresses, and the largest prefixes
     Top(commands::top::Top),
     /// Shows the cluster and changes its members
     Cluster(commands::cluster::Cluster),
@@ -376,6 +378,7 @@ fn carry_out(command: Command) -> ExitCode {
         Command::Semaphore(c) => return c.run().map_or_else(report, ExitCode::from),
         Command::Guarded(c) => return report(c.run()),
         Command::LockSupervise(c) => c.run(),
+        Command::Locks(c) => c.run(),
         Command::Session(c) => c.run(),
         Command::Status(c) => c.run(),
         Command::Top(c) => c.run(),
@@ -432,7 +435,7 @@ mod tests {
     fn below(command: &clap::Command, path: &str, to: &mut Vec<String>) {
         let subs: Vec<_> =
             command.get_subcommands().filter(|sub| sub.get_name() != "help").collect();
-        if subs.is_empty() {
+        if subs.is_empty() || command.get_positionals().next().is_some() {
             to.push(path.trim().to_string());
         }
         subs.iter().for_each(|sub| below(sub, &format!("{path} {}", sub.get_name()), to));

@@ -8,7 +8,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("Setup", "dev init server cert config"),
     ("Key", "get put delete add touch list watch run txn import export"),
     ("History", "history diff undo compact"),
-    ("Lock and session", "lock elect semaphore session"),
+    ("Lock and session", "lock elect semaphore locks session"),
     ("Cluster", "status top doctor cluster auth quota bench"),
     ("Backup and repair", "snapshot log check recover"),
     ("Other", "shell completions man"),

@@ -21,6 +21,7 @@ pub enum Code {
     MethodNotAllowed,
     BodyTimeout,
     LockHeld,
+    WaiterRemoved,
     WouldDeadlock,
     ConfigurationConflict,
     AuthConflict,
@@ -111,6 +112,9 @@ impl Code {
             }
             Self::BodyTimeout => (408, "body_timeout", "The body did not arrive in time."),
             Self::LockHeld => (409, "lock_held", "Others have the lock; it was not granted."),
+            Self::WaiterRemoved => {
+                (409, "waiter_removed", "An operator has removed the session from the queue.")
+            }
             Self::WouldDeadlock => {
                 (409, "would_deadlock", "Sessions would wait for each other for ever.")
             }

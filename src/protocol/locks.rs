@@ -77,6 +77,8 @@ pub enum LockPlace {
         /// The state of the lock.
         view: LockView,
     },
+    /// An operator has removed the session from the queue.
+    Removed,
 }
 
 /// The part of a semaphore that a session requests. A semaphore is a lock of which several sessions

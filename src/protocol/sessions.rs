@@ -100,7 +100,7 @@ pub enum SessionError {
 /// The reason why a session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum EndReason {
-    /// Its client closed it.
+    /// A request closed it. Anybody with the right may have sent that.
     Closed,
     /// It was not kept alive.
     TimedOut,
@@ -108,6 +108,8 @@ pub enum EndReason {
     QueueFull,
     /// A restore ended it, or it ended so long ago that the reason is forgotten.
     Forgotten,
+    /// It was opened for one lock, which an operator took from it or removed it from.
+    Revoked,
 }
 
 impl EndReason {
@@ -119,6 +121,7 @@ impl EndReason {
             Self::TimedOut => "timeout",
             Self::QueueFull => "queue_full",
             Self::Forgotten => "unknown",
+            Self::Revoked => "revoked",
         }
     }
 }
@@ -126,12 +129,13 @@ impl EndReason {
 impl std::fmt::Display for EndReason {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Self::Closed => "its client closed it",
+            Self::Closed => "it was closed on request, by its owner or an operator",
             Self::TimedOut => "it was not kept alive",
             Self::QueueFull => {
                 "it left too many events unacknowledged (--session-events, --session-event-bytes)"
             }
             Self::Forgotten => "long ago, or when the cluster was restored",
+            Self::Revoked => "an operator revoked its lock",
         })
     }
 }

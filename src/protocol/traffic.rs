@@ -1,5 +1,6 @@
 //! The figures of `top`: the traffic of one server, and the sizes of folders.
 
+use crate::format::Feature;
 use bincode::{Decode, Encode};
 
 /// The kinds of things whose requests are counted.
@@ -9,12 +10,28 @@ pub enum Used {
     Key,
     /// The prefix of a range of keys.
     Range,
-    /// The name of a caller's token.
+    /// The name of a caller's token, as a member reports it below feature level 8.
     Token,
     /// A caller's IP address.
     Address,
     /// A key that stands for those of a large request that were not taken.
     Picked,
+    /// One lock.
+    Lock,
+    /// The name of the caller's token that has this id.
+    Caller(u64),
+}
+
+impl Used {
+    /// Returns the kind that the members know at a feature level, if any.
+    #[must_use]
+    pub const fn at(self, level: u32) -> Option<Self> {
+        match self {
+            Self::Lock if !Feature::Interventions.is_in(level) => None,
+            Self::Caller(_) if !Feature::Interventions.is_in(level) => Some(Self::Token),
+            used => Some(used),
+        }
+    }
 }
 
 /// A part of the traffic of one thing. The parts with the same name add up.

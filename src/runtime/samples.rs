@@ -114,14 +114,14 @@ impl Samples {
     pub fn count_caller(&self, token: Option<&Token>, address: &dyn Display, is_write: bool) {
         let now = self.begun.elapsed();
         let Some(weight) = self.callers.weight(now) else { return };
-        let token = token.map(|token| (Used::Token, token.name.to_string()));
+        let token = token.map(|token| (Used::Caller(token.id), token.name.to_string()));
         for (used, name) in token.into_iter().chain([(Used::Address, address.to_string())]) {
             self.kept()
                 .add(now, Traffic { used, name: name.into(), is_write, rate: weight as f64 });
         }
     }
 
-    /// Counts a request for its keys. `needs` names them, and is rarely called under load.
+    /// Counts a request for its keys and locks. `needs` names them, and is rarely called under load.
     pub fn count_keys(&self, needs: impl FnOnce(&mut dyn FnMut(Need<'_>))) {
         self.count_keys_at(self.begun.elapsed(), needs);
     }
@@ -134,6 +134,7 @@ impl Samples {
                 Need::Key(key, right) => (Used::Key, key, right),
                 Need::Range(range, right) => (Used::Range, &range.prefix[..], right),
                 Need::Part(range) => (Used::Range, &range.prefix[..], Right::Read),
+                Need::Lock(lock, right) => (Used::Lock, lock, right),
                 _ => return,
             };
             count += 1;

@@ -155,6 +155,7 @@ impl std::fmt::Display for Lost {
             Self::Ended(EndReason::TimedOut) => "it timed out",
             Self::Ended(EndReason::QueueFull) => "too many of its events were not taken",
             Self::Ended(EndReason::Forgotten) => "it ended long ago",
+            Self::Ended(EndReason::Revoked) => "its lock was revoked",
             Self::NotFound => "the cluster does not know it",
             Self::GivenUp => "the client gave it up",
             Self::Broken => "client and cluster do not agree about it",

@@ -37,9 +37,11 @@ pub(super) fn visible<'a>(query: &Query, rights: Rights<'a>) -> Result<Visible<'
         Query::Quotas => rights.check_cluster(ClusterRight::Read).map(|()| Visible::ALL),
         Query::HasOrphans(_) => rights.check_cluster(ClusterRight::Admin).map(|()| Visible::ALL),
         // The rights for the history and for the etcd API depend on the state.
-        Query::Holdings { .. } | Query::LockDelay { .. } | Query::History(_) | Query::Etcd(_) => {
-            Ok(Visible::ALL)
-        }
+        Query::Holdings { .. }
+        | Query::LockDelay { .. }
+        | Query::OwnLock { .. }
+        | Query::History(_)
+        | Query::Etcd(_) => Ok(Visible::ALL),
     }
 }
 
@@ -58,7 +60,9 @@ pub(super) fn add_subjects(query: &Query, subjects: &mut Subjects) {
         | Query::Wait { lock, .. }
         | Query::Waited { lock, .. }
         | Query::LockState { lock, .. } => subjects.add("lock", lock),
-        Query::Holdings { session, .. } | Query::LockDelay { session } => {
+        Query::Holdings { session, .. }
+        | Query::LockDelay { session }
+        | Query::OwnLock { session } => {
             subjects.add_need(Need::Session(*session));
         }
         Query::History(query) => add_history_subjects(query, subjects),

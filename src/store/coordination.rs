@@ -26,7 +26,7 @@ impl Store {
     /// state.
     pub(crate) fn coordination_bytes(&self) -> u64 {
         self.locks.len() as u64 * LOCK
-            + self.lock_sessions.len() as u64 * CLAIM
+            + (self.lock_sessions.len() + self.removals.0.len()) as u64 * CLAIM
             + self.claim_bytes
             + self.watches.bytes
     }

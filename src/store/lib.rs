@@ -171,6 +171,7 @@ pub struct Store {
     waiting: OrdSet<(SessionId, Arc<[u8]>)>,
     nesting: locks::nesting::Nesting,
     lock_sessions: OrdMap<SessionId, locks::sessions::LockSession>,
+    removals: locks::removals::Removals,
     /// The memory of all holders, waiters and delays in bytes. It follows from `locks`.
     claim_bytes: u64,
     /// The index of the last configuration in which each member was unavailable.
@@ -291,6 +292,7 @@ impl StateMachine for Store {
         self.leases.forget(session);
         self.nesting.forget(session);
         self.forget_lock_session(session, context);
+        self.removals.forget(session);
         let Some(Part { keys, locks, watches, .. }) = self.parts.remove(&session) else { return };
         self.unwatch_all(session, watches.values().map(|(target, _)| target));
         self.remove_owned(keys, context);

@@ -3,7 +3,7 @@
 use crate::LISTED;
 use crate::{Answer, LockView, Query, Record, SessionId, Store, access, keys, locks};
 use copycat_engine::machine::QueryContext;
-use copycat_protocol::access::{AccessError, Visible};
+use copycat_protocol::access::{AccessError, Right, Space, Visible};
 use std::sync::Arc;
 
 impl Store {
@@ -62,6 +62,10 @@ impl Store {
                 was_absent: self.absences.get(&server).is_some_and(|&at| at > index),
             },
             Query::Waited { lock, session } => Answer::Waited(self.waited_ms(&lock, session)),
+            Query::OwnLock { session } => {
+                let may = |it: &&[u8]| context.rights.check(Space::Locks, it, Right::Read).is_ok();
+                Answer::OwnLock(self.own_lock(session).filter(may).map(<[u8]>::to_vec))
+            }
             Query::HasOrphans(host) => {
                 Answer::HasOrphans(!self.hosted(|other| host.replaces(other)).is_empty())
             }

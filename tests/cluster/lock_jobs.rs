@@ -289,7 +289,7 @@ fn job_is_stopped_when_its_lock_is_gone_without_an_event() {
     let said = copycat(&["lock", "l", "--ttl=6s", "--endpoint", &http, "--", "sh", "-c", &job]);
     // The session that came with the lock ends with it.
     assert!(
-        said.err.contains("its client closed it") && said.err.contains("was stopped"),
+        said.err.contains("closed on request") && said.err.contains("was stopped"),
         "{}",
         said.err
     );

@@ -56,6 +56,7 @@ mod large;
 mod level;
 mod load;
 mod lock_jobs;
+mod lock_removals;
 mod lock_waits;
 mod logs;
 mod members;

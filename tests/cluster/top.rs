@@ -61,6 +61,9 @@ fn keys_without_the_right_to_them_are_hidden() {
         line("put secret/key x", &admin);
         line("put open/key x", &admin);
         line("list secret/", &admin);
+        let bearer = format!("Bearer {}", admin.as_str().unwrap());
+        let headers = [("Authorization", bearer.as_str())];
+        ask(server.0.servers[0].http, "PUT", "/v1/locks/secret?ttl=1s", &headers, b"");
         let top = line("top", &reader);
         (names(&line("top", &admin)["keys"]).len() == 2).then_some(top)
     });
@@ -69,6 +72,8 @@ fn keys_without_the_right_to_them_are_hidden() {
         [["open/key"], ["open/"], ["open/"]]
     );
     assert!(!top.to_string().contains("secret") && names(&top["tokens"]) == ["admin"], "{top}");
+    assert_eq!(top["tokens"][0]["id"], line("auth whoami", &admin)["id"]);
+    assert_eq!(names(&line("top", &admin)["locks"]), ["secret"]);
 }
 
 #[test]

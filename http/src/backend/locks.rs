@@ -81,6 +81,8 @@ pub enum LockOutput {
         /// The maximum wait that was actually used.
         wait: Duration,
     },
+    /// The lock was not granted: an operator has removed the session from the queue.
+    Removed,
     /// The lock was not granted: it has another limit, or the session has another number of its
     /// permits.
     LimitMismatch {

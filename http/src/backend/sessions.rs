@@ -34,6 +34,8 @@ pub struct SessionView {
     pub ephemeral_keys: Vec<Vec<u8>>,
     /// If the session expires, its locks are given to nobody for this long, in milliseconds.
     pub lock_delay_ms: u64,
+    /// The lock that the session was opened for, and with which it ends.
+    pub own_lock: Option<Vec<u8>>,
 }
 
 impl SessionView {

@@ -444,6 +444,7 @@ impl<'a> CommandOutput<'a> {
                 Self::Lock(LockDone::queued(*position))
             }
             backend::Output::Held { .. } => not_done(Code::LockHeld, None),
+            backend::Output::WaiterRemoved => not_done(Code::WaiterRemoved, None),
             backend::Output::WouldDeadlock { .. } => not_done(Code::WouldDeadlock, None),
             backend::Output::LimitMismatch { .. } => not_done(Code::LimitMismatch, None),
             _ => return None,

@@ -222,7 +222,9 @@ impl NewToken {
             name: token_name("name", self.name)?,
             hash,
             roles: roles.collect::<Result<_, _>>()?,
-            ttl_ms: ttl_ms.ok_or_else(|| bad_duration("ttl", "give 1ms to 3650d"))?,
+            ttl_ms: ttl_ms.ok_or_else(|| {
+                bad_duration("ttl", "give a number with a unit, such as 90s or 90d, up to 3650d")
+            })?,
             requests_per_second: self.requests_per_second.unwrap_or(0),
         })
     }

@@ -80,6 +80,7 @@ fn of_history(command: &history::Command) -> Value {
                 Scope::Index(index) => json!({ "index": index }),
                 Scope::Revive(index) => json!({ "index": index, "revive": true }),
                 Scope::Indexes(indexes) => json!({ "indexes": indexes }),
+                Scope::Unchanged(indexes) => json!({ "indexes": indexes, "skip_changed": true }),
                 Scope::To { index, unchanged_since } => {
                     json!({ "to": index, "unchanged_since": unchanged_since })
                 }

@@ -154,6 +154,11 @@ pub(crate) struct Session<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     lock_delay_ms: Option<u64>,
+    /// The lock that was requested with `ttl`, if that opened the session. The session ends when it
+    /// leaves this lock. Left out in a list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    ends_with: Option<LockName<'a>>,
 }
 
 impl<'a> Session<'a> {
@@ -182,6 +187,7 @@ impl<'a> Session<'a> {
             ephemeral_keys: None,
             more: None,
             lock_delay_ms: None,
+            ends_with: None,
         }
     }
 
@@ -200,6 +206,7 @@ impl<'a> Session<'a> {
             ephemeral_keys: Some(view.ephemeral_keys.iter().take(SHOWN).map(key).collect()),
             more: Some(view.locks.len().max(view.ephemeral_keys.len()) > SHOWN),
             lock_delay_ms: Some(view.lock_delay_ms),
+            ends_with: view.own_lock.as_ref().map(lock),
             ..Self::listed(view)
         }
     }

@@ -33,6 +33,10 @@ with_range! {
         /// With `index`: deleted ephemeral keys return to their sessions, if those are still open.
         /// This puts a popped item back. Never use it on a key that stands for a lock.
         revive: Option<bool>,
+        /// With `index` or `indexes`: a key that has changed since is skipped, and is no conflict.
+        /// A dry run names the skipped keys first.
+        #[serde(default)]
+        skip_changed: bool,
         /// True to see the effect without changing anything.
         #[serde(default)]
         dry_run: bool,
@@ -72,6 +76,15 @@ impl UndoRequest {
             }
             (index, None) => index.map(Scope::Index),
         };
+        let named = match named {
+            Some(named) if self.skip_changed && !revives => {
+                Some(Scope::Unchanged(named.indexes().to_vec()))
+            }
+            _ if self.skip_changed => {
+                return bad("skip_changed", "needs index or indexes, without revive");
+            }
+            named => named,
+        };
         let scope = match (named, self.to, self.unchanged_since) {
             (None, None, _) => return bad("index", "missing: give index, or to with a prefix"),
             (Some(_), Some(_), _) => return bad("to", "cannot be combined with index"),
@@ -100,7 +113,8 @@ impl UndoRequest {
 }
 
 /// The effect of an undo on a key. An ephemeral or leased key is skipped if the undo would revive
-/// it, or take it from the session that created it.
+/// it, or take it from the session that created it. With `skip_changed`, so is a key that has
+/// changed since.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 enum UndoAction {

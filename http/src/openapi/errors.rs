@@ -49,7 +49,8 @@ pub(super) const KEYED: &[Code] = &[Code::IdempotencyMismatch, Code::SequenceAck
 pub(super) const POLLED: &[Code] =
     &[Code::SessionNotFound, Code::SessionExpired, Code::Superseded, Code::EventsGap];
 pub(super) const FENCED: &[Code] = &[Code::LockTokenStale];
-pub(super) const HELD: &[Code] = &[Code::LockHeld, Code::WouldDeadlock, Code::LimitMismatch];
+pub(super) const HELD: &[Code] =
+    &[Code::LockHeld, Code::WaiterRemoved, Code::WouldDeadlock, Code::LimitMismatch];
 pub(super) const NO_LOCK: &[Code] = &[Code::LockNotFound];
 pub(super) const FEED: &[Code] = &[Code::FeedTrimmed];
 pub(super) const TIMED: &[Code] = &[Code::BadDuration];

@@ -214,6 +214,8 @@ impl Recorder {
         let ends = self.config.tls.iter().flat_map(copycat_tls::Tls::ends);
         let first = ends.min_by_key(|&(_, end)| end);
         let disk = self.backend.disks().into_iter().find(|it| it.server == self.backend.id());
+        // A restarted server has only the state of its snapshot until it learns what is committed.
+        let is_current = self.backend.accepting_stale().is_none();
         self.sample.gauges = json!({
             "damage": disk.as_ref().and_then(|it| Some(&it.damage.first()?.text)),
             "lost_values": disk.as_ref().map(|it| it.lost_values),
@@ -223,7 +225,7 @@ impl Recorder {
             "round_trip_us": trips.collect::<Value>(),
             "certificate": first.map(|(file, at)| json!({ "file": file, "end_ms": millis(at) })),
             "compacting": inspection.is_compacting,
-            "machine": figures.machine.into_iter().collect::<Value>(),
+            "machine": is_current.then(|| figures.machine.into_iter().collect::<Value>()),
             "limits": limits.collect::<Value>(),
             "checks": self.backend.checks().told(),
         });

@@ -1,6 +1,6 @@
 //! `PUT /v1/locks/{name}`: requests for a lock.
 
-use super::holders::{described, held, limit_mismatch, would_deadlock};
+use super::holders::{described, held, limit_mismatch, waiter_removed, would_deadlock};
 use super::saved::Check;
 use super::submit::{at, internal};
 use super::{Acting, App, sessions, stamped, wait};
@@ -14,6 +14,7 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use copycat_protocol::access::{Need, Right};
 use copycat_protocol::{locks::NewSession, store::Locked};
 use std::time::{Duration, Instant};
 
@@ -108,6 +109,7 @@ pub(super) async fn ask(
     // The wait is a part of the command. A server that shortened it to another limit would take a
     // repeat for another command.
     app.note(|subjects| subjects.add("lock", &request.lock));
+    app.meter.samples.count_keys(|need| need(Need::Lock(&request.lock, Right::Write)));
     let most = if known { Duration::MAX } else { app.config.wait };
     let wait = request.wait.map(|wait| wait.min(most)).filter(|wait| !wait.is_zero());
     let (request, session) = (LockRequest { wait, ..request }, caller.session);
@@ -153,6 +155,7 @@ pub(super) async fn not_granted(
             // A repeat that is recognised as such gets the first reply again.
             if known { problem } else { problem.retryable() }
         }
+        LockOutput::Removed => waiter_removed(),
         LockOutput::LimitMismatch { limit, permits } => limit_mismatch(*limit, *permits),
     })
 }

@@ -97,6 +97,12 @@ pub(super) fn held(lock: &LockState, position: u64) -> Problem {
     }
 }
 
+pub(super) fn waiter_removed() -> Problem {
+    let detail = "not granted: an operator has removed the session from the queue; to let this \
+                  session wait again, release the lock first";
+    Problem::new(Code::WaiterRemoved, detail)
+}
+
 pub(super) fn would_deadlock(lock: &LockState) -> Problem {
     let detail = "a holder of the lock waits for a lock that this session has, this one or \
                   another, perhaps through further sessions: release it, then ask again";

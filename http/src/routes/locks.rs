@@ -6,9 +6,10 @@ use super::stream::{self, Part};
 use super::submit::{at, internal, submit};
 use super::{Acting, App, item, sessions, stamped, wait};
 use crate::backend::{
-    Answer, Command, HolderState, LockState, Output, Query, Read, Reply, WatchedLock,
+    Answer, Caller, Command, Consistency, HolderState, LockState, Output, Query, Read, Reply,
+    WatchedLock,
 };
-use crate::extract::caller::Claims;
+use crate::extract::caller::{Claims, is_known};
 use crate::extract::conditions::etag;
 use crate::extract::cursor;
 use crate::extract::name;
@@ -19,6 +20,8 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
+use copycat_protocol::Code;
+use copycat_protocol::access::{Need, Right};
 use std::time::Duration;
 
 const PATH: &str = "/v1/locks";
@@ -75,6 +78,37 @@ pub(super) async fn release(
     Ok(stamped(json::response(StatusCode::OK, &body), &answer))
 }
 
+/// Takes a place at a lock from a session. If it has the other kind of place, the error says so.
+async fn intervene(
+    app: &App,
+    command: Command,
+    (lock, session): (&[u8], u64),
+    caller: Caller,
+    timeout: Duration,
+) -> Result<Reply<Output>, Problem> {
+    let (dismisses, known) = (matches!(command, Command::Dismiss { .. }), is_known(&caller));
+    let problem = match submit(app, command, caller, timeout).await {
+        Err(problem) if problem.code() == Code::LockNotFound => problem,
+        other => return other,
+    };
+    let lacks = if dismisses { "does not wait for" } else { "does not hold" };
+    let mut detail = format!("session {session} {lacks} the lock");
+    // A repeat must get the same answer.
+    let read = Read { consistency: Consistency::Linearizable, index: 0, timeout };
+    let query = Query::LockState { lock: lock.to_vec(), most: u64::MAX };
+    if !known
+        && let Ok(reply) = app.keys()?.query(query, read).await
+        && let Answer::LockState { lock: Some(state), .. } = reply.output
+    {
+        if dismisses && state.holders.iter().any(|it| it.session == session) {
+            detail += ": it holds it now, so revoke it instead";
+        } else if !dismisses && state.queue.iter().any(|it| it.session == session) {
+            detail += ": it waits for it, so remove it from the queue instead";
+        }
+    }
+    Err(problem.about(detail))
+}
+
 pub(super) async fn revoke(
     Acting(app): Acting,
     uri: Uri,
@@ -85,9 +119,9 @@ pub(super) async fn revoke(
     let caller = Claims::parse(&params, &headers)?.caller()?;
     let mut command = Command::Revoke { lock: lock.clone(), session };
     if let Some(token) = params.number("token")? {
-        command = Command::Guarded { lock, token, command: Box::new(command) };
+        command = Command::Guarded { lock: lock.clone(), token, command: Box::new(command) };
     }
-    let answer = submit(&app, command, caller, params.timeout()?).await?;
+    let answer = intervene(&app, command, (&lock, session), caller, params.timeout()?).await?;
     let Output::Revoked { token } = answer.output else { return Err(internal()) };
     let body = json::Revoked { revoked: true, token, index: answer.index };
     Ok(stamped(json::response(StatusCode::OK, &body), &answer))
@@ -101,9 +135,8 @@ pub(super) async fn dismiss(
     let params = Params::parse(uri.query(), DISMISS)?;
     let (lock, session) = (name::from_path(uri.path())?, sessions::at_place(&uri, 5)?);
     let caller = Claims::parse(&params, &headers)?.caller()?;
-    let answer =
-        submit(&app, Command::Dismiss { lock, session, wait: None }, caller, params.timeout()?)
-            .await?;
+    let command = Command::Dismiss { lock: lock.clone(), session, wait: None };
+    let answer = intervene(&app, command, (&lock, session), caller, params.timeout()?).await?;
     let body = json::Dismissed { revoked: true, index: answer.index };
     Ok(stamped(json::response(StatusCode::OK, &body), &answer))
 }
@@ -160,6 +193,7 @@ pub(super) async fn one(
 ) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), READ)?;
     let (read, lock) = (params.read(&headers)?, name::from_path(uri.path())?);
+    app.meter.samples.count_keys(|need| need(Need::Lock(&lock, Right::Read)));
     if let Some(wait) = params.wait()? {
         return watch(&app, lock, wait, &params, read, &headers).await;
     }

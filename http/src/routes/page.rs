@@ -2,10 +2,11 @@
 //!
 //! A page may only load these files, run no inline code, and only send requests to this server. The
 //! addresses of the other members are allowed so that the page can go on when this server is gone.
+//! A script cannot read its policy, so the page repeats them, and reloads when it lacks a member.
 
 use super::{RESOURCE_POLICY, Shared, accept, compress};
 use crate::problem::Problem;
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use flate2::Compression;
@@ -22,8 +23,17 @@ pub(super) const PATH: &str = "/ui/";
 struct Asset {
     kind: &'static str,
     etag: String,
-    plain: &'static [u8],
-    packed: Vec<u8>,
+    plain: Bytes,
+    packed: Bytes,
+}
+
+impl Asset {
+    fn new(kind: &'static str, plain: Bytes) -> Self {
+        let mut hasher = DefaultHasher::new();
+        plain.hash(&mut hasher);
+        let packed = compress::gzip(&plain, Compression::best()).into();
+        Self { kind, etag: format!("\"{:016x}\"", hasher.finish()), plain, packed }
+    }
 }
 
 /// The files by path. They are compressed once, when the first one is requested.
@@ -37,13 +47,7 @@ fn collect(directory: &Dir<'static>, assets: &mut BTreeMap<&'static str, Asset>)
     for file in directory.files() {
         let (Some(path), plain) = (file.path().to_str(), file.contents()) else { continue };
         let Some(kind) = kind(path) else { continue };
-        let mut hasher = DefaultHasher::new();
-        plain.hash(&mut hasher);
-        let etag = format!("\"{:016x}\"", hasher.finish());
-        assets.insert(
-            path,
-            Asset { kind, etag, plain, packed: compress::gzip(plain, Compression::best()) },
-        );
+        assets.insert(path, Asset::new(kind, plain.into()));
     }
     directory.dirs().for_each(|directory| collect(directory, assets));
 }
@@ -68,10 +72,13 @@ pub(crate) fn wants_page(headers: &HeaderMap) -> bool {
 
 /// Returns the dashboard's page.
 pub(super) fn home(app: &Shared, headers: &HeaderMap) -> Response {
-    match ASSETS.get("index.html") {
-        Some(asset) => send(&others(app), asset, headers),
-        None => Problem::internal().into_response(),
-    }
+    const MEMBERS: &str = r#"name="members" content=""#;
+    let Some(Asset { kind, plain, .. }) = ASSETS.get("index.html") else {
+        return Problem::internal().into_response();
+    };
+    let others = others(app);
+    let page = String::from_utf8_lossy(plain).replace(MEMBERS, &[MEMBERS, &others].concat());
+    send(&others, &Asset::new(kind, page.into()), headers)
 }
 
 /// Returns a file below `/ui/`.
@@ -89,7 +96,7 @@ pub(crate) fn alone(path: &str, headers: &HeaderMap) -> Option<Response> {
     Some(send("", ASSETS.get(name)?, headers))
 }
 
-fn send(others: &str, asset: &'static Asset, headers: &HeaderMap) -> Response {
+fn send(others: &str, asset: &Asset, headers: &HeaderMap) -> Response {
     let known =
         headers.get_all(header::IF_NONE_MATCH).iter().filter_map(|value| value.to_str().ok());
     let known = known
@@ -100,8 +107,8 @@ fn send(others: &str, asset: &'static Asset, headers: &HeaderMap) -> Response {
         && !asset.packed.is_empty();
     let mut response = match (known, packed) {
         (true, _) => super::empty(StatusCode::NOT_MODIFIED),
-        (false, true) => Response::new(Body::from(asset.packed.as_slice())),
-        (false, false) => Response::new(Body::from(asset.plain)),
+        (false, true) => Response::new(Body::from(asset.packed.clone())),
+        (false, false) => Response::new(Body::from(asset.plain.clone())),
     };
     let answer = response.headers_mut();
     if !known {

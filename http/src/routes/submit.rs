@@ -1,6 +1,8 @@
 //! Submission of commands to the backend, and the replies that are errors.
 
-use super::holders::{held, limit_mismatch, lock_not_found, named, stale, would_deadlock};
+use super::holders::{
+    held, limit_mismatch, lock_not_found, named, stale, waiter_removed, would_deadlock,
+};
 use super::saved::{self, Check};
 use super::{App, stamp};
 use crate::backend::{Caller, Command, Item, LockState, Operation, Output, Refusal, Reply};
@@ -135,6 +137,7 @@ fn refused(output: &Output) -> Option<Problem> {
         Output::Held { position, view } => {
             Some(held(&LockState::from(view.clone()), *position).retryable())
         }
+        Output::WaiterRemoved => Some(waiter_removed()),
         Output::WouldDeadlock { view } => Some(would_deadlock(&LockState::from(view.clone()))),
         Output::LimitMismatch { limit, permits } => Some(limit_mismatch(*limit, *permits)),
         Output::LockNotFound => {

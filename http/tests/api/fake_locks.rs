@@ -204,6 +204,7 @@ impl State {
             LockOutput::Granted { token, mode } => Output::Granted { token, mode },
             LockOutput::Queued { position, view, .. } => Output::Queued { position, view },
             LockOutput::Held { position, view, .. } => Output::Held { position, view },
+            LockOutput::Removed => Output::WaiterRemoved,
             LockOutput::WouldDeadlock { view } => Output::WouldDeadlock { view },
             LockOutput::LimitMismatch { limit, permits } => {
                 Output::LimitMismatch { limit, permits }

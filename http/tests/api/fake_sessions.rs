@@ -263,6 +263,7 @@ impl State {
             locks,
             ephemeral_keys,
             lock_delay_ms: 0,
+            own_lock: None,
         }
     }
 

@@ -19,6 +19,7 @@ pub(super) mod init;
 pub(super) mod keys;
 pub(super) mod list;
 pub(super) mod lock;
+pub(super) mod locks;
 pub(super) mod log;
 pub(super) mod man;
 mod pod_restore;

@@ -44,7 +44,8 @@ fn tables(top: &Value, most: usize) -> String {
     let table = |list: &str, head: [&str; 3], cells: fn(&Value) -> [String; 2]| {
         let rows = top[list].as_array().into_iter().flatten().map(|item| {
             let [first, second] = cells(item);
-            [first, second, name(item, most)]
+            let id = item["id"].as_u64().map(|id| format!(" ({id})")).unwrap_or_default();
+            [first, second, name(item, most) + &id]
         });
         let rows = Vec::from_iter([head.map(String::from)].into_iter().chain(rows));
         let padded = rows.into_iter().map(|[a, b, c]| [format!("{a:>9}"), format!("{b:>9}"), c]);
@@ -55,9 +56,15 @@ fn tables(top: &Value, most: usize) -> String {
     };
     let sizes =
         |it: &Value| [ByteSize(it["bytes"].as_u64().unwrap_or(0)).to_string(), cell(&it["keys"])];
-    let lists =
-        [("keys", "KEY"), ("prefixes", "PREFIX"), ("tokens", "TOKEN"), ("addresses", "ADDRESS")];
-    let lists = lists.into_iter().filter(|it| it.0 != "tokens" || !top["tokens"][0].is_null());
+    let lists = [
+        ("keys", "KEY"),
+        ("prefixes", "PREFIX"),
+        ("locks", "LOCK"),
+        ("tokens", "TOKEN"),
+        ("addresses", "ADDRESS"),
+    ];
+    let is_rare = |list| matches!(list, "locks" | "tokens");
+    let lists = lists.into_iter().filter(|it| !is_rare(it.0) || !top[it.0][0].is_null());
     let mut text = String::from_iter(
         lists.map(|(list, title)| table(list, ["READS/S", "WRITES/S", title], rates)),
     );
@@ -78,8 +85,8 @@ impl Top {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
         let (client, mut largest) = (self.target.client(), Value::Null);
         let height = out::terminal_rows().filter(|_| self.target.output == Format::Text);
-        // Each of the five lists has a title and an empty line.
-        let limit = self.limit.or(height.map(|rows| (rows / 5).saturating_sub(2).clamp(1, 100)));
+        // Each of the six lists has a title and an empty line.
+        let limit = self.limit.or(height.map(|rows| (rows / 6).saturating_sub(2).clamp(1, 100)));
         let limit = limit.unwrap_or(10);
         for round in 0.. {
             let top = ask(&client, "/v1/top", limit).and_then(|mut top| {

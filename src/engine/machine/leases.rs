@@ -62,8 +62,8 @@ impl<E> Context<E> {
     }
 
     /// Ends a session without a callback. The machine must drop what the session had.
-    pub fn end_session(&mut self, session: SessionId) {
-        let item = Unregister { session, reason: EndReason::Closed, judged_by: 0 };
+    pub fn end_session(&mut self, session: SessionId, reason: EndReason) {
+        let item = Unregister { session, reason, judged_by: 0 };
         if self.sessions.end(self.time(), &item, false) {
             self.principals.remove_session(session);
             self.touch_session(session);

@@ -81,7 +81,7 @@ pub struct Sessions {
     pub(crate) answer_weight: u64,
     /// The number of sessions that ended here for each [`EndReason`], for monitoring. No snapshot
     /// contains it.
-    tally: [u64; 4],
+    tally: [u64; 5],
     notes: notes::Notes,
     /// The index of the last command that opened or renewed a session. No snapshot contains it.
     pub(crate) renewed_by: Index,

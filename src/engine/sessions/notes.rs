@@ -31,7 +31,7 @@ pub(super) struct Notes {
 impl Notes {
     pub(super) fn end(&mut self, id: SessionId, session: &Session, reason: EndReason, time: u64) {
         self.condensed.remove(&id);
-        if reason != EndReason::Closed {
+        if !matches!(reason, EndReason::Closed | EndReason::Revoked) {
             let lost = &mut self.lost[usize::from(reason == EndReason::QueueFull)];
             lost.truncate(LOST - 1);
             lost.push_front(Lost { session: id, name: session.name().into(), reason, time });

@@ -70,6 +70,7 @@ fn history_commands_keep_their_bytes() {
         (undo(Scope::Revive(7)), &[0, 0, 0, 0, 3, 7]),
         (undo(Scope::To { index: 7, unchanged_since: Some(8) }), &[0, 0, 0, 0, 1, 7, 1, 8]),
         (undo(Scope::Indexes(vec![7, 8])), &[0, 0, 0, 0, 2, 2, 7, 8]),
+        (undo(Scope::Unchanged(vec![7, 8])), &[0, 0, 0, 0, 4, 2, 7, 8]),
         (History::Compact(7), &[1, 7]),
         (History::SetBudget(Some(7)), &[2, 1, 7]),
         (History::SetDefaultBudget(7), &[3, 7]),

@@ -1,6 +1,7 @@
 //! The feature level from which a command may be logged, and the bytes of a request to set it.
 
 use super::Feature;
+use crate::store::history::{self, Scope, Undo};
 use crate::store::{Command, Operation};
 use crate::{LevelChange, OLDEST_LEVEL};
 use bincode::de::Decoder;
@@ -20,6 +21,9 @@ impl Command {
             Self::Put { keep: true, .. } => Feature::NestedKeep.level(),
             Self::DeleteAll { .. } => Feature::WholeRanges.level(),
             Self::Import(_) => Feature::Imports.level(),
+            Self::History(history::Command::Undo(Undo { scope: Scope::Unchanged(_), .. })) => {
+                Feature::Interventions.level()
+            }
             Self::Transaction { then, otherwise, .. } => {
                 then.iter().chain(otherwise).map(Operation::level).fold(OLDEST_LEVEL, u32::max)
             }

@@ -70,6 +70,9 @@ rules! {
         CountedBatches,
         /// An import is one command, and an undo reaches the old versions of keys.
         Imports,
+        /// A session learns that an operator has removed it from a queue, or has ended it with its
+        /// lock. An undo can skip the keys that have changed since.
+        Interventions,
     }
 }
 

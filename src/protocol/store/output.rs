@@ -111,6 +111,8 @@ pub enum Output {
     },
     /// The session was removed from the lock's queue.
     Dismissed,
+    /// The lock was not granted, because an operator has removed the session from its queue.
+    WaiterRemoved,
     /// The output of a command, and the keys that it has changed or removed, as they were before.
     Returned {
         /// The output.

@@ -9,6 +9,7 @@ use crate::monitor::END_REASONS;
 use crate::monitor::timeline::{Progress, Step};
 use crate::peer::frame::{Frame, Question};
 use async_channel::Sender;
+use copycat_protocol::traffic::Traffic;
 use copycat_storage::{AnyDisk, Disk};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -30,7 +31,7 @@ pub(super) struct Measured {
     /// The earliest time of the next warning about a slow disk.
     warn_at: Duration,
     pauses: super::pauses::Pauses,
-    ended: [u64; 3],
+    ended: [u64; END_REASONS.len()],
     /// True once the server has applied what it had applied before its start.
     is_caught_up: bool,
     /// The start of the snapshot in progress.
@@ -196,7 +197,12 @@ impl Driver {
         let monitor = &self.door.monitor;
         let answer = match question {
             Question::Report => monitor.report(),
-            Question::Traffic => encode(&monitor.meter.samples.traffic()),
+            Question::Traffic => {
+                let level = self.engine.configuration().feature_level.used;
+                let all = monitor.meter.samples.traffic().into_iter();
+                let known = all.filter_map(|it| Some(Traffic { used: it.used.at(level)?, ..it }));
+                encode(&Vec::from_iter(known))
+            }
             Question::Followers(index) => encode(&monitor.timeline.followers(index)),
             Question::Entry(index) => return self.send_copy(from, id, index),
             Question::Traced { trace, index, is_asked } => {

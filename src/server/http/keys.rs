@@ -115,6 +115,21 @@ impl StoreKeys {
             Err(refusal) => Err(refusal),
         }
     }
+
+    /// Returns the lock with which a session ends.
+    pub(super) async fn own_lock(
+        &self,
+        session: u64,
+        read: Read,
+    ) -> Result<Option<Vec<u8>>, Refusal> {
+        match self.port.look(&Query::OwnLock { session }, read).await {
+            Ok((_, Answer::OwnLock(lock))) => Ok(lock),
+            Ok(_) => Err(Refusal::Internal),
+            // A reserve member has asked one of the release before.
+            Err(Refusal::Malformed) => Ok(None),
+            Err(refusal) => Err(refusal),
+        }
+    }
 }
 
 /// Lets the watches of a command get `resync` instead of ending their session.

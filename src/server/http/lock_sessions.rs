@@ -85,7 +85,7 @@ impl StoreKeys {
         let topic = Topic::Machine(store::wait_topic(lock, session));
         let waiter = self.port.wait(topic).map_err(|_| IN_DOUBT)?;
         let (output, seen) = self.until_over(waiting, &waiter, reply).await?.split();
-        if let LockOutput::Held { .. } = output {
+        if let LockOutput::Held { .. } | LockOutput::Removed = output {
             return Ok(seen.with(Locked { session: None, waited_ms: 0, output }));
         }
         let read = Read { consistency: Consistency::Sequential, index: seen.index, timeout };

@@ -7,7 +7,7 @@ use super::keys::StoreKeys;
 use super::waits::{AGAIN, Wait};
 use crate::clock;
 use crate::engine::machine::{Ask, Outcome, Topic};
-use crate::engine::sessions::SessionError;
+use crate::engine::sessions::{EndReason, SessionError};
 use crate::port::Typed;
 use crate::store::{self, Answer, LockMode, LockPlace, Query, Store};
 use crate::waiters::Waiter;
@@ -184,14 +184,20 @@ impl StoreKeys {
                     return Ok(told(LockOutput::Queued { position, view, wait }));
                 }
                 LockPlace::Waits { position: at, .. } => position = at,
+                LockPlace::Removed => return Ok(told(LockOutput::Removed)),
                 LockPlace::Neither { view } => {
                     // The session gave up or has ended.
                     let read = Read { index: seen.index, ..local };
-                    if !waiting.ends_session
-                        && let Err(ended @ Refusal::Session(_)) =
-                            self.port.query(Ask::Session(session), read).await
-                    {
-                        return Err(ended);
+                    match self.port.query(Ask::Session(session), read).await {
+                        Err(Refusal::Session(SessionError::Ended(EndReason::Revoked)))
+                            if waiting.ends_session =>
+                        {
+                            return Ok(told(LockOutput::Removed));
+                        }
+                        Err(ended @ Refusal::Session(_)) if !waiting.ends_session => {
+                            return Err(ended);
+                        }
+                        _ => {}
                     }
                     // The wait was cut short for this server's sake, so another may serve it.
                     if is_bound && now < end && self.port.stop().has_begun() {
@@ -315,6 +321,7 @@ pub(super) fn outcome(
             LockOutput::Queued { position, view, wait }
         }
         store::Output::Held { position, view } => LockOutput::Held { position, view, wait },
+        store::Output::WaiterRemoved => LockOutput::Removed,
         store::Output::WouldDeadlock { view } => LockOutput::WouldDeadlock { view },
         store::Output::LimitMismatch { limit, permits } => {
             LockOutput::LimitMismatch { limit, permits }

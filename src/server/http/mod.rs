@@ -101,7 +101,14 @@ impl ServerBackend {
     fn session_view(&self, info: SessionInfo) -> SessionView {
         let keep_alive_age_ms = self.port.log_time().saturating_sub(info.kept_at);
         let (locks, ephemeral_keys, lock_delay_ms) = (Vec::new(), Vec::new(), 0);
-        SessionView { info, keep_alive_age_ms, locks, ephemeral_keys, lock_delay_ms }
+        SessionView {
+            info,
+            keep_alive_age_ms,
+            locks,
+            ephemeral_keys,
+            lock_delay_ms,
+            own_lock: None,
+        }
     }
 }
 
@@ -176,7 +183,8 @@ impl Backend for ServerBackend {
         let read = Read { consistency: Consistency::Sequential, index: reply.index, ..read };
         let (locks, ephemeral_keys) = keys.holdings(session, read).await?;
         let lock_delay_ms = keys.lock_delay(session, read).await?;
-        Ok(reply.with(SessionView { locks, ephemeral_keys, lock_delay_ms, ..view }))
+        let own_lock = keys.own_lock(session, read).await?;
+        Ok(reply.with(SessionView { locks, ephemeral_keys, lock_delay_ms, own_lock, ..view }))
     }
 
     async fn sessions(

@@ -156,7 +156,7 @@ impl ServerBackend {
         }
     }
 
-    /// Returns the traffic of members, without the keys that this port's token may not read.
+    /// Returns the traffic of members, without the names that this port's token may not read.
     pub(super) async fn traffic_of(
         &self,
         members: &[u64],
@@ -172,7 +172,10 @@ impl ServerBackend {
                 Used::Key | Used::Range | Used::Picked => {
                     rights.is_ok_and(|may| may.check(Space::Keys, &it.name, Right::Read).is_ok())
                 }
-                Used::Token | Used::Address => true,
+                Used::Lock => {
+                    rights.is_ok_and(|may| may.check(Space::Locks, &it.name, Right::Read).is_ok())
+                }
+                Used::Token | Used::Caller(_) | Used::Address => true,
             });
         }
         all

@@ -29,8 +29,8 @@ use std::time::Duration;
 use timeline::Timeline;
 
 /// The reasons for which ended sessions are counted.
-pub(crate) const END_REASONS: [EndReason; 3] =
-    [EndReason::Closed, EndReason::TimedOut, EndReason::QueueFull];
+pub(crate) const END_REASONS: [EndReason; 4] =
+    [EndReason::Closed, EndReason::TimedOut, EndReason::QueueFull, EndReason::Revoked];
 
 /// A function that returns the report of a server about itself, for other servers.
 type Reporter = Box<dyn Fn() -> Vec<u8> + Send + Sync>;
@@ -56,7 +56,7 @@ pub(crate) struct Monitor {
     /// The time that the latest snapshot took, in microseconds; 0 before the first.
     pub(crate) snapshot_us: AtomicU64,
     /// The numbers of sessions that have ended, in the order of [`END_REASONS`].
-    pub(crate) sessions_ended: [AtomicU64; 3],
+    pub(crate) sessions_ended: [AtomicU64; END_REASONS.len()],
     /// The numbers of open connections from peers and from native clients.
     pub(crate) peers: Arc<AtomicU64>,
     pub(crate) clients: Arc<AtomicU64>,

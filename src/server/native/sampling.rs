@@ -23,6 +23,7 @@ pub(super) fn count(port: &Port, token: Option<&Token>, address: &str, request: 
         for (kind, name) in subjects.named {
             match kind {
                 "key" => need(Need::Key(&name, right)),
+                "lock" => need(Need::Lock(&name, right)),
                 "read" => need(Need::Key(&name, Right::Read)),
                 "prefix" => need(Need::Range(&KeyRange::of_prefix(name), right)),
                 _ => {}

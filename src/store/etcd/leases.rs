@@ -4,6 +4,7 @@ use super::{Alarms, Applied, FRAMING, RESPONSE_BYTES};
 use crate::{Context, Event, Keys, Meta, SessionId, StateMachine, Store};
 use copycat_engine::machine::{Sessions, SnapshotError, SnapshotReader, SnapshotWriter};
 use copycat_protocol::format::legacy;
+use copycat_protocol::sessions::EndReason;
 use copycat_protocol::store::etcd::{Error, Response};
 use imbl::OrdMap;
 
@@ -153,7 +154,7 @@ impl Store {
         context: &mut Context<Event>,
     ) -> Result<Response, Error> {
         let (session, _) = self.leases.get(id)?;
-        context.end_session(session);
+        context.end_session(session, EndReason::Closed);
         self.close(session, context);
         Ok(Response::Done)
     }

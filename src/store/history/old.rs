@@ -141,7 +141,7 @@ impl Store {
                     (after, index)
                 }
                 Scope::To { unchanged_since, .. } => (current, unchanged_since.unwrap_or(changed)),
-                Scope::Indexes(_) => return None,
+                Scope::Indexes(_) | Scope::Unchanged(_) => return None,
             };
             let (version, conflict) =
                 (expected.map_or(0, Record::version), (changed > seen).then_some(changed));

@@ -12,7 +12,7 @@ use copycat_protocol::access::{AccessError, Right, Rights, Space};
 use copycat_protocol::format::Feature;
 use copycat_protocol::store::history::{Answer, Error, Scope, Step, Undo, Undone};
 use copycat_protocol::store::quotas::Exceeded;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The bytes of the log that an undo reads to find keys that have their old value already. It
 /// restores the others all the same. This decides outcomes, so a change needs a new feature level.
@@ -124,7 +124,7 @@ impl Store {
         rights: Rights<'_>,
     ) -> Result<(), AccessError> {
         match (rights.check_range(&undo.range, Right::Write), &undo.scope) {
-            (Err(_), Scope::Index(_) | Scope::Indexes(_) | Scope::Revive(_)) => {
+            (Err(_), scope) if !matches!(scope, Scope::To { .. }) => {
                 rights.visible(Space::Keys, &undo.range)?;
                 let (changes, touches) = self.reverted(undo);
                 let mut keys =
@@ -166,6 +166,10 @@ impl Store {
             .chain([&base])
             .try_for_each(|&index| self.history.check_replicated(index, latest))?;
         let all = self.earlier(undo);
+        let mut later = self.changed_after(base).filter(|(key, index)| {
+            indexes.binary_search(index).is_err()
+                && all.get(key).is_some_and(|earlier| earlier.index < *index)
+        });
         let conflict = match undo.scope {
             Scope::To { unchanged_since, .. } => {
                 let mut unseen = self.changed_after(unchanged_since.unwrap_or(latest));
@@ -174,23 +178,24 @@ impl Store {
             _ if all.is_empty() || indexes.iter().any(|&index| self.is_idle(index)) => {
                 return Err(Error::NothingToUndo);
             }
-            _ => self.changed_after(base).find(|(key, index)| {
-                indexes.binary_search(index).is_err()
-                    && all.get(key).is_some_and(|earlier| earlier.index < *index)
-            }),
+            Scope::Unchanged(_) => None,
+            _ => later.next(),
         };
         if let Some((key, index)) = conflict {
             return Err(Error::Conflict { key: key.to_vec(), index });
         }
+        let skips = matches!(undo.scope, Scope::Unchanged(_));
+        let changed = BTreeSet::from_iter(later.take_while(|_| skips).map(|(key, _)| key));
         let revives = matches!(undo.scope, Scope::Revive(_));
         let mut values = Comparer::new(self.values.reader(), COMPARED);
-        let steps = all.into_iter().filter_map(|(key, earlier)| {
-            match (earlier.record(), self.keys.get(key)) {
+        let steps = all.iter().filter_map(|(&key, earlier)| {
+            let (step, record) = match (earlier.record(), self.keys.get(key)) {
                 (Some(old), None) if revives && is_open(old.meta().session) => {
                     Some((Step::Restore, old))
                 }
                 (old, current) => step([old.as_ref(), current], level, &mut values),
-            }
+            }?;
+            Some((if changed.contains(key) { Step::Skip } else { step }, record))
         });
         Ok(steps.collect())
     }
@@ -213,7 +218,7 @@ impl Store {
         if self.history.lacks_for_undo(&undo.scope) {
             return Err(Error::Trimmed { oldest: self.history.floor() });
         }
-        let (plan, mut bytes) =
+        let (mut plan, mut bytes) =
             (self.plan_undo(undo, (latest, level), &|session| sessions.is_open(session))?, 0);
         let has_several = matches!(undo.scope, Scope::Indexes(_));
         // Otherwise, the query may come from a server that cannot read this error.
@@ -223,6 +228,9 @@ impl Store {
         if !Feature::AtomicUndo.is_in(level) && has_several {
             let one_by_one = self.outlasts_undo(base(&undo.scope), undo.scope.indexes(), level);
             return Err(Error::NotAtomic { one_by_one });
+        }
+        if matches!(undo.scope, Scope::Unchanged(_)) {
+            plan.sort_by_key(|(step, _)| *step != Step::Skip);
         }
         let first = (0..limit.min(ITEMS)).zip(&plan).map_while(|(_, (step, record))| {
             bytes += record.key().len() as u64;

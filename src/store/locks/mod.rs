@@ -28,6 +28,7 @@ mod memory;
 mod more;
 pub(crate) mod nesting;
 mod releases;
+pub(crate) mod removals;
 mod requests;
 pub(crate) mod sessions;
 mod state;
@@ -340,6 +341,9 @@ impl Store {
     ) -> Output {
         if session == 0 {
             return Output::NoSession;
+        }
+        if self.was_removed(name, session, &wanted) {
+            return Output::WaiterRemoved;
         }
         let (limit, permits) = wanted.permits.map_or((0, 0), |Permits { limit, count }| {
             // Larger ones are refused before they are logged, and would wait forever.

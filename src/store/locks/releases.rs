@@ -28,7 +28,10 @@ impl Store {
         if let Some(stale) = self.stale(name, session, token) {
             return stale;
         }
-        let Some(held) = self.leave(name, session, context) else { return Output::LockNotFound };
+        let was_removed = self.removals.take(name, session).then_some(false);
+        let Some(held) = self.leave(name, session, context).or(was_removed) else {
+            return Output::LockNotFound;
+        };
         self.promote(name, context);
         Output::Unlocked { held }
     }
@@ -90,6 +93,9 @@ impl Store {
         let Some((token, _)) = self.locks.get(name).and_then(|lock| lock.token(session)) else {
             return self.revoke_delay(name, session, context);
         };
+        if self.own_lock(session) == Some(name) {
+            self.removals.add(name, session, context);
+        }
         self.leave(name, session, context);
         self.notify(session, Event::LockLost { lock: name.to_vec(), token }, context);
         self.promote(name, context);
@@ -117,6 +123,9 @@ impl Store {
             self.locks.get(name).and_then(|lock| lock.queue.iter().find(|w| w.session == session));
         if waiter.is_none_or(|w| wait.is_some_and(|wait| w.wait.index != wait || w.stays)) {
             return Output::LockNotFound;
+        }
+        if wait.is_none() {
+            self.removals.add(name, session, context);
         }
         self.leave_queue(name, session, context);
         if wait.is_none() {

@@ -248,6 +248,7 @@ impl Store {
             };
             let output = match waiter.is_some_and(|waiter| waiter.stays_for(mode)) {
                 true => Output::Stays { position, view },
+                false if self.removals.has(name, session) => Output::WaiterRemoved,
                 false => Output::Held { position, view },
             };
             for command in later {
@@ -287,6 +288,9 @@ impl Store {
                 return LockPlace::Waits { position, view: None };
             }
         }
-        LockPlace::Neither { view: lock.brief(name) }
+        match self.removals.has(name, session) {
+            true => LockPlace::Removed,
+            false => LockPlace::Neither { view: lock.brief(name) },
+        }
     }
 }

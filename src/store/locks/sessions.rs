@@ -9,6 +9,7 @@ use crate::{Context, Event, LockMode, Output, SessionId, Store, TimerData};
 use copycat_engine::machine::{Later, StateMachine, encode_operation, total_effort};
 use copycat_protocol::access::{Right, Space};
 use copycat_protocol::locks::NewSession;
+use copycat_protocol::sessions::EndReason;
 use copycat_protocol::store::{Locked, waits::Ticket};
 use serde::{Deserialize, Serialize};
 
@@ -71,6 +72,11 @@ impl Store {
         self.lock_sessions.get(&session).filter(|it| it.lock == name)
     }
 
+    /// Returns the lock that a lock session was opened for.
+    pub(crate) fn own_lock(&self, session: SessionId) -> Option<&[u8]> {
+        self.lock_sessions.get(&session).map(|it| it.lock.as_slice())
+    }
+
     /// Returns how long a lock session has waited for its grant.
     pub(crate) fn waited_ms(&self, name: &[u8], session: SessionId) -> Option<u64> {
         self.session_of(name, session)?.waited_ms
@@ -124,9 +130,11 @@ impl Store {
     }
 
     fn end_lock_session(&mut self, session: SessionId, context: &mut Context<Event>) {
+        let is_revoked = self.own_lock(session).is_some_and(|it| self.removals.has(it, session));
         // Its rights are known only while it is open.
         self.forget_lock_session(session, context);
-        context.end_session(session);
+        context
+            .end_session(session, if is_revoked { EndReason::Revoked } else { EndReason::Closed });
         self.close(session, context);
     }
 
@@ -140,8 +148,12 @@ impl Store {
         let (nobody, may_read) =
             (Lock::default(), context.may(session, Right::Read, Space::Locks, &name));
         let lock = self.locks.get(&name).filter(|_| may_read).unwrap_or(&nobody);
-        let output =
-            Output::Held { position: lock.queue.len() as u64 + 1, view: lock.brief(&name) };
+        let output = match self.removals.has(&name, session) {
+            true => Output::WaiterRemoved,
+            false => {
+                Output::Held { position: lock.queue.len() as u64 + 1, view: lock.brief(&name) }
+            }
+        };
         context.answer(
             later,
             encode_operation(&Output::Locked(Box::new(Locked {

@@ -49,6 +49,7 @@ copycat_protocol::numbered_fields! {
         5 => archived: Locations,
         6 => values: StoredValues,
         7 => lost: StoredLost,
+        8 => removals: Vec<(SessionId, Vec<u8>)>,
     }
 }
 
@@ -87,6 +88,7 @@ impl FrozenStore {
                 alarms: store.alarms.clone(),
                 shed: store.history.shed.clone(),
                 archive: store.history.archive.clone(),
+                removals: store.removals.0.iter().cloned().collect(),
                 ..StoreFields::default()
             },
             history: store.history.freeze(),
@@ -196,10 +198,11 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>, empty: Store) -> Result<Stor
         read_leases(reader, version, &mut store)?;
     }
     if version >= 9 {
-        let StoreFields { alarms, shed, lock_sessions, archive, archived, values, lost } =
+        let StoreFields { alarms, shed, lock_sessions, archive, archived, values, lost, removals } =
             reader.read()?;
         let archive = archive.located(archived, reader, store.values.keeps_copies())?;
         store.lock_sessions = lock_sessions.into_iter().collect();
+        store.removals.0 = removals.into_iter().collect();
         store.alarms = alarms;
         store.history.prepend_archive(archive, shed.count);
         store.history.prepend(shed);

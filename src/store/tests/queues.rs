@@ -90,6 +90,7 @@ impl Machine {
             panic!("another answer")
         };
         match place {
+            LockPlace::Removed => panic!("nobody is removed"),
             LockPlace::Holds { .. } => "holds",
             LockPlace::Waits { view: None, .. } => "waits",
             LockPlace::Waits { .. } => "stays",

@@ -36,6 +36,10 @@ fn answer(request: &str, backup: &[u8]) -> (u16, Vec<u8>) {
             let lines = items.iter().map(|item| format!("{item}\n")).collect::<String>();
             return (200, (lines + "{\"end\":true,\"index\":5}\n").into());
         }
+        () if has("GET /v1/locks") => {
+            let lock = |it: u64| json!({ "lock": it.to_string(), "holders": [{ "session": it }] });
+            (all["locks"], all["holders"]) = (json!([lock(1), lock(2)]), lock(1)["holders"].take());
+        }
         () if has("/v1/commands") => all = json!([{ "index": 5 }]),
         () if has("/v1/sessions ") && has("POST") => return (201, all.to_string().into()),
         // A lock is granted only to a session, whose requests show their wait.

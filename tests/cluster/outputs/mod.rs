@@ -170,6 +170,18 @@ impl Stage {
         put("{backup}", &|| self.directory.join("backup").display().to_string());
         put("{data}", &|| self.kept());
         put("{lock}", &|| format!("lock-{}", self.next.fetch_add(1, Ordering::Relaxed)));
+        let held = || {
+            let lock = format!("held-{}", self.next.fetch_add(1, Ordering::Relaxed));
+            ask(self.http, "PUT", &format!("/v1/locks/{lock}?ttl=5m"), &[], b"");
+            lock
+        };
+        put("{held}", &held);
+        put("{awaited}", &|| {
+            let session = json(&ask(self.http, "POST", "/v1/sessions", &[], b""))["session"].take();
+            let lock = held();
+            ask(self.http, "PUT", &format!("/v1/locks/{lock}?session={session}&queue"), &[], b"");
+            format!("{lock} {session}")
+        });
         put("{parent}", &|| std::process::id().to_string());
         let port = if row.kind == "server" { free_ports(6) } else { 1 };
         put("{http}", &|| local(port).to_string());

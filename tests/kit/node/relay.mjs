@@ -31,15 +31,19 @@ export function forward(url, [incoming, outgoing], intercept = () => false) {
 }
 
 /**
- * Relays TCP from one port to another. Bytes in that direction wait for what `hold` returns.
- * @param {number} from @param {number} to @param {() => unknown} hold
+ * Relays TCP from one port to another. Bytes in that direction wait for what `hold` returns, which
+ * gets the first bytes of their connection.
+ * @param {number} from @param {number} to @param {(first: Buffer) => unknown} hold
  */
 export function delay(from, to, hold) {
   const relay = net.createServer({ noDelay: true }, (near) => {
     const far = net.connect({ port: to, host: HOST, noDelay: true });
     let order = Promise.resolve(true);
+    /** @type {Buffer | undefined} */
+    let first;
     near.on("data", (bytes) => {
-      order = Promise.all([order, hold()]).then(() => far.write(bytes));
+      first ??= bytes;
+      order = Promise.all([order, hold(first)]).then(() => far.write(bytes));
     });
     far.pipe(near);
     const end = () => [near.destroy(), far.destroy()];

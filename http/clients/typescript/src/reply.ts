@@ -26,6 +26,7 @@ const TRANSIENT = [408, 429, 502, 503, 504];
 const BY_CODE = new Map<string, typeof CopycatError>([
   ["version_mismatch", ConditionFailed],
   ["lock_held", LockHeld],
+  ["waiter_removed", LockHeld],
   ["lock_token_stale", LockLost],
   ["session_expired", SessionLost],
   ["session_not_found", SessionLost],

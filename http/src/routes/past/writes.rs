@@ -2,7 +2,7 @@
 
 use super::{ask, problem, summary};
 use crate::app::{Acting, App};
-use crate::backend::{Caller, Consistency, Read, Reply};
+use crate::backend::{Caller, ConfigurationError, Consistency, Read, Refusal, Reply};
 use crate::extract::caller::{Claims, is_known};
 use crate::extract::params::Params;
 use crate::extract::value::read_json;
@@ -14,6 +14,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use copycat_protocol::access::{Need, Right};
+use copycat_protocol::format::Feature;
 use copycat_protocol::store::history::{Answer, Command, Query, Scope};
 use copycat_protocol::store::{self, Output};
 use std::time::Duration;
@@ -54,9 +55,13 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
     }
     let (field, subject) = match undo.scope {
         Scope::Index(_) | Scope::Revive(_) => ("index", "undo"),
-        Scope::Indexes(_) => ("indexes", "undo"),
+        Scope::Indexes(_) | Scope::Unchanged(_) => ("indexes", "undo"),
         Scope::To { .. } => ("to", "undo_to"),
     };
+    if matches!(undo.scope, Scope::Unchanged(_)) && !app.uses(Feature::Interventions) {
+        let too_low = ConfigurationError::LevelTooLow(Feature::Interventions.level());
+        return Err(Problem::of_query(Refusal::Configuration(too_low)));
+    }
     app.note(|subjects| {
         undo.scope.indexes().iter().for_each(|it| subjects.add(subject, it.to_string().as_bytes()));
         subjects.add_need(Need::Range(&undo.range, Right::Write));

@@ -222,6 +222,14 @@ impl Seeker {
                     });
                 }
                 202 if !self.left().is_zero() => {}
+                409 if answer.code() == "waiter_removed" => {
+                    let name = String::from_utf8_lossy(&self.name);
+                    let text = format!(
+                        "the lock {name} was not obtained: an operator has removed this request \
+                         from its queue"
+                    );
+                    return Err(Failure::with_code(text, NOT_OBTAINED));
+                }
                 // The session has ended in the meantime, as the next answer will tell.
                 409 if wait.as_millis() > 0 && !self.left().is_zero() => thread::sleep(PAUSE),
                 _ => return Ok(Err(answer)),

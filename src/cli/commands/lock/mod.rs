@@ -210,9 +210,7 @@ impl Task {
             match happenings.recv_timeout(LOOK) {
                 Ok(Happening::Signal(signal)) => job.pass_on(signal),
                 Ok(Happening::Lost(session, why)) if session == lease.session => {
-                    let cause =
-                        if held.ends_session { "it was revoked or has expired: " } else { "" };
-                    lost.get_or_insert(format!("{cause}{why}"));
+                    lost.get_or_insert(why);
                     job.stop();
                 }
                 Ok(Happening::Alive) => job.alive(lease.alive_until()),

@@ -245,6 +245,8 @@ pub enum Scope {
     Indexes(Vec<Index>),
     /// Like `Index`, but deleted ephemeral keys return to their sessions, if those are open.
     Revive(Index),
+    /// Like `Indexes`, but a key that has changed since is skipped. It needs feature level 8.
+    Unchanged(Vec<Index>),
 }
 
 impl Scope {
@@ -255,7 +257,7 @@ impl Scope {
             Self::Revive(index) | Self::Index(index) | Self::To { index, .. } => {
                 std::slice::from_ref(index)
             }
-            Self::Indexes(all) => all,
+            Self::Indexes(all) | Self::Unchanged(all) => all,
         }
     }
 
@@ -275,6 +277,7 @@ pub enum Step {
     /// The key did not exist, and is deleted.
     Delete,
     /// The key stays as it is, because it has left its session or a session has created it since.
+    /// With [`Scope::Unchanged`], any later change has this effect.
     Skip,
 }
 

@@ -126,6 +126,11 @@ pub enum Query {
         /// The session.
         session: u64,
     },
+    /// Asks for the lock that a lock session was opened for, and with which it ends.
+    OwnLock {
+        /// The session.
+        session: u64,
+    },
 }
 
 impl Query {
@@ -253,4 +258,6 @@ pub enum Answer {
     /// See [`Locked::waited_ms`](super::Locked::waited_ms). `None` if the session does not
     /// hold the lock.
     Waited(Option<u64>),
+    /// The name of that lock. `None` for any other session, or if the caller may not read it.
+    OwnLock(Option<Vec<u8>>),
 }

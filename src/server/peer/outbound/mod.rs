@@ -477,7 +477,10 @@ impl Link {
             if is_last {
                 writing.finish();
             }
+            // The ping is in the last piece. Its answer may arrive before that write returns.
+            let mut last_begun = now;
             for piece in writing.buffer.pieces() {
+                last_begun = clock::monotonic();
                 self.write_piece(stream, piece).await?;
             }
             writing.written(now, clock::monotonic());
@@ -490,10 +493,8 @@ impl Link {
                 return Err(io::Error::new(io::ErrorKind::TimedOut, "the peer is silent"));
             }
             if due {
-                // The ping left only now.
-                let now = clock::monotonic();
-                pings.sent(now);
-                check_at = now + self.silence;
+                pings.sent(last_begun);
+                check_at = clock::monotonic() + self.silence;
             }
         }
     }

@@ -63,7 +63,7 @@ impl Model {
         let (to, last) = match undo.scope {
             Scope::Index(at) | Scope::Revive(at) => (at - 1, at),
             Scope::To { index: to, .. } => (to, index),
-            Scope::Indexes(_) => unreachable!("they need feature level 6"),
+            Scope::Indexes(_) | Scope::Unchanged(_) => unreachable!("they need feature level 6"),
         };
         let is_changed = |key: &&[u8]| {
             self.changes.iter().any(|(at, _, it)| (to + 1..=last).contains(at) && it.key == *key)

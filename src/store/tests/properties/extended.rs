@@ -124,7 +124,8 @@ impl Dice {
             6 if self.flip() => history::Query::Undoable(range, limit),
             6 => history::Query::Summary,
             7 if self.flip() => {
-                return Query::Waited { lock: self.name(), session: self.session() };
+                let (lock, session) = (self.name(), self.session());
+                return self.pick(&[Query::Waited { lock, session }, Query::OwnLock { session }]);
             }
             7 => return Query::Quotas,
             8 => return Query::HasOrphans(self.ticket().host),
@@ -143,7 +144,7 @@ impl Dice {
     pub(super) fn undo(&mut self) -> Undo {
         let (range, index) = (self.range(), self.index());
         let to = Scope::To { index, unchanged_since: self.one_in(4).then(|| self.index()) };
-        let several = Scope::Indexes(vec![index, index + 1]);
+        let several = self.pick(&[Scope::Indexes, Scope::Unchanged])(vec![index, index + 1]);
         let single = self.pick(&[to, Scope::Index(index), Scope::Revive(index)]);
         Undo { range, scope: if self.one_in(5) { several } else { single } }
     }

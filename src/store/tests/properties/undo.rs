@@ -56,17 +56,19 @@ impl Model {
         }
     }
 
-    /// Returns the index of the state to which a successful undo takes a key.
-    fn target(&self, undo: &Undo, key: &[u8], now: u64) -> u64 {
+    /// Returns the index of the state to which a successful undo takes a key, and whether the key
+    /// has changed since.
+    fn target(&self, undo: &Undo, key: &[u8], now: u64) -> (u64, bool) {
         let changes = |index: &u64| self.at(index - 1, key) != self.at(*index, key);
         let indexes = undo.scope.indexes();
         match undo.scope {
-            _ if !undo.range.contains(key) => now,
-            Scope::To { index, .. } => index,
-            _ => indexes.iter().copied().find(changes).map_or(now, |first| {
+            _ if !undo.range.contains(key) => (now, false),
+            Scope::To { index, .. } => (index, false),
+            _ => indexes.iter().copied().find(changes).map_or((now, false), |first| {
                 let is_own = (first..=now).filter(changes).all(|it| indexes.contains(&it));
-                assert!(is_own, "{undo:?} overwrites a later change of {key:?}");
-                first - 1
+                let skips = matches!(undo.scope, Scope::Unchanged(_));
+                assert!(is_own || skips, "{undo:?} overwrites a later change of {key:?}");
+                (first - 1, !is_own)
             }),
         }
     }
@@ -105,8 +107,8 @@ impl Model {
         };
         let recent = self.states.iter().rev().take(30).flat_map(State::keys).cloned();
         for key in &std::collections::BTreeSet::from_iter(recent) {
-            let [old, before, after] =
-                [self.target(undo, key, now), now, now + 1].map(|at| self.at(at, key));
+            let (target, has_changed) = self.target(undo, key, now);
+            let [old, before, after] = [target, now, now + 1].map(|at| self.at(at, key));
             let [then, owner] = [old, before].map(|item| item.map_or(0, |it| it.session));
             let is_newer = old.map(|it| it.created_index) != before.map(|it| it.created_index);
             let is_open = self.world.executor.sessions().is_open(then);
@@ -117,6 +119,7 @@ impl Model {
                 _ if owner != 0 && is_newer => ("owned", Some(Step::Skip)),
                 _ if then != 0 && then != owner => ("orphaned", Some(Step::Skip)),
                 _ if contents(old) == contents(before) => ("same", None),
+                _ if has_changed => ("changed", Some(Step::Skip)),
                 None => ("deleted", Some(Step::Delete)),
                 Some(old) if before.is_some_and(|it| it.version == old.version) => {
                     ("touched", Some(Step::Restore))
@@ -139,7 +142,8 @@ impl Model {
             let pairs =
                 (1..).zip(self.states.windows(2)).skip(self.states.len().saturating_sub(20));
             let writes = pairs.filter(|(_, it)| it[0] != it[1] && !dice.one_in(6));
-            let scope = Scope::Indexes(writes.map(|(index, _)| index).collect());
+            let indexes = writes.map(|(index, _)| index).collect();
+            let scope = dice.pick(&[Scope::Indexes, Scope::Unchanged])(indexes);
             if scope.is_valid() {
                 undo = Undo { range: dice.pick(&[undo.range, KeyRange::default()]), scope };
             }
@@ -186,5 +190,5 @@ fn undo_does_what_its_dry_run_said_or_changes_nothing() {
         (0..300).for_each(|_| model.step(dice));
         seen = model.seen;
     }
-    assert!(seen.len() == 11 && seen.values().all(|&count| count >= 10), "{seen:?}");
+    assert!(seen.len() == 12 && seen.values().all(|&count| count >= 10), "{seen:?}");
 }

@@ -56,6 +56,7 @@ def is_cut_off(error: CopycatError) -> bool:
 BY_CODE: dict[str, type[CopycatError]] = {
     "version_mismatch": ConditionFailed,
     "lock_held": LockHeld,
+    "waiter_removed": LockHeld,
     "lock_token_stale": LockLost,
     "session_expired": SessionLost,
     "session_not_found": SessionLost,

@@ -1,0 +1,53 @@
+//! The sessions that an operator has removed from the queue of a lock.
+//!
+//! A client keeps its place through a series of requests with `queue` and a wait. The removal may
+//! fall between two of them, and the next one would join the queue again. So those are refused until
+//! the session releases the lock, or asks for it in another way.
+
+use super::LockRequest;
+use crate::{Context, Event, SessionId, Store};
+use copycat_protocol::format::Feature;
+use imbl::OrdSet;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Removals(pub(crate) OrdSet<(SessionId, Vec<u8>)>);
+
+impl Removals {
+    pub(super) fn add(&mut self, name: &[u8], session: SessionId, context: &Context<Event>) {
+        if Feature::Interventions.is_in(context.level()) {
+            self.0.insert((session, name.to_vec()));
+        }
+    }
+
+    pub(super) fn has(&self, name: &[u8], session: SessionId) -> bool {
+        !self.0.is_empty() && self.0.contains(&(session, name.to_vec()))
+    }
+
+    /// Forgets a removal, and returns whether there was one.
+    pub(super) fn take(&mut self, name: &[u8], session: SessionId) -> bool {
+        !self.0.is_empty() && self.0.remove(&(session, name.to_vec())).is_some()
+    }
+
+    pub(crate) fn forget(&mut self, session: SessionId) {
+        while let Some(own) =
+            self.0.get_next(&(session, Vec::new())).filter(|it| it.0 == session).cloned()
+        {
+            self.0.remove(&own);
+        }
+    }
+}
+
+impl Store {
+    /// Returns whether a request would continue a wait that an operator has ended.
+    pub(super) fn was_removed(
+        &mut self,
+        name: &[u8],
+        session: SessionId,
+        of: &LockRequest,
+    ) -> bool {
+        if !of.queue || of.wait_ms == 0 {
+            self.removals.take(name, session);
+        }
+        self.removals.has(name, session)
+    }
+}
