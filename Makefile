@@ -207,8 +207,9 @@ long-fuzz: build ## an hour of changed frames for each protocol, the codec, and 
 	@COPYCAT_TEST_LONG=1 $(TEST) --lib --test cluster -- --nocapture --test-threads 2 fuzz
 	.ci/fuzz $(PROGRAM) 500
 
-long-browser: build ## the dashboard with axe at all sizes, 200,000 keys, and its memory over 30 minutes
+long-browser: build ## the dashboard with axe at all sizes, 200,000 keys, its memory over 30 minutes, and Firefox
 	@COPYCAT_TEST_LONG=1 .ci/browser $(PROGRAM) test
+	.ci/browser $(PROGRAM) firefox
 
 # COPYCAT_ETCD is also the variable of a server's --etcd, so no other test may see it.
 etcd-recent: build ## the differential test and the tests of etcd's snapshots, with etcd 3.5.24 or later

@@ -19,6 +19,7 @@ import { play } from "./lib/incident.js";
 import { isLeaderless, live } from "./lib/live.js";
 import { chosenTime, shown } from "./lib/moment.js";
 import { Close } from "./lib/parts.js";
+import { startRenewing } from "./lib/renew.js";
 import { caller, mayCluster } from "./lib/rights.js";
 import { guard, href, route } from "./lib/route.js";
 import { tape } from "./lib/tape.js";
@@ -66,6 +67,8 @@ function App() {
     const timer = setTimeout(() => setSaid(""), 6000);
     return () => clearTimeout(timer);
   }, [said]);
+  // The failure to save or open an incident is over once the user goes on.
+  useEffect(() => () => fail(null), [page, live.phase === "replay"]);
   // For measuring how long this took.
   useEffect(() => void (moment && Page && performance.mark("copycat-shown")), [!moment || !Page]);
   if (!caller.self && !isUnsaved()) return html`<${SignInPage} />`;
@@ -138,6 +141,7 @@ watchCaller(() => {
   if (callers === 0) {
     place?.replaceChildren();
     start();
+    startRenewing();
   }
   if (!isUnsaved()) callers += 1;
   if (caller.self?.replay) live.phase = "replay";

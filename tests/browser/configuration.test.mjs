@@ -5,7 +5,6 @@ import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, afterEach, before, describe, test } from "node:test";
-import { merge } from "../../web-ui/lib/diff.js";
 import { endedLike } from "../../web-ui/pages/keys/area.js";
 import { tokens } from "../../web-ui/pages/keys/syntax.js";
 import { inspect, WIDE } from "./axe.mjs";
@@ -15,18 +14,6 @@ const service = (n) =>
   `  service-${n}:   # tier ${n % 3}\n    image: "app:1.${n}"\n    replicas: ${n}\n`;
 const SERVICES = Array.from({ length: 41 }, (_, n) => service(n));
 const YAML = `log_level: info\nservices:\n${SERVICES.join("")}`;
-
-test("edits of different lines merge, and those of one line do not", () => {
-  const base = ["a\n", "b\r\n", "c\n", "d"];
-  const edits = base.flatMap((line, at) => ["", `new ${line}`].map((to) => [at, to]));
-  for (const [mine, theirs] of edits.flatMap((one) => edits.map((other) => [one, other]))) {
-    const edited = (...all) => all.reduce((lines, it) => lines.with(...it), base).join("");
-    const clashes = mine[0] === theirs[0] && mine !== theirs;
-    const wanted = clashes ? null : edited(mine, theirs);
-    assert.equal(merge(edited(), edited(mine), edited(theirs)), wanted);
-  }
-  assert.equal(merge("a\n", "a\nmine\n", "a\ntheirs\n"), null);
-});
 
 test("each line keeps its ending, and colours keep the text", () => {
   assert.equal(endedLike("a\nnew\nB\nc\nd", "a\r\nb\r\nc\rd"), "a\r\nnew\r\nB\r\nc\rd");
@@ -115,7 +102,8 @@ describe("configuration", { timeout: 900_000 }, () => {
     await cluster.put("app/shared.yaml", theirs);
     await button("Save").click();
     await says("dialog .diff", /debug.*are unchanged.*replicas: 0.*replicas: 40/s);
-    assert.ok(await page.locator("dialog .diff").evaluate((e) => e.scrollHeight <= e.clientHeight));
+    for (const diff of await page.locator("dialog .diff").all())
+      assert.ok(await diff.evaluate((e) => e.scrollHeight <= e.clientHeight));
     await inspect(page, "conflict");
     await save("Merge and save");
     assert.equal(String(await bytes("app/shared.yaml")), theirs.replace("info", "debug"));

@@ -224,7 +224,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     await detail.getByRole("button", { name: "Save" }).click();
     const dialog = page.getByRole("dialog", { name: "Edit conflict" });
     await dialog.locator(".out", { hasText: "− zero" }).waitFor();
-    await dialog.locator(".in", { hasText: "+ four" }).waitFor();
+    await dialog.locator(".in", { hasText: "+ four" }).first().waitFor();
     assert.equal(
       (await cluster.call(1, "GET", "/v1/kv?key=edit/me")).text,
       "zero\n2\nthree",

@@ -275,15 +275,19 @@ describe("details of the pages", { timeout: 600_000 }, () => {
     const { page } = await look(1, "#/keys?key=lost");
     await press(page, "Edit");
     const held = [];
-    await page.route(/key=lost$/, (route) => held.push(route), { times: 1 });
+    await page.route(/key=lost&keep$/, (route) => held.push(route), { times: 3 });
     await press(page, "Save");
-    await (await until("the write", () => held[0])).fetch();
-    const isEditable = await page.locator("textarea").isEditable();
-    await held[0].abort();
+    await until("the write", () => held[0]);
+    assert.ok(!(await page.locator("textarea").isEditable()), "input during a save would be lost");
+    for (const attempt of [0, 1, 2]) {
+      await (await until("the attempt", () => held[attempt])).fetch();
+      await held[attempt].abort();
+    }
     assert.match(await page.locator(".detail .trouble").innerText(), /is not known/);
-    assert.ok(!isEditable, "input during a save would be lost");
+    await cluster.put("lost", "later");
     await press(page, "Save");
-    await page.getByRole("dialog", { name: "It already has your value" }).waitFor();
+    await page.getByText("Key lost is at version").waitFor();
+    assert.equal((await meta("lost")).value, "later");
   });
 
   test("marks of charts differ, and their legends tell of now", async () => {

@@ -240,11 +240,8 @@ export async function fromDisk(context) {
   if (!place) return;
   await context.route(/\/(ui\/.*)?(\?.*)?$/, async (route) => {
     const { pathname } = new URL(route.request().url());
-    const path = join(place, pathname === "/" ? "index.html" : pathname.slice("/ui/".length));
-    if (!existsSync(path)) return route.continue();
-    if (pathname !== "/") return route.fulfill({ path });
-    // The page itself needs the server's security policy.
-    const answer = await route.fetch().catch(() => null);
-    return answer ? route.fulfill({ response: answer, path }) : route.abort();
+    const path = join(place, pathname.slice("/ui/".length));
+    // The server completes the page itself.
+    return pathname !== "/" && existsSync(path) ? route.fulfill({ path }) : route.continue();
   });
 }

@@ -18,7 +18,20 @@ export class Delayed extends Cluster {
   prepare() {
     const port = (id) => Number(this.peer(id).split(":")[1]);
     const hold = (id) => (this.delays[id] > 0 ? sleep(this.delays[id]) : this.delays[id]);
-    for (const id of this.ids) delay(port(id), port(id + 5), () => hold(id));
+    // A connection begins with a greeting, which has the sender's address.
+    const crosses = (id, first) => this.cut && (id === this.cut.id || first.includes(this.cut.peer));
+    for (const id of this.ids)
+      delay(port(id), port(id + 5), (first) => (crosses(id, first) ? this.cut.healed : hold(id)));
+  }
+
+  /** Cuts a server off from the others in both directions. Returns a function that ends that. */
+  partition(id) {
+    let heal;
+    this.cut = { id, peer: this.peer(id), healed: new Promise((done) => (heal = done)) };
+    return () => {
+      this.cut = undefined;
+      heal();
+    };
   }
 }
 

@@ -3,6 +3,7 @@
 import { isUnsaved } from "../lib/draft.js";
 import { useLayoutEffect } from "../lib/html.js";
 import { changed, hasKeys, live } from "../lib/live.js";
+import { files } from "../lib/renew.js";
 import { isOpen, mayVisit } from "../lib/rights.js";
 import { instead } from "../lib/route.js";
 
@@ -36,6 +37,7 @@ export function pages() {
 /** @param {{id: string}} page */
 async function load({ id }) {
   loaded[id] ??= (await import(`../pages/${id}.js`).catch(() => ({}))).default;
+  files.areMissing ||= !loaded[id];
   changed();
 }
 

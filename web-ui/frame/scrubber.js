@@ -67,7 +67,7 @@ function drawTrack() {
   `;
 }
 
-/** @param {{moment: import("../lib/moment.js").Moment, fail: (e: Error) => void}} props */
+/** @param {{moment: import("../lib/moment.js").Moment, fail: (e: any) => void}} props */
 export function Scrubber({ moment, fail }) {
   const { from, to, place, timeAt } = ruler();
   const track = useMemo(drawTrack, [tape.frames, tape.events, zone.utc]);
@@ -94,6 +94,7 @@ export function Scrubber({ moment, fail }) {
   };
   const open = async (/** @type {any} */ { currentTarget: input }) => {
     const [chosen] = input.files;
+    fail(null);
     const incident = await unpack(chosen);
     input.value = "";
     if (!mayLeave()) return;
@@ -149,7 +150,7 @@ export function Scrubber({ moment, fail }) {
         text=${html`<span class="word">Incident</span>`}
         options=${[...(first ? [["save", "Save incident"]] : []), ["open", "Open an incident…"]]}
         onChoose=${(/** @type {string} */ what) =>
-          what === "save" ? saveIncident().catch(fail) : file.current?.click()}
+          what === "save" ? saveIncident().then(() => fail(null), fail) : file.current?.click()}
       />
       <input
         type="file"

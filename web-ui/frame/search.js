@@ -46,6 +46,9 @@ export function Search({ pages, onClose }) {
   // The text for which Enter was pressed before the results arrived.
   const eager = useRef("");
   useLayoutEffect(() => input.current?.focus(), []);
+  useLayoutEffect(() => {
+    document.getElementById(`search-${at}`)?.scrollIntoView({ block: "nearest" });
+  }, [at]);
   useEffect(() => {
     if (!text) return undefined;
     let current = true;
@@ -178,6 +181,25 @@ function places(pages, text) {
   ];
 }
 
+/**
+ * Returns the best matches: the text itself, then names that end with it, the shortest first.
+ * @type {<T>(all: T[], nameOf: (one: T) => string, text: string) => T[]}
+ */
+function best(all, nameOf, text) {
+  const rank = (/** @type {string} */ name) =>
+    name === text ? -1 : name.length + (name.toLowerCase().endsWith(text.toLowerCase()) ? 0 : 1e4);
+  return all.toSorted((a, b) => rank(nameOf(a)) - rank(nameOf(b))).slice(0, OFFERED);
+}
+
+/**
+ * Offers all matches, if some are left out.
+ * @param {string} page @param {number} found @param {string} filter @returns {Target[]}
+ */
+function rest(page, found, filter) {
+  const title = `All ${count(found, page.slice(0, -1))} that contain ${filter}`;
+  return found > OFFERED ? [{ title, about: "list them", run: () => go(page, { filter }) }] : [];
+}
+
 /** @param {any} item @returns {Target} */
 function keyTarget(item) {
   const { text, id } = named(item, "key");
@@ -193,7 +215,7 @@ async function containing(text, scanning) {
   const { items, next, problem } = await scanning.catch(failed);
   const id = fromTyped(text);
   const found = items.filter((it) => keyContains(it, text) && !named(it, "key").id.startsWith(id));
-  const more = found.slice(0, OFFERED).map(keyTarget);
+  const more = best(found, (it) => it.key, text).map(keyTarget);
   const stopped = `The substring search stopped early, after ${count(items.length, "key")}.`;
   const note = next || problem ? `${stopped} ${problem?.sentence ?? ""}` : "";
   if (note || found.length > OFFERED) {
@@ -224,22 +246,24 @@ async function lookUp(text, lists) {
   const ofSessions = sessions.filter(
     (/** @type {any} */ s) => String(s.session) === text || contains(s.name, text),
   );
-  for (const s of ofSessions.slice(0, OFFERED)) {
+  for (const s of best(ofSessions, (s) => (String(s.session) === text ? text : s.name), text)) {
     found.push({
       title: `Session ${s.session}${s.name ? `, ${visible(s.name)}` : ""}`,
       about: "open it",
       run: () => go("sessions", { session: String(s.session) }),
     });
   }
+  found.push(...rest("sessions", ofSessions.length, text));
   const ofLocks = locks
     .map((/** @type {any} */ l) => named(l, "lock"))
     .filter((/** @type {any} */ l) => contains(l.text, text));
-  for (const l of ofLocks.slice(0, OFFERED))
+  for (const l of best(ofLocks, (l) => l.text, text))
     found.push({
       title: `Lock ${visible(l.text)}`,
       about: "open it",
       run: () => go("locks", { lock: l.id }),
     });
+  found.push(...rest("locks", ofLocks.length, text));
   const log = live.state?.server.log;
   if (!log || !mayVisit("log")) return found;
   if (/^\d+$/.test(text) && Number(text) >= log.first_index && Number(text) <= log.last_index)

@@ -4,7 +4,7 @@ import { alarms, beginning } from "../lib/alarms.js";
 import { curl, get, named } from "../lib/api.js";
 import { outages } from "../lib/axis.js";
 import { duration, located, time, visible } from "../lib/format.js";
-import { useAsked } from "../lib/hooks.js";
+import { useAsked } from "../lib/asked.js";
 import { html, useEffect, useState } from "../lib/html.js";
 import { age, live } from "../lib/live.js";
 import { Badge } from "../lib/parts.js";

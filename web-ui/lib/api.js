@@ -10,6 +10,7 @@ import { bearer, token } from "./token.js";
  * @property {string} path with its query
  * @property {Record<string, string>} [headers]
  * @property {string | Uint8Array} [body]
+ * @property {boolean} [isDry] true if it changes nothing, whatever its method
  */
 
 /**
@@ -32,6 +33,16 @@ export class Problem extends Error {
     this.body = body;
   }
 
+  /** Wraps any other error. @param {unknown} e */
+  static of(e) {
+    return e instanceof Problem ? e : new Problem(0, { code: "fault", detail: String(e) });
+  }
+
+  /** True if the same request may succeed later. */
+  get mayPass() {
+    return this.code === "unreachable" || this.status >= 500 || this.body.retryable === true;
+  }
+
   /** True if this server is too old to support the request. */
   get isMissing() {
     return this.code === "no_such_endpoint" || this.code === "method_not_allowed";
@@ -48,6 +59,7 @@ export class Problem extends Error {
     if (this.isMissing) return "This server does not offer it yet.";
     const outcome = {
       unknown: " Whether it was carried out is not known.",
+      earlier: " The attempt before may have been carried out.",
       not_applied: "",
       applied: " It was carried out.",
     };
@@ -74,7 +86,7 @@ export async function ask(call, { patience = PATIENCE, signal } = {}) {
   const start = performance.now();
   const limits = [AbortSignal.timeout(patience), ...(signal ? [signal] : [])];
   // A write may have applied although its answer is lost, here or at a proxy.
-  const outcome = /PUT|POST|DELETE/.test(call.method || "") ? "unknown" : undefined;
+  const outcome = call.method && !call.isDry ? "unknown" : undefined;
   let response;
   let text;
   try {
@@ -115,10 +127,13 @@ function parsed(text) {
   }
 }
 
-/** @param {string} path */
-export async function get(path) {
-  return (await ask({ path })).json;
+/** @param {string} path @param {AbortSignal} [signal] */
+export async function get(path, signal) {
+  return (await ask({ path }, { signal })).json;
 }
+
+/** @param {number} ms */
+export const sleep = (ms) => new Promise((done) => setTimeout(done, ms));
 
 /** Quotes a word for the shell. @param {string} text */
 export function quoted(text) {

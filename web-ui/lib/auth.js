@@ -85,7 +85,7 @@ export async function glimpse(patience) {
     ask({ path: "/readyz" }, { patience }).catch((e) => e),
   ]);
   const [id, index] = ["served-by", "index"].map((name) => Number(headers.get(`copycat-${name}`)));
-  const server = { id, commit_index: index, applied_index: index, sessions: 0 };
+  const server = { id, commit_index: index, applied_index: index };
   const cluster = { members: [], leader: (ready.body?.checks?.leader ?? "ok") === "ok" };
   return { json: { state: { server, cluster, checks: {} } } };
 }

@@ -106,11 +106,18 @@ function listen(hear, over) {
   return source;
 }
 
+/** @param {any} state */
+function adopt(state) {
+  const cluster = state.cluster.cluster_id ?? live.cluster;
+  if (live.cluster && live.cluster !== cluster) clear();
+  Object.assign(live, { state, cluster });
+}
+
 /** @param {any} snapshot */
 function whole({ state, last_point }) {
   // Each server has its own recording.
   if (live.state && live.state.server.id !== state.server.id) clear();
-  live.state = state;
+  adopt(state);
   live.recorded = last_point ?? live.recorded;
   live.heard = performance.now();
   if (mayCluster("read")) void catchUp();
@@ -123,7 +130,7 @@ function take(kind, data) {
     whole(data);
     live.offer = null;
   } else {
-    if (data.patch) live.state = merge(live.state, data.patch);
+    if (data.patch) adopt(merge(live.state, data.patch));
     if (data.frames) extend(data.frames);
     live.heard = performance.now();
   }

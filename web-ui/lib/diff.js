@@ -1,7 +1,7 @@
 // Differences between texts, line by line, and the merge of two edits.
 
-/** Maximum number of removed and added items that are searched for. More count as one change. */
-const EDITS = 2000;
+import { compare } from "./hunks.js";
+
 /** Number of unchanged lines that are shown beside a change. */
 const CONTEXT = 3;
 /** Maximum number of lines that are shown of each side of a change, and of all. */
@@ -10,55 +10,7 @@ const ROWS = 4000;
 /** Length of the common beginning of two lines from which it is left out. */
 const LEAD = 200;
 
-/**
- * The items from `from` up to `to` are replaced by those from `start` up to `end`.
- * @typedef {{from: number, to: number, start: number, end: number}} Hunk
- * @typedef {{kind: "same" | "out" | "in" | "fold", text: string}} Row
- */
-
-/** Finds the fewest edits, by Myers's algorithm. @param {string[]} a @param {string[]} b */
-function search(a, b) {
-  /** For each number of edits, how far each diagonal gets in `a`. @type {Int32Array[]} */
-  const reached = [];
-  /** @type {(edits: number, k: number) => number} */
-  const reach = (edits, k) => reached[edits]?.[(k + edits) / 2] ?? -1;
-  /** @type {(edits: number, k: number) => boolean} */
-  const adds = (edits, k) => reach(edits - 1, k - 1) < reach(edits - 1, k + 1);
-  const last = a.length - b.length;
-  for (let edits = 0; reach(edits - 1, last) < a.length; edits += 1) {
-    if (edits > EDITS) return [{ from: 0, to: a.length, start: 0, end: b.length }];
-    reached.push(new Int32Array(edits + 1));
-    for (let k = -edits; k <= edits; k += 2) {
-      let x = adds(edits, k) ? reach(edits - 1, k + 1) : reach(edits - 1, k - 1) + 1;
-      while (x < a.length && a[x] === b[x - k]) x += 1;
-      reached[edits][(k + edits) / 2] = x;
-    }
-  }
-  /** @type {Hunk[]} */
-  const found = [];
-  for (let edits = reached.length - 1, k = last; edits > 0; edits -= 1) {
-    const added = Number(adds(edits, k));
-    k += added ? 1 : -1;
-    const from = reach(edits - 1, k);
-    const hunk = { from, to: from + 1 - added, start: from - k, end: from - k + added };
-    const next = found.at(-1);
-    if (next?.from === hunk.to) Object.assign(next, { from, start: hunk.start });
-    else found.push(hunk);
-  }
-  return found.reverse();
-}
-
-/** Returns the changes that turn one list into another. @param {string[]} a @param {string[]} b */
-function hunks(a, b) {
-  const most = Math.min(a.length, b.length);
-  let [head, tail] = [0, 0];
-  while (head < most && a[head] === b[head]) head += 1;
-  while (head + tail < most && a.at(-1 - tail) === b.at(-1 - tail)) tail += 1;
-  const found = search(a.slice(head, a.length - tail), b.slice(head, b.length - tail));
-  return found.map(({ from, to, start, end }) => {
-    return { from: from + head, to: to + head, start: start + head, end: end + head };
-  });
-}
+/** @typedef {{kind: "same" | "out" | "in" | "fold", text: string}} Row */
 
 /**
  * Returns for each item of `b` the position of the one in `a` that it is or replaces, or -1.
@@ -68,7 +20,7 @@ export function origins(a, b) {
   /** @type {number[]} */
   const found = [];
   const ending = { from: a.length, to: a.length, start: b.length, end: b.length };
-  for (const { from, to, start, end } of [...hunks(a, b), ending]) {
+  for (const { from, to, start, end } of [...compare(a, b).hunks, ending]) {
     while (found.length < start) found.push(from - start + found.length);
     for (let at = from; found.length < end; at += 1) found.push(at < to ? at : -1);
   }
@@ -107,7 +59,7 @@ export function diff(before, after) {
     found.push(...rows("same", a.slice(from, first)), { kind: "fold", text });
     found.push(...rows("same", a.slice(last, to)));
   };
-  const changes = hunks(a, b);
+  const changes = compare(a, b).hunks;
   let done = 0;
   for (const [at, { from, to, start, end }] of changes.entries()) {
     if (found.length > ROWS) {
@@ -124,23 +76,30 @@ export function diff(before, after) {
 }
 
 /**
- * Applies two edits of a text together. Returns null if they overlap.
+ * Applies two edits of a text together, as `git merge-file` does. Returns null if they conflict:
+ * they change the same or neighbouring lines, and not alike.
  * @param {string} base @param {string} mine @param {string} theirs
  */
 export function merge(base, mine, theirs) {
   const [a, ...sides] = [base, mine, theirs].map((text) => text.match(/[^\n]*\n|[^\n]+/g) ?? []);
-  const edits = sides.flatMap((side) =>
-    hunks(a, side).map((it) => ({ ...it, text: side.slice(it.start, it.end).join("") })),
-  );
-  edits.sort((x, y) => x.from - y.from || x.to - y.to);
-  let [merged, last] = ["", { from: -1, to: 0, text: "" }];
-  for (const edit of edits) {
-    if (edit.from === last.from && edit.to === last.to && edit.text === last.text) continue;
-    // Two additions at one place have no order, and one after an open line would join it.
-    if (edit.from < last.to || edit.from === last.from) return null;
-    merged += a.slice(last.to, edit.from).join("");
-    if (edit.text && merged && !merged.endsWith("\n")) return null;
-    [merged, last] = [merged + edit.text, edit];
+  const found = sides.map((side) => compare(a, side));
+  if (base === mine || base === theirs) return base === mine ? theirs : mine;
+  if (!found.every((it) => it.isExact)) return null;
+  const edits = found.flatMap(({ hunks }, side) => hunks.map((hunk) => ({ ...hunk, side })));
+  edits.sort((x, y) => x.from - y.from);
+  let [merged, done] = ["", 0];
+  for (let next = 0; next < edits.length; ) {
+    const [first, { from }] = [next, edits[next]];
+    let to = from;
+    for (; edits[next]?.from <= to; next += 1) to = Math.max(to, edits[next].to);
+    const texts = sides.flatMap((lines, side) => {
+      const own = edits.slice(first, next).filter((edit) => edit.side === side);
+      const [head, tail] = [own[0], own[own.length - 1]];
+      if (!head) return [];
+      return lines.slice(head.start - head.from + from, tail.end + to - tail.to).join("");
+    });
+    if (texts.some((text) => text !== texts[0])) return null;
+    [merged, done] = [merged + a.slice(done, from).join("") + texts[0], to];
   }
-  return merged + a.slice(last.to).join("");
+  return merged + a.slice(done).join("");
 }

@@ -101,7 +101,7 @@ export function who(s) {
   return s.name ? `${visible(s.name)} (${s.session})` : `session ${s.session}`;
 }
 
-/** @param {number} n @param {string} one @param {string} [many] */
+/** @param {number | undefined} n @param {string} one @param {string} [many] */
 export function count(n, one, many = `${one}s`) {
   return `${number(n)} ${n === 1 ? one : many}`;
 }

@@ -18,6 +18,10 @@ export const live = {
   recorded: 0,
   /** This server's clock minus this machine's, in milliseconds. */
   skew: 0,
+  /** The id of the cluster. A restore gives it another. */
+  cluster: "",
+  /** Number of the actions of this page that have ended. */
+  actions: 0,
   /** The server that the page has moved away from. @type {string | null} */
   movedFrom: null,
   /**
@@ -61,6 +65,16 @@ export function isFresh() {
 /** Returns true if the server knows no leader, so that its data may be stale. */
 export function isLeaderless() {
   return Boolean(live.state) && !live.state.cluster.leader;
+}
+
+/** Returns a text that changes whenever all views must read their data again. */
+export function epoch() {
+  return [live.state?.server.id, isLeaderless(), live.actions].join();
+}
+
+/** Returns the parameter of a read. Without a leader, the server can only offer its own state. */
+export function consistency() {
+  return isLeaderless() ? "&consistency=sequential" : "";
 }
 
 /** Returns true if the servers have keys and locks, which is assumed until it is known. */

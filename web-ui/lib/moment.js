@@ -14,11 +14,25 @@ const SILENT = 1500;
 const GAP = 2500;
 
 /**
+ * Returns a server's report without the figures of a state that it does not have: it keeps none, or
+ * has not caught up since its start.
+ * @param {any} state @param {number} id
+ */
+function reportOf({ servers, limits }, id) {
+  const report = servers[id] ?? {};
+  if (report.machine && report.type !== "reserve") return report;
+  const own = (limits ?? []).filter((/** @type {any} */ it) => it?.scope === "server");
+  const known = own.map((/** @type {any} */ { name }) => [name, report.limits?.[name]]);
+  return { ...report, machine: undefined, sessions: undefined, limits: Object.fromEntries(known) };
+}
+
+/**
  * Joins what the leader says about a member with the member's own report.
  * @param {any} m @param {any} state
  */
-function memberOf(m, { cluster, servers, source, id, election_timeout_ms: timeout = 0 }) {
-  const { error = "", ...report } = servers[m.id] ?? {};
+function memberOf(m, state) {
+  const { cluster, servers, source, id, election_timeout_ms: timeout = 0 } = state;
+  const { error = "", ...report } = reportOf(state, m.id);
   const [cut, mute] = [/no connection/.test(error), /no answer/.test(error)];
   const limit = Math.max(SILENT, timeout) / (cut ? 3 : 1);
   const heard = m.status === "available" && (m.heard_ms ?? (cut || mute ? Infinity : 0)) <= limit;
@@ -50,7 +64,7 @@ export function momentOf(state, time, index) {
     /** @type {any} */
     cluster: state.cluster,
     /** @type {any} The server that has recorded it. */
-    server: { ...state.servers[state.id], id: state.id },
+    server: { ...reportOf(state, state.id), id: state.id },
     /** @type {number} The server whose view `cluster` is. */
     source: state.source,
     /** @type {any[]} */

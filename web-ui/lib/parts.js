@@ -1,6 +1,6 @@
 // Components that several pages use: buttons, badges, panels, curl commands.
 
-import { Problem, curl } from "./api.js";
+import { curl } from "./api.js";
 import { html, useEffect, useState } from "./html.js";
 import { listedSession } from "./ids.js";
 import { mayCluster } from "./rights.js";
@@ -77,16 +77,19 @@ export function Icon({ of }) {
   `;
 }
 
-/** A button that closes the element around it. @param {{onClick: () => void}} props */
-export function Close({ onClick }) {
+/**
+ * A button that closes the element around it.
+ * @param {{onClick: () => void, disabled?: boolean}} props
+ */
+export function Close({ onClick, disabled }) {
   return html`
-    <button type="button" class="quiet" onClick=${onClick} aria-label="Close">
+    <button type="button" class="quiet" onClick=${onClick} disabled=${disabled} aria-label="Close">
       <${Icon} of="close" />
     </button>
   `;
 }
 
-/** @param {{problem: Problem | null}} props */
+/** @param {{problem?: {sentence: any} | null}} props */
 export function Trouble({ problem }) {
   if (!problem) return null;
   return html`

@@ -10,6 +10,14 @@ import { token } from "./token.js";
 /** Time limit in milliseconds for another member to answer a probe. */
 export const PROBE = 1000;
 
+/** Returns the origins that a document's security policy allows. @param {string} head its HTML */
+export const allowedIn = (head) => /name="members" content="([^"]*)"/.exec(head)?.[1].split(" ");
+const ALLOWED = allowedIn(globalThis.document?.head.innerHTML ?? "") ?? [];
+
+/** Returns false for a member that is newer than the page. @param {{url: string}} other */
+export const mayAsk = ({ url }, allowed = ALLOWED) => allowed.includes(url.slice(0, -1));
+const askable = () => others().filter((other) => mayAsk(other));
+
 /**
  * Returns the pages of the other members, the leader's first.
  * @returns {{id: number, url: string}[]}
@@ -51,12 +59,12 @@ async function probe(url) {
 
 /** Looks for another member that is alive. @returns {Promise<string | null>} its page */
 export function living() {
-  return Promise.any(others().map(({ url }) => probe(url))).catch(() => null);
+  return Promise.any(askable().map(({ url }) => probe(url))).catch(() => null);
 }
 
 /** Asks each other member whether it is alive. */
 export async function probeAll() {
-  const asked = others().map(async ({ id, url }) => [id, await probe(url).catch(() => "")]);
+  const asked = askable().map(async ({ id, url }) => [id, await probe(url).catch(() => "")]);
   live.probes = Object.fromEntries((await Promise.all(asked)).map(([id, url]) => [id, !!url]));
   changed();
 }
@@ -77,6 +85,9 @@ export function move(url, reconnect) {
   } else if (isUnsaved()) {
     live.offer = pageAt(url, server.id);
     changed();
+    return false;
+  } else if (document.querySelector("dialog .has-acted")) {
+    // The user has yet to learn what became of an action.
     return false;
   } else {
     location.replace(pageAt(url, server.id));

@@ -1,6 +1,6 @@
 // The arithmetic of quorums, as the engine has it. A test compares the two.
 
-/** @typedef {{id: number, type: string, up: boolean}} Seat */
+/** @typedef {{id: number, type: string, up: boolean, zone?: string}} Seat */
 
 /** Counts the voters, those that are up, and how many more can fail. @param {Seat[]} members */
 export function quorum(members) {
@@ -14,10 +14,15 @@ export function quorum(members) {
 export function abilities(members) {
   const q = quorum(members);
   const up = members.filter((m) => m.up);
+  const voters = members.filter((m) => m.type === "active");
+  const zones = [...new Set(members.flatMap((m) => m.zone || []))].sort();
+  const left = (/** @type {string} */ lost) => voters.filter((m) => m.up && m.zone !== lost).length;
   return {
     ...q,
     works: q.spare >= 0,
     readers: up.filter((m) => m.type !== "reserve").map((m) => m.id),
+    /** The zones whose loss stops the cluster, if it has several. */
+    zones: zones.length > 1 ? zones.filter((zone) => left(zone) < q.needed) : null,
     critical: up.filter((m) => q.spare === 0 && m.type === "active").map((m) => m.id),
   };
 }
@@ -44,5 +49,8 @@ export function preview(members, id, to) {
   let warning = waits ? "It is passive at first, and votes once it has caught up." : null;
   if (after.spare === 0 && before.spare > 0)
     warning = "Afterwards, one more failure stops the cluster.";
+  const exposed = after.zones?.filter((zone) => !before.zones?.includes(zone)) ?? [];
+  if (exposed.length > 0 && after.spare > 0)
+    warning = `Afterwards, the loss of zone ${exposed.join(" or ")} stops the cluster.`;
   return { before, after, refused, warning };
 }

@@ -100,9 +100,14 @@ export function Table({
   const [active, setActive] = useState(-1);
   const atEnd = useRef(true);
 
+  // A browser forgets the position of an element while that is hidden.
+  const place = useRef({ top: 0, isHidden: false });
+
   const measure = () => {
     const element = scroller.current;
-    if (!element) return;
+    if (!element?.clientHeight) return void (place.current.isHidden = true);
+    if (place.current.isHidden) element.scrollTop = place.current.top;
+    place.current = { top: element.scrollTop, isHidden: false };
     const next = {
       top: element.scrollTop,
       height: element.clientHeight,

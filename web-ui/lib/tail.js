@@ -1,9 +1,9 @@
 // Live events: of the cluster, of keys, and of the log. Gaps are reported.
 
-import { Problem, ask, get, named } from "./api.js";
+import { get, named } from "./api.js";
 import { entryInWords } from "./commands.js";
 import { isOfElections, sentence } from "./events.js";
-import { serverNow } from "./live.js";
+import { live } from "./live.js";
 
 /** Maximum number of rows that are kept. */
 export const KEPT = 2000;
@@ -51,77 +51,61 @@ export function gapRow(id, text) {
 }
 
 /**
- * Interval of the polls in milliseconds, and the shorter one while there are events. A stream or a
- * long poll would occupy one of six connections.
+ * The rows so far, and the index after which the next ones follow. A stream or a long poll would
+ * occupy one of the browser's six connections, so the page polls.
+ * @typedef {{rows: Row[], after: number | null, isBusy: boolean}} Tail
  */
-const EVERY = 1000;
-const SOON = 250;
 
-/**
- * Reports changes of the keys with a prefix, until it is stopped.
- * @param {string} prefix as in a URL
- * @param {(rows: Row[]) => void} onRows
- * @param {(text: string) => void} onEnd
- * @param {AbortSignal} signal
- */
-export async function watchKeys(prefix, onRows, onEnd, signal) {
-  const path = `/v1/changes?prefix=${prefix}&values=none`;
-  const first = await get(path).catch((e) => (e.body?.retryable ? null : Promise.reject(e)));
-  let seen = first?.index ?? null;
-  while (!signal.aborted) {
-    const call = { path: seen === null ? path : `${path}&after=${seen}` };
-    const got = await ask(call, { signal }).catch((e) => e);
-    if (signal.aborted) return;
-    if (got instanceof Problem && got.code === "changes_trimmed") {
-      onRows([gapRow(String(seen), `changes after ${seen} came too fast and are left out`)]);
-      seen = null;
-    } else if (got instanceof Problem && got.body.outcome !== "unknown" && !got.body.retryable) {
-      return onEnd(`The tail has ended (${got.code.replaceAll("_", " ")}).`);
-    }
-    const changes = got.json?.changes || [];
-    if (changes.length) onRows(changes.map(changeRow));
-    seen = got.json?.index ?? seen;
-    await new Promise((done) => setTimeout(done, changes.length ? SOON : EVERY));
-  }
+/** @type {Tail} */
+export const EMPTY = { rows: [], after: null, isBusy: false };
+
+/** @param {Tail} tail @param {Row[]} rows @param {number | null} after @returns {Tail} */
+function extended(tail, rows, after) {
+  const isBusy = rows.length > 0;
+  return { rows: isBusy ? [...tail.rows, ...rows].slice(-KEPT) : tail.rows, after, isBusy };
 }
 
-/** @param {any} change @param {number} place in its page @returns {Row} */
-function changeRow(change, place) {
-  return {
+/**
+ * Adds the changes of the keys with a prefix.
+ * @param {string} prefix as in a URL @param {Tail} tail @param {AbortSignal} signal
+ */
+export async function followKeys(prefix, tail, signal) {
+  const query = `prefix=${prefix}&values=none`;
+  const after = tail.after === null ? "" : `&after=${tail.after}`;
+  const page = await get(`/v1/changes?${query}&limit=1000${after}`, signal).catch((e) =>
+    e.code === "changes_trimmed" ? null : Promise.reject(e),
+  );
+  const gap = gapRow(after, `changes after ${tail.after} are no longer kept, and are left out`);
+  if (!page) return extended(tail, [gap], null);
+  /** @type {any[]} */
+  const changes = page.changes;
+  // Only the history has the times. If it is off, or far ahead, they stay unknown.
+  const path = `/v1/history?${query}&limit=${Math.min(1000, changes.length + 100)}`;
+  const past = changes.length > 0 && (await get(path, signal).catch(() => null));
+  const times = new Map(past?.versions?.map((/** @type {any} */ it) => [it.index, it.time_ms]));
+  const rows = changes.map((change, place) => ({
     id: `${change.index} ${place}`,
-    time: serverNow(),
+    time: times.get(change.index) ?? null,
     what: change.type,
     text: named(change, "key").text,
     index: String(change.index),
     data: change,
-  };
+  }));
+  return extended(tail, rows, page.index);
 }
 
 /**
- * Follows this server's log from its end. If entries arrive faster than they can be shown, some are
- * skipped.
- * @param {(rows: Row[]) => void} onRows @param {AbortSignal} signal @param {() => boolean} wanted
+ * Adds the committed entries of this server's log. If they come too fast, some are skipped.
+ * @param {Tail} tail @param {AbortSignal} signal
  */
-export async function followLog(onRows, signal, wanted) {
-  let next = Math.max(1, (await get("/v1/server")).log.last_index - 50);
-  while (!signal.aborted) {
-    if (wanted()) {
-      const page = await get(`/v1/log/entries?from=${next}&limit=200`);
-      if (signal.aborted) return;
-      const rows = page.entries.map(entryRow);
-      if (page.entries.length) next = page.entries.at(-1).index + 1;
-      const { log } = await get("/v1/server");
-      if (log.last_index - next > 1000) {
-        rows.push(
-          gapRow(
-            String(next),
-            `entries ${next} to ${log.last_index - 200} came too fast and are left out`,
-          ),
-        );
-        next = log.last_index - 199;
-      }
-      if (rows.length) onRows(rows);
-    }
-    await new Promise((done) => setTimeout(done, 1000));
-  }
+export async function followLog(tail, signal) {
+  const last = live.state.server.commit_index;
+  const seen = tail.after ?? Math.max(0, last - 50);
+  const after = last - seen > 1000 ? last - 200 : seen;
+  const text = `entries ${seen + 1} to ${after} came too fast and are left out`;
+  const page = await get(`/v1/log/entries?from=${after + 1}&limit=200`, signal);
+  // Another leader may replace the others.
+  const entries = page.entries.filter((/** @type {any} */ entry) => entry.index <= last);
+  const rows = [...(after > seen ? [gapRow(String(seen), text)] : []), ...entries.map(entryRow)];
+  return extended(tail, rows, entries.at(-1)?.index ?? after);
 }

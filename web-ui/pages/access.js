@@ -3,22 +3,22 @@
 import { get, named, typedOf } from "../lib/api.js";
 import { Confirm } from "../lib/dialog.js";
 import { count, duration, number, visible } from "../lib/format.js";
-import { useAsked } from "../lib/hooks.js";
+import { useAsked } from "../lib/asked.js";
 import { html, useState } from "../lib/html.js";
 import { Menu } from "../lib/menu.js";
 import { Badge, Close, Curl, Panel, Trouble } from "../lib/parts.js";
-import { caller } from "../lib/rights.js";
 import { change, here, route } from "../lib/route.js";
 import { Table } from "../lib/table.js";
 import { RoleForm } from "./access/role.js";
-import { Secret, TokenForm } from "./access/token.js";
+import { Revoke, Secret, TokenForm } from "./access/token.js";
 import { Requests } from "./lens/requests.js";
 
 /** Milliseconds before its end from which on a token is marked. */
 const SOON = 7 * 86400000;
 
 async function load() {
-  const [{ tokens }, { roles }] = await Promise.all(["/v1/auth/tokens", "/v1/auth/roles"].map(get));
+  const all = [get("/v1/auth/tokens"), get("/v1/auth/roles")];
+  const [{ tokens }, { roles }] = await Promise.all(all);
   const end = (/** @type {any} */ t) => t.expires_in_ms ?? Number.MAX_VALUE;
   return { tokens: [...tokens].sort((a, b) => end(a) - end(b)), roles: [...roles] };
 }
@@ -46,13 +46,12 @@ function rights({ rules, cluster, sessions }) {
 export default function Access({ say }) {
   const asked = useAsked(load, [], { every: 3000 });
   const { tokens = [], roles = [] } = asked.data ?? {};
-  const [revoking, setRevoking] = useState(false);
+  const [revoking, setRevoking] = useState(/** @type {any} */ (null));
   const [form, setForm] = useState(/** @type {{kind: string, role?: any} | null} */ (null));
   const [issued, setIssued] = useState(/** @type {object | null} */ (null));
-  const close = () => {
-    setForm(null);
-    asked.refresh();
-  };
+  const close = () => setForm(null);
+  const having = (/** @type {any} */ role) =>
+    tokens.filter((t) => t.roles.includes(role?.name)).map((t) => t.name).join(", ");
   const create = (/** @type {string} */ kind) => html`
     <button type="button" class="primary" onClick=${() => setForm({ kind })}>New ${kind}</button>
   `;
@@ -73,7 +72,7 @@ export default function Access({ say }) {
     <${Trouble} problem=${asked.problem} />
     <div class="pair">
       <${Panel}
-        title=${count(tokens.length, "token")}
+        title=${count(asked.data?.tokens.length, "token")}
         hint="sorted by expiry"
         class="tokens"
         actions=${html`<${Curl} call=${{ path: "/v1/auth/tokens" }} />${create("token")}`}
@@ -88,10 +87,10 @@ export default function Access({ say }) {
         />
       <//>
       <${Panel}
-        title=${chosen ? `Rights of ${chosen.name}` : count(roles.length, "role")}
+        title=${chosen ? `Rights of ${chosen.name}` : count(asked.data?.roles.length, "role")}
         hint="the longest prefix decides"
         actions=${!chosen ? create("role") : html`
-          <button type="button" class="danger-quiet" onClick=${() => setRevoking(true)}>
+          <button type="button" class="danger-quiet" onClick=${() => setRevoking(chosen)}>
             Revoke
           </button>
           <${Close} onClick=${() => change({ id: null })} />
@@ -118,7 +117,7 @@ export default function Access({ say }) {
     </div>
     <${Requests} title="Refusals" refused />
     ${form?.kind === "role" && html`
-      <${RoleForm} role=${form.role} onClose=${close} onDone=${say} />
+      <${RoleForm} role=${form.role} tokens=${having(form.role)} onClose=${close} onDone=${say} />
     `}
     ${form?.kind === "token" && html`
       <${TokenForm} roles=${roles} onClose=${close} onDone=${setIssued} />
@@ -130,26 +129,20 @@ export default function Access({ say }) {
         verb="Delete"
         danger
         call=${{ method: "DELETE", path: `/v1/auth/roles/${form.role.name}` }}
+        refused=${having(form.role) && `These tokens still have it: ${having(form.role)}.`}
         onClose=${close}
         onDone=${() => say(`The role ${form.role.name} is deleted.`)}
       >
         <p>A role can be deleted only if no token has it.</p>
       <//>
     `}
-    ${revoking && chosen && html`
-      <${Confirm}
-        title=${`Revoke the token ${chosen.name}`}
-        verb="Revoke"
-        danger
-        call=${{ method: "DELETE", path: `/v1/auth/tokens/${chosen.id}` }}
-        onClose=${() => setRevoking(false)}
-        onDone=${() => {
-          say(`The token ${chosen.name} is revoked.`);
-          asked.refresh();
-        }}
-      >
-        <p>Its requests will be refused. ${chosen.id === caller.self.id && "It is yours."}</p>
-      <//>
+    ${revoking && html`
+      <${Revoke}
+        token=${revoking}
+        exists=${tokens.some((t) => t.id === revoking.id)}
+        onClose=${() => setRevoking(null)}
+        onDone=${say}
+      />
     `}
   `;
 }

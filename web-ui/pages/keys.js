@@ -1,12 +1,12 @@
 // Keys, as a tree or by prefix, a page at a time, with the selected key beside the list.
 
-import { fromTyped, get, named, percent, typedOf, unpercent, utf8 } from "../lib/api.js";
+import { fromTyped, percent, typedOf, unpercent, utf8 } from "../lib/api.js";
 import { count, number, time, visible } from "../lib/format.js";
-import { html, useEffect, useMemo, useRef, useState } from "../lib/html.js";
-import { isFresh, live } from "../lib/live.js";
+import { html, useEffect, useMemo, useState } from "../lib/html.js";
+import { consistency, live } from "../lib/live.js";
 import { ListedName } from "../lib/names.js";
 import { Choice, Curl, Empty, Filter, Icon, Panel, Trouble } from "../lib/parts.js";
-import { forbidden, mayAll, maySome } from "../lib/rights.js";
+import { mayAll, maySome } from "../lib/rights.js";
 import { change, here, route } from "../lib/route.js";
 import { Table } from "../lib/table.js";
 import { KeyCount, Life, Preview } from "./keys/cells.js";
@@ -14,14 +14,11 @@ import { Changes } from "./keys/changes.js";
 import { Deleted } from "./keys/deleted.js";
 import { FolderMenu, FolderNotice } from "./keys/folder/actions.js";
 import { Editor } from "./keys/key.js";
+import { MOST, PAGE, useListing } from "./keys/listing.js";
 import { Progress, useMatches } from "./keys/matches.js";
 
-const PAGE = 500;
 /** Length of a name above which its column is widened. */
 const LONG = 20;
-
-/** Maximum number of names that are listed. */
-const MOST = 200000;
 
 /** The views of the history. @type {Record<string, {List: any, query: string, hint: string}>} */
 const PAST = {
@@ -39,21 +36,16 @@ export default function Keys({ say }) {
   const tree = view === "tree" && !part;
   const key = percent(unpercent(params.get("key") || ""));
   const [typed, type] = useState("");
-  const [round, again] = useState(0);
   const [done, setDone] = useState(/** @type {any} */ (null));
-  const finished = (/** @type {any} */ what) => {
-    setDone(what);
-    again(round + 1);
-  };
   useEffect(() => type(typedOf(prefix)), [prefix]);
   const separator = tree ? "&separator=/" : "";
-  // Without a leader, the server can only offer its own state.
-  const stale = live.state.cluster.leader ? "" : "&consistency=sequential";
-  const base = `/v1/kv?prefix=${prefix}&values=none&limit=${PAGE}${separator}${stale}`;
+  const stale = consistency();
+  const base = `/v1/kv?prefix=${prefix}&values=none&limit=${PAGE}${separator}`;
   const past = maySome("read", "keys", prefix) && PAST[view];
-  const path = past ? `/v1/${past.query}&prefix=${prefix}&values=none` : base;
-  const listing = useListing(past || part ? "" : base, round, prefix);
-  const matches = useMatches(`prefix=${prefix}${stale}`, part, round);
+  const path = past ? `/v1/${past.query}&prefix=${prefix}&values=none` : base + stale;
+  const listing = useListing(past || part ? "" : base, prefix);
+  const matches = useMatches(prefix, part);
+  /** @type {any} */
   const list = part ? matches : listing;
   const search = (/** @type {Event} */ e) => {
     e.preventDefault();
@@ -105,10 +97,7 @@ export default function Keys({ say }) {
       cell: (r) => r.item?.version,
     },
   ];
-  const rows = useMemo(
-    () => list.rows.toSorted((/** @type {any} */ a, /** @type {any} */ b) => b.folder - a.folder),
-    [list.rows],
-  );
+  const { rows } = list;
   const example = { method: "PUT", path: `/v1/kv/${prefix}hello`, body: "world" };
   const rest = !list.next ? "" : list.rows.length < MOST ? ", more below" : ", the first of more";
   const whole = mayAll("read", "keys", prefix);
@@ -132,7 +121,7 @@ export default function Keys({ say }) {
         onClose=${() => setDone(null)}
         onUndone=${(/** @type {string} */ report) => {
           say(report);
-          finished(null);
+          setDone(null);
         }}
       />
     `}
@@ -142,7 +131,7 @@ export default function Keys({ say }) {
         hint=${whole ? said : `${said} (only those that your token may read)`}
         class="grow"
         actions=${html`
-          <${FolderMenu} prefix=${prefix} onDone=${finished} />
+          <${FolderMenu} prefix=${prefix} onDone=${setDone} />
           ${maySome("write", "keys", prefix) && html`
             <button
               type="button"
@@ -199,7 +188,7 @@ export default function Keys({ say }) {
           </p>
         `}
         ${past ? html`
-          <${past.List} path=${path} prefix=${prefix} selected=${key} round=${round} say=${say} />
+          <${past.List} path=${path} prefix=${prefix} selected=${key} say=${say} />
         ` : html`
           <${Table}
             label="Keys"
@@ -214,13 +203,7 @@ export default function Keys({ say }) {
         `}
       </${Panel}>
       ${(key || params.has("create")) && html`
-        <${Editor}
-          key=${key || "new"}
-          id=${key}
-          start=${params.get("create") || ""}
-          say=${say}
-          onChanged=${() => again(round + 1)}
-        />
+        <${Editor} key=${key || "new"} id=${key} start=${params.get("create") || ""} say=${say} />
       `}
     </div>
   `;
@@ -250,82 +233,4 @@ function Crumbs({ prefix }) {
       })}
     </nav>
   `;
-}
-
-/**
- * Loads a list page by page as it is scrolled. A single page is kept up to date; a longer list is
- * only marked as outdated. An empty `base` loads nothing.
- * @param {string} base @param {number} round @param {string} prefix
- */
-function useListing(base, round, prefix) {
-  const [state, setState] = useState(
-    /** @type {any} */ ({
-      base,
-      rows: [],
-      next: null,
-      busy: true,
-      problem: null,
-      behind: false,
-      at: 0,
-    }),
-  );
-  const current = useRef("");
-  const seen = useRef(-1);
-  const busy = useRef(false);
-  const length = useRef(0);
-  length.current = state.rows.length;
-  const load = async (/** @type {string | null} */ cursor) => {
-    if (!base) return;
-    const mine = current.current;
-    busy.current = true;
-    try {
-      if (!maySome("read", "keys", prefix)) throw forbidden("read keys with this prefix");
-      const page = await get(`${base}${cursor ? `&cursor=${cursor}` : ""}`);
-      if (mine !== current.current) return;
-      const rows = page.items.map((/** @type {any} */ item) =>
-        item.prefix === undefined
-          ? { folder: false, name: named(item, "key"), item }
-          : { folder: true, name: named(item, "prefix") },
-      );
-      setState((/** @type {any} */ s) => ({
-        base,
-        rows: cursor ? [...s.rows, ...rows] : rows,
-        next: page.next,
-        busy: false,
-        problem: null,
-        behind: cursor ? s.behind : false,
-        at: cursor ? s.at : Date.now(),
-      }));
-    } catch (problem) {
-      if (mine === current.current)
-        setState((/** @type {any} */ s) => ({ ...s, busy: false, problem }));
-    } finally {
-      busy.current = false;
-    }
-  };
-  useEffect(() => {
-    current.current = `${base} ${round}`;
-    seen.current = live.state.server.commit_index;
-    setState((/** @type {any} */ s) =>
-      s.base === base
-        ? s
-        : { base, rows: [], next: null, busy: true, problem: null, behind: false, at: 0 },
-    );
-    void load(null);
-  }, [base, round]);
-  useEffect(() => {
-    const timer = setInterval(() => {
-      const now = live.state?.server.commit_index;
-      if (busy.current || now === seen.current || document.hidden || !isFresh()) return;
-      seen.current = now;
-      if (length.current > PAGE)
-        return setState((/** @type {any} */ s) => ({ ...s, behind: true }));
-      void load(null);
-    }, 2000);
-    return () => clearInterval(timer);
-  }, [base, round]);
-  const more = () => {
-    if (state.next && !busy.current && state.rows.length < MOST) void load(state.next);
-  };
-  return { ...state, more, again: () => void load(null) };
 }

@@ -4,7 +4,7 @@ import { percent, unpercent } from "../lib/api.js";
 import { wallTime } from "../lib/dating.js";
 import { count, number, time, visible } from "../lib/format.js";
 import { blockers, deadlocks, isElection, waitsOf } from "../lib/graph.js";
-import { useAsked } from "../lib/hooks.js";
+import { useAsked } from "../lib/asked.js";
 import { html, useMemo, useState } from "../lib/html.js";
 import { listedSession } from "../lib/ids.js";
 import { allLocks, nextTask } from "../lib/locks.js";
@@ -15,7 +15,8 @@ import { here, href, route } from "../lib/route.js";
 import { contains } from "../lib/scan.js";
 import { Table } from "../lib/table.js";
 import { excerpt } from "./keys/value.js";
-import { OneLock, Take, Taking, elapsed } from "./locks/lock.js";
+import { OneLock, Take, elapsed } from "./locks/lock.js";
+import { Taking } from "./locks/taking.js";
 
 /** Maximum number of deadlocks that get a card, and of sessions on one. */
 const CARDS = 8;
@@ -61,10 +62,7 @@ export default function Locks({ say }) {
     { title: "Waiting", width: "4.2rem", align: "end", order: waiting, cell: waiting },
   ];
   const one = locks.find((l) => l.name.id === chosen);
-  const done = (/** @type {string} */ text) => {
-    say(text);
-    asked.refresh();
-  };
+  const now = plan && locks.find((l) => l.name.id === plan.lock.name.id);
   return html`
     <h1>Locks</h1>
     ${!mayAll("read", "locks") && html`<p class="note">Only those that your token may read.</p>`}
@@ -97,7 +95,9 @@ export default function Locks({ say }) {
         <${OneLock} id=${chosen} lock=${one} known=${Boolean(asked.data)} onTake=${setPlan} />
       `}
     </div>
-    ${plan && html`<${Taking} ...${plan} onClose=${() => setPlan(null)} onDone=${done} />`}
+    ${plan && html`
+      <${Taking} ...${plan} now=${now} onClose=${() => setPlan(null)} onDone=${say} />
+    `}
   `;
 }
 

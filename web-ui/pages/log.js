@@ -1,7 +1,6 @@
 // The log on this server's disk, segment by segment: which entries are live, and what prevents
 // compaction.
 
-import { ask } from "../lib/api.js";
 import { Backup } from "../lib/backup.js";
 import { Confirm } from "../lib/dialog.js";
 import { sentence } from "../lib/events.js";
@@ -120,11 +119,11 @@ export default function Log({ moment, say }) {
     ${plan?.verb && html`
       <${Confirm}
         ...${plan}
-        send=${(/** @type {any} */ call) => ask(call, { patience: 16 * 60000 })}
+        send=${(/** @type {any} */ write) => write(plan.call, { patience: 16 * 60000 })}
         onClose=${() => change({ do: null })}
         onDone=${(/** @type {any} */ answer) => say(plan.done(answer.json))}
       >
-        <p>${plan.text}</p>
+        <p>${plan.text} This concerns only server ${server.id}.</p>
       <//>
     `}
   `;

@@ -2,12 +2,12 @@
 
 import { bytes, count, duration, number, time } from "../lib/format.js";
 import { quorumSentence } from "../lib/health.js";
-import { html } from "../lib/html.js";
+import { html, useEffect } from "../lib/html.js";
 import { Curl, Facts, Panel } from "../lib/parts.js";
 import { others, pageAt } from "../lib/peers.js";
 import { quorum } from "../lib/quorum.js";
 import { mayCluster } from "../lib/rights.js";
-import { route } from "../lib/route.js";
+import { change, route } from "../lib/route.js";
 import { Do, Plan } from "./members/change.js";
 import { FIGURES, MemberTable } from "./members/columns.js";
 import { WhatIf } from "./members/what-if.js";
@@ -22,6 +22,8 @@ export default function Members({ moment, say }) {
   const mayChange = mayCluster("admin") && !moment.past;
   const [what, whom] = (params.get("do") || "").split(" ");
   const target = mayChange && find(whom);
+  // Otherwise the dialog would open unasked if a member with this id joins again.
+  useEffect(() => void (what && !target && change({ do: null })), [what, !target]);
   /** @type {import("../lib/table.js").Column[]} */
   const more = [
     { title: "Address", align: "", width: "minmax(8rem, 2fr)", from: 950, cell: (m) => m.http },

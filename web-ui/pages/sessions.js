@@ -1,9 +1,9 @@
 // Sessions, the worst first: those in a deadlock, with dropped events, or about to expire.
 
-import { MOST, getAll } from "../lib/api.js";
+import { MOST, get, getAll } from "../lib/api.js";
 import { wallTime } from "../lib/dating.js";
 import { count, duration, number, time, visible, who } from "../lib/format.js";
-import { useAsked } from "../lib/hooks.js";
+import { useAsked } from "../lib/asked.js";
 import { html, useMemo } from "../lib/html.js";
 import { listedSession } from "../lib/ids.js";
 import { isLeaderless, live, serverNow } from "../lib/live.js";
@@ -12,24 +12,40 @@ import { ListedName } from "../lib/names.js";
 import { Badge, Bar, Curl, Empty, Filter, Panel, Trouble } from "../lib/parts.js";
 import { isOpen, mayCluster } from "../lib/rights.js";
 import { here, route } from "../lib/route.js";
+import { contains } from "../lib/scan.js";
 import { Table } from "../lib/table.js";
 import { HOUR, tape } from "../lib/tape.js";
 import { Session } from "./sessions/session.js";
 
 /** Number of sessions above which the list is read seldom. */
 const MANY = 1000;
+/** Maximum number of sessions whose details are read in one round. */
+const ASKED = 20;
 
 const idOf = (/** @type {any} */ { session }) => session;
 const nameOf = (/** @type {any} */ session) => ({ text: session.name, isText: true });
 
-/** @param {AbortSignal} signal */
-async function load(signal) {
+const isLate = (/** @type {any} */ s) => s.keep_alive_age_ms > 0.7 * s.timeout_ms;
+
+/**
+ * @param {AbortSignal} signal
+ * @param {{items: any[]}} [before]
+ */
+async function load(signal, before) {
   const wasPaused = isLeaderless();
   const [{ items, more }, { locks }] = await Promise.all([getAll("sessions", signal), allLocks()]);
-  const byId = new Map(items.map((s) => [s.session, Object.assign(s, { holds: [], waits: 0 })]));
-  for (const lock of locks) {
-    for (const { session } of lock.holders) byId.get(session)?.holds.push(lock.name.text);
-    for (const { session } of lock.queue) if (byId.has(session)) byId.get(session).waits += 1;
+  const byId = new Map(items.map((s) => [s.session, Object.assign(s, { holds: [], waits: [] })]));
+  for (const { holders, queue, name } of locks) {
+    for (const { session } of holders) byId.get(session)?.holds.push(name.text);
+    for (const { session } of queue) byId.get(session)?.waits.push(name);
+  }
+  // A session that a request for a lock has opened sends no keep-alive while it waits.
+  for (const { session, isRenewed } of before?.items ?? [])
+    if (byId.has(session)) byId.get(session).isRenewed = isRenewed;
+  const unclear = items.filter((s) => s.waits[0] && isLate(s) && s.isRenewed === undefined);
+  for (const s of unclear.slice(0, ASKED)) {
+    const view = await get(`/v1/sessions/${s.session}?consistency=sequential`).catch(() => null);
+    if (view) s.isRenewed = !view.ends_with;
   }
   return { items, more, wasPaused };
 }
@@ -41,9 +57,9 @@ async function load(signal) {
 function trouble(s, known, isPaused) {
   if (known.has(s.session)) return known.get(s.session);
   if (isPaused) return { weight: 0, kind: "off", word: "unknown" };
-  if (s.keep_alive_age_ms > 0.7 * s.timeout_ms) return { weight: 3, kind: "warn", word: "late" };
+  if (isLate(s) && (!s.waits[0] || s.isRenewed)) return { weight: 3, kind: "warn", word: "late" };
   if (s.queue_depth > 500) return { weight: 2, kind: "warn", word: "backlog" };
-  if (s.waits) return { weight: 1, kind: "info", word: "waits" };
+  if (s.waits[0]) return { weight: 1, kind: "info", word: "waits" };
   return { weight: 0, kind: "ok", word: "ok" };
 }
 
@@ -69,7 +85,7 @@ export default function Sessions({ moment, say }) {
     return all.sort((a, b) => b.weight - a.weight || left(a) - left(b));
   }, [asked.data, troubles, isPaused]);
   const rows = useMemo(
-    () => sessions.filter((s) => s.name.includes(filter) || String(s.session).includes(filter)),
+    () => sessions.filter((s) => contains(s.name, filter) || String(s.session).includes(filter)),
     [sessions, filter],
   );
   // Without a right to the cluster, the list has only the token's own sessions.
@@ -120,13 +136,14 @@ export default function Sessions({ moment, say }) {
     !params.has("sort") && "the worst first",
     many && asked.data && `as of ${time(serverNow() - performance.now() + asked.at)}`,
   ];
+  const waits = sessions.find((s) => `${s.session}` === chosen)?.waits ?? [];
   const example = { method: "POST", path: "/v1/sessions", body: '{"name":"worker-1"}' };
   const lost = moment.troubles.lost.filter((s) => moment.time - wallTime(s.time_ms) < HOUR);
   return html`
     <h1>Sessions</h1>
     <div class=${`split ${chosen ? "open" : ""}`}>
       <${Panel}
-        title=${count(asked.data ? sessions.length : live.state.server.sessions, "session")}
+        title=${count(asked.data ? sessions.length : undefined, "session")}
         hint=${hint.filter(Boolean).join(", ")}
         class="grow"
         actions=${html`
@@ -148,7 +165,7 @@ export default function Sessions({ moment, say }) {
         />
       <//>
       ${chosen && html`
-        <${Session} key=${chosen} id=${chosen} say=${say} onGone=${asked.refresh} />
+        <${Session} key=${chosen} id=${chosen} say=${say} waits=${waits} />
       `}
     </div>
     ${lost.length > 0 && html`

@@ -1,19 +1,20 @@
 // Live events of the cluster, of keys, and of the log.
 
-import { Problem, fromTyped, percent, typedOf, unpercent } from "../lib/api.js";
+import { fromTyped, percent, typedOf, unpercent } from "../lib/api.js";
+import { useAsked } from "../lib/asked.js";
 import { stretches } from "../lib/axis.js";
 import { dated } from "../lib/dating.js";
 import { clock, count, duration, number, timeWidth, visible } from "../lib/format.js";
 import { html, useEffect, useMemo, useRef, useState } from "../lib/html.js";
 import { whole } from "../lib/ids.js";
-import { hasKeys, isFresh } from "../lib/live.js";
+import { hasKeys } from "../lib/live.js";
 import { eventsOf } from "../lib/moment.js";
 import { ListedName } from "../lib/names.js";
 import { Choice, Curl, Empty, Filter, Panel, Trouble } from "../lib/parts.js";
 import { forbidden, maySome, mayTail } from "../lib/rights.js";
 import { change, route } from "../lib/route.js";
 import { Table } from "../lib/table.js";
-import { KEPT, feedRow, followLog, gapRow, watchKeys } from "../lib/tail.js";
+import { EMPTY, KEPT, feedRow, followKeys, followLog, gapRow } from "../lib/tail.js";
 import { tape } from "../lib/tape.js";
 
 const textOf = (/** @type {{text: string}} */ { text }) => ({ text, isText: true });
@@ -61,7 +62,7 @@ export default function Tail({ moment }) {
       title: "Time",
       width: `calc(${timeWidth(shown[0]?.time ?? 0)} + ${source === "log" ? 1 : 0}rem)`,
       cell: (/** @type {any} */ r) =>
-        r.time && html`<time>${r.logged ? dated(r.logged, clock) : clock(r.time)}</time>`,
+        r.time ? html`<time>${r.logged ? dated(r.logged, clock) : clock(r.time)}</time>` : "–",
     },
     {
       title: source === "cluster" ? "Term" : "Index",
@@ -134,7 +135,6 @@ export default function Tail({ moment }) {
         <button type="submit" hidden></button>
       </form>
       <${Trouble} problem=${other.problem} />
-      ${other.end && html`<p class="caution">${other.end}</p>`}
       <${Table}
         label="Events"
         columns=${columns}
@@ -170,33 +170,14 @@ function feedRows(moment) {
 
 /** @param {string} source @param {string} prefix */
 function useTail(source, prefix) {
-  const [state, setState] = useState(/** @type {any} */ ({ rows: [], problem: null, end: "" }));
-  useEffect(() => {
-    setState({ rows: [], problem: null, end: "" });
-    const stop = new AbortController();
-    const add = (/** @type {any[]} */ rows) => {
-      if (!stop.signal.aborted)
-        setState((/** @type {any} */ s) => ({ ...s, rows: [...s.rows, ...rows].slice(-KEPT) }));
-    };
-    const fail = (/** @type {any} */ e) => {
-      if (!stop.signal.aborted)
-        setState((/** @type {any} */ s) => ({
-          ...s,
-          problem: e instanceof Problem ? e : new Problem(0, { detail: String(e) }),
-        }));
-    };
-    if (source === "keys" && !maySome("read", "keys", prefix))
-      fail(forbidden("read keys with this prefix"));
-    else if (source === "keys")
-      watchKeys(
-        prefix,
-        add,
-        (end) => setState((/** @type {any} */ s) => ({ ...s, end })),
-        stop.signal,
-      ).catch(fail);
-    if (source === "log")
-      followLog(add, stop.signal, () => isFresh() && !document.hidden).catch(fail);
-    return () => stop.abort();
-  }, [source, prefix]);
-  return state;
+  /** @param {AbortSignal} signal @param {typeof EMPTY} [tail] */
+  const load = async (signal, tail = EMPTY) => {
+    if (source !== "keys") return source === "log" ? followLog(tail, signal) : EMPTY;
+    if (!maySome("read", "keys", prefix)) throw forbidden("read keys with this prefix");
+    return followKeys(prefix, tail, signal);
+  };
+  const every = useRef(0);
+  const { data = EMPTY, problem } = useAsked(load, [source, prefix], { every: every.current });
+  every.current = data.isBusy ? 0 : 1000;
+  return { rows: data.rows, problem };
 }

@@ -1,8 +1,8 @@
-// Who is doing this: the busiest keys, prefixes, tokens and addresses, and the largest prefixes.
+// Who is doing this: the busiest keys, locks and callers, and the largest prefixes.
 
 import { get, named } from "../lib/api.js";
 import { bytes, number, short, visible } from "../lib/format.js";
-import { useAsked } from "../lib/hooks.js";
+import { useAsked } from "../lib/asked.js";
 import { html } from "../lib/html.js";
 import { ListedName } from "../lib/names.js";
 import { Curl, Panel, Trouble } from "../lib/parts.js";
@@ -20,6 +20,8 @@ const RATES = [
   figure("Reads/s", (r) => short(r.reads)),
   figure("Writes/s", (r) => short(r.writes)),
 ];
+/** @type {Column[]} */
+const OF_TOKENS = [{ ...figure("Id", (r) => r.id ?? "–"), index: (r) => r.id }, ...RATES];
 const AMOUNTS = [figure("Keys", (r) => number(r.keys)), figure("Size", (r) => bytes(r.bytes))];
 
 const idOf = (/** @type {any} */ row) => named(row, "name").id;
@@ -31,21 +33,23 @@ const nameOf = (/** @type {any} */ r) => named({ ...r, name: r.name || "(all key
  * @param {string} props.of the title of the names
  * @param {any[] | undefined} props.rows
  * @param {Column[]} [props.figures]
- * @param {string} [props.param] the parameter of the Keys page that takes a name
+ * @param {string} [props.param] the parameter of the Keys or Locks page that takes a name
  * @param {string} [props.empty]
+ * @param {boolean} props.failed true if the rows cannot be read
  */
-function List({ title, of, rows, figures = RATES, param, empty = "No requests." }) {
+function List({ title, of, rows, figures = RATES, param, empty = "No requests.", failed }) {
   const cell = (/** @type {any} */ r) =>
     html`<${ListedName} row=${r} rows=${rows} name=${nameOf} />`;
+  const page = param === "lock" ? "locks" : "keys";
   return html`
     <${Panel} title=${title} class="ranking">
       <${Table}
         label=${title}
         columns=${[{ title: of, cell }, ...figures]}
         rows=${rows ?? []}
-        rowKey=${idOf}
-        link=${param && ((/** @type {any} */ r) => href("keys", { [param]: idOf(r) }))}
-        empty=${rows ? empty : "Loading…"}
+        rowKey=${(/** @type {any} */ r) => `${idOf(r)} ${r.id}`}
+        link=${param && ((/** @type {any} */ r) => href(page, { [param]: idOf(r) }))}
+        empty=${rows ? empty : failed ? "Not available." : "Loading…"}
       />
     <//>
   `;
@@ -55,6 +59,11 @@ export default function Top() {
   const { data, problem } = useAsked(() => get(TRAFFIC), [], { every: 2000 });
   // A server reads all keys for this.
   const sizes = useAsked(() => get(SIZES), [], { every: 30000, quiet: true });
+  const failed = Boolean(problem);
+  /** @param {string} list @param {string} of @param {object} [more] */
+  const busiest = (list, of, more) => html`
+    <${List} title=${`Busiest ${list}`} rows=${data?.[list]} ...${{ of, failed, ...more }} />
+  `;
   return html`
     <div class="page-head">
       <h1>Top</h1>
@@ -69,14 +78,16 @@ export default function Top() {
       <p class="caution">Server ${id} is not counted: ${visible(error)}.</p>
     `)}
     <div class="pair">
-      <${List} title="Busiest keys" of="Key" rows=${data?.keys} param="key" />
-      <${List} title="Busiest prefixes" of="Prefix" rows=${data?.prefixes} param="prefix" />
-      ${!isOpen() && html`<${List} title="Busiest tokens" of="Token" rows=${data?.tokens} />`}
-      <${List} title="Busiest addresses" of="Address" rows=${data?.addresses} />
+      ${busiest("keys", "Key", { param: "key" })}
+      ${busiest("prefixes", "Prefix", { param: "prefix" })}
+      ${busiest("locks", "Lock", { param: "lock" })}
+      ${!isOpen() && busiest("tokens", "Token", { figures: OF_TOKENS })}
+      ${busiest("addresses", "Address")}
       <${List}
         title="Largest prefixes"
         of="Prefix"
         rows=${sizes.data?.prefixes}
+        failed=${sizes.problem}
         figures=${AMOUNTS}
         param="prefix"
         empty="No key has a slash."

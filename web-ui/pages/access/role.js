@@ -1,6 +1,6 @@
 // The form that creates or edits a role.
 
-import { ask, fields, fromTyped, get, named, Problem, typedOf } from "../../lib/api.js";
+import { fields, fromTyped, get, named, Problem, typedOf } from "../../lib/api.js";
 import { Confirm } from "../../lib/dialog.js";
 import { html, useState } from "../../lib/html.js";
 import { Field } from "../../lib/parts.js";
@@ -61,8 +61,10 @@ function RuleFields({ rule, n, onChange }) {
   `;
 }
 
-/** @param {{role?: Role, onClose: () => void, onDone: (report: string) => void}} props */
-export function RoleForm({ role, onClose, onDone }) {
+/**
+ * @param {{role?: Role, tokens: string, onClose: () => void, onDone: (text: string) => void}} props
+ */
+export function RoleForm({ role, tokens, onClose, onDone }) {
   const [text, setText] = useState(role?.name ?? "");
   const [rules, setRules] = useState(role?.rules.map(editable) ?? [BLANK]);
   const [sessions, setSessions] = useState(role?.sessions ?? false);
@@ -71,11 +73,22 @@ export function RoleForm({ role, onClose, onDone }) {
   const invalid = nameError(name);
   const isUnfinished = rules.some((rule) => rule.id && !grants(rule));
   const body = { rules: rules.filter(grants).map(stored), sessions, cluster };
-  /** A put of a role takes no precondition, so the form checks first. @type {typeof ask} */
-  const send = async (call) => {
+  const [sent, setSent] = useState("");
+  /**
+   * A put of a role takes no precondition, so the form checks first.
+   * @param {import("../../lib/action.js").Write} write @param {any} call
+   */
+  const send = async (write, call) => {
+    // After a lost response, the role may have changed by this very call.
+    if (sent === JSON.stringify(call)) return write(call);
     const { roles } = await get("/v1/auth/roles");
     const current = roles.find((/** @type {Role} */ other) => other.name === name);
-    if (JSON.stringify(current) === JSON.stringify(role)) return ask(call);
+    if (JSON.stringify(current) === JSON.stringify(role)) {
+      return write(call).catch((e) => {
+        if (e.body.outcome === "unknown") setSent(JSON.stringify(call));
+        throw e;
+      });
+    }
     const detail = `the role ${name} ${role ? "has changed: open it again" : "already exists"}`;
     throw new Problem(409, { code: "conflict", detail });
   };
@@ -90,7 +103,7 @@ export function RoleForm({ role, onClose, onDone }) {
       onClose=${onClose}
       onDone=${() => onDone(`The role ${name} is saved.`)}
     >
-      ${role ? html`<p>The change applies at once to all tokens with this role.</p>` : html`
+      ${role ? html`<p>The change applies at once to its tokens: ${tokens || "none"}.</p>` : html`
         <${Field} label="Name" autofocus value=${text} onInput=${typed(setText)} />
       `}
       ${rules.map((rule, i) => html`

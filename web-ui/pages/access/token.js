@@ -1,18 +1,21 @@
-// The form that creates a token, and the dialog that shows its secret. The secret stays in the
-// state of the page until that dialog closes, and reaches neither storage nor the address.
+// The dialogs that create and revoke a token, and the one that shows its secret. The secret stays
+// in the state of the page until that closes, and reaches neither storage nor the address.
 
-import { ask, Problem } from "../../lib/api.js";
+import { getAll, Problem } from "../../lib/api.js";
+import { useAsked } from "../../lib/asked.js";
 import { Confirm, Dialog } from "../../lib/dialog.js";
+import { count, who } from "../../lib/format.js";
 import { html, useState } from "../../lib/html.js";
 import { copy, Field } from "../../lib/parts.js";
+import { caller } from "../../lib/rights.js";
 import { Check, jsonCall, nameError, typed } from "./form.js";
 
 /** @typedef {{name: string, secret: string}} Issued */
 
-/** Says what to do if the reply with the secret is lost. @type {typeof ask} */
-async function send(call) {
+/** Says what to do if the reply with the secret is lost. @param {any} write @param {any} call */
+async function send(write, call) {
   try {
-    return await ask(call);
+    return await write(call);
   } catch (e) {
     if (!(e instanceof Problem) || e.body.outcome !== "unknown") throw e;
     const detail = "no secret arrived. If the token appears in the list, revoke it";
@@ -83,6 +86,34 @@ export function Secret({ name, secret, onClose }) {
         <span class="spring note" role="status">${said}</span>
         <button type="button" onClick=${onClose}>Done</button>
       </footer>
+    <//>
+  `;
+}
+
+/** @param {{token: any, exists: boolean, onClose(): void, onDone(text: string): void}} props */
+export function Revoke({ token: { id, name }, exists, onClose, onDone }) {
+  const { data } = useAsked((signal) => getAll("sessions", signal), []);
+  const sessions = data?.items.filter((it) => it.principal === name) ?? [];
+  return html`
+    <${Confirm}
+      title=${`Revoke the token ${name}`}
+      verb="Revoke"
+      danger
+      call=${{ method: "DELETE", path: `/v1/auth/tokens/${id}` }}
+      refused=${!exists && "It has been revoked meanwhile."}
+      onClose=${onClose}
+      onDone=${() => onDone(`The token ${name} is revoked.`)}
+    >
+      <p>
+        Its requests will be refused, and its sessions end with their locks and ephemeral keys.
+        ${id === caller.self?.id && " It is yours."}
+      </p>
+      ${sessions.length > 0 && html`
+        <p class="caution">
+          Tokens of this name have ${count(sessions.length, "session")}:${" "}
+          ${sessions.slice(0, 20).map(who).join(", ")}${sessions[20] ? " and more" : ""}.
+        </p>
+      `}
     <//>
   `;
 }

@@ -52,14 +52,15 @@ function split(text) {
  * @param {{current: () => string}} props.content gets a function that returns the whole text
  * @param {{at: number} | null} props.caret moves the caret to this offset whenever it changes
  * @param {boolean} [props.busy] true during a save, when further input would be lost
+ * @param {boolean} [props.focused] takes the focus at first
  * @param {() => void} props.onInput
  */
-export function Area({ label, start, language, content, caret, busy, onInput }) {
+export function Area({ label, start, language, content, caret, busy, focused, onInput }) {
   const field = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
   const [{ parts, at, offset }, show] = useState(() => {
     /** @type {{parts: string[], at: number, offset?: number}} */
     const first = { parts: split(start.replace(ENDING, "\n")), at: 0 };
-    return first;
+    return focused ? { ...first, offset: 0 } : first;
   });
   useLayoutEffect(() => {
     // An assignment clears the undo history of the field.

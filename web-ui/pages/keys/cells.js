@@ -1,10 +1,11 @@
 // The parts of a row that a listing lacks. They are read only for rows that stay in sight.
 
-import { get } from "../../lib/api.js";
+import { get, sleep } from "../../lib/api.js";
+import { useAsked } from "../../lib/asked.js";
 import { wallTime } from "../../lib/dating.js";
 import { bytes, count, duration } from "../../lib/format.js";
-import { html, useEffect, useState } from "../../lib/html.js";
-import { isFresh, isLeaderless, live, serverNow } from "../../lib/live.js";
+import { html, useRef } from "../../lib/html.js";
+import { isFresh, isLeaderless, serverNow } from "../../lib/live.js";
 import { SessionLink } from "../../lib/parts.js";
 import { mayCluster } from "../../lib/rights.js";
 import { excerpt, keyPath } from "./value.js";
@@ -16,33 +17,30 @@ const AGAIN = 10000;
 /** The last request in each lane. Three lanes leave connections for everything else. */
 const lanes = Array(3).fill(Promise.resolve());
 
-/** @param {string} path empty for no request @param {any} [round] reads again when it changes */
-function useLater(path, round) {
-  const [found, setFound] = useState(/** @type {any} */ (null));
-  useEffect(() => {
-    let wanted = Boolean(path) && !document.hidden;
-    const load = async () => {
-      const json = wanted && (await get(`${path}&consistency=sequential`).catch(() => null));
-      if (json) setFound(json);
-    };
-    const timer = setTimeout(() => lanes.push(lanes.shift().then(load)), REST);
-    return () => {
-      wanted = false;
-      clearTimeout(timer);
-    };
-  }, [path, round, document.hidden]);
-  return found;
+/** @param {string} path empty for no request @param {number} [every] */
+function useLater(path, every) {
+  const load = async (/** @type {AbortSignal} */ signal) => {
+    if (!path) return null;
+    await sleep(REST);
+    const read = lanes.shift().then(() => get(`${path}&consistency=sequential`, signal));
+    lanes.push(read.catch(() => {}));
+    return read;
+  };
+  const { data, problem } = useAsked(load, [path], { every });
+  // The preview of a busy key must not flicker.
+  const last = useRef(data);
+  if (data !== undefined || problem) last.current = data;
+  return last.current;
 }
 
 /** @typedef {{id: string, item: any}} Listed */
 
 const previewPath = (/** @type {Listed} */ { id, item }) =>
   `${keyPath(id)}&preview&index=${item.version}`;
-const round = () => Math.floor(live.heard / AGAIN);
 
 /** @param {{id: string}} props */
 export function KeyCount({ id }) {
-  const found = useLater(`/v1/kv?prefix=${id}&count`, round());
+  const found = useLater(`/v1/kv?prefix=${id}&count`, AGAIN);
   return found && html`<span class="muted">${count(found.count, "key")}</span>`;
 }
 
@@ -56,7 +54,7 @@ export function Preview(props) {
 
 /** @param {Listed} props */
 export function Life({ id, item }) {
-  const end = useLater(item.ttl_ms ? previewPath({ id, item }) : "", round())?.expires_at_ms;
+  const end = useLater(item.ttl_ms ? previewPath({ id, item }) : "", AGAIN)?.expires_at_ms;
   const left = end && isFresh() && !isLeaderless()
     ? `${duration(wallTime(end) - serverNow())} left`
     : `${duration(item.ttl_ms)}${isLeaderless() ? ", expiry paused" : ""}`;

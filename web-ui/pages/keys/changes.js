@@ -8,7 +8,7 @@ import { here } from "../../lib/route.js";
 import { Table } from "../../lib/table.js";
 import { Footer, historyLink, useHistory } from "./history.js";
 import { mayUndo, Undo } from "./undo.js";
-import { fold, idOf, mayLackStep, thinned, withWholeDeletes } from "./writes.js";
+import { fold, idOf, mayLackStep, seriesOf, thinned, withWholeDeletes } from "./writes.js";
 
 /** @typedef {import("./writes.js").Write} Write */
 
@@ -31,11 +31,10 @@ function nameOf({ change, count: keys, folder }) {
  * @param {object} props
  * @param {string} props.path
  * @param {string} props.prefix
- * @param {number} props.round reloads the list when it changes
  * @param {(text: string) => void} props.say
  */
-export function Changes({ path, prefix, round, say }) {
-  const history = useHistory(path, READER, round);
+export function Changes({ path, prefix, say }) {
+  const history = useHistory(path, READER);
   const [undoing, setUndoing] = useState(/** @type {Write | null} */ (null));
   const { versions: writes = [], next } = history.data ?? {};
   // The oldest write may go on in the next page.
@@ -90,10 +89,6 @@ export function Changes({ path, prefix, round, say }) {
   ];
   if (rows.some(action))
     columns.push({ title: "Actions", width: "5rem", align: "end", cell: action });
-  const undone = (/** @type {string} */ report) => {
-    say(report);
-    history.reload();
-  };
   const none = `The history has no changes${prefix ? " with this prefix" : ""}.`;
   return html`
     ${history.data && !history.data.isOff && html`
@@ -112,9 +107,10 @@ export function Changes({ path, prefix, round, say }) {
       <${Undo}
         change=${undoing.change}
         write=${undoing}
+        series=${seriesOf(undoing, rows)}
         prefix=${prefix}
         onClose=${() => setUndoing(null)}
-        onDone=${undone}
+        onDone=${say}
       />
     `}
   `;

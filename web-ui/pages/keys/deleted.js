@@ -16,11 +16,10 @@ const idOf = (/** @type {any} */ row) => nameOf(row).id;
  * @param {string} props.path
  * @param {string} props.prefix
  * @param {string} props.selected
- * @param {number} props.round reloads the list when it changes
  * @param {(text: string) => void} props.say
  */
-export function Deleted({ path, prefix, selected, round, say }) {
-  const history = useHistory(path, newest(idOf), round);
+export function Deleted({ path, prefix, selected, say }) {
+  const history = useHistory(path, newest(idOf));
   const [undoing, setUndoing] = useState(/** @type {any} */ (null));
   const rows = history.data?.versions ?? [];
   /** @type {import("../../lib/table.js").Column[]} */
@@ -52,10 +51,6 @@ export function Deleted({ path, prefix, selected, round, say }) {
         : row.isOld && html`<a href=${historyLink(row)}>Versions</a>`;
   if (rows.some(action))
     columns.push({ title: "Actions", width: "5rem", align: "end", cell: action });
-  const undone = (/** @type {string} */ report) => {
-    say(report);
-    history.reload();
-  };
   return html`
     ${history.data && !history.data.isOff && html`
       <${Table}
@@ -75,7 +70,7 @@ export function Deleted({ path, prefix, selected, round, say }) {
         change=${undoing}
         prefix=${prefix}
         onClose=${() => setUndoing(null)}
-        onDone=${undone}
+        onDone=${say}
       />
     `}
   `;

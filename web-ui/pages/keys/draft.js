@@ -1,6 +1,7 @@
 // Forms for a new key and for a new value.
 
-import { Problem, ask, fromTyped, get, percent, toBytes, typedOf } from "../../lib/api.js";
+import { useAction } from "../../lib/action.js";
+import { fromTyped, get, percent, toBytes, typedOf } from "../../lib/api.js";
 import { setUnsaved } from "../../lib/draft.js";
 import { apiDuration, visible } from "../../lib/format.js";
 import { parse, plain } from "../../lib/hex.js";
@@ -10,7 +11,6 @@ import { may } from "../../lib/rights.js";
 import { change } from "../../lib/route.js";
 import { Area } from "./area.js";
 import { jsonError, spacedLike } from "./json.js";
-import { replace } from "./replace.js";
 import { flawOf, guessedLanguage, statedLanguage } from "./syntax.js";
 import { keyPath, pretty, unchanged } from "./value.js";
 
@@ -44,22 +44,31 @@ const submit = (action) => (/** @type {Event} */ e) => {
   action();
 };
 
-/** @param {{flaw: Flaw, verb: string | false, onForce: () => void}} props */
-function Invalid({ flaw, verb, onForce }) {
-  return flaw && html`
-    <div class="trouble row">
-      <span class="spring" role="alert">${flaw.message}</span>
-      ${verb && html`<button type="button" class="small" onClick=${onForce}>${verb} anyway<//>`}
+/**
+ * The buttons of a form with its errors. They stay in view while the form scrolls.
+ * @param {{flaw: Flaw, verb: any, onForce: () => void, problem: any, children: any}} props
+ */
+function SaveBar({ flaw, verb, onForce, problem, children }) {
+  return html`
+    <div class="save-bar">
+      ${flaw && html`
+        <div class="trouble row">
+          <span class="spring" role="alert">${flaw.message}</span>
+          ${verb && html`<button type="button" class="small" onClick=${onForce}>${verb} anyway<//>`}
+        </div>
+      `}
+      <${Trouble} problem=${problem} />
+      <div class="row">${children}</div>
     </div>
   `;
 }
 
-/** @param {{start: string, say: (text: string) => void, onChanged: () => void}} props */
-export function New({ start, say, onChanged }) {
+/** @param {{start: string, say: (text: string) => void}} props */
+export function New({ start, say }) {
   const [name, setName] = useState(start === "1" ? "" : typedOf(start));
   const [ttl, setTtl] = useState("");
   const [written, setWritten] = useState(false);
-  const [problem, setProblem] = useState(/** @type {Problem | null} */ (null));
+  const { busy, problem, run } = useAction();
   const content = useRef(() => "");
   const [guessed, guess] = useState(guessedLanguage(""));
   const language = statedLanguage(name) ?? guessed;
@@ -79,30 +88,28 @@ export function New({ start, say, onChanged }) {
     guess(guessedLanguage(content.current()));
     setFlaw(null);
   };
-  const save = async (force = false) => {
-    const wrong = force ? null : await flawOf(content.current(), language);
-    setFlaw(wrong);
-    if (wrong) return;
-    try {
-      await ask(call());
+  const save = (force = false) =>
+    run(async (write) => {
+      const wrong = force ? null : await flawOf(content.current(), language);
+      setFlaw(wrong);
+      if (wrong) return;
+      await write(call());
       setUnsaved(false);
       say(`Key ${visible(name)} was created.`);
       change({ key: id, create: null });
-      onChanged();
-    } catch (wrong) {
-      setProblem(wrong instanceof Problem ? wrong : null);
-    }
-  };
+    });
+  const form = useRef(/** @type {HTMLFormElement | null} */ (null));
+  useLayoutEffect(() => form.current?.querySelector("input")?.focus(), []);
   return html`
     <${Panel}
       title="New key"
       class="grow detail"
       actions=${html`
         <${Curl} call=${call} />
-        <${Close} onClick=${() => change({ create: null })} />
+        <${Close} onClick=${() => change({ create: null })} disabled=${busy} />
       `}
     >
-      <form class="form" onSubmit=${submit(save)}>
+      <form class="form" ref=${form} onSubmit=${submit(save)}>
         <${Field}
           label="Key"
           value=${name}
@@ -113,21 +120,24 @@ export function New({ start, say, onChanged }) {
         ${id !== percent(toBytes(name)) && html`
           <p class="caution" role="status">Each ‹XX› in this name is stored as one byte.</p>
         `}
-        <${Area} ...${{ language, content, caret: flaw }} label="Value" start="" onInput=${input} />
-        <${Invalid} flaw=${flaw} verb="Create" onForce=${() => save(true)} />
+        <${Area}
+          ...${{ language, content, busy, caret: flaw }}
+          label="Value"
+          start=""
+          onInput=${input}
+        />
         <${Field}
           label="Time to live"
           hint="such as 30s or 5m; empty: until it is deleted"
           value=${ttl}
           onInput=${(/** @type {any} */ e) => setTtl(e.currentTarget.value)}
         />
-        <${Trouble} problem=${problem} />
-        <div class="row">
-          <button type="submit" class="primary" disabled=${name === "" || refused}>
-            Create
+        <${SaveBar} ...${{ flaw, problem }} verb="Create" onForce=${() => save(true)}>
+          <button type="submit" class="primary" disabled=${busy || name === "" || refused}>
+            ${busy ? "Creating…" : "Create"}
           </button>
           <span class="note">${refused ? UNWRITABLE : "Only if there is no such key."}</span>
-        </div>
+        <//>
       </form>
     </${Panel}>
   `;
@@ -154,11 +164,10 @@ function useUnsaved(unsaved) {
  * }} props
  */
 export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
-  const [problem, setProblem] = useState(/** @type {Problem | null} */ (null));
+  const { busy, problem, run } = useAction();
   const [written, setWritten] = useState(false);
   const [flaw, setFlaw] = useState(/** @type {Flaw} */ (null));
   const [caret, setCaret] = useState(/** @type {Flaw} */ (null));
-  const [busy, setBusy] = useState(false);
   const [typedTtl, setTtl] = useState(/** @type {string | null} */ (null));
   const ttl = typedTtl ?? (item.ttl_ms ? apiDuration(item.ttl_ms) : "");
   const content = useRef(() => "");
@@ -182,49 +191,40 @@ export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
     clearTimeout(timer.current);
     timer.current = setTimeout(check, REST);
   };
-  // An ephemeral key stays with its session.
-  const life =
-    (item.session ? `&session=${item.session}&ephemeral` : "") +
-    (ttl ? `&ttl=${encodeURIComponent(ttl)}` : "");
-  const call = () => ({
+  // The key keeps its session and its latest TTL, unless the user has cleared that.
+  const life = typedTtl === "" ? "" : `&keep${typedTtl ? `&ttl=${encodeURIComponent(ttl)}` : ""}`;
+  const call = (isForced = false) => ({
     method: "PUT",
     path: keyPath(id) + life,
-    headers: { ...unchanged(draft.version), "Content-Type": item.content_type },
+    headers: { ...(isForced ? {} : unchanged(draft.version)), "Content-Type": item.content_type },
     body: body() || new Uint8Array(),
   });
-  const save = async (force = false) => {
-    if (busy) return;
-    setProblem(null);
-    setBusy(true);
-    const invalid = force ? null : await check();
-    if (invalid) {
-      setBusy(false);
-      return setCaret(draft.hex ? null : invalid);
-    }
-    try {
-      onSaved(await (typedTtl === null ? replace(id, call()) : ask(call())));
-    } catch (wrong) {
-      const theirs =
-        wrong instanceof Problem && wrong.code === "version_mismatch"
-          ? await get(`${keyPath(id)}&meta`).catch(() => null)
-          : null;
-      if (theirs) onConflict({ theirs, mine: text() });
-      else setProblem(wrong instanceof Problem ? wrong : null);
-    }
-    setBusy(false);
-  };
-  useLayoutEffect(() => void (draft.overrides && save(!draft.isMerged)), [draft.overrides]);
+  const save = (isChecked = false, isForced = false) =>
+    run(async (write) => {
+      const invalid = isChecked ? null : await check();
+      if (invalid) return setCaret(draft.hex ? null : invalid);
+      await write(call(isForced)).then(onSaved, async (wrong) => {
+        const isConflict = wrong.code === "version_mismatch";
+        const theirs = isConflict && (await get(`${keyPath(id)}&meta`).catch(() => null));
+        if (!theirs) throw wrong;
+        onConflict({ theirs, mine: text() });
+      });
+    });
+  const { overrides } = draft;
+  useLayoutEffect(() => {
+    if (overrides) void save(!overrides.isMerged, overrides.isForced);
+  }, [overrides]);
   const label = draft.hex ? "Value, hexadecimal" : "Value";
   return html`
     <form class="form" onSubmit=${submit(save)}>
       <${Area}
         ...${{ label, content, caret, busy }}
+        focused
         key=${draft.text}
         start=${draft.text}
         language=${draft.language}
         onInput=${input}
       />
-      <${Invalid} flaw=${flaw} verb=${!draft.hex && "Save"} onForce=${() => save(true)} />
       ${draft.oneLine && !flaw && html`
         <p class="note">This JSON is saved as one line. To change that, use the Text view.</p>
       `}
@@ -237,17 +237,14 @@ export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
         />
       `}
       ${!may("write", "keys", id) && html`<p class="caution">${UNWRITABLE}</p>`}
-      <${Trouble} problem=${problem} />
-      <div class="row">
-        <button type="submit" class="primary" disabled=${!may("write", "keys", id)}>
+      <${SaveBar} ...${{ flaw, problem }} verb=${!draft.hex && "Save"} onForce=${() => save(true)}>
+        <button type="submit" class="primary" disabled=${busy || !may("write", "keys", id)}>
           ${busy ? "Saving…" : "Save"}
         </button>
-        <button type="button" onClick=${onDiscard}>
-          Discard
-        </button>
+        <button type="button" disabled=${busy} onClick=${onDiscard}>Discard</button>
         <${Curl} call=${call} />
         <span class="note">Only if nobody else has changed it.</span>
-      </div>
+      <//>
     </form>
   `;
 }

@@ -2,8 +2,8 @@
 
 import { ask, get, named } from "../../lib/api.js";
 import { number } from "../../lib/format.js";
-import { useAsked } from "../../lib/hooks.js";
-import { html, useRef } from "../../lib/html.js";
+import { useAsked } from "../../lib/asked.js";
+import { html } from "../../lib/html.js";
 import { live } from "../../lib/live.js";
 import { Trouble } from "../../lib/parts.js";
 import { mayCluster } from "../../lib/rights.js";
@@ -52,13 +52,11 @@ export const newest = (identify) => ({
  * Loads a list page by page. It does not follow writes, because each read searches the history.
  * @param {string} path
  * @param {Reader} reader
- * @param {number} [round] starts again when it changes
  */
-export function useHistory(path, { add, needsMore }, round) {
-  const appends = useRef(false);
-  /** @type {(signal: AbortSignal, before: Changes | undefined) => Promise<Changes>} */
-  const load = async (signal, before) => {
-    const start = appends.current && before?.next ? before : null;
+export function useHistory(path, { add, needsMore }) {
+  /** @type {(s: AbortSignal, before: Changes | undefined, isMore: boolean) => Promise<Changes>} */
+  const load = async (signal, before, isMore) => {
+    const start = isMore && before?.next ? before : null;
     const consistency = `consistency=${live.state.cluster.leader ? "linearizable" : "sequential"}`;
     const summary = mayCluster("read") ? await get(`/v1/history?${consistency}`) : null;
     const extend = async (/** @type {Changes | null} */ list) => {
@@ -82,13 +80,9 @@ export function useHistory(path, { add, needsMore }, round) {
       isOff: summary?.budget === 0,
     };
   };
-  const { data, problem, refresh } = useAsked(load, [path, round]);
-  const read = (/** @type {boolean} */ append) => () => {
-    appends.current = append;
-    refresh();
-  };
-  const more = data?.next && data.pages < PAGES ? read(true) : undefined;
-  return { data, problem, more, reload: read(false) };
+  const { data, problem, refresh, more } = useAsked(load, [path]);
+  const hasMore = data?.next && data.pages < PAGES;
+  return { data, problem, more: hasMore ? more : undefined, reload: refresh };
 }
 
 /**

@@ -5,9 +5,8 @@ import { get, nameOf, unpercent } from "../../lib/api.js";
 import { author } from "../../lib/commands.js";
 import { Confirm } from "../../lib/dialog.js";
 import { number, bytes as size, visible } from "../../lib/format.js";
-import { useAsked } from "../../lib/hooks.js";
+import { useAsked } from "../../lib/asked.js";
 import { html, useState } from "../../lib/html.js";
-import { live } from "../../lib/live.js";
 import { Close, Curl, Facts, Panel, Trouble } from "../../lib/parts.js";
 import { isOpen, may, mayCluster } from "../../lib/rights.js";
 import { change, here, route } from "../../lib/route.js";
@@ -17,18 +16,9 @@ import { Draft, draftOf, New } from "./draft.js";
 import { EDITABLE, Value, decoded, keyPath, readKey, unchanged } from "./value.js";
 import { Versions } from "./versions.js";
 
-/**
- * @param {{
- *   id: string | null,
- *   start: string,
- *   say: (text: string) => void,
- *   onChanged: () => void,
- * }} props
- */
-export function Editor({ id, start, say, onChanged }) {
-  return id ? html`<${Existing} id=${id} say=${say} onChanged=${onChanged} />` : html`
-    <${New} start=${start} say=${say} onChanged=${onChanged} />
-  `;
+/** @param {{id: string | null, start: string, say: (text: string) => void}} props */
+export function Editor({ id, start, say }) {
+  return html`<${id ? Existing : New} ...${{ id, start, say }} />`;
 }
 
 /** The parameters of each tab. */
@@ -39,14 +29,8 @@ const TABS = {
 
 const close = () => change({ key: null, create: null });
 
-/**
- * @param {{
- *   id: string,
- *   say: (text: string) => void,
- *   onChanged: () => void,
- * }} props
- */
-function Existing({ id, say, onChanged }) {
+/** @param {{id: string, say: (text: string) => void}} props */
+function Existing({ id, say }) {
   const [view, setView] = useState("json");
   const [draft, setDraft] = useState(/** @type {any} */ (null));
   const [conflict, setConflict] = useState(/** @type {any} */ (null));
@@ -54,8 +38,7 @@ function Existing({ id, say, onChanged }) {
   const [deleting, setDeleting] = useState(0);
   const [anyway, setAnyway] = useState(false);
   const name = nameOf(unpercent(id));
-  const stale = live.state.cluster.leader ? "" : "&consistency=sequential";
-  const asked = useAsked((_, before) => readKey(id, anyway, stale, before), [id, anyway, stale], {
+  const asked = useAsked((_, before) => readKey(id, anyway, before), [id, anyway], {
     every: 1000,
     quiet: true,
   });
@@ -72,15 +55,10 @@ function Existing({ id, say, onChanged }) {
     setDraft(draftOf(asked.data, view));
     change(TABS.Value);
   };
-  const changed = (/** @type {string} */ report) => {
-    say(report);
-    asked.refresh();
-    onChanged();
-  };
   const saved = (/** @type {any} */ answer) => {
     setDraft(null);
     setConflict(null);
-    changed(`Key ${visible(name.text)} is at version ${answer.json.version ?? "–"}.`);
+    say(`Key ${visible(name.text)} is at version ${answer.json.version ?? "–"}.`);
   };
   const gone = asked.problem?.code === "key_not_found";
   const latest = gone ? undefined : asked.data?.item;
@@ -138,7 +116,7 @@ function Existing({ id, say, onChanged }) {
           item=${latest}
           isEdited=${Boolean(draft)}
           onRestored=${saved}
-          onUndone=${changed}
+          onUndone=${say}
         />
       `}
       ${draft && html`
@@ -162,14 +140,14 @@ function Existing({ id, say, onChanged }) {
           onTheirs=${() => {
             setConflict(null);
             setDraft(null);
-            asked.refresh();
           }}
-          onSave=${(/** @type {string | null} */ both) => {
+          onSave=${(/** @type {string | null} */ both, isForced = false) => {
             // Only the value is the user's: the key keeps its new type, lifetime and session.
             const { theirs } = conflict;
             const [from, isMerged] = [decoded(theirs), both !== null];
             const next = isMerged ? draftOf(from, view, both) : draft;
-            setDraft({ ...next, version: theirs.version, from, overrides: theirs, isMerged });
+            const overrides = { isMerged, isForced };
+            setDraft({ ...next, version: theirs.version, from, overrides });
             setConflict(null);
           }}
         />
@@ -183,14 +161,15 @@ function Existing({ id, say, onChanged }) {
           onDone=${() => {
             say(`Key ${visible(name.text)} is deleted.`);
             close();
-            onChanged();
           }}
           call=${{ method: "DELETE", path: keyPath(id), headers: unchanged(deleting) }}
+          anyway=${{ method: "DELETE", path: keyPath(id) }}
         >
           <p>
             Key <b class="name">${visible(name.text)}</b>, if it still is at version${" "}
             ${number(deleting)}.
           </p>
+          ${item?.session && html`<p class="caution">It is ephemeral: no undo brings it back.</p>`}
         </${Confirm}>
       `}
     </${Panel}>

@@ -1,9 +1,10 @@
 // The keys below a prefix whose names contain a text.
 
-import { named } from "../../lib/api.js";
+import { named, sleep } from "../../lib/api.js";
 import { count } from "../../lib/format.js";
-import { useAsked } from "../../lib/hooks.js";
-import { html, useRef } from "../../lib/html.js";
+import { useAsked } from "../../lib/asked.js";
+import { html } from "../../lib/html.js";
+import { consistency } from "../../lib/live.js";
 import { keyContains, scan } from "../../lib/scan.js";
 
 /** Pause in typing after which the search starts, in milliseconds. */
@@ -17,30 +18,23 @@ const NOTHING = { rows: [], read: 0, next: null, problem: null };
 
 /**
  * Searches in steps that the user asks for. It does not follow writes, because a step is costly.
- * @param {string} query @param {string} part empty for no search
- * @param {number} round starts again when it changes
+ * @param {string} prefix @param {string} part empty for no search
  */
-export function useMatches(query, part, round) {
-  const continued = useRef(/** @type {Found | null} */ (null));
-  /** @type {(signal: AbortSignal, before: Found | undefined) => Promise<Found>} */
-  const load = async (signal, before) => {
+export function useMatches(prefix, part) {
+  /** @type {(signal: AbortSignal, before: Found | undefined, isMore: boolean) => Promise<Found>} */
+  const load = async (signal, before, isMore) => {
     if (!part) return NOTHING;
-    if (!before) await new Promise((done) => setTimeout(done, REST));
-    const start = before?.next ? before : NOTHING;
+    if (!before) await sleep(REST);
+    const start = isMore && before?.next ? before : NOTHING;
+    const query = `prefix=${prefix}${consistency()}`;
     const { items, next, problem } = await scan(query, start.next, () => !signal.aborted);
     const rows = items
       .filter((item) => keyContains(item, part))
       .map((item) => ({ folder: false, name: named(item, "key"), item }));
     return { rows: [...start.rows, ...rows], read: start.read + items.length, next, problem };
   };
-  const { data, problem, refresh } = useAsked(load, [query, part, round]);
-  const found = data ?? NOTHING;
-  const busy = !problem && (found === NOTHING || found === continued.current);
-  const step = () => {
-    continued.current = found;
-    refresh();
-  };
-  return { ...found, problem: problem ?? found.problem, busy, step };
+  const { data = NOTHING, problem, busy, more } = useAsked(load, [prefix, part]);
+  return { ...data, problem: problem ?? data.problem, busy, step: more };
 }
 
 /** Says how far a search has come. @param {{of: ReturnType<typeof useMatches>}} props */

@@ -69,7 +69,7 @@ export function tokens(line, language) {
 async function parsed(document) {
   const headers = { "Content-Type": "application/json" };
   const call = { method: "POST", path: "/v1/documents", headers, body: JSON.stringify(document) };
-  return (await ask(call)).json;
+  return (await ask({ ...call, isDry: true })).json;
 }
 
 /**

@@ -5,6 +5,7 @@ import { diff } from "../../lib/diff.js";
 import { bytes as size, visible } from "../../lib/format.js";
 import { dump, plain } from "../../lib/hex.js";
 import { html, useMemo } from "../../lib/html.js";
+import { consistency } from "../../lib/live.js";
 import { Choice } from "../../lib/parts.js";
 import { forbidden, may } from "../../lib/rights.js";
 
@@ -36,10 +37,11 @@ export function excerpt(item) {
 
 /**
  * Reads the key. What is already known is not sent again.
- * @param {string} id @param {boolean} anyway @param {string} stale @param {Read | undefined} before
+ * @param {string} id @param {boolean} anyway @param {Read | undefined} before
  * @returns {Promise<Read>}
  */
-export async function readKey(id, anyway, stale, before) {
+export async function readKey(id, anyway, before) {
+  const stale = consistency();
   if (!may("read", "keys", id)) throw forbidden("read this key");
   const { version, ttl_ms, size: length } = await get(`${keyPath(id)}&preview${stale}`);
   // A touch changes the time to live, but not the version.
@@ -120,12 +122,15 @@ export function comparable(texts) {
   return indented[0] === indented[1] ? texts : indented;
 }
 
-/** The lines in which two texts differ. @param {{from: string | null, to: string | null}} props */
-export function Diff({ from, to }) {
+/**
+ * The lines in which two texts differ.
+ * @param {{from: string | null, to: string | null, label?: string}} props
+ */
+export function Diff({ from, to, label = "Differences" }) {
   const lines = useMemo(() => diff(from, to), [from, to]);
   const signs = { same: " ", out: "−", in: "+", fold: "⋯" };
   return html`
-    <pre class="diff" tabindex="0" role="region" aria-label="Differences">
+    <pre class="diff" tabindex="0" role="region" aria-label=${label}>
       ${lines.map(({ kind, text }) => html`
         <span class=${kind}>${signs[kind]} ${text.slice(0, GUARD)}${text[GUARD] && "…"}</span>
       `)}

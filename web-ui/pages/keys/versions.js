@@ -1,13 +1,12 @@
 // The versions of a key, and the differences between any two of them.
 
 import { Confirm } from "../../lib/dialog.js";
-import { apiDuration, number, time, visible } from "../../lib/format.js";
+import { number, time, visible } from "../../lib/format.js";
 import { plain } from "../../lib/hex.js";
 import { html, useEffect, useMemo, useState } from "../../lib/html.js";
 import { may } from "../../lib/rights.js";
 import { change, here, route } from "../../lib/route.js";
 import { Extent, isRemoval, newest, useHistory } from "./history.js";
-import { replace } from "./replace.js";
 import { mayUndo, Undo } from "./undo.js";
 import { Diff, comparable, decoded, keyPath, unchanged } from "./value.js";
 
@@ -83,13 +82,11 @@ export function Versions({ id, item, isEdited, onRestored, onUndone }) {
     if (wanted.some((index) => index && index <= versions.at(-1)?.index)) history.more?.();
   }, [history.data, chosen, against]);
   const isOutdated = item ? item.version > readAt : versions[0] && !isRemoval(versions[0]);
-  // The key keeps its present lifetime.
-  const life = item?.ttl_ms ? `&ttl=${apiDuration(item.ttl_ms)}` : "";
   const restore = (/** @type {any} */ version) => {
-    const headers = { ...unchanged(item?.version), "Content-Type": version.content_type };
-    const call = { method: "PUT", path: keyPath(id) + life, headers, body: decoded(version).bytes };
-    const title = `Restore version ${number(version.index)}`;
-    setRestoring({ title, call, send: () => replace(id, call) });
+    const [path, headers] = [`${keyPath(id)}&keep`, { "Content-Type": version.content_type }];
+    const anyway = { method: "PUT", path, headers, body: decoded(version).bytes };
+    const call = { ...anyway, headers: { ...unchanged(item?.version), ...headers } };
+    setRestoring({ title: `Restore version ${number(version.index)}`, call, anyway });
   };
   const mayRestore = may("write", "keys", id) && !item?.session && !isEdited;
   return html`
@@ -117,26 +114,17 @@ export function Versions({ id, item, isEdited, onRestored, onUndone }) {
     </ol>
     <${Extent} history=${history} />
     ${undoing && html`
-      <${Undo}
-        change=${undoing}
-        onClose=${() => setUndoing(null)}
-        onDone=${(/** @type {string} */ report) => {
-          onUndone(report);
-          history.reload();
-        }}
-      />
+      <${Undo} change=${undoing} onClose=${() => setUndoing(null)} onDone=${onUndone} />
     `}
     ${restoring && html`
       <${Confirm}
         ...${restoring}
         verb="Restore"
         onClose=${() => setRestoring(null)}
-        onDone=${(/** @type {any} */ answer) => {
-          onRestored(answer);
-          history.reload();
-        }}
+        onDone=${onRestored}
       >
         <p>Its value is written as a new version, unless the key has changed meanwhile.</p>
+        ${item?.ttl_ms > 0 && html`<p>The key keeps its TTL, which starts again.</p>`}
         ${!item && html`<p class="caution">The key returns without a TTL or session.</p>`}
       <//>
     `}

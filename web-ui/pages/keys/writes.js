@@ -6,6 +6,8 @@ import { named, unpercent } from "../../lib/api.js";
 const STEP = 10000;
 /** Maximum time between two such steps, in milliseconds. */
 const PAUSE = 30000;
+/** The same between two writes that may belong to one folder action or import. */
+const BRIEF = 5000;
 /** Number of keys from which a delete may well have further steps. */
 export const LARGE = 100;
 /** Maximum number of rows for the writes of a single key. */
@@ -115,4 +117,23 @@ export function withWholeDeletes(writes) {
     else all.push({ write: step, began });
   }
   return all.map((it) => it.write);
+}
+
+/**
+ * Returns the indexes of a write and of those that may be other steps of the same action: writes
+ * of many keys by its author, in quick succession.
+ * @param {Write} write @param {Write[]} writes
+ */
+export function seriesOf(write, writes) {
+  const { author, index } = write.change;
+  const own = writes.filter((it) => it.count > 1 && it.isUndoable && it.kind !== "expired");
+  /** @type {Write[][]} */
+  const all = [];
+  for (const step of own.filter((it) => it.change.author === author)) {
+    const last = all.at(-1);
+    if (last && last[last.length - 1].change.time_ms - step.change.time_ms < BRIEF) last.push(step);
+    else all.push([step]);
+  }
+  const series = all.find((steps) => steps.some((it) => it.change.index === index));
+  return (series ?? [write]).flatMap((it) => it.indexes);
 }

@@ -1,11 +1,12 @@
 // The latest requests of all servers that were slow, failed, or were refused.
 
-import { get } from "../../lib/api.js";
+import { get, typedOf } from "../../lib/api.js";
 import { clock, micros, timeWidth, visible } from "../../lib/format.js";
-import { useAsked } from "../../lib/hooks.js";
+import { useAsked } from "../../lib/asked.js";
 import { html } from "../../lib/html.js";
 import { Curl, Facts, Filter, Panel, Trouble } from "../../lib/parts.js";
 import { here, route } from "../../lib/route.js";
+import { contains } from "../../lib/scan.js";
 import { Table } from "../../lib/table.js";
 
 /** Returns the stages of a request, the longest first. @param {any} request */
@@ -19,6 +20,12 @@ function asked(r) {
   return visible(`${r.method} ${r.path}${r.path === "/v1/kv" && r.key ? `/${r.key}` : ""}`);
 }
 
+/** Returns all that a filter can match. A name counts both encoded and as typed. @param {any} r */
+function textOf(r) {
+  const parts = [r.id, asked(r), typedOf(asked(r)), `${r.status} ${r.code ?? ""}`, r.principal];
+  return parts.filter(Boolean).join(" ");
+}
+
 /** @param {{title: string, refused?: boolean}} props */
 export function Requests({ title, refused }) {
   const { params } = route();
@@ -27,7 +34,7 @@ export function Requests({ title, refused }) {
   const filter = params.get("filter") || "";
   /** @type {any[]} */
   const all = data?.requests ?? [];
-  const rows = all.filter((r) => `${r.id} ${asked(r)} ${r.code} ${r.principal}`.includes(filter));
+  const rows = all.filter((r) => contains(textOf(r), filter));
   const keyOf = (/** @type {any} */ r) => `${r.id} ${r.time_ms}`;
   const one = all.find((r) => keyOf(r) === params.get("request"));
   const width = timeWidth(all.at(-1)?.time_ms);
@@ -44,6 +51,7 @@ export function Requests({ title, refused }) {
     { title: "Latency", width: "4rem", align: "end", cell: (r) => micros(r.took_us) },
   ];
   const what = refused ? "get 401 or 403" : "take 100 ms, or get 429 or 5xx,";
+  const none = all.length ? "No matches." : `None. Requests that ${what} would be here.`;
   return html`
     <${Panel}
       title=${title}
@@ -62,7 +70,7 @@ export function Requests({ title, refused }) {
         rowKey=${keyOf}
         link=${(/** @type {any} */ r) => here({ request: keyOf(r) })}
         selected=${params.get("request")}
-        empty=${loading ? "Loading…" : `None. Requests that ${what} would be here.`}
+        empty=${loading ? "Loading…" : data ? none : "Not available."}
       />
     <//>
   `;

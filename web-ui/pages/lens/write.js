@@ -1,5 +1,6 @@
 // The trace of a write: its stages on each server.
 
+import { useAction } from "../../lib/action.js";
 import { ask, fromTyped } from "../../lib/api.js";
 import { between, share } from "../../lib/axis.js";
 import { micros, number, servers } from "../../lib/format.js";
@@ -22,10 +23,10 @@ export function Write() {
     headers: { "If-None-Match": "*" },
     body: "traced",
   });
-  const trace = async (/** @type {Event} */ e) => {
-    e.preventDefault();
-    const answer = await ask(call()).catch((problem) => setFound({ problem }));
-    if (!answer) return;
+  const { busy, problem, run } = useAction();
+  const trace = async () => {
+    // An idempotency key would be a part of what is measured.
+    const answer = await ask(call());
     const { server, cluster } = live.state;
     const voters = cluster.members.flatMap((/** @type {any} */ m) =>
       m.type === "active" ? m.id : [],
@@ -35,22 +36,28 @@ export function Write() {
     const life = waterfall(header, { asked: server.id, leader, voters });
     setFound({ life, leader, voters: voters.length, index: answer.json.index });
   };
+  const submit = (/** @type {Event} */ e) => {
+    e.preventDefault();
+    void run(trace);
+  };
   const form = html`
-    <form class="row" onSubmit=${trace}>
+    <form class="row" onSubmit=${submit}>
       <input
         class="filter"
         aria-label="Prefix of the traced key"
         value=${prefix}
         onInput=${(/** @type {any} */ e) => setPrefix(e.currentTarget.value)}
       />
-      <button type="submit" class="primary" disabled=${!allowed}>Trace a write</button>
+      <button type="submit" class="primary" disabled=${!allowed}>
+        ${busy ? "Tracing…" : "Trace a write"}
+      </button>
       <${Curl} call=${call} />
     </form>
   `;
   const hint = found.index && `entry ${number(found.index)}`;
   return html`
     <${Panel} title="Write trace" hint=${hint} actions=${form}>
-      <${Trouble} problem=${found.problem} />
+      <${Trouble} problem=${problem} />
       ${found.life ? html`<${Waterfall} ...${found} />` : html`
         <${Empty}>
           ${found.index && "The leader kept no times of that write: try again. "}

@@ -1,8 +1,7 @@
-// One lock with its holders and its queue, and the dialog that takes a place from a session.
+// One lock with its holders and its queue.
 
 import { typedOf } from "../../lib/api.js";
 import { wallTime } from "../../lib/dating.js";
-import { Confirm } from "../../lib/dialog.js";
 import { duration, number, time, visible, who } from "../../lib/format.js";
 import { isElection } from "../../lib/graph.js";
 import { dump } from "../../lib/hex.js";
@@ -30,7 +29,7 @@ export function elapsed(ms) {
 export function Take({ lock, place, onTake }) {
   return mayCluster("admin") && may("write", "locks", lock.name.id) && html`
     <button type="button" class="danger-quiet small" onClick=${() => onTake({ lock, place })}>
-      ${place.token ? "Revoke" : "Remove from queue"}
+      ${place.token ? "Revoke" : place.until_ms ? "End delay" : "Remove from queue"}
     </button>
   `;
 }
@@ -79,42 +78,13 @@ export function OneLock({ id, lock, known, onTake }) {
         <h3>${isElection(lock) ? "Elected leader" : "Held by"}</h3>
         <ul class="holders">${items(lock.holders)}</ul>
         ${(lock.delays || []).map((/** @type {any} */ d) => html`
-          <p class="note" key=${d.session}>
+          <p class="note row" key=${d.session}>
             Session ${d.session} has expired. Its hold blocks the lock until ${end(d)}.
+            <${Take} lock=${lock} place=${d} onTake=${onTake} />
           </p>
         `)}
         <h3>${isElection(lock) ? "Candidates on standby" : "Queue"}</h3>
         <ol class="holders">${items(lock.queue)}</ol>
-      `}
-    <//>
-  `;
-}
-
-/** @param {{lock: any, place: any, onClose: () => void, onDone: (text: string) => void}} props */
-export function Taking({ lock, place, onClose, onDone }) {
-  const name = visible(lock.name.text);
-  const [title, verb, list, done] = place.token
-    ? ["Revoke this lock", "Revoke", "holders", `Lock ${name} was taken from ${who(place)}.`]
-    : ["Remove this waiter", "Remove from queue", "waiters", `${who(place)} no longer waits.`];
-  const path = `/v1/locks/${lock.name.id}/${list}/${place.session}`;
-  // The session may release the lock and take it again while the dialog is open.
-  const call = { method: "DELETE", path: place.token ? `${path}?token=${place.token}` : path };
-  return html`
-    <${Confirm} ...${{ title, verb, call, onClose }} danger onDone=${() => onDone(done)}>
-      ${place.token ? html`
-        <p>
-          ${who(place)} loses <b class="name">${name}</b> and is told so; its
-          fencing token ${number(place.token)} is void at once.${" "}
-          ${lock.queue[0] ? `${who(lock.queue[0])} is first in the queue.` : "Nobody waits for it."}
-        </p>
-        <p class="caution">
-          Its work goes on until it reads the event: only writes that name the token are fenced.
-        </p>
-      ` : html`
-        <p>
-          ${who(place)} leaves the queue of <b class="name">${name}</b> and is told so. It may ask
-          again, and comes last then.
-        </p>
       `}
     <//>
   `;

@@ -1,10 +1,11 @@
 // The entries of a segment, page by page.
 
 import { get } from "../../lib/api.js";
+import { useAsked } from "../../lib/asked.js";
 import { entryInWords } from "../../lib/commands.js";
 import { dated } from "../../lib/dating.js";
 import { bytes, clock, count, number, timeWidth } from "../../lib/format.js";
-import { html, useEffect, useRef, useState } from "../../lib/html.js";
+import { html, useEffect } from "../../lib/html.js";
 import { live } from "../../lib/live.js";
 import { Curl, Empty, Panel, Trouble } from "../../lib/parts.js";
 import { isOpen } from "../../lib/rights.js";
@@ -16,34 +17,19 @@ const PAGE = 200;
 
 /** @param {{from: number, segment: any, until: number}} props */
 export function Entries({ from, segment, until }) {
-  const [state, setState] = useState(
-    /** @type {any} */ ({ entries: [], next: from, ended: false, problem: null }),
-  );
-  const chosen = Number(route().params.get("entry"));
-  const open = state.entries.find((/** @type {any} */ e) => e.index === chosen);
-  const last = segment && segment.sealed ? segment.last_index : Infinity;
-  // Not part of the state: the end of the table may come into sight again before the next render,
-  // and `more` would still see the old state.
-  const busy = useRef(false);
-  const more = async () => {
-    if (busy.current || state.next > last) return;
-    busy.current = true;
-    try {
-      const page = await get(`/v1/log/entries?from=${state.next}&limit=${PAGE}`);
-      const entries = page.entries.filter((/** @type {any} */ e) => e.index <= last);
-      const next = page.next ?? (page.entries.length ? page.entries.at(-1).index + 1 : state.next);
-      setState((/** @type {any} */ s) => ({
-        entries: [...s.entries, ...entries],
-        next,
-        ended: page.next === null,
-        problem: null,
-      }));
-    } catch (problem) {
-      setState((/** @type {any} */ s) => ({ ...s, ended: true, problem }));
-    }
-    busy.current = false;
+  const last = segment?.sealed ? segment.last_index : Infinity;
+  const first = { entries: /** @type {any[]} */ ([]), next: from, ended: false };
+  /** @param {AbortSignal} signal @param {typeof first} [before] */
+  const load = async (signal, before = first) => {
+    if (before.next > last) return { ...before, ended: true };
+    const page = await get(`/v1/log/entries?from=${before.next}&limit=${PAGE}`, signal);
+    const entries = page.entries.filter((/** @type {any} */ e) => e.index <= last);
+    const next = page.next ?? (page.entries.at(-1)?.index ?? before.next - 1) + 1;
+    return { entries: [...before.entries, ...entries], next, ended: page.next === null };
   };
-  useEffect(() => void more(), []);
+  const { data: state = first, problem, more } = useAsked(load, [live.state.server.id]);
+  const chosen = Number(route().params.get("entry"));
+  const open = state.entries.find((e) => e.index === chosen);
   useEffect(() => void loadAll(), []);
   const hasTokens = !isOpen() || state.entries.some((/** @type {any} */ e) => e.token_id);
   const newer = state.ended
@@ -100,7 +86,7 @@ export function Entries({ from, segment, until }) {
         </button>
       `}
     >
-      <${Trouble} problem=${state.problem} />
+      <${Trouble} problem=${problem} />
       <${Table}
         label="Entries"
         columns=${columns}

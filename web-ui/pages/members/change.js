@@ -40,16 +40,30 @@ function request(what, [id, configuration]) {
   return TYPES.includes(what) && { title: `Make server ${id} ${what}`, verb: "Change", call };
 }
 
+/** @param {any} member @param {any} preferred */
+const outranked = (member, preferred) =>
+  `Server ${preferred.id} has a higher priority, so it would take the leadership back. Run ` +
+  `copycat cluster priority ${member.id} ${preferred.priority} first.`;
+
+/** What a change does to the member itself. @type {Record<string, string>} */
+const EFFECTS = {
+  gone: "The server exits, and can join again only with an empty directory.",
+  reserve: "It keeps no log and no state, and needs all data again to return.",
+};
+
 /** @param {import("../../lib/moment.js").PageProps & {member: any, what: string}} props */
 export function Plan({ member: m, what, moment: { cluster, members, fresh }, say }) {
   const plan = request(what, [m.id, cluster.configuration_index]);
   if (!plan) return null;
   const moves = what === "lead";
   const { before, after, refused, warning } = preview(members, m.id, moves ? m.type : what);
+  const voters = members.filter((it) => it.type === "active" && it.up && !it.disk_full);
+  const preferred = voters.find((it) => it.priority > m.priority);
   const unable =
     (!fresh && "What is shown is not live: wait until the server answers.") ||
     (!cluster.leader && "There is no leader who could do it.") ||
-    (moves && !m.up && `Server ${m.id} is not up.`);
+    (moves && !m.up && `Server ${m.id} is not up.`) ||
+    (moves && preferred && outranked(m, preferred));
   return html`
     <${Confirm}
       ...${plan}
@@ -64,6 +78,7 @@ export function Plan({ member: m, what, moment: { cluster, members, fresh }, say
         </p>
       ` : !unable && html`
         <${Compare} of=${{ Before: before, After: after }} />
+        ${EFFECTS[what] && html`<p>${EFFECTS[what]}</p>`}
         ${m.leads && html`<p class="caution">It leads: another is elected first.</p>`}
         ${warning && html`<p class="caution">${warning}</p>`}
       `}

@@ -2,6 +2,7 @@
 
 import { bytes, count, duration, micros, number } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
+import { ListedName } from "../../lib/names.js";
 import { Badge } from "../../lib/parts.js";
 import { href } from "../../lib/route.js";
 import { Table } from "../../lib/table.js";
@@ -25,9 +26,14 @@ function lag(m) {
   return m.lag_ms < 1000 ? count(m.lag, "entry", "entries") : duration(m.lag_ms);
 }
 
-/** @param {any} m */
-function zoneOf(m) {
-  return m.zone ?? "–";
+const zoneOf = (/** @type {any} */ m) => ({ text: m.zone ?? "–", isText: true });
+
+/** @param {any[]} members @returns {import("../../lib/table.js").Column} */
+function zoneColumn(members) {
+  const longest = Math.max(...members.map((m) => zoneOf(m).text.length));
+  /** @param {any} m */
+  const cell = (m) => html`<${ListedName} row=${m} rows=${members} name=${zoneOf} />`;
+  return { title: "Zone", width: `minmax(min(${Math.max(3, longest * 0.62)}rem, 22%), 1fr)`, cell };
 }
 
 /** @param {any} m */
@@ -64,7 +70,7 @@ export function MemberTable({ moment: { members, fresh }, more, selected }) {
       from: 560,
       cell: (m) => m.type + (m.becoming ? ` → ${m.becoming}` : ""),
     },
-    ...(members.some((m) => m.zone) ? [{ title: "Zone", cell: zoneOf }] : []),
+    ...(members.some((m) => m.zone) ? [zoneColumn(members)] : []),
     ...more.map((column) => ({ align: "end", ...column })),
   ];
   return html`

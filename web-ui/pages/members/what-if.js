@@ -20,6 +20,8 @@ const QUESTIONS = [
   ["Can lose", (a) => (a.works ? a.spare : `needs ${-a.spare} back`)],
   ["Stops without", (a) => a.critical.join(" or ") || (a.works ? `any ${a.spare + 1}` : "–")],
 ];
+/** @type {(typeof QUESTIONS)[0]} */
+const ZONES = ["Stops without zone", (a) => (a.works && a.zones?.join(" or ")) || "–"];
 
 /** @param {boolean} yes */
 function answer(yes) {
@@ -28,13 +30,14 @@ function answer(yes) {
 
 /** The abilities of sets of members, by title. @param {{of: Record<string, any>}} props */
 export function Compare({ of }) {
+  const questions = Object.values(of).some((one) => one.zones) ? [...QUESTIONS, ZONES] : QUESTIONS;
   return html`
     <table class="compare">
       <thead>
         <tr><td></td>${Object.keys(of).map((title) => html`<th scope="col">${title}</th>`)}</tr>
       </thead>
       <tbody>
-        ${QUESTIONS.map(([title, cell]) => html`
+        ${questions.map(([title, cell]) => html`
           <tr>
             <th scope="row">${title}</th>
             ${Object.values(of).map((one) => html`<td>${cell(one)}</td>`)}
@@ -48,7 +51,9 @@ export function Compare({ of }) {
 /** @param {{members: import("../../lib/quorum.js").Seat[], basis: string}} props */
 export function WhatIf({ members, basis }) {
   const given = (route().params.get("if") || "").matchAll(/(\d+)-(active|passive|reserve)-(up)?/g);
-  const changes = [...given].map(([, id, type, up]) => ({ id: Number(id), type, up: !!up }));
+  const changes = [...given].map(([, id, type, up]) => {
+    return { id: Number(id), type, up: !!up, zone: members.find((m) => m.id === Number(id))?.zone };
+  });
   const seats = [...new Map([...members, ...changes].map((m) => [m.id, m])).values()];
   const suppose = (/** @type {(typeof members)[0]} */ seat) => {
     const all = [...changes.filter((m) => m.id !== seat.id), seat].sort((a, b) => a.id - b.id);

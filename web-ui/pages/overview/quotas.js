@@ -3,7 +3,7 @@
 import { get } from "../../lib/api.js";
 import { Chart } from "../../lib/chart.js";
 import { bytes, number, visible } from "../../lib/format.js";
-import { useAsked } from "../../lib/hooks.js";
+import { useAsked } from "../../lib/asked.js";
 import { html } from "../../lib/html.js";
 import { Bar, Facts, Panel, Trouble } from "../../lib/parts.js";
 import { here, route } from "../../lib/route.js";
@@ -72,7 +72,8 @@ function Size({ moment, title, name }) {
 
 /** @param {import("../../lib/moment.js").PageProps} props */
 export function Quotas({ moment }) {
-  const { members, server, fresh } = moment;
+  const { members, server } = moment;
+  const isLive = moment.fresh && !moment.past;
   const figures = members.find((m) => m.leads)?.report.machine ?? server.machine;
   if (figures?.stored_bytes === undefined) return null;
   const total = (/** @type {string} */ name) =>
@@ -85,9 +86,9 @@ export function Quotas({ moment }) {
       <${Size} moment=${moment} title="Data size" name="stored" />
       <${Size} moment=${moment} title="Memory for data" name="memory" />
     </div>
-    <${Panel} title="Quotas" class="quotas" actions=${fresh && toggle}>
+    <${Panel} title="Quotas" class="quotas" actions=${isLive && toggle}>
       <${Facts} of=${[["Stored bytes", total("stored")], ["Memory", total("memory")]]} />
-      ${fresh && isOpen && html`<${Details} />`}
+      ${isLive && isOpen && html`<${Details} />`}
     <//>
   `;
 }

@@ -2,7 +2,7 @@
 
 import { fields } from "../../../lib/api.js";
 import { count } from "../../../lib/format.js";
-import { html, useState } from "../../../lib/html.js";
+import { html, useEffect, useState } from "../../../lib/html.js";
 import { Menu } from "../../../lib/menu.js";
 import { Close } from "../../../lib/parts.js";
 import { mayAll, maySome } from "../../../lib/rights.js";
@@ -18,6 +18,7 @@ const DIALOGS = { Rename: Copy, Copy, Export, Import, Delete };
 /** @param {{prefix: string, onDone: (done: Done) => void}} props */
 export function FolderMenu({ prefix, onDone }) {
   const [verb, setVerb] = useState("");
+  useEffect(() => () => setVerb(""), [prefix]);
   const [reads, writes] = [maySome("read", "keys", prefix), mayAll("write", "keys", prefix)];
   const offered = Object.entries({
     Rename: prefix && writes,

@@ -1,17 +1,17 @@
 // The dialogs that rename, copy, delete, export and import a folder. Each shows its effect first.
 
-import { fromTyped, get, nameOf, typedOf, unpercent } from "../../../lib/api.js";
-import { Dialog } from "../../../lib/dialog.js";
-import { bytes, count, number, visible } from "../../../lib/format.js";
-import { useAsked } from "../../../lib/hooks.js";
+import { fromTyped, get, Problem, typedOf } from "../../../lib/api.js";
+import { Confirm, Dialog } from "../../../lib/dialog.js";
+import { bytes, count, visible } from "../../../lib/format.js";
+import { useAsked } from "../../../lib/asked.js";
 import { html, useEffect, useMemo, useState } from "../../../lib/html.js";
 import { saveFile } from "../../../lib/incident.js";
-import { Curl, Field, NameText, Trouble } from "../../../lib/parts.js";
-import { excerpt } from "../value.js";
+import { Field, Trouble } from "../../../lib/parts.js";
+import { Changes } from "./changes.js";
 import { sourceOf } from "./files.js";
 import { applyWhole, compared } from "./import.js";
 import { exported } from "./lines.js";
-import { apply, areAlike, calls, copies, deletes, read } from "./plan.js";
+import { apply, areAlike, copies, deletes, read, stepsOf } from "./plan.js";
 
 /** @typedef {import("./plan.js").Change} Change */
 /** @typedef {Awaited<ReturnType<typeof apply>> & {first: string, target?: string}} Done */
@@ -24,8 +24,7 @@ import { apply, areAlike, calls, copies, deletes, read } from "./plan.js";
  * @property {import("../../../lib/api.js").Call} [whole] the call that makes all changes or none
  */
 
-/** Maximum number of keys that a preview names. */
-const NAMED = 100;
+const OUTDATED = "keys have changed since the last preview, so nothing was done. This one is new";
 /** Pause in typing after which a preview is made, in milliseconds. */
 const REST = 300;
 
@@ -44,46 +43,6 @@ async function undoNote(prefix) {
   return !undoable && "The history may not keep all of this, so it may not be undone.";
 }
 
-/** Describes what changes beside a value. @param {any} from @param {any} to */
-function sideEffects(from, to) {
-  const type = from.content_type !== to.content_type && `It becomes ${visible(to.content_type)}.`;
-  return [type, from.ttl_ms && !to.ttl && "It loses its TTL."].filter(Boolean).join(" ");
-}
-
-/** @param {{changes: Change[]}} props */
-function Changes({ changes }) {
-  const of = (/** @type {string} */ action) => changes.filter((it) => it.action === action).length;
-  const removed = of("delete") + changes.filter((it) => it.source).length;
-  // What is overwritten or deleted comes first, so that a long list does not hide it.
-  const first = changes.toSorted((a, b) => Number(!a.from) - Number(!b.from)).slice(0, NAMED);
-  if (changes.length === 0) return html`<p role="status">Nothing would change.</p>`;
-  return html`
-    <p role="status">
-      It creates ${count(of("create"), "key")}, overwrites ${number(of("change"))} and
-      deletes ${number(removed)}.
-    </p>
-    <ul class="links undo-steps" tabindex="0" aria-label="Affected keys">
-      ${first.map(({ action, id, from, to }) => html`
-        <li>
-          <span class="tag">${action}</span>
-          <div>
-            <${NameText} name=${nameOf(unpercent(id))} show=${visible} />
-            ${to && html`
-              <code class="muted one-line">
-                ${from && `${excerpt(from).slice(0, 30)} → `}${excerpt(to)}
-              </code>
-              ${from && html`<span class="note">${sideEffects(from, to)}</span>`}
-            `}
-          </div>
-        </li>
-      `)}
-    </ul>
-    ${changes.length > NAMED && html`
-      <p class="note">The list omits ${count(changes.length - NAMED, "more key")}.</p>
-    `}
-  `;
-}
-
 /**
  * @param {Omit<Props, "prefix"> & {
  *   title: string,
@@ -95,56 +54,43 @@ function Changes({ changes }) {
  * }} props `plan` is called again when a value in `about` changes
  */
 function Preview({ title, verb, plan, about, isReady = true, children, onClose, onDone }) {
-  const [round, setRound] = useState(0);
-  const all = [...about, round];
-  const asked = useAsked(async () => ({ all, plan: await plan() }), all);
-  const isCurrent = isReady && asked.data?.all.every((it, at) => it === all[at]);
-  const current = isCurrent ? asked.data?.plan : undefined;
-  const steps = useMemo(() => calls(current?.changes ?? []), [current]);
-  const [busy, setBusy] = useState(false);
-  const run = async () => {
-    if (!current) return;
-    setBusy(true);
-    const done = current.whole && (await applyWhole(current.whole));
+  const asked = useAsked(plan, about);
+  // A write in doubt must be repeated as it was, although the keys may have changed by it.
+  const [doubted, setDoubted] = useState(/** @type {Plan | null} */ (null));
+  const current = doubted ?? (isReady && !asked.problem ? asked.data : undefined);
+  const steps = useMemo(() => stepsOf(current?.changes ?? []), [current]);
+  /** @param {import("../../../lib/action.js").Write} write @param {Plan} shown */
+  const carryOut = async (write, { changes, whole, target }) => {
+    const done = whole && (await applyWhole(whole, write));
     // A change of another key in the folder leaves the preview valid.
-    const again = done === null && (await plan().catch(() => null));
-    if (done === null && !(again && areAlike(again.changes, current.changes))) {
-      setBusy(false);
-      return setRound(round + 1);
-    }
-    const first = current.changes[0].id;
-    onDone({ ...(done ?? (await apply(steps))), first, target: current.target });
-    onClose();
+    const again = done === null && (await plan());
+    if (done === null && !(again && areAlike(again.changes, changes)))
+      throw new Problem(412, { code: "version_mismatch", detail: OUTDATED });
+    return { ...(done ?? (await apply(steps, write))), first: changes[0].id, target };
   };
+  const send = (/** @type {any} */ write) =>
+    carryOut(write, /** @type {Plan} */ (current)).catch((problem) => {
+      setDoubted(/unknown|earlier/.test(problem.body?.outcome) ? (current ?? null) : null);
+      throw problem;
+    });
   const isSplit = steps.length > 1 && !current?.whole;
   const notes = [
-    round > 0 && "Keys have changed since the last preview, so nothing was done. This one is new.",
     ...(current?.notes ?? []),
     isSplit && `It is not atomic: it takes ${steps.length} writes.`,
   ].filter(Boolean);
-  const call = steps.length > 0 && (current?.whole ?? (!isSplit && steps[0]));
   return html`
-    <${Dialog} title=${title} onClose=${onClose}>
-      <div class="dialog-body">
-        ${children}
-        ${current && html`<${Changes} changes=${current.changes} />`}
-        ${current === undefined && !asked.problem && html`<p>Loading the preview…</p>`}
-        ${notes.map((note) => html`<p class="caution">${note}</p>`)}
-        <${Trouble} problem=${asked.problem} />
-      </div>
-      <footer class="dialog-foot">
-        ${call && html`<${Curl} call=${() => call} />`}
-        <span class="spring"></span>
-        <button type="button" onClick=${onClose}>Cancel</button>
-        <button
-          type="button"
-          class=${current?.changes.some((it) => it.from) ? "danger" : "primary"}
-          disabled=${busy || steps.length === 0}
-          onClick=${run}
-        >
-          ${busy ? "…" : verb}
-        </button>
-      </footer>
+    <${Confirm}
+      ...${{ title, verb, send, onClose, onDone }}
+      call=${isSplit ? undefined : (steps[0] && (current?.whole ?? steps[0].call))}
+      brief
+      danger=${current?.changes.some((it) => it.from)}
+      disabled=${steps.length === 0}
+      problem=${asked.problem}
+    >
+      ${!doubted && children}
+      ${current && html`<${Changes} changes=${current.changes} />`}
+      ${current === undefined && !asked.problem && html`<p>Loading the preview…</p>`}
+      ${notes.map((note) => html`<p class="caution">${note}</p>`)}
     <//>
   `;
 }
@@ -162,7 +108,8 @@ export function Copy({ prefix, verb, ...rest }) {
     if (!name || target === prefix) return null;
     const [items, note] = lasting(await read(prefix));
     const changes = copies(items, await read(target), [prefix, target], renames);
-    return { changes, target, notes: [note, renames && (await undoNote(prefix))] };
+    const hasTtls = items.some((it) => it.ttl_ms) && "The TTLs start again.";
+    return { changes, target, notes: [note, hasTtls, renames && (await undoNote(prefix))] };
   };
   const title = `${verb} ${shown(prefix)}`;
   return html`
@@ -196,6 +143,14 @@ export function Import({ prefix, ...rest }) {
     return compared(await sourceOf(files, prefix, prunes), prefix, prunes);
   };
   const choose = (/** @type {any} */ e) => setFiles([...e.currentTarget.files]);
+  // The browser reports no change if the same file is picked again, after it was corrected.
+  const picking = {
+    onChange: choose,
+    onClick: (/** @type {any} */ e) => {
+      e.currentTarget.value = "";
+      setFiles([]);
+    },
+  };
   const title = prefix ? `Import into ${shown(prefix)}` : "Import";
   return html`
     <${Preview} ...${{ title, plan, ...rest }} verb="Import" about=${[files, prunes]}>
@@ -203,9 +158,9 @@ export function Import({ prefix, ...rest }) {
         label="A file"
         hint="JSON, YAML, TOML, .env, .properties or an export. Any other file becomes one key."
         type="file"
-        onChange=${choose}
+        ...${picking}
       />
-      <${Field} label="Or a folder of files" type="file" webkitdirectory onChange=${choose} />
+      <${Field} label="Or a folder of files" type="file" webkitdirectory ...${picking} />
       ${prefix && html`
         <label class="check">
           <input type="checkbox" checked=${prunes} onChange=${() => setPrunes(!prunes)} />

@@ -61,7 +61,7 @@ export async function compared(source, prefix, prunes) {
   const calls = parts.map(({ query, body }) => ({ method: "PUT", path: `${path}&${query}`, body }));
   const reports = [];
   for (const call of calls)
-    reports.push((await ask({ ...call, path: `${call.path}&dry_run` })).json);
+    reports.push((await ask({ ...call, path: `${call.path}&dry_run`, isDry: true })).json);
   if (reports.every((it) => it.created + it.changed + it.unchanged === 0))
     throw refusal("it has no keys");
   const changes = reports.flatMap((it) => it.differences.map(changeOf));
@@ -75,14 +75,14 @@ export async function compared(source, prefix, prunes) {
 /**
  * Makes the changes at once. Returns null if the server has refused that without any effect.
  * @param {import("../../../lib/api.js").Call} call
+ * @param {import("../../../lib/action.js").Write} write
  */
-export async function applyWhole(call) {
+export async function applyWhole(call, write) {
   try {
-    const { index, created, changed, deleted } = (await ask(call)).json;
+    const { index, created, changed, deleted } = (await write(call)).json;
     return { indexes: [index], changed: created + changed + deleted, skipped: 0 };
   } catch (problem) {
-    if (!(problem instanceof Problem)) throw problem;
-    if (NOT_WHOLE.includes(problem.code)) return null;
-    return { indexes: [], changed: 0, skipped: 0, problem };
+    if (NOT_WHOLE.includes(Problem.of(problem).code)) return null;
+    throw problem;
   }
 }

@@ -1,14 +1,16 @@
-// The changes of a folder, key by key. Each is a transaction on the versions that its preview
-// has shown, so it never overwrites what others write meanwhile.
+// The changes of a folder. They are transactions on the versions that the preview has shown, so
+// they never overwrite what others write meanwhile. They share one entry of the log if they fit.
 
-import { ask, fields, get, named, Problem } from "../../../lib/api.js";
+import { fields, get, named, Problem, toBytes } from "../../../lib/api.js";
 import { apiDuration, bytes, number, visible } from "../../../lib/format.js";
 
 /** Maximum numbers of keys and of characters of their values in a folder. */
 const KEYS = 10000;
 const CHARACTERS = 32 * 1024 * 1024;
 /** Maximum numbers of transactions and of bytes in one request. */
-const STEP = { commands: 1000, bytes: 3 * 1024 * 1024 };
+const STEP = { commands: 1000, bytes: 4 * 1024 * 1024 - 2 };
+/** The same for the changes in one transaction, and the number of changes that share none. */
+const [GROUP, ALONE] = [{ changes: 20, bytes: 64 * 1024 }, 500];
 
 /**
  * @typedef {object} Change
@@ -22,7 +24,6 @@ const STEP = { commands: 1000, bytes: 3 * 1024 * 1024 };
 /** @param {string} detail */
 export const refusal = (detail) => new Problem(400, { code: "bad_request", detail });
 const idOf = (/** @type {any} */ item) => named(item, "key").id;
-const hasSucceeded = (/** @type {any} */ result) => result.output.transaction.succeeded;
 
 /** Returns the keys of a folder. @param {string} prefix @param {string} [how] more parameters */
 export async function read(prefix, how = "") {
@@ -71,12 +72,14 @@ export function areAlike(a, b) {
   return a.length === b.length && a.every((change, at) => mark(change) === mark(b[at]));
 }
 
-/** @param {Change} change */
-function transactionOf({ id, from, to, source }) {
-  const key = fields("key", id);
-  const all = [{ ...key, version: from?.version ?? 0 }];
-  const operations = [to ? { put: { ...key, ...to } } : { delete: key }];
-  if (source) {
+/** @param {Change[]} changes */
+function transactionOf(changes) {
+  /** @type {object[][]} */
+  const [all, operations] = [[], []];
+  for (const { id, from, to, source } of changes) {
+    all.push({ ...fields("key", id), version: from?.version ?? 0 });
+    operations.push(to ? { put: { ...fields("key", id), ...to } } : { delete: fields("key", id) });
+    if (!source) continue;
     all.push({ ...fields("key", idOf(source)), version: source.version });
     operations.push({ delete: fields("key", idOf(source)) });
   }
@@ -84,42 +87,64 @@ function transactionOf({ id, from, to, source }) {
   return `{"command":{"transaction":{"if":${JSON.stringify({ all })},"then":${list}}}}`;
 }
 
-/** Returns the requests for the changes. Each is one entry of the log. @param {Change[]} changes */
-export function calls(changes) {
-  /** @type {string[][]} */
-  const steps = [];
-  let room = 0;
-  for (const command of changes.map(transactionOf)) {
-    const { size } = new Blob([command]);
-    if (size > room || steps.at(-1)?.length === STEP.commands) {
-      steps.push([]);
-      room = STEP.bytes;
-    }
-    steps.at(-1)?.push(command);
-    room -= size + 1;
+/**
+ * Splits a list into parts within two bounds. A part has at least one item.
+ * @type {<T>(items: T[], most: number, bytes: number, sizeOf: (item: T) => number) => T[][]}
+ */
+function packed(items, most, bytes, sizeOf) {
+  /** @type {(typeof items)[]} */
+  const parts = [];
+  let room = -1;
+  for (const item of items) {
+    const size = sizeOf(item);
+    if (size > room || parts.at(-1)?.length === most) [parts[parts.length], room] = [[], bytes];
+    parts.at(-1)?.push(item);
+    room -= size;
   }
+  return parts;
+}
+
+/**
+ * Returns the requests for the changes, with the changes of each transaction. The keys that were
+ * written last are the likeliest to change again, so each of them has a transaction to itself.
+ * @param {Change[]} changes
+ */
+export function stepsOf(changes, alone = changes.length > STEP.commands ? ALONE : Infinity) {
+  /** @param {Change} change */
+  const written = ({ from, source }) => Math.max(from?.version ?? 0, source?.version ?? 0);
+  const sorted = changes.toSorted((a, b) => (alone < Infinity ? written(b) - written(a) : 0));
+  const sizeOf = (/** @type {Change} */ { to }) => to?.value.length ?? 0;
+  const shared = packed(sorted.slice(alone), GROUP.changes, GROUP.bytes, sizeOf);
+  const groups = [...sorted.slice(0, alone).map((it) => [it]), ...shared];
+  const commands = groups.map((group) => ({ group, text: transactionOf(group) }));
   const [path, headers] = ["/v1/commands", { "Content-Type": "application/json" }];
-  return steps.map((step) => ({ method: "POST", path, headers, body: `[${step}]` }));
+  const steps = packed(commands, STEP.commands, STEP.bytes, (it) => toBytes(it.text).length + 1);
+  return steps.map((all) => ({
+    groups: all.map((it) => it.group),
+    call: { method: "POST", path, headers, body: `[${all.map((it) => it.text)}]` },
+  }));
 }
 
 /**
  * Sends the requests until one fails. `skipped` counts the keys that others have changed.
- * @param {import("../../../lib/api.js").Call[]} steps
+ * @param {ReturnType<typeof stepsOf>} steps @param {import("../../../lib/action.js").Write} write
  */
-export async function apply(steps) {
+export async function apply(steps, write) {
   /** @type {{indexes: number[], changed: number, skipped: number, problem?: Problem}} */
   const done = { indexes: [], changed: 0, skipped: 0 };
+  const left = [...steps];
   try {
-    for (const call of steps) {
-      const { json } = await ask(call);
-      const changed = json.filter(hasSucceeded).length;
-      if (changed) done.indexes.push(json[0].index);
-      done.changed += changed;
-      done.skipped += json.length - changed;
+    for (const { groups, call } of left) {
+      const { json } = await write(call);
+      const failed = groups.filter((_, at) => !json[at].output.transaction.succeeded);
+      if (failed.length < groups.length) done.indexes.push(json[0].index);
+      done.changed += groups.flat().length - failed.flat().length;
+      done.skipped += failed.filter((group) => group.length === 1).length;
+      left.push(...stepsOf(failed.filter((group) => group.length > 1).flat(), Infinity));
     }
   } catch (problem) {
-    if (!(problem instanceof Problem)) throw problem;
-    done.problem = problem;
+    if (done.changed === 0) throw problem;
+    done.problem = Problem.of(problem);
   }
   return done;
 }
