@@ -105,10 +105,14 @@ impl Store {
             all.entry(change.key()).or_insert(Earlier { index, record, ttl_ms: None });
         }
         for &Touch { index, ref key, version, ttl_ms, .. } in touches {
-            let earlier = all.entry(key).or_insert_with(|| Earlier {
-                index,
-                record: self.keys.get(key),
-                ttl_ms: None,
+            let earlier = all.entry(key).or_insert_with(|| {
+                // A key that is skipped may have another record by now.
+                let later = self.history.kept.next_change(key, index).filter(|change| {
+                    matches!(undo.scope, Scope::Unchanged(_))
+                        && undo.scope.indexes().binary_search(&change.index).is_err()
+                });
+                let record = later.map_or(self.keys.get(key), |change| change.before.as_ref());
+                Earlier { index, record, ttl_ms: None }
             });
             earlier.index = earlier.index.min(index);
             if earlier.record.is_some_and(|record| record.version() == version) {
@@ -136,7 +140,7 @@ impl Store {
     }
 
     /// Returns the key and index of each change after an index, and then those of each touch.
-    fn changed_after(&self, index: Index) -> impl Iterator<Item = (&[u8], Index)> {
+    pub(crate) fn changed_after(&self, index: Index) -> impl Iterator<Item = (&[u8], Index)> {
         let touches = self.history.touches_after(index).map(|it| (&it.key[..], it.index));
         self.history.after(index).map(|it| (it.key(), it.index)).chain(touches)
     }
