@@ -190,3 +190,15 @@ fn erasure_reaches_the_values_that_an_import_has_only_compared() {
         .output();
     assert_eq!(String::from_utf8(found.unwrap().stdout).unwrap(), "");
 }
+
+#[test]
+fn dry_run_of_many_pages_counts_its_deletes_against_a_quota() {
+    let (_turn, server) = (beside(), Alone::start());
+    let keys = |name| String::from_iter((0..20_000).map(|n| format!("{name}{n}: 1\n")));
+    assert_eq!(call(&server, IMPORT, &keys("a")).status, 200);
+    assert_eq!(call(&server, "PUT quotas", r#"{"prefix":"app/","keys":20000}"#).status, 200);
+    let dry = json(&call(&server, &format!("{IMPORT}&dry_run"), &keys("b")));
+    assert_eq!(dry["differences"].as_array().unwrap().len(), 40_000);
+    let adding = call(&server, "PUT kv?prefix=app&format=yaml&dry_run", "b: 1");
+    assert_refused(&adding, 507, "quota of 20000 keys");
+}

@@ -305,7 +305,12 @@ impl State {
                 Query::Scan(scan) => self.scan(&scan),
                 Query::Import(_) => {
                     let (imported, differences) = Default::default();
-                    Answer::Import(Ok(Preview { imported, differences, next: None }))
+                    Answer::Import(Ok(Preview {
+                        imported,
+                        exceeded: None,
+                        differences,
+                        next: None,
+                    }))
                 }
                 Query::Count { .. } => self.count(&query),
                 Query::LockState { lock, .. } => {

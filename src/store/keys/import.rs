@@ -115,11 +115,12 @@ impl Store {
         }
         let (imported, steps) = self.plan_import(import, at, &mut Whole::default())?;
         let writes = steps.iter().map(|step| (step.key(), step.weight()));
-        self.check_writes(writes, self.quotas.memory).map_err(Obstacle::Exceeded)?;
+        let exceeded = self.check_writes(writes, self.quotas.memory).err();
         let (mut differences, mut bytes) = (Vec::new(), 0);
         for step in &steps {
             if differences.len() as u64 >= ITEMS || bytes >= PAGE_BYTES {
-                return Ok(Preview { imported, differences, next: Some(step.key().into()) });
+                let next = Some(step.key().into());
+                return Ok(Preview { imported, exceeded, differences, next });
             }
             let (from, to) = match step {
                 Step::Put(put, _, record) => (record.as_ref(), Some(item_of(*put))),
@@ -128,6 +129,6 @@ impl Store {
             bytes += from.map_or(0, Record::bytes) + step.weight().bytes;
             differences.push(Difference { from: from.map(|it| self.item(it)), to });
         }
-        Ok(Preview { imported, differences, next: None })
+        Ok(Preview { imported, exceeded, differences, next: None })
     }
 }

@@ -48,7 +48,6 @@ fn problem(obstacle: Obstacle) -> Problem {
             let detail = format!("an import prunes at most {WHOLE_KEYS} keys; nothing was done");
             Problem::new(Code::BodyTooLarge, detail)
         }
-        Obstacle::Exceeded(exceeded) => Problem::of_quota(&exceeded),
     }
 }
 
@@ -130,6 +129,10 @@ async fn dry_run(
     app.await_room(timeout).await?;
     let (first, reply) =
         preview(app, &import, None, paging::after(read, fresh.index)).await?.split();
+    // Later pages lack the deletes before them, so only this one knows about quotas.
+    if let Some(exceeded) = &first.exceeded {
+        return Err(at(Problem::of_quota(exceeded), &reply));
+    }
     let empty = ImportResult::new(first.imported, reply.index, true);
     let part = |Preview { differences, next, .. }| {
         Part::of(differences.iter().filter_map(|it| KeyDifference::new(it, true)), next.map(Some))

@@ -79,6 +79,8 @@ pub struct Imported {
 pub struct Preview {
     /// The totals.
     pub imported: Imported,
+    /// The quota that it would exceed.
+    pub exceeded: Option<Exceeded>,
     /// The first differences in key order. The new side of each has no version yet.
     pub differences: Vec<Difference>,
     /// The key of the next difference, if there are more.
@@ -109,6 +111,4 @@ pub enum Obstacle {
     Ephemeral(Vec<u8>),
     /// It would prune a range of more than [`WHOLE_KEYS`](crate::store::limits::WHOLE_KEYS).
     TooManyKeys,
-    /// A preview has found that it would exceed a quota.
-    Exceeded(Exceeded),
 }

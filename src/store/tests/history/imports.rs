@@ -195,7 +195,7 @@ fn quota_counts_what_an_import_prunes() {
     }));
     let adding = import(vec![put("a/2", 1)], false, None);
     let preview = m.ask_of_keys(&KeyQuery::Import(adding.clone()));
-    assert!(matches!(preview, Some(KeyAnswer::Import(Err(Obstacle::Exceeded(_))))));
+    assert!(matches!(preview, Some(KeyAnswer::Import(Ok(it))) if it.exceeded.is_some()));
     assert_eq!(m.extended(&KeyCommand::Import(adding.clone())), None);
     assert_eq!(m.import(Import { prune: true, ..adding }).map(|it| it.deleted), Ok(1));
 }
