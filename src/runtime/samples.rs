@@ -121,7 +121,8 @@ impl Samples {
         }
     }
 
-    /// Counts a request for its keys and locks. `needs` names them, and is rarely called under load.
+    /// Counts a request for its keys and locks. `needs` names them, and is rarely called under
+    /// load.
     pub fn count_keys(&self, needs: impl FnOnce(&mut dyn FnMut(Need<'_>))) {
         self.count_keys_at(self.begun.elapsed(), needs);
     }

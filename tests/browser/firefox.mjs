@@ -1,4 +1,5 @@
 // The main tasks, in Debian's Firefox. Playwright can drive only its own build of Firefox.
+// biome-ignore-all lint/performance/useDomNodeTextContent: only visible text counts.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

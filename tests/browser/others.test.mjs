@@ -8,7 +8,8 @@ import { assertQuiet, user } from "./user.mjs";
 
 describe("beside others", { timeout: 900_000 }, () => {
   let cluster, chrome, page, faults, me;
-  const api = async (method, path, body) => (await cluster.call(1, method, `/v1/${path}`, body)).json;
+  const api = async (method, path, body) =>
+    (await cluster.call(1, method, `/v1/${path}`, body)).json;
   const value = async (key) => (await cluster.call(1, "GET", `/v1/kv/${key}`)).text;
   const count = async (prefix) => (await api("GET", `kv?prefix=${prefix}&count`)).count;
   const fill = (prefix, names) => {
@@ -221,7 +222,8 @@ describe("beside others", { timeout: 900_000 }, () => {
   });
 
   test("the filter of requests takes a status and a name as it is typed", async () => {
-    await cluster.call(1, "GET", "/v1/kv/Caf%C3%A9%20x?consistency=sequential&index=99999&timeout=10ms");
+    const unreached = "consistency=sequential&index=99999&timeout=10ms";
+    await cluster.call(1, "GET", `/v1/kv/Caf%C3%A9%20x?${unreached}`);
     for (const filter of ["504", "café x", "TIMEOUT"]) {
       await me.go(`lens?filter=${encodeURIComponent(filter)}`);
       await me.says("[aria-label^=Slow]", "/v1/kv/Caf");

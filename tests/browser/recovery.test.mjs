@@ -185,7 +185,8 @@ test("a page with a token fails over, over TLS", LIMIT, async (t) => {
 });
 
 for (const takesTurns of [false, true]) {
-  test(`a page behind a proxy that ${takesTurns ? "takes turns" : "fails over"}`, LIMIT, async (t) => {
+  const acts = takesTurns ? "takes turns" : "fails over";
+  test(`a page behind a proxy that ${acts}`, LIMIT, async (t) => {
     const { cluster, chrome } = await start(t, Cluster, ["--public-url", "http://127.0.0.1/below"]);
     let turn = 0;
     const proxy = await serve((...exchange) => {

@@ -19,7 +19,8 @@ export class Delayed extends Cluster {
     const port = (id) => Number(this.peer(id).split(":")[1]);
     const hold = (id) => (this.delays[id] > 0 ? sleep(this.delays[id]) : this.delays[id]);
     // A connection begins with a greeting, which has the sender's address.
-    const crosses = (id, first) => this.cut && (id === this.cut.id || first.includes(this.cut.peer));
+    const crosses = (id, first) =>
+      this.cut && (id === this.cut.id || first.includes(this.cut.peer));
     for (const id of this.ids)
       delay(port(id), port(id + 5), (first) => (crosses(id, first) ? this.cut.healed : hold(id)));
   }

@@ -170,7 +170,7 @@ fn shared_lock_is_upgraded_and_a_waiter_is_revoked() {
         until_queued(b, "s", &[one, three]);
         let away = ask(a, "DELETE", &format!("/v1/locks/s/waiters/{three}"), &[], b"");
         assert_eq!((away.status, &json(&away)["revoked"]), (200, &value!(true)), "{}", away.text());
-        assert_eq!(code(&behind.join().unwrap()), (409, "lock_held".into()), "at once");
+        assert_eq!(code(&behind.join().unwrap()), (409, "waiter_removed".into()), "at once");
         let told = json(&get(c, &format!("/v1/sessions/{three}/events?wait=5s")));
         assert_eq!(told["batches"][0]["events"], value!([{"type": "lock_lost", "lock": "s"}]));
         let nobody = ask(a, "DELETE", &format!("/v1/locks/s/waiters/{two}"), &[], b"");

@@ -1,8 +1,8 @@
 //! The sessions that an operator has removed from the queue of a lock.
 //!
 //! A client keeps its place through a series of requests with `queue` and a wait. The removal may
-//! fall between two of them, and the next one would join the queue again. So those are refused until
-//! the session releases the lock, or asks for it in another way.
+//! fall between two of them, and the next one would join the queue again. So those are refused
+//! until the session releases the lock, or asks for it in another way.
 
 use super::LockRequest;
 use crate::{Context, Event, SessionId, Store};

@@ -333,6 +333,13 @@ class Asyncio(Both, unittest.IsolatedAsyncioTestCase):
             await soon(asyncio.wait([task]))
             self.assertEqual((task.cancelled(), self.lock_state("queue")), (True, []))
 
+    async def test_removed_waiter_does_not_return(self):
+        async with self.client.lock(self.key):
+            task = asyncio.create_task(self.hold(self.client))
+            cluster.call(f"DELETE locks/{self.key}/waiters/{(await self.queued())[0]}")
+            await self.fails(task, "waiter_removed", copycat.LockHeld)
+            self.assertEqual(self.lock_state("queue"), [])
+
     async def test_repeated_cancellation_leaks_no_lock(self):
         for request in ("PUT /v1/locks", "PUT /v1/kv", "DELETE"):
             proxy, reached = self.proxy(), threading.Event()

@@ -182,6 +182,15 @@ test("a lock excludes others, and passes on", async () => {
   await idle;
 });
 
+test("a removed waiter does not return", async () => {
+  await using _held = await client.lock("removal");
+  const refused = assert.rejects(client.lock("removal"), LockHeld);
+  await until(() => waiters("removal"));
+  await api(`locks/removal/waiters/${(await api("locks/removal")).queue[0].session}`, "DELETE");
+  await refused;
+  assert.equal(await waiters("removal"), 0);
+});
+
 test("a revoked lock is fenced by the server, and signalled without a write too", async () => {
   const revoked = async (ttlMs: number) => {
     const lock = await client.lock("revoked", { ttlMs });

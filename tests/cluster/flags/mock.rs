@@ -36,7 +36,7 @@ fn answer(request: &str, backup: &[u8]) -> (u16, Vec<u8>) {
             let lines = items.iter().map(|item| format!("{item}\n")).collect::<String>();
             return (200, (lines + "{\"end\":true,\"index\":5}\n").into());
         }
-        () if has("GET /v1/locks") => {
+        () if has("GET") && has("/v1/locks") => {
             let lock = |it: u64| json!({ "lock": it.to_string(), "holders": [{ "session": it }] });
             (all["locks"], all["holders"]) = (json!([lock(1), lock(2)]), lock(1)["holders"].take());
         }

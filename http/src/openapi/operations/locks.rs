@@ -103,10 +103,10 @@ pub(super) fn all() -> Vec<Operation> {
             "Takes a lock away from a holder",
         )
         .about(
-            "The holder is told by an event, `lock_lost`, and its token is void. A session that was \
-             opened for this lock, with `ttl`, ends with the reason `revoked`: its other locks are \
-             released, and its ephemeral keys deleted. Any other session lives on. For a session \
-             that has expired, its lock delay ends.",
+            "The holder is told by an event, `lock_lost`, and its token is void. A session that \
+             was opened for this lock, with `ttl`, ends with the reason `revoked`: its other locks \
+             are released, and its ephemeral keys deleted. Any other session lives on. For a \
+             session that has expired, its lock delay ends.",
         )
         .takes(locks::REVOKE, COMMAND)
         .answers(200, "It is done.", vec![(JSON, shape("Revoked"))])
@@ -120,9 +120,9 @@ pub(super) fn all() -> Vec<Operation> {
         )
         .about(
             "The session that waited is told by an event, `lock_lost` without a token. Its waiting \
-             requests fail with `waiter_removed`. So do its later ones with both `queue` and `wait`, \
-             until it releases the lock or asks for it in another way. A session that was opened \
-             for this lock ends, and any other lives on.",
+             requests fail with `waiter_removed`. So do its later ones with both `queue` and \
+             `wait`, until it releases the lock or asks for it in another way. A session that was \
+             opened for this lock ends, and any other lives on.",
         )
         .takes(locks::DISMISS, COMMAND)
         .answers(200, "It is done.", vec![(JSON, shape("Dismissed"))])
