@@ -79,21 +79,29 @@ pub(crate) fn is_array(body: &[u8]) -> bool {
 /// Returns true if the body is nested deeper than `bound`. This is checked before anything is
 /// built, so that a client's nesting cannot exhaust the parser's stack.
 fn is_deeper(body: &[u8], bound: usize) -> bool {
-    let (mut depth, mut text, mut escaped) = (0_usize, false, false);
-    for byte in body {
+    let (mut depth, mut rest) = (0_usize, body);
+    while let [byte, after @ ..] = rest {
+        rest = after;
         match byte {
-            _ if escaped => escaped = false,
-            b'\\' if text => escaped = true,
-            b'"' => text = !text,
-            b'[' | b'{' if !text => depth += 1,
-            b']' | b'}' if !text => depth = depth.saturating_sub(1),
+            b'"' => rest = after_string(rest),
+            b'[' | b'{' if depth == bound => return true,
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth = depth.saturating_sub(1),
             _ => {}
-        }
-        if depth > bound {
-            return true;
         }
     }
     false
+}
+
+/// Returns the bytes after the closing quote of a string that has begun.
+fn after_string(mut rest: &[u8]) -> &[u8] {
+    while let Some(at) = memchr::memchr2(b'"', b'\\', rest) {
+        if rest[at] == b'"' {
+            return &rest[at + 1..];
+        }
+        rest = rest.get(at + 2..).unwrap_or_default();
+    }
+    &[]
 }
 
 #[cfg(test)]

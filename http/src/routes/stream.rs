@@ -21,15 +21,23 @@ pub(super) struct Part<P> {
 }
 
 impl<P> Part<P> {
-    /// Creates a page of a JSON array: its items with commas between them.
+    /// Creates a page of a JSON array: its items, each after a comma.
     pub(super) fn of(items: impl IntoIterator<Item: Serialize>, next: Option<P>) -> Self {
-        let mut text = Vec::new();
+        Self::of_about(0, items, next)
+    }
+
+    /// Works like [`of`](Self::of), and copies less if the text has at most `bytes`.
+    pub(super) fn of_about(
+        bytes: usize,
+        items: impl IntoIterator<Item: Serialize>,
+        next: Option<P>,
+    ) -> Self {
+        let mut text = Vec::with_capacity(bytes);
         for item in items {
+            text.push(b',');
             // Neither a vector nor the shapes of this crate can fail.
             let _ = serde_json::to_writer(&mut text, &item);
-            text.push(b',');
         }
-        text.pop();
         Self { text, next }
     }
 }
@@ -103,16 +111,18 @@ where
 }
 
 /// Adds the parts of a document that surround a page.
-fn framed<P>(empty: &[u8], written: Written, Part { text, next }: Part<P>) -> Part<(Written, P)> {
+fn framed<P>(empty: &[u8], written: Written, part: Part<P>) -> Part<(Written, P)> {
+    let Part { mut text, next } = part;
     let (head, tail) = empty.split_at(empty.iter().position(|&b| b == b']').unwrap_or(0));
-    let before = match written {
-        Written::Nothing => head,
-        Written::Items if !text.is_empty() => b",",
-        Written::Head | Written::Items => b"",
-    };
     let has_items = written == Written::Items || !text.is_empty();
+    if written != Written::Items {
+        let before = if written == Written::Nothing { head } else { b"" };
+        text.splice(..text.len().min(1), before.iter().copied());
+    }
+    if next.is_none() {
+        text.extend_from_slice(tail);
+    }
     let written = if has_items { Written::Items } else { Written::Head };
-    let text = [before, &text, if next.is_none() { tail } else { b"" }].concat();
     Part { text, next: next.map(|next| (written, next)) }
 }
 

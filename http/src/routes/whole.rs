@@ -18,6 +18,11 @@ pub(super) const LINES: &str = "application/x-ndjson";
 /// The key at which a page begins, and the index of the page before it.
 type Position = (Option<Vec<u8>>, u64);
 
+/// Returns the usual size of a page as JSON, in which an item has its names and numbers.
+fn text_bytes(found: &Found) -> usize {
+    found.bytes() + 64 * (found.items.len() + 1)
+}
+
 /// The pages of one state. They come from a view while there is one, and else from the history.
 pub(super) struct Pages {
     app: Shared,
@@ -69,19 +74,20 @@ impl Pages {
     }
 
     fn items(&self, found: Found) -> Part<Position> {
+        let bytes = text_bytes(&found);
         let next = found.next.map(|key| (Some(key), found.from.index));
-        Part::of(self.listing.items(&found.items), next)
+        Part::of_about(bytes, self.listing.items(&found.items), next)
     }
 
     /// Returns the lines of a page. The last line of a list is its end or its error.
     fn lines(&self, found: Result<Found, Problem>) -> Part<Position> {
-        let Found { items, next, from, .. } = match found {
-            Ok(found) => found,
+        let (bytes, Found { items, next, from, .. }) = match found {
+            Ok(found) => (text_bytes(&found), found),
             Err(it) => {
                 return Part { text: json::line(&json!({ "error": it.json() })), next: None };
             }
         };
-        let mut text = Vec::new();
+        let mut text = Vec::with_capacity(bytes);
         for item in self.listing.items(&items) {
             // Neither a vector nor the shapes of this crate can fail.
             let _ = serde_json::to_writer(&mut text, &item);
