@@ -8,7 +8,10 @@ use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 
 /// The least pause after a slice of work. It leaves the disk to flushes.
-pub(super) const SHORTEST: Duration = Duration::from_millis(2);
+const SHORTEST: Duration = Duration::from_millis(2);
+/// If the other threads have used less CPU time since the last slice, they have served no request,
+/// and there is no pause.
+const IDLE: Duration = Duration::from_micros(20);
 /// The longest pause, so that a snapshot advances under any load.
 const LONGEST: Duration = Duration::from_millis(20);
 /// The most that longer pauses add to a snapshot. Meanwhile, the log grows and callers wait.
@@ -37,27 +40,32 @@ impl Used {
     }
 }
 
-/// The pace of one snapshot.
+/// The pace of one job.
 #[derive(Debug)]
 pub(super) struct Pace {
+    /// True if no pause may be longer than [`SHORTEST`].
+    is_urgent: bool,
     first: Used,
     last: Used,
     delay: Duration,
 }
 
 impl Pace {
-    pub(super) fn new(now: Used) -> Self {
-        Self { first: now, last: now, delay: Duration::ZERO }
+    pub(super) fn new(now: Used, is_urgent: bool) -> Self {
+        Self { is_urgent, first: now, last: now, delay: Duration::ZERO }
     }
 
     /// Returns the pause after a slice that has just ended.
     pub(super) fn pause(&mut self, now: Used) -> Duration {
         let last = std::mem::replace(&mut self.last, now);
-        if now.thread < self.first.thread + UNPACED || self.delay >= DELAY {
-            return SHORTEST;
-        }
         let own = now.thread.saturating_sub(last.thread);
         let others = now.process.saturating_sub(last.process + own);
+        if others < IDLE {
+            return Duration::ZERO;
+        }
+        if self.is_urgent || now.thread < self.first.thread + UNPACED || self.delay >= DELAY {
+            return SHORTEST;
+        }
         let pause = (own * PER_OWN).min(others * PER_OTHERS).clamp(SHORTEST, LONGEST);
         self.delay += pause.saturating_sub(SHORTEST);
         pause
@@ -73,7 +81,7 @@ mod tests {
     /// Returns the pause after some slices, beside threads that use a percentage of a core.
     fn pause_after(slices: u32, each: Duration, percent: u32) -> Duration {
         let mut used = Used { thread: 5000 * MS, process: 9000 * MS };
-        let mut pace = Pace::new(used);
+        let mut pace = Pace::new(used, false);
         (0..slices).fold(SHORTEST, |pause, _| {
             used.thread += each;
             used.process += each + (each + pause) * percent / 100;
@@ -88,7 +96,12 @@ mod tests {
     }
 
     #[test]
-    fn small_snapshots_and_idle_servers_keep_the_full_speed() {
+    fn idle_server_does_not_pause() {
+        assert_eq!([1, 500].map(|slices| pause_after(slices, MS, 0)), [Duration::ZERO; 2]);
+    }
+
+    #[test]
+    fn small_snapshots_and_quiet_servers_pause_least() {
         assert_eq!(pause_after(9, MS, 100), SHORTEST);
         assert_eq!(pause_after(500, MS, 1), SHORTEST);
     }

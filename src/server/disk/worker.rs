@@ -1,7 +1,7 @@
 //! The thread that writes snapshots and compacts logs. It works slowly, so that the disk is free
 //! for flushes, and the cores for requests.
 
-use super::pace::{self, Pace, Used};
+use super::pace::{Pace, Used};
 use crate::engine::Work;
 use crate::inbox::{Event, Inbox};
 use copycat_storage::AnyDisk;
@@ -11,7 +11,8 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 
-/// The number of bytes that are read or written between two pauses: some 100 MB per second at most.
+/// The number of bytes that are read or written between two pauses. On a busy server, that makes
+/// some 100 MB per second at most.
 const SLICE: usize = 256 * 1024;
 
 /// A handle to the worker thread.
@@ -58,13 +59,12 @@ fn run(queue: &Receiver<Work<AnyDisk>>, inbox: &Inbox, flags: &[Arc<AtomicBool>;
     while let Ok(work) = queue.recv() {
         let [stopping, hurries] = flags.clone();
         // A compaction must free the disk as fast as writers fill it.
-        let is_paced = !matches!(work, Work::Compact(_));
-        let pace = Mutex::new(Pace::new(Used::now()));
+        let pace = Mutex::new(Pace::new(Used::now(), matches!(work, Work::Compact(_))));
         let pause = move || pace.lock().unwrap_or_else(PoisonError::into_inner).pause(Used::now());
         let rest = move || {
             let goes_on = !stopping.load(Ordering::Acquire);
             if goes_on && !hurries.load(Ordering::Relaxed) {
-                thread::sleep(if is_paced { pause() } else { pace::SHORTEST });
+                thread::sleep(pause());
             }
             goes_on
         };
