@@ -20,7 +20,7 @@ SEEDS_OF_TWO ?= 10000
 STEPS ?= 4200
 # The length of a run of `workloads`, which outlasts the idempotency window.
 WORKLOAD_SECONDS ?= 720
-WORKLOADS ?= apps zones kubernetes discovery years full shapes
+WORKLOADS ?= apps zones kubernetes discovery years full shapes storm
 # Tests run the code that ships. Only the simulator and one storage test get `planted-bugs`, which
 # also shrinks tree nodes and snapshot pieces.
 SHIPPED = --workspace --exclude copycat-sim
@@ -163,7 +163,7 @@ campaign: ## the long versions, some six hours: the targets from here to `idle`
 workloads: build ## applications (also across zones), Kubernetes and service discovery through faults, the last two also on etcd; six runs of 12 minutes, then years of overwrites, and full servers
 	@status=0
 	for workload in $(WORKLOADS); do
-		[[ $$workload =~ years|full|shapes ]] && seconds= || seconds=$(WORKLOAD_SECONDS)
+		[[ $$workload =~ years|full|shapes|storm ]] && seconds= || seconds=$(WORKLOAD_SECONDS)
 		tests/workloads/run $(PROGRAM) $$workload $$seconds || status=1
 	done
 	exit $$status
@@ -252,6 +252,11 @@ strain: packaged ## the tail of latencies and the memory of a key, into docs/ (S
 
 scale: packaged ## server CPU and memory of many watches, leases and keys, against etcd (SCALE="--only resume" for a look)
 	@benches/scale/run $(DIST) $(SCALE)
+
+everyday: ## everyday jobs through each interface, against Consul and etcd (EVERYDAY="--only get --tls off" for a look)
+	@$(CARGO) build --release --example bench-native
+	$(CARGO) build --release
+	benches/scale/run target/release/copycat everyday $(EVERYDAY)
 
 ## Releases and the manual
 
