@@ -16,6 +16,8 @@ use copycat_storage::Meta;
 const HUNG: u64 = 4 * ELECTION_TIMEOUT + ELECTION_TIMEOUT / 2;
 /// Duration of a flush, in microseconds, from which an engine may take its disk for slow.
 const SLOW: u64 = 90_000;
+/// The number of polls in a row after which an engine counts as spinning.
+const POLLS: u32 = 100_000;
 
 impl World {
     pub(crate) fn start(&mut self, at: usize) -> Result<(), String> {
@@ -109,7 +111,9 @@ impl World {
         }
         // A driver takes several inputs in one batch, so the poll sometimes comes later.
         let batch = !self.healed && self.rng.chance(1, 10);
+        let mut polls = 0..POLLS;
         while !batch && result.is_ok() {
+            polls.next().ok_or_else(|| format!("server {} polls for ever", at + 1))?;
             let Some(engine) = &mut self.servers[at].engine else { break };
             match engine.poll(now) {
                 // Check now, because the next step may discard what this one has committed.

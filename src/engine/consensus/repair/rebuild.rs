@@ -24,6 +24,8 @@ pub(super) struct Rebuild {
     missing: Vec<EntryId>,
     useless: Vec<SnapshotId>,
     retry_at: Duration,
+    /// The earliest time for another copy of its own snapshot. A full disk ends one at once.
+    copy_at: Duration,
     /// The entry that it waits for.
     next: Option<EntryId>,
     /// The time from which it waits for no member, once it has reached its old end.
@@ -92,7 +94,10 @@ impl<D: Disk> Engine<D> {
         if has_waited {
             self.end_rebuild();
         } else if let Some(own) = self.own_snapshot().filter(|own| own.index > end.1) {
-            self.take_snapshot_from(now, self.id, own);
+            if now.monotonic >= self.repairs.rebuild.copy_at {
+                self.repairs.rebuild.copy_at = now.monotonic + self.heartbeat_interval();
+                self.take_snapshot_from(now, self.id, own);
+            }
             return Ok(self.is_receiving());
         } else if let Some(best) = self.best_log().filter(|best| best.end() > end) {
             return self.follow_log(now, &best);
