@@ -46,8 +46,8 @@ fn is_satisfied(operation: &str, name: &str, request: &Value, seen: &Seen) -> bo
         (_, "Last-Event-ID") => request["query"].get("after").is_some(),
         (_, "after") => request["header"].get("Last-Event-ID").is_some(),
         ("query", "start") => request["body"]["query"]["list"].get("cursor").is_some(),
-        // A search goes downwards, and the log has one entry from there on.
-        ("list_entries", "limit") => is_given("key") && request["query"]["from"] == 1,
+        // A search goes downwards, and below `from` the key may have only one entry.
+        ("list_entries", "limit") => is_given("key") && request["query"].get("from").is_some(),
         (_, "meta") => is_given("preview"),
         ("remove_quota", "sessions") => is_given("token"),
         // A repeat is based on an old configuration, or finds its work done.
