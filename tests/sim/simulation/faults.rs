@@ -210,10 +210,13 @@ impl World {
         let server = &mut self.servers[at];
         let Some(engine) = server.engine.take() else { return };
         let storage = engine.storage();
+        server.durable_before_loss.append(&mut server.durable_when_down);
+        let is_lost = engine.status().lost_log;
+        server.durable_before_loss.retain(|&(index, _)| is_lost && index > committed);
         server.durable_when_down = (committed + 1..=storage.durable_index())
             .filter_map(|index| Some((index, storage.term(index)?)))
             .collect();
-        server.lost_when_down = server.repair.take().is_some() || engine.status().lost_log;
+        server.lost_when_down = server.repair.take().is_some() || is_lost;
         // A dropped log writes its buffer, and a killed one does not.
         if !power {
             server.disk.restart();

@@ -55,6 +55,8 @@ pub(crate) struct Server {
     seed: u64,
     /// The durable entries above the global commit index when it went down.
     pub durable_when_down: Vec<(u64, u64)>,
+    /// Those of the earlier times, if it has been without its log ever since.
+    pub durable_before_loss: Vec<(u64, u64)>,
     /// True if its log was lost while it was down. Once it is up, its engine reports this.
     pub log_gone: bool,
     /// True if it had not recovered its log when it went down.
@@ -124,6 +126,7 @@ impl Server {
             wall_offset,
             seed,
             durable_when_down: Vec::new(),
+            durable_before_loss: Vec::new(),
             log_gone: false,
             lost_when_down: false,
             repair: None,
@@ -291,7 +294,8 @@ impl Server {
     pub(crate) fn wipe(&mut self, rng: &mut Rng) {
         assert!(self.engine.is_none(), "it is down");
         self.disk = MemDisk::buffered(self.buffer_size);
-        self.lost_disks.insert(self.identity, std::mem::take(&mut self.durable_when_down));
+        self.durable_before_loss.append(&mut self.durable_when_down);
+        self.lost_disks.insert(self.identity, std::mem::take(&mut self.durable_before_loss));
         (self.log_gone, self.lost_when_down, self.flipped, self.damage) =
             (false, false, false, None);
         self.seed = rng.next_u64();

@@ -118,6 +118,12 @@ impl Invariants {
                 }
                 continue;
             }
+            let had = |s: &Server| {
+                s.durable_when_down
+                    .iter()
+                    .chain(&s.durable_before_loss)
+                    .any(|&it| it == (index, term))
+            };
             let has = |s: &&Server| match &s.engine {
                 Some(e)
                     if e.storage().durable_index() >= index
@@ -127,8 +133,8 @@ impl Invariants {
                 }
                 // Entries that it acknowledged before it lost its log may still be counted, because
                 // it votes for nobody until it has recovered them.
-                Some(e) => e.status().lost_log && s.durable_when_down.contains(&(index, term)),
-                None => s.durable_when_down.contains(&(index, term)),
+                Some(e) => e.status().lost_log && had(s),
+                None => had(s),
             };
             // The configuration at the entry, or a later one: a leader counts by the latest that it
             // has.
