@@ -24,7 +24,8 @@ pub struct Options {
     /// The size in bytes of those messages from which the leader waits, too. It must not be 0.
     pub inflight_bytes: u64,
     /// The minimum interval between two messages with entries to a voter that no commit and no
-    /// request waits for. Such a voter then flushes less often. With zero, entries leave at once.
+    /// request waits for. Such a voter then flushes less often. It is also the time for which a
+    /// query waits for a majority before the other voters are asked. With zero, nothing waits.
     pub append_pace: Duration,
     /// The same for a passive member. No commit ever waits for one, so this may be longer.
     pub feed_pace: Duration,

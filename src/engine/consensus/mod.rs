@@ -434,6 +434,7 @@ impl<D: Disk> Engine<D> {
             self.fetch_at(),
             self.repair_at(),
             self.read_round_at(),
+            self.rest_asked_at(),
         ];
         others.into_iter().flatten().fold(next, Duration::min)
     }

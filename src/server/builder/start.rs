@@ -306,7 +306,7 @@ fn lose_unflushed(settings: &Settings, engine: &mut Engine<AnyDisk>) -> Result<(
 }
 
 /// The interval at which voters get entries that no commit waits for. A stall of another member's
-/// disk delays writes by up to this time.
+/// disk or process delays requests by up to this time.
 const APPEND_PACE: Duration = Duration::from_millis(4);
 /// The interval at which passive members get entries that no request waits for. Sequential reads
 /// there may be that much older.

@@ -61,6 +61,21 @@ fn entries_are_not_held_back_from_a_member_whose_reader_waits() {
     assert!(lab.trace.contains(": 2 (Sequential)"), "{}", lab.trace);
 }
 
+#[test]
+fn read_asks_a_majority_at_once_and_the_others_after_the_pace() {
+    let answers = |lab: &Lab| lab.trace.matches(": 1 (Linearizable)").count();
+    let lab = &mut busy("1 2 3", Options::default());
+    after(lab, &["get 3 a linearizable", "drop 3 2"]);
+    assert_eq!(answers(lab), 1);
+    after(lab, &["get 3 a linearizable", "drop 3 1"]);
+    let due = lab.now().monotonic + Duration::from_millis(4);
+    assert_eq!((answers(lab), lab.running(3).deadline()), (1, due));
+    after(lab, &["wait 4ms"]);
+    assert_eq!(answers(lab), 2);
+    after(lab, &["get 3 a linearizable", "drop 3 1"]);
+    assert_eq!(answers(lab), 3, "server 2 has taken the place of server 1");
+}
+
 /// Starts a cluster whose passive member, server 4, has just been fed.
 pub(super) fn feeding() -> Lab {
     let feed_pace = Duration::from_millis(20);

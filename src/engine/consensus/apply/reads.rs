@@ -113,6 +113,11 @@ impl Reads {
         }
     }
 
+    /// Returns the time at which the first round after this one began, if queries wait for it.
+    pub(in crate::consensus) fn begin_after(&self, number: u64) -> Option<Duration> {
+        self.rounds.iter().find(|round| round.number > number).map(|round| round.began)
+    }
+
     pub(in crate::consensus) fn learned(&self) -> Option<Index> {
         self.learned
     }
@@ -293,6 +298,7 @@ impl<D: Disk> Engine<D> {
 
     /// Starts a round of heartbeats if queries wait for one that can begin now.
     pub(in crate::consensus) fn begin_read_round(&mut self, now: Now) {
+        let owes_round = self.leading().is_some_and(|it| !it.round_unsent.is_empty());
         if !self.needs_read_round(now) {
             return;
         }
@@ -300,6 +306,9 @@ impl<D: Disk> Engine<D> {
         let number = self.start_round(now);
         let waiting = std::mem::take(&mut self.reads.arrived);
         self.reads.rounds.push_back(Round { number, began: now.monotonic, read_index, waiting });
+        if !owes_round && !self.options.append_pace.is_zero() {
+            self.ask_only_majority();
+        }
     }
 
     /// Performs tasks whose conditions are met. Returns whether there are more.

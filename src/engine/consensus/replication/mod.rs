@@ -12,6 +12,7 @@ pub(super) mod progress;
 pub(super) mod promises;
 pub(super) mod quorum;
 pub(super) mod recent;
+mod rounds;
 pub(super) mod traffic;
 
 use super::{Engine, Fatal, RoleState};
@@ -34,6 +35,7 @@ impl<D: Disk> Engine<D> {
             RoleState::Leader(leader) => leader.progress.keys().copied().collect(),
             _ => return Ok(()),
         };
+        self.ask_rest(now);
         let mut next_due = None;
         for id in members {
             let votes = self.configuration().is_voter(id);
@@ -140,6 +142,7 @@ impl<D: Disk> Engine<D> {
         let entries = if with_entries { self.entries_from(next, count)? } else { Vec::new() };
         let RoleState::Leader(leader) = &mut self.role else { return Ok(false) };
         let Some(p) = leader.progress.get_mut(&to) else { return Ok(false) };
+        p.round_sent = leader.round;
         if !entries.is_empty() {
             p.sent_entries(&entries);
             p.pace(self.storage.last_index(), now.monotonic + self.options.append_pace);

@@ -39,6 +39,8 @@ pub(in crate::consensus) struct Progress {
     is_stalled: bool,
     /// The highest round that the member has answered.
     pub(in crate::consensus) round: u64,
+    /// The highest round that it was sent.
+    pub(super) round_sent: u64,
     pub(in crate::consensus) heard: Duration,
     /// Time of the member's last reply in this leader's term.
     pub(in crate::consensus) answered: Option<Duration>,
@@ -83,6 +85,7 @@ impl Progress {
             inflight: VecDeque::new(),
             is_stalled: false,
             round: 0,
+            round_sent: 0,
             heard: now,
             answered: None,
             steady_since: now,
