@@ -6,7 +6,7 @@
 use super::bell::Bell;
 use crate::engine::machine::Topic;
 use copycat_protocol::limits::Limit;
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -17,7 +17,8 @@ const WAITERS: usize = Limit::Waiters.row().default;
 /// write waits for so many answers in each of its turns.
 pub(super) const SLICE: usize = 16;
 
-type ByTopic = HashMap<Topic, HashMap<u64, Arc<Bell>>>;
+/// The waiters for each topic, in the order in which they came.
+type ByTopic = HashMap<Topic, BTreeMap<u64, Arc<Bell>>>;
 
 /// All waiters of a server. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -68,8 +69,7 @@ impl Waiters {
     /// Wakes the waiters for these topics, which entries through `index` have changed.
     pub(super) fn wake(&self, topics: &[Topic], index: u64) {
         let by_topic = self.lock();
-        for bell in topics.iter().filter_map(|topic| by_topic.get(topic)).flat_map(HashMap::values)
-        {
+        for (_, bell) in topics.iter().filter_map(|topic| by_topic.get(topic)).flatten() {
             bell.ring(index);
         }
     }
@@ -77,7 +77,7 @@ impl Waiters {
     /// Wakes all waiters, so that they look again. Called when the server ends, has installed a
     /// snapshot, or applies no entries.
     pub(super) fn wake_all(&self) {
-        for bell in self.lock().values().flat_map(HashMap::values) {
+        for bell in self.lock().values().flat_map(BTreeMap::values) {
             bell.ring(0);
         }
     }
@@ -169,7 +169,7 @@ mod tests {
             assert!(due.wake(&waiters, &[key("a"), key("a")], index));
         }
         let woken: Vec<_> = all.iter().filter_map(|one| one.woken.take()).collect();
-        assert_eq!([1, 2, 3].map(|i| woken.iter().filter(|&&at| at == i).count()), [SLICE; 3]);
+        assert_eq!(woken, [[1; SLICE], [2; SLICE], [3; SLICE]].concat());
         assert!(due.wake(&waiters, &[], 4) && !due.wake(&waiters, &[], 4));
         assert_eq!(all.iter().filter(|one| one.woken.take() == Some(3)).count(), 2 * SLICE);
     }
