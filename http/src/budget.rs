@@ -42,8 +42,8 @@ impl AsRef<[u8]> for Piece {
 
 /// Returns a piece of a stream, which takes over a share.
 pub(crate) fn piece(data: Vec<u8>, mut share: Share) -> Bytes {
-    share.add(data.len().saturating_sub(share.bytes()));
-    share.give_back(share.bytes() - data.len());
+    share.add(data.capacity().saturating_sub(share.bytes()));
+    share.give_back(share.bytes() - data.capacity());
     Bytes::from_owner(Piece { data, _share: share })
 }
 
@@ -68,7 +68,9 @@ mod tests {
     #[test]
     fn piece_of_a_stream_counts_until_all_of_it_is_sent() {
         let budget = Budget::new(1000);
-        let rest = piece(vec![7; 100], budget.share()).slice(99..);
+        let mut data = vec![7; 100];
+        data.truncate(50);
+        let rest = piece(data, budget.share()).slice(49..);
         assert_eq!(budget.figures().0, 100);
         drop(rest);
         assert_eq!(budget.figures().0, 0);

@@ -64,7 +64,7 @@ where
                 Some(first) => first,
                 None => read(position.clone()).await.map_err(|it| interrupted(&it))?,
             };
-            let bytes = text.len();
+            let bytes = text.capacity();
             if share.fit(bytes, true) {
                 return Ok(Some((budget::piece(text, share), (next, None, read, budget))));
             }
