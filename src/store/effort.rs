@@ -24,12 +24,12 @@ impl Store {
         let Some(part) = self.parts.get(&session) else { return 0 };
         let locks = part.locks.iter().map(|name| self.release_cost(name));
         let others = total_effort(locks) + part.watches.len() as u64;
-        total_effort(part.keys.iter().map(|it| self.delete_cost(it.key())).chain([others]))
+        total_effort(part.keys.iter().map(|it| self.key_cost(it.key())).chain([others]))
     }
 
     pub(super) fn timer_cost(&self, data: &[u8]) -> u64 {
         decode_operation(data).map_or(1, |timer| match timer {
-            TimerData::Key(key) => self.delete_cost(&key),
+            TimerData::Key(key) => self.key_cost(&key),
             TimerData::EndSession(session) => self.close_cost(session),
             TimerData::GiveUp { lock, .. } | TimerData::EndDelay { lock, .. } => {
                 self.release_cost(&lock)
@@ -106,15 +106,11 @@ impl Store {
     }
 
     pub(super) fn key_cost(&self, key: &[u8]) -> u64 {
-        1 + self.watches.effort(key)
-    }
-
-    pub(super) fn delete_cost(&self, key: &[u8]) -> u64 {
-        self.key_cost(key) + self.defrag.0.copies(self.keys.len())
+        1 + self.watches.effort(key) + self.copies_per_change()
     }
 
     pub(super) fn range_cost(&self, range: &KeyRange, limit: u64) -> u64 {
         let records = (0..limit).zip(list::within(&self.keys, range));
-        1 + total_effort(records.map(|(_, record)| self.delete_cost(record.key())))
+        1 + total_effort(records.map(|(_, record)| self.key_cost(record.key())))
     }
 }

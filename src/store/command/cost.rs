@@ -20,7 +20,7 @@ impl Store {
             C::Put { key, .. } | C::Create { prefix: key, .. } | C::Add { key, .. } => {
                 self.key_cost(key)
             }
-            C::Delete { key, .. } => self.delete_cost(key),
+            C::Delete { key, .. } => self.key_cost(key),
             C::DeletePrefix { prefix, limit } => {
                 self.range_cost(&KeyRange::of_prefix(prefix.clone()), *limit)
             }
@@ -88,7 +88,7 @@ impl Store {
             | Operation::PutEphemeral { key, .. }
             | Operation::PutKeeping { key, .. }
             | Operation::Add { key, .. } => self.key_cost(key),
-            Operation::Delete { key } => self.delete_cost(key),
+            Operation::Delete { key } => self.key_cost(key),
             Operation::DeleteRange { range, limit } => self.range_cost(range, *limit),
             Operation::DeleteAll { range } => self.range_cost(range, WHOLE_KEYS),
             Operation::List(scan) | Operation::ListAll(scan) => {
@@ -109,7 +109,8 @@ impl Store {
         match command {
             C::Undo(undo) => self.effort_of_undo(undo),
             C::SetLag { .. } => 0,
-            C::Forget(index) => (history.count_after(0) - history.count_after(*index)) / 8,
+            // Each dropped change may begin a defragmentation.
+            C::Forget(index) => history.count_after(0) - history.count_after(*index),
             C::Compact(_) | C::SetBudget(_) | C::SetDefaultBudget(_) | C::Clear => {
                 (history.count_after(0) + history.archive.len() + self.values.batches()) / 8
             }

@@ -1,80 +1,120 @@
 //! Defragmentation of the records' memory.
 //!
-//! An allocator returns only whole pages, and after deletes in no order, each page still has a
-//! record. So when a third of the keys is gone, further deletes copy the other records, which the
-//! allocator puts side by side. That costs at most two copies per delete in the long run.
+//! An allocator returns only whole pages. Records are freed when they leave the history, and after
+//! deletes or overwrites in no order, each page still has one that lives on. So when keys and
+//! changes have shrunk by a quarter, a pass copies all records, which the allocator puts side by
+//! side. Each further change that leaves pays for a few copies.
 //!
 //! Servers do this at different times, so it must not change the state.
 
-use crate::Store;
+use crate::{Record, Store};
 use copycat_engine::machine::GREAT_EFFORT;
 
-/// The number of short records that a delete copies.
-const PACE: usize = 8;
+/// The number of short records that a dropped change copies.
+const PACE: u64 = 8;
 /// The bytes of a record that count as a further one.
 const SHORT: usize = 512;
 /// Tests have few keys.
 const IS_TEST: bool = cfg!(any(test, feature = "planted-bugs"));
 /// The number of short records in a step.
-const STEP: usize = if IS_TEST { 2 } else { 128 };
-/// The number of deleted keys below which no pass begins.
-const FEW: usize = STEP * STEP;
-/// The number of deletes by which an estimate looks ahead.
-const AHEAD: usize = FEW / 4;
-const _: () = assert!(IS_TEST || AHEAD as u64 >= GREAT_EFFORT);
+const STEP: u64 = if IS_TEST { 2 } else { 128 };
+/// The shrinkage below which no pass begins.
+const FEW: u64 = STEP * STEP;
+/// The number of changes by which an estimate looks ahead.
+const AHEAD: u64 = FEW / 4;
+const _: () = assert!(IS_TEST || AHEAD >= GREAT_EFFORT);
+
+/// The place at which a pass continues.
+#[derive(Clone, Debug)]
+enum Place {
+    Key(Vec<u8>),
+    /// After so many changes, dropped ones included.
+    Change(u64),
+    /// After so many old versions.
+    Version(u64),
+}
 
 /// The progress of defragmentation.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Defrag {
-    /// The greatest number of keys since the last pass began.
-    peak: usize,
-    /// The key at which a running pass continues.
-    next: Option<Vec<u8>>,
+    /// The greatest number of keys and changes since the last pass began.
+    peak: u64,
+    next: Option<Place>,
+    /// The number of dropped changes that were counted.
+    dropped: u64,
     /// The number of short records that this pass is behind its pace.
-    owed: usize,
+    owed: u64,
 }
 
 impl Defrag {
-    fn is_due(&self, keys: usize) -> bool {
-        self.peak.saturating_sub(keys) >= FEW.max(self.peak / 3)
-    }
-
-    /// Returns the number of records that a delete among so many keys may copy. That includes a
-    /// pass which begins within an entry of less than great effort.
-    pub(crate) fn copies(&self, keys: usize) -> u64 {
-        let is_near = self.is_due(keys.saturating_sub(AHEAD));
-        if self.next.is_some() || is_near { PACE as u64 } else { 0 }
-    }
-
-    /// Notes a delete, after which there are so many keys.
-    pub(crate) fn note(&mut self, keys: usize) {
-        self.peak = self.peak.max(keys + 1);
-        if self.next.is_some() {
-            self.owed += PACE;
-        } else if self.is_due(keys) {
-            *self = Self { peak: keys, next: Some(Vec::new()), owed: 0 };
-        }
+    fn is_due(&self, population: u64) -> bool {
+        self.peak.saturating_sub(population) >= FEW.max(self.peak / 4)
     }
 }
 
+fn weight(record: &Record) -> u64 {
+    (1 + record.size() / SHORT) as u64
+}
+
 impl Store {
+    fn population(&self) -> u64 {
+        (self.keys.len() + self.history.kept.len()) as u64
+    }
+
+    /// Returns the number of records that a change may copy. That includes a pass which begins
+    /// within an entry of less than great effort.
+    pub(crate) fn copies_per_change(&self) -> u64 {
+        let is_near = self.defrag.0.is_due(self.population().saturating_sub(AHEAD));
+        if self.defrag.0.next.is_some() || is_near { PACE } else { 0 }
+    }
+
     /// Copies the records that are owed. The store's invariants must hold.
     pub(crate) fn defragment(&mut self) {
+        let (population, dropped) = (self.population(), self.history.kept.popped());
+        let defrag = &mut self.defrag.0;
+        defrag.peak = defrag.peak.max(population);
+        if defrag.next.is_none() && defrag.is_due(population) {
+            (defrag.peak, defrag.next, defrag.owed) = (population, Some(Place::Key(Vec::new())), 0);
+        }
+        let paid = dropped.saturating_sub(std::mem::replace(&mut defrag.dropped, dropped));
+        defrag.owed = defrag.owed.saturating_add(PACE * paid);
         while self.defrag.0.owed >= STEP
-            && let Some(first) = self.defrag.0.next.take()
+            && let Some(place) = self.defrag.0.next.take()
         {
             self.defrag.0.owed -= STEP;
-            // While this clone exists, the nodes that change are copied, too.
-            let before = self.keys.clone();
-            let (mut rest, mut copied) = (before.between(&first, None), 0);
-            while copied < STEP
-                && let Some(record) = rest.next()
-            {
-                let meta = record.meta();
-                self.insert(record.with(meta), meta.session);
-                copied += 1 + record.size() / SHORT;
-            }
-            self.defrag.0.next = rest.next().map(|record| record.key().to_vec());
+            self.defrag.0.next = match place {
+                Place::Key(first) => Some(self.copy_keys(&first)),
+                Place::Change(passed) => Some(self.copy_changes(passed)),
+                Place::Version(passed) => {
+                    self.history.archive.renew(passed, STEP).map(Place::Version)
+                }
+            };
         }
+    }
+
+    fn copy_keys(&mut self, first: &[u8]) -> Place {
+        // While this clone exists, the nodes that change are copied, too.
+        let before = self.keys.clone();
+        let (mut rest, mut copied) = (before.between(first, None), 0);
+        while copied < STEP
+            && let Some(record) = rest.next()
+        {
+            let copy = record.with(record.meta());
+            self.history.kept.follow(record, &copy);
+            self.insert(copy, record.meta().session);
+            copied += weight(record);
+        }
+        rest.next().map_or(Place::Change(0), |record| Place::Key(record.key().to_vec()))
+    }
+
+    fn copy_changes(&mut self, mut passed: u64) -> Place {
+        let mut copied = 0;
+        while copied < STEP {
+            let Some((next, copy)) = self.history.kept.renew(passed) else {
+                return Place::Version(0);
+            };
+            (passed, copied) = (next, copied + copy.map_or(1, weight));
+        }
+        Place::Change(passed)
     }
 }

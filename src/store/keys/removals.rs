@@ -7,10 +7,13 @@ use crate::{ChangeKind, Context, Event, Keys, Record, Store};
 const RUN: usize = if cfg!(any(test, feature = "planted-bugs")) { 7 } else { 256 };
 
 impl Store {
-    /// Removes the keys of these current records.
-    pub(crate) fn remove_all(&mut self, records: &[Record], context: &mut Context<Event>) {
-        let mut left = records.len();
-        records.chunks(RUN).for_each(|run| self.remove_run(run, &mut left, context));
+    /// Removes the keys of these current records. Where the history takes copies, they reuse the
+    /// memory of earlier runs.
+    pub(crate) fn remove_all(&mut self, records: Vec<Record>, context: &mut Context<Event>) {
+        let (mut left, mut rest) = (records.len(), records.into_iter());
+        while left > 0 {
+            self.remove_run(&Vec::from_iter(rest.by_ref().take(RUN)), &mut left, context);
+        }
     }
 
     /// Removes the keys of a session that has ended.
@@ -28,13 +31,11 @@ impl Store {
     /// Removes some of the keys that are `left` to remove, and counts them off.
     fn remove_run(&mut self, run: &[Record], left: &mut usize, context: &mut Context<Event>) {
         self.watches.tell_deleted(run, &self.parts, context);
-        let counts = (0..self.keys.len()).rev();
         self.keys.remove_all(run);
-        for (record, count) in run.iter().zip(counts) {
+        for record in run {
             *left -= 1;
             self.record_removal(record, ChangeKind::Deleted, context);
             self.removed.note_before(*left, record.key(), context.index());
-            self.defrag.0.note(count);
         }
     }
 }

@@ -77,8 +77,9 @@ impl Store {
         let records: Vec<Record> = matching.by_ref().take(limit).collect();
         let more = matching.next().is_some();
         drop(matching);
-        self.remove_all(&records, context);
-        (records.len() as u64, more)
+        let count = records.len() as u64;
+        self.remove_all(records, context);
+        (count, more)
     }
 
     /// Removes the first keys in a range and returns them. It removes no more than it may return.

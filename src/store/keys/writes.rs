@@ -157,7 +157,6 @@ impl Store {
         };
         self.record_removal(&record, kind, context);
         self.removed.note(key.into(), context.index());
-        self.defrag.0.note(self.keys.len());
     }
 
     /// Moves a record that has left the keys into the history.

@@ -171,6 +171,6 @@ impl Store {
             holders.take(super::TOLD).filter(|it| self.session_of(name, it.session).is_some());
         let keys =
             ending.filter_map(|it| self.parts.get(&it.session)).flat_map(|it| it.keys.iter());
-        total_effort(keys.map(|it| self.delete_cost(it.key())))
+        total_effort(keys.map(|it| self.key_cost(it.key())))
     }
 }

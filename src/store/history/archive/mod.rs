@@ -121,6 +121,13 @@ impl Archive {
         self.trie.retain(stays, &mut self.ledger.ended);
     }
 
+    /// Copies `count` versions after the first `passed` to other memory. Returns the number of
+    /// those that are done, unless that is all.
+    pub(crate) fn renew(&mut self, passed: u64, count: u64) -> Option<u64> {
+        self.trie.renew(passed..passed + count);
+        Some(passed + count).filter(|&done| done < self.len())
+    }
+
     /// Returns its uses of the values in the log.
     pub(crate) fn uses(&self) -> impl Iterator<Item = Location> {
         self.all().filter_map(|old| old.record.location())
@@ -170,5 +177,30 @@ impl Store {
         let floor = Some(self.history.floor()).filter(|&floor| index < floor)?;
         let archived = self.history.archive.of(key).map(|old| &old.record);
         archived.chain(self.record_at(key, floor)).find(|record| record.version() == index)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn steps_of_any_size_move_all_versions() {
+        let mut archive = Archive::default();
+        for index in 0..40_u8 {
+            let (record, kind) = (Record::bare(&[index % 13], &[index]), ChangeKind::Replaced);
+            let (index, number, remover) = (index.into(), 0, None);
+            archive
+                .add(Old { record, index, number, kind, remover, time: 0, wall_time: 0 }, 1 << 20);
+        }
+        for step in 1..9 {
+            let (before, mut next) = (archive.clone(), Some(0));
+            while let Some(passed) = next {
+                next = archive.renew(passed, step);
+            }
+            let pairs = before.all().zip(archive.all());
+            let moved = pairs.filter(|(a, b)| a.record == b.record && !a.record.is(&b.record));
+            assert_eq!(moved.count(), 40);
+        }
     }
 }

@@ -7,6 +7,7 @@
 
 use super::Old;
 use copycat_engine::machine::values::Location;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The number of bytes at the beginning of a key that place it. A checksum of the whole key
@@ -149,6 +150,25 @@ impl Trie {
             Node::Fork(_, sides) => sides[usize::from(sides[1].bytes > sides[0].bytes)].evict(gone),
         }
         self.settle();
+    }
+
+    /// Copies the leaves that begin at some positions, and the forks above them.
+    pub(super) fn renew(&mut self, Range { start, end }: Range<u64>) {
+        if start >= end.min(self.len) {
+            return;
+        }
+        let mut node = Node::clone(&self.node);
+        match &mut node {
+            Node::Leaf(_) if start > 0 => return,
+            Node::Leaf(all) => {
+                all.iter_mut().for_each(|old| old.record = old.record.with(old.record.meta()));
+            }
+            Node::Fork(_, [a, b]) => {
+                a.renew(start..end);
+                b.renew(start.saturating_sub(a.len)..end.saturating_sub(a.len));
+            }
+        }
+        self.node = Arc::new(node);
     }
 
     pub(super) fn retain(&mut self, stays: &impl Fn(&Old) -> bool, gone: &mut Vec<Location>) {

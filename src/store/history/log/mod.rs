@@ -5,6 +5,7 @@
 //! change that is kept.
 
 pub(super) mod bulk;
+mod moves;
 
 use super::Kept;
 use super::chunks::Chunks;
@@ -51,6 +52,10 @@ impl Keyed for Latest {
 impl Stamped for Latest {
     fn stamps(&self) -> Stamps {
         self.stamps
+    }
+
+    fn inherit(&mut self, replaced: &Self) {
+        self.stamps[RESHAPED] = self.stamps[RESHAPED].max(replaced.stamps[RESHAPED]);
     }
 }
 
@@ -123,8 +128,11 @@ impl Log {
     }
 
     pub(crate) fn push(&mut self, change: Kept) {
-        let (number, latest) = (self.number(self.len()), self.keys.get(change.key()));
-        let [previous, mut reshaped] = latest.map_or([0; 2], |it| it.stamps);
+        let number = self.number(self.len());
+        let reshaped = if change.before.is_some() == change.after.is_some() { 0 } else { number };
+        let latest = Latest { record: change.record().clone(), stamps: [number, reshaped] };
+        let latest = self.keys.insert(latest);
+        let previous = latest.as_ref().map_or(0, |it| it.stamps[CHANGED]);
         let mut far = previous;
         if let Some((at, latest)) = self.position(previous).zip(latest) {
             // The store may have copied the record meanwhile. The budget counts only one of them.
@@ -137,10 +145,6 @@ impl Log {
                 far = self.changes[at].far;
             }
         }
-        if change.before.is_some() != change.after.is_some() {
-            reshaped = number;
-        }
-        self.keys.insert(Latest { record: change.record().clone(), stamps: [number, reshaped] });
         self.changes.push(Linked { change, previous, far });
     }
 

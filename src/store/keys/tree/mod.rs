@@ -34,6 +34,9 @@ fn highest(a: Stamps, b: Stamps) -> Stamps {
 /// An item of a tree.
 pub(crate) trait Stamped: Keyed + Clone {
     fn stamps(&self) -> Stamps;
+
+    /// Takes over from the item that it replaces, at most that one's stamps.
+    fn inherit(&mut self, _: &Self) {}
 }
 
 impl Stamped for Record {
@@ -169,10 +172,13 @@ impl<T: Stamped> Node<T> {
     }
 
     /// Returns the record that is replaced, and a new node that must follow this one.
-    fn insert(&mut self, record: T) -> (Option<T>, Option<Self>) {
+    fn insert(&mut self, mut record: T) -> (Option<T>, Option<Self>) {
         match self {
             Self::Leaf(records) => match records.find(record.key()) {
-                Ok(at) => (Some(std::mem::replace(records.at_mut(at), record)), None),
+                Ok(at) => {
+                    record.inherit(records.at(at));
+                    (Some(std::mem::replace(records.at_mut(at), record)), None)
+                }
                 Err(at) => {
                     records.insert(at, record);
                     (None, records.excess(WIDTH).map(Self::Leaf))
