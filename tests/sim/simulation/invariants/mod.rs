@@ -375,6 +375,8 @@ impl Invariants {
                 match values::waiting(check) {
                     Ok(checked) => checked,
                     Err(Unread::Damaged(_)) if server.flipped => Ok(()),
+                    // A rebuilt snapshot keeps the place of an entry that no member had.
+                    Err(Unread::Damaged(it)) if server.had_damage && it.index <= snapshot => Ok(()),
                     Err(why @ Unread::Gone(_)) => {
                         Err(format!("VALUE OUTLIVES ITS SEGMENT: server {id}: {why}"))
                     }
