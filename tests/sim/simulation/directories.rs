@@ -119,6 +119,10 @@ impl World {
         }
         let group = &others[..=others.len() / 2];
         let (at, lagging) = (group[0], &group[1..]);
+        self.until("with an unavailable voter", |w| {
+            let current = w.leader().map(|leader| w.servers[leader].engine().configuration());
+            current.is_some_and(|it| lagging.iter().all(|&at| it.is_available(w.servers[at].id)))
+        })?;
         self.until("in a flush", |w| w.servers[at].engine().storage().is_flushed())?;
         let image = Image::of(self.servers[at].engine(), false);
         self.isolate(lagging);
