@@ -152,6 +152,8 @@ impl History {
             && record.meta().session == 0
             && record.version() < index
         {
+            // The original would pin a page whose other records are leaving.
+            let record = record.with(record.meta());
             self.archive.add(Old { record, index, number, kind, remover, time, wall_time }, budget);
         }
     }
