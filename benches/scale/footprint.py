@@ -12,7 +12,7 @@ from .client import keys, rpc
 from .servers import Server
 from .trial import Trial
 
-VALUE, REST = 256, 15 * 60
+VALUE, REST, SETTLED = 256, 15 * 60, 10
 # The transactions of a hundred puts that etcd keeps.
 KEPT = 500
 
@@ -61,6 +61,8 @@ async def footprint(trial: Trial, n: int) -> None:
     trial.results["A backup, MB"] = size / 1e6
     await server.restart()
     trial.results["A restart after kill -9, CPU ms"] = server.cpu() * 1000
+    await asyncio.sleep(SETTLED)
+    trial.results["After that restart, resident MB"] = server.megabytes()
 
 
 async def restart(trial: Trial, n: int) -> None:

@@ -3,6 +3,7 @@
 import math
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from statistics import median
 from typing import NamedTuple
@@ -118,8 +119,8 @@ def measure(name: str, job: Job, is_secure: bool, options: Options) -> dict[Case
             for place in options.places:
                 with ExitStack() as clients:
                     cases = [it for site, meter in sites for it in begin(site, meter, place)]
-                    for meter in meters:
-                        meter.calibrate()
+                    with ThreadPoolExecutor() as pool:
+                        list(pool.map(Meter.calibrate, meters))
                     for case, steps in cases * options.turns:
                         costs.setdefault(case, []).append(next(steps))
     return {case: Cost(*map(median, zip(*turns, strict=True))) for case, turns in costs.items()}
