@@ -168,6 +168,7 @@ fn value_is_not_given_up_while_a_member_is_down() {
         server.start();
     }
     let at = cluster.servers[0].http;
+    wait_for("its port", || TcpStream::connect(at).ok());
     wait_for("the report", || {
         assert!(get(at, "/v1/kv/1").status >= 500);
         let said = copycat(&["doctor", "--endpoint", &at.to_string()]);
