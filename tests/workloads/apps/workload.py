@@ -36,8 +36,8 @@ class Apps:
 
     def __init__(self, cluster, crowd, options):
         self.cluster, self.crowd, self.installed = cluster, crowd, options.installed
-        # Clients that saturate the machine cannot reconnect in time after a fault.
-        self.rate = min(600, 50 * max(2, len(os.sched_getaffinity(0))))
+        # The clients take most of the machine.
+        self.rate = min(600, 125 * max(2, len(os.sched_getaffinity(0))))
         keys = [f"app/data/{group}/{n}" for group in range(1000) for n in range(100)]
         self.initial = {key: key.ljust(100, ".") for key in keys}
         self.initial |= {f"app/pages/{n}": f"page-{n}" for n in range(100)}
