@@ -2,8 +2,10 @@
 
 import json
 from base64 import b64encode
+from collections.abc import Iterator
 from contextlib import closing
 from functools import cached_property
+from itertools import islice
 from typing import Any
 
 from .systems import System
@@ -52,9 +54,12 @@ class Web(Way):
         for at in range(0, count, step):
             self.write(keys[at : at + step], value)
 
-    def many(self, count: str) -> list[Connection]:
-        self.waiters += [self.connect() for _ in range(int(count) - len(self.waiters))]
-        return self.waiters
+    def many(self, count: str) -> Iterator[Connection]:
+        """Connects one at a time, so that each has its request before a server closes it."""
+        yield from self.waiters
+        while len(self.waiters) < int(count):
+            self.waiters.append(self.connect())
+            yield self.waiters[-1]
 
     def woken(self) -> int:
         return sum(bool(it.receive()) for it in self.waiters)
@@ -204,8 +209,7 @@ class EtcdWeb(Web):
 
     def poll(self, key: str, count: str) -> None:
         """A stream stays open, and needs no request for the next change."""
-        known = len(self.waiters)
-        for link in self.many(count)[known:]:
+        for link in islice(self.many(count), len(self.waiters), None):
             link.send("POST /v3/watch", json.dumps({"create_request": {"key": coded(key)}}))
             link.head()
             self.message(link)
