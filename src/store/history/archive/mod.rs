@@ -195,14 +195,19 @@ mod tests {
             archive
                 .add(Old { record, index, number, kind, remover, time: 0, wall_time: 0 }, 1 << 20);
         }
+        let moved = |before: &Archive, after: &Archive| {
+            let pairs = before.all().zip(after.all());
+            pairs.filter(|(a, b)| a.record == b.record && !a.record.is(&b.record)).count() as u64
+        };
         for step in 1..9 {
-            let (before, mut next) = (archive.clone(), Some(0));
+            let (first, mut next) = (archive.clone(), Some(0));
             while let Some(passed) = next {
+                let before = archive.clone();
                 next = archive.renew(passed, step);
+                // The up to four versions of a key move together.
+                assert!(moved(&before, &archive) < step + 4);
             }
-            let pairs = before.all().zip(archive.all());
-            let moved = pairs.filter(|(a, b)| a.record == b.record && !a.record.is(&b.record));
-            assert_eq!(moved.count(), 40);
+            assert_eq!(moved(&first, &archive), 40);
         }
     }
 }
