@@ -99,6 +99,9 @@ fn wait_ends_in_an_outage_at_a_member_that_cannot_read_the_lock() {
     // The leader would end the wait of a member that it misses during a stall.
     wait_for("a wait that lasts until the outage", || {
         let stream = wait_among(&[shape.http(1)], shape.http(2), waiter);
+        // An outage takes several election timeouts, and a reserve learns the short one later.
+        let known = |id| json(&get(shape.http(id), "/v1/cluster"))["configuration_index"].take();
+        wait_for("the reserve's settings", || (known(2) == known(1)).then_some(()));
         shape.signal(1, Signal::STOP);
         let status = status(stream);
         shape.signal(1, Signal::CONT);
