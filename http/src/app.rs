@@ -1,6 +1,6 @@
 //! The state that the middleware and the handlers share.
 
-use crate::backend::{Backend, Command, KeyRange, Keys};
+use crate::backend::{Backend, Command, ConfigurationError, KeyRange, Keys, Refusal};
 use crate::budget::Budgets;
 use crate::config::HttpConfig;
 use crate::extract::params;
@@ -12,7 +12,7 @@ use axum::extract::FromRequestParts;
 use axum::http::HeaderValue;
 use axum::http::request::Parts;
 use copycat_protocol::Code;
-use copycat_protocol::access::{Need, Token};
+use copycat_protocol::access::{Bearer, Need};
 use copycat_protocol::audit::Subjects;
 use copycat_protocol::format::Feature;
 use copycat_protocol::limits::Limit;
@@ -29,7 +29,7 @@ use std::time::Duration;
 pub(crate) struct App {
     pub(crate) backend: Arc<dyn Backend>,
     /// The token with which the backend acts.
-    pub(crate) token: Option<Arc<Token>>,
+    pub(crate) token: Option<Bearer>,
     /// The subjects of the current request, if there is an audit log.
     pub(crate) subjects: Option<Arc<Mutex<Subjects>>>,
     pub(crate) config: Arc<HttpConfig>,
@@ -52,6 +52,12 @@ impl App {
     /// Returns whether the cluster uses the level of a feature.
     pub(crate) fn uses(&self, feature: Feature) -> bool {
         feature.is_in(self.backend.used_level())
+    }
+
+    /// Refuses a request for a feature whose level the cluster does not use yet.
+    pub(crate) fn require(&self, feature: Feature) -> Result<(), Problem> {
+        let too_low = Refusal::Configuration(ConfigurationError::LevelTooLow(feature.level()));
+        if self.uses(feature) { Ok(()) } else { Err(Problem::of_query(too_low)) }
     }
 
     /// Creates the state for callers without a token.

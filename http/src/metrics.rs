@@ -430,6 +430,12 @@ impl Scrape {
             "file",
             figures.certificates.iter().map(|(file, end)| (file.clone(), since_epoch(*end))),
         );
+        self.gauges(
+            "copycat_token_expires_in_seconds",
+            "Time left of each token in use that expires within a week.",
+            "token",
+            figures.expiring_tokens.iter().map(|(name, ms)| (name.clone(), ms / 1000)),
+        );
     }
 
     fn budgets(&mut self, meter: &Meter, mut budgets: Vec<BudgetUse>) {

@@ -241,8 +241,10 @@ impl Problem {
             AccessError::NoToken => self
                 .about(format!("{error}: send the header Authorization: Bearer ct_..."))
                 .with_header(challenge, text("Bearer")),
-            AccessError::BadToken => self.with_header(challenge, text("Bearer")),
-            AccessError::TooFast => self.retry_after_a_second(),
+            AccessError::BadToken | AccessError::BadJwt(_) => {
+                self.with_header(challenge, text("Bearer"))
+            }
+            AccessError::TooFast | AccessError::IssuerUnavailable => self.retry_after_a_second(),
             AccessError::TooManyConnections => self.retry_after_a_second().closing(),
             _ => self,
         }

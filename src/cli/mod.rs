@@ -204,7 +204,8 @@ struct Endpoints {
     #[arg(long, env = "COPYCAT_TOKEN", hide_env_values = true, value_name = "SECRET",
         value_parser = config::tokens::secret)]
     token: Option<String>,
-    /// File with the token; it takes precedence over the token's variable
+    /// File with the token or a JWT, which is read again as it changes; it takes precedence over
+    /// the token's variable
     #[arg(long, env = "COPYCAT_TOKEN_FILE", value_name = "FILE", value_parser = http::token::file)]
     token_file: Option<std::path::PathBuf>,
 }
@@ -241,8 +242,9 @@ impl Endpoints {
     /// Returns the variables with which another `copycat` calls the same cluster.
     fn variables(&self) -> [(&'static str, String); 3] {
         let token = self.secret().unwrap_or_default();
-        // The file may be a pipe, or relative to another directory. An empty variable is unset.
-        let file = ("COPYCAT_TOKEN_FILE", String::new());
+        // A child that runs for long needs the renewals too. An empty variable is unset.
+        let file = self.token_file.as_deref().and_then(http::token::for_child);
+        let file = ("COPYCAT_TOKEN_FILE", file.unwrap_or_default());
         // curl takes an address without a scheme for http.
         let endpoint =
             |(at, url): (&String, _)| if self.guards_token(at) { url } else { at.clone() };

@@ -1,11 +1,10 @@
 //! The records of the audit log.
 
-use crate::access::{Need, Right, Token};
+use crate::access::{Bearer, Need, Right};
 use crate::code::Code;
 use crate::ids::Index;
 use crate::ranges::KeyRange;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// Maximum size of the subjects that a record names, in bytes. It counts the others. Those that are
 /// only read have the second limit, so that they cannot displace what is changed.
@@ -82,7 +81,7 @@ pub struct Record {
     /// The id of the request.
     pub request_id: String,
     /// The caller's token, if it has a known one.
-    pub token: Option<Arc<Token>>,
+    pub token: Option<Bearer>,
     /// The caller's network address.
     pub address: String,
     /// The method and the path of an HTTP request, or the kind of a native one.

@@ -17,6 +17,7 @@ pub enum Code {
     MemberNotFound,
     RoleNotFound,
     TokenNotFound,
+    IssuerNotFound,
     NoSuchEndpoint,
     MethodNotAllowed,
     BodyTimeout,
@@ -50,6 +51,7 @@ pub enum Code {
     ValueLost,
     NoLeader,
     NotReady,
+    IssuerUnavailable,
     Overloaded,
     Timeout,
     StorageFull,
@@ -106,6 +108,7 @@ impl Code {
             }
             Self::RoleNotFound => (404, "role_not_found", "There is no role with this name."),
             Self::TokenNotFound => (404, "token_not_found", "There is no token with this id."),
+            Self::IssuerNotFound => (404, "issuer_not_found", "There is no issuer with this name."),
             Self::NoSuchEndpoint => (404, "no_such_endpoint", "There is nothing at this path."),
             Self::MethodNotAllowed => {
                 (405, "method_not_allowed", "The path does not take the method.")
@@ -203,6 +206,9 @@ impl Code {
             Self::NoLeader => (503, "no_leader", "No leader can be reached."),
             Self::NotReady => {
                 (503, "not_ready", "The server is not ready, or keeps no state to do this with.")
+            }
+            Self::IssuerUnavailable => {
+                (503, "issuer_unavailable", "The server cannot get the keys to verify the JWT.")
             }
             Self::Overloaded => (503, "overloaded", "The server has reached a limit."),
             Self::Timeout => (504, "timeout", "No answer in time."),

@@ -1,6 +1,6 @@
 //! Client requests and their replies.
 
-use crate::access::{ANONYMOUS, AccessChange, TokenId};
+use crate::access::{ANONYMOUS, AccessChange, Signer, TokenId};
 use crate::entries::{CompactionMode, KeepAlive};
 use crate::ids::{Consistency, Index, ServerId, SessionId, Term};
 use crate::members::Change;
@@ -67,6 +67,8 @@ impl Request {
 
 /// The number of the variants [`Submit::By`] and [`Ask::By`] in their encoding.
 pub(crate) const BY: u8 = 6;
+/// The same for a secret that a rotation has made.
+pub(crate) const BY_ROTATED: u8 = 7;
 
 /// A request inside of one with a token. It has no token itself: the decoder does not limit the
 /// depth of recursion.
@@ -76,8 +78,9 @@ pub struct Inner<T>(Box<T>);
 impl<C, T: Decode<C>> Decode<C> for Inner<T> {
     fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
         match decoder.reader().peek_read(1) {
-            // From 251 on, the number follows in several bytes.
-            Some(&[variant]) if variant != BY && variant < 251 => Box::decode(decoder).map(Self),
+            Some(&[variant]) if variant != BY && variant != BY_ROTATED => {
+                Box::decode(decoder).map(Self)
+            }
             _ => Err(DecodeError::Other("a request with a token inside of another")),
         }
     }
@@ -130,14 +133,15 @@ pub enum Submit {
     /// A change of roles and tokens.
     Access(Box<AccessChange>),
     /// Another request, by a caller whose token a member has recognised. See [`by`](Self::by).
-    By(TokenId, Inner<Submit>),
+    By(Signer, Inner<Submit>),
 }
 
 impl Submit {
     /// Adds the caller's token. Each token has its own idempotency keys, so that no caller gets the
     /// answer that is kept for another.
     #[must_use]
-    pub fn by(mut self, token: TokenId) -> Self {
+    pub fn by(mut self, caller: impl Into<Signer>) -> Self {
+        let signer @ Signer { token, .. } = caller.into();
         if token == ANONYMOUS {
             return self;
         }
@@ -146,13 +150,19 @@ impl Submit {
         {
             *key = format!("{token} {key}");
         }
-        Self::By(token, Inner(Box::new(self)))
+        Self::By(signer, Inner(Box::new(self)))
     }
 
     /// Returns the caller's token.
     #[must_use]
     pub fn token(&self) -> TokenId {
-        if let Self::By(token, _) = self { *token } else { ANONYMOUS }
+        self.signer().token
+    }
+
+    /// Returns that with the caller's secret.
+    #[must_use]
+    pub fn signer(&self) -> Signer {
+        if let Self::By(signer, _) = self { *signer } else { ANONYMOUS.into() }
     }
 
     /// Returns the request without its token.
@@ -216,7 +226,7 @@ impl Submit {
 }
 
 /// A query of the applied state.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ask {
     /// An encoded query of the state machine.
     Machine(Vec<u8>),
@@ -252,20 +262,27 @@ pub enum Ask {
         known: Option<Index>,
     },
     /// Another query, by a caller whose token a member has recognised.
-    By(TokenId, Inner<Ask>),
+    By(Signer, Inner<Ask>),
 }
 
 impl Ask {
     /// Adds the caller's token.
     #[must_use]
-    pub fn by(self, token: TokenId) -> Self {
-        if token == ANONYMOUS { self } else { Self::By(token, Inner(Box::new(self))) }
+    pub fn by(self, caller: impl Into<Signer>) -> Self {
+        let signer = caller.into();
+        if signer.token == ANONYMOUS { self } else { Self::By(signer, Inner(Box::new(self))) }
     }
 
     /// Returns the caller's token.
     #[must_use]
     pub fn token(&self) -> TokenId {
-        if let Self::By(token, _) = self { *token } else { ANONYMOUS }
+        self.signer().token
+    }
+
+    /// Returns that with the caller's secret.
+    #[must_use]
+    pub fn signer(&self) -> Signer {
+        if let Self::By(signer, _) = self { *signer } else { ANONYMOUS.into() }
     }
 
     /// Returns the request without its token.

@@ -4,7 +4,7 @@ use crate::clock;
 use crate::engine::ServerId;
 use async_channel::{Receiver, Sender};
 use copycat_protocol::Code;
-use copycat_protocol::access::without_secrets;
+use copycat_protocol::access::{Bearer, without_secrets};
 use copycat_protocol::audit::Record;
 use copycat_runtime::DROPPED_LINES;
 use serde_json::{Value, json};
@@ -59,6 +59,9 @@ fn line(server: ServerId, record: &Record) -> String {
         "address": record.address,
         "operation": record.operation,
     });
+    if let Some(subject) = record.token.as_ref().and_then(Bearer::subject) {
+        line["subject"] = subject.into();
+    }
     for (kind, name) in &record.subjects.named {
         let name =
             str::from_utf8(name).map_or_else(|_| name.escape_ascii().to_string(), Into::into);

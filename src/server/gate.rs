@@ -58,6 +58,8 @@ struct State {
 #[derive(Debug, Default)]
 struct Use {
     connections: usize,
+    /// The Unix time in milliseconds at which its last connection ended.
+    last_ms: u64,
     /// The time at which the token's requests so far would be over, at its rate.
     paid_at: Duration,
     /// The last even and the last odd second with requests, each with their number.
@@ -196,6 +198,12 @@ impl Gate {
         Ok(())
     }
 
+    /// Returns the last use of each token at this server. One with a connection is in use now.
+    pub(crate) fn uses(&self, wall_ms: u64) -> Vec<(TokenId, u64)> {
+        let last = |used: &Use| if used.connections > 0 { wall_ms } else { used.last_ms };
+        self.lock().uses.iter().map(|(&id, used)| (id, last(used))).filter(|it| it.1 > 0).collect()
+    }
+
     /// Returns the usage of the limits on roles and tokens, and of those of each token.
     pub(crate) fn limits(&self, now: Duration) -> Vec<Usage> {
         let State { access, connections, uses, .. } = &*self.lock();
@@ -233,6 +241,7 @@ impl Drop for Connected {
     fn drop(&mut self) {
         if let Some(used) = self.0.lock().uses.get_mut(&self.1) {
             used.connections = used.connections.saturating_sub(1);
+            used.last_ms = clock::wall_ms();
         }
     }
 }

@@ -23,8 +23,8 @@ pub(crate) const VERSION: u16 = 2;
 pub(crate) const PREVIOUS: u16 = 1;
 /// The magic number at the start of a client's greeting.
 pub(crate) const MAGIC: u32 = u32::from_le_bytes(*b"CCLI");
-/// The maximum length of a greeting in bytes.
-pub(crate) const HELLO_LIMIT: u32 = 4096;
+/// The maximum length of a greeting in bytes. The longest JWT fits.
+pub(crate) const HELLO_LIMIT: u32 = 9 * 1024;
 /// The maximum length of a frame from a client to a server, which carries one request, in bytes.
 pub(crate) const REQUEST_LIMIT: u32 = 8 * 1024 * 1024;
 /// The maximum length of a frame from a server to a client in bytes.

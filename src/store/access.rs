@@ -9,7 +9,9 @@ use copycat_protocol::store::history;
 pub(super) fn visible<'a>(query: &Query, rights: Rights<'a>) -> Result<Visible<'a>, AccessError> {
     let one = |space, name| rights.check(space, name, Right::Read).map(|()| Visible::ALL);
     match query {
-        Query::Get { key } | Query::Meta { key } => one(Space::Keys, key),
+        Query::Get { key } | Query::Meta { key } | Query::Details { key, .. } => {
+            one(Space::Keys, key)
+        }
         Query::List(listing) => {
             rights.visible(Space::Keys, &KeyRange::of_prefix(listing.prefix.clone()))
         }
@@ -48,7 +50,9 @@ pub(super) fn visible<'a>(query: &Query, rights: Rights<'a>) -> Result<Visible<'
 /// Adds the keys and locks of a query to an audit record.
 pub(super) fn add_subjects(query: &Query, subjects: &mut Subjects) {
     match query {
-        Query::Get { key } | Query::Meta { key } => subjects.add("key", key),
+        Query::Get { key } | Query::Meta { key } | Query::Details { key, .. } => {
+            subjects.add("key", key);
+        }
         Query::List(listing) => subjects.add("prefix", &listing.prefix),
         Query::Scan(scan) => subjects.add_need(Need::Part(&scan.range)),
         Query::Changes(follow) => subjects.add_need(Need::Part(&follow.range)),
@@ -101,6 +105,7 @@ pub(crate) fn add_history_subjects(query: &history::Query, subjects: &mut Subjec
     match query {
         Query::Past(_, query) => add_subjects(query, subjects),
         Query::Versions(Versions { range, .. })
+        | Query::VersionsBy(Versions { range, .. }, _)
         | Query::Diff(Diff { range, .. })
         | Query::Undoable(range, _)
         | Query::Reversal(Undo { range, .. })

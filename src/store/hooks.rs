@@ -116,6 +116,7 @@ impl Hooks<Store> for StoreHooks {
             _ => {}
         }
         store.values.is_on = Feature::LoggedValues.is_in(context.level());
+        store.history.is_guarded = Feature::GuardedPast.is_in(context.level());
         if Feature::LongHistory.is_in(context.level()) {
             store.history.upgrade();
         }

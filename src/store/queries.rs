@@ -12,6 +12,15 @@ impl Store {
         record.item(Some(self.values.reader()))
     }
 
+    /// Answers a [`Query::Details`] with the record of its key.
+    pub(crate) fn details(&self, record: Option<&Record>, value: bool) -> Answer {
+        Answer::Details {
+            item: record.map(|record| record.item(value.then_some(self.values.reader()))),
+            changed_by: record.and_then(Record::author).map(String::from),
+            changed_at_ms: record.and_then(|record| self.history.time_of_put(record)),
+        }
+    }
+
     /// Answers a query with the caller's rights. Returns `None` if it is not valid.
     pub(crate) fn answer(
         &self,
@@ -31,8 +40,11 @@ impl Store {
                 let changed_by = record.and_then(Record::author).map(String::from);
                 Answer::Meta { item: record.map(|record| self.item(record)), changed_by }
             }
+            Query::Details { key, value } => self.details(self.keys.get(key.as_slice()), value),
             Query::List(listing) => self.scan(keys::list::scan_of(listing), visible),
-            Query::Changes(follow) => Answer::Changes(self.changes(&follow, visible)),
+            Query::Changes(follow) => {
+                Answer::Changes(self.changes_for(&follow, visible, context.rights))
+            }
             Query::Scan(scan) => self.scan(scan, visible),
             Query::Count { range, from } => self.count(&range, from, visible),
             Query::Lock { lock } => {

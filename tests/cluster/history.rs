@@ -173,7 +173,8 @@ fn trimmed_and_future_indexes_are_refused() {
     }
     refused(&mut c, "POST /v1/compact", &naming(u64::MAX), "bad_request");
     refused(&mut c, "GET /v1/history?age=1h", "", "changes_trimmed");
-    assert_eq!(brief(&c.ok("GET /v1/history/k", "")["versions"], &["value", "time"]), "1 null;");
+    let versions = c.ok("GET /v1/history/k", "")["versions"].take();
+    assert_eq!((&*brief(&versions, &["value"]), versions[0]["time"].is_string()), ("1;", true));
     let oldest = format!("copycat_history_oldest_index {wiped}\n");
     wait_for("the metric", || c.ask("GET /metrics", "").text().contains(&oldest).then_some(()));
 }

@@ -11,6 +11,7 @@ use copycat_protocol::store::history::{self, Error, Scope, Undo};
 use copycat_sim::{Node, bootstrap};
 use copycat_storage::{Disk, MemDisk};
 use copycat_store::{Answer, Command, Condition, KeyRange, Listed, Query, Store};
+use copycat_testkit::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -62,7 +63,20 @@ pub(crate) fn heads(disk: &MemDisk) -> BTreeSet<Vec<u8>> {
     windows.filter(|it| it.starts_with(MARK.as_bytes())).map(<[u8]>::to_vec).collect()
 }
 
-fn run(seed: u64) {
+fn wrong_heads(disk: &MemDisk, due: &BTreeSet<Vec<u8>>) -> String {
+    heads(disk).symmetric_difference(due).map(|it| it.escape_ascii().to_string()).collect()
+}
+
+/// The server stays down until the next fault, so that it may need a snapshot.
+fn cut_power(lab: &mut Lab, rng: &mut Rng) {
+    (1..=3).for_each(|id| lab.start(id));
+    let id = 1 + rng.below(3);
+    lab.kill(id);
+    lab.node(id).disk.crash(&mut || rng.next_u64());
+    lab.start(1);
+}
+
+fn cluster(seed: u64) -> Lab {
     let options = Options { snapshot_bytes: 2000 << (seed % 2 * 20), ..Options::default() };
     let node = |id| Node {
         segment_size: 8192,
@@ -70,6 +84,11 @@ fn run(seed: u64) {
     };
     let mut lab = Lab::new(seed, (1..=3).map(node).collect());
     pass(&mut lab, 3 * SECOND);
+    lab
+}
+
+fn run(seed: u64) {
+    let mut lab = cluster(seed);
     let (mut rng, mut oldest, mut state) = (lab.rng.fork(), 0, State::new());
     let mut states = vec![(0, State::new())];
     for round in 0..=60 {
@@ -106,13 +125,8 @@ fn run(seed: u64) {
         };
         states.push((insist(&mut lab, submit), state.clone()));
         pass(&mut lab, rng.below(SECOND));
-        // The server stays down until the next fault, so that it may need a snapshot.
         if round == 60 || rng.chance(1, 8) {
-            (1..=3).for_each(|id| lab.start(id));
-            let id = 1 + rng.below(3);
-            lab.kill(id);
-            lab.node(id).disk.crash(&mut || rng.next_u64());
-            lab.start(1);
+            cut_power(&mut lab, &mut rng);
         }
     }
     (1..=3).for_each(|id| lab.start(id));
@@ -124,15 +138,73 @@ fn run(seed: u64) {
             let due = (*at >= oldest).then(|| state.clone()).ok_or(Error::Trimmed { oldest });
             assert_eq!(past(&lab, id, *at), due, "seed {seed}, server {id} at {at}");
         }
-        let found = heads(&lab.node(id).disk);
-        let wrong = found.symmetric_difference(&kept).map(|it| it.escape_ascii().to_string());
-        assert_eq!(wrong.collect::<String>(), "", "seed {seed}, server {id}");
+        assert_eq!(wrong_heads(&lab.node(id).disk, &kept), "", "seed {seed}, server {id}");
     }
 }
 
 #[test]
 fn undo_and_compact_leave_exactly_the_readable_values_on_all_disks() {
     (0..40).for_each(run);
+}
+
+/// Writes to keys that share entries, with compacts of the first one between power cuts.
+fn run_with_one_key(seed: u64) {
+    let mut lab = cluster(seed);
+    let (mut rng, mut oldest, mut state) = (lab.rng.fork(), 0, State::new());
+    let mut states = vec![(0, State::new())];
+    for round in 0..=40 {
+        let submit = match if round == 40 { 0 } else { rng.below(8) } {
+            0 => {
+                let index = states[usize::try_from(rng.below(states.len() as u64)).unwrap()].0;
+                oldest = oldest.max(index);
+                extended(history::Command::CompactKey { key: "0".into(), oldest: index })
+            }
+            1 => {
+                state.clear();
+                delete_all()
+            }
+            _ => {
+                let puts = (rng.below(2)..=1 + rng.below(2)).map(|key| {
+                    let value = value(
+                        round * 4 + key,
+                        [0, 200, 1500][usize::try_from(rng.below(3)).unwrap()],
+                    );
+                    state.insert(key.to_string().into(), value.clone());
+                    put(key, value, rng.below(2) * 3_600_000)
+                });
+                command(&Command::Batch(puts.collect()))
+            }
+        };
+        states.push((insist(&mut lab, submit), state.clone()));
+        pass(&mut lab, rng.below(SECOND));
+        if round == 40 || rng.chance(1, 8) {
+            cut_power(&mut lab, &mut rng);
+        }
+    }
+    (1..=3).for_each(|id| lab.start(id));
+    pass(&mut lab, 30 * SECOND);
+    let own = |state: &State| state.get(&b"0"[..]).cloned();
+    let current = states.iter().find(|(index, _)| *index == oldest).and_then(|(_, it)| own(it));
+    let is_erased =
+        |at: u64, state: &State| at < oldest && own(state).is_some() && own(state) != current;
+    let kept = states.iter().flat_map(|(at, state)| {
+        let kept = state.iter().filter(|(key, _)| *key != b"0" || !is_erased(*at, state));
+        kept.map(|(_, value)| value[..HEAD].to_vec())
+    });
+    let kept: BTreeSet<_> = kept.collect();
+    for id in 1..=3 {
+        for (at, state) in &states {
+            let due =
+                (!is_erased(*at, state)).then(|| state.clone()).ok_or(Error::Trimmed { oldest });
+            assert_eq!(past(&lab, id, *at), due, "seed {seed}, server {id} at {at}");
+        }
+        assert_eq!(wrong_heads(&lab.node(id).disk, &kept), "", "seed {seed}, server {id}");
+    }
+}
+
+#[test]
+fn compact_of_a_key_takes_exactly_its_old_values_from_all_disks() {
+    (0..40).for_each(run_with_one_key);
 }
 
 #[test]

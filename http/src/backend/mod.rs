@@ -36,7 +36,7 @@ pub use snapshots::{Backup, Compaction, SnapshotTaken};
 
 use crate::status::{Checks, ClusterView, SegmentView, ServerView, SettingsView};
 use async_trait::async_trait;
-use copycat_protocol::access::{Access, AccessChange, ClusterRight, Hash, Token, TokenId};
+use copycat_protocol::access::{Access, AccessChange, Bearer, ClusterRight, Hash, TokenId};
 use copycat_protocol::audit::Record;
 use copycat_protocol::layout::Layout;
 use copycat_protocol::limits::Usage;
@@ -177,29 +177,26 @@ pub trait Auth: Send + Sync {
     /// Returns whether a caller without a token is certain to be let in.
     fn is_open(&self) -> bool;
 
-    /// Recognises a caller by its secret, and checks its rate and its right to the cluster. Returns
-    /// its token, if that is known, and the verdict.
+    /// Recognises a caller by its secret or JWT, and checks its rate and its right to the cluster.
+    /// Returns its token, if that is known, and the verdict.
     async fn admit(
         &self,
         secret: Option<&str>,
         need: ClusterRight,
-    ) -> (Option<Arc<Token>>, Result<(), Refusal>);
+    ) -> (Option<Bearer>, Result<(), Refusal>);
 
     /// Works like [`admit`](Self::admit) for a request that takes or downloads a backup.
-    async fn admit_to_backup(
-        &self,
-        secret: Option<&str>,
-    ) -> (Option<Arc<Token>>, Result<(), Refusal>);
+    async fn admit_to_backup(&self, secret: Option<&str>) -> (Option<Bearer>, Result<(), Refusal>);
 
     /// Returns a backend whose requests are those of a token. It counts as a connection of that
     /// token until it is dropped.
     ///
     /// # Errors
     /// If the token has too many connections.
-    fn acting(&self, token: TokenId) -> Result<Arc<dyn Backend>, Refusal>;
+    fn acting(&self, token: &Bearer) -> Result<Arc<dyn Backend>, Refusal>;
 
     /// Works like [`acting`](Self::acting) for one request, beyond the token's connections.
-    fn acting_once(&self, token: TokenId) -> Result<Arc<dyn Backend>, Refusal>;
+    fn acting_once(&self, token: &Bearer) -> Result<Arc<dyn Backend>, Refusal>;
 
     /// Returns the roles and tokens as this server knows them, and the log time.
     fn table(&self) -> (Arc<Access>, u64);
@@ -216,6 +213,24 @@ pub trait Auth: Send + Sync {
     /// # Errors
     /// If the system has no random numbers.
     fn new_secret(&self) -> Result<(String, Hash), Refusal>;
+
+    /// Returns the public keys in a JWK Set, as the table keeps them.
+    ///
+    /// # Errors
+    /// Returns the reason why it has none that can be used.
+    fn public_keys(&self, set: &serde_json::Value) -> Result<Vec<String>, String>;
+
+    /// Fetches the keys of an issuer, and waits a short time for that.
+    async fn fetch_keys(&self, issuer: &str);
+
+    /// Returns the reason why this server's last fetch of an issuer's keys has failed, if it has.
+    fn failure_of_issuer(&self, issuer: &str) -> Option<String>;
+
+    /// Returns the Unix times in milliseconds at which tokens were last used at this server.
+    fn own_uses(&self) -> Vec<(TokenId, u64)>;
+
+    /// Returns the same for all members that answer soon.
+    async fn uses(&self) -> std::collections::BTreeMap<TokenId, u64>;
 
     /// Returns whether there is an audit log.
     fn is_audited(&self) -> bool;

@@ -39,6 +39,8 @@ pub struct Figures {
     pub connections: [u64; 2],
     /// Files of TLS certificates in use, and the time at which each certificate ends.
     pub certificates: Vec<(String, SystemTime)>,
+    /// The tokens in use that are about to expire, each with the milliseconds that it has left.
+    pub expiring_tokens: Vec<(String, u64)>,
     /// The budgets for bytes under way.
     pub budgets: Vec<BudgetUse>,
     /// The process.

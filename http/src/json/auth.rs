@@ -1,20 +1,15 @@
-//! Shapes of roles and tokens.
+//! Shapes of roles, and of the caller.
 
 use super::history::TimeLag;
 use super::object::Object;
 use super::text::{self, Encoding};
-use crate::extract::duration::parse_duration;
-use crate::extract::params::bad_duration;
 use crate::problem::Problem;
 use copycat_protocol::access::{
-    self, ANONYMOUS, Access, AccessError, CERTIFICATE, COMMON_NAME_BYTES, Hash, NAME_BYTES,
-    PREFIX_BYTES, ROLES_OF_TOKEN, RULES,
+    self, ANONYMOUS, Access, AccessError, CERTIFICATE, COMMON_NAME_BYTES, NAME_BYTES, PREFIX_BYTES,
+    RULES,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-/// Maximum lifetime of a token that has one, in milliseconds.
-const LONGEST_TTL: u64 = 3650 * 24 * 3600 * 1000;
 
 /// Checks the name of a token.
 pub(crate) fn token_name(field: &str, given: String) -> Result<String, Problem> {
@@ -188,86 +183,6 @@ impl From<(&str, &access::Role)> for Role {
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Roles {
     pub(crate) roles: Vec<Role>,
-}
-
-/// A request for a token.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct NewToken {
-    /// The name in audit logs and in `changed_by`.
-    name: String,
-    /// At most 16 roles. The token has the highest right that any of them gives.
-    roles: Vec<String>,
-    /// The lifetime, such as `90d`. Without it, the token lasts until it is revoked.
-    ttl: Option<String>,
-    /// The maximum rate at each server.
-    #[schema(minimum = 1)]
-    requests_per_second: Option<u32>,
-}
-
-impl NewToken {
-    pub(crate) fn checked(self, hash: Hash) -> Result<access::NewToken, Problem> {
-        if self.roles.len() > ROLES_OF_TOKEN {
-            return Err(Problem::bad_request("roles", format!("give at most {ROLES_OF_TOKEN}")));
-        }
-        if self.requests_per_second == Some(0) {
-            return Err(Problem::bad_request("requests_per_second", "give 1 or more"));
-        }
-        let ttl_ms = self.ttl.map_or(Some(0), |ttl| {
-            let ms = u64::try_from(parse_duration(&ttl)?.as_millis()).ok();
-            ms.filter(|ms| (1..=LONGEST_TTL).contains(ms))
-        });
-        let roles = self.roles.into_iter().map(|role| name("roles", role));
-        Ok(access::NewToken {
-            name: token_name("name", self.name)?,
-            hash,
-            roles: roles.collect::<Result<_, _>>()?,
-            ttl_ms: ttl_ms.ok_or_else(|| {
-                bad_duration("ttl", "give a number with a unit, such as 90s or 90d, up to 3650d")
-            })?,
-            requests_per_second: self.requests_per_second.unwrap_or(0),
-        })
-    }
-}
-
-/// A new token.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct CreatedToken {
-    pub(crate) id: u64,
-    /// The secret, which is told only this once.
-    pub(crate) token: String,
-    pub(crate) index: u64,
-}
-
-/// A token, without its secret.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct Token {
-    id: u64,
-    name: String,
-    roles: Vec<String>,
-    /// The rest of its lifetime in milliseconds; null if it has no end.
-    #[schema(required)]
-    expires_in_ms: Option<u64>,
-    #[schema(required)]
-    requests_per_second: Option<u32>,
-}
-
-impl Token {
-    pub(crate) fn new(token: &access::Token, time: u64) -> Self {
-        Self {
-            id: token.id,
-            name: token.name.to_string(),
-            roles: token.roles.clone(),
-            expires_in_ms: token.end.map(|end| end.saturating_sub(time)),
-            requests_per_second: Some(token.requests_per_second).filter(|&rate| rate > 0),
-        }
-    }
-}
-
-/// All live tokens, in the order of their ids.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct Tokens {
-    pub(crate) tokens: Vec<Token>,
 }
 
 /// The caller and its rights.

@@ -95,6 +95,7 @@ fn of_history(command: &history::Command) -> Value {
         C::SetDefaultBudget(bytes) => json!({ "set_default_history_bytes": { "bytes": bytes } }),
         C::Clear => json!("clear_history"),
         C::Forget(index) => json!({ "forget_history": { "index": index } }),
-        C::SetLag { .. } => json!(command),
+        C::CompactKey { key, oldest } => json!({ "compact": { "index": oldest, "key": key } }),
+        C::SetLag { .. } | C::Blank { .. } | C::Blanked(_) => json!(command),
     }
 }

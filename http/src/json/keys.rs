@@ -124,6 +124,13 @@ pub(crate) struct Count {
     pub(crate) index: u64,
 }
 
+/// The author and the time of a key's last change, as far as they are known.
+#[derive(Default)]
+pub(crate) struct LastChange {
+    pub(crate) by: Option<String>,
+    pub(crate) at_ms: Option<u64>,
+}
+
 /// A key.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Key<'a> {
@@ -150,11 +157,16 @@ pub(crate) struct Key<'a> {
     /// The session that an ephemeral key belongs to.
     #[schema(required)]
     session: Option<u64>,
-    /// The name of the token that changed the key last. Only in the answer to `?meta` without
-    /// `wait`, while tokens are on.
+    /// The name of the token that changed the key last. Only in the answer to `?meta`, while
+    /// tokens are on.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     changed_by: Option<String>,
+    /// The Unix time of that change in milliseconds, to about a second. Only in the answer to
+    /// `?meta`, unless the change is older than feature level 8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    changed_at_ms: Option<u64>,
     /// Size of the whole value in bytes. Only in a preview and in the history.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -176,8 +188,8 @@ impl<'a> Key<'a> {
         Self { size: Some(size), expires_at_ms, ..self }
     }
 
-    pub(crate) fn by(self, changed_by: Option<String>) -> Self {
-        Self { changed_by, ..self }
+    pub(crate) fn changed(self, LastChange { by, at_ms }: LastChange) -> Self {
+        Self { changed_by: by, changed_at_ms: at_ms, ..self }
     }
 }
 
@@ -196,6 +208,7 @@ impl<'a> From<&'a Item> for Key<'a> {
             ttl_ms: Some(item.ttl_ms).filter(|&ms| ms > 0),
             session: Some(item.session).filter(|&session| session != 0),
             changed_by: None,
+            changed_at_ms: None,
             size: None,
             expires_at_ms: None,
         }

@@ -16,6 +16,7 @@ pub(crate) mod etcd;
 mod events;
 mod extended;
 mod history;
+pub(crate) mod issuers;
 mod keys;
 pub(crate) mod limits;
 mod locks;
@@ -32,6 +33,7 @@ mod settings;
 mod slow;
 mod snapshots;
 pub(crate) mod text;
+pub(crate) mod tokens;
 pub(crate) mod top;
 pub(crate) mod undo;
 mod view;
@@ -47,7 +49,8 @@ pub(crate) use history::{
     Frame, FramePage, HistoryPage, HistoryPoint, MemberLag, OperationRate, TimeLag,
 };
 pub(crate) use keys::{
-    Added, Count, Deleted, DeletedMany, Key, ListItem, Page, Touched, Written, keys, previous,
+    Added, Count, Deleted, DeletedMany, Key, LastChange, ListItem, Page, Touched, Written, keys,
+    previous,
 };
 pub(crate) use locks::{
     Dismissed, Held, Lock, Locks, Queued, Released, Revoked, delays, holders, queue,

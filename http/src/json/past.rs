@@ -87,7 +87,8 @@ enum VersionKind {
 pub(crate) struct KeyVersion<'a> {
     /// The index of the change.
     index: u64,
-    /// Its Unix time in milliseconds, to about a second; null if it is older than the history.
+    /// Its Unix time in milliseconds, to about a second; null if it is older than the history and
+    /// than feature level 8.
     #[schema(required)]
     time_ms: Option<u64>,
     /// The same in RFC 3339.

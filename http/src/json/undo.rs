@@ -186,6 +186,27 @@ pub(crate) struct Undoable {
 pub(crate) struct CompactRequest {
     /// The states before this index become unreadable.
     pub(crate) index: u64,
+    /// Only the past of this key. The other keys keep their history.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(nullable = false, min_length = 1, max_length = 4096)]
+    key: Option<String>,
+    key_encoding: Option<Encoding>,
+}
+
+/// Refuses null for a field without which a request does far more.
+fn given<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+    String::deserialize(from).map(Some)
+}
+
+impl CompactRequest {
+    pub(crate) fn key(self) -> Result<Option<Vec<u8>>, Problem> {
+        let Self { key, key_encoding, .. } = self;
+        let Some(key) = key else {
+            decode::unencoded("key", key_encoding)?;
+            return Ok(None);
+        };
+        Ok(Some(decode::key_of(KeyName { key, key_encoding })?))
+    }
 }
 
 /// The result of forgetting history.
@@ -193,6 +214,6 @@ pub(crate) struct CompactRequest {
 pub(crate) struct CompactResult {
     /// The index of this command.
     pub(crate) index: u64,
-    /// No state before this index is readable.
+    /// No state before this index is readable. With a key, that holds only for the key.
     pub(crate) oldest: u64,
 }

@@ -7,13 +7,28 @@ use super::crowding::renewed_session;
 use super::visit::Visit;
 use crate::app::{Acting, App, Shared};
 use crate::backend::Refusal;
+use crate::extract::params;
 use crate::problem::Problem;
 use crate::routes::snapshots;
 use axum::extract::Request;
-use axum::http::{HeaderMap, Method, header};
-use copycat_protocol::access::{ClusterRight, Token};
+use axum::http::{HeaderMap, HeaderName, Method, header};
+use axum::response::Response;
+use copycat_protocol::access::{AccessError, Bearer, ClusterRight};
+use copycat_protocol::format::Feature;
 use copycat_protocol::limits::Limit;
 use std::sync::Arc;
+
+/// In a response, the id of the caller's token. In a request, the id that it must have: sessions
+/// and idempotency keys belong to a token, so a client with a new secret must know that it is one
+/// of the same token.
+const TOKEN_ID: HeaderName = HeaderName::from_static("copycat-token-id");
+
+/// Names the caller's token, once all members know the header in requests.
+pub(super) fn name_token(visit: &Visit<'_>, response: &mut Response) {
+    if let Some(token) = visit.token.get().filter(|_| visit.api.app.uses(Feature::Identities)) {
+        response.headers_mut().insert(TOKEN_ID, crate::values::number(token.id));
+    }
+}
 
 /// Returns the right to the cluster that a request to the API needs. A path that is not listed here
 /// is for administrators.
@@ -55,23 +70,29 @@ pub(super) async fn authorize(visit: &Visit<'_>, request: &mut Request) -> Resul
         if let Some(token) = &token {
             visit.token.get_or_init(|| token.clone());
         }
-        let app = verdict.and_then(|()| acting(visit, token)).map_err(Problem::of_query)?;
+        verdict.map_err(Problem::of_query)?;
+        let expected = params::number_in(request.headers(), "Copycat-Token-Id")?;
+        if expected.zip(token.as_ref()).is_some_and(|(id, token)| id != token.id) {
+            let problem = Problem::of_query(Refusal::Access(AccessError::BadToken));
+            return Err(problem.about("this is another token than Copycat-Token-Id names"));
+        }
+        let app = acting(visit, token).map_err(Problem::of_query)?;
         request.extensions_mut().insert(Acting(app));
     }
     Ok(())
 }
 
-fn acting(visit: &Visit<'_>, token: Option<Arc<Token>>) -> Result<Shared, Refusal> {
+fn acting(visit: &Visit<'_>, token: Option<Bearer>) -> Result<Shared, Refusal> {
     let (anonymous, mut last) = (&*visit.api.app, visit.visitor.app());
     if let Some(app) = last.as_ref().filter(|app| app.token == token) {
         return Ok(app.clone());
     }
     let auth = anonymous.backend.auth();
     let backend = match &token {
-        Some(token) => auth.acting(token.id).or_else(|refusal| {
+        Some(token) => auth.acting(token).or_else(|refusal| {
             renewed_session(visit.uri.path()).ok_or(refusal)?;
             visit.visitor.watched.seat.deny(Limit::TokenConnections);
-            auth.acting_once(token.id)
+            auth.acting_once(token)
         })?,
         None => anonymous.backend.clone(),
     };

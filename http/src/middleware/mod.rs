@@ -87,6 +87,7 @@ async fn respond(visitor: &Visitor, mut request: Box<Request>) -> Response {
         if let Some(record) = record {
             record.end(&response);
         }
+        auth::name_token(&visit, &mut response);
         restarted::explain(&visit, &mut response);
         app.account(&visit, &mut response).await;
         // The errors of streams become events after they have been counted.

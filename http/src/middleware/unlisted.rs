@@ -14,11 +14,12 @@ use copycat_runtime::requests::Kind;
 use http_body::Body as _;
 
 /// The headers that change what a request does. Any other that begins with `Copycat-` is a slip.
-const OURS: [&str; 6] = [
+const OURS: [&str; 7] = [
     "Copycat-Session",
     "Copycat-Sequence",
     "Copycat-Index",
     "Copycat-Client",
+    "Copycat-Token-Id",
     "Idempotency-Key",
     "Last-Event-ID",
 ];
@@ -97,7 +98,7 @@ impl Takes {
             None if name.as_str().starts_with("copycat-") => {
                 refused(name.as_str(), "no such header of a request")
             }
-            None | Some("Copycat-Client") => Ok(()),
+            None | Some("Copycat-Client" | "Copycat-Token-Id") => Ok(()),
             // A command follows all that its caller has seen, and a read changes nothing.
             Some("Copycat-Index") if visit.is_command() => Ok(()),
             Some("Idempotency-Key") if !visit.is_command() => Ok(()),

@@ -10,7 +10,7 @@ use crate::timing::Arrival;
 use axum::extract::Request;
 use axum::http::{HeaderName, HeaderValue};
 use axum::http::{Method, Uri};
-use copycat_protocol::access::Token;
+use copycat_protocol::access::Bearer;
 use copycat_runtime::requests::Kind;
 use std::net::IpAddr;
 use std::sync::atomic::AtomicBool;
@@ -63,7 +63,7 @@ pub(super) struct Visit<'a> {
     /// The request's own id, that of the trace that it belongs to, or a generated one.
     pub(super) id: HeaderValue,
     /// The caller's token, once it is known.
-    pub(super) token: OnceLock<Arc<Token>>,
+    pub(super) token: OnceLock<Bearer>,
     /// True if the request asks for the times at the followers.
     pub(super) is_traced: AtomicBool,
 }

@@ -13,12 +13,18 @@ pub(super) const PLAIN: &[Code] = &[
     Code::Overloaded,
 ];
 /// Errors of every request below `/v1`, and for the metrics.
-pub(super) const API: &[Code] =
-    &[Code::Unauthenticated, Code::Forbidden, Code::ForeignOrigin, Code::NoLeader];
+pub(super) const API: &[Code] = &[
+    Code::Unauthenticated,
+    Code::Forbidden,
+    Code::ForeignOrigin,
+    Code::NoLeader,
+    Code::IssuerUnavailable,
+];
 /// Errors of changes of roles and tokens.
 pub(super) const AUTH: &[Code] = &[Code::AuthConflict];
 pub(super) const NO_ROLE: &[Code] = &[Code::RoleNotFound];
 pub(super) const NO_TOKEN: &[Code] = &[Code::TokenNotFound];
+pub(super) const NO_ISSUER: &[Code] = &[Code::IssuerNotFound];
 /// Errors of the backend.
 pub(super) const BACKEND: &[Code] = &[
     Code::BadRequest,

@@ -86,9 +86,13 @@ pub(super) fn all(has_keys: bool) -> Value {
     add::<json::auth::AuthChanged>(&mut schemas);
     add::<json::auth::NewRole>(&mut schemas);
     add::<json::auth::Roles>(&mut schemas);
-    add::<json::auth::NewToken>(&mut schemas);
-    add::<json::auth::CreatedToken>(&mut schemas);
-    add::<json::auth::Tokens>(&mut schemas);
+    add::<json::tokens::NewToken>(&mut schemas);
+    add::<json::tokens::CreatedToken>(&mut schemas);
+    add::<json::tokens::Rotation>(&mut schemas);
+    add::<json::tokens::RotatedToken>(&mut schemas);
+    add::<json::tokens::Tokens>(&mut schemas);
+    add::<json::issuers::NewIssuer>(&mut schemas);
+    add::<json::issuers::Issuers>(&mut schemas);
     add::<json::auth::Principal>(&mut schemas);
     add::<json::quotas::Quotas>(&mut schemas);
     add::<json::quotas::NewQuota>(&mut schemas);

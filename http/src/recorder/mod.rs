@@ -216,6 +216,7 @@ impl Recorder {
         let disk = self.backend.disks().into_iter().find(|it| it.server == self.backend.id());
         // A restarted server has only the state of its snapshot until it learns what is committed.
         let is_current = self.backend.accepting_stale().is_none();
+        let expiring = &figures.expiring_tokens;
         self.sample.gauges = json!({
             "damage": disk.as_ref().and_then(|it| Some(&it.damage.first()?.text)),
             "lost_values": disk.as_ref().map(|it| it.lost_values),
@@ -224,6 +225,11 @@ impl Recorder {
             "disk_free_mib": figures.disk_free.map(|bytes| bytes >> 20),
             "round_trip_us": trips.collect::<Value>(),
             "certificate": first.map(|(file, at)| json!({ "file": file, "end_ms": millis(at) })),
+            "expiring_token": expiring.first().map(|(name, left)| {
+                // The end is rounded, so that it is the same in each frame.
+                let end_ms = (time_ms + left) / 60_000 * 60_000;
+                json!({ "name": name, "end_ms": end_ms, "count": expiring.len() })
+            }),
             "compacting": inspection.is_compacting,
             "machine": is_current.then(|| figures.machine.into_iter().collect::<Value>()),
             "limits": limits.collect::<Value>(),

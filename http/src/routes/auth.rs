@@ -3,15 +3,19 @@
 use super::cluster::{CHANGE, READ, read};
 use super::{Acting, App, locate, number_in_path, of_server, stamped};
 use crate::backend::{Refusal, Reply};
+use crate::extract::at::now_ms;
 use crate::extract::key;
 use crate::extract::params::Params;
-use crate::json::{self, Object, auth as shapes};
+use crate::extract::value::read_json;
+use crate::json::{self, Object, auth as shapes, tokens};
 use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use copycat_protocol::access::{Access, AccessChange, AccessError};
+use copycat_protocol::access::{Access, AccessChange, AccessError, Binding, Role, Rule, TokenId};
+use copycat_protocol::audit::Subjects;
 use copycat_protocol::code::Code;
+use copycat_protocol::format::Feature;
 use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,20 +23,24 @@ use std::time::Duration;
 /// The time that the members have to catch up, before and after tokens are turned on.
 const MEMBERS_PATIENCE: Duration = Duration::from_secs(2);
 
-type Answered = Result<Response, Problem>;
+pub(super) type Answered = Result<Response, Problem>;
 
 /// Returns the table for a read, and the log time.
-fn table(app: &App, uri: &Uri) -> Result<(Arc<Access>, u64), Problem> {
+pub(super) fn table(app: &App, uri: &Uri) -> Result<(Arc<Access>, u64), Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
     Ok(app.backend.auth().table())
 }
 
-fn found(app: &App, body: Result<impl Serialize, AccessError>) -> Answered {
+pub(super) fn found(app: &App, body: Result<impl Serialize, AccessError>) -> Answered {
     let body = body.map_err(|error| Problem::of_query(Refusal::Access(error)))?;
     Ok(of_server(json::response(StatusCode::OK, &body), &app.backend.server()))
 }
 
-async fn change(app: &App, change: AccessChange, timeout: Duration) -> Result<Reply<()>, Problem> {
+pub(super) async fn change(
+    app: &App,
+    change: AccessChange,
+    timeout: Duration,
+) -> Result<Reply<()>, Problem> {
     app.backend
         .auth()
         .change(change, timeout)
@@ -40,15 +48,32 @@ async fn change(app: &App, change: AccessChange, timeout: Duration) -> Result<Re
         .map_err(|refusal| Problem::of_command(refusal, false))
 }
 
-async fn delete(app: &App, uri: &Uri, deletion: AccessChange) -> Answered {
+pub(super) async fn delete(app: &App, uri: &Uri, deletion: AccessChange) -> Answered {
     let reply = change(app, deletion, Params::parse(uri.query(), CHANGE)?.timeout()?).await?;
     let body = shapes::AuthChanged { index: reply.index };
     Ok(stamped(json::response(StatusCode::OK, &body), &reply))
 }
 
-fn role_in_path(uri: &Uri) -> Result<String, Problem> {
-    let name = key::decoded("role", uri.path().rsplit('/').next().unwrap_or_default().as_bytes())?;
-    shapes::name("role", String::from_utf8_lossy(&name).into())
+/// Returns the name with which a path ends.
+pub(super) fn name_in_path(field: &str, uri: &Uri) -> Result<String, Problem> {
+    let name = key::decoded(field, uri.path().rsplit('/').next().unwrap_or_default().as_bytes())?;
+    shapes::name(field, String::from_utf8_lossy(&name).into())
+}
+
+/// Adds the rights of a role to an audit record, each as `keys:write:PREFIX` or the like.
+fn add_grants(role: &Role, subjects: &mut Subjects) {
+    for Rule { prefix, keys, locks } in &role.rules {
+        for (space, right) in [("keys", keys), ("locks", locks)] {
+            let named =
+                right.map(|it| [format!("{space}:{}:", it.name()).as_bytes(), prefix].concat());
+            named.inspect(|it| subjects.add("grants", it));
+        }
+    }
+    if role.sessions {
+        subjects.add("grants", b"sessions");
+    }
+    let cluster = if role.backup { "backup" } else { role.cluster.name() };
+    subjects.add("grants", format!("cluster:{cluster}").as_bytes());
 }
 
 pub(super) async fn switch(Acting(app): Acting, request: Request) -> Answered {
@@ -86,7 +111,7 @@ pub(super) async fn roles(Acting(app): Acting, uri: Uri) -> Answered {
 }
 
 pub(super) async fn role(Acting(app): Acting, uri: Uri) -> Answered {
-    let ((access, _), name) = (table(&app, &uri)?, role_in_path(&uri)?);
+    let ((access, _), name) = (table(&app, &uri)?, name_in_path("role", &uri)?);
     let role = access.role(&name).map(|role| shapes::Role::from((&*name, role)));
     found(&app, role.ok_or(AccessError::NoSuchRole))
 }
@@ -94,43 +119,86 @@ pub(super) async fn role(Acting(app): Acting, uri: Uri) -> Answered {
 pub(super) async fn put_role(Acting(app): Acting, request: Request) -> Answered {
     let uri = request.uri().clone();
     let (timeout, Object(new)) = read::<Object<shapes::NewRole>>(&app, request).await?;
-    let name = role_in_path(&uri)?;
+    let name = name_in_path("role", &uri)?;
     let role = new.checked(&name)?;
     let body = shapes::Role::from((&*name, &role));
+    app.note(|subjects| add_grants(&role, subjects));
     let reply = change(&app, AccessChange::PutRole(name, role), timeout).await?;
     Ok(stamped(json::response(StatusCode::OK, &body), &reply))
 }
 
 pub(super) async fn delete_role(Acting(app): Acting, uri: Uri) -> Answered {
-    delete(&app, &uri, AccessChange::DeleteRole(role_in_path(&uri)?)).await
+    delete(&app, &uri, AccessChange::DeleteRole(name_in_path("role", &uri)?)).await
+}
+
+/// Describes the live tokens that are wanted.
+async fn described(
+    app: &App,
+    uri: &Uri,
+    is_wanted: impl Fn(TokenId) -> bool,
+) -> Result<Vec<tokens::Token>, Problem> {
+    let (access, time) = table(app, uri)?;
+    let uses = app.backend.auth().uses().await;
+    let live = access.tokens().filter(|token| token.is_live(time) && is_wanted(token.id));
+    let last_use = |id| uses.get(&id).copied().max(access.last_use(id));
+    Ok(live.map(|token| tokens::Token::new(token, last_use(token.id), (time, now_ms()))).collect())
 }
 
 pub(super) async fn tokens(Acting(app): Acting, uri: Uri) -> Answered {
-    let (access, time) = table(&app, &uri)?;
-    let live = access.tokens().filter(|token| token.is_live(time));
-    let tokens = live.map(|token| shapes::Token::new(token, time)).collect();
-    found(&app, Ok(shapes::Tokens { tokens }))
+    found(&app, Ok(tokens::Tokens { tokens: described(&app, &uri, |_| true).await? }))
 }
 
 pub(super) async fn token(Acting(app): Acting, uri: Uri) -> Answered {
-    let (access, time) = table(&app, &uri)?;
-    let token = access.token(number_in_path(&uri, 4, "id")?).filter(|token| token.is_live(time));
-    found(&app, token.map(|token| shapes::Token::new(token, time)).ok_or(AccessError::NoSuchToken))
+    let id = number_in_path(&uri, 4, "id")?;
+    found(
+        &app,
+        described(&app, &uri, |other| other == id).await?.pop().ok_or(AccessError::NoSuchToken),
+    )
 }
 
 pub(super) async fn create_token(Acting(app): Acting, request: Request) -> Answered {
-    let (timeout, Object(new)) = read::<Object<shapes::NewToken>>(&app, request).await?;
-    let (token, hash) = app.backend.auth().new_secret().map_err(Problem::of_query)?;
-    let new = new.checked(hash)?;
+    let (timeout, Object(new)) = read::<Object<tokens::NewToken>>(&app, request).await?;
+    let (secret, hash) = app.backend.auth().new_secret().map_err(Problem::of_query)?;
+    let (new, binding) = new.checked(hash)?;
     app.note(|subjects| {
         subjects.add("name", new.name.as_bytes());
         new.roles.iter().for_each(|role| subjects.add("role", role.as_bytes()));
+        if let Some(Binding { issuer, claims }) = &binding {
+            subjects.add("issuer", issuer.as_bytes());
+            claims
+                .iter()
+                .for_each(|(name, it)| subjects.add("claim", format!("{name}={it}").as_bytes()));
+        }
     });
-    let reply = change(&app, AccessChange::CreateToken(new), timeout).await?;
-    let body = shapes::CreatedToken { id: reply.index, token, index: reply.index };
+    let (asked, token) = match binding {
+        Some(binding) => {
+            app.require(Feature::Identities)?;
+            (AccessChange::CreateBound(new, binding), String::new())
+        }
+        None => (AccessChange::CreateToken(new), secret),
+    };
+    let reply = change(&app, asked, timeout).await?;
+    let body = tokens::CreatedToken { id: reply.index, token, index: reply.index };
     let mut response = json::response(StatusCode::CREATED, &body);
     locate(&mut response, &format!("/v1/auth/tokens/{}", reply.index));
     Ok(stamped(response, &reply))
+}
+
+pub(super) async fn rotate(Acting(app): Acting, request: Request) -> Answered {
+    let (parts, body) = request.into_parts();
+    let timeout = Params::parse(parts.uri.query(), CHANGE)?.timeout()?;
+    let body = read_json(&app.config, &parts.headers, body).await?;
+    let asked = match body.is_empty() {
+        true => tokens::Rotation::default(),
+        false => json::parse::<Object<_>>(&body, app.config.json_depth)?.0,
+    };
+    let (token, hash) = app.backend.auth().new_secret().map_err(Problem::of_query)?;
+    let (id, rotation) = (number_in_path(&parts.uri, 4, "id")?, asked.checked(hash)?);
+    app.require(Feature::Identities)?;
+    app.note(|subjects| subjects.add("grace_ms", rotation.grace_ms.to_string().as_bytes()));
+    let reply = change(&app, AccessChange::Rotate(id, rotation), timeout).await?;
+    let body = tokens::RotatedToken { id, token, index: reply.index };
+    Ok(stamped(json::response(StatusCode::OK, &body), &reply))
 }
 
 pub(super) async fn revoke(Acting(app): Acting, uri: Uri) -> Answered {

@@ -2,14 +2,44 @@
 
 use super::submit::at;
 use super::{App, empty, paging, stamped};
-use crate::backend::{Item, Read, Reply};
+use crate::backend::{Answer, Item, Query, Read, Reply};
 use crate::extract::conditions::etag;
 use crate::extract::value::default_type;
-use crate::json;
+use crate::json::{self, LastChange};
 use crate::problem::Problem;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use copycat_protocol::Code;
+use copycat_protocol::format::Feature;
+
+/// Returns the query for a key, which asks for its last change too if that is wanted as `meta`.
+pub(super) fn query(app: &App, key: Vec<u8>, meta: bool) -> Query {
+    match meta {
+        true if app.uses(Feature::DatedKeys) => Query::Details { key, value: true },
+        true if app.token.is_some() => Query::Meta { key },
+        _ => Query::Get { key },
+    }
+}
+
+/// Takes apart the answer to that query.
+pub(super) fn parts(answer: Answer) -> Result<(Option<Item>, LastChange), Problem> {
+    let (item, by, at_ms) = match answer {
+        Answer::Value { item, .. } => (item, None, None),
+        Answer::Meta { item, changed_by } => (item, changed_by, None),
+        Answer::Details { item, changed_by, changed_at_ms } => (item, changed_by, changed_at_ms),
+        _ => return Err(Problem::internal()),
+    };
+    Ok((item, LastChange { by, at_ms }))
+}
+
+/// Returns the last change of a key that a wait has found, unless it has changed again.
+pub(super) async fn last_change(app: &App, found: &Item, read: Read) -> Option<LastChange> {
+    let query = app
+        .uses(Feature::DatedKeys)
+        .then(|| Query::Details { key: found.key.clone(), value: false })?;
+    let (item, change) = parts(app.keys().ok()?.query(query, read).await.ok()?.output).ok()?;
+    (item?.version == found.version).then_some(change)
+}
 
 /// Returns a 404 with the index to continue from.
 pub(super) fn missing(from: &Reply<()>) -> Response {
@@ -26,15 +56,10 @@ pub(super) fn not_modified(version: Option<u64>, from: &Reply<()>) -> Response {
 }
 
 /// Returns a key's value or, with `meta`, everything about the key.
-pub(super) fn found(
-    item: Item,
-    meta: bool,
-    changed_by: Option<String>,
-    from: &Reply<()>,
-) -> Response {
+pub(super) fn found(item: Item, meta: bool, change: LastChange, from: &Reply<()>) -> Response {
     let version = item.version;
     let mut response = if meta {
-        json::response(StatusCode::OK, &json::Key::from(&item).by(changed_by))
+        json::response(StatusCode::OK, &json::Key::from(&item).changed(change))
     } else {
         raw(item)
     };
@@ -66,7 +91,7 @@ const PREVIEW: usize = 128;
 pub(super) async fn preview(
     app: &App,
     mut item: Item,
-    changed_by: Option<String>,
+    change: LastChange,
     (from, read): (&Reply<()>, Read),
 ) -> Result<Response, Problem> {
     let size = item.value.len();
@@ -86,7 +111,7 @@ pub(super) async fn preview(
             end.map_err(Problem::of_query)?
         }
     };
-    let body = json::Key::from(&item).by(changed_by).previewed(size, end);
+    let body = json::Key::from(&item).changed(change).previewed(size, end);
     let mut response = json::response(StatusCode::OK, &body);
     response.headers_mut().insert(header::ETAG, etag(item.version));
     Ok(stamped(response, from))

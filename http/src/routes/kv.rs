@@ -2,7 +2,7 @@
 
 use super::submit::{at, internal, mismatch, returned, submit};
 use super::{Acting, App, document, item, list, locate, past, post, remove, stamped, wait};
-use crate::backend::{Answer, Command, Output, Query};
+use crate::backend::{Command, Output};
 use crate::extract::at::At;
 use crate::extract::caller::Claims;
 use crate::extract::conditions::{self, Found, ReadConditions, etag};
@@ -265,23 +265,16 @@ async fn get(
         return Err(Problem::bad_request("after", "needs wait"));
     }
     let conditions = ReadConditions::parse(headers)?;
-    let query = if meta && app.token.is_some() { Query::Meta { key } } else { Query::Get { key } };
-    let answer = past::query(app, query, index, read).await?;
+    let answer = past::query(app, item::query(app, key, meta), index, read).await?;
     let (output, from) = answer.split();
-    let (item, changed_by) = match output {
-        Answer::Value { item, .. } => (item, None),
-        Answer::Meta { item, changed_by } => (item, changed_by),
-        _ => return Err(Problem::internal()),
-    };
+    let (item, change) = item::parts(output)?;
     let Some(item) = item else { return Ok(item::missing(&from)) };
     Ok(match conditions.of(item.version) {
         Found::Mismatch => {
             at(conditions::explained(mismatch(Some(item.version)), headers), &from).into_response()
         }
         Found::NotModified => item::not_modified(Some(item.version), &from),
-        Found::Send if preview => {
-            Box::pin(item::preview(app, item, changed_by, (&from, read))).await?
-        }
-        Found::Send => item::found(item, meta, changed_by, &from),
+        Found::Send if preview => Box::pin(item::preview(app, item, change, (&from, read))).await?,
+        Found::Send => item::found(item, meta, change, &from),
     })
 }

@@ -18,6 +18,7 @@ pub(crate) mod health;
 pub(crate) mod history;
 mod holders;
 pub(crate) mod import;
+mod issuers;
 mod item;
 pub(crate) mod kv;
 mod list;
@@ -99,6 +100,9 @@ fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
         ("/v1/auth/roles/{role}", get(auth::role).put(auth::put_role).delete(auth::delete_role)),
         ("/v1/auth/tokens", get(auth::tokens).post(auth::create_token)),
         ("/v1/auth/tokens/{id}", get(auth::token).delete(auth::revoke)),
+        ("/v1/auth/tokens/{id}/rotate", post(auth::rotate)),
+        ("/v1/auth/issuers", get(issuers::list)),
+        ("/v1/auth/issuers/{issuer}", get(issuers::one).put(issuers::put).delete(issuers::remove)),
         ("/v1/cluster", get(cluster::cluster)),
         ("/v1/cluster/events", get(feed::feed)),
         ("/v1/cluster/history", get(history::frames)),

@@ -1,10 +1,11 @@
 //! `GET /v1/kv/{key}?wait=…`: waits until the key changes.
 
-use super::{App, item};
+use super::{App, item, paging};
 use crate::backend::{Consistency, Read};
 use crate::extract::conditions;
 use crate::extract::duration;
 use crate::extract::params::Params;
+use crate::json::LastChange;
 use crate::problem::Problem;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::Response;
@@ -31,7 +32,12 @@ pub(super) async fn wait(
     let answer = watch.await.map_err(Problem::of_query)?;
     let (output, from) = answer.split();
     let mut response = match output.item {
-        Some(found) if output.changed => item::found(found, meta, None, &from),
+        Some(found) if output.changed && meta => {
+            let change = Box::pin(item::last_change(app, &found, paging::after(read, from.index)));
+            let change = change.await.unwrap_or_default();
+            item::found(found, meta, change, &from)
+        }
+        Some(found) if output.changed => item::found(found, meta, LastChange::default(), &from),
         Some(found) => item::not_modified(Some(found.version), &from),
         // The caller knew that the key does not exist. A deletion would count as a change.
         None if after.is_some() && !output.changed => item::not_modified(None, &from),

@@ -536,6 +536,7 @@ impl Backend for Fake {
         Figures {
             commit: None,
             leader_changes: 2,
+            expiring_tokens: vec![("ci".into(), 7_200_000)],
             round_trips: vec![(2, Duration::from_micros(250))],
             flushes,
             flushed_entries: 9,

@@ -4,21 +4,18 @@
 use crate::fake::{Fake, server};
 use async_trait::async_trait;
 use copycat_http::{Auth, Backend, Refusal, Reply};
-use copycat_protocol::access::{Access, AccessChange, ClusterRight, Hash, MEMBER, Token, TokenId};
+use copycat_protocol::access::{Access, AccessChange, Bearer, ClusterRight, Hash, MEMBER, TokenId};
 use copycat_protocol::audit::Record;
 use std::sync::Arc;
 use std::time::Duration;
 
 #[async_trait]
 impl Auth for Fake {
-    async fn admit_to_backup(
-        &self,
-        secret: Option<&str>,
-    ) -> (Option<Arc<Token>>, Result<(), Refusal>) {
+    async fn admit_to_backup(&self, secret: Option<&str>) -> (Option<Bearer>, Result<(), Refusal>) {
         self.admit(secret, ClusterRight::Admin).await
     }
 
-    fn acting_once(&self, token: TokenId) -> Result<Arc<dyn Backend>, Refusal> {
+    fn acting_once(&self, token: &Bearer) -> Result<Arc<dyn Backend>, Refusal> {
         self.acting(token)
     }
 
@@ -30,11 +27,11 @@ impl Auth for Fake {
         &self,
         _: Option<&str>,
         _: ClusterRight,
-    ) -> (Option<Arc<Token>>, Result<(), Refusal>) {
+    ) -> (Option<Bearer>, Result<(), Refusal>) {
         (None, Ok(()))
     }
 
-    fn acting(&self, _: TokenId) -> Result<Arc<dyn Backend>, Refusal> {
+    fn acting(&self, _: &Bearer) -> Result<Arc<dyn Backend>, Refusal> {
         unreachable!("no caller has a token")
     }
 
@@ -57,6 +54,24 @@ impl Auth for Fake {
 
     fn new_secret(&self) -> Result<(String, Hash), Refusal> {
         Ok(("ct_0".into(), [0; 32]))
+    }
+
+    fn public_keys(&self, set: &serde_json::Value) -> Result<Vec<String>, String> {
+        Ok(vec![set.to_string()])
+    }
+
+    async fn fetch_keys(&self, _: &str) {}
+
+    fn failure_of_issuer(&self, _: &str) -> Option<String> {
+        None
+    }
+
+    fn own_uses(&self) -> Vec<(TokenId, u64)> {
+        Vec::new()
+    }
+
+    async fn uses(&self) -> std::collections::BTreeMap<TokenId, u64> {
+        Default::default()
     }
 
     fn is_audited(&self) -> bool {

@@ -65,6 +65,7 @@ pub(crate) fn example(template: &str) -> String {
         .replace("{watch}", "1")
         .replace("{member}", "1")
         .replace("{role}", "a")
+        .replace("{issuer}", "a")
         .replace("{id}", "1")
 }
 

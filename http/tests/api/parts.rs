@@ -228,7 +228,8 @@ impl Trial {
         if !is_excused && !asks_nothing && !self.has_effect(sampler, request, seen, part) {
             self.fault(&format!("{id} has no effect"), request);
         }
-        if value.is_object() {
+        // RFC 7517 lets a set of keys have any further member.
+        if value.is_object() && name != "jwks" {
             self.must_refuse(request, &format!("{at}/nonsense"), json!(1), "");
         }
         // The lines of a list of ETags are one list.

@@ -302,6 +302,9 @@ impl State {
         else {
             return match query {
                 Query::Get { key } => Answer::Value { item: self.item(&key), changed: 0 },
+                Query::Details { key, .. } => {
+                    Answer::Details { item: self.item(&key), changed_by: None, changed_at_ms: None }
+                }
                 Query::Scan(scan) => self.scan(&scan),
                 Query::Import(_) => {
                     let (imported, differences) = Default::default();

@@ -3,7 +3,7 @@
 use crate::cli::Failure;
 use crate::cli::output::out;
 use clap::Args;
-use copycat_protocol::access::{SECRET_DIGITS, SECRET_PREFIX, without_secrets};
+use copycat_protocol::access::{BEARER_BYTES, SECRET_DIGITS, SECRET_PREFIX, without_secrets};
 use copycat_server::{Builder, Server};
 use copycat_store::Store;
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 /// The maximum size of a file with a token in bytes.
-const FILE_BYTES: u64 = 4096;
+const FILE_BYTES: u64 = 4 * BEARER_BYTES as u64;
 
 /// The options of a server for tokens and the audit log.
 #[derive(Args)]
@@ -91,8 +91,12 @@ impl Tokens {
 /// Checks the secret of a token. An empty one stands for none.
 pub(in crate::cli) fn secret(text: &str) -> Result<String, &'static str> {
     let secret = super::variables::bare(text);
-    let is_word = secret.len() < 256 && secret.bytes().all(|b| b.is_ascii_graphic());
-    if is_word { Ok(secret.into()) } else { Err("a token is one word that begins with ct_") }
+    let is_word = secret.len() <= BEARER_BYTES && secret.bytes().all(|b| b.is_ascii_graphic());
+    if is_word {
+        Ok(secret.into())
+    } else {
+        Err("a token is one word that begins with ct_, or a JWT of up to 8 KiB")
+    }
 }
 
 /// Returns the secret in a file.

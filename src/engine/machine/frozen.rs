@@ -26,13 +26,15 @@ use copycat_protocol::{Index, Settings, Term};
 use copycat_storage::Layout;
 use imbl::OrdMap;
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 /// The version of the encoding, which is its first byte. Snapshots of version 0.1.0 have a 1 here,
 /// and lack the settings. Those of a cluster that never had tokens have a 2, so that servers of
 /// feature level 2 read them. The others end with roles, tokens and the owners of sessions. At
 /// feature level 5 they have a 4, and the level comes last. From level 6 on, the writers follow.
 /// With a 6, the offset of session ids follows those. With a 7, roles have numbered fields,
-/// and the index at which the timeouts of sessions were resumed comes last.
+/// and the index at which the timeouts of sessions were resumed comes last. From feature level 8
+/// on, the issuers and further fields of tokens may follow.
 const VERSION: u8 = 7;
 
 /// The position of an executor.
@@ -149,6 +151,7 @@ impl FrozenExecutor {
         self.writers.save(to);
         to.put(&self.session_offset);
         to.put(&self.resumed_by);
+        self.principals.access.save_identities(to);
     }
 
     /// Returns the size of the snapshot in bytes, and that of the machine's part.
@@ -328,6 +331,7 @@ impl<M: StateMachine> Executor<M> {
         }
         if let Some(7..) = bytes.first() {
             self.context.sessions.resumed_by = from.take()?;
+            Arc::make_mut(&mut self.context.principals.access).load_identities(&mut from)?;
         }
         from.end()?;
         let Place { applied, term, time, digest, next_timer } = place;

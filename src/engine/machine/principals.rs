@@ -37,11 +37,8 @@ pub(crate) fn changed_access(
     if entry.kind != Kind::Access as u8 {
         return None;
     }
-    Some(access.changed(
-        AccessChange::of_entry(entry.data).ok()?,
-        entry.sequence,
-        (entry.index, time),
-    ))
+    let (change, wall_ms) = AccessChange::of_dated_entry(entry.data).ok()?;
+    Some(access.changed(change, entry.sequence, (entry.index, time)).map(|it| it.dated(wall_ms)))
 }
 
 impl Principals {
@@ -122,6 +119,12 @@ impl Principal<'_> {
     /// stricter without a new feature level.
     pub(super) fn before_the_log(self) -> Self {
         Self { is_logged: false, ..self }
+    }
+
+    /// Returns whether its command is in the log, and must be judged as it always was.
+    #[must_use]
+    pub fn is_logged(&self) -> bool {
+        self.is_logged
     }
 
     /// Returns whether a session is open, and belongs to another token.

@@ -39,6 +39,7 @@ impl<M: StateMachine> Executor<M> {
         if !self.access().is_enabled() {
             return Ok(());
         }
+        self.access().check_secret(submit.signer(), time)?;
         let caller = self.context.principal(submit.token(), time)?.before_the_log();
         match submit.inner() {
             Submit::Command { operation, session, .. } => {
@@ -61,7 +62,9 @@ impl<M: StateMachine> Executor<M> {
 
     /// Answers a query. Returns `None` if the machine cannot decode it.
     pub fn ask(&self, ask: &Ask) -> Option<Outcome> {
-        self.ask_as(ask.token(), ask.inner()).unwrap_or_else(|error| Some(Outcome::Denied(error)))
+        let checked = self.access().check_secret(ask.signer(), self.time);
+        let outcome = checked.and_then(|()| self.ask_as(ask.token(), ask.inner()));
+        outcome.unwrap_or_else(|error| Some(Outcome::Denied(error)))
     }
 
     fn ask_as(&self, token: TokenId, ask: &Ask) -> Result<Option<Outcome>, AccessError> {

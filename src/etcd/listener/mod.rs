@@ -17,7 +17,7 @@ use async_trait::async_trait;
 use copycat_http::HttpConfig;
 use copycat_http::listener::{self, Guard};
 use copycat_protocol::Refusal;
-use copycat_protocol::access::Token;
+use copycat_protocol::access::Bearer;
 use copycat_protocol::audit::Record;
 use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
@@ -50,22 +50,18 @@ pub enum Scope {
 /// A server, before the caller is known.
 #[async_trait]
 pub trait Server: Send + Sync + 'static {
-    /// Recognises a caller by its secret, or else by the common name of its certificate, and checks
-    /// its rate. Returns its token, if that is known, and the verdict. Only a call that
+    /// Recognises a caller by its secret or JWT, or else by the common name of its certificate, and
+    /// checks its rate. Returns its token, if that is known, and the verdict. Only a call that
     /// `is_backup` is open to a token that has no other right than to take backups.
     async fn admit(
         &self,
         secret: Option<&str>,
         common_name: Option<&str>,
         is_backup: bool,
-    ) -> (Option<Arc<Token>>, Result<(), Refusal>);
+    ) -> (Option<Bearer>, Result<(), Refusal>);
 
     /// Returns the backend of a caller. It counts as a connection of the token until it is dropped.
-    fn connect(
-        &self,
-        token: Option<Arc<Token>>,
-        address: IpAddr,
-    ) -> Result<Arc<dyn Caller>, Refusal>;
+    fn connect(&self, token: Option<Bearer>, address: IpAddr) -> Result<Arc<dyn Caller>, Refusal>;
 
     /// Adds a record to the audit log, if there is one, and gives it a request id.
     fn audit(&self, record: Record);

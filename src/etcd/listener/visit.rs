@@ -7,7 +7,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use copycat_http::listener::Seat;
 use copycat_protocol::Refusal;
-use copycat_protocol::access::{Token, TokenId};
+use copycat_protocol::access::Bearer;
 use copycat_protocol::audit::Record;
 use copycat_runtime::meter::{Slot, Slots};
 use copycat_runtime::requests::{Ending, Finished, Kind, Protocol};
@@ -25,7 +25,7 @@ const CODES: [&str; 17] = [
 ];
 
 /// A backend, and the token with which it acts.
-type Acting = (Option<TokenId>, Arc<dyn Caller>);
+type Acting = (Option<Bearer>, Arc<dyn Caller>);
 
 /// The client at the other end of a connection.
 pub(super) struct Visitor {
@@ -43,15 +43,15 @@ pub(super) struct Visitor {
 
 impl Visitor {
     /// Returns the backend for a token.
-    pub(super) fn caller(&self, token: Option<&Arc<Token>>) -> Result<Arc<dyn Caller>, Refusal> {
-        let (id, mut acting) = (token.map(|token| token.id), lock(&self.acting));
-        if let Some((_, caller)) = acting.as_ref().filter(|(last, _)| *last == id) {
+    pub(super) fn caller(&self, token: Option<&Bearer>) -> Result<Arc<dyn Caller>, Refusal> {
+        let mut acting = lock(&self.acting);
+        if let Some((_, caller)) = acting.as_ref().filter(|(last, _)| last.as_ref() == token) {
             return Ok(caller.clone());
         }
         let caller = self.port.server.connect(token.cloned(), self.address)?;
         // The connection stays one of its token during calls without any.
-        if id.is_some() || acting.is_none() {
-            *acting = Some((id, caller.clone()));
+        if token.is_some() || acting.is_none() {
+            *acting = Some((token.cloned(), caller.clone()));
         }
         Ok(caller)
     }
@@ -110,7 +110,7 @@ impl Visit {
     }
 
     /// Audits that the call was refused before it reached a service.
-    pub(super) fn audit(&self, token: Option<Arc<Token>>, code: copycat_protocol::Code) {
+    pub(super) fn audit(&self, token: Option<Bearer>, code: copycat_protocol::Code) {
         // Callers without a certificate must not be able to fill the audit log.
         if self.visitor.port.scope == Scope::Monitoring {
             return;

@@ -86,7 +86,9 @@ pub fn status_of(refusal: &Refusal) -> Status {
         }
         (_, Native::Unauthenticated) => etcd(Code::Unauthenticated, "invalid auth token"),
         (_, Native::Forbidden) => etcd(Code::PermissionDenied, "permission denied"),
-        (_, Native::NotReady) => Status::unavailable(format!("copycat: {refusal}")),
+        (_, Native::NotReady | Native::IssuerUnavailable) => {
+            Status::unavailable(format!("copycat: {refusal}"))
+        }
         (_, Native::BadRequest) => Status::invalid_argument(format!("copycat: {refusal}")),
         _ => Status::failed_precondition(format!("copycat: {refusal}")),
     }

@@ -1,7 +1,9 @@
 //! The changes of roles and tokens, and the names that they may use.
 
+use super::issuer::{Binding, NewIssuer, are_few};
 use super::role::Role;
-use super::{Hash, NAME_BYTES, PREFIX_BYTES, ROLES_OF_TOKEN, RULES, TokenId};
+use super::{Hash, NAME_BYTES, PREFIX_BYTES, ROLES_OF_TOKEN, RULES, TOKENS, TokenId};
+use crate::ids::Index;
 use bincode::{Decode, Encode};
 
 /// The name of the role that has all rights, and of the first token.
@@ -60,6 +62,17 @@ impl NewToken {
     }
 }
 
+/// A new secret for a token.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Rotation {
+    /// The hash of the secret.
+    pub hash: Hash,
+    /// The milliseconds of log time for which the earlier secrets still work.
+    pub grace_ms: u64,
+    /// The token's new lifetime in milliseconds; 0 if it keeps its end.
+    pub ttl_ms: u64,
+}
+
 /// A change of the table. It is in the log: only ever add variants at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum AccessChange {
@@ -75,6 +88,25 @@ pub enum AccessChange {
     CreateToken(NewToken),
     /// Revokes a token.
     Revoke(TokenId),
+    /// Gives a token a new secret. From here on, the changes need feature level 8.
+    Rotate(TokenId, Rotation),
+    /// Creates a token as which JWTs act. It has no secret, so its hash is ignored.
+    CreateBound(NewToken, Binding),
+    /// Creates or replaces the issuer with this name.
+    PutIssuer(String, NewIssuer),
+    /// Deletes the issuer with this name.
+    DeleteIssuer(String),
+    /// Records the keys that a member has fetched.
+    SetKeys {
+        /// The name of the issuer.
+        issuer: String,
+        /// The index of the issuer before the fetch. If it has changed since, nothing happens.
+        index: Index,
+        /// The keys.
+        keys: Vec<String>,
+    },
+    /// Records the Unix times in milliseconds at which a member has last seen some tokens.
+    NoteUses(Vec<(TokenId, u64)>),
 }
 
 impl AccessChange {
@@ -86,9 +118,15 @@ impl AccessChange {
                 let are_short = rules.iter().all(|rule| rule.prefix.len() <= PREFIX_BYTES);
                 is_name(name) && rules.len() <= RULES && are_short
             }
-            Self::DeleteRole(name) => is_name(name),
+            Self::DeleteRole(name) | Self::DeleteIssuer(name) => is_name(name),
             Self::CreateToken(new) => is_token_name(&new.name) && new.roles.len() <= ROLES_OF_TOKEN,
-            Self::Enable(_) | Self::Disable | Self::Revoke(_) => true,
+            Self::CreateBound(new, binding) => {
+                is_name(&new.name) && new.roles.len() <= ROLES_OF_TOKEN && binding.is_valid()
+            }
+            Self::PutIssuer(name, new) => is_name(name) && new.is_valid(),
+            Self::SetKeys { issuer, keys, .. } => is_name(issuer) && are_few(keys),
+            Self::NoteUses(uses) => uses.len() <= TOKENS,
+            Self::Enable(_) | Self::Disable | Self::Revoke(_) | Self::Rotate(..) => true,
         }
     }
 }

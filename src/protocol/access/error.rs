@@ -51,6 +51,32 @@ impl ClusterRight {
     }
 }
 
+/// The reason why a JWT acts as no token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, thiserror::Error)]
+#[allow(missing_docs)]
+pub enum JwtFault {
+    #[error("it is malformed or too long, or lacks one of the claims iss, aud and exp")]
+    Malformed,
+    #[error("its algorithm must be one of RS, PS, ES256, ES384 and EdDSA, and fit its key")]
+    Algorithm,
+    #[error("its claim iss is not the URL of any issuer: see copycat auth issuer list")]
+    Issuer,
+    #[error("it names a key that its issuer does not have")]
+    Key,
+    #[error("it is not signed by a key of its issuer")]
+    Signature,
+    #[error("its claim aud lacks the audience of this cluster: see copycat auth issuer list")]
+    Audience,
+    #[error("it has expired")]
+    Expired,
+    #[error("it is not valid yet: compare the clocks of the issuer and the server")]
+    Early,
+    #[error("no token is bound to its claims: see copycat auth token list")]
+    Unbound,
+    #[error("it matches the tokens {0} and {1}: revoke one of them")]
+    Ambiguous(u64, u64),
+}
+
 /// The reason why a caller, or a change of roles and tokens, was refused. Nothing was changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, thiserror::Error)]
 pub enum AccessError {
@@ -100,15 +126,40 @@ pub enum AccessError {
     #[error("token {0} has this role: revoke it first, or take the rights out of the role")]
     RoleInUse(u64),
     /// No administrator would be left.
-    #[error("this is the last token with the role admin and no expiry: create another one first")]
+    #[error(
+        "this is the last token with the role admin, a secret and no expiry: create another one \
+         first"
+    )]
     LastAdmin,
     /// A bound of the table is exceeded.
     #[error(
-        "the limit of {} roles or {} tokens is reached: delete some",
+        "the limit of {} roles, {} tokens or {} issuers is reached: delete some",
         super::ROLES,
-        super::TOKENS
+        super::TOKENS,
+        super::ISSUERS
     )]
     Full,
+    /// The caller's JWT acts as no token.
+    #[error("the JWT is refused: {0}")]
+    BadJwt(JwtFault),
+    /// The key of the caller's JWT is unknown, and its issuer does not answer.
+    #[error("this server cannot get the keys of the JWT's issuer: see copycat auth issuer list")]
+    IssuerUnavailable,
+    /// An issuer does not exist.
+    #[error("there is no such issuer")]
+    NoSuchIssuer,
+    /// A token is bound to the issuer that is to be deleted.
+    #[error("token {0} is bound to this issuer: revoke it first")]
+    IssuerInUse(u64),
+    /// The token that is to be rotated is bound to an issuer.
+    #[error("this token is bound to an issuer, so it has no secret to rotate")]
+    NoSecret,
+    /// Too many secrets of a token are in their grace period.
+    #[error(
+        "the token has {} old secrets that still work: wait, or end them with a grace of 0s",
+        super::OLD_SECRETS
+    )]
+    TooManySecrets,
 }
 
 impl AccessError {
@@ -116,7 +167,9 @@ impl AccessError {
     #[must_use]
     pub const fn code(&self) -> Code {
         match self {
-            Self::NoToken | Self::BadToken => Code::Unauthenticated,
+            Self::NoToken | Self::BadToken | Self::BadJwt(_) => Code::Unauthenticated,
+            Self::IssuerUnavailable => Code::IssuerUnavailable,
+            Self::NoSuchIssuer => Code::IssuerNotFound,
             Self::Keys(_)
             | Self::Locks(_)
             | Self::Sessions
@@ -129,6 +182,9 @@ impl AccessError {
             | Self::Disabled
             | Self::BuiltIn
             | Self::RoleInUse(_)
+            | Self::IssuerInUse(_)
+            | Self::NoSecret
+            | Self::TooManySecrets
             | Self::LastAdmin
             | Self::Full => Code::AuthConflict,
         }
@@ -137,6 +193,6 @@ impl AccessError {
     /// Returns whether the same request may succeed a moment later.
     #[must_use]
     pub const fn is_passing(&self) -> bool {
-        matches!(self, Self::TooFast | Self::TooManyConnections)
+        matches!(self, Self::TooFast | Self::TooManyConnections | Self::IssuerUnavailable)
     }
 }

@@ -3,8 +3,10 @@
 //! The [`Access`] table is replicated state. Only applied entries change it, so all servers judge a
 //! logged command alike.
 
+mod bearer;
 mod change;
 mod error;
+mod issuer;
 mod names;
 mod needs;
 mod rights;
@@ -13,16 +15,20 @@ mod secrets;
 mod table;
 #[cfg(test)]
 mod tests;
+mod token;
 
-pub use change::{ADMIN, AccessChange, NewToken, is_name};
+pub use bearer::{Bearer, Jwt, Proof, Signer};
+pub use change::{ADMIN, AccessChange, NewToken, Rotation, is_name};
 pub use change::{CERTIFICATE, COMMON_NAME_BYTES, UNCLAIMED, is_token_name};
-pub use error::{AccessError, ClusterRight, Right};
+pub use error::{AccessError, ClusterRight, JwtFault, Right};
+pub use issuer::{Binding, Issuer, NewIssuer};
 pub use names::Names;
 pub use needs::Need;
 pub use rights::{Rights, Space, Visible};
 pub use role::{Role, Rule, check_literal};
-pub use secrets::{SECRET_DIGITS, SECRET_PREFIX, without_secrets};
-pub use table::{Access, Token};
+pub use secrets::{BEARER_BYTES, SECRET_DIGITS, SECRET_PREFIX, is_jwt, without_secrets};
+pub use table::Access;
+pub use token::Token;
 
 /// The id of a token: the index of the entry that created it.
 pub type TokenId = u64;
@@ -46,3 +52,13 @@ pub const RULES: usize = 64;
 pub const PREFIX_BYTES: usize = 255;
 /// Maximum length of the name of a role or a token in bytes.
 pub const NAME_BYTES: usize = 64;
+/// Maximum number of a token's replaced secrets that are still in their grace period.
+pub const OLD_SECRETS: usize = 16;
+/// Maximum number of issuers.
+pub const ISSUERS: usize = 32;
+/// Maximum size of an issuer's public keys in bytes. That is about 80 keys of RSA.
+pub const ISSUER_KEY_BYTES: usize = 32 * 1024;
+/// Maximum number of claims of one token.
+pub const CLAIMS: usize = 8;
+/// Maximum length of a URL, an audience, and the name or the value of a claim, in bytes.
+pub const CLAIM_BYTES: usize = 512;

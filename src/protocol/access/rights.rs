@@ -3,9 +3,11 @@
 //! Within a role, the rule with the longest matching prefix decides. A token has the highest right
 //! that any of its roles gives.
 
+use super::TokenId;
 use super::error::{AccessError, ClusterRight, Right};
 use super::names::{NameSet, Names};
 use super::role::{Role, Rule};
+use crate::ids::Index;
 use crate::ranges::{KeyRange, behind};
 use std::sync::{Arc, OnceLock};
 
@@ -97,19 +99,26 @@ impl RoleSet {
     }
 }
 
-/// The rights of one caller.
+/// The rights of one caller: its roles, and the id of its token.
 #[derive(Clone, Copy, Debug)]
-pub struct Rights<'a>(pub(super) Option<&'a RoleSet>);
+pub struct Rights<'a>(pub(super) Option<&'a RoleSet>, pub(super) TokenId);
 
 impl<'a> Rights<'a> {
     /// All rights, which every caller has while tokens are off.
-    pub const ALL: Self = Self(None);
+    pub const ALL: Self = Self(None, 0);
 
     /// Returns the right to the cluster.
     #[must_use]
     pub fn cluster(self) -> ClusterRight {
         let Some(set) = self.0 else { return ClusterRight::Admin };
         set.roles.iter().map(|one| one.role.cluster).max().unwrap_or_default()
+    }
+
+    /// Returns the index through which replaced values are hidden from the caller, unless it may
+    /// write their keys: that at which its token was created. A right to the cluster makes it 0.
+    #[must_use]
+    pub fn past_begins(self) -> Index {
+        if self.cluster() > ClusterRight::None || self.backup() { 0 } else { self.1 }
     }
 
     /// Returns whether the caller may have sessions.

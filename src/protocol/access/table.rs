@@ -1,60 +1,48 @@
 //! The table of roles and tokens, and its changes.
 
+use super::bearer::Signer;
 use super::change::{ADMIN, AccessChange, NewToken, UNCLAIMED};
 use super::error::{AccessError, ClusterRight};
+use super::issuer::Issuer;
 use super::rights::{IndexedRole, Rights, RoleSet};
 use super::role::Role;
-use super::{ANONYMOUS, Hash, MEMBER, ROLES, TOKENS, TokenId};
+use super::token::{Token, TokenFields};
+use super::{ANONYMOUS, Hash, ISSUERS, MEMBER, ROLES, TOKENS, TokenId};
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::format::WithFields;
+use crate::format::fields::Fields;
 use crate::ids::Index;
-use bincode::{Decode, Encode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A token, without its secret.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct Token {
-    /// The id.
-    pub id: TokenId,
-    /// The name in audit logs.
-    pub name: Arc<String>,
-    /// The names of its roles.
-    pub roles: Vec<String>,
-    /// The log time from which on it is refused.
-    pub end: Option<u64>,
-    /// Its maximum rate at each server; 0 if there is none.
-    pub requests_per_second: u32,
-    hash: Hash,
-}
-
-impl Token {
-    /// Returns whether the token has not expired at this log time.
-    #[must_use]
-    pub fn is_live(&self, time: u64) -> bool {
-        self.end.is_none_or(|end| time < end)
-    }
-
-    fn has(&self, role: &str) -> bool {
-        self.roles.iter().any(|name| name == role)
+crate::numbered_fields! {
+    /// The part of a table that feature level 8 has added.
+    pub(super) struct Identities {
+        1 => tokens: BTreeMap<TokenId, TokenFields>,
+        2 => issuers: BTreeMap<String, Issuer>,
+        3 => uses: BTreeMap<TokenId, u64>,
     }
 }
 
 /// A token and its roles. Tokens with the same list of roles share their set.
 type Linked = (Arc<Token>, Arc<RoleSet>);
 
-/// All roles and tokens.
+/// All roles, tokens and issuers.
 ///
 /// # Invariants
-/// - Tokens are on exactly if there is one. One of them then has the role `admin` and no end.
-/// - Every role of a token exists.
+/// - Tokens are on exactly if there is one. One of them then has the role `admin`, a secret
+///   and no end.
+/// - Every role of a token exists, and so does its issuer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Access {
     index: Index,
     roles: BTreeMap<String, Arc<IndexedRole>>,
     tokens: BTreeMap<TokenId, Linked>,
     by_hash: BTreeMap<Hash, TokenId>,
-    by_end: BTreeSet<(Option<u64>, TokenId)>,
+    by_end: BTreeSet<(u64, TokenId)>,
+    issuers: BTreeMap<String, Arc<Issuer>>,
+    /// The last recorded use of each token, as a Unix time in milliseconds.
+    uses: BTreeMap<TokenId, u64>,
 }
 
 impl Access {
@@ -98,16 +86,44 @@ impl Access {
         self.tokens.get(&id).map(|(token, _)| token)
     }
 
-    /// Returns the token whose secret has this hash.
+    /// Returns the issuers in the order of their names.
+    pub fn issuers(&self) -> impl ExactSizeIterator<Item = (&str, &Arc<Issuer>)> {
+        self.issuers.iter().map(|(name, issuer)| (name.as_str(), issuer))
+    }
+
+    /// Returns the issuer with this name.
+    #[must_use]
+    pub fn issuer(&self, name: &str) -> Option<&Arc<Issuer>> {
+        self.issuers.get(name)
+    }
+
+    /// Returns the last use of a token that the log has, as a Unix time in milliseconds.
+    #[must_use]
+    pub fn last_use(&self, id: TokenId) -> Option<u64> {
+        self.uses.get(&id).copied()
+    }
+
+    /// Checks that a caller's secret has not ended at this log time.
+    ///
+    /// # Errors
+    /// If it was replaced, and its grace period is over.
+    pub fn check_secret(&self, signer: Signer, time: u64) -> Result<(), AccessError> {
+        match self.token(signer.token).and_then(|token| token.end_of(signer.secret)) {
+            Some(end) if end <= time => Err(AccessError::BadToken),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the token that has a secret with this hash. That secret may have ended.
     #[must_use]
     pub fn find(&self, hash: &Hash) -> Option<&Arc<Token>> {
         self.token(*self.by_hash.get(hash)?)
     }
 
-    /// Returns the first end of a token that is live at this log time.
+    /// Returns the first end of a token or a secret that is live at this log time.
     #[must_use]
     pub fn next_end(&self, time: u64) -> Option<u64> {
-        self.by_end.range((Some(time.checked_add(1)?), 0)..).next()?.0
+        Some(self.by_end.range((time.checked_add(1)?, 0)..).next()?.0)
     }
 
     /// Returns the rights of a caller at a log time.
@@ -119,7 +135,7 @@ impl Access {
             return Ok(Rights::ALL);
         }
         match self.tokens.get(&id) {
-            Some((token, roles)) if token.is_live(time) => Ok(Rights(Some(roles))),
+            Some((token, roles)) if token.is_live(time) => Ok(Rights(Some(roles), id)),
             _ if id == ANONYMOUS => Err(AccessError::NoToken),
             _ => Err(AccessError::BadToken),
         }
@@ -146,7 +162,7 @@ impl Access {
             AccessChange::Enable(hash) => {
                 self.tokens().for_each(|unclaimed| next.remove(unclaimed));
                 next.roles.insert(ADMIN.into(), IndexedRole::new(Role::admin()));
-                next.create(NewToken::admin(hash), time)?;
+                next.insert(&[Token::new(NewToken::admin(hash), None, (index, time)).into()])?;
             }
             _ if !self.is_enabled() => return Err(AccessError::Disabled),
             AccessChange::Disable => next = Self { index, ..Self::default() },
@@ -165,27 +181,82 @@ impl Access {
                 }
                 next.roles.remove(&name).ok_or(AccessError::NoSuchRole)?;
             }
-            AccessChange::CreateToken(new) => next.create(new, time)?,
+            AccessChange::CreateToken(new) => {
+                next.insert(&[Token::new(new, None, (index, time)).into()])?;
+            }
+            AccessChange::CreateBound(new, binding) => {
+                self.issuer(&binding.issuer).ok_or(AccessError::NoSuchIssuer)?;
+                next.insert(&[Token::new(new, Some(binding), (index, time)).into()])?;
+            }
             AccessChange::Revoke(id) => {
                 next.remove(self.token(id).ok_or(AccessError::NoSuchToken)?);
-                if !next.tokens().any(|token| token.has(ADMIN) && token.end.is_none()) {
-                    return Err(AccessError::LastAdmin);
+                next.require_admin()?;
+            }
+            AccessChange::Rotate(id, rotation) => {
+                let token = next.token(id).ok_or(AccessError::NoSuchToken)?;
+                next.replace(token.rotated(&rotation, (index, time))?)?;
+                next.require_admin()?;
+            }
+            AccessChange::PutIssuer(name, new) => {
+                let issuer = Issuer::new(new, self.issuer(&name).map(Arc::as_ref), index);
+                next.issuers.insert(name, issuer.into());
+            }
+            AccessChange::DeleteIssuer(name) => {
+                let is_bound = |it: &&Arc<Token>| it.binding().is_some_and(|it| it.issuer == name);
+                if let Some(user) = next.tokens().find(is_bound) {
+                    return Err(AccessError::IssuerInUse(user.id));
+                }
+                next.issuers.remove(&name).ok_or(AccessError::NoSuchIssuer)?;
+            }
+            AccessChange::SetKeys { issuer, index: seen, keys } => {
+                if let Some(it) = next.issuers.get_mut(&issuer).filter(|it| it.index == seen) {
+                    *it = Issuer { keys, index, ..Issuer::clone(it) }.into();
+                }
+            }
+            AccessChange::NoteUses(uses) => {
+                for (id, at) in uses {
+                    next.uses.insert(id, self.last_use(id).unwrap_or(0).max(at));
                 }
             }
         }
+        next.uses.retain(|id, _| next.tokens.contains_key(id));
         // The bound must not keep a lost administrator from being replaced.
         let grows = next.tokens.len() > self.tokens.len() && by != MEMBER;
-        if next.roles.len() > ROLES || grows && next.tokens.len() > TOKENS {
+        if next.roles.len() > ROLES
+            || next.issuers.len() > ISSUERS
+            || grows && next.tokens.len() > TOKENS
+        {
             return Err(AccessError::Full);
         }
         Ok(next)
     }
 
-    fn create(&mut self, new: NewToken, time: u64) -> Result<(), AccessError> {
-        let NewToken { name, hash, roles, ttl_ms, requests_per_second } = new;
-        let (name, end) = (Arc::new(name), (ttl_ms > 0).then(|| time.saturating_add(ttl_ms)));
-        let token = Token { id: self.index, name, roles, end, requests_per_second, hash };
-        self.insert(&[Arc::new(token)])
+    /// Gives the token that the last change has created, if any, its time of creation.
+    #[must_use]
+    pub fn dated(mut self, wall_ms: Option<u64>) -> Self {
+        if let Some((token, _)) = self.tokens.get_mut(&self.index) {
+            Arc::make_mut(token).fields.created_at_ms = wall_ms;
+        }
+        self
+    }
+
+    fn require_admin(&self) -> Result<(), AccessError> {
+        self.tokens().any(|it| it.is_lasting_admin()).then_some(()).ok_or(AccessError::LastAdmin)
+    }
+
+    /// Replaces a token by one with the same id and roles.
+    fn replace(&mut self, token: Token) -> Result<(), AccessError> {
+        let (before, roles) =
+            self.tokens.get(&token.id).cloned().ok_or(AccessError::NoSuchToken)?;
+        self.remove(&before);
+        self.link(token.into(), roles);
+        Ok(())
+    }
+
+    fn link(&mut self, token: Arc<Token>, roles: Arc<RoleSet>) {
+        self.by_end.extend(token.ends().map(|end| (end, token.id)));
+        self.by_hash.extend(token.hashes().map(|hash| (hash, token.id)));
+        self.tokens.insert(token.id, (token, roles));
     }
 
     fn insert(&mut self, tokens: &[Arc<Token>]) -> Result<(), AccessError> {
@@ -195,26 +266,58 @@ impl Access {
             let roles = token.roles.iter().map(|name| self.roles.get(name).cloned());
             let roles = roles.collect::<Option<_>>().ok_or(AccessError::NoSuchRole)?;
             let set = sets.entry(&token.roles).or_insert_with(|| RoleSet::new(roles));
-            linked.push((token.id, (token.clone(), set.clone())));
-            self.by_end.insert((token.end, token.id));
-            self.by_hash.insert(token.hash, token.id);
+            linked.push((token.clone(), set.clone()));
         }
-        self.tokens.extend(linked);
+        linked.into_iter().for_each(|(token, roles)| self.link(token, roles));
         Ok(())
     }
 
     fn remove(&mut self, token: &Token) {
         self.tokens.remove(&token.id);
-        self.by_end.remove(&(token.end, token.id));
-        self.by_hash.remove(&token.hash);
+        token.ends().for_each(|end| _ = self.by_end.remove(&(end, token.id)));
+        token.hashes().for_each(|hash| _ = self.by_hash.remove(&hash));
     }
 
     /// Encodes the table.
     pub fn save(&self, to: &mut Encoder) {
         self.save_as(to, false);
+        self.save_identities(to);
     }
 
-    /// Works like [`save`](Self::save), with or without numbered fields.
+    /// Encodes all that needs feature level 8, if there is any. Nothing may follow it.
+    pub fn save_identities(&self, to: &mut Encoder) {
+        let tokens = self.tokens().filter(|token| !token.fields.is_empty());
+        let identities = Identities {
+            tokens: tokens.map(|token| (token.id, token.fields.clone())).collect(),
+            issuers: self.issuers().map(|(name, it)| (name.into(), Issuer::clone(it))).collect(),
+            uses: self.uses.clone(),
+        };
+        if !identities.is_empty() {
+            to.put(&identities);
+        }
+    }
+
+    /// Reverses [`save_identities`](Self::save_identities).
+    ///
+    /// # Errors
+    /// If the bytes are malformed.
+    pub fn load_identities(&mut self, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
+        if from.is_empty() {
+            return Ok(());
+        }
+        let Identities { tokens, issuers, uses } = from.take()?;
+        for (id, fields) in tokens {
+            let token = self.token(id).ok_or(AccessError::NoSuchToken).map_err(DecodeError::of)?;
+            let mut token = Token::clone(token);
+            token.fields = fields;
+            self.replace(token).map_err(DecodeError::of)?;
+        }
+        self.issuers = issuers.into_iter().map(|(name, it)| (name, it.into())).collect();
+        self.uses = uses;
+        Ok(())
+    }
+
+    /// Encodes the roles, with or without numbered fields, and the tokens.
     pub fn save_as(&self, to: &mut Encoder, has_fields: bool) {
         to.put(&self.index);
         match has_fields {
@@ -229,7 +332,8 @@ impl Access {
     /// # Errors
     /// If the bytes are malformed.
     pub fn load(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Self::load_as(from, false)
+        let mut table = Self::load_as(from, false)?;
+        table.load_identities(from).map(|()| table)
     }
 
     /// Reverses [`save_as`](Self::save_as).

@@ -1,4 +1,5 @@
 mod bounds;
+mod identities;
 
 use super::AccessChange::{CreateToken, DeleteRole, Disable, Enable, PutRole, Revoke};
 use super::*;

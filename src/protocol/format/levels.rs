@@ -1,6 +1,7 @@
 //! The feature level from which a command may be logged, and the bytes of a request to set it.
 
 use super::Feature;
+use crate::access::AccessChange;
 use crate::store::history::{self, Scope, Undo};
 use crate::store::{Command, Operation};
 use crate::{LevelChange, OLDEST_LEVEL};
@@ -24,12 +25,34 @@ impl Command {
             Self::History(history::Command::Undo(Undo { scope: Scope::Unchanged(_), .. })) => {
                 Feature::Interventions.level()
             }
+            Self::History(history::Command::CompactKey { .. }) => Feature::GuardedPast.level(),
             Self::Transaction { then, otherwise, .. } => {
                 then.iter().chain(otherwise).map(Operation::level).fold(OLDEST_LEVEL, u32::max)
             }
             _ => OLDEST_LEVEL,
         };
         self.parts().iter().map(Self::level_as_part).fold(own, u32::max)
+    }
+}
+
+impl AccessChange {
+    /// Returns the feature level that the change needs.
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        match self {
+            Self::Enable(_)
+            | Self::Disable
+            | Self::PutRole(..)
+            | Self::DeleteRole(_)
+            | Self::CreateToken(_)
+            | Self::Revoke(_) => OLDEST_LEVEL,
+            Self::Rotate(..)
+            | Self::CreateBound(..)
+            | Self::PutIssuer(..)
+            | Self::DeleteIssuer(_)
+            | Self::SetKeys { .. }
+            | Self::NoteUses(_) => Feature::Identities.level(),
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The two encodings of a role.
+//! The two encodings of a role, and the entries that change the table.
 //!
 //! Entries and snapshots from feature level 7 on have its numbered fields. Older ones and the
 //! messages between servers spell the right to take backups as a last rule without rights. The API
@@ -57,14 +57,25 @@ impl From<WithFields> for Role {
     }
 }
 
+numbered_fields! {
+    struct EntryFields {
+        /// See [`RoleFields`].
+        1 => backup: bool,
+        /// The leader's Unix time in milliseconds, from feature level 8 on.
+        2 => wall_ms: Option<u64>,
+    }
+}
+
 impl AccessChange {
-    /// Encodes the change as a [`Kind::Access`](crate::Kind::Access) entry.
+    /// Encodes the change as a [`Kind::Access`](crate::Kind::Access) entry, with the Unix time in
+    /// milliseconds if that may be recorded.
     #[must_use]
-    pub fn into_entry(self) -> Vec<u8> {
-        let Self::PutRole(name, role) = self else { return encode(&self) };
-        let WithFields(role, fields) = role.into();
-        let change = Self::PutRole(name, role);
-        if fields.is_empty() { encode(&change) } else { encode(&(change, fields)) }
+    pub fn into_entry(mut self, wall_ms: Option<u64>) -> Vec<u8> {
+        let mut fields = EntryFields { wall_ms, ..EntryFields::default() };
+        if let Self::PutRole(_, role) = &mut self {
+            fields.backup = std::mem::take(&mut role.backup);
+        }
+        if fields.is_empty() { encode(&self) } else { encode(&(self, fields)) }
     }
 
     /// Decodes an entry of any level.
@@ -72,14 +83,18 @@ impl AccessChange {
     /// # Errors
     /// If the bytes are malformed, or have a field of a later release.
     pub fn of_entry(bytes: &[u8]) -> Result<Self, codec::DecodeError> {
+        Self::of_dated_entry(bytes).map(|(change, _)| change)
+    }
+
+    /// Works like [`of_entry`](Self::of_entry), and returns the entry's Unix time too.
+    pub fn of_dated_entry(bytes: &[u8]) -> Result<(Self, Option<u64>), codec::DecodeError> {
         let mut from = codec::Decoder::new(bytes);
-        let change = from.take()?;
-        Ok(match (change, trailing(from)?) {
-            (Self::PutRole(name, role), Some(fields)) => {
-                Self::PutRole(name, WithFields(role, fields).into())
-            }
-            (change, _) => change,
-        })
+        let mut change = from.take()?;
+        let EntryFields { backup, wall_ms } = trailing(from)?.unwrap_or_default();
+        if let Self::PutRole(_, role) = &mut change {
+            role.backup |= backup;
+        }
+        Ok((change, wall_ms))
     }
 }
 
@@ -90,7 +105,7 @@ mod tests {
     #[test]
     fn backup_right_is_a_rule_at_level_6_and_a_field_at_level_7() {
         let change = AccessChange::PutRole("r".into(), Role { backup: true, ..Role::default() });
-        let [old, new] = [encode(&change), change.clone().into_entry()];
+        let [old, new] = [encode(&change), change.clone().into_entry(None)];
         assert_eq!(old, b"\x02\x01r\x01\x0ecluster:backup\0\0\0\0");
         assert_eq!(new, b"\x02\x01r\0\0\0\x01\x01\x01\x01");
         for bytes in [old, new] {

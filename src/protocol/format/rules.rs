@@ -73,6 +73,13 @@ rules! {
         /// A session learns that an operator has removed it from a queue, or has ended it with its
         /// lock. An undo can skip the keys that have changed since.
         Interventions,
+        /// Tokens can be rotated or bound to an issuer, and have times of creation and use.
+        Identities,
+        /// A key has the time of its last change.
+        DatedKeys,
+        /// The past of one key can be erased. A token that only reads gets no value that was gone
+        /// before it, and keys with a TTL keep no old versions.
+        GuardedPast,
     }
 }
 

@@ -1,11 +1,21 @@
-//! The bytes of a submission between servers. A registration has two tags, one without its lock
-//! delay.
+//! The bytes of a submission and of a query between servers. A registration has two tags, one
+//! without its lock delay. So has a request with a token, one for the token's first secret.
 
-use crate::request::{BY, Submit};
+use crate::access::Signer;
+use crate::request::{Ask, BY, BY_ROTATED, Submit};
 use bincode::de::Decoder;
 use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode, impl_borrow_decode};
+
+fn put_signer<E: Encoder>(Signer { token, secret }: Signer, to: &mut E) -> Result<(), EncodeError> {
+    if secret == 0 { (BY, token).encode(to) } else { (BY_ROTATED, token, secret).encode(to) }
+}
+
+fn take_signer<D: Decoder>(tag: u8, from: &mut D) -> Result<Signer, DecodeError> {
+    let token = u64::decode(from)?;
+    Ok(Signer { token, secret: if tag == BY { 0 } else { u64::decode(from)? } })
+}
 
 impl Encode for Submit {
     fn encode<E: Encoder>(&self, to: &mut E) -> Result<(), EncodeError> {
@@ -22,7 +32,7 @@ impl Encode for Submit {
                 (4u8, timeout_ms, name, key, lock_delay_ms).encode(to)
             }
             Self::Access(change) => (5u8, change).encode(to),
-            Self::By(token, inner) => (BY, token, inner).encode(to),
+            Self::By(signer, inner) => put_signer(*signer, to).and_then(|()| inner.encode(to)),
         }
     }
 }
@@ -42,10 +52,47 @@ impl<C> Decode<C> for Submit {
             2 => Self::KeepAlive(Decode::decode(from)?),
             3 => Self::Unregister { session: Decode::decode(from)? },
             5 => Self::Access(Decode::decode(from)?),
-            BY => Self::By(Decode::decode(from)?, Decode::decode(from)?),
+            tag @ (BY | BY_ROTATED) => Self::By(take_signer(tag, from)?, Decode::decode(from)?),
             _ => return Err(DecodeError::Other("an unknown kind of submission")),
         })
     }
 }
 
 impl_borrow_decode!(Submit);
+
+impl Encode for Ask {
+    fn encode<E: Encoder>(&self, to: &mut E) -> Result<(), EncodeError> {
+        match self {
+            Self::Machine(operation) => (0u8, operation).encode(to),
+            Self::Session(session) => (1u8, session).encode(to),
+            Self::Sessions { after, limit } => (2u8, after, limit).encode(to),
+            Self::Events { session, after, bytes } => (3u8, session, after, bytes).encode(to),
+            Self::OfSession { session, operation } => (4u8, session, operation).encode(to),
+            Self::Access { known } => (5u8, known).encode(to),
+            Self::By(signer, inner) => put_signer(*signer, to).and_then(|()| inner.encode(to)),
+        }
+    }
+}
+
+impl<C> Decode<C> for Ask {
+    fn decode<D: Decoder<Context = C>>(from: &mut D) -> Result<Self, DecodeError> {
+        Ok(match u8::decode(from)? {
+            0 => Self::Machine(Decode::decode(from)?),
+            1 => Self::Session(Decode::decode(from)?),
+            2 => Self::Sessions { after: Decode::decode(from)?, limit: Decode::decode(from)? },
+            3 => {
+                let (session, after, bytes) = Decode::decode(from)?;
+                Self::Events { session, after, bytes }
+            }
+            4 => {
+                let (session, operation) = Decode::decode(from)?;
+                Self::OfSession { session, operation }
+            }
+            5 => Self::Access { known: Decode::decode(from)? },
+            tag @ (BY | BY_ROTATED) => Self::By(take_signer(tag, from)?, Decode::decode(from)?),
+            _ => return Err(DecodeError::Other("an unknown kind of query")),
+        })
+    }
+}
+
+impl_borrow_decode!(Ask);

@@ -543,6 +543,7 @@ pub(crate) fn start(
     let mut tasks = vec![
         runtime::spawn(changes::relay(port.clone())),
         runtime::spawn(port.clone().ask_for_tokens(ended.clone())),
+        runtime::spawn(port.clone().tend_identities(ended.clone())),
         runtime::spawn(listen(doors.peer, hall(at_peers, true), ended.clone())),
     ];
     tasks.extend(

@@ -1,11 +1,11 @@
 //! The connection to one server: finding the server, the greeting, sending, receiving and
 //! monitoring.
 
+use super::credential::Credential;
 use super::strategy::{ConnectionStrategy, ServerSelection};
 use super::trouble::Trouble;
 use crate::calls::{Error, Lost};
 use crate::engine::{Refusal, ServerId};
-use crate::secret::Secret;
 use crate::transport::{Connection, Transport, secured};
 use crate::wire::{self, Cluster, Hello, ToClient, ToServer, Welcome};
 use async_channel::{Receiver, Sender};
@@ -63,7 +63,7 @@ impl Drop for Link {
 #[derive(Clone, Debug)]
 pub(super) struct Search {
     pub(super) transport: Arc<dyn Transport>,
-    pub(super) token: Option<Secret>,
+    pub(super) token: Option<Credential>,
     /// True if the token must not leave this machine, since it would travel in clear text.
     pub(super) keeps_token_local: bool,
     pub(super) seeds: Vec<String>,
@@ -219,12 +219,12 @@ impl Search {
                        `tls`, or call `insecure`";
             return Err(io::Error::other(why));
         }
+        let token = match &self.token {
+            Some(token) => Some(token.current().await?),
+            None => None,
+        };
         let mut bytes = Vec::new();
-        put(
-            &mut bytes,
-            &Hello { token: self.token.clone(), version, ..Hello::new() },
-            wire::HELLO_LIMIT,
-        );
+        put(&mut bytes, &Hello { token, version, ..Hello::new() }, wire::HELLO_LIMIT);
         writer.write_all(&bytes).await?;
         let mut reader = BufReader::with_capacity(READ_BUFFER, reader);
         let welcome =

@@ -32,6 +32,7 @@
 
 pub mod blocking;
 pub(crate) mod core;
+mod credential;
 mod events;
 mod keys;
 mod link;
@@ -69,6 +70,7 @@ use async_channel::Sender;
 use async_std::task;
 use copycat_runtime::timeout;
 use copycat_tls::Tls;
+use credential::Credential;
 use link::Search;
 use run::{Task, Wish};
 use shared::Shared;
@@ -88,7 +90,7 @@ const NAME: usize = 255;
 pub struct Builder<M> {
     servers: Vec<String>,
     name: String,
-    token: Option<Secret>,
+    token: Option<Credential>,
     session_timeout: Duration,
     lock_delay: Duration,
     connection: ConnectionStrategy,
@@ -114,7 +116,15 @@ impl<M: StateMachine> Builder<M> {
     /// the right to have sessions. If it is revoked or expires, the client is closed.
     #[must_use]
     pub fn token(mut self, secret: impl Into<String>) -> Self {
-        self.token = Some(Secret(secret.into()));
+        self.token = Some(Credential::Given(Secret(secret.into())));
+        self
+    }
+
+    /// Takes the [token](Self::token), or a JWT, from a file that is read for each connection. The
+    /// session then outlasts rotations and renewals.
+    #[must_use]
+    pub fn token_file(mut self, path: impl Into<std::path::PathBuf>) -> Self {
+        self.token = Some(Credential::File(path.into()));
         self
     }
 
@@ -215,8 +225,13 @@ impl<M: StateMachine> Builder<M> {
             let why = format!("the session's name has {length} bytes: give at most {NAME}");
             return Err(Error::Unreachable(why));
         }
-        if self.token.as_ref().is_some_and(|secret| secret.0.len() > NAME) {
-            return Err(Error::Access(copycat_protocol::access::AccessError::BadToken));
+        if let Some(token) = &self.token {
+            token.current().await.map_err(|e| match token {
+                Credential::Given(_) => {
+                    Error::Access(copycat_protocol::access::AccessError::BadToken)
+                }
+                Credential::File(_) => Error::Unreachable(e.to_string()),
+            })?;
         }
         let mut nonce = [0; 16];
         getrandom::fill(&mut nonce)

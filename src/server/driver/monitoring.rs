@@ -203,6 +203,7 @@ impl Driver {
                 let known = all.filter_map(|it| Some(Traffic { used: it.used.at(level)?, ..it }));
                 encode(&Vec::from_iter(known))
             }
+            Question::TokenUses => encode(&self.gate.uses(crate::clock::wall_ms())),
             Question::Followers(index) => encode(&monitor.timeline.followers(index)),
             Question::Entry(index) => return self.send_copy(from, id, index),
             Question::Traced { trace, index, is_asked } => {

@@ -19,7 +19,9 @@ use copycat_etcd::listener::{self, Caller, Scope};
 use copycat_etcd::services::Options;
 use copycat_http::HttpConfig;
 use copycat_protocol::Refusal;
-use copycat_protocol::access::{Access, AccessError, CERTIFICATE, ClusterRight, Token};
+use copycat_protocol::access::{
+    Access, AccessError, Bearer, CERTIFICATE, ClusterRight, Proof, Token,
+};
 use copycat_protocol::audit::Record;
 use copycat_runtime as runtime;
 use socket2::{SockRef, TcpKeepalive};
@@ -94,7 +96,7 @@ struct EtcdBackend {
     /// The port, which acts with the token.
     port: Typed<Store>,
     views: Views,
-    token: Option<Arc<Token>>,
+    token: Option<Bearer>,
     address: IpAddr,
     /// The queue of keep-alives that wait for the token's rate.
     throttled: async_lock::Mutex<()>,
@@ -106,7 +108,7 @@ impl EtcdServer {
         &self,
         secret: Option<&str>,
         common_name: Option<&str>,
-    ) -> (Option<Arc<Token>>, Result<(), Refusal>) {
+    ) -> (Option<Bearer>, Result<(), Refusal>) {
         if secret.is_none() && self.port.gate.is_open() {
             return (None, Ok(()));
         }
@@ -116,7 +118,8 @@ impl EtcdServer {
         let newest = |access: &Access, time| {
             let named =
                 access.tokens().filter(|it| it.name.strip_prefix(CERTIFICATE) == common_name);
-            named.filter(|token| token.is_live(time)).last().cloned()
+            let token = named.filter(|token| token.is_live(time)).last()?.clone();
+            Some(Bearer { token, proof: Proof::Lasting })
         };
         match self.port.admit_by(Some(newest), true, ClusterRight::None).await {
             (None, Err(Refusal::Access(_))) => (None, Err(Refusal::Access(AccessError::NoToken))),
@@ -132,7 +135,7 @@ impl listener::Server for EtcdServer {
         secret: Option<&str>,
         common_name: Option<&str>,
         is_backup: bool,
-    ) -> (Option<Arc<Token>>, Result<(), Refusal>) {
+    ) -> (Option<Bearer>, Result<(), Refusal>) {
         let (token, verdict) = self.recognise(secret, common_name).await;
         // Methods such as Status ask for no right.
         let is_barred = |token: &Token| !is_backup && self.port.may_only_back_up(token);
@@ -146,13 +149,9 @@ impl listener::Server for EtcdServer {
         (token, verdict)
     }
 
-    fn connect(
-        &self,
-        token: Option<Arc<Token>>,
-        address: IpAddr,
-    ) -> Result<Arc<dyn Caller>, Refusal> {
+    fn connect(&self, token: Option<Bearer>, address: IpAddr) -> Result<Arc<dyn Caller>, Refusal> {
         let port = Typed::new(match &token {
-            Some(token) => self.port.acting(token.id)?,
+            Some(token) => self.port.acting(token)?,
             None => self.port.clone(),
         });
         Ok(Arc::new(EtcdBackend {

@@ -2,15 +2,17 @@
 
 use super::ServerBackend;
 use super::keys::StoreKeys;
+use crate::jwt;
 use crate::port::Port;
 use crate::port::Typed;
 use crate::secret;
 use async_trait::async_trait;
 use copycat_http::{Auth, Backend, Refusal, Reply};
 use copycat_protocol::access::{
-    Access, AccessChange, AccessError, ClusterRight, Hash, Token, TokenId,
+    Access, AccessChange, AccessError, Bearer, ClusterRight, Hash, TokenId,
 };
 use copycat_protocol::audit::Record;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,14 +44,11 @@ impl Auth for ServerBackend {
         &self,
         secret: Option<&str>,
         need: ClusterRight,
-    ) -> (Option<Arc<Token>>, Result<(), Refusal>) {
+    ) -> (Option<Bearer>, Result<(), Refusal>) {
         self.port.admit(secret, need).await
     }
 
-    async fn admit_to_backup(
-        &self,
-        secret: Option<&str>,
-    ) -> (Option<Arc<Token>>, Result<(), Refusal>) {
+    async fn admit_to_backup(&self, secret: Option<&str>) -> (Option<Bearer>, Result<(), Refusal>) {
         // A backup has all data, so the caller's token must be as current as an administrator's.
         let (token, verdict) = self.port.admit(secret, ClusterRight::Admin).await;
         let is_granted = matches!(verdict, Err(Refusal::Access(AccessError::Cluster(_))))
@@ -57,11 +56,11 @@ impl Auth for ServerBackend {
         (token, if is_granted { Ok(()) } else { verdict })
     }
 
-    fn acting(&self, token: TokenId) -> Result<Arc<dyn Backend>, Refusal> {
+    fn acting(&self, token: &Bearer) -> Result<Arc<dyn Backend>, Refusal> {
         Ok(self.on(self.port.acting(token)?))
     }
 
-    fn acting_once(&self, token: TokenId) -> Result<Arc<dyn Backend>, Refusal> {
+    fn acting_once(&self, token: &Bearer) -> Result<Arc<dyn Backend>, Refusal> {
         Ok(self.on(self.port.acting_once(token).into()))
     }
 
@@ -82,6 +81,26 @@ impl Auth for ServerBackend {
             tracing::error!("no token can be made without random numbers: {e}");
             Refusal::Internal
         })
+    }
+
+    fn public_keys(&self, set: &serde_json::Value) -> Result<Vec<String>, String> {
+        jwt::keys::of_set(set)
+    }
+
+    async fn fetch_keys(&self, issuer: &str) {
+        self.port.await_keys(issuer).await;
+    }
+
+    fn failure_of_issuer(&self, issuer: &str) -> Option<String> {
+        self.port.failure_of_issuer(issuer)
+    }
+
+    fn own_uses(&self) -> Vec<(TokenId, u64)> {
+        self.port.gate.uses(crate::clock::wall_ms())
+    }
+
+    async fn uses(&self) -> BTreeMap<TokenId, u64> {
+        self.token_uses().await
     }
 
     fn is_audited(&self) -> bool {

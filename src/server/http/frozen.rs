@@ -70,10 +70,13 @@ impl StoreKeys {
         read: Read,
     ) -> Option<Box<dyn KeyView>> {
         self.port.view().status.member_type.filter(|&kind| kind != MemberType::Reserve)?;
+        let port = self.port.clone();
         let view = move |store: &Executor<Store>| {
             let index = at.unwrap_or(store.applied());
-            let view = store.machine().view(&range, index, store.applied());
-            (view.ok(), index, store.access().clone())
+            let view = port.with_rights(store.access(), |rights| {
+                Ok(store.machine().view(&range, (index, store.applied()), rights).ok())
+            });
+            (view.ok().flatten(), index, store.access().clone())
         };
         let take =
             async { (self.views.acquire_arc().await, self.port.inspect_soon(read, view).await) };

@@ -195,6 +195,12 @@ impl Keys for StoreKeys {
             let own = |version| self.port.peek(|store| store.value_of(key, version))?;
             return Box::pin(self.get_large(key, read, own)).await;
         }
+        if let Query::Details { key, value: true } = &query
+            && read.consistency != Consistency::Sequential
+            && self.is_large_here(key)
+        {
+            return Box::pin(self.details_of_large(key, read)).await;
+        }
         self.port.read(&query, read).await
     }
 

@@ -34,4 +34,23 @@ impl StoreKeys {
         let (reply, answer) = self.port.look(&Query::Get { key: key.to_vec() }, rest).await?;
         Ok(reply.with(answer))
     }
+
+    /// Does the same for a [`Query::Details`] with the value.
+    pub(super) async fn details_of_large(
+        &self,
+        key: &[u8],
+        read: Read,
+    ) -> Result<Reply<Answer>, Refusal> {
+        let (end, query) =
+            (clock::monotonic() + read.timeout, |value| Query::Details { key: key.into(), value });
+        let mut reply = self.port.read(&query(false), read).await?;
+        let Answer::Details { item: Some(item), .. } = &mut reply.output else { return Ok(reply) };
+        let own = || self.port.peek(|store| store.value_of(key, item.version))?;
+        if let Some(value) = if_intact(own).await.flatten() {
+            item.value = value;
+            return Ok(reply);
+        }
+        let rest = Read { timeout: end.saturating_sub(clock::monotonic()), ..read };
+        self.port.read(&query(true), rest).await
+    }
 }

@@ -13,11 +13,13 @@ use crate::port::Port;
 use copycat_http::{
     BackupStatus, BudgetUse, Distribution, Figures, FollowerStages, Report, ServerView, Stages,
 };
-use copycat_protocol::access::{Right, Space};
+use copycat_protocol::access::{Right, Space, TokenId};
+use copycat_protocol::format::Feature;
 use copycat_protocol::traffic::Traffic;
 use copycat_protocol::traffic::Used;
 use copycat_runtime as runtime;
 use serde_json::{Value, to_string};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -26,6 +28,8 @@ use std::time::{Duration, Instant};
 const TRACE_PATIENCE: Duration = Duration::from_millis(500);
 const TRACE_PAUSE: Duration = Duration::from_millis(5);
 
+/// The time for which a list of tokens waits for their uses at other members.
+const USES_PATIENCE: Duration = Duration::from_millis(300);
 /// The pause between two questions to a member that lags.
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 
@@ -166,7 +170,7 @@ impl ServerBackend {
         let read = |bytes: &[u8]| decode(bytes).map_err(|_| "its answer cannot be read".into());
         let mut all = self.ask_all((members, timeout), Question::Traffic, own, read).await;
         let (access, time) = self.port.gate.table();
-        let rights = access.rights(self.port.token(), time);
+        let rights = self.port.rights(&access, time);
         for traffic in all.iter_mut().flatten() {
             traffic.retain(|it: &Traffic| match it.used {
                 Used::Key | Used::Range | Used::Picked => {
@@ -179,6 +183,20 @@ impl ServerBackend {
             });
         }
         all
+    }
+
+    /// Returns the last use of each token at the members that answer soon.
+    pub(super) async fn token_uses(&self) -> BTreeMap<TokenId, u64> {
+        let configuration = self.port.view().configuration;
+        let asks = Feature::Identities.is_in(configuration.feature_level.used);
+        let members = configuration.members.keys().copied();
+        let members = Vec::from_iter(members.filter(|&id| asks || id == self.port.id()));
+        let own = || Ok(self.port.gate.uses(clock::wall_ms()));
+        let read = |bytes: &[u8]| decode(bytes).map_err(|e| e.to_string());
+        let all = self.ask_all((&members, USES_PATIENCE), Question::TokenUses, own, read).await;
+        let mut all: Vec<(TokenId, u64)> = all.into_iter().flatten().flatten().collect();
+        all.sort_unstable();
+        all.into_iter().collect()
     }
 
     /// Returns the times of an entry at the followers of the server that logged it.
@@ -233,7 +251,8 @@ impl ServerBackend {
     }
 
     pub(super) fn measured(&self) -> Figures {
-        Self::figures_at(&self.port, self.keys.is_some())
+        let expiring_tokens = copycat_http::expiring_tokens(self);
+        Figures { expiring_tokens, ..Self::figures_at(&self.port, self.keys.is_some()) }
     }
 
     /// Returns the figures of a server, which need not serve HTTP.
@@ -282,6 +301,7 @@ impl ServerBackend {
             connections: [get(&monitor.peers), get(&monitor.clients)],
             // The HTTP server adds those that it uses.
             certificates: Vec::new(),
+            expiring_tokens: Vec::new(),
             budgets: budgets.into(),
             process: process::process(),
         }

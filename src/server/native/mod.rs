@@ -114,7 +114,7 @@ impl Clients {
         let (token, verdict) = self.port.admit(secret, ClusterRight::None).await;
         trail.token = token;
         let port = verdict.and_then(|()| match &trail.token {
-            Some(token) => self.port.acting(token.id),
+            Some(token) => self.port.acting(token),
             None => Ok(self.port.clone()),
         });
         port.inspect_err(|refusal| trail.refuse(refusal))
@@ -159,6 +159,12 @@ impl Clients {
         // Replies are counted as they arrive, also while the writer waits for the client.
         let admit = async {
             while let Ok((number, result)) = arrived.recv().await {
+                // The client connects again with its new secret, and repeats the request.
+                if let Err(Refusal::Access(error)) = result
+                    && port.needs_new_proof(error)
+                {
+                    return Err(io::Error::other(error));
+                }
                 let result = self.port.refuse_declined(result).map_err(|it| hello.readable(it));
                 let _ = admitted.try_send((number, unsent.admit(number, result)));
             }

@@ -3,16 +3,16 @@
 use crate::port::Port;
 use crate::requests::{Refusal, Reply};
 use crate::wire::Request;
-use copycat_protocol::access::Token;
+use copycat_protocol::access::Bearer;
 use copycat_protocol::audit::Record;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The records of a connection's requests in progress. Mutations that are left when the connection
 /// ends are written with an unknown outcome.
 pub(super) struct Trail<'a> {
     port: &'a Port,
-    pub(super) token: Option<Arc<Token>>,
+    pub(super) token: Option<Bearer>,
     pub(super) address: &'a str,
     open: Mutex<HashMap<u64, Begun>>,
 }

@@ -83,6 +83,8 @@ pub(crate) enum Question {
     Traffic,
     /// Requests a committed entry, to repair the sender's damaged copy.
     Entry(Index),
+    /// Requests the last use of each token at the server. It needs feature level 8.
+    TokenUses,
 }
 
 /// Appends a frame to the write buffer. Returns whether it did. A frame that is too long is lost,

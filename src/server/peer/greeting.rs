@@ -36,8 +36,7 @@ pub(crate) fn speaks(version: u16, level: u32) -> bool {
 }
 
 const MAGIC: u32 = u32::from_le_bytes(*b"CCAT");
-/// The maximum lengths of a greeting, and of the reply to one, which may carry a configuration.
-const GREETING_LIMIT: u32 = 4096;
+/// The maximum length of the reply to a greeting, which may carry a configuration.
 const WELCOME_LIMIT: u32 = 256 * 1024;
 
 /// The first message on a connection, from the server that dialed.
@@ -316,7 +315,8 @@ pub(crate) enum Greeting {
 
 /// Reads a greeting. Anything else on the port is refused by its first bytes.
 pub(crate) async fn read_greeting(stream: &mut (impl io::Read + Unpin)) -> io::Result<Greeting> {
-    let bytes = wire::read_bytes(stream, GREETING_LIMIT, &mut Budget::new(0).share()).await?;
+    let mut share = Budget::new(wire::HELLO_LIMIT as usize).share();
+    let bytes = wire::read_bytes(stream, wire::HELLO_LIMIT, &mut share).await?;
     if wire::is_client(&bytes) {
         return wire::parse(&bytes).map(Greeting::Client);
     }

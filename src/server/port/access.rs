@@ -9,9 +9,10 @@ use crate::gate::{ASK_EVERY, Judge};
 use crate::requests::{Refusal, Reply, Request};
 use crate::secret;
 use async_channel::{Receiver, Sender};
+use copycat_protocol::Code;
 use copycat_protocol::access::{
-    ANONYMOUS, Access, AccessChange, AccessError, ClusterRight, Hash, MEMBER, Right, Rights,
-    SECRET_PREFIX, Space, Token, TokenId,
+    ANONYMOUS, Access, AccessChange, AccessError, Bearer, ClusterRight, Hash, MEMBER, Proof, Right,
+    Rights, SECRET_PREFIX, Signer, Space, Token,
 };
 use copycat_protocol::codec::Decoder;
 use copycat_protocol::limits::Limit;
@@ -28,26 +29,64 @@ const STREAM_PATIENCE: Duration = Duration::from_millis(400);
 const ELECTION_LOOK: Duration = Duration::from_millis(50);
 
 /// The token of a caller, if it is known, and whether the caller is let in.
-type Verdict = (Option<Arc<Token>>, Result<(), Refusal>);
+type Verdict = (Option<Bearer>, Result<(), Refusal>);
 
 /// A caller that waits for the leader's table.
 pub(super) type Asker = Sender<Result<(), Refusal>>;
 
 impl Port {
     /// Returns a port for one connection, whose requests are those of a token.
-    pub(crate) fn acting(&self, token: TokenId) -> Result<Arc<Self>, Refusal> {
+    pub(crate) fn acting(&self, bearer: &Bearer) -> Result<Arc<Self>, Refusal> {
         let connected = self
             .gate
-            .connect(token)
+            .connect(bearer.id)
             .inspect_err(|_| _ = self.monitor.meter.hit(Limit::TokenConnections))
             .map_err(Refusal::Access)?;
-        Ok(Arc::new(Self { token, _connected: Some(Arc::new(connected)), ..self.clone() }))
+        Ok(Arc::new(Self { _connected: Some(Arc::new(connected)), ..self.acting_once(bearer) }))
     }
 
     /// Works like [`acting`](Self::acting) for a single request, which counts as no connection.
+    pub(crate) fn acting_once(&self, bearer: &Bearer) -> Self {
+        Self { token: bearer.id, proof: bearer.proof.clone(), ..self.clone() }
+    }
+
+    /// Returns a port without a token, for work that outlasts a caller.
     #[cfg(feature = "http")]
-    pub(crate) fn acting_once(&self, token: TokenId) -> Self {
-        Self { token, ..self.clone() }
+    pub(crate) fn for_anybody(&self) -> Arc<Self> {
+        Arc::new(Self { token: ANONYMOUS, proof: Proof::Lasting, _connected: None, ..self.clone() })
+    }
+
+    /// Returns the rights of this port's callers by a table, unless their credential has ended.
+    pub(crate) fn rights<'a>(
+        &self,
+        access: &'a Access,
+        time: u64,
+    ) -> Result<Rights<'a>, AccessError> {
+        self.proof.left_ms((access, self.token), time, clock::wall_ms)?;
+        access.rights(self.token, time)
+    }
+
+    /// Returns whether the token of this port's callers is live, but their secret or JWT is not.
+    pub(crate) fn needs_new_proof(&self, error: AccessError) -> bool {
+        let (access, time) = self.gate.table();
+        matches!(error, AccessError::BadToken | AccessError::BadJwt(_))
+            && self.token != ANONYMOUS
+            && access.rights(self.token, time).is_ok()
+            && (self.rights(&access, time).is_err()
+                || access.token(self.token).is_some_and(|it| it.secret() > self.signer().secret))
+    }
+
+    /// Returns the callers of this port, as other members must know them.
+    pub(super) fn signer(&self) -> Signer {
+        let secret = match self.proof {
+            Proof::Secret(secret) => secret,
+            // A certificate outlasts the rotations of its token.
+            Proof::Lasting if !matches!(self.token, ANONYMOUS | MEMBER) => {
+                self.gate.table().0.token(self.token).map_or(0, |token| token.secret())
+            }
+            Proof::Lasting | Proof::Jwt(_) => 0,
+        };
+        Signer { token: self.token, secret }
     }
 
     /// Counts a request against its token's rate.
@@ -62,7 +101,7 @@ impl Port {
             let _ = self.refresh_if_led().await;
         }
         match self.gate.table().0.is_enabled() {
-            true => Arc::new(Self { token: MEMBER, ..Self::clone(self) }),
+            true => Arc::new(Self { token: MEMBER, proof: Proof::Lasting, ..Self::clone(self) }),
             false => self.clone(),
         }
     }
@@ -70,7 +109,7 @@ impl Port {
     /// Checks this port's token by this server's table.
     pub(crate) fn check(&self, need: ClusterRight) -> Result<(), Refusal> {
         let (access, time) = self.gate.table();
-        let rights = access.rights(self.token, time);
+        let rights = self.rights(&access, time);
         rights.and_then(|rights| rights.check_cluster(need)).map_err(Refusal::Access)
     }
 
@@ -78,14 +117,14 @@ impl Port {
     /// to change servers.
     pub(crate) fn may_know_members(&self) -> bool {
         let (access, time) = self.gate.table();
-        let rights = access.rights(self.token, time);
+        let rights = self.rights(&access, time);
         rights.is_ok_and(|it| it.sessions() || it.check_cluster(ClusterRight::Read).is_ok())
     }
 
     /// Returns whether this port's token has a right to a name, by this server's table.
     pub(crate) fn allows(&self, space: Space, name: &[u8], right: Right) -> bool {
         let (access, time) = self.gate.table();
-        access.rights(self.token, time).and_then(|rights| rights.check(space, name, right)).is_ok()
+        self.rights(&access, time).and_then(|rights| rights.check(space, name, right)).is_ok()
     }
 
     /// Returns whether a token is live and may take backups, by this server's table.
@@ -125,9 +164,17 @@ impl Port {
         }
         Ok(match request {
             _ if self.token == ANONYMOUS => request,
-            Request::Submit(submit) => Request::Submit(submit.by(self.token)),
+            Request::Submit(submit) => {
+                // A connection or a wait outlasts its JWT, of which the leader knows nothing.
+                if let Proof::Jwt(_) = self.proof {
+                    let (access, time) = self.gate.table();
+                    let left = self.proof.left_ms((&access, self.token), time, clock::wall_ms);
+                    left.map_err(Refusal::Access)?;
+                }
+                Request::Submit(submit.by(self.signer()))
+            }
             Request::Query { consistency, index, ask } => {
-                Request::Query { consistency, index, ask: ask.by(self.token) }
+                Request::Query { consistency, index, ask: ask.by(self.signer()) }
             }
             Request::Change(_) | Request::Transfer(_) => request,
         })
@@ -194,17 +241,42 @@ impl Port {
         self.check(need)
     }
 
-    /// Recognises a caller by its secret, checks its right to the cluster, and counts its request.
-    /// A caller with a token is refused only after a look at the leader's table.
+    /// Recognises a caller by its secret or JWT, checks its right to the cluster, and counts its
+    /// request. A caller with a token is refused only after a look at the leader's table.
     pub(crate) async fn admit(&self, secret: Option<&str>, need: ClusterRight) -> Verdict {
+        #[cfg(feature = "http")]
+        if let Some(jwt) = secret.filter(|it| copycat_protocol::access::is_jwt(it)) {
+            return self.admit_jwt(jwt, need).await;
+        }
         let hash = secret.map(secret::hash);
         let is_ours = secret.is_some_and(|secret| secret.starts_with(SECRET_PREFIX));
-        let find = hash.map(|hash| move |access: &Access, _| access.find(&hash).cloned());
+        let find = hash.map(|hash| {
+            move |access: &Access, _| {
+                let token = access.find(&hash)?.clone();
+                Some(Bearer { proof: Proof::Secret(token.secret_with(&hash)), token })
+            }
+        });
         self.admit_by(find, is_ours, need).await
     }
 
+    /// While tokens are off, a JWT is meant for a proxy.
+    #[cfg(feature = "http")]
+    async fn admit_jwt(&self, jwt: &str, need: ClusterRight) -> Verdict {
+        let bearer = match self.known_jwt(jwt) {
+            Some(bearer) => Some(bearer),
+            None if self.gate.is_open() => None,
+            None => match Box::pin(self.recognise_jwt(jwt)).await {
+                Err(refusal) if self.gate.table().0.is_enabled() => return (None, Err(refusal)),
+                recognised => recognised.ok(),
+            },
+        };
+        let is_ours = bearer.is_some() || !self.gate.is_open();
+        let find = |access: &Access, _| bearer.clone().filter(|it| access.token(it.id).is_some());
+        self.admit_by(Some(find), is_ours, need).await
+    }
+
     /// Waits for the end of an election or of this server's start, but not for that of an outage.
-    async fn await_leader(&self) {
+    pub(crate) async fn await_leader(&self) {
         let elected = async {
             while !self.views.has_leader() {
                 runtime::sleep(ELECTION_LOOK).await;
@@ -221,7 +293,7 @@ impl Port {
     /// time, and `is_ours` is true if a newer table could have one.
     pub(crate) async fn admit_by(
         &self,
-        find: Option<impl Fn(&Access, u64) -> Option<Arc<Token>>>,
+        find: Option<impl Fn(&Access, u64) -> Option<Bearer>>,
         is_ours: bool,
         need: ClusterRight,
     ) -> Verdict {
@@ -231,12 +303,18 @@ impl Port {
             let rights = match &token {
                 None if self.gate.awaits_tokens() => Err(AccessError::NoToken),
                 None if find.is_some() && access.is_enabled() => Err(AccessError::BadToken),
-                _ => access.rights(token.as_ref().map_or(ANONYMOUS, |token| token.id), time),
+                None => access.rights(ANONYMOUS, time),
+                Some(bearer) => bearer
+                    .proof
+                    .left_ms((&access, bearer.id), time, clock::wall_ms)
+                    .and_then(|_| access.rights(bearer.id, time)),
             };
             (token, rights.and_then(|rights| rights.check_cluster(need)))
         };
         let (mut token, mut verdict) = judge();
-        if let Some(Err(error)) = token.as_ref().map(|it| self.count(it)) {
+        // A secret that has ended must not use up the rate of its successor.
+        let has_ended = verdict.is_err_and(|error| error.code() == Code::Unauthenticated);
+        if let Some(Err(error)) = token.as_ref().filter(|_| !has_ended).map(|it| self.count(it)) {
             return (token, Err(Refusal::Access(error)));
         }
         // The token may have been created just now, or while this server was down.

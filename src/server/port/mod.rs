@@ -15,6 +15,7 @@ mod stale;
 #[cfg(feature = "http")]
 mod store;
 mod typed;
+mod uses;
 
 pub(crate) use copycat_protocol::{Caller, Poll, Read};
 #[cfg(feature = "http")]
@@ -39,7 +40,7 @@ use crate::engine::sessions::{EventPage, KeepAlive, SessionError, Submit};
 use crate::engine::{Consistency, Index, ServerId, SessionId};
 use access::Asker;
 use async_channel::{Receiver, Sender};
-use copycat_protocol::access::{ANONYMOUS, ClusterRight, TokenId};
+use copycat_protocol::access::{ANONYMOUS, ClusterRight, Proof, TokenId};
 use copycat_protocol::format::legacy::Founding;
 use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
@@ -70,7 +71,11 @@ pub(crate) struct Port {
     pub(crate) gate: Gate,
     askers: (Sender<Asker>, Receiver<Asker>),
     pub(crate) audit: Option<Audit>,
+    #[cfg(feature = "http")]
+    pub(crate) jwts: crate::jwt::Jwts,
     token: TokenId,
+    /// The credential with which the callers have shown that token.
+    proof: Proof,
     accepts_stale: bool,
     _connected: Option<Arc<Connected>>,
 }
@@ -99,7 +104,10 @@ impl Port {
             gate,
             askers: async_channel::unbounded(),
             audit,
+            #[cfg(feature = "http")]
+            jwts: crate::jwt::Jwts::default(),
             token: ANONYMOUS,
+            proof: Proof::Lasting,
             accepts_stale: false,
             _connected: None,
         }
@@ -108,12 +116,6 @@ impl Port {
     /// Returns the server's id.
     pub(crate) fn id(&self) -> ServerId {
         self.id
-    }
-
-    /// Returns the token with which this port acts.
-    #[cfg(feature = "http")]
-    pub(crate) fn token(&self) -> TokenId {
-        self.token
     }
 
     /// Returns the type of the state machine.
@@ -229,7 +231,7 @@ impl Port {
             return None;
         }
         let index = self.admit_query(index).ok()?;
-        let signed = (self.token != ANONYMOUS).then(|| ask.clone().by(self.token));
+        let signed = (self.token != ANONYMOUS).then(|| ask.clone().by(self.signer()));
         self.driver.try_lock().ok()?.as_ref()?.query_now(index, signed.as_ref().unwrap_or(ask))
     }
 

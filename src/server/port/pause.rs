@@ -64,6 +64,11 @@ impl Port {
             {
                 return error;
             }
+            let left = match self.proof.left_ms((&access, self.token), time, crate::clock::wall_ms)
+            {
+                Ok(of_proof) => left.into_iter().chain(of_proof).min(),
+                Err(error) => return error,
+            };
             match left {
                 Some(ms) => {
                     let _ =

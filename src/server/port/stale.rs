@@ -21,7 +21,7 @@ impl Port {
     pub(super) async fn query_stale(&self, ask: Ask, read: Read) -> Answered {
         // The state must be as new as the table that has admitted the caller.
         let index = self.admit_query(read.index)?.max(self.gate.table().0.index());
-        let (ask, end) = (ask.by(self.token), clock::monotonic() + read.timeout);
+        let (ask, end) = (ask.by(self.signer()), clock::monotonic() + read.timeout);
         self.offer(Event::RecallCommit)?;
         while let Some(left) = end.checked_sub(clock::monotonic()) {
             let ask = ask.clone();

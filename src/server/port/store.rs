@@ -50,7 +50,7 @@ impl Typed<Store> {
         read: impl FnOnce(Rights<'_>) -> Result<T, AccessError>,
     ) -> Result<T, AccessError> {
         let (table, time) = self.gate.table();
-        table.rights(self.token, time).and_then(read)
+        self.rights(&table, time).and_then(read)
     }
 
     /// Reads with this port's current rights. The gate may not have the table `known` yet.
@@ -61,7 +61,7 @@ impl Typed<Store> {
     ) -> Result<T, Refusal> {
         let (table, time) = self.gate.table();
         let newer = if known.index() > table.index() { known } else { &table };
-        newer.rights(self.token, time).and_then(read).map_err(Refusal::Access)
+        self.rights(newer, time).and_then(read).map_err(Refusal::Access)
     }
 
     /// Reads this server's state, without a check of rights. Returns `None` if this

@@ -1,4 +1,5 @@
-//! Lookups and TLS for the blocking HTTP client, which the command line and backups to S3 share.
+//! Lookups and TLS for the blocking HTTP client, which the command line, backups to S3 and the
+//! fetching of issuers' keys share.
 
 use copycat_runtime::{self as runtime, names};
 use copycat_tls::rustls::{ClientConnection, StreamOwned};
@@ -101,6 +102,38 @@ pub fn secure(
     let config = details.config;
     let buffers = LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size());
     Ok(Box::new(Secured { buffers, stream, files, version }))
+}
+
+#[derive(Debug)]
+struct Securing(Option<Tls>);
+
+impl Connector for Securing {
+    type Out = Box<dyn Transport>;
+
+    fn connect(
+        &self,
+        details: &ConnectionDetails<'_>,
+        _: Option<()>,
+    ) -> Result<Option<Self::Out>, ureq::Error> {
+        match (connect(details)?, &self.0) {
+            (Some(plain), Some(tls)) => secure(tls.clone(), details, plain).map(Some),
+            (plain, _) => Ok(plain),
+        }
+    }
+}
+
+/// Returns an agent for one server, which follows no redirect. Its requests fail after `silence`
+/// without progress.
+pub(crate) fn agent(tls: Option<Tls>, silence: Duration) -> ureq::Agent {
+    let config = ureq::Agent::config_builder()
+        .proxy(None)
+        .http_status_as_error(false)
+        .max_redirects(0)
+        .timeout_connect(Some(silence))
+        .timeout_per_read(Some(silence))
+        .timeout_per_write(Some(silence))
+        .build();
+    ureq::Agent::with_parts(config, Securing(tls), Lookups)
 }
 
 struct Secured {

@@ -1,7 +1,7 @@
 //! Transports between servers, and from native clients to servers: TCP, a network inside one
 //! process, or one that the embedding program implements.
 
-#[cfg(feature = "remote-backups")]
+#[cfg(feature = "http")]
 pub mod https;
 mod local;
 pub(crate) mod secured;

@@ -111,7 +111,13 @@ impl Store {
             C::SetLag { .. } => 0,
             // Each dropped change may begin a defragmentation.
             C::Forget(index) => history.count_after(0) - history.count_after(*index),
-            C::Compact(_) | C::SetBudget(_) | C::SetDefaultBudget(_) | C::Clear => {
+            C::Blank { changes, .. } => changes.len() as u64 + history.shed.count / 8,
+            C::Compact(_)
+            | C::CompactKey { .. }
+            | C::Blanked(_)
+            | C::SetBudget(_)
+            | C::SetDefaultBudget(_)
+            | C::Clear => {
                 (history.count_after(0) + history.archive.len() + self.values.batches()) / 8
             }
         }

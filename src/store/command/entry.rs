@@ -198,7 +198,13 @@ impl Decoded<Store> for Entry<'_> {
                 caller.check_all(|need| need(Need::Key(put.key, Right::Write)))?;
                 store.check_lease(put.lease, Right::Write, caller.rights)
             }
-            Self::Other(Command::Etcd(command)) => store.authorize_etcd(command, caller.rights),
+            Self::Other(Command::Etcd(command)) => {
+                store.authorize_etcd(command, caller.rights)?;
+                match caller.is_logged() {
+                    true => Ok(()),
+                    false => store.authorize_past_reads(command, caller.rights),
+                }
+            }
             Self::Other(Command::History(history::Command::Undo(undo))) => {
                 store.authorize_undo(undo, caller.rights)
             }

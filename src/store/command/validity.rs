@@ -145,6 +145,7 @@ impl Sums {
                 keys.len() <= ACKNOWLEDGED_KEYS && keys.iter().all(|it| it.len() <= IDEMPOTENCY_KEY)
             }
             C::History(history::Command::Undo(undo)) => undo.scope.is_valid(),
+            C::History(history::Command::CompactKey { key, .. }) => key.len() <= KEY_BYTES,
             C::Etcd(etcd::Command::Kv(operation)) => operation.validate().is_ok(),
             C::Etcd(etcd::Command::KeepAlives(ids)) => (1..=etcd::RENEWALS).contains(&ids.len()),
             C::Batch(_)

@@ -19,10 +19,11 @@ pub(crate) use puts::{PUT, change_values, each_put, load, operation_in};
 pub(crate) use ranges::{is_backwards, reads_all, select};
 pub(crate) use writes::PlainPut;
 
+use crate::history::hidden::Needs;
 use crate::{Record, Store};
 use copycat_engine::machine::values::{self, Lack, Reading};
 use copycat_engine::machine::{GREAT_EFFORT, QueryContext};
-use copycat_protocol::access::{AccessError, Rights};
+use copycat_protocol::access::{AccessError, Rights, Visible};
 use copycat_protocol::store::etcd::{
     Error, Found, Lacking, Operation, Query, Reply, Response, Row, Rows, SortTarget, Target, Unread,
 };
@@ -107,6 +108,9 @@ impl Store {
         rights: Rights<'_>,
     ) -> Result<Result<Reply<Found>, EtcdView>, AccessError> {
         self.authorize_etcd_query(query, rights)?;
+        if let Some(error) = self.hidden_from(query, rights) {
+            return Ok(Ok(self.reply(Err(error))));
+        }
         let is_short = |it: &Operation| self.of_etcd_operation(it) < GREAT_EFFORT;
         let of_events = matches!(query, Query::Events { .. });
         if (of_events || matches!(query, Query::Kv(operation) if is_short(operation)))
@@ -140,6 +144,25 @@ impl Store {
         Reply { revision: self.revision(), result }
     }
 
+    /// Returns the error for a query that needs a value which is hidden from the caller.
+    fn hidden_from(&self, query: &Query, rights: Rights<'_>) -> Option<Error> {
+        let horizon = match *query {
+            Query::Kv(ref operation) => self.hides_revision(operation, rights),
+            Query::Events { ref keys, start, prev_kv, .. } if start != 0 => {
+                let needs = if prev_kv { Needs::Both } else { Needs::Puts };
+                let (span, after) = (keys.range().span(), start.max(1).cast_unsigned() - 1);
+                self.history.horizons(rights).hides((&span, &Visible::ALL), after, needs)
+            }
+            _ => None,
+        };
+        horizon.map(|it| self.compacted_at(it))
+    }
+
+    /// Returns the error for a read from before a horizon. It names a revision to watch from.
+    fn compacted_at(&self, horizon: u64) -> Error {
+        Error::Compacted { oldest: self.revision().min(horizon.cast_signed()) + 1 }
+    }
+
     /// Answers a query. Returns `None` if it could write.
     pub(crate) fn query_etcd(
         &self,
@@ -147,6 +170,9 @@ impl Store {
         context: &QueryContext<'_>,
     ) -> Result<Option<Reply>, AccessError> {
         self.authorize_etcd_query(query, context.rights)?;
+        if let Some(error) = self.hidden_from(query, context.rights) {
+            return Ok(Some(self.reply(Err(error))));
+        }
         let result = match *query {
             Query::Events { start, .. } if start != 0 && self.misses_compacted(start.max(1)) => {
                 Some(Err(self.compacted_events()))

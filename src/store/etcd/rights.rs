@@ -68,6 +68,23 @@ impl Store {
         }
     }
 
+    /// Checks that a command reads no value which was gone before the caller's token existed. A
+    /// server may have shed those changes, so only a leader checks this, before the log.
+    pub(crate) fn authorize_past_reads(
+        &self,
+        command: &Command,
+        rights: Rights<'_>,
+    ) -> Result<(), AccessError> {
+        match command {
+            Command::Kv(it)
+                if self.hides_revision(it, rights) > self.hides_revision(it, Rights::ALL) =>
+            {
+                Err(AccessError::Keys(Right::Write))
+            }
+            _ => Ok(()),
+        }
+    }
+
     pub(super) fn authorize_etcd_query(
         &self,
         query: &Query,

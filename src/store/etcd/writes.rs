@@ -5,6 +5,7 @@ use super::puts::{PUT, load};
 use super::{Applied, RESPONSE_BYTES};
 use crate::quotas::Weight;
 use crate::{Context, Event, Life, Store, Value};
+use copycat_protocol::access::Rights;
 use copycat_protocol::limited;
 use copycat_protocol::store::etcd::{Operation, Outcome, Response};
 use copycat_protocol::store::quotas::Exceeded;
@@ -54,6 +55,9 @@ impl Store {
         operation: &Operation,
         context: &mut Context<Event>,
     ) -> Applied {
+        if let Some(horizon) = self.hides_revision(operation, Rights::ALL) {
+            return Err(self.compacted_at(horizon));
+        }
         let (outcome, writes) = Plan::make(self, operation, context.index(), RESPONSE_BYTES)?;
         if let Err(why) = self.check_planned(&writes) {
             return Ok(Err(why));

@@ -1,11 +1,12 @@
 //! Pages of changes, for clients that follow them.
 
+use super::hidden::Needs;
 use super::log::Log;
 use super::{History, Kept, OVERHEAD};
 use crate::values::reader::Reader;
 use crate::{Changes, Follow, KeyChange, Store};
 use copycat_engine::Index;
-use copycat_protocol::access::Visible;
+use copycat_protocol::access::{Rights, Visible};
 
 /// The least default size of the history in bytes. The default rises with the memory of the voters.
 pub const CHANGES_BYTES: u64 = 64 * 1024 * 1024;
@@ -81,7 +82,21 @@ impl Log {
 }
 
 impl Store {
-    /// Answers a query of changes.
+    /// Answers a query of changes, unless one of them has a value that is hidden from the caller.
+    pub(crate) fn changes_for(
+        &self,
+        follow: &Follow,
+        visible: &Visible<'_>,
+        rights: Rights<'_>,
+    ) -> Changes {
+        let (horizons, span) = (self.history.horizons(rights), follow.range.span());
+        match follow.after.and_then(|after| horizons.hides((&span, visible), after, Needs::Puts)) {
+            Some(oldest) => Changes::Trimmed { oldest },
+            None => self.changes(follow, visible),
+        }
+    }
+
+    /// Returns a page of the changes that the history has.
     pub(crate) fn changes(&self, follow: &Follow, visible: &Visible<'_>) -> Changes {
         let (after, oldest) = (follow.after.unwrap_or(Index::MAX), self.history.floor());
         // With gaps, the answer would tell whether hidden keys have changed.

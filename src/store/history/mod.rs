@@ -13,8 +13,9 @@ pub(crate) mod changes;
 mod chunks;
 pub(crate) mod command;
 mod defaults;
-mod erasure;
+pub(crate) mod erasure;
 mod forecast;
+pub(crate) mod hidden;
 pub(crate) mod log;
 mod old;
 pub(crate) mod past;
@@ -165,6 +166,9 @@ struct Extent {
 #[derive(Clone, Debug)]
 pub(crate) struct History {
     is_replicated: bool,
+    /// True from feature level 8 on: see [`hidden`].
+    pub(crate) is_guarded: bool,
+    pub(crate) erasures: erasure::KeyErasures,
     extent: Extent,
     pub(crate) archive: archive::Archive,
     pub(crate) shed: shed::Shed,
@@ -202,6 +206,7 @@ impl PartialEq for History {
                 && self.kept.from(0).eq(other.kept.from(0))
                 && self.touches.from(0).eq(other.touches.from(0))
                 && self.archive == other.archive
+                && (self.is_guarded, &self.erasures) == (other.is_guarded, &other.erasures)
     }
 }
 
@@ -212,6 +217,8 @@ impl History {
     pub(crate) fn local(own_budget: Option<u64>, floor: Index) -> Self {
         Self {
             is_replicated: false,
+            is_guarded: false,
+            erasures: erasure::KeyErasures::default(),
             extent: Extent { floor, default_budget: CHANGES_BYTES, ..Extent::default() },
             archive: archive::Archive::default(),
             shed: shed::Shed::default(),
@@ -303,6 +310,11 @@ impl History {
     /// Returns the wall-clock time of a change.
     fn time_of(&self, change: &Kept) -> u64 {
         change.time.saturating_add_signed(self.lag(change.index))
+    }
+
+    /// Returns the wall-clock time of a record's put, if the record has a time.
+    pub(crate) fn time_of_put(&self, record: &Record) -> Option<u64> {
+        Some(record.time()?.saturating_add_signed(self.lag(record.version())))
     }
 
     /// Returns the bytes of the log's values that only the history needs.

@@ -1,13 +1,14 @@
 //! States from before the history, as far as the old versions of keys and the remembered removals
 //! prove them. Where they leave a doubt about one key, there is no answer.
 
+use super::hidden::Horizons;
 use super::undo::base;
 use super::versions::item;
 use crate::keys::list::{ITEMS, PAGE_BYTES};
 use crate::values::reader::Comparer;
 use crate::{ChangeKind, KeyRange, Record, Store};
 use copycat_engine::Index;
-use copycat_protocol::access::Visible;
+use copycat_protocol::access::{Rights, Visible};
 use copycat_protocol::format::Feature;
 use copycat_protocol::store::history::{Answer, Diff, Difference, Reversal, Scope, Step, Undo};
 use std::collections::BTreeMap;
@@ -50,6 +51,21 @@ impl<'a> Past<'a> {
             || self.store.old_version(record.key(), created).is_some()
     }
 
+    /// Works like [`record`](Self::record), and takes a hidden value for one that is not known.
+    fn shown(
+        &self,
+        key: &[u8],
+        at: Index,
+        horizons: Horizons<'_>,
+    ) -> Result<Option<&'a Record>, ()> {
+        let (record, horizon) = (self.record(key, at)?, horizons.of(key));
+        let version = |record: Option<&Record>| record.map(Record::version);
+        let is_hidden = at < horizon
+            && record.is_some()
+            && version(record) != version(self.record(key, horizon)?);
+        if is_hidden { Err(()) } else { Ok(record) }
+    }
+
     /// Returns the record of a key at an index, or `Err` if that is not known.
     fn record(&self, key: &[u8], at: Index) -> Result<Option<&'a Record>, ()> {
         let (store, floor) = (self.store, self.store.history.floor());
@@ -75,7 +91,8 @@ impl Store {
     /// Returns `None` if a restore or an erasure has come after the index, or no versions are kept.
     fn past_since<'a>(&'a self, range: &'a KeyRange, since: Index, level: u32) -> Option<Past<'a>> {
         let history = &self.history;
-        let first = history.began.max(history.extent.erased).max(history.erasing().unwrap_or(0));
+        let first =
+            history.began.max(history.extent.erased).max(history.extent.erasing.unwrap_or(0));
         if since < first || !Feature::Imports.is_in(level) || history.archive_budget(level) == 0 {
             return None;
         }
@@ -94,7 +111,7 @@ impl Store {
         &self,
         query: &Diff,
         (to, level): (Index, u32),
-        visible: &Visible<'_>,
+        (visible, horizons): (&Visible<'_>, Horizons<'_>),
     ) -> Option<Answer> {
         let past = self.past_since(&query.range, query.from.min(to), level)?;
         let mut comparer = Comparer::new(self.values.reader(), u64::MAX);
@@ -104,7 +121,8 @@ impl Store {
             if count >= query.limit.clamp(1, ITEMS) || bytes + comparer.read >= PAGE_BYTES {
                 return Some(Answer::Diff { differences, next: Some(key.into()) });
             }
-            let records = [past.record(key, query.from).ok()?, past.record(key, to).ok()?];
+            let shown = |at| past.shown(key, at, horizons).ok();
+            let records = [shown(query.from)?, shown(to)?];
             if !comparer.is_same(records) {
                 // A diff reaches as far as the list of a key's versions does.
                 let [older, newer] =
@@ -125,13 +143,13 @@ impl Store {
         let base = Some(base(&undo.scope)).filter(|&it| it < self.history.floor())?;
         let past = self.past_since(&undo.range, base, level)?;
         let mut comparer = Comparer::new(self.values.reader(), u64::MAX);
-        let (mut all, mut bytes) = (Vec::new(), 0);
+        let (mut all, mut bytes, horizons) = (Vec::new(), 0, self.history.horizons(Rights::ALL));
         for key in past.changed()? {
-            let (old, current) = (past.record(key, base).ok()?, self.keys.get(key));
+            let (old, current) = (past.shown(key, base, horizons).ok()?, self.keys.get(key));
             let changed = current.map_or_else(|| self.removed.last(key), Record::version);
             let (expected, seen) = match undo.scope {
                 Scope::Index(index) | Scope::Revive(index) => {
-                    let after = past.record(key, index).ok()?;
+                    let after = past.shown(key, index, horizons).ok()?;
                     let mut ended = self.history.archive.of(key).filter(|it| it.index == index);
                     if after.map(Record::version) == old.map(Record::version)
                         || ended.any(|it| it.kind == ChangeKind::Expired)

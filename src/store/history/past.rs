@@ -43,12 +43,21 @@ impl Store {
     /// needs no history.
     ///
     /// # Errors
-    /// If the state at that index is not kept.
-    pub fn view(&self, range: &KeyRange, at: Index, latest: Index) -> Result<RangeView, Error> {
+    /// If the state at that index is not kept, or a part of it is hidden from the caller.
+    pub fn view(
+        &self,
+        range: &KeyRange,
+        (at, latest): (Index, Index),
+        rights: Rights<'_>,
+    ) -> Result<RangeView, Error> {
         if at < latest && !self.history.is_replicated {
             return Err(Error::NotFinalized);
         }
         self.history.check(at, latest)?;
+        let visible = rights.visible(Space::Keys, range).unwrap_or(Visible::ALL);
+        if let Some(oldest) = self.history.horizons(rights).hides_state(range, at, &visible) {
+            return Err(Error::Trimmed { oldest });
+        }
         let mut keys = self.keys.clone();
         for change in self.history.kept.next_changes(&range.span(), at) {
             match &change.before {
@@ -113,6 +122,7 @@ impl Store {
                 let changed_by = record.and_then(Record::author).map(String::from);
                 Answer::Meta { item: record.map(|record| self.item(record)), changed_by }
             }
+            Query::Details { key, value } => self.details(record(&key), value),
             Query::List(listing) => self.past(Query::Scan(list::scan_of(listing)), at, visible)?,
             Query::Scan(scan) => {
                 let scan = list::bounded(scan);

@@ -1,7 +1,8 @@
 //! The queries of the history, with their rights and costs.
 
 use super::undo::base;
-use crate::{Query as KeyQuery, Store, access};
+use crate::{KeyRange, Query as KeyQuery, Store, access};
+use copycat_engine::Index;
 use copycat_engine::machine::QueryContext;
 use copycat_protocol::access::{AccessError, ClusterRight, Right, Space, Visible};
 use copycat_protocol::store::history::{Answer, Diff, Error, Query, Scope, Undo, Versions};
@@ -9,17 +10,55 @@ use copycat_protocol::store::history::{Answer, Diff, Error, Query, Scope, Undo, 
 /// The number of changes that are searched in a step of cost.
 const SEARCHED: u64 = 32;
 
+/// Returns the key of a query that reads only one.
+fn single_key(query: &KeyQuery) -> Option<&[u8]> {
+    match query {
+        KeyQuery::Get { key } | KeyQuery::Meta { key } | KeyQuery::Details { key, .. } => Some(key),
+        _ => None,
+    }
+}
+
 impl Store {
+    /// Checks that a query of keys can be answered from the state at an index, or an old version.
+    fn check_past(
+        &self,
+        (query, at): (&KeyQuery, Index),
+        &QueryContext { index: latest, level, rights, .. }: &QueryContext<'_>,
+        visible: &Visible<'_>,
+    ) -> Result<(), Error> {
+        let (history, horizons) = (&self.history, self.history.horizons(rights));
+        let hidden = match single_key(query) {
+            Some(key)
+                if history.archive_budget(level) > 0 && self.old_version(key, at).is_some() =>
+            {
+                let is_gone = |&horizon: &Index| {
+                    self.end_of_old_version(key, at).is_some_and(|end| end <= horizon)
+                };
+                Some(horizons.of(key)).filter(is_gone)
+            }
+            key => {
+                history.check(at, latest)?;
+                let range = match query {
+                    KeyQuery::List(listing) => KeyRange::of_prefix(listing.prefix.clone()),
+                    KeyQuery::Scan(scan) => scan.range.clone(),
+                    KeyQuery::Count { range, .. } => range.clone(),
+                    _ => KeyRange::of_key(key.unwrap_or_default().to_vec()),
+                };
+                horizons.hides_state(&range, at, visible)
+            }
+        };
+        hidden.map_or(Ok(()), |oldest| Err(Error::Trimmed { oldest }))
+    }
+
     pub(crate) fn effort_of_history_query(&self, query: Query) -> u64 {
         let search = |after| 1 + self.history.count_after(after) / SEARCHED;
         match query {
-            Query::Past(_, query)
-                if matches!(*query, KeyQuery::Get { .. } | KeyQuery::Meta { .. }) =>
-            {
-                1
-            }
+            Query::Past(_, query) if single_key(&query).is_some() => 1,
             Query::Summary | Query::IndexAt(_) => 1,
             Query::Past(at, query) => search(at).saturating_add(self.query_cost(*query)),
+            Query::VersionsBy(versions, _) => {
+                self.effort_of_history_query(Query::Versions(versions))
+            }
             Query::Versions(Versions { limit, only_deleted: true, .. }) => {
                 let archived = self.history.archive.len();
                 search(0) + archived / SEARCHED + limit.min(self.history.count_after(0) + archived)
@@ -42,9 +81,9 @@ impl Store {
     ) -> Result<Option<Result<Answer, Error>>, AccessError> {
         let visible = match &query {
             Query::Past(_, query) => access::visible(query, rights)?,
-            Query::Versions(Versions { range, .. }) | Query::Diff(Diff { range, .. }) => {
-                rights.visible(Space::Keys, range)?
-            }
+            Query::Versions(Versions { range, .. })
+            | Query::VersionsBy(Versions { range, .. }, _)
+            | Query::Diff(Diff { range, .. }) => rights.visible(Space::Keys, range)?,
             Query::Undoable(range, _) => {
                 rights.check_range(range, Right::Read).map(|()| Visible::ALL)?
             }
@@ -52,7 +91,7 @@ impl Store {
             Query::Preview(undo, _) => self.authorize_undo(undo, rights).map(|()| Visible::ALL)?,
             Query::Reversal(undo) if !undo.scope.is_valid() => return Ok(None),
             Query::Reversal(_) | Query::IndexAt(_) => {
-                rights.visible(Space::Keys, &crate::KeyRange::default())?
+                rights.visible(Space::Keys, &KeyRange::default())?
             }
             Query::Summary => rights.check_cluster(ClusterRight::Read).map(|()| Visible::ALL)?,
         };
@@ -72,21 +111,16 @@ impl Store {
     fn answer_history(
         &self,
         query: Query,
-        context @ &QueryContext { index: latest, level, .. }: &QueryContext<'_>,
+        context @ &QueryContext { index: latest, level, rights, .. }: &QueryContext<'_>,
         visible: &Visible<'_>,
     ) -> Result<Option<Answer>, Error> {
-        let history = &self.history;
+        let (history, horizons) = (&self.history, self.history.horizons(rights));
         if !history.is_replicated {
             return Err(Error::NotFinalized);
         }
         Ok(Some(match query {
             Query::Past(at, query) => {
-                match &*query {
-                    KeyQuery::Get { key } | KeyQuery::Meta { key }
-                        if history.archive_budget(level) > 0
-                            && self.old_version(key, at).is_some() => {}
-                    _ => history.check(at, latest)?,
-                }
+                self.check_past((&query, at), context, visible)?;
                 return Ok(self.past(*query, at, visible).map(|it| Answer::Past(it.into())));
             }
             Query::Summary => Answer::Summary(history.summary()),
@@ -104,13 +138,24 @@ impl Store {
                     change.chain(history.touches.from(later).map(|it| it.index).take(1)).min();
                 Answer::IndexAt(next.map_or(latest, |next| oldest.max(next - 1)))
             }
-            Query::Versions(versions) => self.versions(&versions, visible),
+            Query::Versions(versions) => self.versions(&versions, None, (visible, horizons)),
+            Query::VersionsBy(versions, author) => {
+                self.versions(&versions, Some(&author), (visible, horizons))
+            }
             Query::Diff(diff) => {
                 let to = diff.to.unwrap_or(latest);
                 match history.check(diff.from, latest).and(history.check(to, latest)) {
-                    Ok(()) => self.diff(&diff, to, visible),
+                    Ok(()) => {
+                        let hides = |at| horizons.hides_state(&diff.range, at, visible);
+                        match hides(diff.from).max(hides(to)) {
+                            Some(oldest) => return Err(Error::Trimmed { oldest }),
+                            None => self.diff(&diff, to, visible),
+                        }
+                    }
                     Err(error) if diff.from.max(to) > latest => return Err(error),
-                    Err(error) => self.old_diff(&diff, (to, level), visible).ok_or(error)?,
+                    Err(error) => {
+                        self.old_diff(&diff, (to, level), (visible, horizons)).ok_or(error)?
+                    }
                 }
             }
             Query::Preview(undo, limit) => self.preview(&undo, limit, context)?,

@@ -16,6 +16,8 @@ const LEAST_SHARE: u64 = 16;
 const LITTLE: u64 = 64 * 1024;
 /// The error of wall-clock times that is not worth an entry, in milliseconds.
 const LAG_TOLERANCE: u64 = 1000;
+/// The number of lags that are kept for the times of keys. Each outage makes one.
+const LAGS: usize = 4096;
 
 impl History {
     pub(super) fn budget(&self) -> u64 {
@@ -97,7 +99,18 @@ impl History {
         self.archive.erase(through);
     }
 
-    pub(super) fn set_lag(&mut self, from: Index, ms: i64) {
+    /// Records a lag. Those below the floor stay if keys `are_dated`.
+    pub(super) fn set_lag(&mut self, from: Index, ms: i64, are_dated: bool) {
+        if are_dated {
+            let lags = &mut self.extent.lags;
+            lags.split_off(&from);
+            let steps = lags.iter().zip(lags.iter().skip(1)).filter(|_| lags.len() >= LAGS);
+            if let Some((_, (&least, _))) = steps.min_by_key(|(a, b)| a.1.abs_diff(*b.1)) {
+                lags.remove(&least);
+            }
+            lags.insert(from, ms);
+            return;
+        }
         let (floor, at_floor) = (self.extent.floor, self.lag(self.extent.floor));
         self.extent.lags.retain(|&index, _| index > floor && index < from);
         self.extent.lags.extend([(floor.min(from), at_floor), (from, ms)]);
@@ -136,12 +149,15 @@ impl History {
         // Older changes keep their times, since log time also falls behind while a leader sleeps.
         let from = upkeep.first_new;
         let newest = self.newest_index().unwrap_or(self.extent.floor);
+        // The time of a key must be right from its put on, so the lag comes before the first.
+        let newest = if Feature::DatedKeys.is_in(upkeep.level) { Index::MAX } else { newest };
         let is_misdated =
             |&ms: &i64| newest >= from && self.lag(newest).abs_diff(ms) > LAG_TOLERANCE;
         let wanted = [
             upkeep.lag_ms.filter(is_misdated).map(|ms| Command::SetLag { from, ms }),
             (upkeep.lacks_space && self.totals.stored + self.archive.snapshot_size() > LITTLE)
                 .then_some(Command::Clear),
+            self.wanted_blanks(upkeep),
             // Any command trims the archive.
             self.archive.is_due(upkeep.time).then_some(Command::Forget(0)),
         ];

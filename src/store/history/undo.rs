@@ -1,6 +1,7 @@
 //! Undo: a new write that gives keys the values which they had before.
 
 use super::Kept;
+use super::hidden::Needs;
 use super::touches::Touch;
 use crate::keys::list::{ITEMS, PAGE_BYTES};
 use crate::quotas::Weight;
@@ -170,6 +171,15 @@ impl Store {
             .chain([&base])
             .try_for_each(|&index| self.history.check_replicated(index, latest))?;
         let all = self.earlier(undo);
+        let erased = |(key, earlier): (&&[u8], &Earlier<'_>)| {
+            let needs =
+                if matches!(undo.scope, Scope::To { .. }) { Needs::State } else { Needs::Both };
+            self.history.horizons(Rights::ALL).hides_key(key, earlier.index - 1, needs)
+        };
+        let skips = matches!(undo.scope, Scope::Unchanged(_));
+        if let Some(oldest) = all.iter().filter(|_| !skips).filter_map(erased).max() {
+            return Err(Error::Trimmed { oldest });
+        }
         let mut later = self.changed_after(base).filter(|(key, index)| {
             indexes.binary_search(index).is_err()
                 && all.get(key).is_some_and(|earlier| earlier.index < *index)
@@ -188,8 +198,11 @@ impl Store {
         if let Some((key, index)) = conflict {
             return Err(Error::Conflict { key: key.to_vec(), index });
         }
-        let skips = matches!(undo.scope, Scope::Unchanged(_));
         let changed = BTreeSet::from_iter(later.take_while(|_| skips).map(|(key, _)| key));
+        let unchanged = all.iter().filter(|(key, _)| skips && !changed.contains(*key));
+        if let Some(oldest) = unchanged.filter_map(erased).max() {
+            return Err(Error::Trimmed { oldest });
+        }
         let revives = matches!(undo.scope, Scope::Revive(_));
         let mut values = Comparer::new(self.values.reader(), COMPARED);
         let steps = all.iter().filter_map(|(&key, earlier)| {

@@ -15,11 +15,11 @@ pub(super) struct Ledger {
 
 impl History {
     /// Returns the number of the first change that is in memory. The first one ever has 1.
-    fn first_number(&self) -> u64 {
+    pub(super) fn first_number(&self) -> u64 {
         self.extent.dropped + self.shed.count + 1
     }
 
-    fn position_of(&self, number: u64) -> Option<usize> {
+    pub(super) fn position_of(&self, number: u64) -> Option<usize> {
         usize::try_from(number.checked_sub(self.first_number())?).ok()
     }
 

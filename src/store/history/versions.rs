@@ -1,7 +1,8 @@
 //! Lists of a key's versions, and the differences between two states.
 
-use super::Kept;
 use super::archive::Old;
+use super::hidden::{Horizons, Needs};
+use super::{History, Kept};
 use crate::keys::list::{ITEMS, PAGE_BYTES};
 use crate::values::reader::{Comparer, Reader};
 use crate::{ChangeKind, Item, KeyRange, Record, Store};
@@ -52,14 +53,22 @@ impl Earlier<'_> {
         }
     }
 
-    fn describe(&self, values: Option<&Reader>) -> Version {
+    fn author(&self) -> Option<&str> {
+        match self {
+            Self::Put(record, _) => record.author(),
+            Self::Removal(old) => old.remover.as_ref()?.name(),
+        }
+    }
+
+    fn describe(&self, history: &History, values: Option<&Reader>) -> Version {
         match *self {
             Self::Put(record, before) => {
                 let replaced = before.filter(|old| old.index == record.version());
-                Version { time: replaced.map(|old| old.wall_time), ..put_of(record, values) }
+                let time = history.time_of_put(record).or(replaced.map(|old| old.wall_time));
+                Version { time, ..put_of(record, values) }
             }
-            Self::Removal(&Old { ref record, index, kind, ref remover, wall_time, .. }) => {
-                let author = remover.as_ref().and_then(|it| it.name()).map(String::from);
+            Self::Removal(&Old { ref record, index, kind, wall_time, .. }) => {
+                let author = self.author().map(String::from);
                 Version { index, time: Some(wall_time), kind, author, ..put_of(record, values) }
             }
         }
@@ -68,31 +77,48 @@ impl Earlier<'_> {
 
 impl Store {
     /// Returns the changes of a key that the archive has, and the put of its version at the floor.
-    fn earlier_of(&self, key: &[u8]) -> Vec<Earlier<'_>> {
-        let (mut all, mut before) = (Vec::new(), None);
+    fn earlier_of(&self, key: &[u8], horizons: Horizons<'_>) -> Vec<Earlier<'_>> {
+        let (mut all, mut before, floor) = (Vec::new(), None, self.history.floor());
         for old in self.history.archive.of(key) {
-            all.push(Earlier::Put(&old.record, before.replace(old)));
-            all.extend((old.kind != ChangeKind::Replaced).then_some(Earlier::Removal(old)));
+            let put = Earlier::Put(&old.record, before.replace(old));
+            if old.index > horizons.of(key) {
+                all.push(put);
+                all.extend((old.kind != ChangeKind::Replaced).then_some(Earlier::Removal(old)));
+            }
         }
-        all.extend(self.record_at(key, self.history.floor()).map(|it| Earlier::Put(it, before)));
+        let at_floor = self.record_at(key, floor);
+        let at_floor = at_floor.filter(|_| horizons.hides_key(key, floor, Needs::State).is_none());
+        all.extend(at_floor.map(|it| Earlier::Put(it, before)));
         all
     }
 
     /// Returns the archive's removals of keys that are still absent, in order.
-    fn earlier_removals(&self, range: &KeyRange, visible: &Visible<'_>) -> Vec<Earlier<'_>> {
+    fn earlier_removals(
+        &self,
+        range: &KeyRange,
+        (visible, horizons): (&Visible<'_>, Horizons<'_>),
+    ) -> Vec<Earlier<'_>> {
         let removals = self.history.archive.all().filter(|old| {
             let key = old.record.key();
             old.kind != ChangeKind::Replaced
                 && range.contains(key)
                 && visible.has(key)
                 && !self.keys.contains_key(key)
+                && old.index > horizons.of(key)
         });
         let mut all = Vec::from_iter(removals.map(Earlier::Removal));
         all.sort_unstable_by_key(Earlier::number);
         all
     }
 
-    pub(super) fn versions(&self, query: &Versions, visible: &Visible<'_>) -> Answer {
+    /// Lists changes. With an `author`, only those by the tokens with that name count.
+    pub(super) fn versions(
+        &self,
+        query: &Versions,
+        author: Option<&str>,
+        sight @ (visible, horizons): (&Visible<'_>, Horizons<'_>),
+    ) -> Answer {
+        let is_by_author = |name: Option<&str>| author.is_none() || name == author;
         let &Versions { ref range, cursor, limit, values, only_deleted } = query;
         let (history, values) = (&self.history, values.then_some(self.values.reader()));
         let (oldest, dropped) = (history.floor(), history.extent.dropped + history.shed.count);
@@ -106,7 +132,9 @@ impl Store {
             let is_gone = || change.after.is_none() && !self.keys.contains_key(change.key());
             let is_wanted = (!only_deleted || is_gone())
                 && range.contains(change.key())
-                && visible.has(change.key());
+                && visible.has(change.key())
+                && is_by_author(change.author())
+                && !horizons.hides_change(at);
             is_wanted.then(|| {
                 let (time, author) = (history.time_of(change), change.author().map(String::from));
                 let (Kept { index, kind, .. }, put) = (change, put_of(change.record(), values));
@@ -117,14 +145,17 @@ impl Store {
             })
         });
         let earlier = std::iter::once_with(|| match key {
-            _ if only_deleted => self.earlier_removals(range, visible),
-            Some(key) => self.earlier_of(key),
+            _ if only_deleted => self.earlier_removals(range, sight),
+            Some(key) => self.earlier_of(key, horizons),
             None => Vec::new(),
         });
-        let earlier =
-            earlier.flatten().rev().filter(|it| it.number() <= cursor.unwrap_or(u64::MAX));
+        let earlier = earlier
+            .flatten()
+            .rev()
+            .filter(|it| it.number() <= cursor.unwrap_or(u64::MAX) && is_by_author(it.author()));
         let (mut versions, mut bytes) = (Vec::new(), 0);
-        for (number, version) in changes.chain(earlier.map(|it| (it.number(), it.describe(values))))
+        for (number, version) in
+            changes.chain(earlier.map(|it| (it.number(), it.describe(history, values))))
         {
             if versions.len() as u64 >= limit.clamp(1, ITEMS) || bytes >= PAGE_BYTES {
                 return Answer::Versions { versions, next: Some(number), oldest };

@@ -58,6 +58,8 @@ pub(crate) struct Expiry {
 pub(crate) struct Meta {
     pub(crate) version: u64,
     pub(crate) created_index: u64,
+    /// The log time of the last put in milliseconds; 0 if that is older than feature level 8.
+    pub(crate) time: u64,
     /// True if the value is not written into snapshots, and the key holds the entry of its version.
     pub(crate) in_log: bool,
     /// Number of the last put among the puts of its entry.
@@ -203,9 +205,11 @@ impl Record {
         key: &[u8],
         (tail, is_logged): (&[u8], bool),
         content_type: &str,
-        Meta { version, created_index, in_log, place, session, expiry, rewrites, lease }: Meta,
+        meta: Meta,
         outside: Option<Arc<Outside>>,
     ) -> Self {
+        let Meta { version, created_index: created, time, in_log, place, session, .. } = meta;
+        let Meta { expiry, rewrites, lease, .. } = meta;
         let (kind, own) = match COMMON.iter().position(|&common| common == content_type) {
             Some(at) => (at, ""),
             None => (COMMON.len() + content_type.len(), content_type),
@@ -215,9 +219,9 @@ impl Record {
         let (length, kind) = (key.len() as u64, kind as u64 * FLAGS + flags);
         let (place, lease) = (place.into(), lease.cast_unsigned());
         let numbers =
-            [length, kind, version, created_index, rewrites, place, session, ttl_ms, timer, lease];
+            [length, kind, version, created, time, rewrites, place, session, ttl_ms, timer, lease];
         let count = numbers.iter().rposition(|&number| number > 0).map_or(0, |last| last + 1);
-        let mut head = [0; 1 + 10 * 10];
+        let mut head = [0; 1 + 11 * 10];
         let end = numbers[..count].iter().fold(1, |at, n| at + n.encode_var(&mut head[at..]));
         head[0] = u8::try_from(end).expect("a head is short");
         Self::joined(outside, [&head[..end], key, own.as_bytes(), tail])
@@ -376,6 +380,12 @@ impl Record {
         version
     }
 
+    /// See [`Meta::time`].
+    pub(crate) fn time(&self) -> Option<u64> {
+        let ([.., time], _) = self.unpacked::<5>();
+        (time > 0).then_some(time)
+    }
+
     /// See [`Meta::in_log`].
     pub(crate) fn is_in_log(&self) -> bool {
         self.has(IN_LOG)
@@ -387,12 +397,22 @@ impl Record {
     }
 
     pub(crate) fn meta(&self) -> Meta {
-        let [_, kind, version, created_index, rewrites, place, session, ttl_ms, timer, lease] =
+        let [_, kind, version, created, time, rewrites, place, session, ttl_ms, timer, lease] =
             self.unpacked().0;
         let (in_log, expiry) =
             (kind & IN_LOG != 0, (ttl_ms > 0).then_some(Expiry { ttl_ms, timer }));
         let (place, lease) = (narrow(place), lease.cast_signed());
-        Meta { version, created_index, in_log, place, session, expiry, rewrites, lease }
+        Meta {
+            version,
+            created_index: created,
+            time,
+            in_log,
+            place,
+            session,
+            expiry,
+            rewrites,
+            lease,
+        }
     }
 }
 
@@ -408,7 +428,8 @@ mod tests {
         parts.prop_map(|([version, created_index, session, ttl_ms, timer], in_log, place)| {
             let expiry = (ttl_ms > 0).then_some(Expiry { ttl_ms, timer });
             let (rewrites, lease) = (timer ^ version, (session ^ ttl_ms).cast_signed());
-            Meta { version, created_index, in_log, place, session, expiry, rewrites, lease }
+            let time = created_index ^ timer;
+            Meta { version, created_index, time, in_log, place, session, expiry, rewrites, lease }
         })
     }
 

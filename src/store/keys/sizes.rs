@@ -9,6 +9,8 @@ const LARGE: usize = 32 * 1024;
 const FRAMING: usize = 16;
 /// The same for the location of a value, with the snapshot's reference to its entry.
 const LOCATION: usize = 40;
+/// The same for its time.
+const TIME: usize = 9;
 
 pub(crate) fn is_large(record: &Record) -> bool {
     record.value_len() >= LARGE
@@ -67,7 +69,8 @@ impl Sizes {
         change(&mut self.loggable, record.large_len());
         change(&mut self.authored, record.author().is_some().into());
         change(&mut self.large, is_large(record).into());
-        let framing = FRAMING + record.location().map_or(0, |_| LOCATION);
+        let framing =
+            FRAMING + record.location().map_or(0, |_| LOCATION) + record.time().map_or(0, |_| TIME);
         change(
             &mut self.heads,
             (framing + record.key().len() + record.content_type().len()) as u64,

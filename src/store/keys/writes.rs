@@ -5,6 +5,7 @@ use super::record::Contents;
 use crate::{
     Change, ChangeKind, Context, Event, INLINE, Life, Meta, Record, SessionId, Store, Value, expiry,
 };
+use copycat_protocol::format::Feature;
 use std::cell::OnceCell;
 
 impl Store {
@@ -72,7 +73,9 @@ impl Store {
         let created_index = there.map_or(version, |there| there.created_index);
         let rewrites = there.filter(|_| self.is_extended).map_or(0, |there| there.rewrites + 1);
         let lease = self.leases.id_of(session);
-        let meta = Meta { version, created_index, in_log, place, session, expiry, rewrites, lease };
+        let time = if Feature::DatedKeys.is_in(context.level()) { context.time() } else { 0 };
+        let meta =
+            Meta { version, created_index, time, in_log, place, session, expiry, rewrites, lease };
         let author = context.author().map(|name| self.authors.0.named(name));
         let record = Record::new(key, value, content_type, meta, author);
         self.values.add(&record, context);

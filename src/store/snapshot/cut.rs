@@ -34,6 +34,7 @@ pub fn cut_history(
         let place = state.bytes.split();
         let mut fields: StoreFields = state.take()?;
         let (shed, archive) = (take(&mut fields.shed), take(&mut fields.archive));
+        fields.archived_times.clear();
         let archived = take(&mut fields.archived).into_iter().map(|(_, at)| Held::at(at.index));
         shed.held().chain(archived).for_each(|held| state.release(&held));
         match shed.count + archive.len() {

@@ -16,6 +16,7 @@ use super::locks::{Lock, More, Wait, nesting::Nesting, sessions::LockSession};
 use super::{Keys, Part, Record, Store};
 use crate::etcd::{Alarms, Leases};
 use crate::history::archive::{Archive, stored::Locations};
+use crate::history::erasure::KeyErasures;
 use crate::history::removed::{FrozenRemoved, Local, Removed};
 use crate::history::shed::Shed;
 use crate::history::snapshot::FrozenHistory;
@@ -50,6 +51,9 @@ copycat_protocol::numbered_fields! {
         6 => values: StoredValues,
         7 => lost: StoredLost,
         8 => removals: Vec<(SessionId, Vec<u8>)>,
+        9 => archived_times: Vec<u64>,
+        10 => is_guarded: bool,
+        11 => erasures: KeyErasures,
     }
 }
 
@@ -89,6 +93,8 @@ impl FrozenStore {
                 shed: store.history.shed.clone(),
                 archive: store.history.archive.clone(),
                 removals: store.removals.0.iter().cloned().collect(),
+                is_guarded: store.history.is_guarded,
+                erasures: store.history.erasures.clone(),
                 ..StoreFields::default()
             },
             history: store.history.freeze(),
@@ -130,6 +136,7 @@ impl Frozen for FrozenStore {
         let moves = self.values.moves.clone();
         self.fields.shed = self.fields.shed.resolved(&moves);
         self.fields.archived = self.fields.archive.locations(&moves);
+        self.fields.archived_times = self.fields.archive.times();
         (self.fields.values, self.fields.lost) = (self.values.stored(), self.values.lost.stored());
         writer.write(&(VERSION, self.last_token, self.last_watch, self.keys.len() as u64));
         take(&mut self.keys).consume(|record| {
@@ -198,9 +205,11 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>, empty: Store) -> Result<Stor
         read_leases(reader, version, &mut store)?;
     }
     if version >= 9 {
-        let StoreFields { alarms, shed, lock_sessions, archive, archived, values, lost, removals } =
-            reader.read()?;
-        let archive = archive.located(archived, reader, store.values.keeps_copies())?;
+        let fields: StoreFields = reader.read()?;
+        let StoreFields { alarms, shed, lock_sessions, values, lost, removals, .. } = fields;
+        let parts = (fields.archived, fields.archived_times);
+        let archive = fields.archive.completed(parts, reader, store.values.keeps_copies())?;
+        (store.history.is_guarded, store.history.erasures) = (fields.is_guarded, fields.erasures);
         store.lock_sessions = lock_sessions.into_iter().collect();
         store.removals.0 = removals.into_iter().collect();
         store.alarms = alarms;

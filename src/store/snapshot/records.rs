@@ -24,13 +24,17 @@ type Head<'a> = (&'a str, u64, u64, SessionId, Option<(u64, TimerId)>, u8);
 const IN_LOG: u8 = 1;
 /// The location of its value follows, from version 10 on.
 const IS_LOGGED: u8 = 2;
+/// The record ends with its time, from feature level 8 on.
+const IS_DATED: u8 = 4;
 
 /// Writes a record into a snapshot of the version `format`.
 pub(crate) fn write(record: &Record, moves: &Moves, writer: &mut SnapshotWriter) {
     let meta @ Meta { version, created_index, in_log, place, session, .. } = record.meta();
     let expiry = meta.expiry.map(|Expiry { ttl_ms, timer }| (ttl_ms, timer));
     let location = record.location().map(|at| moves.resolve(at));
-    let bits = u8::from(in_log) * IN_LOG + u8::from(location.is_some()) * IS_LOGGED;
+    let bits = u8::from(in_log) * IN_LOG
+        + u8::from(location.is_some()) * IS_LOGGED
+        + u8::from(meta.time > 0) * IS_DATED;
     let head: Head<'_> = (record.content_type(), version, created_index, session, expiry, bits);
     writer.write(&(Bytes::new(record.key()), head));
     writer.write(&record.author());
@@ -47,6 +51,9 @@ pub(crate) fn write(record: &Record, moves: &Moves, writer: &mut SnapshotWriter)
     }
     writer.write(&place);
     writer.write(&(meta.rewrites, meta.lease));
+    if meta.time > 0 {
+        writer.write(&meta.time);
+    }
 }
 
 /// A record as it stands in a snapshot, without its value.
@@ -104,11 +111,13 @@ impl<'a> Stored<'a> {
             let (start, offset, length, checksum) = reader.read()?;
             location = Some(Location { index, start, offset, length, checksum });
         }
-        let value: &[u8] = if bits == 0 { reader.read()? } else { &[] };
+        let value: &[u8] = if bits & !IS_DATED == 0 { reader.read()? } else { &[] };
         let expiry = expiry.map(|(ttl_ms, timer)| Expiry { ttl_ms, timer });
         let place = reader.read()?;
         let (rewrites, lease) = if format >= REWRITES { reader.read()? } else { (0, 0) };
-        let meta = Meta { version, created_index, in_log, place, session, expiry, rewrites, lease };
+        let time = if bits & IS_DATED != 0 { reader.read()? } else { 0 };
+        let meta =
+            Meta { version, created_index, time, in_log, place, session, expiry, rewrites, lease };
         Ok((Self { key, content_type, meta, author, location, at_start }, value))
     }
 

@@ -8,7 +8,7 @@
 use copycat_engine::machine::{StateMachine, decode_operation, encode_operation, operation};
 use copycat_engine::node::Request;
 use copycat_engine::sessions::Submit;
-use copycat_engine::{Engine, Kind, decode};
+use copycat_engine::{Engine, Kind};
 use copycat_protocol::access::{ANONYMOUS, Access, AccessChange, MEMBER, NewToken, Role, TokenId};
 use copycat_storage::MemDisk;
 use copycat_store::{Answer, Command, Condition, Query, Store};
@@ -52,7 +52,7 @@ pub(crate) fn check(engine: &Engine<MemDisk>) -> Result<[u64; 2], String> {
     let (mut expected, mut counts, mut tenants) = (BTreeMap::new(), [0; 2], vec![ANONYMOUS]);
     for index in 1..=engine.applied() {
         let entry = engine.storage().get(index).map_err(|e| e.to_string())?.ok_or("a hole")?;
-        match decode(entry.data).ok().filter(|_| entry.kind == Kind::Access as u8) {
+        match AccessChange::of_entry(entry.data).ok().filter(|_| entry.kind == Kind::Access as u8) {
             Some(AccessChange::Enable(_)) => is_on = true,
             Some(AccessChange::PutRole(_, role)) => role_writes = Some(!role.rules.is_empty()),
             Some(AccessChange::CreateToken(new)) if role_writes.is_some() => {

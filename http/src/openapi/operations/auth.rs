@@ -1,11 +1,14 @@
-//! The operations on roles and tokens.
+//! The operations on roles, tokens and issuers.
 
 use super::{JSON, ONCE, Operation, shape};
-use crate::openapi::errors::{AUTH, BACKEND, JSON_BODY, NO_ROLE, NO_TOKEN, TIMED};
+use crate::openapi::errors::{
+    AUTH, BACKEND, JSON_BODY, LEVELLED, NO_ISSUER, NO_ROLE, NO_TOKEN, TIMED,
+};
 use crate::routes::cluster;
 
 const ROLE: &str = "/v1/auth/roles/{role}";
 const TOKEN: &str = "/v1/auth/tokens/{id}";
+const ISSUER: &str = "/v1/auth/issuers/{issuer}";
 
 fn read(path: &'static str, id: &'static str, summary: &'static str, answer: &str) -> Operation {
     Operation::new("get", path, id, summary)
@@ -52,7 +55,7 @@ pub(super) fn all() -> Vec<Operation> {
             .body(JSON, shape("NewToken"))
             .answers(201, "The token.", vec![(JSON, shape("CreatedToken"))])
             .stamped(&["Location"])
-            .fails(&[JSON_BODY, NO_ROLE]),
+            .fails(&[JSON_BODY, NO_ROLE, NO_ISSUER, LEVELLED]),
         read(TOKEN, "get_token", "A token, without its secret", "Token").fails(&[NO_TOKEN]),
         change("delete", TOKEN, "revoke_token", "Revokes a token")
             .about(
@@ -62,5 +65,23 @@ pub(super) fn all() -> Vec<Operation> {
             .takes(cluster::CHANGE, ONCE)
             .answers(200, "Revoked.", vec![(JSON, shape("AuthChanged"))])
             .fails(&[NO_TOKEN]),
+        change("post", "/v1/auth/tokens/{id}/rotate", "rotate_token", "Gives a token a new secret")
+            .about(
+                "Its sessions, locks and idempotency keys go on. Its earlier secrets end after the \
+                 grace period, and so do the streams and waits that use them.",
+            )
+            .maybe(JSON, shape("Rotation"))
+            .answers(200, "The secret.", vec![(JSON, shape("RotatedToken"))])
+            .fails(&[JSON_BODY, NO_TOKEN, LEVELLED]),
+        read("/v1/auth/issuers", "list_issuers", "All issuers of JWTs", "Issuers"),
+        read(ISSUER, "get_issuer", "An issuer of JWTs", "Issuer").fails(&[NO_ISSUER]),
+        change("put", ISSUER, "put_issuer", "Creates or replaces an issuer of JWTs")
+            .about("It is stored even if its keys cannot be fetched now, which `error` then tells.")
+            .body(JSON, shape("NewIssuer"))
+            .answers(200, "The issuer.", vec![(JSON, shape("Issuer"))])
+            .fails(&[JSON_BODY, LEVELLED]),
+        change("delete", ISSUER, "delete_issuer", "Deletes an issuer to which no token is bound")
+            .answers(200, "Deleted.", vec![(JSON, shape("AuthChanged"))])
+            .fails(&[NO_ISSUER, LEVELLED]),
     ]
 }

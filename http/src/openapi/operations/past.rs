@@ -60,7 +60,9 @@ pub(super) fn all() -> Vec<Operation> {
             .stamped(&["Copycat-Event-Index", "Copycat-Consistency"])
             .fails(&[PAST, NUMBERED, MISSING, CONDITIONAL]),
         write("/v1/compact", "compact_history", "Forgets the states before an index")
-            .about("Their values stay on disk until each server compacts its log.")
+            .about(
+                "It applies to all keys, or to one. Within seconds, the servers erase the values.",
+            )
             .takes(cluster::CHANGE, ONCE)
             .body(JSON, shape("CompactRequest"))
             .answers(200, "Forgotten.", vec![(JSON, shape("CompactResult"))]),

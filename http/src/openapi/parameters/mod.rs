@@ -101,6 +101,7 @@ fn of_past(name: &str, operation: &str) -> Option<Meaning> {
         }
         ("time", _) => ("A time in RFC 3339.", json!({ "type": "string", "format": "date-time" })),
         ("age", _) => ("A past time, given as an age: `10m` means ten minutes ago.", duration()),
+        ("author", _) => ("Only the changes by the tokens with this name.", text()),
         ("from", "diff") => ("The index of the first state.", number()),
         ("to", _) => ("The index of the second state; the current one if left out.", number()),
         _ => return None,
@@ -426,8 +427,8 @@ pub(super) fn path(name: &str) -> Value {
         ),
         "session" => ("The session's id.", from_one()),
         "id" => ("The token's id.", number()),
-        "role" => (
-            "The role's name.",
+        "role" | "issuer" => (
+            if name == "role" { "The role's name." } else { "The issuer's name." },
             json!({ "type": "string", "pattern": "^[A-Za-z0-9][-_.@A-Za-z0-9]{0,63}$" }),
         ),
         "watch" => ("The watch's id.", number()),

@@ -59,6 +59,14 @@ async fn ask(
             Err(Error::Future { .. }) if read.consistency == Consistency::Sequential => {
                 read.consistency = Consistency::Linearizable;
             }
+            Err(Error::Trimmed { oldest })
+                if app.token.as_ref().is_some_and(|it| it.id == oldest) =>
+            {
+                return Err(problem(Error::Trimmed { oldest }, field).about(format!(
+                    "a token that only reads a key gets none of its values that were gone when the \
+                     token was created, at index {oldest}"
+                )));
+            }
             Err(error) => return Err(problem(error, field)),
             Ok(answer) => return Ok(from.with(answer)),
         }

@@ -12,6 +12,7 @@ use crate::routes::stream::{self, Part};
 use crate::routes::{paging, stamped};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
+use copycat_protocol::format::Feature;
 use copycat_protocol::store::history::{Answer, Diff, Difference, Query, Version, Versions};
 
 pub(crate) const HISTORY: &[&str] = &[
@@ -19,6 +20,7 @@ pub(crate) const HISTORY: &[&str] = &[
     "age",
     "key",
     "prefix",
+    "author",
     "limit",
     "cursor",
     "values",
@@ -27,9 +29,19 @@ pub(crate) const HISTORY: &[&str] = &[
     "timeout",
 ];
 pub(crate) const OF_KEY: &[&str] =
-    &["limit", "cursor", "values", "consistency", "index", "timeout"];
-pub(crate) const DELETED: &[&str] =
-    &["prefix", "start", "end", "limit", "cursor", "values", "consistency", "index", "timeout"];
+    &["author", "limit", "cursor", "values", "consistency", "index", "timeout"];
+pub(crate) const DELETED: &[&str] = &[
+    "prefix",
+    "start",
+    "end",
+    "author",
+    "limit",
+    "cursor",
+    "values",
+    "consistency",
+    "index",
+    "timeout",
+];
 pub(crate) const UNDOABLE: &[&str] =
     &["prefix", "start", "end", "limit", "consistency", "index", "timeout"];
 pub(crate) const DIFF: &[&str] = &[
@@ -57,7 +69,7 @@ pub(crate) async fn history(
         params.refuse(&["time", "age"], "cannot be combined with key or prefix")?;
         return versions(&app, scan::key_or_range(&params)?, false, &params, &headers).await;
     }
-    params.refuse(&["limit", "cursor", "values"], "needs a key or a prefix")?;
+    params.refuse(&["author", "limit", "cursor", "values"], "needs a key or a prefix")?;
     let query = at::time(&params)?.map_or(Query::Summary, Query::IndexAt);
     let reply = ask(&app, query, params.read(&headers)?, "time").await?;
     let response = match reply.output {
@@ -111,10 +123,14 @@ type VersionsFound = (Vec<Version>, Option<u64>, u64);
 
 async fn read_versions(
     app: &App,
-    query: Versions,
+    (query, author): (Versions, Option<String>),
     read: Read,
 ) -> Result<Reply<VersionsFound>, Problem> {
-    match ask(app, Query::Versions(query), read, "cursor").await?.split() {
+    let query = match author {
+        Some(author) => Query::VersionsBy(query, author),
+        None => Query::Versions(query),
+    };
+    match ask(app, query, read, "cursor").await?.split() {
         (Answer::Versions { versions, next, oldest }, from) => {
             Ok(from.with((versions, next, oldest)))
         }
@@ -133,7 +149,13 @@ async fn versions(
     let (limit, values) = (paging::limit(params)?, scan::wants_values(params)?);
     let (cursor, read) = (params.number("cursor")?, params.read(headers)?);
     let query = Versions { range, cursor, limit, values, only_deleted };
-    let ((versions, next, oldest), from) = read_versions(app, query.clone(), read).await?.split();
+    let author = params.bytes("author").map(|name| {
+        app.require(Feature::DatedKeys)?;
+        json::auth::token_name("author", String::from_utf8_lossy(name).into())
+    });
+    let author = author.transpose()?;
+    let first = read_versions(app, (query.clone(), author.clone()), read).await?;
+    let ((versions, next, oldest), from) = first.split();
     let mut body =
         shapes::VersionPage { versions: Vec::new(), next: None, oldest, index: from.index };
     if paging::is_whole(params) && next.is_some() {
@@ -143,7 +165,8 @@ async fn versions(
         let (shared, read) = (app.clone(), paging::after(read, from.index));
         let begun = (cursor, Some(part((versions, next, oldest))));
         let response = stream::document(app, &body, begun, move |cursor| {
-            let (app, query) = (shared.clone(), Versions { cursor, ..query.clone() });
+            let (app, query) =
+                (shared.clone(), (Versions { cursor, ..query.clone() }, author.clone()));
             async move { Ok(part(read_versions(&app, query, read).await?.output)) }
         });
         return Ok(stamped(response, &from));

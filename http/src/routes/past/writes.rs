@@ -2,7 +2,7 @@
 
 use super::{ask, problem, summary};
 use crate::app::{Acting, App};
-use crate::backend::{Caller, ConfigurationError, Consistency, Read, Refusal, Reply};
+use crate::backend::{Caller, Consistency, Read, Reply};
 use crate::extract::caller::{Claims, is_known};
 use crate::extract::params::Params;
 use crate::extract::value::read_json;
@@ -58,9 +58,8 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
         Scope::Indexes(_) | Scope::Unchanged(_) => ("indexes", "undo"),
         Scope::To { .. } => ("to", "undo_to"),
     };
-    if matches!(undo.scope, Scope::Unchanged(_)) && !app.uses(Feature::Interventions) {
-        let too_low = ConfigurationError::LevelTooLow(Feature::Interventions.level());
-        return Err(Problem::of_query(Refusal::Configuration(too_low)));
+    if matches!(undo.scope, Scope::Unchanged(_)) {
+        app.require(Feature::Interventions)?;
     }
     app.note(|subjects| {
         undo.scope.indexes().iter().for_each(|it| subjects.add(subject, it.to_string().as_bytes()));
@@ -92,11 +91,21 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
 }
 
 pub(crate) async fn compact(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
-    let (timeout, Object(shapes::CompactRequest { index })) = cluster::read(&app, request).await?;
-    let index = app.backend.index_of(index);
-    app.note(|subjects| subjects.add("compact", index.to_string().as_bytes()));
-    let reply = execute(&app, Command::Compact(index), Caller::default(), timeout, "index").await?;
-    let oldest = summary(&app, reply.index).await.map_or(index, |summary| summary.oldest);
+    let (timeout, Object::<shapes::CompactRequest>(asked)) = cluster::read(&app, request).await?;
+    let (index, key) = (app.backend.index_of(asked.index), asked.key()?);
+    app.note(|subjects| {
+        subjects.add("compact", index.to_string().as_bytes());
+        key.iter().for_each(|key| subjects.add("key", key));
+    });
+    let command = match key {
+        Some(key) => {
+            app.require(Feature::GuardedPast)?;
+            Command::CompactKey { key, oldest: index }
+        }
+        None => Command::Compact(index),
+    };
+    let reply = execute(&app, command, Caller::default(), timeout, "index").await?;
+    let oldest = summary(&app, reply.index).await.map_or(0, |summary| summary.oldest).max(index);
     let body = shapes::CompactResult { index: reply.index, oldest };
     Ok(stamped(json::response(StatusCode::OK, &body), &reply))
 }

@@ -11,6 +11,7 @@ mod notes;
 mod quotas;
 mod roles;
 mod space;
+mod tokens;
 
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target, config};
@@ -113,6 +114,7 @@ impl Doctor {
         if nobody.is_none() {
             all.extend(damage::findings(&client));
             all.extend(roles::findings(&client));
+            all.extend(tokens::findings(&client));
         }
         match self.target.output {
             Format::Json => {

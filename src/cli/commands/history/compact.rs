@@ -1,37 +1,60 @@
 //! `copycat compact`
 
 use crate::cli::commands::cluster::disks;
-use crate::cli::http::client::{Call, Client};
+use crate::cli::http::client::{Call, Client, number};
+use crate::cli::http::moment::HISTORY;
 use crate::cli::output::out;
 use crate::cli::{Failure, Target};
+use base64::prelude::{BASE64_STANDARD as STANDARD, Engine};
 use clap::Args;
 use serde_json::json;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
 use std::time::{Duration, Instant};
 
 /// The time for which a full or damaged disk may hold up an erasure, and anything else.
 const PATIENCE: [Duration; 2] = [Duration::from_secs(15), Duration::from_secs(15 * 60)];
 
 #[derive(Args)]
-#[command(after_help = "This applies to all keys, and cannot be undone. Current values stay. To \
-    remove a secret, delete or replace it, and give the index of that change, which `copycat \
-    history KEY` shows. The command ends when its bytes have left the files of all running \
-    members, and fails if one cannot erase them. They stay in earlier backups.\n\nExample:\n  \
-    copycat compact 1234")]
+#[command(after_help = "Without --key, this applies to all keys. It cannot be undone. Current \
+    values stay. To remove a secret, delete or replace it, and give the index of that change, \
+    which `copycat history KEY` shows. The command ends when its bytes have left the files of all \
+    running members, and fails if one cannot erase them. They stay in earlier \
+    backups.\n\nExample:\n  copycat compact 1234 --key app/password")]
 pub(in crate::cli) struct Compact {
     /// Oldest index that stays readable
     index: u64,
+    /// Erase only the past of this key
+    #[arg(long)]
+    key: Option<OsString>,
     #[command(flatten)]
     target: Target,
 }
 
 impl Compact {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
-        let body = Some(json!({ "index": self.index }).to_string().into_bytes());
+        let (client, mut body) = (self.target.client(), json!({ "index": self.index }));
+        if let Some(key) = &self.key {
+            warn_if_unknown(&client, key.as_bytes());
+            body["key"] = STANDARD.encode(key.as_bytes()).into();
+            body["key_encoding"] = "base64".into();
+        }
+        let body = Some(body.to_string().into_bytes());
         let call = Call { body, ..Call::new("POST", "/v1/compact") };
-        let client = self.target.client();
         let answer = client.call(&call)?.expect(&[200])?.json()?;
         await_erasure(&client, answer["index"].as_u64().unwrap_or(0))?;
-        self.target.print_done(&answer, |it| format!("oldest readable index: {}", it["oldest"]))
+        let of = if self.key.is_some() { " of this key" } else { "" };
+        self.target.print_done(&answer, |it| format!("oldest readable index{of}: {}", it["oldest"]))
+    }
+}
+
+/// A mistyped key would leave the secret where it is. The erasure runs all the same, because the
+/// files may have values that the history has lost.
+fn warn_if_unknown(client: &Client, key: &[u8]) {
+    let query = vec![("key", key.to_vec()), ("values", "none".into()), number("limit", 1)];
+    let answer = client.call(&Call { query, ..Call::new("GET", HISTORY) }).and_then(|it| it.json());
+    if answer.is_ok_and(|it| it["versions"] == json!([])) {
+        out::note("warning: the history has no version of this key: check its name");
     }
 }
 

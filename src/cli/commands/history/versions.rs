@@ -4,6 +4,7 @@ use super::{items, join_pages};
 use crate::cli::commands::cluster::{cell, columns};
 use crate::cli::http::moment::HISTORY;
 use crate::cli::output::items::{name, shown, value};
+use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target};
 use clap::Args;
 use serde_json::Value;
@@ -18,6 +19,7 @@ const EXCERPT: usize = 40;
     after_help = "The newest change comes first. AUTHOR is the name of its token. The table \
     shortens long values: JSON and `copycat get KEY --at INDEX` have them whole.\n\nExamples:\n  \
     copycat history greeting\n  copycat history --prefix config/ --limit 20\n  \
+    copycat history --prefix '' --author web\n  \
     copycat history --deleted --prefix config/"
 )]
 pub(in crate::cli) struct History {
@@ -31,6 +33,9 @@ pub(in crate::cli) struct History {
     /// List the changes of all keys with this prefix, or with --deleted only their removals
     #[arg(long)]
     prefix: Option<OsString>,
+    /// List only the changes by the tokens with this name
+    #[arg(long, value_name = "NAME")]
+    author: Option<String>,
     /// Maximum number of changes; without it, all are listed
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
@@ -61,23 +66,27 @@ impl History {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
         let is_range = self.key.is_none();
         let key = self.key.or(self.prefix).unwrap_or_default().into_vec();
-        let (path, query) = if is_range {
+        let (path, mut query) = if is_range {
             let mut query = vec![("prefix", key)];
             query.extend((self.target.output == Format::Text).then(|| ("values", "none".into())));
             (if self.deleted { "/v1/deleted" } else { HISTORY }, query)
         } else {
             (HISTORY, vec![("key", key)])
         };
+        query.extend(self.author.clone().map(|name| ("author", name.into_bytes())));
         let limit = self.limit.unwrap_or(u64::MAX);
         let answer = join_pages(&self.target.client(), (path, query), "versions", limit)?;
         let (versions, oldest) = (items(&answer["versions"]), &answer["oldest"]);
-        if versions.is_empty() && !is_range {
+        if versions.is_empty() && !is_range && self.author.is_none() {
             let text = format!("no such key in the history, which begins at index {oldest}");
             return Err(Failure::with_code(text, 3));
         }
         let what = if self.deleted { "deleted keys" } else { "changes" };
+        if is_range && self.author.is_some() && *oldest != 0 && !versions.is_empty() {
+            out::note(format_args!("the history has only the changes since index {oldest}"));
+        }
         self.target.print(&answer, |_| match is_range {
-            true if versions.is_empty() => format!("no {what} since index {oldest}"),
+            _ if versions.is_empty() => format!("no {what} since index {oldest}"),
             true => table(versions, "KEY", name),
             false => table(versions, "VALUE", excerpt),
         })

@@ -1,12 +1,13 @@
 //! Endpoints, and the connections to them.
 
 use crate::cli::Endpoints;
+use crate::cli::http::token;
 use crate::cli::http::trust::Trust;
 use copycat_runtime::names;
 use copycat_server::transport::https::{self, Lookups, address_of, await_lookup};
 use ureq::SendBody;
 use ureq::config::Config;
-use ureq::http::{Request, Uri, header::AUTHORIZATION};
+use ureq::http::{HeaderName, HeaderValue, Request, Uri, header::AUTHORIZATION};
 use ureq::middleware::MiddlewareNext;
 use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{ConnectionDetails, Connector, NextTimeout};
@@ -101,11 +102,38 @@ impl Connector for Connecting {
     }
 }
 
+const TOKEN_ID: HeaderName = HeaderName::from_static("copycat-token-id");
+
+/// Marks a 401 after which another secret of the same token can be tried.
+#[derive(Clone)]
+pub(super) struct Again {
+    pub(super) refused: String,
+    pub(super) next: String,
+}
+
 pub(super) fn agent(cluster: &Endpoints) -> ureq::Agent {
     let caller = cluster.clone();
     let authorize = move |mut request: Request<SendBody<'_>>, next: MiddlewareNext<'_>| {
-        request.headers_mut().extend(caller.bearer().map(|value| (AUTHORIZATION, value)));
-        next.handle(request)
+        let file = caller.token_file.as_deref();
+        let Some((file, offer)) = file.zip(file.and_then(token::offer)) else {
+            request.headers_mut().extend(caller.bearer().map(|value| (AUTHORIZATION, value)));
+            return next.handle(request);
+        };
+        let bearer = format!("Bearer {}", offer.secret).parse().ok();
+        request.headers_mut().extend(bearer.map(|value| (AUTHORIZATION, value)));
+        request.headers_mut().extend(offer.id.map(|id| (TOKEN_ID, HeaderValue::from(id))));
+        let mut response = next.handle(request)?;
+        let id = response.headers().get(TOKEN_ID).and_then(|it| it.to_str().ok()?.parse().ok());
+        match (response.status().as_u16(), id) {
+            (401, _) => {
+                if let Some(next) = token::refuse(file, &offer) {
+                    response.extensions_mut().insert(Again { refused: offer.secret, next });
+                }
+            }
+            (_, None) => {}
+            (_, Some(id)) => token::accept(file, offer, id),
+        }
+        Ok(response)
     };
     let config = ureq::Agent::config_builder()
         .middleware(authorize)

@@ -1,7 +1,7 @@
 //! One request to one server: its time limits, and the validation of the reply.
 
 use super::call::Call;
-use super::connect::{self, Unconnected};
+use super::connect::{self, Again, Unconnected};
 use crate::cli::http::answer::{Answer, SERVED_BY, stranger};
 use crate::cli::output::items::shown;
 use serde_json::Value;
@@ -99,13 +99,22 @@ pub(super) fn exchange(
     call: &Call<'_>,
     limits: Limits,
 ) -> Result<Answer, Miss> {
-    let response = match &call.body {
+    let once = || match &call.body {
         Some(body) => send(agent, endpoint, call, body.as_slice(), limits),
         // The default would be an empty chunked body, which some proxies cannot forward.
         None if matches!(call.method, "POST" | "PUT") => send(agent, endpoint, call, "", limits),
         None => send(agent, endpoint, call, (), limits),
     };
-    response.map_err(Miss::from).and_then(|it| validate(call, it)).map_err(|miss| Miss {
+    let response = once().map_err(Miss::from).and_then(|first| {
+        let Some(Again { refused, .. }) = first.extensions().get() else { return Ok(first) };
+        let second = once()?;
+        // A wait can outlast one secret after another. The caller knows how long to go on.
+        match second.extensions().get::<Again>().is_some_and(|it| it.next != *refused) {
+            true => Err(Miss::new(Cause::Unavailable, "the token was renewed".into(), false)),
+            false => Ok(second),
+        }
+    });
+    response.and_then(|it| validate(call, it)).map_err(|miss| Miss {
         text: format!("{endpoint}: {}", miss.text),
         is_in_doubt: miss.is_in_doubt && call.is_write(),
         ..miss

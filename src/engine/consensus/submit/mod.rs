@@ -17,6 +17,7 @@ mod keyed;
 mod numbered;
 
 use super::apply::waiting::{Checked, Task};
+use super::clock::CLOCK_SET;
 use super::{AppendError, Engine, Fatal, Kind, Refusal, Reply, RoleState, Unserved, encode};
 use crate::machine::CompactionMode;
 use crate::machine::Traits;
@@ -24,6 +25,7 @@ use crate::message::WireEntry;
 use crate::sessions::{
     Answer, KeepAlive, Keyed, Outcome, Register, SessionError, Submit, hash, hash_of,
 };
+use copycat_protocol::format::Feature;
 use copycat_protocol::format::legacy;
 use copycat_protocol::limits::Limit;
 use copycat_protocol::{Index, Now, Payload, RequestId, SessionId, Setting};
@@ -127,7 +129,10 @@ impl<D: Disk> Engine<D> {
                 self.require_level(level)?;
                 Ok(mode as u8)
             }
-            Submit::Access(change) if change.is_valid() => Ok(MODE),
+            Submit::Access(change) if change.is_valid() => {
+                self.require_level(change.level())?;
+                Ok(MODE)
+            }
             Submit::Access(_) | Submit::By(..) => Err(Refusal::Malformed.into()),
             Submit::Register { .. } | Submit::KeepAlive(_) | Submit::Unregister { .. } => Ok(MODE),
         }
@@ -234,12 +239,14 @@ impl<D: Disk> Engine<D> {
                 self.numbered(now, id, Submit::Command { operation, mode, session, sequence, key })
             }
             Submit::Access(change) => {
+                let is_dated = self.require_level(Feature::Identities.level()).is_ok();
+                let wall_ms = Some(now.wall).filter(|&wall| is_dated && wall >= CLOCK_SET);
                 let draft = Draft {
                     kind: Kind::Access,
                     mode,
                     session: 0,
                     sequence: token,
-                    data: change.into_entry().into(),
+                    data: change.into_entry(wall_ms).into(),
                 };
                 self.append_for(now, &[id], draft).map(drop)
             }

@@ -33,12 +33,29 @@ pub enum Command {
     Clear,
     /// Forgets the changes through an index, because they are old. Only a leader logs this.
     Forget(Index),
+    /// Works like `Compact` for one key. From here on, the commands need feature level 8.
+    CompactKey {
+        /// The key.
+        #[serde(with = "serde_bytes")]
+        key: Vec<u8>,
+        /// The oldest index at which it stays readable.
+        oldest: Index,
+    },
+    /// Empties the values that some changes of one such key have replaced. Only a leader logs this.
+    Blank {
+        /// The numbers of the changes.
+        changes: Vec<u64>,
+        /// The length of their key in bytes.
+        key_bytes: u64,
+    },
+    /// Says that none is left, up to the `CompactKey` at an index. Only a leader logs this.
+    Blanked(Index),
 }
 
 /// A query of the history. Each is answered by the [`Answer`] with its name, or by an [`Error`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
-    /// Answers a `Get`, `Meta`, `List`, `Scan` or `Count` from the state at an index.
+    /// Answers a `Get`, `Meta`, `Details`, `List`, `Scan` or `Count` from the state at an index.
     Past(Index, Box<super::Query>),
     /// Describes the history.
     Summary,
@@ -54,6 +71,8 @@ pub enum Query {
     Undoable(KeyRange, u64),
     /// Plans an undo from the old versions of keys, if the history no longer has its changes.
     Reversal(Undo),
+    /// Lists only the `Versions` by the tokens with a name. It needs feature level 8.
+    VersionsBy(Versions, String),
 }
 
 /// The answer to a [`Query`].
@@ -183,7 +202,7 @@ pub struct Versions {
 pub struct Version {
     /// The index of the change.
     pub index: Index,
-    /// Its time; `None` if the change is older than the history, and that is not known.
+    /// Its time; `None` if the change is older than the history and than feature level 8.
     pub time: Option<u64>,
     /// Its kind.
     pub kind: ChangeKind,

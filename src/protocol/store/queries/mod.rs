@@ -131,6 +131,13 @@ pub enum Query {
         /// The session.
         session: u64,
     },
+    /// Reads one key, and by whom and when it was changed last. It needs feature level 8.
+    Details {
+        /// The key.
+        key: Vec<u8>,
+        /// Include the value. It is empty otherwise.
+        value: bool,
+    },
 }
 
 impl Query {
@@ -260,4 +267,13 @@ pub enum Answer {
     Waited(Option<u64>),
     /// The name of that lock. `None` for any other session, or if the caller may not read it.
     OwnLock(Option<Vec<u8>>),
+    /// A key, with the author and the time of its last change.
+    Details {
+        /// The key; `None` if it does not exist.
+        item: Option<Item>,
+        /// The name of the token; `None` if there was none.
+        changed_by: Option<String>,
+        /// The Unix time in milliseconds; `None` if the change is older than feature level 8.
+        changed_at_ms: Option<u64>,
+    },
 }

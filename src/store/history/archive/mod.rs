@@ -9,7 +9,7 @@ mod trie;
 use super::uses::Ledger;
 use super::{History, Kept, OVERHEAD};
 use crate::keys::record::Author;
-use crate::{ChangeKind, Record, Store};
+use crate::{ChangeKind, Meta, Record, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::values::Location;
 use copycat_protocol::format::Feature;
@@ -112,6 +112,11 @@ impl Archive {
         self.retain(&|old| old.index > through);
     }
 
+    /// Does the same for one key.
+    pub(super) fn erase_key(&mut self, key: &[u8], through: Index) {
+        self.retain(&|old| old.index > through || old.record.key() != key);
+    }
+
     /// Drops the versions with some of the values in the log.
     pub(crate) fn erase_values(&mut self, goes: &impl Fn(Location) -> bool) {
         self.retain(&|old| !old.record.location().is_some_and(goes));
@@ -143,13 +148,21 @@ impl History {
         }
     }
 
-    /// Takes over the version that a change has ended, unless that belonged to a session, or no
-    /// index shows it.
+    /// Returns whether a version that has ended at an index may stay. One that was meant to end
+    /// with a session or a TTL may not.
+    fn outlives(&self, record: &Record, end: Index) -> bool {
+        let Meta { session, expiry, .. } = record.meta();
+        session == 0
+            && !(self.is_guarded && expiry.is_some())
+            && end > self.erasures.of(record.key())
+    }
+
+    /// Takes over the version that a change has ended, if it may stay and an index shows it.
     pub(super) fn archive_change(&mut self, change: Kept, number: u64, budget: u64) {
         let wall_time = self.time_of(&change);
         let Kept { index, time, kind, remover, before, .. } = change;
         if let Some(record) = before.filter(|_| budget > 0 && index > self.began)
-            && record.meta().session == 0
+            && self.outlives(&record, index)
             && record.version() < index
         {
             // The original would pin a page whose other records are leaving.
@@ -164,6 +177,9 @@ impl History {
     pub(crate) fn prepend_archive(&mut self, older: Archive, stubs: u64) {
         let later = std::mem::replace(&mut self.archive, older);
         for old in later.all().filter(|old| old.record.location().is_none()) {
+            if !self.outlives(&old.record, old.index) {
+                continue;
+            }
             let old = Old { number: old.number + stubs, ..old.clone() };
             let has_uses =
                 self.archive.of(old.record.key()).any(|it| it.record.location().is_some());
@@ -179,6 +195,14 @@ impl Store {
         let floor = Some(self.history.floor()).filter(|&floor| index < floor)?;
         let archived = self.history.archive.of(key).map(|old| &old.record);
         archived.chain(self.record_at(key, floor)).find(|record| record.version() == index)
+    }
+
+    /// Returns the index at which such a version has ended, if it has.
+    pub(super) fn end_of_old_version(&self, key: &[u8], index: Index) -> Option<Index> {
+        let archived = self.history.archive.of(key).find(|old| old.record.version() == index);
+        archived
+            .map(|old| old.index)
+            .or_else(|| Some(self.history.kept.next_change(key, index)?.index))
     }
 }
 

@@ -1,5 +1,5 @@
-//! The encoding of the archive in a snapshot: a list of versions with their values, and one of
-//! the locations of the large ones.
+//! The encoding of the archive in a snapshot: a list of versions with their values, one of the
+//! locations of the large ones, and one of the times at which they were put.
 
 use super::{Archive, Old};
 use crate::keys::record::{Author, Authors, Contents};
@@ -67,8 +67,9 @@ impl<'a> Stored<'a> {
 
 impl PartialEq for Archive {
     fn eq(&self, other: &Self) -> bool {
-        let [this, that] =
-            [self, other].map(|it| it.all().map(|it| (Stored::of(it), it.record.value_mark())));
+        let [this, that] = [self, other].map(|it| {
+            it.all().map(|it| (Stored::of(it), it.record.value_mark(), it.record.time()))
+        });
         this.eq(that)
     }
 }
@@ -102,19 +103,30 @@ impl Archive {
         all.filter_map(|(at, old)| Some((at, moves.resolve(old.record.location()?)))).collect()
     }
 
-    /// Returns the archive of a snapshot with its large values, which it may have to `copy`.
-    pub(crate) fn located(
+    /// Returns the times of its records in the order of its list, unless none has one.
+    pub(crate) fn times(&self) -> Vec<u64> {
+        let all = Vec::from_iter(self.all().map(|old| old.record.time().unwrap_or(0)));
+        if all.iter().any(|&time| time > 0) { all } else { Vec::new() }
+    }
+
+    /// Returns the archive of a snapshot with its times and its large values, which it may have to
+    /// `copy`.
+    pub(crate) fn completed(
         self,
-        locations: Locations,
+        (locations, times): (Locations, Vec<u64>),
         reader: &SnapshotReader<'_>,
         copy: bool,
     ) -> Result<Self, SnapshotError> {
-        if locations.is_empty() {
+        if locations.is_empty() && times.is_empty() {
             return Ok(self);
         }
         let (mut archive, mut locations) = (Self::default(), locations.into_iter().peekable());
+        let mut times = times.into_iter();
         for (position, old) in (0..).zip(self.all()) {
             let mut old = old.clone();
+            if let Some(time) = times.next() {
+                old.record = old.record.with(Meta { time, ..old.record.meta() });
+            }
             if let Some((_, at)) = locations.next_if(|it| it.0 == position) {
                 old.record = old.record.with_value(logged(at, reader, copy)?, old.record.meta());
             }

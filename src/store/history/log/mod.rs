@@ -212,6 +212,13 @@ impl Log {
         Some([&self[self.rewind(last, start)], &self[last]])
     }
 
+    /// Returns the position of a key's last change through an index.
+    pub(crate) fn last_through(&self, key: &[u8], index: Index) -> Option<usize> {
+        let last = self.position(self.keys.get(key)?.stamps[CHANGED])?;
+        let later = self.position_after(index);
+        if last < later { Some(last) } else { self.previous(self.rewind(last, later)) }
+    }
+
     /// Returns the first change of a key after an index.
     pub(crate) fn next_change(&self, key: &[u8], index: Index) -> Option<&Kept> {
         Some(self.ends(self.keys.get(key)?, self.position_after(index))?[0])

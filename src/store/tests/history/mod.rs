@@ -7,6 +7,7 @@ mod etcd;
 mod forecast;
 mod imports;
 mod index;
+mod keys;
 mod model;
 mod pages;
 mod rules;

@@ -159,7 +159,12 @@ fn upgrade_hides_the_past_only_if_there_were_keys() {
         let mut m = Logged::at_level(4);
         m.overwrite(had_keys.into());
         let latest = m.write(&delete(""));
-        let view = |at| m.executor.machine().view(&KeyRange::default(), at, latest).err();
+        let view = |at| {
+            m.executor
+                .machine()
+                .view(&KeyRange::default(), (at, latest), copycat_protocol::access::Rights::ALL)
+                .err()
+        };
         assert_eq!([view(latest - 1), view(latest)], [Some(Error::NotFinalized), None]);
         m.executor.raise_level(7);
         m.overwrite(1);

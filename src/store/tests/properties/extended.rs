@@ -97,7 +97,11 @@ impl Dice {
             3 => Command::EndWait { lock: self.name(), session: self.session(), ticket },
             4 if self.flip() => Command::Abandon { lock: self.name(), ticket },
             4 => Command::EndOrphans(ticket.host),
-            5 => Command::History(history::Command::Compact(self.index())),
+            5 if self.flip() => Command::History(history::Command::Compact(self.index())),
+            5 => {
+                let (key, oldest) = (self.name(), self.index());
+                Command::History(history::Command::CompactKey { key, oldest })
+            }
             6 => Command::History(history::Command::SetBudget(bytes.map(|it| it * 8))),
             7 => Command::Etcd(etcd::Command::Compact(self.revision())),
             _ => Command::Etcd(etcd::Command::Alarm { alarm, is_raised: self.one_in(3) }),
@@ -107,7 +111,12 @@ impl Dice {
     pub(super) fn extended_query(&mut self) -> Query {
         let (range, index, limit) = (self.range(), self.index(), self.pick(&[1, 99]));
         let (values, only_deleted) = (self.flip(), self.one_in(4));
-        Query::History(match self.below(16) {
+        Query::History(match self.below(18) {
+            16 => return Query::Details { key: self.name(), value: values },
+            17 => {
+                let versions = Versions { range, cursor: None, limit, values, only_deleted };
+                history::Query::VersionsBy(versions, self.pick(&["admin", "user"]).into())
+            }
             14 => history::Query::Reversal(self.undo()),
             15 => return Query::Import(self.import()),
             0 | 1 => history::Query::Past(index, self.key_query().into()),

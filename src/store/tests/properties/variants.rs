@@ -41,7 +41,10 @@ fn generators_lack_only_the_commands_of_leaders() {
     let source = include_str!("../../../protocol/store/command/mod.rs");
     assert_eq!(missing_in(source, "Command", text), "Inline Resync BoundEvents SetMemory Values");
     assert_eq!([missing::<Operation>(text), missing::<Predicate>(text)], [""; 2]);
-    assert_eq!(missing::<history::Command>(text), "SetDefaultBudget SetLag Clear Forget");
+    assert_eq!(
+        missing::<history::Command>(text),
+        "SetDefaultBudget SetLag Clear Forget Blank Blanked"
+    );
     assert_eq!([missing::<history::Scope>(text), missing::<etcd::Command>(text)], [""; 2]);
     assert_eq!([missing::<etcd::Operation>(text), missing::<etcd::Target>(text)], [""; 2]);
 }

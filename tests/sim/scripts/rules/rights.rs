@@ -5,12 +5,12 @@ use super::{Lab, assert_has, assert_lacks, started};
 use copycat_engine::machine::{Ask, Executor, Outcome, encode_operation};
 use copycat_engine::sessions::{KeepAlive, Submit};
 use copycat_protocol::access::{
-    AccessChange, AccessError, ClusterRight, MEMBER, NewToken, Right, Role, Rule,
+    AccessChange, AccessError, ClusterRight, MEMBER, NewToken, Right, Role, Rotation, Rule, Signer,
 };
 use copycat_store::{Command, Condition, LockMode, Operation, Predicate, Query, Store};
 
 /// Submits a request to server 3, and returns the trace.
-fn request(lab: &mut Lab, token: u64, submit: Submit) -> String {
+fn request(lab: &mut Lab, token: impl Into<Signer>, submit: Submit) -> String {
     lab.trace.clear();
     lab.submit(3, submit.by(token));
     lab.run("settle");
@@ -106,7 +106,10 @@ fn request_is_logged_only_with_all_rights_that_it_needs() {
 fn request_that_is_logged_behind_the_loss_of_a_right_is_refused() {
     let (_, [(token, own), _]) = tenants();
     let nothing = || AccessChange::PutRole("tenant".into(), Role::default());
+    let rotate =
+        |grace_ms| AccessChange::Rotate(token, Rotation { hash: [9; 32], grace_ms, ttl_ms: 0 });
     for (change, submit, answer) in [
+        (rotate(60_000), write(own, "w"), "Put { created: true }"),
         (AccessChange::Revoke(token), write(0, "w"), "BadToken"),
         (AccessChange::Revoke(token), write(own, "w"), "BadToken"),
         (nothing(), write(0, "w"), "Keys(Write)"),
@@ -121,6 +124,15 @@ fn request_that_is_logged_behind_the_loss_of_a_right_is_refused() {
         assert_has(&request(&mut lab, token, submit), answer);
         assert_eq!(lab.running(3).applied(), before + 2);
     }
+}
+
+#[test]
+fn leader_refuses_an_ended_secret_that_a_follower_has_accepted() {
+    let (mut lab, [(token, own), _]) = tenants();
+    let rotation = Rotation { hash: [9; 32], grace_ms: 0, ttl_ms: 0 };
+    let secret = administer(&mut lab, AccessChange::Rotate(token, rotation));
+    assert_has(&request(&mut lab, token, write(own, "w")), "BadToken");
+    assert_has(&request(&mut lab, Signer { token, secret }, write(own, "w")), "created: true");
 }
 
 #[test]

@@ -7,7 +7,6 @@ use std::io::{self, Error, ErrorKind};
 use std::path::PathBuf;
 use std::time::Duration;
 use ureq::http::Response;
-use ureq::unversioned::transport::{ConnectionDetails, Connector, Transport};
 use ureq::{Agent, Body};
 
 /// The maximum size of an XML response in bytes.
@@ -24,24 +23,6 @@ const TEMPORARY: [&str; 7] = [
     "Throttling",
 ];
 
-#[derive(Debug)]
-struct Securing(Option<Tls>);
-
-impl Connector for Securing {
-    type Out = Box<dyn Transport>;
-
-    fn connect(
-        &self,
-        details: &ConnectionDetails<'_>,
-        _: Option<()>,
-    ) -> Result<Option<Self::Out>, ureq::Error> {
-        match (https::connect(details)?, &self.0) {
-            (Some(plain), Some(tls)) => https::secure(tls.clone(), details, plain).map(Some),
-            (plain, _) => Ok(plain),
-        }
-    }
-}
-
 /// Returns an agent for a server. Its requests fail after `silence` without progress.
 pub(super) fn agent(url: &str, ca: Option<PathBuf>, silence: Duration) -> io::Result<Agent> {
     let tls = url.to_ascii_lowercase().starts_with("https:").then(|| {
@@ -49,15 +30,7 @@ pub(super) fn agent(url: &str, ca: Option<PathBuf>, silence: Duration) -> io::Re
         let ca = ca.ok_or_else(|| Error::other("no CA is known: set AWS_CA_BUNDLE"))?;
         Tls::client(TlsFiles { ca, own: None }).map_err(Error::other)
     });
-    let config = Agent::config_builder()
-        .proxy(None)
-        .http_status_as_error(false)
-        .max_redirects(0)
-        .timeout_connect(Some(silence))
-        .timeout_per_read(Some(silence))
-        .timeout_per_write(Some(silence))
-        .build();
-    Ok(Agent::with_parts(config, Securing(tls.transpose()?), https::Lookups))
+    Ok(https::agent(tls.transpose()?, silence))
 }
 
 /// Returns the text of an element's child.

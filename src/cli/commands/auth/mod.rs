@@ -1,11 +1,16 @@
 //! `copycat auth`
 
+mod issuer;
+mod token;
+
 use super::recover::Recover;
 use crate::cli::http::client::{Call, segment};
 use crate::cli::output::out;
 use crate::cli::{Failure, Target};
 use clap::{Args, Subcommand};
+use issuer::Issuer;
 use serde_json::{Value, json};
+use token::Token;
 
 #[derive(Args)]
 #[command(after_help = "Example:\n  copycat auth enable")]
@@ -28,9 +33,12 @@ enum Command {
     /// Shows and changes roles
     #[command(subcommand, after_help = "Example:\n  copycat auth role list")]
     Role(Role),
-    /// Creates, lists and revokes tokens
+    /// Creates, lists, rotates and revokes tokens
     #[command(subcommand, after_help = "Example:\n  copycat auth token list")]
     Token(Token),
+    /// Shows and changes the issuers whose JWTs can act as tokens
+    #[command(subcommand, after_help = "Example:\n  copycat auth issuer list")]
+    Issuer(Issuer),
     /// Replaces a lost admin token, from the data directories of a stopped majority
     #[command(
         after_help = "Makes a new cluster with all data, roles and tokens, as `copycat recover` \
@@ -84,38 +92,6 @@ struct Put {
     target: Target,
 }
 
-#[derive(Subcommand)]
-enum Token {
-    /// Creates a token and prints it; the cluster keeps only its hash
-    #[command(after_help = "Example:\n  copycat auth token create web --role app --ttl 90d")]
-    Create {
-        /// Name in audit logs
-        name: String,
-        /// Role of the token
-        #[arg(long = "role", value_name = "NAME", required = true, value_delimiter = ',')]
-        roles: Vec<String>,
-        /// Lifetime, such as 12h or 90d [default: until it is revoked]
-        #[arg(long, value_parser = crate::cli::duration)]
-        ttl: Option<std::time::Duration>,
-        /// Maximum rate at each server
-        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-        requests_per_second: Option<u32>,
-        #[command(flatten)]
-        target: Target,
-    },
-    /// Lists the tokens, without their secrets
-    #[command(after_help = "Example:\n  copycat auth token list")]
-    List(Target),
-    /// Revokes a token
-    #[command(after_help = "Example:\n  copycat auth token revoke 17")]
-    Revoke {
-        /// Id of the token, as the list shows it
-        id: u64,
-        #[command(flatten)]
-        target: Target,
-    },
-}
-
 fn rule(text: &str) -> Result<(String, String), String> {
     match text.rsplit_once('=') {
         Some((prefix, right @ ("none" | "read" | "write"))) => Ok((prefix.into(), right.into())),
@@ -164,17 +140,6 @@ fn role_line(role: &Value) -> String {
     format!("{name}{}{sessions} --cluster {cluster}", rules.concat())
 }
 
-fn token_line(token: &Value) -> String {
-    let end = token["expires_in_ms"].as_u64().map_or("no end".into(), |ms| match ms / 1000 {
-        seconds @ ..7200 => format!("ends in {seconds}s"),
-        seconds @ ..172_800 => format!("ends in {}h", seconds / 3600),
-        seconds => format!("ends in {}d", seconds / 86_400),
-    });
-    let rate = token["requests_per_second"].as_u64().map(|rate| format!("\t{rate}/s"));
-    let (name, roles) = (text(&token["name"]), each(&token["roles"], text).join(","));
-    format!("{}\t{name}\t{roles}\t{end}{}", token["id"], rate.unwrap_or_default())
-}
-
 impl Auth {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
         let switch = |enabled: bool| Some(json!({ "enabled": enabled }));
@@ -183,7 +148,7 @@ impl Auth {
             Command::Enable(target) => call(&target, ("POST", ""), switch(true), secret),
             Command::Disable(target) => call(&target, ("POST", ""), switch(false), |_| lines(&[])),
             Command::Whoami(target) => call(&target, ("GET", "/self"), None, |own| {
-                let token = (own["enabled"] == true).then(|| token_line(own));
+                let token = (own["enabled"] == true).then(|| token::line(own));
                 lines(&[Vec::from_iter(token), each(&own["rights"], role_line)].concat())
             }),
             Command::Role(Role::Put(Put { name, keys, locks, sessions, cluster, target })) => {
@@ -201,22 +166,8 @@ impl Auth {
                 let path = format!("/roles/{}", segment(name.as_bytes()));
                 call(&target, ("DELETE", &path), None, |_| format!("role {name} is deleted"))
             }
-            Command::Token(Token::Create { name, roles, ttl, requests_per_second, target }) => {
-                let new = json!({
-                    "name": name,
-                    "roles": roles,
-                    "ttl": ttl.map(|ttl| format!("{}ms", ttl.as_millis())),
-                    "requests_per_second": requests_per_second,
-                });
-                call(&target, ("POST", "/tokens"), Some(new), secret)
-            }
-            Command::Token(Token::List(target)) => call(&target, ("GET", "/tokens"), None, |all| {
-                lines(&each(&all["tokens"], token_line))
-            }),
-            Command::Token(Token::Revoke { id, target }) => {
-                let said = |done: &Value| format!("token {id} is revoked at {}", done["index"]);
-                call(&target, ("DELETE", &format!("/tokens/{id}")), None, said)
-            }
+            Command::Token(token) => token.run(),
+            Command::Issuer(issuer) => issuer.run(),
             Command::Recover(recover) => recover.run(true),
         }
     }

@@ -1,0 +1,80 @@
+//! Shapes of the issuers of JWTs.
+
+use crate::problem::Problem;
+use axum::http::Uri;
+use copycat_protocol::access::{self, CLAIM_BYTES};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::net::IpAddr;
+use utoipa::ToSchema;
+
+/// An issuer whose JWTs can act as tokens.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewIssuer {
+    /// The claim `iss` of its JWTs. Without `jwks`, the servers fetch its keys from there, over
+    /// https unless that is a loopback address.
+    url: String,
+    /// The claim `aud` of the JWTs that are meant for this cluster.
+    audience: String,
+    /// Its public keys as a JWK Set, for an issuer that the servers cannot reach.
+    #[schema(value_type = Option<Object>)]
+    pub(crate) jwks: Option<Value>,
+}
+
+/// Returns whether keys from a URL cannot be changed on their way.
+fn is_safe(url: &str) -> bool {
+    let Ok(uri) = url.parse::<Uri>() else { return false };
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    let is_local = host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    let is_secure = url.starts_with("https://") || url.starts_with("http://") && is_local;
+    is_secure && !host.is_empty() && !url.contains(['?', '#', '@'])
+}
+
+impl NewIssuer {
+    pub(crate) fn checked(self, keys: Option<Vec<String>>) -> Result<access::NewIssuer, Problem> {
+        let Self { url, audience, .. } = self;
+        for (field, text) in [("url", &url), ("audience", &audience)] {
+            let has_space = text.contains(|c: char| c.is_whitespace() || c.is_control());
+            if has_space || !(1..=CLAIM_BYTES).contains(&text.len()) {
+                let why = format!("give 1 to {CLAIM_BYTES} bytes without white space");
+                return Err(Problem::bad_request(field, why));
+            }
+        }
+        if keys.is_none() && !is_safe(&url) {
+            let why =
+                "keys are fetched only from https://HOST[/PATH]: give such a URL, or the keys";
+            return Err(Problem::bad_request("url", why));
+        }
+        Ok(access::NewIssuer { url, audience, keys })
+    }
+}
+
+/// An issuer of JWTs.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Issuer {
+    name: String,
+    url: String,
+    audience: String,
+    /// True if the servers fetch its keys from the URL.
+    fetched: bool,
+    /// The number of its keys that the cluster has.
+    keys: usize,
+    /// The reason why this server's last fetch has failed. The keys before it stay in use.
+    #[schema(required)]
+    error: Option<String>,
+}
+
+impl Issuer {
+    pub(crate) fn new(name: &str, issuer: &access::Issuer, error: Option<String>) -> Self {
+        let (url, audience) = (issuer.url.clone(), issuer.audience.clone());
+        let (fetched, keys) = (issuer.is_fetched, issuer.keys.len());
+        Self { name: name.into(), url, audience, fetched, keys, error }
+    }
+}
+
+/// All issuers, in the order of their names.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Issuers {
+    pub(crate) issuers: Vec<Issuer>,
+}

@@ -1,0 +1,52 @@
+//! `/v1/auth/issuers`: the issuers of JWTs.
+
+use super::auth::{Answered, change, delete, found, name_in_path, table};
+use super::cluster::read;
+use super::{Acting, App, stamped};
+use crate::json::{self, Object, issuers as shapes};
+use crate::problem::Problem;
+use axum::extract::Request;
+use axum::http::{StatusCode, Uri};
+use copycat_protocol::access::{AccessChange, AccessError, Issuer};
+use copycat_protocol::format::Feature;
+
+fn shown(app: &App, name: &str, issuer: &Issuer) -> shapes::Issuer {
+    shapes::Issuer::new(name, issuer, app.backend.auth().failure_of_issuer(name))
+}
+
+pub(super) async fn list(Acting(app): Acting, uri: Uri) -> Answered {
+    let (access, _) = table(&app, &uri)?;
+    let issuers = access.issuers().map(|(name, issuer)| shown(&app, name, issuer)).collect();
+    found(&app, Ok(shapes::Issuers { issuers }))
+}
+
+pub(super) async fn one(Acting(app): Acting, uri: Uri) -> Answered {
+    let ((access, _), name) = (table(&app, &uri)?, name_in_path("issuer", &uri)?);
+    let issuer = access.issuer(&name).map(|issuer| shown(&app, &name, issuer));
+    found(&app, issuer.ok_or(AccessError::NoSuchIssuer))
+}
+
+pub(super) async fn put(Acting(app): Acting, request: Request) -> Answered {
+    let uri = request.uri().clone();
+    let (timeout, Object(new)) = read::<Object<shapes::NewIssuer>>(&app, request).await?;
+    let (name, auth) = (name_in_path("issuer", &uri)?, app.backend.auth());
+    let keys = new.jwks.as_ref().map(|set| auth.public_keys(set)).transpose();
+    let new = new.checked(keys.map_err(|why| Problem::bad_request("jwks", why))?)?;
+    app.require(Feature::Identities)?;
+    app.note(|subjects| {
+        subjects.add("url", new.url.as_bytes());
+        subjects.add("audience", new.audience.as_bytes());
+    });
+    let reply = change(&app, AccessChange::PutIssuer(name.clone(), new.clone()), timeout).await?;
+    auth.fetch_keys(&name).await;
+    // Without a leader, this server may not know its own change yet.
+    let known = auth.table().0.issuer(&name).filter(|it| it.index >= reply.index).cloned();
+    let issuer = known.unwrap_or_else(|| Issuer::new(new, None, reply.index).into());
+    Ok(stamped(json::response(StatusCode::OK, &shown(&app, &name, &issuer)), &reply))
+}
+
+pub(super) async fn remove(Acting(app): Acting, uri: Uri) -> Answered {
+    let name = name_in_path("issuer", &uri)?;
+    app.require(Feature::Identities)?;
+    delete(&app, &uri, AccessChange::DeleteIssuer(name)).await
+}

@@ -1,0 +1,88 @@
+//! `copycat auth issuer`
+
+use super::{call, each, text};
+use crate::cli::http::client::segment;
+use crate::cli::output::items::shown;
+use crate::cli::{Failure, Target, input};
+use clap::Subcommand;
+use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+
+/// The maximum size of a file with keys in bytes.
+const FILE_BYTES: u64 = 1 << 20;
+
+#[derive(Subcommand)]
+pub(super) enum Issuer {
+    /// Names an issuer of JWTs, or replaces it
+    #[command(
+        after_help = "The servers fetch its keys from the URL, and again as they change. If \
+        they cannot reach it, give the keys with --jwks, and put the issuer again when it has new \
+        ones.\n\nExample:\n  copycat auth issuer put github --url \
+        https://token.actions.githubusercontent.com --audience copycat"
+    )]
+    Put {
+        /// Name of the issuer
+        name: String,
+        /// Claim iss of its JWTs
+        #[arg(long)]
+        url: String,
+        /// Claim aud of the JWTs that are meant for this cluster
+        #[arg(long)]
+        audience: String,
+        /// File with its public keys, as a JWK Set; `-` for standard input
+        #[arg(long, value_name = "FILE")]
+        jwks: Option<PathBuf>,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Lists the issuers, and says whether their keys can be fetched
+    #[command(after_help = "Example:\n  copycat auth issuer list")]
+    List(Target),
+    /// Deletes an issuer to which no token is bound
+    #[command(after_help = "Example:\n  copycat auth issuer delete github")]
+    Delete {
+        /// Name of the issuer
+        name: String,
+        #[command(flatten)]
+        target: Target,
+    },
+}
+
+fn read_keys(path: &Path) -> Result<Value, Failure> {
+    let text = input::read_text(path, FILE_BYTES, "the keys")?;
+    let failure =
+        |e| input::failure(path, format!(r#"it is no JWK Set like {{"keys": [...]}}: {e}"#));
+    serde_json::from_str(&text).map(Value::Object).map_err(failure)
+}
+
+fn line(issuer: &Value) -> String {
+    let source = if issuer["fetched"] == true { "fetched" } else { "given" };
+    let error = issuer["error"].as_str().map(|_| format!("\tfailed: {}", shown(&issuer["error"])));
+    let (name, [url, audience]) =
+        (text(&issuer["name"]), ["url", "audience"].map(|it| shown(&issuer[it])));
+    format!(
+        "{name}\t{url}\t{audience}\tkeys {source}: {}{}",
+        issuer["keys"],
+        error.unwrap_or_default()
+    )
+}
+
+impl Issuer {
+    pub(super) fn run(self) -> Result<(), Failure> {
+        let path = |name: &str| format!("/issuers/{}", segment(name.as_bytes()));
+        match self {
+            Self::Put { name, url, audience, jwks, target } => {
+                let jwks = jwks.as_deref().map(read_keys).transpose()?;
+                let issuer = json!({ "url": url, "audience": audience, "jwks": jwks });
+                call(&target, ("PUT", &path(&name)), Some(issuer), line)
+            }
+            Self::List(target) => call(&target, ("GET", "/issuers"), None, |all| {
+                let lines = each(&all["issuers"], line);
+                if lines.is_empty() { "There are no issuers.".into() } else { lines.join("\n") }
+            }),
+            Self::Delete { name, target } => call(&target, ("DELETE", &path(&name)), None, |_| {
+                format!("issuer {name} is deleted")
+            }),
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! `copycat auth token`
+
+use super::{call, each, lines, text};
+use crate::cli::http::client::Call;
+use crate::cli::http::lease;
+use crate::cli::output::items::shown;
+use crate::cli::output::out;
+use crate::cli::{Failure, Target, duration};
+use clap::{Args, Subcommand};
+use serde_json::{Map, Value, json};
+use std::time::Duration;
+
+#[derive(Subcommand)]
+pub(super) enum Token {
+    /// Creates a token and prints it; the cluster keeps only its hash
+    #[command(after_help = "With --issuer, the token has no secret: each JWT of that issuer with \
+        the claims acts as it.\n\nExamples:\n  copycat auth token create web --role app --ttl \
+        90d\n  copycat auth token create pods --role app --issuer k8s --claim \
+        sub=system:serviceaccount:shop:web")]
+    Create(Create),
+    /// Lists the tokens, without their secrets
+    #[command(after_help = "Example:\n  copycat auth token list")]
+    List(Target),
+    /// Gives a token a new secret and prints it; its sessions and locks go on
+    #[command(after_help = "Examples:\n  copycat auth token rotate 17\n  copycat auth token \
+        rotate 17 --grace 0s")]
+    Rotate {
+        /// Id of the token, as the list shows it
+        id: u64,
+        /// Time for which its earlier secrets still work; 0s after a leak
+        #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = grace)]
+        grace: Duration,
+        /// Lifetime of the token from now on [default: it keeps its end]
+        #[arg(long, value_name = "DURATION", value_parser = duration)]
+        ttl: Option<Duration>,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Revokes a token
+    #[command(after_help = "Example:\n  copycat auth token revoke 17")]
+    Revoke {
+        /// Id of the token, as the list shows it
+        id: u64,
+        #[command(flatten)]
+        target: Target,
+    },
+}
+
+#[derive(Args)]
+pub(super) struct Create {
+    /// Name in audit logs
+    name: String,
+    /// Role of the token
+    #[arg(long = "role", value_name = "NAME", required = true, value_delimiter = ',')]
+    roles: Vec<String>,
+    /// Lifetime, such as 12h or 90d [default: until it is revoked]
+    #[arg(long, value_parser = duration)]
+    ttl: Option<Duration>,
+    /// Maximum rate at each server
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    requests_per_second: Option<u32>,
+    /// Issuer whose JWTs act as the token
+    #[arg(long, value_name = "NAME", requires = "claims")]
+    issuer: Option<String>,
+    /// Claim that such a JWT must have; one must tell callers apart, as sub does
+    #[arg(long = "claim", value_name = "KEY=VALUE", requires = "issuer", value_parser = claim,
+        num_args = 1..)]
+    claims: Vec<(String, String)>,
+    #[command(flatten)]
+    target: Target,
+}
+
+fn grace(text: &str) -> Result<Duration, String> {
+    copycat_http::parse_duration(text)
+        .ok_or_else(|| "give a number with a unit: 0s, 10m, 1h".into())
+}
+
+fn claim(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once('=').ok_or("give KEY=VALUE, such as sub=web")?;
+    Ok((name.into(), value.into()))
+}
+
+fn rounded(ms: u64) -> String {
+    match ms / 1000 {
+        seconds @ ..7200 => format!("{seconds}s"),
+        seconds @ ..172_800 => format!("{}h", seconds / 3600),
+        seconds => format!("{}d", seconds / 86_400),
+    }
+}
+
+/// Describes a token by its id, its name, its roles and its end.
+pub(super) fn line(token: &Value) -> String {
+    let end = token["expires_in_ms"].as_u64().map(|ms| format!("ends in {}", rounded(ms)));
+    let rate = token["requests_per_second"].as_u64().map(|rate| format!("\t{rate}/s"));
+    let (name, roles) = (text(&token["name"]), each(&token["roles"], text).join(","));
+    let end = end.as_deref().unwrap_or("no end");
+    format!("{}\t{name}\t{roles}\t{end}{}", token["id"], rate.unwrap_or_default())
+}
+
+fn long_line(token: &Value) -> String {
+    let date = |field: &str| {
+        let seconds = jiff::Timestamp::from_second(token[field].as_i64()? / 1000);
+        Some(seconds.ok()?.to_string())
+    };
+    let claims = token["claims"].as_object().into_iter().flatten();
+    let claims: String = claims
+        .map(|(name, it)| format!(" {}", shown(&format!("{name}={}", text(it)).into())))
+        .collect();
+    let parts = [
+        Some(line(token)),
+        date("created_at_ms").map(|date| format!("created {date}")),
+        Some(date("last_used_at_ms").map_or("no use seen".into(), |date| format!("used {date}"))),
+        token["grace_ms"].as_u64().map(|ms| format!("old secret ends in {}", rounded(ms))),
+        token["issuer"].as_str().map(|issuer| format!("issuer {issuer}{claims}")),
+    ];
+    Vec::from_iter(parts.into_iter().flatten()).join("\t")
+}
+
+impl Create {
+    /// Warns if JWTs would match both this token and an existing one, and so act as neither.
+    fn warn_of_overlap(&self, claims: &Map<String, Value>) {
+        let listed = self.target.client().call(&Call::new("GET", "/v1/auth/tokens"));
+        let all = listed.and_then(|it| it.json()).unwrap_or_default();
+        let covers =
+            |a: &Map<_, _>, b: &Map<_, _>| a.iter().all(|(name, it)| b.get(name) == Some(it));
+        for other in all["tokens"].as_array().into_iter().flatten() {
+            if other["issuer"].as_str() == self.issuer.as_deref()
+                && other["claims"]
+                    .as_object()
+                    .is_some_and(|it| covers(it, claims) || covers(claims, it))
+            {
+                let id = &other["id"];
+                out::note(format_args!(
+                    "warning: token {id} matches such JWTs too, so they are refused until one of \
+                     the two is revoked"
+                ));
+            }
+        }
+    }
+
+    fn run(self) -> Result<(), Failure> {
+        let mut new = json!({
+            "name": self.name,
+            "roles": self.roles,
+            "ttl": self.ttl.map(lease::text),
+            "requests_per_second": self.requests_per_second,
+        });
+        let Some(issuer) = &self.issuer else {
+            return call(&self.target, ("POST", "/tokens"), Some(new), |it| text(&it["token"]));
+        };
+        let claims = Map::from_iter(self.claims.iter().map(|(name, it)| (name.clone(), json!(it))));
+        if claims.len() < self.claims.len() {
+            let why = "--claim names a key twice: a JWT must have all claims, so create two tokens";
+            return Err(Failure::with_code(why, 2));
+        }
+        self.warn_of_overlap(&claims);
+        (new["issuer"], new["claims"]) = (json!(issuer), claims.into());
+        let said = |it: &Value| format!("token {} is bound to the issuer {issuer}", it["id"]);
+        call(&self.target, ("POST", "/tokens"), Some(new), said)
+    }
+}
+
+impl Token {
+    pub(super) fn run(self) -> Result<(), Failure> {
+        match self {
+            Self::Create(create) => create.run(),
+            Self::List(target) => call(&target, ("GET", "/tokens"), None, |all| {
+                lines(&each(&all["tokens"], long_line))
+            }),
+            Self::Rotate { id, grace, ttl, target } => {
+                let asked = json!({ "grace": lease::text(grace), "ttl": ttl.map(lease::text) });
+                let path = format!("/tokens/{id}/rotate");
+                call(&target, ("POST", &path), Some(asked), |it| text(&it["token"]))
+            }
+            Self::Revoke { id, target } => {
+                let said = |done: &Value| format!("token {id} is revoked at {}", done["index"]);
+                call(&target, ("DELETE", &format!("/tokens/{id}")), None, said)
+            }
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! The replaced values that are in the history, and that a caller does not get.
+//!
+//! Each key has a *horizon* for each caller: the values that were gone by that index are hidden.
+//! It is the index of a [compact of that key](super::erasure). For a token that may not write the
+//! key, it is at least the index at which the token was created.
+
+use super::History;
+use crate::{KeyRange, Store};
+use copycat_engine::Index;
+use copycat_protocol::access::{Right, Rights, Space, Visible};
+use copycat_protocol::ranges::Span;
+use copycat_protocol::store::etcd::Operation;
+
+/// What a read takes of the history.
+#[derive(Clone, Copy)]
+pub(crate) enum Needs {
+    /// The values that the keys had at its index.
+    State,
+    /// The values that were put after it.
+    Puts,
+    /// Both, as a watch with previous values does.
+    Both,
+}
+
+/// A history as one caller sees it.
+#[derive(Clone, Copy)]
+pub(crate) struct Horizons<'a> {
+    history: &'a History,
+    rights: Rights<'a>,
+    /// The horizon of the keys that the caller may only read.
+    of_reader: Index,
+}
+
+impl History {
+    pub(crate) fn horizons<'a>(&'a self, rights: Rights<'a>) -> Horizons<'a> {
+        let of_reader = if self.is_guarded { rights.past_begins() } else { 0 };
+        Horizons { history: self, rights, of_reader }
+    }
+}
+
+impl Horizons<'_> {
+    pub(super) fn of(&self, key: &[u8]) -> Index {
+        let only_reads = || self.rights.check(Space::Keys, key, Right::Write).is_err();
+        let erased = self.history.erasures.of(key);
+        if self.of_reader > erased && only_reads() { self.of_reader } else { erased }
+    }
+
+    /// Returns whether the change at a position is hidden. The put that was current at the horizon
+    /// is not.
+    pub(super) fn hides_change(&self, at: usize) -> bool {
+        let (kept, change) = (&self.history.kept, &self.history.kept[at]);
+        let horizon = self.of(change.key());
+        change.index <= horizon
+            && (change.after.is_none() || kept.last_through(change.key(), horizon) != Some(at))
+    }
+
+    /// Returns the horizon of a key, if a read from an index on needs a value that is hidden.
+    pub(super) fn hides_key(&self, key: &[u8], from: Index, needs: Needs) -> Option<Index> {
+        let (kept, horizon) = (&self.history.kept, self.of(key));
+        let last = kept.last_through(key, horizon).filter(|&at| kept[at].index > from)?;
+        let first = kept.rewind(last, kept.position_after(from));
+        let of_state = kept[first].before.is_some();
+        // Of two changes in a row, one is a put.
+        let of_puts =
+            first != last && (kept[first].after.is_some() || kept.previous(last) != Some(first));
+        let is_hidden = match needs {
+            Needs::State => of_state,
+            Needs::Puts => of_puts,
+            Needs::Both => of_state || of_puts,
+        };
+        is_hidden.then_some(horizon)
+    }
+
+    /// Does the same for the visible keys in a span, and returns the highest such horizon.
+    pub(crate) fn hides(
+        &self,
+        (span, visible): (&Span, &Visible<'_>),
+        from: Index,
+        needs: Needs,
+    ) -> Option<Index> {
+        let hides = |key: &[u8]| visible.has(key).then(|| self.hides_key(key, from, needs))?;
+        let erased = self.history.erasures.within(span, from).filter_map(hides).max();
+        let of_reader = (from < self.of_reader).then(|| {
+            let changes = self.history.kept.next_changes(span, from);
+            changes.filter(|it| it.index <= self.of_reader).find_map(|it| hides(it.key()))
+        });
+        erased.max(of_reader.flatten())
+    }
+
+    /// Works like [`hides`](Self::hides) for the state of a range.
+    pub(super) fn hides_state(
+        &self,
+        range: &KeyRange,
+        at: Index,
+        visible: &Visible<'_>,
+    ) -> Option<Index> {
+        self.hides((&range.span(), visible), at, Needs::State)
+    }
+}
+
+impl Store {
+    /// Returns the highest horizon that a past read in an operation of the etcd API comes before.
+    pub(crate) fn hides_revision(&self, whole: &Operation, rights: Rights<'_>) -> Option<Index> {
+        let (horizons, mut found) = (self.history.horizons(rights), None);
+        whole.visit(&mut |operation| {
+            if let Operation::Range(read) = operation
+                && let Ok(at @ 1..) = Index::try_from(read.revision)
+                && at >= self.history.replicated_revisions().lost
+            {
+                found = found.max(horizons.hides_state(&read.keys.range(), at, &Visible::ALL));
+            }
+        });
+        found
+    }
+}
