@@ -1,7 +1,7 @@
 //! Compacted values leave the files of all members.
 
 use crate::full::SMALL;
-use crate::harness::{Cluster, Server, copycat, get, turn, wait_for};
+use crate::harness::{Cluster, Server, ask, copycat, get, json, turn, wait_for};
 use crate::insistent::Insistent;
 use serde_json::json;
 use std::fs;
@@ -67,4 +67,51 @@ fn compacted_secret_leaves_the_disks_of_an_idle_cluster() {
             assert_eq!(get(at, &format!("/v1/kv/{key}?consistency=sequential")).text(), live);
         }
     }
+}
+
+#[test]
+fn compact_of_one_key_leaves_the_history_and_the_times_of_the_others() {
+    let _turn = turn();
+    let mut cluster = Cluster::start_with(&SMALL, |_, _, _| {});
+    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let put = |key: &str, value: &str| json!({"command": {"put": {"key": key, "value": value}}});
+    let before = c.index("PUT /v1/kv/other", "1");
+    let then = c.index("PUT /v1/kv/s", SECRET);
+    c.ok("PUT /v1/kv/s", &SECRET.repeat(1000));
+    let batch = json!([put("s", &SECRET.repeat(40)), put("beside", &"live".repeat(500))]);
+    c.ok("POST /v1/commands", &batch.to_string());
+    c.ok("PUT /v1/kv/other", "2");
+    let replaced = c.index("PUT /v1/kv/s", "new");
+    c.ok("POST /v1/snapshots", "");
+    cluster.wait_until_caught_up();
+    let at = cluster.servers[0].http;
+    let times = || {
+        let time = |key| json(&get(at, &format!("/v1/kv/{key}?meta")))["changed_at_ms"].as_u64();
+        ["s", "beside", "other"].map(|key| wait_for("a time", || time(key)))
+    };
+    let first_times = times();
+    cluster.servers[2].kill();
+    let compact = ["compact", &replaced.to_string(), "--key", "s", "--endpoint", &at.to_string()];
+    wait_for("the compact", || copycat(&compact).status.success().then_some(()));
+    cluster.servers[2].start();
+    for server in &cluster.servers {
+        wait_for("the files", || (!has_secret(server)?).then_some(()));
+    }
+    cluster.servers.iter_mut().for_each(Server::kill);
+    cluster.servers.iter_mut().for_each(Server::start);
+    cluster.wait_until_ready();
+    assert_eq!(times(), first_times);
+    for (path, status) in [
+        (format!("kv/s?at={then}"), 410),
+        (format!("kv?at={then}"), 410),
+        (format!("changes?key=s&after={before}"), 410),
+        (format!("kv/s?at={replaced}"), 200),
+        (format!("kv/other?at={then}"), 200),
+        (format!("changes?key=other&after={before}"), 200),
+    ] {
+        assert_eq!(get(at, &format!("/v1/{path}")).status, status, "{path}");
+    }
+    let undo = json!({ "index": replaced }).to_string();
+    assert_eq!(ask(at, "POST", "/v1/undo", &[], undo.as_bytes()).status, 410);
+    assert_eq!(get(at, &format!("/v1/kv/other?at={before}")).text(), "1");
 }

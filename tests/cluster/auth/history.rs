@@ -2,7 +2,7 @@
 
 use super::audit::line;
 use super::{below, closed};
-use crate::harness::{Directory, beside};
+use crate::harness::{Directory, beside, copycat};
 use crate::history::{UNBUFFERED, brief, stream};
 use serde_json::{Value, json};
 
@@ -39,6 +39,56 @@ fn the_past_needs_current_rights_and_its_changes_are_audited() {
     line(&file, &json!({ "undo": named, "prefix": "a/own", "index": undone["index"] }));
     line(&file, &json!({ "undo": named, "dry_run": "true", "code": "forbidden" }));
     line(&file, &json!({ "compact": named, "principal": "admin" }));
+}
+
+#[test]
+fn reader_gets_no_value_that_was_gone_before_its_token() {
+    let _turn = beside();
+    let (_cluster, admin) = closed(1, &[]);
+    let then = admin.done("PUT /v1/kv/a/k secret")["index"].take();
+    admin.done("PUT /v1/kv/a/gone secret");
+    admin.done("DELETE /v1/kv/a/gone");
+    let replaced = admin.done("PUT /v1/kv/a/k first")["index"].take();
+    let [reader, writer] = ["read", "write"].map(|right| admin.grant(right, &below("a/", right)));
+    admin.done("PUT /v1/kv/a/k second");
+    for path in [
+        format!("kv/a/k?at={then}"),
+        format!("kv?prefix=a/&at={then}"),
+        format!("diff?prefix=a/&from={then}"),
+        format!("changes?prefix=a/&after={then}"),
+        "history/a/k".into(),
+        "deleted?prefix=a/".into(),
+    ] {
+        let sees =
+            |it: &super::Caller| it.send(&format!("GET /v1/{path}")).text().contains("secret");
+        assert_eq!([&reader, &writer].map(sees), [false, true], "{path}");
+    }
+    assert_eq!(reader.send(&format!("GET /v1/kv/a/k?at={then}")).status, 410);
+    assert_eq!(reader.send(&format!("GET /v1/kv/a/k?at={replaced}")).text(), "first");
+}
+
+#[test]
+fn history_lists_the_changes_of_one_author() {
+    let _turn = beside();
+    let (_cluster, admin) = closed(1, &[]);
+    let leaked = admin.grant("leaked", &below("", "write"));
+    for (caller, request) in [
+        (&admin, "PUT /v1/kv/a/1 v"),
+        (&leaked, "PUT /v1/kv/a/2 v"),
+        (&leaked, "DELETE /v1/kv/a/1"),
+        (&leaked, "PUT /v1/kv/b v"),
+        (&admin, "PUT /v1/kv/a/2 w"),
+    ] {
+        caller.done(request);
+    }
+    admin.revoke(&leaked);
+    let (at, token) = (admin.at, &admin.secret);
+    let line = format!("history --prefix a/ --author leaked --endpoint {at} --token {token}");
+    let said = copycat(&line.split(' ').collect::<Vec<_>>());
+    let lines: Vec<_> =
+        said.out.lines().filter(|it| it.contains(" a/") || it.contains("\ta/")).collect();
+    assert!(lines.len() == 2 && lines.iter().all(|it| it.contains("leaked")), "{}", said.out);
+    assert!(lines[0].contains("a/1") && lines[1].contains("a/2"), "{}{}", said.out, said.err);
 }
 
 #[test]

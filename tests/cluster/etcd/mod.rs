@@ -1,7 +1,7 @@
 //! The etcd v3 port, on real processes.
 
 mod chaos;
-mod client;
+pub mod client;
 mod differential;
 mod erasure;
 mod etcdctl;
