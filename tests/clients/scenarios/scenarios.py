@@ -2,8 +2,10 @@
 
 import signal
 import threading
+import time
 
 from testkit import PATIENCE, eventually
+from testkit.issuer import Issuer
 from testkit.proxy import hang, lose_reply, refuse, relay
 
 WRITE = "^(PUT|POST|DELETE) /v1/(kv|transactions|commands)"
@@ -258,6 +260,42 @@ def tls_with_tokens(world):
     same(cluster.values(""), {"k/n": "30", "k/result": "kept"})
 
 
+def outlasts(world, cluster, secrets):
+    """A lock and a watch go on while these secrets follow each other in the client's file."""
+    file, spare = cluster.path / "token", cluster.path / "next"
+    file.write_text(next(secrets))
+    client = world.client(*cluster.urls, COPYCAT_CA=cluster.ca, COPYCAT_TOKEN_FILE=str(file))
+    token = client.ok("lock", name="job", ttl=8)
+    client.ok("watch", prefix="k/")
+    for count, secret in enumerate(secrets, 1):
+        spare.write_text(secret)
+        spare.replace(file)
+        same(client.ok("add", key="k/n", amount=1), count)
+        same(client.ok("lost", wait=1), False)
+    client.ok("fenced_put", key="k/result", value="kept")
+    sees(client, {"k/n": str(count), "k/result": "kept"})
+    same([it["token"] for it in cluster.call("GET locks/job")["holders"]], [token])
+    client.ok("unlock")
+    same(cluster.call("GET locks/job").get("status"), 404)
+
+
+def short_jwts(world):
+    cluster = world.cluster(secure=True, level=8)
+    issuer, end = Issuer(cluster), time.monotonic() + 25
+    cluster.command("auth role put app --keys k/=write --locks job=write --sessions")
+    cluster.command("auth token create app --role app --issuer ci --claim sub=web")
+    rounds = iter(lambda: time.monotonic() < end, False)
+    outlasts(world, cluster, (issuer.jwt("web", 8) for _ in rounds))
+
+
+def rotations(world):
+    cluster = world.cluster(secure=True, level=8)
+    cluster.command("auth role put app --keys k/=write --locks job=write --sessions")
+    made = cluster.call("POST auth/tokens", body='{"name":"app","roles":["app"]}')
+    lines = [f"auth token rotate {made['id']} --grace 3s"] * 12
+    outlasts(world, cluster, map(cluster.command, lines))
+
+
 def redirects(world):
     cluster = world.cluster()
     proxy = world.proxy(cluster)
@@ -271,6 +309,7 @@ def redirects(world):
 
 # The longest come first.
 ALL = [
-    too_many_requests, silent_servers, frozen_first_endpoint, killed_leader, tls_with_tokens,
+    too_many_requests, short_jwts, silent_servers, frozen_first_endpoint, killed_leader,
+    rotations, tls_with_tokens,
     restore, lost_reply, delayed_fenced_write, retry_across_restore, trimmed_history, redirects,
 ]

@@ -54,7 +54,9 @@ test("update loses no increment, keeps the key's attributes, and is fenced", asy
     const meta = async () => (await fetch(`${server.url}/v1/kv/${key}?meta`)).json();
     const before = await meta();
     const version = await lock.update(key, increment);
-    assert.deepEqual(await meta(), { ...before, value: "2", version });
+    const after = await meta();
+    assert.ok(after.changed_at_ms >= before.changed_at_ms);
+    assert.deepEqual(after, { ...before, value: "2", version, changed_at_ms: after.changed_at_ms });
   }
   await direct.update("ephemeral", increment, { ttlMs: 600_000 });
   const timed = await (await fetch(`${server.url}/v1/kv/ephemeral?meta`)).json();

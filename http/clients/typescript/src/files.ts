@@ -9,7 +9,7 @@ import { buffer } from "node:stream/consumers";
 import { createSecureContext } from "node:tls";
 import { CopycatError } from "./errors.js";
 
-const TOKEN_FILE_BYTES = 4096;
+const TOKEN_FILE_BYTES = 16384;
 
 export type Certificates = { ca: string; cert?: string; key?: string };
 

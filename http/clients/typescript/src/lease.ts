@@ -1,6 +1,7 @@
 // A session on the servers, for ephemeral keys or for one lock.
 
 import { AbortError, type CopycatError, LockLost, SessionLost } from "./errors.js";
+import type { Identity } from "./identity.js";
 import { ownerName } from "./platform.js";
 import { DEFAULT_TTL_MS, patienceFor, Renewed } from "./renewed.js";
 import { take } from "./take.js";
@@ -15,7 +16,7 @@ export class Lease extends Renewed {
   readonly id: number;
   /** The lock that the session holds, which an operator can revoke. */
   held?: { path: string; token: number };
-  readonly #bearer: string;
+  readonly #bearer: Identity;
   #verified = 0;
 
   static async open(transport: Transport, options: Options, end?: number): Promise<Lease> {

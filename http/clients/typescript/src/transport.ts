@@ -3,6 +3,7 @@
 import type { Connector } from "./connector.js";
 import { AbortError, CopycatError, Unavailable } from "./errors.js";
 import { exchange } from "./exchange.js";
+import { Identities, type Identity } from "./identity.js";
 import { connect } from "./platform.js";
 import { type Expected, interpret, unanswered } from "./reply.js";
 import type { Settings } from "./settings.js";
@@ -33,11 +34,11 @@ export interface Call extends Expected {
   /** Gives up at a full server, unless the write may have been applied. */
   hasFallback?: boolean;
   /** The access token to use in place of the client's current one. */
-  bearer?: string;
+  bearer?: Identity;
 }
 
 /** A response, with its log index and the time and token with which its request was sent. */
-export type Reply<T> = { body: T; index: number; sent: number; bearer: string };
+export type Reply<T> = { body: T; index: number; sent: number; bearer: Identity };
 
 interface Prepared {
   connector: Connector;
@@ -74,6 +75,7 @@ export class Transport {
     const call = { body, bearer, timeoutMs, attemptTimeoutMs: timeoutMs / 2, until: this.overdue };
     return this.request("POST", "acknowledgements", call);
   });
+  readonly #identities = new Identities();
   #wasServed = false;
   #connector?: Promise<Connector>;
   #closed?: Promise<void>;
@@ -142,7 +144,8 @@ export class Transport {
     let inDoubt = false;
     // The servers may forget a write in doubt as soon as the client's timeout has passed.
     let safeUntil = Infinity;
-    let bearer = "";
+    let bearer = call.bearer ?? this.#identities.current(connector.token);
+    const refused = new Set<string>();
     let { precheck } = call;
     for (;;) {
       await connector.refresh?.(now() - REFRESH_MS);
@@ -166,8 +169,12 @@ export class Transport {
         continue;
       }
       // Idempotency keys belong to a token, so with another one the write could apply twice.
-      if (!(writer && inDoubt)) bearer = call.bearer ?? connector.token;
-      if (bearer) headers.authorization = `Bearer ${bearer}`;
+      const isPinned = Boolean(call.bearer || (writer && inDoubt));
+      if (!isPinned) bearer = this.#identities.current(connector.token);
+      const secret = isPinned ? bearer.offer(connector.token) : bearer.secret;
+      if (secret) headers.authorization = `Bearer ${secret}`;
+      delete headers["copycat-token-id"];
+      if (bearer.id && secret !== bearer.secret) headers["copycat-token-id"] = bearer.id;
       const wasVoid = writer?.sendsWith(bearer);
       precheck &&= !inDoubt;
       const flag = precheck ? `${target.includes("?") ? "&" : "?"}precheck` : "";
@@ -176,6 +183,8 @@ export class Transport {
         const limits = { silenceMs: waitMs + turn.patience, deadline, signals: stops };
         const send = connector.senderFor(server.endpoint);
         const [response, content] = await exchange(send, target + flag, init, limits);
+        const id = response.status !== 401 && response.headers.get("copycat-token-id");
+        if (id) bearer = this.#identities.accept(bearer, secret, id, connector.token);
         if (precheck && response.status === 412 && !response.headers.get("copycat-index")) {
           wasVoid?.();
           return { body: null as T, index: 0, sent, bearer };
@@ -196,6 +205,10 @@ export class Transport {
       if (call.hasFallback && error.code === "overloaded" && !inDoubt) break;
       if (error.status === 401 || error.status === 403 || error.code === "certificate") {
         await connector.refresh?.(now());
+        if (error.status === 401) {
+          bearer.refuse(secret);
+          if (isPinned && !refused.add(secret).has(bearer.offer(connector.token))) continue;
+        }
         if ((connector.changed ?? 0) > sent) continue;
       }
 

@@ -2,6 +2,7 @@
 // one replaces it or the client acknowledges it.
 
 import { Unavailable } from "./errors.js";
+import type { Identity } from "./identity.js";
 import { beforeExit } from "./platform.js";
 import { now, type Signals, sleep } from "./time.js";
 
@@ -14,7 +15,7 @@ const LONGEST_PAUSE_MS = 600_000;
 /** A name under which one write at a time is sent. */
 export class Writer {
   /** The last key that was sent with each token, until it is acknowledged. */
-  readonly owed = new Map<string, string>();
+  readonly owed = new Map<Identity, string>();
   idleSince = 0;
   readonly #name = Array.from(crypto.getRandomValues(new Uint8Array(16)), hex).join("");
   #number = 0;
@@ -26,7 +27,7 @@ export class Writer {
   }
 
   /** Returns a function to call if the write has left nothing to acknowledge. */
-  sendsWith(bearer: string): () => unknown {
+  sendsWith(bearer: Identity): () => unknown {
     const before = this.owed.get(bearer);
     this.owed.set(bearer, this.#key);
     return () => (before ? this.owed.set(bearer, before) : this.owed.delete(bearer));
@@ -47,7 +48,7 @@ export class Writers {
   #pauseMs = IDLE_MS;
   #isClosed = false;
 
-  constructor(readonly send: (bearer: string, keys: string[]) => Promise<unknown>) {}
+  constructor(readonly send: (bearer: Identity, keys: string[]) => Promise<unknown>) {}
 
   /** Returns undefined if no writer is free before the deadline or an abort. */
   async borrow(deadline: number, signals: Signals): Promise<Writer | undefined> {
@@ -109,7 +110,7 @@ export class Writers {
 
   async #acknowledge(writers: Writer[]): Promise<void> {
     const bearers = new Set(writers.flatMap(({ owed }) => [...owed.keys()]));
-    const sendFor = async (bearer: string) => {
+    const sendFor = async (bearer: Identity) => {
       const keys = new Set(writers.flatMap(({ owed }) => owed.get(bearer) ?? []));
       // A refusal is final: the server is too old, or the token has ended.
       const result = await this.send(bearer, [...keys]).catch((error) => error);

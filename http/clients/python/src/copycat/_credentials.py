@@ -10,7 +10,7 @@ from typing import TypeVar
 
 T = TypeVar("T")
 Trust = str | os.PathLike[str] | ssl.SSLContext | None
-TOKEN_FILE_BYTES = 4096
+TOKEN_FILE_BYTES = 16384
 
 
 def token_source(given: str | None) -> Callable[[], str]:

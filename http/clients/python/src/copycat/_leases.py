@@ -11,6 +11,7 @@ from ._errors import (
     Unavailable,
     is_cut_off,
 )
+from ._identity import Identity
 from ._keys import Keys, end_of, if_version
 from ._nesting import lock_session_name, note_held
 from ._plan import Expiry, Plan, Sleep, Undo, now, operation
@@ -39,7 +40,7 @@ class Lease(Connected, Generic[E]):
         self._patience = min(ttl * PATIENCE, self._transport.settings.attempt_timeout)
         self._session = 0
         # Only the token that opened a session can use it.
-        self._bearer = ""
+        self._bearer: Identity | None = None
         self._used = False
         self.lost: E = self._event(0)
         """Set before the server can expire the session, and at the end of the `with` block."""

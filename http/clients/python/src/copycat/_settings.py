@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 import httpx
 
 from ._credentials import Trust, tls_source, token_source
+from ._identity import Identities
 
 # Retries must end well within the ten minutes for which servers keep idempotency keys.
 LONGEST_TIMEOUT = 300
@@ -28,6 +29,7 @@ class Settings:
         self.timeout, self.attempt_timeout = timeout, attempt_timeout
 
         self.token, tls = token_source(token), tls_source(ca)
+        self.identities = Identities(self.token)
         if endpoints is None:
             endpoints = os.environ.get("COPYCAT_ENDPOINT") or "127.0.0.1:8700"
         if isinstance(endpoints, str):

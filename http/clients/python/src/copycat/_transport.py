@@ -13,6 +13,7 @@ from urllib.parse import quote, urlencode
 import httpx
 
 from ._errors import CopycatError, SessionLost, Unavailable
+from ._identity import Identity
 from ._plan import Expiry, Plan, Sleep, Undo, now
 from ._process import PerProcess, process
 from ._responses import read, unanswered
@@ -38,7 +39,7 @@ class Reply(NamedTuple):
     body: Json
     at: int
     sent: float
-    token: str
+    token: Identity
 
 
 class BackgroundWork(Protocol):
@@ -114,7 +115,7 @@ class Transport(ABC):
     def write(
         self, method: str, path: str, params: Json,
         body: bytes | Json | None = None, headers: dict[str, str] | None = None, *,
-        token: str | None = None,
+        token: Identity | None = None,
     ) -> Plan[Json]:
         """Sends a request that is applied at most once."""
         write = self.background.writers.begin()
@@ -135,7 +136,7 @@ class Transport(ABC):
         headers: dict[str, str] | None = None,
         *,
         write: Write | None = None,
-        token: str | None = None,
+        token: Identity | None = None,
         rounds: int | None = None,
         missing: str | None = None,
         wait: float = 0,
@@ -168,6 +169,7 @@ class Transport(ABC):
         silence = [patience or settings.attempt_timeout] * count
         not_before = [0.0] * count
         untrusted: set[int] = set()
+        refused: set[str] = set()
         error: CopycatError = Unavailable("timeout", "no time was left to send the request")
         for attempt in range(rounds * count) if rounds else itertools.count():
             # Take the server that is due first, and of those the one that worked last.
@@ -185,13 +187,17 @@ class Transport(ABC):
             if sent >= deadline or (until is not None and until.is_set()):
                 break
 
-            bearer = settings.token() if token is None else token
+            identity = token or settings.identities.current()
             earlier_doubt = write.in_doubt_since if write else None
             if write:
-                bearer = write.token = write.token if earlier_doubt else bearer
+                identity = write.token = write.token if write.token and earlier_doubt else identity
                 write.in_doubt_since = earlier_doubt or sent
+            bearer = identity.offer(settings.token()) if token or earlier_doubt else identity.secret
+            headers.pop("Copycat-Token-Id", None)
             if bearer:
                 headers["Authorization"] = f"Bearer {bearer}"
+            if identity.id and (token or earlier_doubt) and bearer != identity.secret:
+                headers["Copycat-Token-Id"] = identity.id
             endpoint, limit = settings.endpoints[server], min(silence[server], deadline - sent)
             limits = httpx.Timeout(limit, read=min(limit + wait, deadline - sent))
             precheck = precheck and not earlier_doubt
@@ -206,6 +212,11 @@ class Transport(ABC):
             pause = min(0.05 * 2 ** min(attempt // count, 4), 0.5) * random.uniform(0.5, 1)
             if isinstance(response, httpx.Response):
                 result = read(endpoint, response)
+                if response.status_code != 401:
+                    named = response.headers.get("copycat-token-id")
+                    identity = settings.identities.accept(identity, bearer, named)
+                    if write:
+                        write.token = identity
                 if isinstance(result, CopycatError) and result.code == missing:
                     result = {}
                 if precheck and write and response.status_code == 412:
@@ -216,7 +227,7 @@ class Transport(ABC):
                 if isinstance(result, dict):
                     self.background.was_answered = True
                     index = int(response.headers.get("copycat-index", 0))
-                    return Reply(result, index, sent, bearer)
+                    return Reply(result, index, sent, identity)
                 error, pause = result, pause + result.retry_after
             else:
                 error = unanswered(endpoint, response)
@@ -227,7 +238,12 @@ class Transport(ABC):
                 write.in_doubt_since = None if error.code in _SAVED else earlier_doubt
             if has_fallback and error.code == "overloaded" and not earlier_doubt:
                 break
-            if error.status == 401 and bearer != settings.token():
+            if error.status == 401:
+                identity.refuse(bearer)
+                refused.add(bearer)
+                if (token or earlier_doubt) and identity.offer(settings.token()) not in refused:
+                    continue
+            if error.status == 401 and identity.secret != settings.token():
                 if token is not None:
                     error = SessionLost("session_expired", "the session's token is no longer valid")
                 elif not (write and write.in_doubt_since):

@@ -8,6 +8,7 @@ import math
 import os
 from collections.abc import Callable
 
+from ._identity import Identity
 from ._plan import now
 
 
@@ -20,7 +21,7 @@ class Write:
         self.key = f"python:{self.writer};copycat-seq={self.number}"
         self.previous = previous
         # Keys belong to a token, so it must not change once an attempt may have been applied.
-        self.token = ""
+        self.token: Identity | None = None
         self.in_doubt_since: float | None = None
         self.ended: float | None = None
         # True if it is known to have left nothing to acknowledge.
