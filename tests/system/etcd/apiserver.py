@@ -27,10 +27,10 @@ FLAGS = {
 }
 
 
-def start_apiserver(api: Client) -> subprocess.Popen[bytes]:
+def start_apiserver(api: Client, *more: str) -> subprocess.Popen[bytes]:
     """Returns a ready server, at which this client has all rights."""
     Path("users.csv").write_text(f"{api.token},test,1,system:masters\n")
     flags = " ".join(f"--{name}={value}" for name, value in FLAGS.items())
-    process = start("kube", f"kube-apiserver {flags}")
+    process = start("kube", " ".join(["kube-apiserver", flags, *more]))
     until("kube-apiserver", lambda: api.open(PORT, "/readyz"))
     return process
