@@ -1,5 +1,6 @@
 // An operator's dashboard, open for the whole run. It must be live at the end, without errors.
 
+import { readFileSync } from "node:fs";
 import { browser, dashboard, watched } from "../../browser/harness.mjs";
 import { note, phase, serve, urls, WHO } from "./kit.mjs";
 
@@ -28,7 +29,8 @@ network.on("Network.responseReceived", (it) => {
 await network.send("Network.enable");
 
 await page.goto(urls[0]);
-await page.getByLabel("Token", { exact: true }).fill(process.env.COPYCAT_TOKEN);
+const secret = readFileSync(process.env.COPYCAT_TOKEN_FILE, "utf8");
+await page.getByLabel("Token", { exact: true }).fill(secret);
 await page.getByRole("button", { name: "Sign in" }).click();
 await live(page);
 isSignedIn = true;

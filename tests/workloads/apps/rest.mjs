@@ -15,7 +15,9 @@ function lookup(name, { all }, done) {
   found.get(name).then((it) => (all ? done(null, [it]) : done(null, it.address, it.family)), done);
 }
 const agent = new Agent({ keepAlive: true, secureContext, lookup });
-const authorization = `Bearer ${process.env.COPYCAT_TOKEN}`;
+const bearer = () => `Bearer ${readFileSync(process.env.COPYCAT_TOKEN_FILE, "utf8")}`;
+let authorization = bearer();
+setInterval(() => (authorization = bearer()), 1000).unref();
 
 function send(url, options, body) {
   return new Promise((resolve, reject) => {

@@ -11,6 +11,7 @@ import os
 import re
 import shutil
 import sys
+import time
 from hashlib import sha256
 from pathlib import Path
 
@@ -20,6 +21,7 @@ from testkit import HOST, free_port
 
 HERE = Path(__file__).resolve().parent
 KEYS = " ".join(f"--keys {it}/=write" for it in "app jobs leases done runs services".split())
+RIGHTS = {"full": f"{KEYS} --locks lock-=write --sessions", "no-sessions": KEYS}
 TASKS = {
     "node-writers": "put get add push", "node-holders": "lock add",
     "python": "add lock visit", "asyncio": "add lock", "gunicorn": "get add",
@@ -27,6 +29,8 @@ TASKS = {
     "python-worker": "finish killed", "node-worker": "finish killed",
     "shell-worker": "finish killed",
 }
+# The seconds for which an old secret works. Curl's long polls end within them.
+GRACE = 40
 # Runs a worker again whenever SIGKILL has ended it.
 RESPAWN = ["sh", "-c", 'while "$@"; code=$?; [ $code = 137 ]; do :; done; exit $code', "respawn"]
 
@@ -42,18 +46,27 @@ class Apps:
         self.initial = {key: key.ljust(100, ".") for key in keys}
         self.initial |= {f"app/pages/{n}": f"page-{n}" for n in range(100)}
         self.web, self.services = f"{HOST}:{free_port()}", []
+        self.rotated = 0
 
-    def launch(self, name, token, *line):
+    def hand_out(self, name, secret):
+        """Replaces the files from which the clients of a token read its secret."""
+        cluster = self.cluster
+        settings = f'cacert = "{cluster.ca}"\nheader = "Authorization: Bearer {secret}"\n'
+        # A dead name server is the business of Copycat's own clients, and not of curl.
+        settings += "".join(f'resolve = "{it}"\n' for it in cluster.resolved)
+        (home := cluster.path / f"token-{name}").mkdir(exist_ok=True)
+        for file, text in {"token": secret, ".curlrc": settings}.items():
+            (home / "next").write_text(text)
+            (home / "next").replace(home / file)
+        return home
+
+    def launch(self, name, home, *line):
         """Starts a client. Each begins at another server, so that every fault hits some."""
         cluster, first = self.cluster, len(self.crowd.processes) % 3
         urls = cluster.urls[first:] + cluster.urls[:first]
-        (home := cluster.path / f"curl-{name}").mkdir()
-        settings = f'cacert = "{cluster.ca}"\nheader = "Authorization: Bearer {token}"\n'
-        # A dead name server is the business of Copycat's own clients, and not of curl.
-        settings += "".join(f'resolve = "{it}"\n' for it in cluster.resolved)
-        (home / ".curlrc").write_text(settings)
         self.crowd.start(name, line, {
-            "COPYCAT_ENDPOINT": ",".join(urls), "COPYCAT_CA": cluster.ca, "COPYCAT_TOKEN": token,
+            "COPYCAT_ENDPOINT": ",".join(urls), "COPYCAT_CA": cluster.ca,
+            "COPYCAT_TOKEN_FILE": str(home / "token"),
             "COPYCAT": " ".join(urls), "CURL_HOME": str(home),
             "PYTHONPATH": f"{self.installed}/site:{HERE.parent}",
         })
@@ -61,8 +74,8 @@ class Apps:
     def prepare(self):
         cluster, python = self.cluster, [sys.executable, "-m"]
         cluster.load(self.initial)
-        full = cluster.new_token("full", f"{KEYS} --locks lock-=write --sessions")
-        plain = cluster.new_token("no-sessions", KEYS)
+        full, plain = (self.hand_out(it, cluster.new_token(it, RIGHTS[it])) for it in RIGHTS)
+        admin = self.hand_out("admin", cluster.token)
         index = str(cluster.page("prefix=jobs/")["index"])
         # Node looks for packages beside the script.
         (cluster.path / "node_modules").symlink_to(self.installed / "node_modules")
@@ -70,7 +83,7 @@ class Apps:
             shutil.copy(script, cluster.path)
 
         chromium = f"COPYCAT_CHROMIUM={os.environ.get('COPYCAT_CHROMIUM', '')}"
-        self.launch("dashboard", cluster.token, "env", chromium, "node", HERE / "dashboard.mjs")
+        self.launch("dashboard", admin, "env", chromium, "node", HERE / "dashboard.mjs")
         self.launch("node-writers", plain, "node", "writers.mjs", str(self.rate - 34))
         self.launch("node-watchers", plain, "node", "watchers.mjs", "500", "990")
         # They stand for separate programs. One process could not redo 500 TLS handshakes in time.
@@ -98,10 +111,16 @@ class Apps:
         self.crowd.announce("go")
 
     def disturb(self):
-        """The workers kill themselves throughout the run, so this workload has no such step."""
+        """Rotates the clients' tokens, which none of them may notice."""
+        for token in self.cluster.call("GET auth/tokens")["tokens"]:
+            if token["name"] in RIGHTS:
+                line = f"auth token rotate {token['id']} --grace {GRACE}s"
+                self.hand_out(token["name"], self.cluster.command(line))
+        self.rotated = time.monotonic()
 
     def finish(self):
         crowd, read = self.crowd, self.crowd.journal.read
+        time.sleep(max(0, self.rotated + GRACE + 5 - time.monotonic()))
         # On a slow machine, the load goes on until every client has had its turn.
         crowd.settle(lambda: len(list(checks.activity(read(), TASKS))))
         crowd.announce("stop")
