@@ -37,8 +37,6 @@ mod gate;
 #[cfg(feature = "http")]
 mod http;
 mod inbox;
-#[cfg(feature = "http")]
-mod jwt;
 mod listeners;
 mod memory;
 mod monitor;

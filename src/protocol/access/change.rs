@@ -2,7 +2,7 @@
 
 use super::issuer::{Binding, NewIssuer, are_few};
 use super::role::Role;
-use super::{Hash, NAME_BYTES, PREFIX_BYTES, ROLES_OF_TOKEN, RULES, TOKENS, TokenId};
+use super::{Hash, PREFIX_BYTES, ROLES_OF_TOKEN, RULES, TOKENS, TokenId, is_name};
 use crate::ids::Index;
 use bincode::{Decode, Encode};
 
@@ -17,19 +17,6 @@ pub const COMMON_NAME_BYTES: usize = 512;
 /// The hash of no secret. With it as the only token, a cluster is closed to all clients until a
 /// member [enables](AccessChange::Enable) tokens again.
 pub const UNCLAIMED: Hash = [0; 32];
-
-/// Returns whether a role or a token may have this name.
-#[must_use]
-pub const fn is_name(name: &str) -> bool {
-    let [first, rest @ ..] = name.as_bytes() else { return false };
-    let mut rest = rest;
-    while let [next, others @ ..] = rest
-        && (next.is_ascii_alphanumeric() || matches!(next, b'-' | b'_' | b'.' | b'@'))
-    {
-        rest = others;
-    }
-    name.len() <= NAME_BYTES && first.is_ascii_alphanumeric() && rest.is_empty()
-}
 
 /// Returns whether a token may have this name. That of a certificate may be any line of text.
 #[must_use]

@@ -17,8 +17,8 @@ mod table;
 mod tests;
 mod token;
 
-pub use bearer::{Bearer, Jwt, Proof, Signer};
-pub use change::{ADMIN, AccessChange, NewToken, Rotation, is_name};
+pub use bearer::{Bearer, Jwt, Proof};
+pub use change::{ADMIN, AccessChange, NewToken, Rotation};
 pub use change::{CERTIFICATE, COMMON_NAME_BYTES, UNCLAIMED, is_token_name};
 pub use error::{AccessError, ClusterRight, JwtFault, Right};
 pub use issuer::{Binding, Issuer, NewIssuer};
@@ -28,7 +28,7 @@ pub use rights::{Rights, Space, Visible};
 pub use role::{Role, Rule, check_literal};
 pub use secrets::{BEARER_BYTES, SECRET_DIGITS, SECRET_PREFIX, is_jwt, without_secrets};
 pub use table::Access;
-pub use token::Token;
+pub use token::{Signer, Token};
 
 /// The id of a token: the index of the entry that created it.
 pub type TokenId = u64;
@@ -62,3 +62,16 @@ pub const ISSUER_KEY_BYTES: usize = 32 * 1024;
 pub const CLAIMS: usize = 8;
 /// Maximum length of a URL, an audience, and the name or the value of a claim, in bytes.
 pub const CLAIM_BYTES: usize = 512;
+
+/// Returns whether a role or a token may have this name.
+#[must_use]
+pub const fn is_name(name: &str) -> bool {
+    let [first, rest @ ..] = name.as_bytes() else { return false };
+    let mut rest = rest;
+    while let [next, others @ ..] = rest
+        && (next.is_ascii_alphanumeric() || matches!(next, b'-' | b'_' | b'.' | b'@'))
+    {
+        rest = others;
+    }
+    name.len() <= NAME_BYTES && first.is_ascii_alphanumeric() && rest.is_empty()
+}

@@ -1,12 +1,11 @@
 //! The table of roles and tokens, and its changes.
 
-use super::bearer::Signer;
 use super::change::{ADMIN, AccessChange, NewToken, UNCLAIMED};
 use super::error::{AccessError, ClusterRight};
 use super::issuer::Issuer;
 use super::rights::{IndexedRole, Rights, RoleSet};
 use super::role::Role;
-use super::token::{Token, TokenFields};
+use super::token::{Signer, Token, TokenFields};
 use super::{ANONYMOUS, Hash, ISSUERS, MEMBER, ROLES, TOKENS, TokenId};
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::format::WithFields;

@@ -2,9 +2,9 @@
 
 use super::ServerBackend;
 use super::keys::StoreKeys;
-use crate::jwt;
 use crate::port::Port;
 use crate::port::Typed;
+use crate::port::jwt;
 use crate::secret;
 use async_trait::async_trait;
 use copycat_http::{Auth, Backend, Refusal, Reply};

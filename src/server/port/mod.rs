@@ -7,6 +7,8 @@
 
 mod access;
 #[cfg(feature = "http")]
+pub(crate) mod jwt;
+#[cfg(feature = "http")]
 mod limits;
 mod pause;
 mod poll;
@@ -72,7 +74,7 @@ pub(crate) struct Port {
     askers: (Sender<Asker>, Receiver<Asker>),
     pub(crate) audit: Option<Audit>,
     #[cfg(feature = "http")]
-    pub(crate) jwts: crate::jwt::Jwts,
+    pub(crate) jwts: jwt::Jwts,
     token: TokenId,
     /// The credential with which the callers have shown that token.
     proof: Proof,
@@ -105,7 +107,7 @@ impl Port {
             askers: async_channel::unbounded(),
             audit,
             #[cfg(feature = "http")]
-            jwts: crate::jwt::Jwts::default(),
+            jwts: jwt::Jwts::default(),
             token: ANONYMOUS,
             proof: Proof::Lasting,
             accepts_stale: false,
