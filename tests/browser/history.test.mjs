@@ -189,7 +189,7 @@ test("the page says that history is trimmed, or off", async () => {
   const { index } = await cluster.put("base", "kept");
   await call("POST", "compact", { index });
   await visit(page, "keys?key=base&history=1");
-  await says(".versions", /older than the history.*\+ kept/);
+  await says(".versions", /\d\d:\d\d:\d\d.*\+ kept/);
   await says(".detail .note", `Changes up to index ${index} are not kept.`);
   assert.equal(await button("Undo").count(), 0);
   const setBudget = async (history_bytes) => {

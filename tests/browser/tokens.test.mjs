@@ -2,6 +2,7 @@
 // its test. With COPYCAT_SHOTS=DIRECTORY, the tests with axe also take pictures.
 
 import assert from "node:assert/strict";
+import { generateKeyPairSync } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { after, afterEach, before, describe, test } from "node:test";
 import { caller, may, mayAll, maySome } from "../../web-ui/lib/rights.js";
@@ -315,6 +316,56 @@ describe("the dashboard with tokens", { timeout: 1_200_000 }, () => {
     await until("its end", async () => (await send(token, "GET", "/v1/auth/self")).status === 401);
     await go(page, "sessions");
     await rows("Sessions").filter({ hasText: new RegExp(`session ${session}.*writer`) }).waitFor();
+  });
+
+  test("Access warns of a token in use, and rotates it and its own", async () => {
+    const token = await issue("ending", { roles: ["admin"], ttl: "2h" });
+    const page = await tab(token, `access?id=${token.id}`);
+    await shows(page, "The token ending is in use and expires in");
+    await shows(page, "Last used");
+    await button(page, "Rotate").click();
+    await page.getByLabel(/^Grace/).fill("0s");
+    await page.getByLabel(/^TTL/).fill("90d");
+    assert.deepEqual(await flaws(page), []);
+    await button(page.getByRole("dialog"), "Rotate").click();
+    const rotated = { token: await page.getByRole("region", { name: "Secret" }).innerText() };
+    await button(page, "Done").click();
+    assert.equal((await send(token, "GET", "/v1/auth/self")).status, 401);
+    assert.equal((await call(rotated, "GET", "/v1/auth/self")).id, token.id);
+    await page.getByRole("row").filter({ hasText: /ending.*in (89|90) d/ }).waitFor();
+    await page.getByText("The token ending is in use").waitFor({ state: "detached" });
+    await revoke(token);
+  });
+
+  test("Access manages issuers, and binds a token to one", async () => {
+    const page = await tab(tokens.admin, "access");
+    const dialog = page.getByRole("dialog");
+    const key = generateKeyPairSync("ed25519").publicKey.export({ format: "jwk" });
+    await button(page, "New issuer").click();
+    await page.getByLabel(/^Name/).fill("ci");
+    await page.getByLabel(/^URL/).fill("https://ci.example/<b>");
+    await page.getByLabel(/^Audience/).fill("copycat");
+    await dialog.getByLabel(/^Keys/).fill("{");
+    await shows(page, "The keys are not like");
+    await dialog.getByLabel(/^Keys/).fill(JSON.stringify({ keys: [key] }));
+    await button(dialog, "Create").click();
+    await shows(page, "https://ci.example/<b>");
+    await shows(page, "1 key given");
+    await button(page, "New token").click();
+    await page.getByLabel(/^Name/).fill("bound");
+    await page.getByRole("checkbox", { name: "notes" }).check();
+    await page.getByLabel("Logs in with").selectOption("a JWT of ci");
+    await page.getByLabel(/^Claims/).fill("sub=repo:a=b\n team = x\n");
+    await button(dialog, "Create").click();
+    await page.getByRole("link", { name: /^bound/ }).click();
+    await shows(page, "Claims: sub=repo:a=b, team=x");
+    assert.deepEqual([await button(page, "Rotate").count(), await flaws(page)], [0, []]);
+    await button(page, "Actions for the issuer ci").click();
+    await page.getByRole("menuitem", { name: "Delete" }).click();
+    await shows(page, "These tokens are still bound to it: bound.");
+    await revoke((await admin("GET", "/v1/auth/tokens")).tokens.at(-1));
+    await button(dialog, "Delete").click();
+    await shows(page, "0 issuers");
   });
 
   test("a page with a token goes on through another server", async () => {

@@ -112,6 +112,25 @@ function* ofBackups({ server }) {
   };
 }
 
+/** @param {Moment} moment @returns {Generator<Alarm>} */
+function* ofTokens({ members, time: now }) {
+  // Each member knows of its own callers first.
+  const all = members.flatMap((m) => m.report.expiring_token ?? []);
+  const [first] = all.sort((a, b) => a.end_ms - b.end_ms);
+  if (!first) return;
+  const left = first.end_ms - now;
+  const ends = left > 60000 ? `in ${duration(left)}` : "within minutes";
+  yield {
+    id: "token",
+    kind: left < DAY ? "bad" : "warn",
+    title: `The token ${first.name} is in use and expires ${ends}.`,
+    next: "Rotate it with a new TTL, and hand out the new secret. Its sessions go on.",
+    cause: first.count > 1 ? `Tokens of ${first.count} names expire within a week.` : undefined,
+    page: "access",
+    commands: ["copycat auth token list"],
+  };
+}
+
 /** @param {any} m @param {Moment} moment @returns {Generator<Alarm>} */
 function* ofMember(m, { cluster, server, time: now }) {
   const { report } = m;
@@ -256,7 +275,7 @@ function* ofRecent({ time: now, index, cluster, members }) {
 /** Returns the alarms of a moment, the worst first. @param {Moment} moment */
 export function alarms(moment) {
   const members = moment.members.flatMap((m) => [...ofMember(m, moment)]);
-  const others = [...ofLimits(moment), ...ofSessions(moment), ...ofRecent(moment)];
+  const others = [ofTokens, ofLimits, ofSessions, ofRecent].flatMap((of) => [...of(moment)]);
   const found = [...ofCluster(moment), ...members, ...ofBackups(moment), ...others];
   return ["bad", "warn", "info"].flatMap((kind) => found.filter((a) => a.kind === kind));
 }

@@ -1,15 +1,17 @@
-// Tokens and roles: who may do what, which tokens end soon, and who was refused.
+// Tokens, roles and issuers: who may do what, which tokens end soon, and who was refused.
 
 import { get, named, typedOf } from "../lib/api.js";
 import { Confirm } from "../lib/dialog.js";
-import { count, duration, number, visible } from "../lib/format.js";
+import { count, duration, number, time, visible } from "../lib/format.js";
 import { useAsked } from "../lib/asked.js";
 import { html, useState } from "../lib/html.js";
 import { Menu } from "../lib/menu.js";
-import { Badge, Close, Curl, Panel, Trouble } from "../lib/parts.js";
+import { Badge, Close, Curl, Facts, Panel, Trouble } from "../lib/parts.js";
 import { change, here, route } from "../lib/route.js";
 import { Table } from "../lib/table.js";
+import { Issuers } from "./access/issuers.js";
 import { RoleForm } from "./access/role.js";
+import { Rotate } from "./access/rotate.js";
 import { Revoke, Secret, TokenForm } from "./access/token.js";
 import { Requests } from "./lens/requests.js";
 
@@ -17,16 +19,37 @@ import { Requests } from "./lens/requests.js";
 const SOON = 7 * 86400000;
 
 async function load() {
-  const all = [get("/v1/auth/tokens"), get("/v1/auth/roles")];
-  const [{ tokens }, { roles }] = await Promise.all(all);
+  const all = ["tokens", "roles", "issuers"].map((name) => get(`/v1/auth/${name}`));
+  const [{ tokens }, { roles }, { issuers }] = await Promise.all(all);
   const end = (/** @type {any} */ t) => t.expires_in_ms ?? Number.MAX_VALUE;
-  return { tokens: [...tokens].sort((a, b) => end(a) - end(b)), roles: [...roles] };
+  return { tokens: [...tokens].sort((a, b) => end(a) - end(b)), roles: [...roles], issuers };
 }
 
 /** @param {any} t */
 function ends({ expires_in_ms: left }) {
   if (left === null || left > SOON) return left ? `in ${duration(left)}` : "never";
   return left ? html`<${Badge} kind="warn">in ${duration(left)}<//>` : "expired";
+}
+
+/** @param {any} t */
+function lastUse({ last_used_at_ms: at, created_at_ms: created }) {
+  if (!at) return created ? "never" : "–";
+  return Date.now() - at < 60000 ? "now" : `${duration(Date.now() - at)} ago`;
+}
+
+/** @param {{token: any}} props */
+function About({ token: t }) {
+  const claims = Object.entries(t.claims ?? {}).map((claim) => visible(claim.join("=")));
+  const facts = [
+    ["Created", t.created_at_ms ? time(t.created_at_ms) : "–"],
+    ["Last used", t.last_used_at_ms ? time(t.last_used_at_ms) : lastUse(t)],
+    ["Logs in with", t.issuer ? `a JWT of ${t.issuer}` : "a secret"],
+    ...(t.grace_ms ? [["Old secret ends", `in ${duration(t.grace_ms)}`]] : []),
+  ];
+  return html`
+    <${Facts} of=${facts} />
+    ${t.issuer && html`<p class="claims">Claims: ${claims.join(", ")}</p>`}
+  `;
 }
 
 /** Returns the rights of a role in words. @param {any} role */
@@ -45,8 +68,9 @@ function rights({ rules, cluster, sessions }) {
 /** @param {import("../lib/moment.js").PageProps} props */
 export default function Access({ say }) {
   const asked = useAsked(load, [], { every: 3000 });
-  const { tokens = [], roles = [] } = asked.data ?? {};
+  const { tokens = [], roles = [], issuers = [] } = asked.data ?? {};
   const [revoking, setRevoking] = useState(/** @type {any} */ (null));
+  const [rotating, setRotating] = useState(/** @type {any} */ (null));
   const [form, setForm] = useState(/** @type {{kind: string, role?: any} | null} */ (null));
   const [issued, setIssued] = useState(/** @type {object | null} */ (null));
   const close = () => setForm(null);
@@ -65,6 +89,7 @@ export default function Access({ say }) {
     },
     { title: "Roles", cell: (t) => t.roles.join(", ") },
     { title: "Rate", width: "4rem", from: 480, cell: (t) => number(t.requests_per_second) },
+    { title: "Last used", width: "8rem", from: 760, align: "end", cell: lastUse },
     { title: "Expires", width: "8.5rem", align: "end", cell: ends },
   ];
   return html`
@@ -90,12 +115,16 @@ export default function Access({ say }) {
         title=${chosen ? `Rights of ${chosen.name}` : count(asked.data?.roles.length, "role")}
         hint="the longest prefix decides"
         actions=${!chosen ? create("role") : html`
+          ${!chosen.issuer && html`
+            <button type="button" onClick=${() => setRotating(chosen)}>Rotate</button>
+          `}
           <button type="button" class="danger-quiet" onClick=${() => setRevoking(chosen)}>
             Revoke
           </button>
           <${Close} onClick=${() => change({ id: null })} />
         `}
       >
+        ${chosen && html`<${About} token=${chosen} />`}
         <dl class="roles">
           ${roles.filter((r) => !chosen || chosen.roles.includes(r.name)).map((role) => html`
             <dt>${role.name}</dt>
@@ -115,12 +144,21 @@ export default function Access({ say }) {
         </dl>
       <//>
     </div>
+    ${asked.data && html`<${Issuers} issuers=${issuers} tokens=${tokens} say=${say} />`}
     <${Requests} title="Refusals" refused />
     ${form?.kind === "role" && html`
       <${RoleForm} role=${form.role} tokens=${having(form.role)} onClose=${close} onDone=${say} />
     `}
     ${form?.kind === "token" && html`
-      <${TokenForm} roles=${roles} onClose=${close} onDone=${setIssued} />
+      <${TokenForm}
+        roles=${roles}
+        issuers=${issuers}
+        onClose=${close}
+        onDone=${(/** @type {any} */ it) => (it.secret ? setIssued(it) : say(`${it.title}.`))}
+      />
+    `}
+    ${rotating && html`
+      <${Rotate} token=${rotating} onClose=${() => setRotating(null)} onDone=${setIssued} />
     `}
     ${issued && html`<${Secret} ...${issued} onClose=${() => setIssued(null)} />`}
     ${form?.kind === "delete" && html`

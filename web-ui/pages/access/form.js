@@ -1,4 +1,4 @@
-// Parts that the forms for roles and tokens share.
+// Parts that the forms for roles, tokens and issuers share.
 
 import { html } from "../../lib/html.js";
 
@@ -43,6 +43,17 @@ export function Select({ label, value, options, hint, onChange }) {
         ${options.map((option) => html`<option value=${option}>${option}</option>`)}
       </select>
       ${hint && html`<small>${hint}</small>`}
+    </label>
+  `;
+}
+
+/** A field of several lines. @param {{label: string, hint: string}} props */
+export function Area({ label, hint, ...rest }) {
+  return html`
+    <label class="field">
+      <span>${label}</span>
+      <textarea rows="3" spellcheck=${false} ...${rest}></textarea>
+      <small>${hint}</small>
     </label>
   `;
 }

@@ -8,24 +8,49 @@ import { count, who } from "../../lib/format.js";
 import { html, useState } from "../../lib/html.js";
 import { copy, Field } from "../../lib/parts.js";
 import { caller } from "../../lib/rights.js";
-import { Check, jsonCall, nameError, typed } from "./form.js";
+import { Area, Check, jsonCall, nameError, Select, typed } from "./form.js";
 
-/** @typedef {{name: string, secret: string}} Issued */
+/** @typedef {{title: string, secret: string}} Issued */
 
-/** Says what to do if the reply with the secret is lost. @param {any} write @param {any} call */
-async function send(write, call) {
-  try {
-    return await write(call);
-  } catch (e) {
-    if (!(e instanceof Problem) || e.body.outcome !== "unknown") throw e;
-    const detail = "no secret arrived. If the token appears in the list, revoke it";
-    throw new Problem(e.status, { code: "outcome_unknown", detail });
-  }
+const BY_SECRET = "a secret";
+
+/** Returns a sender that says what to do if the reply is lost. @param {string} advice */
+export function sendForSecret(advice) {
+  return async (/** @type {any} */ write, /** @type {any} */ call) => {
+    try {
+      return await write(call);
+    } catch (e) {
+      if (!(e instanceof Problem) || e.body.outcome !== "unknown") throw e;
+      const detail = `no secret arrived. ${advice}`;
+      throw new Problem(e.status, { code: "outcome_unknown", detail });
+    }
+  };
 }
 
-/** @param {{roles: {name: string}[], onClose: () => void, onDone: (t: Issued) => void}} props */
-export function TokenForm({ roles, onClose, onDone }) {
-  const [texts, setTexts] = useState({ name: "", ttl: "", rate: "" });
+/** Warns if a secret would travel as plain text. */
+export function Exposed() {
+  if (isSecureContext) return null;
+  return html`<p class="caution">This connection is not encrypted: others may read the secret.</p>`;
+}
+
+/** Returns the claims in lines of KEY=VALUE, or null if they are not such. @param {string} text */
+function claimsOf(text) {
+  const lines = text.split("\n").filter((line) => line.trim());
+  const pairs = lines.map((line) => line.split(/=(.*)/, 2).map((part) => part.trim()));
+  const claims = Object.fromEntries(pairs.filter(([key, value]) => key && value));
+  return Object.keys(claims).length === lines.length ? claims : null;
+}
+
+/**
+ * @param {object} props
+ * @param {{name: string}[]} props.roles
+ * @param {{name: string}[]} props.issuers
+ * @param {() => void} props.onClose
+ * @param {(t: Issued) => void} props.onDone
+ */
+export function TokenForm({ roles, issuers, onClose, onDone }) {
+  const [texts, setTexts] = useState({ name: "", ttl: "", rate: "", claims: "" });
+  const [login, setLogin] = useState(BY_SECRET);
   const [checked, setChecked] = useState(/** @type {string[]} */ ([]));
   const [name, ttl, rate] = [texts.name, texts.ttl, texts.rate].map((text) => text.trim());
   const field = (/** @type {keyof typeof texts} */ key) => ({
@@ -33,13 +58,19 @@ export function TokenForm({ roles, onClose, onDone }) {
     onInput: typed((text) => setTexts({ ...texts, [key]: text })),
   });
   const names = roles.map((role) => role.name);
+  const issuer = issuers.find((it) => `a JWT of ${it.name}` === login)?.name;
+  const claims = issuer && claimsOf(texts.claims);
   const body = {
     name,
+    issuer,
+    claims,
     roles: names.filter((role) => checked.includes(role)),
     ttl: ttl || undefined,
     requests_per_second: Number(rate) || undefined,
   };
   const rateError = !/^([1-9]\d{0,8})?$/.test(rate) && "The rate must be a positive whole number.";
+  const claimsError = claims === null && "Write each claim once, on its own line, as KEY=VALUE.";
+  const title = `Token ${name} was created`;
   const toggle = (/** @type {string} */ role) => (/** @type {boolean} */ on) =>
     setChecked(on ? [...checked, role] : checked.filter((other) => other !== role));
   return html`
@@ -47,11 +78,11 @@ export function TokenForm({ roles, onClose, onDone }) {
       title="New token"
       verb="Create"
       call=${jsonCall("POST", "/v1/auth/tokens", body)}
-      send=${send}
-      disabled=${!name || body.roles.length === 0}
-      refused=${nameError(name) || rateError}
+      send=${sendForSecret("If the token appears in the list, revoke it")}
+      disabled=${!name || body.roles.length === 0 || (issuer && !texts.claims.trim())}
+      refused=${nameError(name) || rateError || claimsError}
       onClose=${onClose}
-      onDone=${(/** @type {any} */ { json }) => onDone({ name, secret: json.token })}
+      onDone=${(/** @type {any} */ { json }) => onDone({ title, secret: json.token })}
     >
       <${Field} label="Name" hint="shown in the audit log" autofocus ...${field("name")} />
       <div class="field" role="group" aria-label="Roles">
@@ -62,21 +93,30 @@ export function TokenForm({ roles, onClose, onDone }) {
           `)}
         </div>
       </div>
+      ${issuers.length > 0 && html`
+        <${Select}
+          label="Logs in with"
+          value=${login}
+          options=${[BY_SECRET, ...issuers.map((it) => `a JWT of ${it.name}`)]}
+          onChange=${setLogin}
+        />
+      `}
+      ${issuer && html`
+        <${Area} label="Claims" hint="one on each line, such as sub=worker" ...${field("claims")} />
+      `}
       <${Field} label="TTL" hint="such as 90d; empty: until it is revoked" ...${field("ttl")} />
       <${Field} label="Requests per second" hint="per server; optional" ...${field("rate")} />
-      ${!isSecureContext && html`
-        <p class="caution">This connection is not encrypted: others may read the secret.</p>
-      `}
+      ${!issuer && html`<${Exposed} />`}
     <//>
   `;
 }
 
 /** @param {Issued & {onClose: () => void}} props */
-export function Secret({ name, secret, onClose }) {
+export function Secret({ title, secret, onClose }) {
   const [said, say] = useState("");
   const take = async () => say((await copy(secret)) ? "Copied" : "Select and copy it");
   return html`
-    <${Dialog} title=${`Token ${name} was created`} onClose=${onClose}>
+    <${Dialog} title=${title} onClose=${onClose}>
       <div class="dialog-body">
         <p class="caution">Copy the secret now. It is not stored and cannot be shown again.</p>
         <pre class="secret" translate=${false} role="region" aria-label="Secret">${secret}</pre>

@@ -4,7 +4,7 @@
 import { get, nameOf, unpercent } from "../../lib/api.js";
 import { author } from "../../lib/commands.js";
 import { Confirm } from "../../lib/dialog.js";
-import { number, bytes as size, visible } from "../../lib/format.js";
+import { number, bytes as size, time, visible } from "../../lib/format.js";
 import { useAsked } from "../../lib/asked.js";
 import { html, useState } from "../../lib/html.js";
 import { Close, Curl, Facts, Panel, Trouble } from "../../lib/parts.js";
@@ -180,6 +180,7 @@ function Existing({ id, say }) {
 function About({ id, item, length }) {
   const facts = [
     ["Version", number(item.version)],
+    ...(item.changed_at_ms ? [["Changed", time(item.changed_at_ms)]] : []),
     ...(item.changed_by ? [["Changed by", item.changed_by]] : []),
     ["Created", `index ${number(item.created_index)}`],
     ["Size", size(length)],

@@ -1,0 +1,127 @@
+// The issuers of JWTs: their list, and the dialogs that put and delete one.
+
+import { Confirm } from "../../lib/dialog.js";
+import { count, visible } from "../../lib/format.js";
+import { html, useState } from "../../lib/html.js";
+import { Menu } from "../../lib/menu.js";
+import { Badge, Field, Panel } from "../../lib/parts.js";
+import { Area, jsonCall, nameError, typed } from "./form.js";
+
+/**
+ * @typedef {object} Issuer
+ * @property {string} name
+ * @property {string} url
+ * @property {string} audience
+ * @property {boolean} fetched
+ * @property {number} keys
+ * @property {string | null} error
+ */
+/** @typedef {{onClose: () => void, onDone: (text: string) => void}} Ends */
+
+/** Parses keys: undefined if there are none, null if they are no set. @param {string} text */
+function keysOf(text) {
+  try {
+    const set = text.trim() ? JSON.parse(text) : undefined;
+    return set === undefined || Array.isArray(set?.keys) ? set : null;
+  } catch {
+    return null;
+  }
+}
+
+/** @param {Ends & {issuer?: Issuer, taken: string[]}} props */
+function IssuerForm({ issuer, taken, onClose, onDone }) {
+  const [texts, setTexts] = useState({ name: "", url: "", audience: "", ...issuer, jwks: "" });
+  const [name, url, audience] = [texts.name, texts.url, texts.audience].map((it) => it.trim());
+  const field = (/** @type {"name" | "url" | "audience" | "jwks"} */ key) => ({
+    value: texts[key],
+    onInput: typed((text) => setTexts({ ...texts, [key]: text })),
+  });
+  const [invalid, jwks] = [nameError(name), keysOf(texts.jwks)];
+  const path = `/v1/auth/issuers/${(!invalid && name) || "NAME"}`;
+  const exists = !issuer && taken.includes(name) && `The issuer ${name} already exists.`;
+  return html`
+    <${Confirm}
+      title=${issuer ? `Edit the issuer ${name}` : "New issuer"}
+      verb=${issuer ? "Save" : "Create"}
+      call=${jsonCall("PUT", path, { url, audience, jwks })}
+      brief=${Boolean(jwks)}
+      disabled=${!name || !url || !audience}
+      refused=${invalid || exists || (jwks === null && 'The keys are not like {"keys": [...]}.')}
+      onClose=${onClose}
+      onDone=${() => onDone(`The issuer ${name} is saved.`)}
+    >
+      ${!issuer && html`<${Field} label="Name" autofocus ...${field("name")} />`}
+      <${Field} label="URL" hint="the claim iss of its JWTs" ...${field("url")} />
+      <${Field} label="Audience" hint="the claim aud for this cluster" ...${field("audience")} />
+      <${Area} label="Keys" hint="a JWK Set; empty: fetched from the URL" ...${field("jwks")} />
+      ${issuer && !issuer.fetched && !jwks && html`
+        <p class="caution">Give its keys again, or the servers will fetch them from the URL.</p>
+      `}
+    <//>
+  `;
+}
+
+/** @param {Ends & {name: string, bound: string}} props */
+function Delete({ name, bound, onClose, onDone }) {
+  return html`
+    <${Confirm}
+      title=${`Delete the issuer ${name}`}
+      verb="Delete"
+      danger
+      call=${{ method: "DELETE", path: `/v1/auth/issuers/${name}` }}
+      refused=${bound && `These tokens are still bound to it: ${bound}.`}
+      onClose=${onClose}
+      onDone=${() => onDone(`The issuer ${name} is deleted.`)}
+    >
+      <p>An issuer can be deleted only if no token is bound to it.</p>
+    <//>
+  `;
+}
+
+/** @param {{issuers: Issuer[], tokens: any[], say: (text: string) => void}} props */
+export function Issuers({ issuers, tokens, say }) {
+  const [form, setForm] = useState(/** @type {{kind: string, issuer?: Issuer} | null} */ (null));
+  const ends = { onClose: () => setForm(null), onDone: say };
+  const name = form?.issuer?.name;
+  const bound = tokens.filter((t) => t.issuer === name).map((t) => t.name);
+  return html`
+    <${Panel}
+      title=${count(issuers.length, "issuer")}
+      hint="of JWTs with which pods and CI jobs log in"
+      actions=${html`
+        <button type="button" onClick=${() => setForm({ kind: "put" })}>New issuer</button>
+      `}
+    >
+      ${issuers.length > 0 && html`
+        <dl class="roles issuers">
+          ${issuers.map((issuer) => html`
+            <dt>${issuer.name}</dt>
+            <dd>
+              <span class="tag">${visible(issuer.url)}</span>
+              <span class="tag">for ${visible(issuer.audience)}</span>
+              <span class="tag">
+                ${count(issuer.keys, "key")} ${issuer.fetched ? "fetched" : "given"}
+              </span>
+              ${issuer.error && html`
+                <${Badge} kind="warn">fetch failed<//> <span>${visible(issuer.error)}</span>
+              `}
+              <${Menu}
+                label=${`Actions for the issuer ${issuer.name}`}
+                text="Actions"
+                class="quiet small"
+                options=${[["put", "Edit"], ["delete", "Delete"]]}
+                onChoose=${(/** @type {string} */ kind) => setForm({ kind, issuer })}
+              />
+            </dd>
+          `)}
+        </dl>
+      `}
+    <//>
+    ${form?.kind === "put" && html`
+      <${IssuerForm} issuer=${form.issuer} taken=${issuers.map((it) => it.name)} ...${ends} />
+    `}
+    ${form?.kind === "delete" && html`
+      <${Delete} name=${name} bound=${bound.join(", ")} ...${ends} />
+    `}
+  `;
+}
