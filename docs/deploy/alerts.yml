@@ -179,3 +179,10 @@ groups:
         annotations:
           summary: "{{ $labels.file }} of {{ $labels.instance }} ends soon"
           runbook_url: "docs/operations.md#copycatcertificateends"
+
+      - alert: CopycatTokenEnds
+        expr: min by (job, token) (copycat_token_expires_in_seconds) < 7 * 24 * 3600
+        labels: { severity: warning }
+        annotations:
+          summary: "The token {{ $labels.token }} is in use, and expires soon"
+          runbook_url: "docs/operations.md#copycattokenends"
