@@ -11,7 +11,7 @@ use copycat_protocol::access::{Right, Rights, Space, Visible};
 use copycat_protocol::ranges::Span;
 use copycat_protocol::store::etcd::Operation;
 
-/// What a read takes of the history.
+/// The values that a read takes from the history.
 #[derive(Clone, Copy)]
 pub(crate) enum Needs {
     /// The values that the keys had at its index.

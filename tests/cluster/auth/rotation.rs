@@ -11,7 +11,7 @@ use std::thread::{self, JoinHandle};
 
 const UNAUTHENTICATED: i32 = 16;
 
-/// What a caller has open on the three ports.
+/// A caller's waits, stream and connection on the three ports.
 pub(super) struct Open(Vec<JoinHandle<u16>>, Stream, Keys);
 
 /// Writes on each port, and begins waits and a stream that nothing else will end.

@@ -21,7 +21,7 @@ use refresh::Fetches;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use verify::Refused;
 
-/// What a server knows of JWTs beside its table. Clones share it.
+/// A server's verified JWTs, and its fetches of keys. Clones share them.
 #[derive(Clone, Default)]
 pub(crate) struct Jwts(Arc<(Mutex<Cache>, Mutex<Fetches>)>);
 

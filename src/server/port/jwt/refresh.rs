@@ -14,7 +14,7 @@ use std::time::Duration;
 const ROUTINE: Duration = Duration::from_secs(300);
 /// The same after a failure.
 const RETRY: Duration = Duration::from_secs(30);
-/// Whatever callers send, there is one fetch in this time, after a burst of so many.
+/// The least time between two fetches, and the size of the burst that may come before.
 const RATE: (Duration, u32) = (Duration::from_secs(5), 5);
 /// The time for which a caller waits for a fetch, and for which that waits for the log.
 const PATIENCE: Duration = Duration::from_secs(2);
