@@ -16,10 +16,10 @@ fn custom_machine_has_the_same_state_on_three_servers() {
         assert_eq!(three.add(through, n), Ok(n * (n + 1) / 2), "through server {through}");
     }
     for id in 1..=3 {
-        assert_eq!(three.sum(id), Ok(465));
         let server = three.server(id);
-        let index = server.state().commit;
-        let local = block(server.query_at((), index)).unwrap();
+        let latest = block(server.query((), Consistency::Linearizable)).unwrap();
+        assert_eq!(latest.output, 465);
+        let local = block(server.query_at((), latest.index)).unwrap();
         assert_eq!((local.output, local.consistency), (465, Some(Consistency::Sequential)));
     }
     three.shut_down();
