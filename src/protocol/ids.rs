@@ -18,6 +18,17 @@ pub type RequestId = u64;
 /// The id of a client session, which its cluster never uses again. Zero means *no session*.
 pub type SessionId = u64;
 
+/// The highest number that follows from the time. JSON numbers are exact up to twice as much.
+pub const HIGHEST_BY_TIME: u64 = 1 << 52;
+
+/// Returns the microseconds since 2025 at a Unix time in milliseconds, unless the clock is wrong.
+/// No cluster counts that fast, so this is above all indexes and fencing tokens of earlier ones.
+#[must_use]
+pub fn number_by_time(wall_ms: u64) -> Option<u64> {
+    const EPOCH_MS: u64 = 1_735_689_600_000;
+    wall_ms.checked_sub(EPOCH_MS)?.checked_mul(1000).filter(|&it| it <= HIGHEST_BY_TIME)
+}
+
 /// Clock readings for one step of the engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {

@@ -115,6 +115,12 @@ impl Hooks<Store> for StoreHooks {
             }
             _ => {}
         }
+        match notice {
+            // A new cluster's log time begins at the wall clock.
+            Notice::Upgraded => store.raise_fences(context.time(), context.level()),
+            Notice::Clock(wall_ms) => store.raise_fences(wall_ms, context.level()),
+            _ => {}
+        }
         store.values.is_on = Feature::LoggedValues.is_in(context.level());
         store.history.is_guarded = Feature::GuardedPast.is_in(context.level());
         if Feature::LongHistory.is_in(context.level()) {

@@ -308,6 +308,9 @@ impl<M: StateMachine> Executor<M> {
                 if !planted_here!(self.context, ElectionExpires) {
                     self.restart_timeouts(entry.index, time, is_new_term);
                 }
+                if let Ok(wall_ms) = decode(entry.data) {
+                    self.notify(Notice::Clock(wall_ms));
+                }
                 SmallVec::new()
             }
             // The server that requested the configuration gets it as the answer.

@@ -235,6 +235,8 @@ pub enum Notice<'a> {
     Members(&'a [(u64, bool)]),
     /// Roles or tokens have changed. These are the tables before and after.
     Access([&'a Access; 2]),
+    /// A new leader's wall clock has this Unix time in milliseconds.
+    Clock(u64),
     /// A session was registered with these properties.
     Registered(SessionId, &'a [SessionId]),
 }

@@ -80,6 +80,8 @@ rules! {
         /// The past of one key can be erased. A token that only reads gets no value that was gone
         /// before it, and keys with a TTL keep no old versions.
         GuardedPast,
+        /// A leader's first entry has its wall clock, from which fencing tokens go on.
+        TimedFences,
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariant: that state depends on the file alone, because servers compare its checksum.
 
-use super::restore::{HIGHEST, Restore, Restored};
+use super::restore::{Restore, Restored};
 use super::{BackupError, Header, Part};
 use crate::clock::wall_ms;
 use crate::engine::LEVEL;
@@ -13,6 +13,7 @@ use crate::store::Store;
 use copycat_etcd::messages::KeyValue;
 use copycat_etcd::snapshot::{Error, Snapshot, Stored, Summary};
 use copycat_protocol::access::{AccessChange, MEMBER, UNCLAIMED};
+use copycat_protocol::ids::HIGHEST_BY_TIME;
 use copycat_protocol::settings::sessions_for;
 use copycat_protocol::store::etcd::{Command, Row};
 use copycat_protocol::store::quotas::share_of;
@@ -73,7 +74,7 @@ pub type Progress<'a> = &'a mut dyn FnMut(u64);
 fn open(file: File, limits: Limits, progress: Progress<'_>) -> Result<Snapshot<File>, Error> {
     let room = limits.memory.map_or(u64::MAX, share_of);
     let snapshot = Snapshot::open(file, room, &mut |done, all| progress(60 * done / all))?;
-    let (revision, most) = (snapshot.summary.revision, HIGHEST - Restore::SKIP);
+    let (revision, most) = (snapshot.summary.revision, HIGHEST_BY_TIME - Restore::SKIP);
     if revision.cast_unsigned() > most {
         return Err(Error::TooLarge(format!(
             "its revision {revision} is above the limit of {most}"

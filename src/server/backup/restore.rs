@@ -6,24 +6,19 @@ use super::{BackupError, Contents, Header, Part, Reader};
 use crate::clock::wall_ms;
 use crate::engine::{Configuration, FeatureLevel, ServerId, Settings, encode};
 use crate::error::ServerError;
+use copycat_protocol::ids::{HIGHEST_BY_TIME as HIGHEST, number_by_time};
 use copycat_storage::{Disk, FileDisk, InstallError, Meta, Seed, Storage, clear_directory};
 use std::fs::File;
 use std::io::{BufReader, Read};
 use std::path::PathBuf;
 
-/// The highest index at which a new cluster begins. JSON numbers are exact up to twice as much.
-pub(super) const HIGHEST: u64 = 1 << 52;
-/// The beginning of 2025 in milliseconds since the Unix epoch.
-const EPOCH_MS: u64 = 1_735_689_600_000;
-
 /// Returns the index after which a new cluster begins, for a backup at `index`.
 ///
-/// By default, this is the time in microseconds. No cluster logs entries that fast, so it is above
-/// the indexes of all earlier ones, however often and from whichever backups they were restored.
+/// By default, it follows from the time. So it is above the indexes of all earlier clusters, however
+/// often and from whichever backups they were restored.
 fn new_index(index: u64, skip: u64, now_ms: u64) -> Result<u64, ServerError> {
-    let by_clock = now_ms.saturating_sub(EPOCH_MS).saturating_mul(1000);
-    match skip {
-        Restore::SKIP if index < by_clock && by_clock <= HIGHEST => Ok(by_clock),
+    match (skip, number_by_time(now_ms)) {
+        (Restore::SKIP, Some(by_clock)) if index < by_clock => Ok(by_clock),
         _ if skip <= HIGHEST.saturating_sub(index) => Ok(index + skip),
         _ => Err(ServerError::new("--skip is too large: indexes must stay exact in JSON")),
     }
@@ -309,6 +304,7 @@ mod tests {
     }
 
     const LAST: u64 = 5_000_000_000;
+    const EPOCH_MS: u64 = 1_735_689_600_000;
 
     #[test]
     fn indexes_rise_with_the_clock_unless_a_skip_is_given() {

@@ -4,6 +4,7 @@ use super::requests::{Request, covers};
 use super::{Claim, Holder, Local, Lock, Wait, Waiter, tell};
 use crate::{Context, Event, LockMode, Output, SessionId, Store};
 use copycat_protocol::access::{Right, Space};
+use copycat_protocol::{format::Feature, ids::number_by_time};
 use std::sync::Arc;
 
 /// The number of unacknowledged events from which a session without watches gets none for its waits
@@ -21,6 +22,13 @@ impl Lock {
 }
 
 impl Store {
+    /// Lets fencing tokens go on from a Unix time in milliseconds. They then exceed those of a
+    /// cluster that this one replaces, and those of a later state that it has lost.
+    pub(crate) fn raise_fences(&mut self, wall_ms: u64, level: u32) {
+        let least = number_by_time(wall_ms).filter(|_| Feature::TimedFences.is_in(level));
+        self.last_token = self.last_token.max(least.unwrap_or(0));
+    }
+
     /// Grants a lock. Returns the fencing token.
     pub(super) fn grant(
         &mut self,

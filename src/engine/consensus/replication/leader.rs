@@ -14,7 +14,8 @@ use crate::message::AppendOutcome;
 use crate::options::planted;
 use crate::sessions::KeepAlive;
 use crate::sessions::sequencing::Sequencing;
-use copycat_protocol::{Index, Now, RequestId, ServerId};
+use copycat_protocol::{Index, Now, RequestId, ServerId, encode};
+use copycat_protocol::{format::Feature, ids::number_by_time};
 use copycat_storage::Disk;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -169,7 +170,10 @@ impl<D: Disk> Engine<D> {
         if let Some(reply) = self.transfer_reply.take() {
             self.decline(reply, Refusal::Configuration(ConfigurationError::NotTransferred));
         }
-        if self.append_own(now, Kind::Initialize, CompactionMode::Release, Vec::new()).is_err() {
+        let tells_time = Feature::TimedFences.is_in(self.configuration().feature_level.used)
+            && number_by_time(now.wall).is_some();
+        let clock = if tells_time { encode(&now.wall) } else { Vec::new() };
+        if self.append_own(now, Kind::Initialize, CompactionMode::Release, clock).is_err() {
             return self
                 .become_follower(now, "its disk has no room for the first entry of its term");
         }
