@@ -1,5 +1,6 @@
 """Builds and unpacks the client packages, lists their public names, and runs programs on them."""
 
+import json
 import os
 import shutil
 import subprocess
@@ -59,6 +60,10 @@ class Package:
             to = self.place / "node_modules/copycat-client"
             to.mkdir(parents=True)
             subprocess.check_call(["tar", "xzf", str(self.archive), "--strip-components=1"], cwd=to)
+            # The released package and the current one may need different major versions.
+            wanted = json.loads((to / "package.json").read_text())["dependencies"]["undici"]
+            major = wanted.lstrip("^").split(".")[0]
+            (to.parent / "undici").symlink_to(work / f"node_modules/undici-{major}")
 
     def run(self, stem: Path, *arguments: str) -> str:
         """Runs a program beside the package, where it can import it. Returns its output."""

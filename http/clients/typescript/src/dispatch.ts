@@ -4,67 +4,60 @@ import type { Dispatcher } from "undici";
 import type { Attempt, Head, Outgoing } from "./connector.js";
 import { concat } from "./values.js";
 
+type Controller = Dispatcher.DispatchController;
+type Fields = Record<string, string | string[] | undefined>;
+
 /** A request that can be aborted before it has a connection, which undici's own cannot. */
-export class Dispatch implements Attempt, Dispatcher.DispatchHandlers {
-  readonly result: Attempt["result"];
-  readonly #head = { status: 0, headers: new Map<string, string>() };
+export class Dispatch implements Attempt, Dispatcher.DispatchHandler {
+  readonly #outcome = Promise.withResolvers<[Head, Uint8Array]>();
+  readonly result = this.#outcome.promise;
   readonly #chunks: Uint8Array[] = [];
-  #resolve!: (result: [Head, Uint8Array]) => void;
-  #reject!: (reason: Error) => void;
-  #cancel?: (reason: Error) => void;
+  #status = 0;
+  #fields: Fields = {};
+  #controller?: Controller;
   #reason?: Error;
 
   constructor(
     readonly path: string,
     readonly request: Outgoing,
     readonly onProgress: () => void,
-  ) {
-    this.result = new Promise((resolve, reject) => {
-      [this.#resolve, this.#reject] = [resolve, reject];
-    });
-  }
+  ) {}
 
   start(dispatcher: Dispatcher): void {
     const { method, body } = this.request;
     const headers = { ...this.request.headers };
     // A value gets the same type as with `fetch`.
     if (typeof body === "string") headers["content-type"] ??= "text/plain;charset=UTF-8";
-    const options = { path: this.path, method: method as Dispatcher.HttpMethod, headers, body };
-    dispatcher.dispatch(options, this);
+    dispatcher.dispatch({ path: this.path, method, headers, body }, this);
   }
 
   abort(reason: Error): void {
     this.#reason = reason;
-    this.#cancel?.(reason);
-    this.#reject(reason);
+    this.#controller?.abort(reason);
+    this.#outcome.reject(reason);
   }
 
-  onConnect(cancel: (reason: Error) => void): void {
-    if (this.#reason) cancel(this.#reason);
-    else this.#cancel = cancel;
+  onRequestStart(controller: Controller): void {
+    if (this.#reason) controller.abort(this.#reason);
+    else this.#controller = controller;
   }
 
-  onHeaders(status: number, fields: Buffer[]): boolean {
-    this.#head.status = status;
-    for (let at = 0; at < fields.length; at += 2) {
-      const name = String(fields[at]).toLowerCase();
-      this.#head.headers.set(name, fields[at + 1]?.toString("latin1") ?? "");
-    }
-    return true;
+  onResponseStart(_: Controller, status: number, fields: Fields): void {
+    [this.#status, this.#fields] = [status, fields];
   }
 
-  onData(chunk: Buffer): boolean {
+  onResponseData(_: Controller, chunk: Buffer): void {
     // The chunk is a view of all that was read from the socket.
     this.#chunks.push(new Uint8Array(chunk));
     this.onProgress();
-    return true;
   }
 
-  onComplete(): void {
-    this.#resolve([this.#head, concat(this.#chunks)]);
+  onResponseEnd(): void {
+    const headers = { get: (name: string) => this.#fields[name]?.toString() };
+    this.#outcome.resolve([{ status: this.#status, headers }, concat(this.#chunks)]);
   }
 
-  onError(error: Error): void {
-    this.#reject(error);
+  onResponseError(_: Controller, error: Error): void {
+    this.#outcome.reject(error);
   }
 }

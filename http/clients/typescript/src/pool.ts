@@ -38,7 +38,8 @@ export class Pool {
     // NODE_TLS_REJECT_UNAUTHORIZED must not override a CA.
     const secureContext = certificates && createSecureContext(certificates);
     const trust = secureContext && { secureContext, rejectUnauthorized: true };
-    const open = buildConnector({ ...trust, lookup });
+    // Turns are counted in connections, so a connection carries one request at a time.
+    const open = buildConnector({ ...trust, lookup, allowH2: false });
     this.#connections = new Connections(origin, {
       connect: (options, done) => {
         if (!this.#running) return done(unwanted(), null);

@@ -86,7 +86,7 @@ export function percent(data: Data | number): string {
 }
 
 export function base64(data: Data): string {
-  return btoa(Array.from(bytes(data), (byte) => String.fromCharCode(byte)).join(""));
+  return bytes(data).toBase64();
 }
 
 export function digits(number: number | bigint): string {
@@ -101,11 +101,7 @@ export function duration(ms: number | undefined): string | undefined {
 }
 
 function decode(data: string, encoding: string | undefined): Uint8Array {
-  if (encoding !== "base64") return encoder.encode(data);
-  const binary = atob(data);
-  const result = new Uint8Array(binary.length);
-  for (let at = 0; at < result.length; at++) result[at] = binary.charCodeAt(at);
-  return result;
+  return encoding === "base64" ? Uint8Array.fromBase64(data) : encoder.encode(data);
 }
 
 export const decodeKey = (wire: WireKey): Uint8Array => decode(wire.key, wire.key_encoding);
