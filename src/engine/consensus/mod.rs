@@ -399,8 +399,8 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Takes the pending outputs, in the order in which they must be executed.
+    #[expect(clippy::drain_collect, reason = "the list keeps its memory for the next turn")]
     pub fn take_outputs(&mut self) -> Vec<Output> {
-        // The list keeps its memory, and need not grow step by step again.
         self.outputs.drain(..).collect()
     }
 

@@ -29,7 +29,7 @@ use copycat_protocol::{DecodeError, Kind, decode, encode};
 use copycat_protocol::{Index, Payload, SessionId, Term};
 use copycat_storage::EntryRef;
 use imbl::OrdMap;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use thiserror::Error;
@@ -57,14 +57,14 @@ pub struct Applied {
     /// The entry's term.
     pub term: Term,
     /// One answer per item of the entry. A repeat gets the original answer and its original index.
-    pub answers: SmallVec<[Answer; 1]>,
+    pub answers: SmallVec<Answer, 1>,
     /// True if the machine holds this entry, so that it stays in the log. An entry that is not held
     /// is released at once.
     pub held: bool,
     /// Sessions that this entry ended because they had too many unacknowledged events.
     pub overflowed: Vec<SessionId>,
     /// Earlier entries that are no longer held: once each, in the order of their release.
-    pub released: SmallVec<[Index; 2]>,
+    pub released: SmallVec<Index, 2>,
     /// True if the entry makes the state, or the held part of the log, smaller.
     pub frees: bool,
     /// Entries that the machine released without holding them, which has no effect. It has released
@@ -95,7 +95,7 @@ pub struct Executor<M: StateMachine> {
     /// Sessions ended for too many unacknowledged events by the current entry.
     pub(super) overflowed: Vec<SessionId>,
     /// Entries that are no longer held due to the current entry.
-    released: SmallVec<[Index; 2]>,
+    released: SmallVec<Index, 2>,
     /// Entries that the current entry released without their being held.
     unheld: Vec<Index>,
     /// The circumstances in which the held entries were applied, if the machine is rebuilt from
@@ -288,17 +288,18 @@ impl<M: StateMachine> Executor<M> {
         let is_new_term = std::mem::replace(&mut self.term, entry.term) != entry.term;
         // An unreadable entry changes nothing on any server, except that log time advances. If it
         // were an error, the server would fail at every start, and so would all others.
-        let malformed = |_: DecodeError| smallvec![Self::answer(&entry, None, Outcome::Malformed)];
+        let malformed =
+            |_: DecodeError| SmallVec::from([Self::answer(&entry, None, Outcome::Malformed)]);
         self.context.sessions.keys.expire(time);
         let answers = match kind {
-            Kind::Command => smallvec![self.numbered(&entry, time)],
+            Kind::Command => SmallVec::from([self.numbered(&entry, time)]),
             Kind::KeyedCommand => Keyed::fields(entry.data).map_or_else(malformed, |keyed| {
                 let start = keyed.1.as_ptr().addr().wrapping_sub(entry.data.as_ptr().addr());
                 self.context.command_start = u32::try_from(start).unwrap_or(0);
-                smallvec![self.keyed(&entry, time, keyed)]
+                SmallVec::from([self.keyed(&entry, time, keyed)])
             }),
             Kind::Register => Register::decode(entry.data).map_or_else(malformed, |register| {
-                smallvec![self.register(&entry, time, register)]
+                SmallVec::from([self.register(&entry, time, register)])
             }),
             Kind::KeepAlive => decode::<Vec<_>>(entry.data)
                 .map_or_else(malformed, |items| self.keep_alive(&entry, time, &items).into()),
@@ -322,9 +323,11 @@ impl<M: StateMachine> Executor<M> {
                     self.raise_level(configuration.feature_level.used);
                     self.tell_members(&configuration);
                 }
-                smallvec![Self::answer(&entry, None, Outcome::Output(entry.data.to_vec()))]
+                SmallVec::from([Self::answer(&entry, None, Outcome::Output(entry.data.to_vec()))])
             }
-            Kind::Access => smallvec![Self::answer(&entry, None, self.change_access(&entry, time))],
+            Kind::Access => {
+                SmallVec::from([Self::answer(&entry, None, self.change_access(&entry, time))])
+            }
             Kind::Tick => SmallVec::new(),
         };
         self.applied = entry.index;

@@ -440,8 +440,8 @@ impl<C: Caller> Desk<C> {
     }
 
     /// Takes the pending effects, in order.
+    #[expect(clippy::drain_collect, reason = "the list keeps its memory for the next turn")]
     pub fn take_effects(&mut self) -> Vec<Effect<C>> {
-        // The list keeps its memory, and need not grow step by step again.
         self.effects.drain(..).collect()
     }
 

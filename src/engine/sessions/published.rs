@@ -13,7 +13,7 @@ const SHORT: usize = CHUNK / 8;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Published {
     chunks: Vec<Vec<u8>>,
-    sizes: SmallVec<[usize; 2]>,
+    sizes: SmallVec<usize, 2>,
     bytes: u64,
     /// The number and the size of those that do not count towards the bounds of the queue.
     exempt: (u64, u64),

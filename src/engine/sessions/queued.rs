@@ -25,7 +25,7 @@ impl Head {
     }
 }
 
-type Heads = SmallVec<[Head; 2]>;
+type Heads = SmallVec<Head, 2>;
 type Tail = Arc<[u8]>;
 
 fn tail_of(event: &[u8]) -> &[u8] {

@@ -33,7 +33,7 @@ impl Layout {
 
     /// Decodes a whole number of references.
     pub fn decode_references(bytes: &[u8]) -> impl Iterator<Item = Reference> {
-        bytes.chunks_exact(Self::REFERENCE).map(Reference::decode)
+        bytes.as_chunks::<{ Self::REFERENCE }>().0.iter().map(|bytes| Reference::decode(bytes))
     }
 
     /// Encodes one.

@@ -235,7 +235,7 @@ impl Supervisor {
 
     /// Returns the job's group, as long as its number cannot have been reused.
     fn group(&self) -> Option<Pid> {
-        Some(self.job).filter(|_| self.leads && (self.ended.is_none() || !TRACKS_ORPHANS))
+        (self.leads && (self.ended.is_none() || !TRACKS_ORPHANS)).then_some(self.job)
     }
 
     /// Returns whether the job's group still exists, on systems that cannot adopt orphans. There,

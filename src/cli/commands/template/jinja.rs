@@ -1,6 +1,9 @@
 //! The dialect of templates: Jinja with Python's methods, JSON, and the map `keys`.
 
-use minijinja::value::{Enumerator, Kwargs, Object, Rest, StringInput, ValueKind};
+use minijinja::syntax::SyntaxConfig;
+use minijinja::value::{
+    Enumerator, Kwargs, Object, Rest, Serde, StringInput, ValueKind, ValueOrKwargs,
+};
 use minijinja::{
     AutoEscape, Environment, Error, ErrorKind, State, UndefinedBehavior, Value, filters,
 };
@@ -19,8 +22,8 @@ pub(super) fn environment() -> Environment<'static> {
     // A missing key must not become an empty setting.
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     environment.set_auto_escape_callback(|_| AutoEscape::None);
-    environment.set_keep_trailing_newline(true);
-    environment.set_trim_blocks(true);
+    let syntax = SyntaxConfig::builder().keep_trailing_newline(true).trim_blocks(true).build();
+    environment.set_syntax(syntax.expect("the default delimiters are valid"));
     environment.set_fuel(Some(FUEL));
     environment.set_unknown_method_callback(|state, value, method, arguments| {
         if matches!(method, "join" | "format") {
@@ -37,19 +40,25 @@ pub(super) fn environment() -> Environment<'static> {
     environment.add_filter("urlencode", urlencode);
     environment.add_filter("fromjson", |text: &str| {
         serde_json::from_str::<serde_json::Value>(text)
-            .map(Value::from_serialize)
+            .map(|json| Value::from(Serde(json)))
             .map_err(|e| Error::new(ErrorKind::InvalidOperation, format!("invalid JSON: {e}")))
     });
     environment
 }
 
-fn format(state: &State<'_, '_>, text: &Value, arguments: Rest<Value>) -> Result<Value> {
-    defined(state, &Value::from(arguments.to_vec()))?;
+fn format(
+    state: &mut State<'_, '_>,
+    text: &Value,
+    arguments: Rest<ValueOrKwargs>,
+) -> Result<Value> {
+    arguments.iter().try_for_each(|argument| defined(state, argument).map(drop))?;
     filters::format(state, text, arguments)
 }
 
-fn join(state: &State<'_, '_>, value: &Value, by: Option<StringInput<'_>>) -> Result<Value> {
-    filters::join(state, defined(state, value)?, by)
+/// Takes no `attribute`, since an item without it would become empty.
+fn join(state: &mut State<'_, '_>, value: &Value, by: Option<StringInput<'_>>) -> Result<Value> {
+    let none = Kwargs::from_iter::<[(&str, Value); 0]>([]);
+    filters::join(state, defined(state, value)?, by, None, none)
 }
 
 fn tojson(

@@ -95,7 +95,7 @@ impl Leader {
     /// Returns `Some` while leadership is being transferred. It contains the successor once that
     /// was told to take over.
     pub(in crate::consensus) fn successor(&self) -> Option<Option<ServerId>> {
-        self.transfer.as_ref().map(|transfer| Some(transfer.target).filter(|_| transfer.sent))
+        self.transfer.as_ref().map(|transfer| transfer.sent.then_some(transfer.target))
     }
 
     pub(in crate::consensus) fn confirmed_round(&self) -> u64 {

@@ -258,7 +258,7 @@ impl<D: Disk> Engine<D> {
             Worked::Written(contents) => {
                 // A snapshot that was installed in the meantime is newer.
                 let newer = self.improves_snapshot(contents.index);
-                let contents = Some(contents).filter(|_| newer && !void && self.is_stateful());
+                let contents = (newer && !void && self.is_stateful()).then_some(contents);
                 if let Some(first) = contents.as_ref().filter(|_| self.checks_next_snapshot()) {
                     self.read_back(first)?;
                 }

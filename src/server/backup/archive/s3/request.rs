@@ -115,7 +115,7 @@ impl Client {
         let url = rusty_s3::signing::sign(
             &jiff::Timestamp::now(),
             method,
-            bucket.object_url(key).map_err(Error::other)?,
+            bucket.object_url(key),
             keys.key(),
             keys.secret(),
             keys.token(),
