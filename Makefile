@@ -62,7 +62,7 @@ test: ## everything: lints, compatibility, unit tests, simulator, real processes
 ## The stages of `make test`
 
 prepare: ## installs the tools that the tests use, where it can
-	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone nginx chromium terraform cargo-deny shellcheck ruff mypy biome tsc go
+	@.ci/install age curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone nginx chromium terraform cargo-deny shellcheck ruff mypy biome tsc go
 
 style: ## rustfmt and Clippy
 	@$(CARGO) fmt --all -- --check
@@ -125,7 +125,7 @@ cluster-tests:
 	@$(TEST) --test cluster --no-run
 
 cluster: build ## real processes: kills, pauses, cut connections, members that come and go
-	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone nginx
+	@.ci/install age curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone nginx
 	$(CLUSTER)
 
 browser: build ## the dashboard in Chromium, against real processes; needs Node, installs Chromium where it may
@@ -191,12 +191,12 @@ long-explorer: ## an hour of the explorer
 	@COPYCAT_TEST_LONG=1 $(SIMULATE) explorer::no_order
 
 long-cluster: build ## real processes: more rounds, more clients, every damaged directory
-	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone nginx
+	@.ci/install age curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone nginx
 	COPYCAT_TEST_LONG=1 $(CLUSTER) --skip upgrade:: --skip fuzz::
 
 dist-cluster: PROGRAM = $(DIST)
 dist-cluster: packaged ## `cluster` with the program of the packages, and with more threads
-	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone nginx
+	@.ci/install age curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone nginx
 	ASYNC_STD_THREAD_COUNT=3 $(CLUSTER)
 
 long-soak: build ## the memory of idle servers, and of 11 minutes of puts with idempotency keys

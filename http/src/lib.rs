@@ -81,12 +81,13 @@ pub use backend::{
     SessionInfo, SessionPage, SessionView, Setting, SnapshotTaken, Stages, Target, Told,
     Unanswered, WaiterState, Watched, WatchedLock,
 };
-pub use backend::{BackupFailure, BackupStatus, DiskUsage, GoodBackup, KeyView};
+pub use backend::{BackupFailure, BackupStatus, DiskUsage, GoodBackup, KeyView, ShippingFailure};
 pub use backend::{BudgetUse, Inspection, SessionNote, Troubles};
 pub use backend::{ChangeKind, Changes, Follow, KeyChange};
 pub use backend::{Damage, DamagedKey};
 pub use config::HttpConfig;
 pub use expiring::expiring_tokens;
+pub use extract::at::rfc3339 as parse_time;
 pub use extract::duration::parse_duration;
 pub use extract::size::parse_size;
 pub use json::{cluster::Cluster, decode::check_put};

@@ -396,6 +396,12 @@ impl Scrape {
         self.gauge("copycat_backup_overdue", help, u64::from(status.overdue));
         let failures = status.failure.as_ref().map_or(0, |failure| u64::from(failure.count));
         self.gauge("copycat_backup_failures", "Failures since the last verified backup.", failures);
+        let help = "Age of the oldest change that no backup target has.";
+        self.gauge(
+            "copycat_backup_unsaved_seconds",
+            help,
+            Duration::from_millis(status.unsaved_ms),
+        );
     }
 
     fn limits(&mut self, meter: &Meter, all: &[Usage]) {

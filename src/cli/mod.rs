@@ -1,5 +1,6 @@
 //! The command line, with one file for each subcommand.
 
+mod age;
 mod allocator;
 mod arguments;
 mod build;
@@ -50,7 +51,7 @@ enum Command {
     /// Writes the certificates, configuration files and admin token of a secure cluster
     Init(commands::init::Init),
     /// Runs one server
-    Server(commands::server::Server),
+    Server(Box<commands::server::Server>),
     /// Prints a key's value
     Get(commands::keys::Get),
     /// Sets a key

@@ -43,6 +43,10 @@ numbered_fields! {
         17 => lost_keys: Vec<Vec<u8>>,
         /// The index of the last `copycat compact` whose values have left its files.
         18 => erased: Option<Index>,
+        /// The index of the newest state that its backup target can restore.
+        19 => shipped: Option<Index>,
+        /// The reason why newer changes do not reach that target.
+        20 => shipping_error: Option<String>,
     }
 }
 

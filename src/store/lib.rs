@@ -23,6 +23,7 @@ mod queries;
 mod quotas;
 mod replies;
 pub mod salvage;
+pub mod shipping;
 mod snapshot;
 mod values;
 mod watches;
@@ -156,6 +157,7 @@ pub struct Store {
     batches: Batches,
     values: values::Values,
     removed: Removed,
+    unversioned: shipping::Unversioned,
     history: history::History,
     journal: Local<Option<Journal>>,
     defrag: Local<keys::defrag::Defrag>,

@@ -36,7 +36,8 @@ pub use archive::Archive;
 pub use check::{Report, SegmentReport, check};
 pub use crc::stand_in;
 pub use disk::file::{
-    DirectoryError, FileDisk, FileFlush, HISTORY, MappedFile, clear_directory, create_directory,
+    DirectoryError, FileDisk, FileFlush, HISTORY, MappedFile, NEW_ADMIN, clear_directory,
+    create_directory,
 };
 pub use disk::ram::{AnyDisk, RamDisk};
 pub use disk::simulated::{MemDisk, MemFile, MemFlush};

@@ -19,6 +19,25 @@ pub struct BackupStatus {
     /// The latest failure since then.
     #[schema(required)]
     pub failure: Option<BackupFailure>,
+    /// The age of the oldest change that no target has, which a loss of all servers would cost; 0
+    /// if there is none.
+    #[serde(default)]
+    pub unsaved_ms: u64,
+    /// True if that is above 30 seconds.
+    #[serde(default)]
+    pub behind: bool,
+    /// The members that cannot write changes to their targets.
+    #[serde(default)]
+    pub shipping_failures: Vec<ShippingFailure>,
+}
+
+/// A member that cannot write changes to its target.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ShippingFailure {
+    /// The member.
+    pub server: u64,
+    /// The cause.
+    pub error: String,
 }
 
 /// The last verified backup.

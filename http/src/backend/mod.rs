@@ -8,7 +8,7 @@ mod monitoring;
 mod sessions;
 mod snapshots;
 
-pub use backups::{BackupFailure, BackupStatus, GoodBackup};
+pub use backups::{BackupFailure, BackupStatus, GoodBackup, ShippingFailure};
 pub use cluster::{ClusterEvent, EntryView, Feed};
 pub use copycat_protocol::changes::{ChangeKind, Changes, Follow, KeyChange};
 pub use copycat_protocol::locks::{

@@ -110,7 +110,8 @@ pub(crate) fn time(params: &Params) -> Result<Option<u64>, Problem> {
 }
 
 /// Parses a time with its offset from UTC. A plus sign that was not encoded arrives as a space.
-fn rfc3339(text: &str) -> Option<u64> {
+#[must_use]
+pub fn rfc3339(text: &str) -> Option<u64> {
     let utc = |text: &str| {
         humantime::parse_rfc3339(text).ok()?.duration_since(UNIX_EPOCH).ok().map(millis)
     };

@@ -1,13 +1,27 @@
 //! `server --restore-from`. The flag tends to outlive the restore that it was given for, so its
 //! backup is compared with those at `--backup-to`.
 
-use super::backup_source::Source;
+use super::backup_source::{Source, Tokens, time_text};
 use super::from_etcd::{self, Room};
 use crate::cli::Failure;
+use crate::cli::age::Identities;
+use crate::cli::http::moment::Moment;
 use copycat_server::backup::archive::{Location, Name};
 use copycat_server::backup::{BackupError, Reader, Restore};
 use std::io::{self, Cursor, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// The options of a pod's restore.
+#[derive(clap::Args)]
+pub(in crate::cli) struct Options {
+    /// With --restore-from, restore the last state up to this time, such as 2026-05-01T12:00:00Z
+    #[arg(long, value_name = "WHEN", requires = "restore_from")]
+    restore_at: Option<Moment>,
+    /// With --restore-from, the file with the secret key of encrypted backups; it is read only for
+    /// that restore
+    #[arg(long, value_name = "FILE", requires = "restore_from")]
+    restore_identity: Option<PathBuf>,
+}
 
 /// A reader that keeps a copy of what it has read, since a pipe cannot be read twice.
 struct Recorded<'a>(&'a mut dyn Read, &'a mut Vec<u8>);
@@ -29,11 +43,14 @@ struct Given {
 }
 
 impl Given {
-    fn read(source: &str, bytes: impl Read) -> Result<Self, BackupError> {
+    fn of(Name { cluster, index, time_ms }: Name) -> Self {
+        Self { cluster: Some(cluster), index, time_ms: Some(time_ms) }
+    }
+
+    fn read(bytes: impl Read) -> Result<Self, BackupError> {
         let reader = Reader::new(bytes)?;
         let index = reader.header().index;
-        let time_ms = source.rsplit('/').next().and_then(Name::parse).map(|name| name.time_ms);
-        Ok(Self { cluster: reader.cluster()?, index, time_ms })
+        Ok(Self { cluster: reader.cluster()?, index, time_ms: None })
     }
 
     fn is_older_than(&self, other: Name) -> bool {
@@ -51,15 +68,16 @@ impl Given {
 }
 
 fn check(source: &str, is_chosen: bool, given: &Given, target: &Location) -> Result<(), Failure> {
-    let newer = target.open().and_then(|it| it.newest_of_each(|name| given.is_older_than(name)));
-    let newer = newer.map_err(|e| Failure::new(format!("there may be newer backups: {e}")))?;
-    let Some(&(latest, _)) = newer.first() else { return Ok(()) };
-    if is_chosen && !newer.iter().any(|it| given.may_have_founded(it.0)) {
-        for (name, bytes) in newer {
+    let all = target.open().and_then(|it| it.newest_of_each());
+    let mut newer = all.map_err(|e| Failure::new(format!("there may be newer backups: {e}")))?;
+    newer.retain(|it| given.is_older_than(it.last.end()));
+    let Some(latest) = newer.first().map(|it| it.last) else { return Ok(()) };
+    if is_chosen && !newer.iter().any(|it| given.may_have_founded(it.last.end())) {
+        for one in newer {
             tracing::warn!(
-                "--restore-from names {source}, although the backup {} ({bytes} bytes) is newer; \
-                 restore that one if you did not mean to go back",
-                target.of(name)
+                "--restore-from names {source}, although the backup {} is newer; restore that one \
+                 if you did not mean to go back",
+                target.describe(&[one])
             );
         }
         return Ok(());
@@ -78,17 +96,24 @@ fn check(source: &str, is_chosen: bool, given: &Given, target: &Location) -> Res
 
 /// Restores a backup as a cluster of one member, which the other pods then join.
 pub(super) fn restore(
-    from: &Path,
+    (from, options): (&Path, &Options),
     target: Option<&Location>,
     data: &Path,
     id: u64,
     peer: &str,
     room: Room,
 ) -> Result<(), Failure> {
-    let mut source = Source::open(from)?;
+    let identities = Identities::read(options.restore_identity.as_slice(), "--restore-identity")?;
+    let mut source = Source::open(from, options.restore_at.as_ref(), identities)?.beside(data);
     let (name, bootstrap) = (source.name.clone(), vec![(id, peer.into())]);
-    let job =
-        Restore { backup: (&name).into(), data: data.into(), id, bootstrap, skip: Restore::SKIP };
+    let job = Restore {
+        backup: (&name).into(),
+        data: data.into(),
+        id,
+        bootstrap,
+        skip: Restore::SKIP,
+        admin: None,
+    };
     if let Some(file) = source.of_etcd()? {
         let (converted, report) = from_etcd::convert(&name, file, room)?;
         let given =
@@ -97,17 +122,25 @@ pub(super) fn restore(
         tracing::info!("server {id}: restoring {name}");
         return from_etcd::restore((converted, report), &job).map(drop);
     }
-    source.read(|mut bytes| {
+    let is_chosen = options.restore_at.is_some() || from.file_name() == job.backup.file_name();
+    let state = source.state();
+    if let Some((state, target)) = state.zip(target) {
+        check(&name, is_chosen, &Given::of(state), target)?;
+    }
+    let restored = source.read(Tokens::Newest, |mut bytes| {
         let mut head = Vec::new();
-        if let Some(target) = target {
-            let given = Given::read(&name, Recorded(&mut bytes, &mut head));
+        if let Some(target) = target.filter(|_| state.is_none()) {
+            let given = Given::read(Recorded(&mut bytes, &mut head));
             let given = given.map_err(|e| Failure::new(format!("{name}: {e}")))?;
-            let is_chosen = from.file_name() == job.backup.file_name();
             check(&name, is_chosen, &given, target)?;
         }
         tracing::info!("server {id}: restoring {name}");
-        Ok(job.stream(Box::new(Cursor::new(head).chain(bytes))).map(drop)?)
-    })
+        Ok(job.stream(Box::new(Cursor::new(head).chain(bytes)))?)
+    })?;
+    let time = state.map(|it| format!(" of {}", time_text(it.time_ms))).unwrap_or_default();
+    let tokens = super::snapshot::valid_tokens(&restored);
+    tracing::info!("server {id}: restored the state{time}; {tokens}");
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! `copycat server`
 
-use super::pod_restore::restore;
+use super::pod_restore::{self, restore};
 use crate::cli::config::addresses::{self, Addresses, Members, bootstrap};
 use crate::cli::config::backups::Backups;
 use crate::cli::config::pods::Pod;
@@ -69,10 +69,12 @@ pub(in crate::cli) struct Server {
         value_parser = clap::value_parser!(u64).range(1..=MEMBERS as u64))]
     replicas: Option<u64>,
     /// With --replicas, the backup that a new cluster begins with if all pods are empty: a file, or
-    /// the newest in a directory or at s3://BUCKET/PREFIX
+    /// the newest state in a directory or at s3://BUCKET/PREFIX
     #[arg(long, value_name = "SOURCE", requires = "replicas",
         conflicts_with_all = ["id", "bootstrap", "join"])]
     restore_from: Option<PathBuf>,
+    #[command(flatten)]
+    restore: pod_restore::Options,
     /// Type of a server that joins; an active one votes as soon as it has caught up
     #[arg(
         long = "type",
@@ -279,7 +281,11 @@ fn election_timeout(text: &str) -> Result<Duration, String> {
 
 impl Tuning {
     /// Applies these options to one of `count` servers of this process.
-    pub(in crate::cli) fn apply(&self, mut server: Builder<Store>, count: u64) -> Builder<Store> {
+    pub(in crate::cli) fn apply(
+        &self,
+        mut server: Builder<Store>,
+        count: u64,
+    ) -> Result<Builder<Store>, Failure> {
         if let Some(bytes) = self.available_memory {
             server = server.available_memory(bytes / count);
         }
@@ -303,15 +309,15 @@ impl Tuning {
             .auto_replace(self.auto_replace)
             .trust_copy(self.trust_copy)
             .http_limits(limits);
-        let server = self.backups.apply(server);
+        let server = self.backups.apply(server)?;
         let server = match self.hold_level {
             Some(level) => server.hold_level(level),
             None => server,
         };
-        match self.snapshot_bytes {
+        Ok(match self.snapshot_bytes {
             Some(bytes) => server.snapshot_bytes(bytes),
             None => server,
-        }
+        })
     }
 }
 
@@ -354,6 +360,7 @@ impl Server {
     /// given, and the certificates.
     fn check(&self) -> Result<(String, Option<Tls>), Failure> {
         self.tuning.tokens.check()?;
+        self.tuning.backups.recipients()?;
         let tls = self.ports.protect(
             &self.http,
             &self.peer,
@@ -413,7 +420,7 @@ impl Server {
             .zone(self.zone()?)
             .auto_promote(!self.no_auto_promote)
             .member_type(self.member_type.into());
-        let mut server = self.tuning.apply(server, 1);
+        let mut server = self.tuning.apply(server, 1)?;
         if let Some(tls) = &tls {
             server = server.tls(tls.clone());
         }
@@ -451,7 +458,7 @@ impl Server {
                         largest_entry: self.tuning.cluster.largest_entry,
                     };
                     move || {
-                        restore(&from, to.as_ref(), &data, id, &advertised, room)
+                        restore((&from, &self.restore), to.as_ref(), &data, id, &advertised, room)
                             .map_err(|it| it.text)
                     }
                 });

@@ -1,6 +1,8 @@
 //! The options of automatic backups.
 
 use super::values::{duration, expanded};
+use crate::cli::Failure;
+use crate::cli::age::{Recipient, RecipientParser, Recipients};
 use clap::builder::TypedValueParser;
 use clap::parser::ValueSource;
 use clap::{Arg, Args, Command};
@@ -8,6 +10,7 @@ use copycat_server::Builder;
 use copycat_server::backup::archive::{Location, Retention};
 use copycat_store::Store;
 use std::ffi::OsStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The number of days of which one backup stays, unless `--backup-keep` is given.
@@ -16,8 +19,8 @@ const DAYS: u64 = 7;
 #[derive(Args)]
 #[command(next_help_heading = "Automatic backups")]
 pub(in crate::cli) struct Backups {
-    /// Directory or `s3://BUCKET/PREFIX` for backups; the members that have this option take and
-    /// verify them in turn
+    /// Directory or `s3://BUCKET/PREFIX` for backups, and for the changes between them; the
+    /// members that have this option take and verify them in turn
     #[arg(long, value_name = "TARGET", value_parser = location)]
     pub(in crate::cli) backup_to: Option<Location>,
     /// Interval between backups; the shortest among the members applies
@@ -29,6 +32,11 @@ pub(in crate::cli) struct Backups {
     #[arg(long, value_name = "N", default_value = "24", requires = "backup_to",
         value_parser = Keep)]
     backup_keep: Retention,
+    /// Public key of age (`age1…`) for which all files at the target are encrypted; repeat it for
+    /// several
+    #[arg(long, value_name = "KEY", value_delimiter = ',', requires = "backup_to",
+        value_parser = RecipientParser)]
+    backup_recipient: Vec<Recipient>,
 }
 
 /// The parser of `--backup-keep`, which tells the default from the same number given by a user.
@@ -73,10 +81,16 @@ fn interval(text: &str) -> Result<Duration, String> {
 }
 
 impl Backups {
-    pub(in crate::cli) fn apply(&self, server: Builder<Store>) -> Builder<Store> {
-        match self.backup_to.clone() {
-            Some(to) => server.backups_retaining(to, self.backup_every, self.backup_keep),
+    pub(in crate::cli) fn recipients(&self) -> Result<Option<Recipients>, Failure> {
+        Recipients::of(&self.backup_recipient, "--backup-recipient")
+    }
+
+    pub(in crate::cli) fn apply(&self, server: Builder<Store>) -> Result<Builder<Store>, Failure> {
+        let Some(to) = self.backup_to.clone() else { return Ok(server) };
+        let server = server.backups_retaining(to, self.backup_every, self.backup_keep);
+        Ok(match self.recipients()? {
+            Some(all) => server.encrypt_backups(Arc::new(all)),
             None => server,
-        }
+        })
     }
 }

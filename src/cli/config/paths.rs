@@ -12,11 +12,12 @@ use std::path::{Path, PathBuf};
 
 /// The options for files to which a server appends, and for other paths besides its data.
 const LOGS: [&str; 2] = ["audit", "log-file"];
-const OTHERS: [&str; 8] = [
+const OTHERS: [&str; 9] = [
     "admin-token-file",
     "backup-to",
     "config",
     "restore-from",
+    "restore-identity",
     "tls",
     "tls-ca",
     "tls-cert",

@@ -4,8 +4,11 @@ use super::client::{Call, Client};
 use crate::cli::Failure;
 use clap::Args;
 use std::str::FromStr;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub(in crate::cli) const HISTORY: &str = "/v1/history";
+/// The time by which another clock may be ahead of this machine's.
+const SKEW: Duration = Duration::from_secs(60);
 
 /// The name of a state. The server interprets times and ages, since its clock dates the changes.
 #[derive(Clone)]
@@ -33,6 +36,31 @@ impl FromStr for Moment {
 }
 
 impl Moment {
+    /// Returns the last index and the last Unix time in milliseconds that it allows, by this
+    /// machine's clock.
+    pub(in crate::cli) fn bounds(&self) -> Result<(u64, u64), Failure> {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let wrong = |text, why| Failure::with_code(format!("{text}: {why}"), 2);
+        let time = match self {
+            Self::Index(index) => return Ok((*index, u64::MAX)),
+            Self::Age(age) => {
+                ms(now.saturating_sub(copycat_http::parse_duration(age).unwrap_or(now)))
+            }
+            Self::Time(text) => match copycat_http::parse_time(text) {
+                Some(time) if time <= ms(now + SKEW) => time,
+                Some(_) => return Err(wrong(text, "it is in the future: check the time zone")),
+                None => {
+                    return Err(wrong(
+                        text,
+                        "give a time with its zone, such as 2026-05-01T12:00:00Z",
+                    ));
+                }
+            },
+        };
+        Ok((u64::MAX, time))
+    }
+
     /// Returns the index of the state.
     pub(in crate::cli) fn index(&self, client: &Client) -> Result<u64, Failure> {
         let query = match self {
@@ -51,7 +79,7 @@ impl Moment {
 pub(in crate::cli) struct At {
     /// Read a past state: an index, a time such as 2026-05-01T12:00:00Z, or an age such as 10m
     #[arg(long, value_name = "WHEN")]
-    at: Option<Moment>,
+    pub(in crate::cli) at: Option<Moment>,
 }
 
 impl At {

@@ -95,7 +95,7 @@ pub struct Executor<M: StateMachine> {
     /// Sessions ended for too many unacknowledged events by the current entry.
     pub(super) overflowed: Vec<SessionId>,
     /// Entries that are no longer held due to the current entry.
-    released: SmallVec<Index, 2>,
+    pub(super) released: SmallVec<Index, 2>,
     /// Entries that the current entry released without their being held.
     unheld: Vec<Index>,
     /// The circumstances in which the held entries were applied, if the machine is rebuilt from
@@ -104,6 +104,8 @@ pub struct Executor<M: StateMachine> {
     /// True if the machine is frozen for snapshots, and not rebuilt from held entries.
     pub(super) freezes: bool,
     pub(super) timers: Timers,
+    /// See [`rules_changed`](Self::rules_changed).
+    pub(super) rules_changed: Index,
     pub(super) digest: u32,
     pub(super) digests: VecDeque<(Index, u32)>,
     pub(super) context: Context<M::Event>,
@@ -142,6 +144,7 @@ impl<M: StateMachine> Executor<M> {
             unheld: Vec::new(),
             origins: OrdMap::new(),
             timers: Timers::default(),
+            rules_changed: 0,
             digest: 0,
             digests: VecDeque::new(),
             context: Context::new(M::Codec::encode),
@@ -317,6 +320,10 @@ impl<M: StateMachine> Executor<M> {
             // The server that requested the configuration gets it as the answer.
             Kind::Configuration => {
                 if let Ok(configuration) = decode::<Configuration>(entry.data) {
+                    let rules = (configuration.settings, configuration.feature_level.used);
+                    if rules != (self.context.settings, self.context.level) {
+                        self.rules_changed = entry.index;
+                    }
                     self.context.settings = configuration.settings;
                     self.context.sessions.offset =
                         Founding::of(configuration.cluster).session_offset;
@@ -330,6 +337,9 @@ impl<M: StateMachine> Executor<M> {
             }
             Kind::Tick => SmallVec::new(),
         };
+        if time > self.time && self.access().next_end(self.time).is_some_and(|end| end <= time) {
+            self.rules_changed = entry.index;
+        }
         self.applied = entry.index;
         self.time = time;
         self.fire();
@@ -408,6 +418,9 @@ impl<M: StateMachine> Executor<M> {
             None => return Outcome::Malformed,
         };
         let after = access.clone();
+        if !after.has_same_rules(&before) {
+            self.rules_changed = entry.index;
+        }
         self.notify(Notice::Access([&before, &after]));
         Outcome::Output(Vec::new())
     }

@@ -20,6 +20,7 @@ use crate::planted_here;
 use crate::sessions::{FrozenSessions, Sessions, Writers};
 use crate::threads::{ONE_THREAD, Threads};
 use bincode::{Decode, Encode};
+use copycat_protocol::access::Access;
 use copycat_protocol::codec::{Decoder, Encoder, encode};
 use copycat_protocol::format::legacy::RESTORED_TERM;
 use copycat_protocol::{Index, Settings, Term};
@@ -215,15 +216,52 @@ pub fn renumber_state(bytes: &mut Vec<u8>, start: usize, applied: Index) -> Opti
 /// if any. Returns `None` if the bytes are not a snapshot that this version reads.
 #[must_use]
 pub fn sessions_and_machine(bytes: &[u8]) -> Option<(u64, Option<&[u8]>)> {
+    pass_machine(&mut Decoder::of_snapshot(bytes))
+}
+
+/// Returns the table of tokens in the snapshot of a frozen machine, and its log time.
+#[must_use]
+pub fn access_and_time(bytes: &[u8]) -> Option<(Arc<Access>, u64)> {
+    let (place, _) = begin(&mut Decoder::of_snapshot(bytes)).ok()?;
     let mut from = Decoder::of_snapshot(bytes);
-    begin(&mut from).ok()?;
+    pass_machine(&mut from)?.1?;
+    let (principals, _) = read_back(&mut from, bytes[0], &mut Sessions::default()).ok()?;
+    Some((principals.access, place.time))
+}
+
+/// Reads all after the machine's part. Returns the principals and the feature level.
+fn read_back(
+    from: &mut Decoder<'_>,
+    version: u8,
+    sessions: &mut Sessions,
+) -> Result<(Principals, u32), SnapshotError> {
+    let mut principals = match version {
+        3.. => Principals::load(from, version >= 7)?,
+        _ => Principals::default(),
+    };
+    let level = if version >= 4 { from.take()? } else { UNRECORDED_LEVEL };
+    if version >= 5 {
+        sessions.keys.writers = Writers::load(from)?;
+    }
+    if version >= 6 {
+        sessions.offset = from.take()?;
+    }
+    if version >= 7 {
+        sessions.resumed_by = from.take()?;
+        Arc::make_mut(&mut principals.access).load_identities(from)?;
+    }
+    Ok((principals, level))
+}
+
+fn pass_machine<'a>(from: &mut Decoder<'a>) -> Option<(u64, Option<&'a [u8]>)> {
+    begin(from).ok()?;
     from.take_all::<(Index, u32), _, Vec<_>>(|digest| digest).ok()?;
-    Live::load(&mut from).ok()?;
+    Live::load(from).ok()?;
     for _ in 0..from.take::<u64>().ok()? {
         from.take::<(u64, TimerId)>().ok()?;
         from.take_bytes().ok()?;
     }
-    let sessions = Sessions::load(&mut from).ok()?.len() as u64;
+    let sessions = Sessions::load(from).ok()?.len() as u64;
     let machine = if from.take().ok()? { Some(from.take_bytes().ok()?) } else { None };
     Some((sessions, machine))
 }
@@ -315,27 +353,12 @@ impl<M: StateMachine> Executor<M> {
             self.apply_again(&origins, resolve)?;
             self.origins = origins;
         }
-        self.context.principals = match bytes.first() {
-            Some(&version @ 3..) => Principals::load(&mut from, version >= 7)?,
-            _ => Principals::default(),
-        };
-        self.context.level = match bytes.first() {
-            Some(4..) => from.take()?,
-            _ => UNRECORDED_LEVEL,
-        };
-        if let Some(5..) = bytes.first() {
-            self.context.sessions.keys.writers = Writers::load(&mut from)?;
-        }
-        if let Some(6..) = bytes.first() {
-            self.context.sessions.offset = from.take()?;
-        }
-        if let Some(7..) = bytes.first() {
-            self.context.sessions.resumed_by = from.take()?;
-            Arc::make_mut(&mut self.context.principals.access).load_identities(&mut from)?;
-        }
+        (self.context.principals, self.context.level) =
+            read_back(&mut from, bytes[0], &mut self.context.sessions)?;
         from.end()?;
         let Place { applied, term, time, digest, next_timer } = place;
         (self.applied, self.term, self.time, self.digest) = (applied, term, time, digest);
+        self.rules_changed = applied;
         self.context.turn_to(applied, time);
         self.context.next_timer = next_timer;
         self.context.settings = settings;

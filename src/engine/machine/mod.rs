@@ -1,6 +1,7 @@
 //! State machines: the trait that user code implements, and the executor that applies committed
 //! entries to it.
 
+mod amend;
 mod codec;
 mod commit;
 mod effort;
@@ -34,7 +35,7 @@ pub use commit::{Commit, Context, Held, Later, Timer, TimerId, Topic};
 pub use effort::total_effort;
 pub(crate) use executor::DIGEST_EVERY;
 pub use executor::{Applied, ApplyError, Executor};
-pub use frozen::{FrozenExecutor, renumber_state, sessions_and_machine};
+pub use frozen::{FrozenExecutor, access_and_time, renumber_state, sessions_and_machine};
 pub use hooks::{Capacity, Decoded, Hooks, Notice, QueryContext, Traits};
 pub(crate) use live::Live;
 pub use persistence::Persistence;

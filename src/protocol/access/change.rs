@@ -17,6 +17,9 @@ pub const COMMON_NAME_BYTES: usize = 512;
 /// The hash of no secret. With it as the only token, a cluster is closed to all clients until a
 /// member [enables](AccessChange::Enable) tokens again.
 pub const UNCLAIMED: Hash = [0; 32];
+/// Another such hash. It keeps a restored cluster closed until its members have added the tokens
+/// that their restores have printed.
+pub const AWAITED: Hash = [0xff; 32];
 
 /// Returns whether a token may have this name. That of a certificate may be any line of text.
 #[must_use]

@@ -19,7 +19,7 @@ mod token;
 
 pub use bearer::{Bearer, Jwt, Proof};
 pub use change::{ADMIN, AccessChange, NewToken, Rotation};
-pub use change::{CERTIFICATE, COMMON_NAME_BYTES, UNCLAIMED, is_token_name};
+pub use change::{AWAITED, CERTIFICATE, COMMON_NAME_BYTES, UNCLAIMED, is_token_name};
 pub use error::{AccessError, ClusterRight, JwtFault, Right};
 pub use issuer::{Binding, Issuer, NewIssuer};
 pub use names::Names;

@@ -230,6 +230,34 @@ impl Access {
         Ok(next)
     }
 
+    /// Returns whether two tables differ at most in the last uses of their tokens.
+    #[must_use]
+    pub fn has_same_rules(&self, other: &Self) -> bool {
+        self.tokens().eq(other.tokens())
+            && self.roles == other.roles
+            && self.issuers == other.issuers
+    }
+
+    /// Returns the table for a state whose log time is so many milliseconds earlier. All that has
+    /// ended stays ended there.
+    #[must_use]
+    pub fn earlier_by(&self, ms: u64) -> Self {
+        let mut next = self.clone();
+        for (token, roles) in self.tokens.values() {
+            next.remove(token);
+            next.link(token.earlier_by(ms).into(), roles.clone());
+        }
+        next
+    }
+
+    /// Returns a table with the same roles, no issuers, and one administrator with this hash.
+    #[must_use]
+    pub fn with_only(&self, hash: Hash, (index, time): (Index, u64)) -> Self {
+        let only_roles = Self { roles: self.roles.clone(), ..Self::default() };
+        let enabled = only_roles.changed(AccessChange::Enable(hash), MEMBER, (index, time));
+        enabled.expect("a table without tokens can be enabled")
+    }
+
     /// Gives the token that the last change has created, if any, its time of creation.
     #[must_use]
     pub fn dated(mut self, wall_ms: Option<u64>) -> Self {
@@ -281,6 +309,21 @@ impl Access {
     pub fn save(&self, to: &mut Encoder) {
         self.save_as(to, false);
         self.save_identities(to);
+    }
+
+    /// Works like [`save`](Self::save), and includes the numbered fields of roles.
+    pub fn save_whole(&self, to: &mut Encoder) {
+        self.save_as(to, true);
+        self.save_identities(to);
+    }
+
+    /// Reverses [`save_whole`](Self::save_whole).
+    ///
+    /// # Errors
+    /// If the bytes are malformed.
+    pub fn load_whole(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        let mut table = Self::load_as(from, true)?;
+        table.load_identities(from).map(|()| table)
     }
 
     /// Encodes all that needs feature level 8, if there is any. Nothing may follow it.

@@ -139,6 +139,13 @@ impl Token {
         self.end.into_iter().chain(self.fields.old_secrets.iter().map(|old| old.end))
     }
 
+    pub(super) fn earlier_by(&self, ms: u64) -> Self {
+        let mut next = self.clone();
+        let old = next.fields.old_secrets.iter_mut().map(|old| &mut old.end);
+        old.chain(&mut next.end).for_each(|end| *end = end.saturating_sub(ms));
+        next
+    }
+
     /// Returns the token with a new secret. No earlier one outlasts the grace period, or the end
     /// that it had.
     pub(super) fn rotated(

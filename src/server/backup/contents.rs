@@ -1,8 +1,10 @@
 //! The state in a backup.
 
-use crate::engine::machine::{renumber_state, restored, sessions_and_machine};
+use crate::engine::machine::{access_and_time, renumber_state, restored, sessions_and_machine};
 use crate::engine::{Configuration, Index, decode};
 use crate::store::keys_in_snapshot;
+use copycat_protocol::access::Token;
+use std::sync::Arc;
 
 /// The position of the payload length in a snapshot file. The payload is at the end of the file
 /// (see `docs/file-format.md`).
@@ -38,6 +40,12 @@ pub(super) fn state(file: &[u8]) -> Option<&[u8]> {
 /// Returns the configuration in a snapshot file.
 pub(super) fn configuration_in(file: &[u8]) -> Option<Configuration> {
     decode::<(Index, _)>(parts(payload(file)?)?.0).ok().map(|(_, configuration)| configuration)
+}
+
+/// Returns the valid tokens in a snapshot file, if it needs any.
+pub(super) fn tokens_in(file: &[u8]) -> Option<Vec<Arc<Token>>> {
+    let (access, time) = access_and_time(state(file)?).filter(|it| it.0.is_enabled())?;
+    Some(access.tokens().filter(|token| token.is_live(time)).cloned().collect())
 }
 
 /// Returns the cluster's id, if the beginning of a snapshot file of `size` bytes covers it.

@@ -2,24 +2,24 @@
 //!
 //! Invariant: that state depends on the file alone, because servers compare its checksum.
 
+use super::encoded::adoption;
 use super::restore::{Restore, Restored};
 use super::{BackupError, Header, Part};
 use crate::clock::wall_ms;
 use crate::engine::LEVEL;
-use crate::engine::machine::{CompactionMode, Executor, encode_operation, values::LOGGED};
+use crate::engine::machine::{Executor, encode_operation};
 use crate::engine::{Configuration, FeatureLevel, Kind, Settings, encode};
 use crate::error::ServerError;
 use crate::store::Store;
 use copycat_etcd::messages::KeyValue;
 use copycat_etcd::snapshot::{Error, Snapshot, Stored, Summary};
-use copycat_protocol::access::{AccessChange, MEMBER, UNCLAIMED};
+use copycat_protocol::access::{AccessChange, UNCLAIMED};
 use copycat_protocol::ids::HIGHEST_BY_TIME;
 use copycat_protocol::settings::sessions_for;
 use copycat_protocol::store::etcd::{Command, Row};
 use copycat_protocol::store::quotas::share_of;
-use copycat_protocol::store::values::{self, Owner};
 use copycat_protocol::store::{self, limits::KEY_BYTES};
-use copycat_storage::{Entry, EntryRef, LogReader, Reference, snapshot_of_entries};
+use copycat_storage::{EntryRef, LogReader, Reference, snapshot_of_entries};
 use std::fs::File;
 
 const TERM: u64 = 1;
@@ -166,14 +166,6 @@ fn found(configuration: &Configuration, summary: &Summary) -> Result<Executor<St
     Ok(state)
 }
 
-/// Returns the entry that is the place of a large value.
-fn entry_of(index: u64, key: Vec<u8>, value: Vec<u8>) -> Entry {
-    let adopt = values::Command::Adopt { owner: Owner::Key(key), value };
-    let data = encode_operation(&store::Command::Values(adopt));
-    let (kind, mode) = (Kind::Command as u8, CompactionMode::Snapshot as u8);
-    Entry { index, term: TERM, time: 0, session: 0, sequence: MEMBER, kind, mode, data }
-}
-
 /// A snapshot of etcd as one of Copycat. It is in memory, except for its large values.
 pub struct Converted {
     header: Header,
@@ -201,8 +193,7 @@ pub fn convert(
             return;
         }
         state.machine_to_fill().import_etcd(row);
-        if row.value.len() >= LOGGED {
-            let entry = entry_of(state.applied() + 1, row.key.into(), row.value.into());
+        if let Some(entry) = adoption((state.applied() + 1, TERM), row.key, row.value) {
             let (index, digest) = (entry.index, entry.borrow().digest());
             assert!(state.apply(entry.borrow()).is_ok_and(|it| it.held), "a value is adopted");
             let length = entry.data.len().try_into().expect("the largest entry was checked");
@@ -240,7 +231,8 @@ impl Converted {
             let read = source.read_again(stored).map_err(std::io::Error::other);
             let KeyValue { key, value, .. } = read.map_err(BackupError::Io)?;
             progress(100 * done / header.entries);
-            Ok(Part::Entry(entry_of(index, key, value)))
+            let entry = adoption((index, TERM), &key, &value);
+            Ok(Part::Entry(entry.ok_or_else(|| std::io::Error::other("it has changed"))?))
         });
         let mut parts = [Ok(Part::Snapshot(file))].into_iter().chain(entries);
         job.install(header, &mut || parts.next().transpose(), wall_ms())

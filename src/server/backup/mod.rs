@@ -21,11 +21,14 @@
 
 pub mod archive;
 mod contents;
+mod continued;
+mod encoded;
 #[cfg(feature = "remote-backups")]
 pub mod etcd;
 mod keys;
 pub(crate) mod lean;
 mod packing;
+mod piece;
 mod reader;
 mod recover;
 mod restore;
@@ -34,7 +37,10 @@ mod target;
 mod thin;
 
 pub use contents::{Contents, has_state};
+pub use continued::{Files, Table};
+pub use encoded::Chunks;
 pub use keys::SavedKeys;
+pub use piece::Draft;
 pub use reader::{Header, Part, Reader};
 pub use recover::{Losses, Recovered, Remains, Survivor};
 pub use restore::{Restore, Restored};

@@ -1,16 +1,20 @@
 //! Restoring a backup as the beginning of a new cluster.
 
-use super::contents::{configuration_in, renumbered};
+use super::contents::{configuration_in, renumbered, tokens_in};
 use super::lean::{Lean, Parts};
 use super::{BackupError, Contents, Header, Part, Reader};
 use crate::clock::wall_ms;
 use crate::engine::{Configuration, FeatureLevel, ServerId, Settings, encode};
 use crate::error::ServerError;
+use copycat_protocol::access::{Hash, Token};
 use copycat_protocol::ids::{HIGHEST_BY_TIME as HIGHEST, number_by_time};
-use copycat_storage::{Disk, FileDisk, InstallError, Meta, Seed, Storage, clear_directory};
+use copycat_storage::{
+    Disk, FileDisk, InstallError, Meta, NEW_ADMIN, Seed, Storage, clear_directory,
+};
 use std::fs::File;
-use std::io::{BufReader, Read};
+use std::io::{BufReader, Read, Write};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// Returns the index after which a new cluster begins, for a backup at `index`.
 ///
@@ -39,10 +43,12 @@ pub struct Restore {
     /// more since the backup, its versions, session ids and fencing tokens may be issued again.
     /// [`Restore::SKIP`] derives the number from the time.
     pub skip: u64,
+    /// The hash of an administrator's token that this server adds at its first start.
+    pub admin: Option<Hash>,
 }
 
 /// The result of a restore.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restored {
     /// The index of the last entry whose effect was restored.
     pub index: u64,
@@ -58,6 +64,8 @@ pub struct Restored {
     pub settings: Option<Settings>,
     /// The new identity of the directory.
     pub identity: u64,
+    /// The valid tokens, unless clients need none.
+    pub tokens: Option<Vec<Arc<Token>>>,
 }
 
 impl Restore {
@@ -201,6 +209,12 @@ impl Restore {
         if let Some(why) = storage.unsaved() {
             return Err(failed(&format!("the configuration cannot be written: {why}")));
         }
+        if let Some(hash) = self.admin {
+            let file = File::create(self.data.join(NEW_ADMIN));
+            file.and_then(|mut it| it.write_all(&hash).and_then(|()| it.sync_all()))
+                .and_then(|()| disk.sync_dir())
+                .map_err(|e| failed(&e))?;
+        }
         disk.complete().map_err(|e| failed(&e))?;
         Ok(Restored {
             index: header.index,
@@ -210,6 +224,7 @@ impl Restore {
             contents: Contents::of(&file),
             settings: old.settings,
             identity,
+            tokens: tokens_in(&file),
         })
     }
 
@@ -407,6 +422,7 @@ mod tests {
             id,
             bootstrap,
             skip: Restore::SKIP,
+            admin: None,
         }
         .run_at(EPOCH_MS + LAST / 1000)
     }

@@ -4,67 +4,111 @@ use crate::engine::machine::operation;
 use crate::engine::machine::values::{Location, Unread};
 use copycat_storage::Entry;
 use std::fs::File;
+use std::io;
 use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+
+/// The bytes of copies from which they move into a temporary file.
+const BUFFER: usize = if cfg!(test) { 4096 } else { 16 << 20 };
 
 /// The place of an entry's data.
 struct Place {
     index: u64,
+    /// The offset in the backup's file, or among the copies.
     offset: u64,
     length: u32,
     checksum: u32,
     kind: u8,
+    mode: u8,
+    is_copy: bool,
 }
 
-/// The entries in the order of their indexes. Their data is in the backup's file, or else here.
+/// The entries in the order of their indexes. Their data is in the backup's file, or is a copy.
 pub(super) struct SavedEntries {
     places: Vec<Place>,
     file: Option<File>,
-    copies: Vec<u8>,
+    /// The directory for the temporary file, that file, and the bytes that it has.
+    scratch: (PathBuf, Option<File>, u64),
+    /// The copies after those.
+    buffer: Vec<u8>,
 }
 
 impl SavedEntries {
-    pub(super) fn new(file: Option<File>) -> Self {
-        Self { places: Vec::new(), file, copies: Vec::new() }
+    pub(super) fn new(file: Option<File>, scratch: PathBuf) -> Self {
+        Self { places: Vec::new(), file, scratch: (scratch, None, 0), buffer: Vec::new() }
     }
 
-    /// Adds the next entry, whose data ends at an offset of the backup.
-    pub(super) fn push(&mut self, Entry { index, kind, data, .. }: Entry, end: u64) {
+    /// Adds the next entry. If it is of the backup, its data ends at the offset `end` there.
+    pub(super) fn push(&mut self, entry: &Entry, end: Option<u64>) -> io::Result<()> {
+        let &Entry { index, kind, mode, ref data, .. } = entry;
         let length = u32::try_from(data.len()).expect("a part has such a length");
-        let (mut offset, checksum) = (end - u64::from(length), crc32c::crc32c(&data));
-        if self.file.is_none() {
-            offset = self.copies.len() as u64;
-            self.copies.extend(data);
+        let in_file = end.filter(|_| self.file.is_some()).map(|end| end - u64::from(length));
+        let offset = in_file.map_or_else(|| self.copy(data), Ok)?;
+        let (checksum, is_copy) = (crc32c::crc32c(data), in_file.is_none());
+        self.places.push(Place { index, offset, length, checksum, kind, mode, is_copy });
+        Ok(())
+    }
+
+    fn copy(&mut self, data: &[u8]) -> io::Result<u64> {
+        let (directory, file, written) = &mut self.scratch;
+        if self.buffer.len() >= BUFFER {
+            let failed = |e| io::Error::other(format!("{}: {e}", directory.display()));
+            let open = file.take().map_or_else(|| tempfile::tempfile_in(&*directory), Ok);
+            file.insert(open.map_err(failed)?)
+                .write_all_at(&self.buffer, *written)
+                .map_err(failed)?;
+            *written += self.buffer.len() as u64;
+            self.buffer.clear();
         }
-        self.places.push(Place { index, offset, length, checksum, kind });
+        let offset = *written + self.buffer.len() as u64;
+        self.buffer.extend(data);
+        Ok(offset)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.places.len()
+    }
+
+    /// Forgets the entries that are no longer needed.
+    pub(super) fn retain(&mut self, is_needed: impl Fn(u64) -> bool) {
+        self.places.retain(|it| is_needed(it.index));
     }
 
     fn place(&self, index: u64) -> Option<&Place> {
         Some(&self.places[self.places.binary_search_by_key(&index, |it| it.index).ok()?])
     }
 
-    fn read(&self, offset: u64, length: u32, checksum: u32) -> Option<Vec<u8>> {
-        let mut bytes = vec![0; length as usize];
-        if let Some(file) = &self.file {
-            file.read_exact_at(&mut bytes, offset).ok()?;
-        } else {
-            let rest = self.copies.get(usize::try_from(offset).ok()?..)?;
-            bytes.copy_from_slice(rest.get(..length as usize)?);
+    fn read(&self, place: &Place, skip: usize, length: u32, checksum: u32) -> Option<Vec<u8>> {
+        let (offset, mut bytes) = (place.offset + skip as u64, vec![0; length as usize]);
+        match offset.checked_sub(self.scratch.2).filter(|_| place.is_copy) {
+            Some(at) => {
+                let rest = self.buffer.get(usize::try_from(at).ok()?..)?;
+                bytes.copy_from_slice(rest.get(..length as usize)?);
+            }
+            None => {
+                let file = if place.is_copy { &self.scratch.1 } else { &self.file };
+                file.as_ref()?.read_exact_at(&mut bytes, offset).ok()?;
+            }
         }
         (crc32c::crc32c(&bytes) == checksum).then_some(bytes)
     }
 
+    /// Returns an entry with only its index, its kind, its mode and its data.
+    pub(super) fn entry(&self, index: u64) -> Option<Entry> {
+        let place @ &Place { length, checksum, kind, mode, .. } = self.place(index)?;
+        let data = self.read(place, 0, length, checksum)?;
+        Some(Entry { index, kind, mode, data, ..Entry::default() })
+    }
+
     /// Returns the command of an entry.
     pub(super) fn operation(&self, index: u64) -> Option<Vec<u8>> {
-        let &Place { offset, length, checksum, kind, .. } = self.place(index)?;
-        let data = self.read(offset, length, checksum)?;
-        operation(&Entry { kind, data, ..Entry::default() }.borrow())
+        operation(&self.entry(index)?.borrow())
     }
 
     /// Returns a large value.
     pub(super) fn value(&self, at: &Location) -> Result<Vec<u8>, Unread> {
         let place = self.place(at.index).filter(|it| at.range().end <= it.length as usize);
-        let read =
-            |it: &Place| self.read(it.offset + at.range().start as u64, at.length, at.checksum);
+        let read = |it| self.read(it, at.range().start, at.length, at.checksum);
         place.and_then(read).ok_or(Unread::Gone(at.index))
     }
 }

@@ -3,21 +3,22 @@
 
 use super::note::{Attempt, Millis, Saved};
 use super::schedule::Schedule;
-use super::sharing::{Directories, Margin};
-use crate::backup::archive::{Archive, Location, Name, Retention, Verdicts};
+use super::sharing::{Directories, Margin, Use};
+use crate::backup::Chunks;
+use crate::backup::archive::{Archive, Cipher, Location, Name, Retention, Verdicts, is_full};
 use crate::clock;
 use crate::http::ServerBackend;
 use crate::inbox::{Event, Inspector};
 use crate::port::Port;
 use crate::store::Store;
-use async_channel::{Receiver, Sender};
+use async_channel::Sender;
 use copycat_http::{Backend, Backup};
 use copycat_runtime as runtime;
 use futures_lite::StreamExt;
-use std::io::{self, Cursor, ErrorKind, Read};
+use std::io::{self, Read};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 /// The timeout of an inspection, and of a call to the driver.
@@ -29,6 +30,13 @@ const RELEASE: u64 = 8 * 1024 * 1024;
 /// The maximum number of threads at a target. A call may hang for good, as on a mount that was
 /// replaced, and must not block the later ones.
 const THREADS: usize = 16;
+/// The longest time for which an attempt waits for the pruning. After a restart, that reads all
+/// backups that stay, which can take hours.
+const PRUNING: Duration = Duration::from_secs(10);
+/// The time after which a pruning counts as hung.
+const HUNG: Duration = Duration::from_secs(24 * 3600);
+/// The id of an extra backup, of which the schedule knows nothing.
+const EXTRA: Attempt = (0, 1);
 /// The size in bytes above which a backup is not searched for keys.
 const MAYBE_EMPTY: u64 = 4 << 20;
 /// The interval at which the log's free space is compared with its margin, and the number of those
@@ -41,6 +49,7 @@ pub(crate) struct Plan {
     pub(crate) to: Location,
     pub(crate) every: Duration,
     pub(crate) keep: Retention,
+    pub(crate) cipher: Option<Arc<dyn Cipher>>,
 }
 
 /// The schedule, shared by the tasks of a server.
@@ -72,39 +81,21 @@ fn pause(bytes: u64) {
     std::thread::sleep(least_time(bytes));
 }
 
-/// The thread's end of a backup. `None` follows the last piece.
-struct Pieces<'a> {
-    /// Called before each piece is written.
-    make_way: &'a dyn Fn() -> io::Result<()>,
-    coming: Receiver<Option<Vec<u8>>>,
-    current: Option<Cursor<Vec<u8>>>,
-}
-
-impl Read for Pieces<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while let Some(piece) = &mut self.current {
-            let length = piece.read(buffer)?;
-            if length > 0 || buffer.is_empty() {
-                return Ok(length);
-            }
-            (self.make_way)()?;
-            let next = self.coming.recv_blocking();
-            self.current = next.map_err(|_| io::Error::other("it was cancelled"))?.map(Cursor::new);
-        }
-        Ok(0)
-    }
-}
-
 /// A member's target.
 pub(super) struct Target {
     plan: Plan,
-    port: Arc<Port>,
+    pub(super) port: Arc<Port>,
+    /// The Unix time of the server's start in milliseconds.
+    pub(super) started_ms: u64,
     schedule: Shared,
     verdicts: Verdicts,
     directories: Option<Directories>,
     /// The index of the last backup that was searched for keys.
     searched: AtomicU64,
-    threads: Arc<async_lock::Semaphore>,
+    /// The threads of each [`Use`].
+    threads: [Arc<async_lock::Semaphore>; 2],
+    /// The last pruning while it runs, and its start.
+    pruning: Mutex<(Weak<()>, Instant)>,
 }
 
 impl Target {
@@ -120,7 +111,7 @@ impl Target {
             }
             _ => None,
         };
-        let threads = Arc::new(async_lock::Semaphore::new(THREADS));
+        let threads = [(); 2].map(|()| Arc::new(async_lock::Semaphore::new(THREADS)));
         Self {
             plan,
             port,
@@ -129,6 +120,8 @@ impl Target {
             threads,
             directories,
             searched: 0.into(),
+            started_ms: clock::wall_ms(),
+            pruning: Mutex::new((Weak::new(), Instant::now())),
         }
     }
 
@@ -141,26 +134,100 @@ impl Target {
         tracing::warn!("server {}: {text}; check --backup-to {}", self.port.id(), self.plan.to);
     }
 
-    fn hangs(&self) -> String {
+    pub(super) fn hangs(&self) -> String {
         format!("{} has not answered earlier requests", self.plan.to)
     }
 
-    /// Runs blocking work on a thread, which nothing joins.
+    /// Returns the index of the cluster's last backup, unless this member is taking the next.
+    pub(super) fn scheduled(&self) -> Option<u64> {
+        let schedule = self.schedule.lock();
+        let is_working = schedule.running_on(now()) == Some(self.port.id());
+        schedule.last().filter(|_| !is_working).map(|last| last.result.index)
+    }
+
+    /// Returns the Unix time in milliseconds since which each member that gets turns has had one.
+    pub(super) fn outdated_ms(&self) -> u64 {
+        let round = self.plan.every
+            * u32::try_from(self.port.view().configuration.members.len()).unwrap_or(1);
+        let age = u64::try_from((round + Duration::from_secs(60)).as_millis());
+        clock::wall_ms().saturating_sub(age.unwrap_or(u64::MAX))
+    }
+
+    /// Returns a function that opens the target, and blocks.
+    pub(super) fn opener(&self) -> impl FnOnce() -> io::Result<Archive> + Send + use<> {
+        let (Plan { to, cipher, .. }, verdicts) = (self.plan.clone(), self.verdicts.clone());
+        let report = self.port.monitor().reports().get(&self.port.id()).cloned();
+        let at_most = report.map_or(0, |it| it.keys + it.history + it.log);
+        move || Ok(to.open()?.remembering(verdicts).encrypting(cipher).expecting(at_most))
+    }
+
+    /// Runs blocking work on the open target.
     async fn call<T: Send + 'static>(
         &self,
         work: impl FnOnce(Archive) -> io::Result<T> + Send + 'static,
     ) -> Result<T, String> {
-        let busy = self.threads.try_acquire_arc().ok_or_else(|| self.hangs())?;
-        let (location, (reply, answer)) = (self.plan.to.clone(), async_channel::bounded(1));
-        let verdicts = self.verdicts.clone();
+        let open = self.opener();
+        self.on_thread(Use::Backup, move || work(open()?)).await
+    }
+
+    /// Runs blocking work on a thread, which nothing joins.
+    pub(super) async fn on_thread<T: Send + 'static>(
+        &self,
+        of: Use,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> Result<T, String> {
+        let busy = self.threads[of as usize].try_acquire_arc().ok_or_else(|| self.hangs())?;
+        let (reply, answer) = async_channel::bounded(1);
         let run = move || {
-            let result = location.open().and_then(|archive| work(archive.remembering(verdicts)));
+            let result = work();
             drop(busy);
             let _ = reply.try_send(result);
         };
         let thread = std::thread::Builder::new().name(format!("copycat-{}-backup", self.port.id()));
         thread.spawn(run).map_err(|e| format!("cannot start a thread: {e}"))?;
         answer.recv().await.map_err(|_| "its thread has panicked")?.map_err(|e| e.to_string())
+    }
+
+    /// Returns a channel for the bytes of a file, which end with an empty message, and a function
+    /// that blocks while it passes them to `save`. Old files make way for it.
+    pub(super) fn writer<F>(
+        &self,
+        cluster: u128,
+        of: Use,
+        save: F,
+    ) -> (Sender<Vec<u8>>, impl FnOnce(&Archive) -> io::Result<u64> + Send + use<F>)
+    where
+        F: FnOnce(&Archive, &mut dyn Read) -> io::Result<u64> + Send,
+    {
+        let (directories, margin) = (self.directories.clone(), Margin::of(&self.port));
+        let ((sender, coming), id, keep) =
+            (async_channel::bounded(1), self.port.id(), self.plan.keep);
+        let write = move |archive: &Archive| {
+            let mut has_ended = false;
+            let mut bytes = Chunks::new(move || {
+                if has_ended {
+                    return Ok(Vec::new());
+                }
+                directories.iter().try_for_each(|it| it.make_way(archive, cluster, margin, of))?;
+                let next: Vec<u8> =
+                    coming.recv_blocking().map_err(|_| io::Error::other("it was cancelled"))?;
+                has_ended = next.is_empty();
+                Ok(next)
+            });
+            let saved = save(archive, &mut bytes);
+            drop(bytes);
+            // Otherwise a full target would never be pruned, even with a lower --backup-keep.
+            if saved.as_ref().is_err_and(is_full)
+                && let Ok(Some(deleted)) = archive.free_space(cluster, keep, &|_| ())
+            {
+                tracing::warn!(
+                    "server {id}: the backup target is full, so {deleted} was deleted early; add \
+                     space, or set --backup-keep"
+                );
+            }
+            saved
+        };
+        (sender, write)
     }
 
     fn saved(&self, name: Name, bytes: u64) -> Saved {
@@ -187,7 +254,7 @@ impl Target {
             if turn == 0 || free.is_some_and(|free| margin.is_short(free)) {
                 let directories = directories.clone();
                 let measure = move |archive| {
-                    let _ = directories.make_way(&archive, cluster, margin);
+                    let _ = directories.make_way(&archive, cluster, margin, Use::Backup);
                     directories.shared_bytes(&archive)
                 };
                 shared.store(self.call(measure).await.unwrap_or(0), Relaxed);
@@ -217,12 +284,6 @@ impl Target {
         }
     }
 
-    /// Returns the function by which a thread extends an attempt's deadline.
-    fn progress(&self, attempt: Attempt) -> impl Fn(u64) + Send + use<> {
-        let schedule = self.schedule.clone();
-        move |bytes| schedule.lock().advanced(now(), attempt, bytes)
-    }
-
     /// Takes a backup, and tells the schedule the result.
     pub(super) async fn back_up(self: Arc<Self>, cluster: u128, attempt: Attempt) {
         let error = self.attempt(cluster, attempt).await.err();
@@ -232,47 +293,61 @@ impl Target {
         self.schedule.lock().finished(now(), attempt, error.as_deref());
     }
 
+    /// Takes a backup beside the schedule, because this member's target has none to continue.
+    pub(super) async fn take_extra(&self, cluster: u128) {
+        let taken = runtime::timeout(PATIENCE.max(self.plan.every), self.attempt(cluster, EXTRA));
+        if let Err(error) = taken.await.unwrap_or_else(|_| Err(self.hangs())) {
+            self.warn(&format!("an extra backup failed: {error}"));
+        }
+    }
+
     async fn attempt(&self, cluster: u128, attempt: Attempt) -> Result<(), String> {
         // A target that hangs or lacks credentials is not worth a snapshot.
         self.call(|_| Ok(())).await?;
-        let time_ms = clock::wall_ms();
         let backup = self.snapshot(attempt).await?;
-        let name = Name { cluster, index: backup.index, time_ms };
-        let (sender, coming) = async_channel::bounded(1);
-        let (directories, margin) = (self.directories.clone(), Margin::of(&self.port));
-        let (id, keep, progress) = (self.port.id(), self.plan.keep, self.progress(attempt));
-        let save = self.call(move |archive| {
-            let make_way =
-                || directories.iter().try_for_each(|it| it.make_way(&archive, cluster, margin));
-            let mut pieces =
-                Pieces { make_way: &make_way, coming, current: Some(Cursor::default()) };
-            let saved = archive.save(name, &mut pieces);
-            drop(pieces);
-            match saved.as_ref().map_err(io::Error::kind) {
-                Ok(&bytes) => archive.vouch(name, bytes),
-                // Otherwise a full target would never be pruned, even with a lower --backup-keep.
-                Err(ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
-                    let freed = archive.paced(pause).free_space(cluster, keep, &progress);
-                    if let Ok(Some(deleted)) = freed {
-                        tracing::warn!(
-                            "server {id}: the backup target is full, so {deleted} was deleted \
-                             early; add space, or set --backup-keep"
-                        );
-                    }
-                }
-                Err(_) => {}
-            }
-            saved
+        // A restore to a moment relies on a time at which the state existed already.
+        let name = Name { cluster, index: backup.index, time_ms: clock::wall_ms() };
+        let (sender, write) = self.writer(cluster, Use::Backup, move |archive, from| {
+            archive.save(name, from).inspect(|&bytes| archive.vouch(name, bytes))
         });
+        let save = self.call(move |archive| write(&archive));
         let (bytes, fed) =
             futures_lite::future::zip(save, self.feed(attempt, backup, sender)).await;
         let bytes = fed.and(bytes)?;
-        let (saved, progress) = (self.saved(name, bytes), self.progress(attempt));
-        tracing::info!("server {id}: saved and verified {} ({bytes} bytes)", saved.location);
+        let saved = self.saved(name, bytes);
+        tracing::info!(
+            "server {}: saved and verified {} ({bytes} bytes)",
+            self.port.id(),
+            saved.location
+        );
         self.schedule.lock().verified(now(), attempt, saved);
-        let prune = move |archive: Archive| archive.paced(pause).retain(name, keep, &progress);
-        let pruned = self.call(prune).await;
-        pruned.map(drop).map_err(|e| format!("it is saved, but old ones cannot be deleted: {e}"))
+        self.prune(name).await
+    }
+
+    /// Deletes the files that a new backup makes obsolete. If that takes long, it goes on by itself.
+    async fn prune(&self, made: Name) -> Result<(), String> {
+        let (running, keep, id) = (Arc::new(()), self.plan.keep, self.port.id());
+        {
+            let mut last = self.pruning.lock().unwrap_or_else(PoisonError::into_inner);
+            if last.0.strong_count() > 0 && last.1.elapsed() < HUNG {
+                return Ok(());
+            }
+            *last = (Arc::downgrade(&running), Instant::now());
+        }
+        let waiting = Arc::new(());
+        let (waiter, failed) = (Arc::downgrade(&waiting), "old ones cannot be deleted");
+        let prune = self.call(move |archive| {
+            let (archive, _running) = (archive.paced(pause), running);
+            let backups = archive.retain(made, keep, &|_| ());
+            let pruned = backups.and(archive.retain_pieces(made, keep.newest));
+            if let (Err(error), 0) = (&pruned, waiter.strong_count()) {
+                tracing::warn!("server {id}: a backup is saved, but {failed}: {error}");
+            }
+            pruned
+        });
+        let pruned = runtime::timeout(PRUNING.min(self.plan.every / 2), prune).await;
+        drop(waiting);
+        pruned.unwrap_or(Ok(())).map_err(|e| format!("it is saved, but {failed}: {e}"))
     }
 
     /// Returns a backup with all writes that were acknowledged before the call.
@@ -292,14 +367,14 @@ impl Target {
         &self,
         attempt: Attempt,
         mut backup: Backup,
-        thread: Sender<Option<Vec<u8>>>,
+        thread: Sender<Vec<u8>>,
     ) -> Result<(), String> {
         let (mut bytes, mut began) = (0, Instant::now());
         while let Some(piece) = backup.pieces.next().await {
             let piece = piece.map_err(|refusal| format!("cannot read the snapshot: {refusal}"))?;
             let length = piece.len() as u64;
             self.schedule.lock().advanced(now(), attempt, length);
-            if thread.send(Some(piece)).await.is_err() {
+            if thread.send(piece).await.is_err() {
                 return Ok(());
             }
             if bytes % RELEASE + length >= RELEASE {
@@ -311,7 +386,7 @@ impl Target {
         }
         // The target reads the whole backup back.
         self.schedule.lock().advanced(now(), attempt, bytes);
-        let _ = thread.send(None).await;
+        let _ = thread.send(Vec::new()).await;
         Ok(())
     }
 

@@ -1,11 +1,13 @@
 //! Automatic backups. The members agree on a [`schedule`] by exchanging notes, a [`runner`] carries
-//! those, and a [`job`] takes one backup. The target is the only durable record.
+//! those, and a [`job`] takes one backup. Between backups, [`shipping`] writes the changes. The
+//! target is the only durable record.
 
 mod job;
 mod note;
 mod runner;
 mod schedule;
 mod sharing;
+mod shipping;
 #[cfg(test)]
 mod simulation;
 

@@ -3,13 +3,16 @@
 use super::job::{Plan, Shared, Target, now};
 use super::note::{Attempt, Millis};
 use super::schedule::{Raft, Schedule};
-use crate::engine::{MemberType, Role, decode, encode};
+use super::shipping::{Watched, ship};
+use crate::engine::{Index, MemberType, Role, ServerId, decode, encode};
 use crate::inbox::{Event, Inbox};
 use crate::port::Port;
 use async_channel::Receiver;
-use copycat_http::{BackupFailure, BackupStatus, GoodBackup};
+use copycat_http::{BackupFailure, BackupStatus, GoodBackup, ShippingFailure};
+use copycat_protocol::report::Report;
 use copycat_runtime::{self as runtime, JoinHandle};
 use futures_lite::future::or;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,9 +20,24 @@ use std::time::Duration;
 const TICK: Duration = Duration::from_millis(200);
 /// The time for which the view's figures may be those from before a member caught up.
 const STALE: Millis = 2000;
+/// The age of an unsaved change from which it needs an operator.
+const BEHIND_MS: u64 = 30_000;
 
-fn status(schedule: &Schedule, now: Millis) -> Option<BackupStatus> {
+fn status(
+    schedule: &Schedule,
+    unsaved: &Watched,
+    reports: BTreeMap<ServerId, Report>,
+    now: Millis,
+) -> Option<BackupStatus> {
+    let unsaved_ms =
+        unsaved.age_ms(reports.values().filter_map(|it| it.shipped).max().unwrap_or(0));
+    let failure = |(server, report): (u64, Report)| {
+        Some(ShippingFailure { server, error: report.shipping_error? })
+    };
     Some(BackupStatus {
+        unsaved_ms,
+        behind: unsaved_ms > BEHIND_MS,
+        shipping_failures: reports.into_iter().filter_map(failure).collect(),
         every_ms: schedule.every(now)?.unsigned_abs(),
         overdue: schedule.is_overdue(now),
         running_on: schedule.running_on(now),
@@ -50,6 +68,11 @@ struct Runner {
     inspection: Option<Inspection>,
     /// The time since which this member has the current state.
     current_since: Option<Millis>,
+    unsaved: Watched,
+    /// The last index of the log at the server's start.
+    at_start: Index,
+    /// The tasks that watch the changes and ship them, once the cluster takes backups.
+    shipping: Vec<JoinHandle<()>>,
 }
 
 /// The latest inspection of the target.
@@ -116,6 +139,11 @@ impl Runner {
         if let Some(note) = actions.send {
             self.inbox.offer(Event::BackupNote(encode(&note)));
         }
+        if self.shipping.is_empty() && raft.is_able && self.schedule.lock().every(now()).is_some() {
+            let ship = |target| ship(target, cluster, self.unsaved.clone(), self.at_start);
+            self.shipping.extend(self.target.clone().map(ship).map(runtime::spawn));
+            self.shipping.push(runtime::spawn(self.unsaved.clone().watch(self.port.clone())));
+        }
         let Some(target) = self.target.clone().filter(|_| cluster != 0) else { return };
         if actions.abandon {
             target.warn("a backup made no progress for minutes, and was given up");
@@ -151,16 +179,27 @@ pub(crate) fn run(
     port: Arc<Port>,
     inbox: Inbox,
     plan: Option<Plan>,
-    data: Option<std::path::PathBuf>,
+    (data, at_start): (Option<std::path::PathBuf>, Index),
     ended: Receiver<()>,
 ) -> impl Future<Output = ()> {
     let every = plan.as_ref().map(|it| it.every.as_millis().try_into().unwrap_or(Millis::MAX));
     let schedule = Shared::new(Schedule::new(port.id(), every, now()));
-    let shown = schedule.clone();
-    port.monitor().backups.show(move || status(&shown.lock(), now()));
+    let unsaved = Watched::new();
+    let shown = (schedule.clone(), unsaved.clone());
+    port.monitor().show_backups(move |reports| status(&shown.0.lock(), &shown.1, reports, now()));
     let target = plan.map(|plan| Arc::new(Target::new(plan, port.clone(), schedule.clone(), data)));
-    let mut runner =
-        Runner { port, inbox, schedule, target, task: None, inspection: None, current_since: None };
+    let mut runner = Runner {
+        port,
+        inbox,
+        schedule,
+        target,
+        task: None,
+        inspection: None,
+        current_since: None,
+        unsaved,
+        at_start,
+        shipping: Vec::new(),
+    };
     async move {
         let guard = runner.target.clone().map(|target| runtime::spawn(target.guard_log()));
         let steps = async {
@@ -171,7 +210,8 @@ pub(crate) fn run(
         };
         let _ = or(ended.recv(), steps).await;
         runner.cancel().await;
-        for task in guard.into_iter().chain(runner.inspection.map(|it| it.task)) {
+        let inspection = runner.inspection.map(|it| it.task);
+        for task in guard.into_iter().chain(inspection).chain(runner.shipping) {
             task.cancel().await;
         }
     }

@@ -35,6 +35,13 @@ impl Margin {
     }
 }
 
+/// The kinds of files that a member writes to its target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Use {
+    Backup,
+    Piece,
+}
+
 /// A directory of backups, and that of the data.
 #[derive(Clone, Debug)]
 pub(super) struct Directories {
@@ -50,12 +57,12 @@ impl Directories {
         rustix::fs::statvfs(&self.data).ok().map(|it| it.f_bavail.saturating_mul(it.f_frsize))
     }
 
-    /// Returns the bytes that the backups of any cluster take from the data's file system.
+    /// Returns the bytes that the files of any cluster take from the data's file system.
     pub(super) fn shared_bytes(&self, archive: &Archive) -> io::Result<u64> {
         self.shared_free().map_or(Ok(0), |_| archive.bytes())
     }
 
-    /// Deletes a cluster's old backups until the log has its margin.
+    /// Deletes a cluster's old files until the log has its margin.
     ///
     /// # Errors
     /// [`ErrorKind::StorageFull`] if no further bytes may be written.
@@ -64,6 +71,7 @@ impl Directories {
         archive: &Archive,
         cluster: u128,
         margin: Margin,
+        of: Use,
     ) -> io::Result<()> {
         let Some(mut free) = self.shared_free() else { return Ok(()) };
         // Some file systems show the space of a deleted file only later.
@@ -77,7 +85,8 @@ impl Directories {
             free += bytes;
         }
         let text = "the log needs the rest of the disk: enlarge it, or back up to another one";
-        if free < margin.needed {
+        // Pieces leave space for the backup that lets them go.
+        if free < if of == Use::Piece { margin.wanted } else { margin.needed } {
             Err(io::Error::new(ErrorKind::StorageFull, text))
         } else {
             Ok(())

@@ -95,9 +95,9 @@ impl Backups {
         let list = move |target: crate::backup::archive::Location| -> std::io::Result<Self> {
             let archive = target.open()?;
             let clusters = Some(archive.list()?.iter().map(|name| name.cluster).collect());
-            let advice = match archive.newest_of_each(|_| true)?.as_slice() {
+            let advice = match archive.newest_of_each()?.as_slice() {
                 [] => format!("none passes verification, so check {target}"),
-                [(name, _)] => format!("restore the newest with {restore} {}", target.of(name)),
+                [one] => format!("restore the newest with {restore} {}", target.of(one.last)),
                 several => format!(
                     "the newest of each cluster, latest first, are {}; name one with {restore}",
                     target.describe(several)

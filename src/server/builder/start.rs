@@ -516,6 +516,8 @@ pub(crate) fn start(
         memory,
         gate: gate.clone(),
     };
+    #[cfg(feature = "http")]
+    let at_start = engine.storage().last_index();
     let driver =
         Arc::new(Mutex::new(Some(Driver::new(engine, wiring, settings.durability, random()?))));
     let woken = (waiters, feeds.clone(), changes);
@@ -549,15 +551,18 @@ pub(crate) fn start(
     tasks.extend(
         doors.client.map(|own| runtime::spawn(listen(own, hall(clients, false), ended.clone()))),
     );
+    let data = match &settings.storage {
+        Some(crate::Storage::Mapped(data)) => Some(data.clone()),
+        _ => None,
+    };
+    let new_admin = data.as_ref().map(|data| data.join(copycat_storage::NEW_ADMIN));
+    tasks.extend(new_admin.map(|it| runtime::spawn(port.clone().add_new_admin(it, ended.clone()))));
     #[cfg(feature = "http")]
     tasks.push(runtime::spawn(backups::run(
         port.clone(),
         inbox.clone(),
         settings.backups.take(),
-        match &settings.storage {
-            Some(crate::Storage::Mapped(data)) => Some(data.clone()),
-            _ => None,
-        },
+        (data, at_start),
         ended.clone(),
     )));
     let stop = inbox.stop.clone();

@@ -2,7 +2,7 @@
 
 use super::Builder;
 use super::plan::{Serve, Settings, Storage};
-use crate::backup::archive::{Location, Retention};
+use crate::backup::archive::{Cipher, Location, Retention};
 use crate::backups::Plan;
 use crate::descriptors::Descriptors;
 use crate::engine::machine::{MachineType, StateMachine};
@@ -106,7 +106,12 @@ impl Builder<Store> {
 
     /// Works like [`backups`](Self::backups), and can keep daily ones too.
     pub fn backups_retaining(self, to: Location, every: Duration, keep: Retention) -> Self {
-        self.with(|s| s.backups = Some(Plan { to, every, keep }))
+        self.with(|s| s.backups = Some(Plan { to, every, keep, cipher: None }))
+    }
+
+    /// Encrypts all that is written to the target of the backups, which must be set before.
+    pub fn encrypt_backups(self, cipher: Arc<dyn Cipher>) -> Self {
+        self.with(|s| s.backups = s.backups.take().map(|it| Plan { cipher: Some(cipher), ..it }))
     }
 
     /// Adds keys and locks to the HTTP API.

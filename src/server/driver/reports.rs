@@ -43,8 +43,7 @@ impl Driver {
             return;
         }
         let Some(report) = self.engine.report() else { return };
-        let (backups, empty_backup) = monitor.backups.own();
-        let report = Report { backups, empty_backup, ..report };
+        let report = monitor.backups.complete(report);
         last.made_at = now;
         self.worker.hurry(report.rate.is_some());
         monitor.reports().insert(self.id, report.clone());

@@ -1,10 +1,12 @@
 //! The way of peers' notes to the schedule of automatic backups, and of its status to readers.
 
-use crate::engine::ServerId;
+use crate::engine::{Index, ServerId};
 use async_channel::{Receiver, Sender};
 #[cfg(feature = "http")]
 use copycat_http::BackupStatus;
+use copycat_protocol::report::Report;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, PoisonError};
 
 /// The maximum number of unread notes, and the maximum size of one in bytes. Others are dropped.
 const NOTES: usize = 256;
@@ -15,6 +17,8 @@ pub(crate) struct Backups {
     pub(crate) shared_bytes: AtomicU64,
     /// The index of this member's last backup without keys, or 0.
     pub(crate) empty: AtomicU64,
+    /// The fields `shipped` and `shipping_error` of this member's report.
+    shipped: Mutex<(Option<Index>, Option<String>)>,
     sender: Sender<(ServerId, Vec<u8>)>,
     pub(crate) notes: Receiver<(ServerId, Vec<u8>)>,
     #[cfg(feature = "http")]
@@ -27,6 +31,7 @@ impl Default for Backups {
         Self {
             shared_bytes: 0.into(),
             empty: 0.into(),
+            shipped: Mutex::default(),
             sender,
             notes,
             #[cfg(feature = "http")]
@@ -36,9 +41,17 @@ impl Default for Backups {
 }
 
 impl Backups {
-    /// Returns `shared_bytes` and `empty`.
-    pub(crate) fn own(&self) -> (u64, Option<u64>) {
-        (self.shared_bytes.load(Relaxed), Some(self.empty.load(Relaxed)).filter(|&it| it > 0))
+    /// Adds the state of the backups to this member's report.
+    pub(crate) fn complete(&self, report: Report) -> Report {
+        let (shipped, shipping_error) =
+            self.shipped.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let empty_backup = Some(self.empty.load(Relaxed)).filter(|&it| it > 0);
+        let backups = self.shared_bytes.load(Relaxed);
+        Report { backups, empty_backup, shipped, shipping_error, ..report }
+    }
+
+    pub(crate) fn set_shipped(&self, index: Option<Index>, error: Option<String>) {
+        *self.shipped.lock().unwrap_or_else(PoisonError::into_inner) = (index, error);
     }
 
     /// Queues a member's note, if necessary in place of the oldest one.

@@ -67,7 +67,7 @@ pub(crate) struct Monitor {
     pub(crate) timeline: Timeline,
     round_trips: Mutex<BTreeMap<ServerId, Duration>>,
     reporter: OnceLock<Reporter>,
-    reports: Mutex<BTreeMap<ServerId, Report>>,
+    reports: Arc<Mutex<BTreeMap<ServerId, Report>>>,
 }
 
 impl fmt::Debug for Monitor {
@@ -86,6 +86,20 @@ impl Monitor {
     /// Returns the last report of each member's disk, with this server's.
     pub(crate) fn reports(&self) -> std::sync::MutexGuard<'_, BTreeMap<ServerId, Report>> {
         self.reports.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sets the source of the status of the backups, which is given the members' reports.
+    #[cfg(feature = "http")]
+    pub(crate) fn show_backups<F>(&self, status: F)
+    where
+        F: Fn(BTreeMap<ServerId, Report>) -> Option<copycat_http::BackupStatus>,
+        F: Send + Sync + 'static,
+    {
+        let reports = self.reports.clone();
+        self.backups.show(move || {
+            let reports = reports.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            status(reports)
+        });
     }
 
     pub(crate) fn flushes(&self) -> MutexGuard<'_, Times> {

@@ -11,8 +11,8 @@ use crate::secret;
 use async_channel::{Receiver, Sender};
 use copycat_protocol::Code;
 use copycat_protocol::access::{
-    ANONYMOUS, Access, AccessChange, AccessError, Bearer, ClusterRight, Hash, MEMBER, Proof, Right,
-    Rights, SECRET_PREFIX, Signer, Space, Token,
+    ANONYMOUS, AWAITED, Access, AccessChange, AccessError, Bearer, ClusterRight, Hash, MEMBER,
+    Proof, Right, Rights, SECRET_PREFIX, Signer, Space, Token,
 };
 use copycat_protocol::codec::Decoder;
 use copycat_protocol::limits::Limit;
@@ -343,7 +343,10 @@ impl Port {
             }
         }
         // Tokens are about to be turned on, and this may be the first one. The caller should retry.
-        let is_unclaimed = || verdict.is_err() && self.gate.table().0.is_unclaimed();
+        let is_unclaimed = || {
+            let (access, _) = self.gate.table();
+            verdict.is_err() && (access.is_unclaimed() || access.find(&AWAITED).is_some())
+        };
         if is_ours && (verdict == Err(AccessError::NoToken) || is_unclaimed()) {
             return (None, Err(Refusal::NoLeader));
         }

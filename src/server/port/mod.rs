@@ -10,6 +10,7 @@ mod access;
 pub(crate) mod jwt;
 #[cfg(feature = "http")]
 mod limits;
+mod new_admin;
 mod pause;
 mod poll;
 mod polls;

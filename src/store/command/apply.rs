@@ -167,7 +167,10 @@ impl Store {
                 self.end_hosted(|other| host.replaces(other), context);
                 Output::Done
             }
-            C::SetQuota(ref quota) => self.quotas.set(quota.clone(), &self.keys),
+            C::SetQuota(ref quota) => {
+                self.unversioned.note_limits(context);
+                self.quotas.set(quota.clone(), &self.keys)
+            }
             C::SetMemory { bytes } => {
                 self.quotas.memory = Some(bytes);
                 Output::Done

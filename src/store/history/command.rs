@@ -10,6 +10,9 @@ impl Store {
         command: &Command,
         context: &mut Context<Event>,
     ) -> Output {
+        if matches!(command, Command::SetBudget(_) | Command::SetLag { .. }) {
+            self.unversioned.note_limits(context);
+        }
         let (history, latest) = (&mut self.history, context.index() - 1);
         match *command {
             Command::Undo(ref undo) => {

@@ -22,7 +22,7 @@ pub(crate) mod past;
 pub(crate) mod queries;
 mod quiet;
 pub(crate) mod removed;
-mod retention;
+pub(crate) mod retention;
 mod revisions;
 pub(crate) mod shed;
 pub(crate) mod snapshot;

@@ -53,6 +53,11 @@ impl Removed {
         self.order.is_empty() && self.floor == 0
     }
 
+    /// Returns an index after which nothing was removed.
+    pub(crate) fn latest(&self) -> u64 {
+        self.order.back().map_or(self.floor, |(index, _)| *index)
+    }
+
     pub(crate) fn note(&mut self, key: Arc<[u8]>, index: u64) {
         self.order.push_back((index, Arc::clone(&key)));
         self.index.insert(key, index);
@@ -102,6 +107,12 @@ impl Removed {
     pub(crate) fn after_index(&self, after: u64) -> Option<impl Iterator<Item = (&[u8], u64)>> {
         let first = self.order.partition_point(|(index, _)| *index <= after);
         (self.floor <= after).then(|| self.order.range(first..).map(|(at, key)| (&**key, *at)))
+    }
+
+    /// Does the same for only their keys, which it shares.
+    pub(crate) fn keys_after(&self, after: u64) -> Option<impl Iterator<Item = Arc<[u8]>>> {
+        let latest = self.order.iter().rev().take_while(move |(index, _)| *index > after);
+        (self.floor <= after).then(|| latest.map(|(_, key)| key.clone()))
     }
 
     /// Returns whether certainly no key in a span was removed at these indexes. Unless

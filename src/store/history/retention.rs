@@ -19,6 +19,9 @@ const LAG_TOLERANCE: u64 = 1000;
 /// The number of lags that are kept for the times of keys. Each outage makes one.
 const LAGS: usize = 4096;
 
+/// See [`History::lasting`].
+pub(crate) type Lasting = (Option<u64>, std::collections::BTreeMap<Index, i64>);
+
 impl History {
     pub(super) fn budget(&self) -> u64 {
         match self.is_replicated {
@@ -97,6 +100,15 @@ impl History {
             self.drop_oldest(oldest, 0, context);
         }
         self.archive.erase(through);
+    }
+
+    /// Returns the part of the history that a restore keeps: its budget and the lags.
+    pub(crate) fn lasting(&self) -> Lasting {
+        (self.extent.budget, self.extent.lags.clone())
+    }
+
+    pub(crate) fn set_lasting(&mut self, lasting: Lasting) {
+        (self.extent.budget, self.extent.lags) = lasting;
     }
 
     /// Records a lag. Those below the floor stay if keys `are_dated`.

@@ -88,6 +88,7 @@ impl Store {
         }
         self.insert(record.with(Meta { expiry: expiry(key, ttl_ms, context), ..meta }), session);
         self.record_touch(&record, ttl_ms, context);
+        self.unversioned.note_touch(key, context);
         Output::Touched { version }
     }
 

@@ -122,6 +122,12 @@ impl Store {
     /// its session's part unless the key has them `now`, too. Returns the record for the history.
     fn forget(&mut self, record: &Record, now: Meta, context: &mut Context<Event>) -> Record {
         let retired = self.retire(record, context);
+        self.uncount(record, now, context);
+        retired
+    }
+
+    /// Does the same, except for the record's entries.
+    pub(crate) fn uncount(&mut self, record: &Record, now: Meta, context: &mut Context<Event>) {
         self.sizes.remove(record);
         self.quotas.remove(record);
         self.batches.remove(record);
@@ -136,7 +142,6 @@ impl Store {
             part.keys.remove(record.key());
             self.forget_empty_part(before.session);
         }
-        retired
     }
 
     /// Removes a key. Returns the version that it had.

@@ -71,6 +71,14 @@ impl Quotas {
         Output::Done
     }
 
+    /// Returns the same limits with the usage of these keys.
+    pub(crate) fn recounted(mut self, keys: &Keys) -> Self {
+        for PrefixUsage { prefix, bytes, keys: count } in std::mem::take(&mut self.prefixes) {
+            self.set(Quota::Prefix { prefix, bytes: bytes.most, keys: count.most }, keys);
+        }
+        self
+    }
+
     /// Returns the positions of the prefixes that a key has.
     fn matching(&self, mut key: &[u8]) -> Vec<usize> {
         let (mut found, mut rest) = (Vec::new(), &self.prefixes[..]);

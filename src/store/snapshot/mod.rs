@@ -21,6 +21,7 @@ use crate::history::removed::{FrozenRemoved, Local, Removed};
 use crate::history::shed::Shed;
 use crate::history::snapshot::FrozenHistory;
 use crate::quotas::Quotas;
+use crate::shipping::Unversioned;
 use crate::values::{FrozenValues, StoredValues, given_up::StoredLost};
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Frozen, SnapshotError, SnapshotReader, SnapshotWriter};
@@ -54,6 +55,7 @@ copycat_protocol::numbered_fields! {
         9 => archived_times: Vec<u64>,
         10 => is_guarded: bool,
         11 => erasures: KeyErasures,
+        12 => last_touch: u64,
     }
 }
 
@@ -95,6 +97,7 @@ impl FrozenStore {
                 removals: store.removals.0.iter().cloned().collect(),
                 is_guarded: store.history.is_guarded,
                 erasures: store.history.erasures.clone(),
+                last_touch: store.unversioned.last_touch,
                 ..StoreFields::default()
             },
             history: store.history.freeze(),
@@ -192,6 +195,7 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>, empty: Store) -> Result<Stor
     }
     let mut store = Store { last_token, last_watch, ..empty };
     store.values.is_on = version >= 10;
+    store.unversioned = Unversioned::at(reader.index(), None);
     let (records, tallies) = records::read(reader, count, version, &mut store, "keys")?;
     if tallies.iter().any(|tally| tally.is_unsorted) {
         return Err(SnapshotError::Malformed("keys out of order".into()));
@@ -210,6 +214,8 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>, empty: Store) -> Result<Stor
         let parts = (fields.archived, fields.archived_times);
         let archive = fields.archive.completed(parts, reader, store.values.keeps_copies())?;
         (store.history.is_guarded, store.history.erasures) = (fields.is_guarded, fields.erasures);
+        let last_touch = fields.is_guarded.then_some(fields.last_touch);
+        store.unversioned = Unversioned::at(reader.index(), last_touch);
         store.lock_sessions = lock_sessions.into_iter().collect();
         store.removals.0 = removals.into_iter().collect();
         store.alarms = alarms;

@@ -2,7 +2,7 @@
 
 use super::kit::{backup, name};
 use crate::harness::{Cluster, Directory, Server, beside, peek, turn, wait_for};
-use copycat_server::backup::archive::{Archive, Location, Name, Retention};
+use copycat_server::backup::archive::{Archive, Early, Location, Name, Retention};
 use std::collections::BTreeSet;
 use std::fs;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -90,7 +90,10 @@ fn good_daily_backups_stay_unless_a_number_is_given() {
 fn full_target_loses_its_oldest_hourly_backups_down_to_a_floor() {
     let files = Directory::new();
     let archive = hourly(&files, 46..70);
-    let free = |keep| archive.free_space(1, keep, &|_| ()).unwrap().map(|it| it.index);
+    let free = |keep| match archive.free_space(1, keep, &|_| ()).unwrap()? {
+        Early::Backup(name) => Some(name.index),
+        Early::Pieces => panic!("there are no pieces"),
+    };
     assert_eq!(free(Retention { days: 0, ..WEEK }), None);
     // Hour 47 is the last of its day.
     for hour in (46..58).filter(|&hour| hour != 47) {

@@ -26,10 +26,21 @@ pub(in crate::cli) fn summary(status: &BackupStatus) -> String {
         }
         None => "no good one is known".into(),
     });
+    parts.push(match (status.unsaved_ms, status.behind) {
+        (0, _) => "a loss of all servers would lose nothing".into(),
+        (ms, behind) => format!(
+            "{}a loss of all servers would lose the last {} of changes",
+            if behind { "BEHIND, " } else { "" },
+            age(ms.next_multiple_of(1000))
+        ),
+    });
     parts.extend(status.running_on.map(|server| format!("server {server} is taking one")));
     parts.extend(status.failure.as_ref().map(|failure| {
         let (age, error) = (age(failure.age_ms), escape::field(&failure.error));
         format!("attempt {} failed {age} ago on server {}: {error}", failure.count, failure.server)
+    }));
+    parts.extend(status.shipping_failures.iter().map(|failure| {
+        format!("server {} cannot write changes: {}", failure.server, escape::field(&failure.error))
     }));
     parts.join("; ")
 }

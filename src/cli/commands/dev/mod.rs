@@ -190,7 +190,7 @@ impl Dev {
                 server =
                     server.etcd_address(at.to_string()).advertise_etcd(dialable(at).to_string());
             }
-            let server = self.tuning.apply(server, places.len() as u64);
+            let server = self.tuning.apply(server, places.len() as u64)?;
             servers.push(server.bootstrap(members.clone())?);
         }
         let stoppers = servers.iter().map(Server::stopper).collect();

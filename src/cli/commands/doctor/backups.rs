@@ -1,4 +1,4 @@
-//! The age of the last good backup.
+//! The age of the last good backup, and of the changes that no target has.
 
 use super::Finding;
 use crate::cli::commands::cluster::backups::{read, summary};
@@ -8,15 +8,12 @@ const REMEDY: &str = "check that a member with --backup-to runs, and can write t
 
 pub(super) fn finding(client: &Client) -> Finding {
     match read(client) {
-        Ok(Some(it)) if it.overdue => Finding::fault("backups", summary(&it), REMEDY),
-        Ok(Some(it)) if it.failure.is_some() || it.last.is_none() => {
+        Ok(Some(it)) if it.overdue || it.behind => Finding::fault("backups", summary(&it), REMEDY),
+        Ok(Some(it))
+            if it.failure.is_some() || it.last.is_none() || !it.shipping_failures.is_empty() =>
+        {
             Finding::advice("backups", summary(&it), REMEDY)
         }
-        Ok(Some(it)) if it.last.as_ref().is_some_and(|last| last.lacks_keys) => Finding::advice(
-            "backups",
-            summary(&it),
-            "wait for the next one, or run copycat snapshot save",
-        ),
         Ok(Some(it)) => Finding::ok("backups", summary(&it)),
         Ok(None) => Finding::skipped("backups", "no member has --backup-to"),
         Err(failure) => Finding::skipped("backups", failure.text),

@@ -3,7 +3,7 @@
 mod formats;
 mod lines;
 
-use super::backup_source::Source;
+use super::backup_source::{Identity, Source, time_text};
 use crate::cli::http::client::Client;
 use crate::cli::http::lease::PATIENCE;
 use crate::cli::http::listing::{self, Listing, Wanted};
@@ -49,11 +49,13 @@ pub(in crate::cli) struct Export {
     #[arg(required_unless_present_any = ["from_backup", "format"])]
     #[arg(default_value = "-", hide_default_value = true)]
     file: PathBuf,
-    /// Read a backup instead of a cluster: a file, or the newest in a directory or at
+    /// Read a backup instead of a cluster: a file, or the newest state in a directory or at
     /// s3://BUCKET/PREFIX; `-` is standard input
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["resume", "at"])]
+    #[arg(long, value_name = "FILE", conflicts_with = "resume")]
     #[arg(conflicts_with_all = ["endpoints", "ca", "tls", "token", "token_file"])]
     from_backup: Option<PathBuf>,
+    #[command(flatten)]
+    identity: Identity,
     /// Export only keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: OsString,
@@ -166,7 +168,7 @@ impl Export {
     }
 
     fn run_offline(&self, backup: &Path) -> Result<(), Failure> {
-        let mut source = Source::open(backup)?;
+        let mut source = Source::open(backup, self.at.at.as_ref(), self.identity.read()?)?;
         if source.of_etcd()?.is_some() {
             return Err(Failure::new(format!("{}: {}", source.name, super::from_etcd::ADVICE)));
         }
@@ -180,17 +182,21 @@ impl Export {
         });
         let part = part.transpose()?;
         let saved = source.keys()?;
+        let index = source.state().map_or(saved.index(), |state| state.index);
+        if let Some(state) = source.state().filter(|_| self.at.at.is_some()) {
+            out::note(format_args!("this is the state of {}", time_text(state.time_ms)));
+        }
         let (prefix, lines) = (self.prefix.as_bytes(), Lines::default());
         let mut items = saved.try_items(prefix);
         let unread = |e| Failure::new(format!("{name}: {e}"));
         let next = || Ok(items.next().transpose().map_err(unread)?.map(listed));
         if let Some(kind) = self.format {
-            return self.write_as(kind, saved.index(), next);
+            return self.write_as(kind, index, next);
         }
         let Some(part) = part else {
             let (keys, left_out) = ahead::write_within(4, |to| lines.write(prefix, next, to))?;
             self.check_keys(keys)?;
-            return self.report(saved.index(), keys, left_out);
+            return self.report(index, keys, left_out);
         };
         let failed = |e: std::io::Error| Failure::new(format!("{}: {e}", part.display()));
         let mut to = BufWriter::new(create(&part).map_err(failed)?);
@@ -201,7 +207,7 @@ impl Export {
         });
         let (keys, left_out) = written.inspect_err(|_| drop(fs::remove_file(&part)))?;
         destination::publish(&part, &self.file, self.force).map_err(failed)?;
-        self.report(saved.index(), keys, left_out)
+        self.report(index, keys, left_out)
     }
 
     pub(in crate::cli) fn run(mut self) -> Result<(), Failure> {
@@ -220,6 +226,9 @@ impl Export {
         }
         if let Some(backup) = &self.from_backup {
             return self.run_offline(backup);
+        }
+        if !self.identity.files.is_empty() {
+            return Err(Failure::with_code("--identity needs --from-backup", 2));
         }
         let (client, prefix) = (self.target.client(), self.prefix.as_bytes());
         if let Some(kind) = self.format {

@@ -1,7 +1,6 @@
 //! Backups in a directory. A file gets its name only after it is flushed and verified.
 
-use super::medium::{Listing, Medium, Stamp, Verify};
-use super::name::Name;
+use super::medium::{Files, Medium, Stamp, Verify};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufWriter, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
@@ -36,10 +35,6 @@ fn sync(directory: &Path) -> io::Result<()> {
 }
 
 impl Directory {
-    fn path(&self, name: Name, suffix: &str) -> PathBuf {
-        self.0.join(format!("{name}{suffix}"))
-    }
-
     fn create(&self) -> io::Result<()> {
         let path = std::path::absolute(&self.0)?;
         let missing = path.ancestors().take_while(|it| !it.exists()).count();
@@ -48,30 +43,22 @@ impl Directory {
         }
         path.ancestors().skip(1).take(missing).try_for_each(sync)
     }
-
-    fn names(&self, suffix: &str) -> io::Result<Listing> {
-        let entries = match fs::read_dir(&self.0) {
-            Err(e) if e.kind() == ErrorKind::NotFound => return Ok(Listing::new()),
-            entries => entries?,
-        };
-        let name = |entry: fs::DirEntry| {
-            let name = Name::parse(entry.file_name().to_str()?.strip_suffix(suffix)?)?;
-            let file = entry.path().metadata().ok().filter(fs::Metadata::is_file)?;
-            let version = format!("{}.{}", file.ctime(), file.ctime_nsec());
-            Some((name, Stamp { bytes: file.len(), version }))
-        };
-        entries.filter_map(|entry| entry.map(name).transpose()).collect()
-    }
 }
 
 impl Medium for Directory {
-    fn write(&self, name: Name, from: &mut dyn Read, verify: Verify<'_>) -> io::Result<u64> {
+    fn write(
+        &self,
+        name: &str,
+        from: &mut dyn Read,
+        _: u64,
+        verify: Verify<'_>,
+    ) -> io::Result<u64> {
         self.create()?;
-        let part = self.path(name, PARTIAL);
+        let part = self.0.join(format!("{name}{PARTIAL}"));
         let file = File::options().write(true).create_new(true).mode(0o600).open(&part)?;
         let saved = fill(file, from).and_then(|bytes| {
             verify(&mut File::open(&part)?)?;
-            fs::rename(&part, self.path(name, ""))?;
+            fs::rename(&part, self.0.join(name))?;
             sync(&self.0).map(|()| bytes)
         });
         if saved.is_err() {
@@ -84,17 +71,29 @@ impl Medium for Directory {
         Ok(Box::new(File::open(self.0.join(file))?))
     }
 
-    fn list(&self) -> io::Result<Listing> {
-        self.names("")
+    fn list(&self, stem: &str, after: &str) -> io::Result<Files> {
+        let entries = match fs::read_dir(&self.0) {
+            Err(e) if e.kind() == ErrorKind::NotFound => return Ok(Files::new()),
+            entries => entries?,
+        };
+        let name = |entry: fs::DirEntry| {
+            let name = entry.file_name().into_string().ok();
+            let name = name.filter(|it| it.starts_with(stem) && **it > *after)?;
+            let file = entry.path().metadata().ok().filter(fs::Metadata::is_file)?;
+            let version = format!("{}.{}", file.ctime(), file.ctime_nsec());
+            Some((name, Stamp { bytes: file.len(), version }))
+        };
+        entries.filter_map(|entry| entry.map(name).transpose()).collect()
     }
 
-    fn delete(&self, name: Name) -> io::Result<()> {
-        fs::remove_file(self.path(name, ""))
+    fn delete(&self, file: &str) -> io::Result<()> {
+        fs::remove_file(self.0.join(file))
     }
 
-    fn sweep(&self, newer: Name) -> io::Result<()> {
-        let mut stale = self.names(PARTIAL)?.into_keys().filter(|&name| newer.supersedes(name));
-        stale.try_for_each(|name| match fs::remove_file(self.path(name, PARTIAL)) {
+    fn sweep(&self, stem: &str, is_stale: &dyn Fn(&str) -> bool) -> io::Result<()> {
+        let all = self.list(stem, "")?.into_keys();
+        let mut stale = all.filter(|file| file.strip_suffix(PARTIAL).is_some_and(is_stale));
+        stale.try_for_each(|file| match self.delete(&file) {
             Err(e) if e.kind() == ErrorKind::NotFound => Ok(()),
             removed => removed,
         })

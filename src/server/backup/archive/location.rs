@@ -1,6 +1,7 @@
 //! The syntax of a backup target.
 
-use super::name::Name;
+use super::chain::Link;
+use super::pieces::Newest;
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -68,10 +69,13 @@ impl fmt::Display for Location {
 }
 
 impl Location {
-    /// Lists backups at this location with their sizes, for a message.
+    /// Lists the files that restore the newest states at this location, for a message.
     #[must_use]
-    pub fn describe(&self, backups: &[(Name, u64)]) -> String {
-        let one = |(name, bytes): &(Name, u64)| format!("{} ({bytes} bytes)", self.of(name));
+    pub fn describe(&self, backups: &[Newest]) -> String {
+        let one = |&Newest { backup, bytes, last }: &Newest| match last {
+            Link::Backup(_) => format!("{} ({bytes} bytes)", self.of(backup)),
+            Link::Piece(_) => format!("{} (after {backup} of {bytes} bytes)", self.of(last)),
+        };
         let named: Vec<_> = backups.iter().take(NAMED).map(one).collect();
         if named.is_empty() { "none".into() } else { named.join(", ") }
     }

@@ -1,6 +1,5 @@
 //! The operations that directories and buckets share.
 
-use super::name::Name;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read};
 
@@ -11,7 +10,8 @@ pub(super) struct Stamp {
     pub(super) version: String,
 }
 
-pub(super) type Listing = BTreeMap<Name, Stamp>;
+/// Files by their names.
+pub(super) type Files = BTreeMap<String, Stamp>;
 
 /// Returns true for a failure of the network, a server or memory, which says nothing about a file.
 pub(super) fn is_outage(error: &io::Error) -> bool {
@@ -22,16 +22,23 @@ pub(super) fn is_outage(error: &io::Error) -> bool {
 pub(super) type Verify<'a> = &'a dyn Fn(&mut dyn Read) -> io::Result<()>;
 
 pub(super) trait Medium: Send + Sync {
-    /// Stores a backup, and keeps it only if it passes the check. Returns its size in bytes.
-    fn write(&self, name: Name, from: &mut dyn Read, verify: Verify<'_>) -> io::Result<u64>;
+    /// Stores a file of `at_most` about so many bytes, and keeps it only if it passes the check.
+    /// Returns its size in bytes.
+    fn write(
+        &self,
+        file: &str,
+        from: &mut dyn Read,
+        at_most: u64,
+        verify: Verify<'_>,
+    ) -> io::Result<u64>;
 
     fn read(&self, file: &str) -> io::Result<Box<dyn Read>>;
 
-    /// Returns the files that are named like complete backups.
-    fn list(&self) -> io::Result<Listing>;
+    /// Returns the files whose names begin with `stem`, and sort after `after`.
+    fn list(&self, stem: &str, after: &str) -> io::Result<Files>;
 
-    fn delete(&self, name: Name) -> io::Result<()>;
+    fn delete(&self, file: &str) -> io::Result<()>;
 
-    /// Deletes the partial backups that `newer` supersedes.
-    fn sweep(&self, newer: Name) -> io::Result<()>;
+    /// Deletes the unfinished writes of those files with a stem that are stale.
+    fn sweep(&self, stem: &str, is_stale: &dyn Fn(&str) -> bool) -> io::Result<()>;
 }

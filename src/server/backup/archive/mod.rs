@@ -1,9 +1,12 @@
-//! Backups in a directory or an S3 bucket. Every call blocks.
+//! Backups and their pieces in a directory or an S3 bucket. Every call blocks.
 
+mod chain;
+mod checked;
 mod directory;
 mod location;
 mod medium;
 mod name;
+mod pieces;
 mod retention;
 #[cfg(feature = "remote-backups")]
 mod s3;
@@ -11,15 +14,21 @@ mod s3;
 mod tests;
 mod verdicts;
 
+pub use chain::{Chain, Link, Route};
+pub use checked::{Cipher, is_encrypted};
 pub use location::Location;
-pub use name::Name;
+pub use name::{Name, Piece};
+pub use pieces::Newest;
 pub use retention::Retention;
 pub use verdicts::Verdicts;
 
 use super::BackupError;
 use super::reader::{Header, Reader};
-use medium::{Listing, Medium, Stamp, is_outage};
+use medium::{Medium, Stamp, is_outage};
+use name::STEM;
+use std::collections::BTreeMap;
 use std::io::{self, BufReader, ErrorKind, Read};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The time without progress after which an attempt at an S3 request fails, and the time for which
@@ -32,6 +41,16 @@ pub struct Archive {
     medium: Box<dyn Medium>,
     verdicts: Verdicts,
     pause: fn(u64),
+    cipher: Option<Arc<dyn Cipher>>,
+    /// An estimate in bytes that the next file does not exceed by much.
+    at_most: u64,
+}
+
+/// A backup in a listing.
+struct Listed {
+    stamp: Stamp,
+    /// The checksum of its bytes, which is known if they are encrypted.
+    checksum: Option<u32>,
 }
 
 /// A reader that calls a function with the number of bytes of each read.
@@ -72,13 +91,28 @@ impl Location {
             #[cfg(not(feature = "remote-backups"))]
             Self::S3 { .. } => return Err(at(self, &io::Error::other("this build lacks S3"))),
         };
-        let verdicts = Verdicts::default();
-        Ok(Archive { location: self.clone(), medium, verdicts, pause: |_| () })
+        let (location, verdicts) = (self.clone(), Verdicts::default());
+        Ok(Archive { location, medium, verdicts, pause: |_| (), cipher: None, at_most: 0 })
     }
 }
 
 fn read_through(stored: impl Read) -> Result<Header, BackupError> {
     Reader::new(BufReader::with_capacity(1 << 18, stored))?.verify()
+}
+
+/// Checks a backup that was saved earlier.
+fn check(stored: impl Read, checksum: Option<u32>) -> Result<(), BackupError> {
+    let damaged = |reason: &str| Err(BackupError::Damaged { offset: 0, reason: reason.into() });
+    match (is_encrypted(stored)?, checksum) {
+        ((false, stored), _) => read_through(stored).map(drop),
+        ((true, _), None) => {
+            damaged("the file with the checksum of its encrypted bytes is missing")
+        }
+        ((true, stored), Some(checksum)) => match checked::checksum(stored)? == checksum {
+            true => Ok(()),
+            false => damaged("the checksum of its encrypted bytes is wrong"),
+        },
+    }
 }
 
 fn verify(name: Name, stored: &mut dyn Read) -> io::Result<()> {
@@ -88,6 +122,30 @@ fn verify(name: Name, stored: &mut dyn Read) -> io::Result<()> {
         Err(e) => e.to_string(),
     };
     Err(io::Error::other(format!("verification failed: {why}")))
+}
+
+/// Returns whether an error says that a target has no space.
+#[must_use]
+pub fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+}
+
+/// The files that were deleted for lack of space, before their time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Early {
+    /// This backup.
+    Backup(Name),
+    /// The pieces between two backups, or those after the last.
+    Pieces,
+}
+
+impl std::fmt::Display for Early {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Backup(name) => name.fmt(f),
+            Self::Pieces => f.write_str("a run of pieces"),
+        }
+    }
 }
 
 /// A function that is told of each step of a long call, with the bytes that the step will read.
@@ -106,35 +164,80 @@ impl Archive {
         Self { pause, ..self }
     }
 
+    /// Encrypts all files that it writes.
+    #[must_use]
+    pub fn encrypting(self, cipher: Option<Arc<dyn Cipher>>) -> Self {
+        Self { cipher, ..self }
+    }
+
+    /// Prepares for a file of at most about so many bytes.
+    #[must_use]
+    pub fn expecting(self, at_most: u64) -> Self {
+        Self { at_most, ..self }
+    }
+
+    /// Returns its location.
+    #[must_use]
+    pub fn location(&self) -> &Location {
+        &self.location
+    }
+
     /// Stores a backup, reads it back and verifies it. Returns its size in bytes. After a failure,
     /// including one of `from`, this tries to delete all that it has written.
     pub fn save(&self, name: Name, from: &mut dyn Read) -> io::Result<u64> {
-        self.medium.write(name, from, &|stored| verify(name, stored)).map_err(|e| {
+        let file = name.to_string();
+        // The name of an upload is fixed before its checksum is known, and nothing may follow the
+        // bytes that `age` reads. So an empty file has the checksum in its name.
+        let note =
+            |sum| self.write_checked(&name.with_checksum(sum), &mut io::empty(), &|_| Ok(()));
+        let saved = match self.cipher {
+            Some(_) => self.write_checked(&file, from, &|sum| note(sum).map(drop)),
+            None => self.medium.write(&file, from, self.at_most, &|stored| verify(name, stored)),
+        };
+        saved.map_err(|e| {
             // The remains of a crash may occupy the space that every further backup needs.
-            if matches!(e.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) {
-                let _ = self.medium.sweep(name);
+            if is_full(&e) {
+                let _ = self.sweep(name);
             }
             at(&self.location, &e)
         })
     }
 
+    /// Deletes the partial backups that `newer` supersedes.
+    fn sweep(&self, newer: Name) -> io::Result<()> {
+        let name =
+            |file: &str| Name::parse(file).or(Name::parse_with_checksum(file).map(|it| it.0));
+        let is_stale = |file: &str| name(file).is_some_and(|it| newer.supersedes(it));
+        self.medium.sweep(&format!("{STEM}{:032x}", newer.cluster), &is_stale)
+    }
+
+    /// Deletes a backup with its checksum.
+    fn delete(&self, name: Name, listed: &Listed) -> io::Result<()> {
+        let deleted = self.medium.delete(&name.to_string());
+        if let Some(checksum) = listed.checksum.filter(|_| deleted.is_ok()) {
+            let _ = self.medium.delete(&name.with_checksum(checksum));
+        }
+        deleted.map_err(|e| at(self.location.of(name), &e))
+    }
+
     /// Remembers that a backup has just been saved, so that it need not be read again.
     pub fn vouch(&self, name: Name, bytes: u64) {
-        let stamp = self.listing().ok().and_then(|mut all| all.remove(&name));
-        if let Some(stamp) = stamp.filter(|stamp| stamp.bytes == bytes) {
+        let listed = self.listing().ok().and_then(|mut all| all.remove(&name));
+        if let Some(Listed { stamp, .. }) = listed.filter(|it| it.stamp.bytes == bytes) {
             self.verdicts.set(name, stamp, true);
         }
     }
 
     /// Returns whether a file can be read, and passes verification.
-    fn is_good(&self, name: Name, stamp: &Stamp, progress: Progress<'_>) -> io::Result<bool> {
+    fn is_good(&self, name: Name, listed: &Listed, progress: Progress<'_>) -> io::Result<bool> {
+        let Listed { stamp, checksum } = listed;
         if let Some(known) = self.verdicts.get(name, stamp) {
             return Ok(known);
         }
         progress(stamp.bytes);
         let (place, stored) = (self.location.of(name), self.medium.read(&name.to_string()));
-        let stored = stored.map(|bytes| Paced(bytes, self.pause));
-        let error = stored.map_err(BackupError::Io).and_then(read_through).err();
+        let stored = stored.map(|bytes| Paced(bytes, self.pause)).map_err(BackupError::Io);
+        let error = stored.and_then(|stored| check(stored, *checksum)).err();
         match &error {
             Some(BackupError::Io(e)) if is_outage(e) => return Err(at(place, e)),
             // Another member has pruned it.
@@ -154,26 +257,12 @@ impl Archive {
         cluster: u128,
         progress: Progress<'_>,
     ) -> io::Result<Option<(Name, u64)>> {
-        for (name, stamp) in self.listing()?.into_iter().rev() {
-            if name.cluster == cluster && self.is_good(name, &stamp, progress)? {
-                return Ok(Some((name, stamp.bytes)));
+        for (name, listed) in self.listing()?.into_iter().rev() {
+            if name.cluster == cluster && self.is_good(name, &listed, progress)? {
+                return Ok(Some((name, listed.stamp.bytes)));
             }
         }
         Ok(None)
-    }
-
-    /// Returns each cluster's newest good backup among the wanted ones, and its size in bytes. The
-    /// latest comes first.
-    pub fn newest_of_each(&self, is_wanted: impl Fn(Name) -> bool) -> io::Result<Vec<(Name, u64)>> {
-        let mut found: Vec<(Name, u64)> = Vec::new();
-        for (name, stamp) in self.listing()?.into_iter().rev() {
-            let has_newer = found.last().is_some_and(|it| it.0.cluster == name.cluster);
-            if !has_newer && is_wanted(name) && self.is_good(name, &stamp, &|_| ())? {
-                found.push((name, stamp.bytes));
-            }
-        }
-        found.sort_by_key(|it| std::cmp::Reverse(it.0.time_ms));
-        Ok(found)
     }
 
     /// Works like [`retain`](Self::retain), for the newest `keep` backups.
@@ -190,56 +279,60 @@ impl Archive {
         let mut result = Ok(obsolete.len());
         for name in obsolete {
             progress(0);
-            match self.medium.delete(name).map_err(|e| at(self.location.of(name), &e)) {
+            match self.delete(name, &all[&name]) {
                 Err(e) if is_outage(&e) => return Err(e),
                 Err(e) if e.kind() != ErrorKind::NotFound => result = Err(e),
                 _ => {}
             }
         }
-        self.medium.sweep(made).map_err(|e| at(&self.location, &e))?;
+        self.sweep(made).map_err(|e| at(&self.location, &e))?;
         result
     }
 
-    /// Prunes a full target. If that deletes nothing and daily backups are kept, this deletes the
-    /// oldest other one, and returns it. Half of the newest ones always stay, because something
-    /// else may be filling the disk.
+    /// Prunes a full target. If that deletes nothing, the oldest pieces go. If there are none and
+    /// daily backups are kept, the oldest other backup goes. Half of the newest ones always stay,
+    /// because something else may be filling the disk. Returns what went early.
     pub fn free_space(
         &self,
         cluster: u128,
         keep: Retention,
         progress: Progress<'_>,
-    ) -> io::Result<Option<Name>> {
-        let Some((last, _)) = self.last_good(cluster, progress)? else { return Ok(None) };
-        if self.retain(last, keep, progress)? > 0 || keep.days == 0 {
+    ) -> io::Result<Option<Early>> {
+        let Some((last, bytes)) = self.last_good(cluster, progress)? else { return Ok(None) };
+        if self.retain(last, keep, progress)? > 0 {
             return Ok(None);
+        }
+        if self.give_up_old_pieces(last)? > 0 {
+            return Ok(Some(Early::Pieces));
         }
         let all = self.listing()?;
         let is_good = |name| self.is_good(name, &all[&name], progress);
-        let floor = Retention { newest: keep.newest / 2, ..keep };
-        let spare = floor.obsolete(all.keys().copied().collect(), last, is_good)?;
-        let Some(&oldest) = spare.first() else { return Ok(None) };
-        self.medium.delete(oldest).map_err(|e| at(self.location.of(oldest), &e))?;
-        Ok(Some(oldest))
-    }
-
-    /// Deletes the cluster's least valuable backup before its last good one. Returns it and its
-    /// size in bytes.
-    pub fn give_up_one(&self, cluster: u128) -> io::Result<Option<(Name, u64)>> {
-        let Some((last, _)) = self.last_good(cluster, &|_| ())? else { return Ok(None) };
-        let all = self.listing()?;
-        let Some(name) = retention::least_valuable(all.keys().copied(), last) else {
-            return Ok(None);
-        };
-        match self.medium.delete(name) {
-            // Another member has deleted it.
-            Err(e) if e.kind() != ErrorKind::NotFound => Err(at(self.location.of(name), &e)),
-            _ => Ok(Some((name, all[&name].bytes))),
+        let floor = Retention { newest: keep.newest / if keep.days > 0 { 2 } else { 1 }, ..keep };
+        match floor.obsolete(all.keys().copied().collect(), last, is_good)?.first() {
+            Some(&oldest) => {
+                self.delete(oldest, &all[&oldest]).map(|()| Some(Early::Backup(oldest)))
+            }
+            None => Ok((self.give_up_new_pieces((last, bytes))? > 0).then_some(Early::Pieces)),
         }
     }
 
-    /// Returns the size of all backups in bytes.
-    pub fn bytes(&self) -> io::Result<u64> {
-        Ok(self.listing()?.values().map(|stamp| stamp.bytes).sum())
+    /// Deletes the least valuable of the cluster's files, but never its last good backup. Returns
+    /// what went, and its size in bytes.
+    pub fn give_up_one(&self, cluster: u128) -> io::Result<Option<(Early, u64)>> {
+        let Some((last, bytes)) = self.last_good(cluster, &|_| ())? else { return Ok(None) };
+        if let freed @ 1.. = self.give_up_old_pieces(last)? {
+            return Ok(Some((Early::Pieces, freed)));
+        }
+        let all = self.listing()?;
+        let Some(name) = retention::least_valuable(all.keys().copied(), last) else {
+            let freed = self.give_up_new_pieces((last, bytes))?;
+            return Ok((freed > 0).then_some((Early::Pieces, freed)));
+        };
+        match self.delete(name, &all[&name]) {
+            // Another member has deleted it.
+            Err(e) if e.kind() != ErrorKind::NotFound => Err(e),
+            _ => Ok(Some((Early::Backup(name), all[&name].stamp.bytes))),
+        }
     }
 
     /// Returns whether a backup can be read, and has no keys.
@@ -254,8 +347,16 @@ impl Archive {
         Ok(self.listing()?.into_keys().collect())
     }
 
-    fn listing(&self) -> io::Result<Listing> {
-        let all = self.medium.list().map_err(|e| at(&self.location, &e))?;
+    fn listing(&self) -> io::Result<BTreeMap<Name, Listed>> {
+        let files = self.medium.list(STEM, "").map_err(|e| at(&self.location, &e))?;
+        let sums = BTreeMap::from_iter(files.keys().filter_map(|it| Name::parse_with_checksum(it)));
+        let all = BTreeMap::from_iter(files.into_iter().filter_map(|(file, mut stamp)| {
+            let name = Name::parse(&file)?;
+            let checksum = sums.get(&name).copied();
+            // A verdict does not outlast the arrival of the checksum.
+            stamp.version.extend(checksum.map(|it| it.to_string()));
+            Some((name, Listed { stamp, checksum }))
+        }));
         self.verdicts.retain(|name| all.contains_key(name));
         Ok(all)
     }

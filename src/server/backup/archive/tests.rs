@@ -1,4 +1,4 @@
-use super::medium::Verify;
+use super::medium::{Files, Verify};
 use super::*;
 
 /// Three backups, of which none can be read.
@@ -15,7 +15,7 @@ impl Read for Failing {
 }
 
 impl Medium for Failing {
-    fn write(&self, _: Name, _: &mut dyn Read, _: Verify<'_>) -> io::Result<u64> {
+    fn write(&self, _: &str, _: &mut dyn Read, _: u64, _: Verify<'_>) -> io::Result<u64> {
         Err(self.0.into())
     }
 
@@ -23,15 +23,16 @@ impl Medium for Failing {
         Ok(Box::new(Self(self.0)))
     }
 
-    fn list(&self) -> io::Result<Listing> {
-        Ok([1, 2, 3].map(|index| (name(index), Stamp { bytes: 1, version: String::new() })).into())
+    fn list(&self, _: &str, _: &str) -> io::Result<Files> {
+        let stamp = Stamp { bytes: 1, version: String::new() };
+        Ok([1, 2, 3].map(|index| (name(index).to_string(), stamp.clone())).into())
     }
 
-    fn delete(&self, name: Name) -> io::Result<()> {
+    fn delete(&self, name: &str) -> io::Result<()> {
         panic!("{name} was deleted");
     }
 
-    fn sweep(&self, _: Name) -> io::Result<()> {
+    fn sweep(&self, _: &str, _: &dyn Fn(&str) -> bool) -> io::Result<()> {
         Ok(())
     }
 }

@@ -7,14 +7,15 @@ mod survivor;
 
 pub use survivor::Survivor;
 
+use super::encoded::backup_of;
 use super::target::{Target, at};
-use super::{Encoder, Restore, Restored};
+use super::{Restore, Restored};
 use crate::engine::{Configuration, Index, Kind, OLDEST_LEVEL, ServerId, Term, encode};
 use crate::error::ServerError;
 use crate::secret;
 use crate::store::salvage;
 use copycat_protocol::access::{AccessChange, Hash, NewToken};
-use copycat_storage::{Entry, Layout, Reference, snapshot_of_entries};
+use copycat_storage::Entry;
 use log::{Base, Log};
 use replay::Replay;
 use std::collections::BTreeSet;
@@ -23,9 +24,6 @@ use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-
-/// The number of snapshot bytes that are written at once.
-const PIECE: usize = 1 << 20;
 
 /// All that damage has cost.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,40 +49,24 @@ fn new_token() -> Result<(String, Hash), ServerError> {
     secret::generate().map_err(|e| ServerError::new(format!("no random numbers: {e}")))
 }
 
-/// Writes a backup of a state. All its entries get one term, since their own may be unknown.
+/// Writes a backup of a state.
 fn write_backup(
     replay: Replay,
     log: &Log,
     (term, configuration): (Term, Configuration),
     to: &Path,
 ) -> io::Result<()> {
-    let (index, time) = (replay.state.applied(), replay.state.time());
-    let (state, held) = replay.state.freeze().write();
-    drop(replay);
+    let time = replay.state.time();
     // Only the history needs the unreadable ones, and a restore discards that.
     let entry = |index: Index| {
         let (kind, data) = (Kind::Command as u8, salvage::stand_in(index));
         let other = Entry { index, term, time, session: 0, sequence: 0, kind, mode: 0, data };
-        Entry { term, ..log.get(index).unwrap_or(other) }
+        Ok(log.get(index).unwrap_or(other))
     };
-    let references = held.iter().map(|&index| {
-        let entry = entry(index);
-        let length = entry.data.len().try_into().expect("it was in a segment");
-        Reference { index, term, length, digest: entry.borrow().digest() }
-    });
-    let configuration = encode(&(index, configuration));
-    let length = u32::try_from(configuration.len()).map_err(io::Error::other)?;
-    let mut payload = state;
-    payload.splice(..0, length.to_le_bytes().into_iter().chain(configuration));
-    let snapshot = snapshot_of_entries((index, term, time), &Vec::from_iter(references), payload);
-    let layout = Layout::read(&snapshot, snapshot.len() as u64).expect("it was just written");
+    let mut backup = backup_of(replay.state, (term, configuration), entry)?;
     let mut file =
         BufWriter::new(File::options().write(true).create_new(true).mode(0o600).open(to)?);
-    let (mut encoder, first) = Encoder::begin(&layout.info());
-    file.write_all(&first)?;
-    snapshot.chunks(PIECE).try_for_each(|it| file.write_all(&encoder.snapshot(it)))?;
-    held.into_iter().try_for_each(|it| file.write_all(&encoder.entry(entry(it).borrow())))?;
-    file.write_all(&encoder.end())?;
+    io::copy(&mut backup, &mut file)?;
     file.flush()
 }
 
@@ -241,6 +223,7 @@ impl Remains {
                 id,
                 bootstrap: bootstrap.to_vec(),
                 skip,
+                admin: None,
             };
             Ok((id, place(id), restore.run_at(now_ms)?))
         };

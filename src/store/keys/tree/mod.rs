@@ -304,6 +304,11 @@ impl<T: Stamped + Send + Sync> Tree<T> {
 }
 
 impl Keys {
+    /// Returns a number that no version of its keys exceeds.
+    pub(crate) fn highest_version(&self) -> u64 {
+        self.root.summary().1[0]
+    }
+
     /// Removes the keys of these records. Neighbours in a leaf take one search together.
     pub(crate) fn remove_all(&mut self, mut records: &[Record]) {
         while let [first, rest @ ..] = records {

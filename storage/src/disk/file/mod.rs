@@ -30,7 +30,9 @@ const LOCK: &str = "LOCK";
 pub const HISTORY: [&str; 2] = ["0000000001-0000.tmp", "0000000002-0000.tmp"];
 /// Names that may exist next to a server's files: its lock, the marker of a restore, its history,
 /// and a directory that some file systems have in their root.
-const BESIDE: [&str; 5] = [LOCK, "lost+found", RESTORING, HISTORY[0], HISTORY[1]];
+const BESIDE: [&str; 6] = [LOCK, "lost+found", RESTORING, NEW_ADMIN, HISTORY[0], HISTORY[1]];
+/// The file with the hash of a token that a restore has printed, until the cluster has that token.
+pub const NEW_ADMIN: &str = "admin.hash";
 /// Number of bytes that an open reads at once.
 const PIECE: usize = 1 << 20;
 /// Number of bytes ahead of small appends that are written with the next flush. The first write to
@@ -278,7 +280,7 @@ pub fn clear_directory(dir: impl AsRef<Path>) -> Result<(), DirectoryError> {
 }
 
 fn delete_own(dir: &Path) -> io::Result<()> {
-    let is_own = |name: &str| name == LOCK || name == RESTORING || names::is_own(name);
+    let is_own = |name: &str| [LOCK, RESTORING, NEW_ADMIN].contains(&name) || names::is_own(name);
     let mut last = Vec::new();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;

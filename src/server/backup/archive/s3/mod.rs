@@ -6,8 +6,7 @@ mod keys;
 mod request;
 mod settings;
 
-use super::medium::{Listing, Medium, Stamp, Verify};
-use super::name::{Name, STEM};
+use super::medium::{Files, Medium, Stamp, Verify};
 use download::Download;
 use endpoint::{child, lacks, parse};
 use request::Client;
@@ -18,8 +17,8 @@ use std::io::{self, Error, ErrorKind, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The size of an upload's parts in bytes, which is also the memory that it needs.
-const PART: usize = 8 << 20;
+/// The least size of an upload's parts in bytes.
+const PART: u64 = 8 << 20;
 /// The size in bytes from which an upload is announced first. A refusal in the middle of a longer
 /// body would look like a broken connection.
 const SMALL: usize = 32 << 10;
@@ -34,9 +33,15 @@ pub(super) struct Folder {
     prefix: String,
 }
 
-fn refill(part: &mut Vec<u8>, from: &mut dyn Read) -> io::Result<usize> {
+/// Returns the size of the parts for a file of at most about so many bytes. It is also the memory
+/// that the upload needs. Some servers insist on equal parts.
+fn part_size(at_most: u64) -> u64 {
+    PART.max((at_most + at_most / 4) / u64::from(PARTS))
+}
+
+fn refill(part: &mut Vec<u8>, from: &mut dyn Read, size: u64) -> io::Result<usize> {
     part.clear();
-    from.take(PART as u64).read_to_end(part)
+    from.take(size).read_to_end(part)
 }
 
 fn stamp(item: Node<'_, '_>) -> Stamp {
@@ -61,21 +66,21 @@ impl Folder {
         format!("{}{file}", self.prefix)
     }
 
-    /// Returns the backup that an item of a listing names.
-    fn name(&self, item: Node<'_, '_>) -> Option<Name> {
-        Name::parse(child(item, "Key")?.strip_prefix(&self.prefix)?)
+    /// Returns the file that an item of a listing names.
+    fn name<'a>(&self, item: Node<'a, '_>) -> Option<&'a str> {
+        child(item, "Key")?.strip_prefix(&self.prefix)
     }
 
-    fn upload(&self, key: &str, from: &mut dyn Read) -> io::Result<u64> {
-        let mut part = Vec::with_capacity(PART);
-        if refill(&mut part, from)? < SMALL {
+    fn upload(&self, key: &str, from: &mut dyn Read, size: u64) -> io::Result<u64> {
+        let mut part = Vec::with_capacity(usize::try_from(size).unwrap_or(0));
+        if refill(&mut part, from, size)? < SMALL {
             return self.client.call(Put, key, &[], &part).map(|_| part.len() as u64);
         }
         let begun = self.client.call(Post, key, &[("uploads", "")], &[])?;
         // Servers differ in the name of the root element.
         let begun = Document::parse(begun.body()).map_err(|_| lacks("UploadId"))?;
         let id = child(begun.root_element(), "UploadId").ok_or_else(|| lacks("UploadId"))?;
-        let sent = self.send_parts(key, id, part, from);
+        let sent = self.send_parts(key, id, part, (from, size));
         if sent.is_err() {
             let _ = self.abort(key, id);
         }
@@ -87,7 +92,7 @@ impl Folder {
         key: &str,
         id: &str,
         mut part: Vec<u8>,
-        from: &mut dyn Read,
+        (from, size): (&mut dyn Read, u64),
     ) -> io::Result<u64> {
         let (mut bytes, mut list) = (0, String::new());
         for number in (1..=PARTS).map(|number| number.to_string()) {
@@ -97,7 +102,7 @@ impl Folder {
             let tag = tag.ok_or_else(|| lacks("ETag"))?.replace('&', "&amp;").replace('<', "&lt;");
             list += &format!("<Part><ETag>{tag}</ETag><PartNumber>{number}</PartNumber></Part>");
             bytes += part.len() as u64;
-            if refill(&mut part, from)? == 0 {
+            if refill(&mut part, from, size)? == 0 {
                 let list = format!("<CompleteMultipartUpload>{list}</CompleteMultipartUpload>");
                 return match self.client.call(Post, key, &[("uploadId", id)], list.as_bytes()) {
                     Err(e) if e.kind() != ErrorKind::NotFound => Err(e),
@@ -114,12 +119,12 @@ impl Folder {
     }
 
     /// Aborts one page of stale uploads. The next backup continues with the rest.
-    fn abort_stale(&self, newer: Name) -> io::Result<()> {
-        let prefix = self.key(format_args!("{STEM}{:032x}", newer.cluster));
+    fn abort_stale(&self, stem: &str, is_stale: &dyn Fn(&str) -> bool) -> io::Result<()> {
+        let prefix = self.key(stem);
         let page = self.client.call(Get, "", &[("prefix", &prefix), ("uploads", "")], &[])?;
         for upload in parse(page.body(), "ListMultipartUploadsResult")?.root_element().children() {
             if let Some((name, id)) = self.name(upload).zip(child(upload, "UploadId"))
-                && newer.supersedes(name)
+                && is_stale(name)
             {
                 self.abort(&self.key(name), id)?;
             }
@@ -129,9 +134,15 @@ impl Folder {
 }
 
 impl Medium for Folder {
-    fn write(&self, name: Name, from: &mut dyn Read, verify: Verify<'_>) -> io::Result<u64> {
-        let bytes = self.upload(&self.key(name), from)?;
-        let verified = self.read(&name.to_string()).and_then(|mut stored| verify(&mut stored));
+    fn write(
+        &self,
+        name: &str,
+        from: &mut dyn Read,
+        at_most: u64,
+        verify: Verify<'_>,
+    ) -> io::Result<u64> {
+        let bytes = self.upload(&self.key(name), from, part_size(at_most))?;
+        let verified = self.read(name).and_then(|mut stored| verify(&mut stored));
         if verified.is_err() {
             let _ = self.delete(name);
         }
@@ -142,16 +153,19 @@ impl Medium for Folder {
         Ok(Box::new(Download::begin(&self.client, self.key(file))?))
     }
 
-    fn list(&self) -> io::Result<Listing> {
-        let (mut names, mut token) = (Listing::new(), None::<String>);
-        let prefix = self.key(STEM);
+    fn list(&self, stem: &str, after: &str) -> io::Result<Files> {
+        let (mut names, mut token) = (Files::new(), None::<String>);
+        let (prefix, start) = (self.key(stem), self.key(after));
         for _ in 0..PAGES {
             let mut query = vec![("list-type", "2"), ("delimiter", "/"), ("prefix", &prefix)];
             query.extend(token.as_deref().map(|token| ("continuation-token", token)));
+            query
+                .extend((token.is_none() && !after.is_empty()).then_some(("start-after", &*start)));
             let page = self.client.call(Get, "", &query, &[])?;
             let page = parse(page.body(), "ListBucketResult")?;
             let root = page.root_element();
-            names.extend(root.children().filter_map(|item| Some((self.name(item)?, stamp(item)))));
+            let file = |item| Some((self.name(item).filter(|&it| it > after)?.into(), stamp(item)));
+            names.extend(root.children().filter_map(file));
             if child(root, "IsTruncated") != Some("true") {
                 return Ok(names);
             }
@@ -161,15 +175,28 @@ impl Medium for Folder {
         Err(Error::other(format!("the listing has more than {PAGES} pages")))
     }
 
-    fn delete(&self, name: Name) -> io::Result<()> {
+    fn delete(&self, name: &str) -> io::Result<()> {
         self.client.call(Delete, &self.key(name), &[], &[]).map(drop)
     }
 
-    fn sweep(&self, newer: Name) -> io::Result<()> {
-        self.abort_stale(newer).or_else(|e| match e.kind() {
+    fn sweep(&self, stem: &str, is_stale: &dyn Fn(&str) -> bool) -> io::Result<()> {
+        self.abort_stale(stem, is_stale).or_else(|e| match e.kind() {
             // Many buckets leave this to a lifecycle rule, and grant no right to it.
             ErrorKind::PermissionDenied | ErrorKind::Unsupported | ErrorKind::NotFound => Ok(()),
             _ => Err(e),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_grow_with_the_backup() {
+        assert_eq!(part_size(8 << 30), PART);
+        for bytes in [79 << 30, 1 << 40] {
+            assert!(part_size(bytes) * u64::from(PARTS) > bytes);
+        }
     }
 }

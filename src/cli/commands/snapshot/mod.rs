@@ -1,14 +1,19 @@
 //! `copycat snapshot`
 
-use super::backup_source::Source;
+mod restore;
+
+pub(in crate::cli) use restore::{note_clock, valid_tokens};
+
+use super::backup_source::{Identity, Source, Tokens, time_text};
 use super::from_etcd::{self, Room};
-use crate::cli::config::{self, Setting, addresses, values};
+use crate::cli::age::{Recipient, RecipientParser, Recipients};
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client};
 use crate::cli::output::{counted::Counted, destination, out};
 use crate::cli::{Failure, Format, Target};
 use clap::{Args, Subcommand};
-use copycat_server::backup::{BackupError, Contents, Header, Reader, Restore as Job, Restored};
+use copycat_server::backup::{BackupError, Contents, Header, Reader};
+use restore::Restore;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -84,20 +89,23 @@ struct Save {
     /// Take no snapshot, but save the server's latest one, however old it is
     #[arg(long)]
     latest: bool,
+    /// Public key of age (`age1…`) for which the file is encrypted; repeat it for several
+    #[arg(long, value_name = "KEY", value_delimiter = ',', value_parser = RecipientParser)]
+    recipient: Vec<Recipient>,
     #[command(flatten)]
     target: Target,
 }
 
 /// A reader that also writes everything it reads to a file.
-struct Copying<R> {
+struct Copying<R, W> {
     from: R,
-    to: File,
+    to: W,
     bytes: u64,
     /// The error of the file. To the consumer of this reader, it looks like any other error.
     failed: Option<io::Error>,
 }
 
-impl<R: Read> Read for Copying<R> {
+impl<R: Read, W: Write> Read for Copying<R, W> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.from.read(buffer)?;
         if let Err(e) = self.to.write_all(&buffer[..read]) {
@@ -134,18 +142,21 @@ const ATTEMPTS: u32 = 4;
 /// The file name for standard input and output.
 const STANDARD: &str = "-";
 
+fn unwritten(part: &Path, error: &io::Error) -> Failure {
+    match part == Path::new(STANDARD) {
+        true => out::failed(error),
+        false => Failure::new(format!("{}: {error}", part.display())),
+    }
+}
+
 /// Writes a backup to a file, and verifies it at the same time.
-fn copy(from: impl Read, to: File, part: &Path) -> Result<Saved, Failure> {
-    let failed = |e: io::Error| match part == Path::new(STANDARD) {
-        true => out::failed(&e),
-        false => Failure::new(format!("{}: {e}", part.display())),
-    };
+fn copy(from: impl Read, to: impl Write, part: &Path) -> Result<Saved, Failure> {
     let from = Counted::new(from, "saving the backup".into(), None);
     let mut copy = Copying { from, to, bytes: 0, failed: None };
     let reader = Reader::new(BufReader::with_capacity(1 << 20, &mut copy));
     let verified = reader.and_then(Reader::count);
     if let Some(e) = copy.failed {
-        return Err(failed(e));
+        return Err(unwritten(part, &e));
     }
     let (header, contents) = verified.map_err(|error| match error {
         BackupError::Io(e) => Failure::new(format!(
@@ -226,6 +237,7 @@ impl Save {
     }
 
     fn fetch(&self, to: File, name: &Path) -> Result<Saved, Failure> {
+        let recipients = Recipients::of(&self.recipient, "--recipient")?;
         let mut client = self.target.client();
         let least = if self.latest { 0 } else { Self::take_current(&mut client)? };
         let body = match client.download("/v1/snapshots/latest?stored", least) {
@@ -235,7 +247,11 @@ impl Save {
             }
             body => body,
         };
-        copy(body?, to, name)
+        let body = body?;
+        let Some(recipients) = recipients else { return copy(body, to, name) };
+        let mut to = recipients.wrap(to).map_err(|e| unwritten(name, &e))?;
+        let saved = copy(body, &mut to, name)?;
+        to.finish().map(|_| saved).map_err(|e| unwritten(name, &e))
     }
 
     fn download(&self, part: &Path) -> Result<Saved, Failure> {
@@ -251,8 +267,11 @@ impl Save {
 #[command(after_help = "Examples:\n  copycat snapshot verify ./copycat.backup\n  \
                         copycat snapshot verify s3://backups/copycat")]
 struct Verify {
-    /// Backup file, or a directory or s3://BUCKET/PREFIX for its newest; `-` is standard input
+    /// Backup file, or a directory or s3://BUCKET/PREFIX for its newest state; `-` is standard
+    /// input
     file: PathBuf,
+    #[command(flatten)]
+    identity: Identity,
     #[command(flatten)]
     room: Room,
     /// Output format
@@ -262,160 +281,35 @@ struct Verify {
 
 impl Verify {
     fn run(self) -> Result<(), Failure> {
-        let mut source = Source::open(&self.file)?;
-        let name = source.name.clone();
+        let mut source = Source::open(&self.file, None, self.identity.read()?)?;
+        let (name, state) = (source.name.clone(), source.state());
         if let Some(file) = source.of_etcd()? {
             return from_etcd::verify(&name, file, self.room, self.output);
         }
         self.room.require_unused()?;
-        let (header, contents) = source.read(|bytes| {
+        let (header, contents) = source.read(Tokens::Own, |bytes| {
             let reader = Reader::new(BufReader::with_capacity(1 << 20, bytes));
             reader.and_then(Reader::count).map_err(|e| Failure::new(format!("{name}: {e}")))
         })?;
+        let (index, time) =
+            (state.map_or(header.index, |it| it.index), state.map(|it| time_text(it.time_ms)));
         match self.output {
             Format::Json => out::line(serde_json::json!({
                 "file": name,
-                "index": header.index,
+                "index": index,
+                "time": time,
                 "term": header.term,
                 "keys": contents.map(|contents| contents.keys),
                 "sessions": contents.map(|contents| contents.sessions),
                 "entries": header.entries,
             })),
             Format::Text => out::line(format_args!(
-                "{name}: verified, index {}, {}{} entries",
-                header.index,
+                "{name}: verified, index {index}, {}{} entries{}",
                 counted(contents),
-                header.entries
+                header.entries,
+                time.map(|time| format!(", the state of {time}")).unwrap_or_default()
             )),
         }
-    }
-}
-
-#[derive(Args)]
-#[command(
-    after_help = "Restore every server of the new cluster from the same backup, before any is \
-                  started. Then start each with that directory, id and list.\n\nExamples:\n  \
-                  copycat snapshot restore --config /etc/copycat.toml\n  \
-                  copycat snapshot restore ./copycat.backup --data ./new-1 --id 1 \\\n    \
-                  --bootstrap 1=127.0.0.1:9700,2=127.0.0.1:9701,3=127.0.0.1:9702"
-)]
-struct Restore {
-    /// Backup file, or a directory or s3://BUCKET/PREFIX for its newest; `-` is standard input
-    /// [default: backup-to of --config]
-    #[arg(value_name = "FILE", required_unless_present = "config")]
-    file: Option<PathBuf>,
-    /// Config file of the server; with the server's variables, it supplies the options left out
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
-    /// Data directory of the server: empty, or not yet there
-    #[arg(long, required_unless_present = "config")]
-    data: Option<PathBuf>,
-    /// Id of the server in the new cluster
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..),
-        required_unless_present = "config")]
-    id: Option<u64>,
-    /// All members of the new cluster and their peer addresses; the same list for each server
-    #[arg(long, value_name = "1=ADDR,2=ADDR,…", value_parser = addresses::bootstrap,
-        required_unless_present = "config")]
-    bootstrap: Option<addresses::Members>,
-    /// Log indexes to skip, so that fencing tokens from after the backup are not reissued; the same
-    /// for each server [default: all up to the number of microseconds since 2025]
-    #[arg(long, value_name = "N", default_value_t = Job::SKIP, hide_default_value = true)]
-    skip: u64,
-    #[command(flatten)]
-    room: Room,
-    /// Output format
-    #[arg(long, value_enum, default_value = "text")]
-    output: Format,
-}
-
-/// Returns the settings with which a server would start from this file.
-fn settings_of(file: &Path) -> Result<Vec<Setting>, Failure> {
-    let mut flag = std::ffi::OsString::from("--config=");
-    flag.push(file);
-    Ok(config::complete(config::command(), vec!["copycat".into(), "server".into(), flag])?.settings)
-}
-
-impl Restore {
-    /// Completes the flags from the server's configuration.
-    fn job(&self) -> Result<(Job, Room), Failure> {
-        let settings = self.config.as_deref().map(settings_of).transpose()?.unwrap_or_default();
-        let value = |key: &str| settings.iter().find(|it| it.key == key)?.value.as_deref();
-        let path = |key| value(key).map(|path| values::expanded(path.into()));
-        let lacks = |what: &str| Failure::with_code(format!("the config file has no {what}"), 2);
-        let backup = self.file.clone().or_else(|| path("backup-to"));
-        let data = self.data.clone().or_else(|| path("data"));
-        let id = self.id.or_else(|| value("id")?.parse().ok());
-        let members =
-            self.bootstrap.clone().or_else(|| addresses::bootstrap(value("bootstrap")?).ok());
-        let no_members = "bootstrap: list all new members in each server's file, in place of join";
-        let size = |key| values::size(value(key)?).ok();
-        let room = Room {
-            available_memory: self.room.available_memory.or_else(|| size("available-memory")),
-            largest_entry: self.room.largest_entry.or_else(|| size("largest-entry")),
-        };
-        let job = Job {
-            backup: backup.ok_or_else(|| lacks("backup-to: name a backup"))?,
-            data: data.ok_or_else(|| lacks("data: pass --data"))?,
-            id: id.ok_or_else(|| lacks("id: pass --id"))?,
-            bootstrap: members.ok_or_else(|| lacks(no_members))?.0,
-            skip: self.skip,
-        };
-        Ok((job, room))
-    }
-
-    fn run(self) -> Result<(), Failure> {
-        let (mut job, room) = self.job()?;
-        let mut source = Source::open(&job.backup)?;
-        let is_named = [STANDARD, &source.name].contains(&&*job.backup.to_string_lossy());
-        if !is_named && self.output == Format::Text {
-            out::note(format_args!("restoring {}; all servers need this backup", source.name));
-        }
-        job.backup = source.name.clone().into();
-        let restored = match source.of_etcd()? {
-            Some(file) => {
-                job.check()?;
-                from_etcd::restore(from_etcd::convert(&source.name, file, room)?, &job)?
-            }
-            None => {
-                self.room.require_unused()?;
-                source.read(|bytes| Ok(job.stream(bytes)?))?
-            }
-        };
-        note_clock(&restored);
-        let (place, contents) = (job.data.display(), restored.contents);
-        out::of_change(match self.output {
-            Format::Json => out::line(serde_json::json!({
-                "file": job.backup.to_string_lossy(),
-                "data": job.data.to_string_lossy(),
-                "index": restored.index,
-                "next_index": restored.next_index,
-                "term": restored.term,
-                "keys": contents.map(|contents| contents.keys),
-                "sessions": contents.map(|contents| contents.sessions),
-                "entries": restored.entries,
-                "identity": format!("{:016x}", restored.identity),
-            })),
-            Format::Text => out::line(format_args!(
-                "{place}: index {}, {}{} entries, next index {}; start the server when all of its \
-                 cluster are restored",
-                restored.index,
-                counted(contents),
-                restored.entries,
-                restored.next_index
-            )),
-        })
-    }
-}
-
-/// Warns if the index of the new cluster could not be derived from the time.
-pub(in crate::cli) fn note_clock(restored: &Restored) {
-    if restored.next_index - 1 - restored.index == Job::SKIP {
-        out::note(format_args!(
-            "warning: the clock is wrong or behind the old indexes, so only {} are skipped: if \
-             this data was restored before, start over with a larger --skip",
-            Job::SKIP
-        ));
     }
 }
 

@@ -1,0 +1,186 @@
+//! The state of a backup after its pieces.
+
+use super::SavedKeys;
+use super::archive::{Archive, Chain, Cipher, Link, Piece, Route};
+use super::encoded::adoption;
+use super::piece::{Head, Pages, damaged};
+use crate::engine::machine::SnapshotReader;
+use crate::store::shipping::Effect;
+use copycat_protocol::access::{Access, Hash};
+use std::io::{self, Error, Read};
+use std::path::Path;
+
+/// A table of tokens, with the log time and the feature level of its state.
+pub struct Table {
+    access: Access,
+    time: u64,
+    level: u32,
+}
+
+/// The files of a cluster at a target, and the means to read them.
+pub struct Files<'a> {
+    /// The target.
+    pub archive: &'a Archive,
+    /// The files.
+    pub chain: &'a Chain,
+    /// The decryption.
+    pub cipher: &'a dyn Cipher,
+}
+
+impl Files<'_> {
+    fn open(&self, file: Link) -> io::Result<Box<dyn Read>> {
+        self.cipher.apply(self.archive.read(&file.to_string())?)
+    }
+
+    fn head(&self, piece: Piece) -> io::Result<Head> {
+        Ok(Pages::open(piece, self.open(Link::Piece(piece))?)?.0)
+    }
+
+    fn at(&self, file: Link, error: &Error) -> String {
+        let (place, text) = (self.archive.location().of(file), error.to_string());
+        if text.starts_with(&place) { text } else { format!("{place}: {text}") }
+    }
+
+    /// Names the piece that is missing after an index, if a later one shows that there was one.
+    #[must_use]
+    pub fn missing_after(&self, index: u64) -> Option<String> {
+        let next = self.chain.after_gap(index)?;
+        let named = self.head(next).ok().and_then(|head| Link::parse(&head.previous));
+        let file = named.map_or("a piece".into(), |it| self.archive.location().of(it));
+        let (first, last) = (index + 1, next.after);
+        Some(format!("{file} is missing, so no file has the changes from index {first} to {last}"))
+    }
+
+    /// Applies the pieces of a route to the state of its backup. After an error, the state is of no
+    /// use. The error comes with the last file that was applied.
+    pub fn follow(&self, saved: &mut SavedKeys, route: &Route) -> Result<(), (String, Link)> {
+        let (mut done, mut time, mut rules) = (Link::Backup(route.base), 0, None);
+        for &piece in &route.pieces {
+            let file = Link::Piece(piece);
+            let head = self.open(file).and_then(|from| saved.apply(piece, from));
+            let head = head.map_err(|e| (self.at(file, &e), done))?;
+            (done, time) = (file, head.time);
+            rules = Some(head).filter(|it| !it.access.is_empty()).or(rules);
+        }
+        if route.pieces.is_empty() {
+            return Ok(());
+        }
+        let finished = saved.finish(done.end().index, time, rules.as_ref());
+        finished.map_err(|e| (self.at(done, &e), Link::Backup(route.base)))
+    }
+
+    /// Returns the newest table after an index in which tokens are on. `unread` is told of each
+    /// file that may have a newer one, and cannot be read.
+    pub fn later_tokens(
+        &self,
+        index: u64,
+        scratch: &Path,
+        unread: &mut dyn FnMut(String),
+    ) -> Option<Table> {
+        let backup = self.chain.backups.last().copied().map(Link::Backup);
+        let pieces = self.chain.pieces.iter().copied().map(Link::Piece);
+        let mut later = Vec::from_iter(backup.into_iter().chain(pieces));
+        later.retain(|it| it.end().index > index);
+        later.sort_by_key(|it| it.end().index);
+        let (mut latest, mut covered) = (0, None);
+        later.into_iter().rev().find_map(|file| {
+            let read = || match file {
+                Link::Piece(piece) => {
+                    let head = self.head(piece)?;
+                    let rules = head.rules()?.map(|(it, access)| (access, it.feature_level.used));
+                    Ok((head.time, rules, piece.after))
+                }
+                Link::Backup(_) => {
+                    let SavedKeys { state, .. } =
+                        SavedKeys::load(&mut self.open(file)?, None, scratch.into())?;
+                    let rules = (Access::clone(state.access()), state.settings_and_level().1);
+                    Ok((state.time(), Some(rules), 0))
+                }
+            };
+            let (time, rules, after) = read().map_err(|e: Error| unread(self.at(file, &e))).ok()?;
+            if covered.replace(after).is_some_and(|first| first > file.end().index) {
+                self.missing_after(file.end().index).into_iter().for_each(&mut *unread);
+            }
+            latest = latest.max(time);
+            let (access, level) = rules.filter(|(access, _)| access.is_enabled())?;
+            Some(Table { access, time: latest, level })
+        })
+    }
+}
+
+impl SavedKeys {
+    /// Applies the keys of a piece, and returns its head.
+    fn apply(&mut self, piece: Piece, from: Box<dyn Read>) -> io::Result<Head> {
+        let (head, mut pages) = Pages::open(piece, from)?;
+        let level = head.rules()?.map_or(0, |(it, _)| it.feature_level.used);
+        self.raise_level(level);
+        let mut previous: Option<Vec<u8>> = None;
+        while let Some(page) = pages.next()? {
+            let mut reader = SnapshotReader::new(page, &|_| None);
+            while !reader.rest().is_empty() {
+                let (key, effect): (&[u8], Effect<'_>) = reader.read().map_err(Error::other)?;
+                if head.names_all {
+                    let gone = (previous.as_deref(), Some(key));
+                    self.state.amend(|store, context| store.discard_between(gone, context));
+                    previous = Some(key.into());
+                }
+                self.amend(key, &effect)?;
+            }
+        }
+        if head.names_all {
+            let gone = (previous.as_deref(), None);
+            self.state.amend(|store, context| store.discard_between(gone, context));
+        }
+        Ok(head)
+    }
+
+    fn amend(&mut self, key: &[u8], effect: &Effect<'_>) -> io::Result<()> {
+        let amended = self.state.amend(|store, context| store.amend(key, effect, context));
+        amended.ok_or_else(|| damaged("it keeps a key that the files before it lack"))?;
+        let Effect::Put(put) = effect else { return Ok(()) };
+        let Some(entry) = adoption((self.state.applied() + 1, self.term), key, put.value) else {
+            return Ok(());
+        };
+        self.state.apply(entry.borrow()).map_err(Error::other)?;
+        let mut entries = self.entries.lock();
+        if entries.len() > 2 * self.state.live() {
+            entries.retain(|index| self.state.is_live(index));
+        }
+        entries.push(&entry, None)
+    }
+
+    /// Moves on to the end of the last piece, with the last rules.
+    fn finish(&mut self, index: u64, time: u64, last: Option<&Head>) -> io::Result<()> {
+        self.state.skip_to(index, time);
+        self.state.amend(|store, context| store.forget_removals(context));
+        let Some((head, (configuration, access))) =
+            last.zip(last.map(Head::rules).transpose()?.flatten())
+        else {
+            return Ok(());
+        };
+        self.configuration.settings = configuration.settings;
+        self.state.set_access(access);
+        let limits = self.state.machine_to_fill().set_limits(&head.limits);
+        limits.ok_or_else(|| damaged("its quotas cannot be read"))
+    }
+
+    /// Takes over the tokens of a later state. Returns whether they differ.
+    pub fn take_tokens(&mut self, later: &Table) -> bool {
+        let access = later.access.earlier_by(later.time.saturating_sub(self.state.time()));
+        let differs = !access.has_same_rules(self.state.access());
+        if differs {
+            self.raise_level(later.level);
+            self.state.set_access(access);
+            // The ids of tokens are indexes, and none is given out twice.
+            self.state.skip_to(later.access.index(), 0);
+        }
+        differs
+    }
+
+    /// Replaces all tokens and issuers by one administrator with this hash.
+    pub fn replace_tokens(&mut self, hash: Hash) {
+        self.state.skip_to(self.state.applied() + 1, 0);
+        let at = (self.state.applied(), self.state.time());
+        self.state.set_access(self.state.access().with_only(hash, at));
+    }
+}

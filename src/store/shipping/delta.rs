@@ -1,0 +1,106 @@
+//! The reading of changes from a copy of the store, on any thread.
+
+use super::{Effect, Version};
+use crate::values::reader::Reader;
+use crate::{Keys, Meta, Record, Store};
+use copycat_engine::Index;
+use copycat_engine::machine::{Executor, SnapshotWriter, TimerId};
+use copycat_protocol::ranges::Span;
+use serde_bytes::Bytes;
+use std::sync::Arc;
+
+/// The bytes of keys and values after which a page ends. Tests have few keys.
+const PAGE: usize = if cfg!(any(test, feature = "planted-bugs")) { 16 } else { 256 << 10 };
+
+/// The changes after an index. Each page has pairs of a key and its [`Effect`], and keys rise.
+pub struct Delta {
+    after: Index,
+    keys: Keys,
+    /// The keys that were removed or touched. `None` if some of them are forgotten.
+    unversioned: Option<Vec<Arc<[u8]>>>,
+    values: Reader,
+    time: u64,
+    left_ms: Box<dyn Fn(TimerId) -> u64 + Send>,
+    /// The key with which the next page begins.
+    next: Option<Vec<u8>>,
+}
+
+impl Delta {
+    /// Takes the changes after an index. This copies no keys or values.
+    #[must_use]
+    pub fn of(state: &Executor<Store>, after: Index) -> Self {
+        let store = state.machine();
+        let both =
+            store.removed.keys_after(after).zip(store.unversioned.touched.0.keys_after(after));
+        Self {
+            after,
+            keys: store.keys.clone(),
+            unversioned: both.map(|(removed, touched)| removed.chain(touched).collect()),
+            values: store.values.reader().pinned(),
+            time: state.time(),
+            left_ms: Box::new(state.times_left()),
+            next: Some(Vec::new()),
+        }
+    }
+
+    /// Returns whether it names all lasting keys, so that any others are gone.
+    #[must_use]
+    pub fn names_all(&self) -> bool {
+        self.unversioned.is_none()
+    }
+
+    fn write(&self, key: &[u8], record: Option<&Record>, to: &mut SnapshotWriter) -> usize {
+        let key = Bytes::new(key);
+        let Some((record, meta)) = record.map(|it| (it, it.meta())).filter(|it| it.1.session == 0)
+        else {
+            to.write(&(key, Effect::Delete));
+            return key.len() + 1;
+        };
+        let Meta { version, created_index, time, rewrites, expiry, .. } = meta;
+        let life = expiry.map(|it| (it.ttl_ms, self.time.saturating_add((self.left_ms)(it.timer))));
+        if version <= self.after {
+            to.write(&(key, Effect::Keep(life)));
+            return key.len() + 1;
+        }
+        let (value, content_type, author) =
+            (&*self.values.value(record), record.content_type(), record.author());
+        let put =
+            Version { value, content_type, author, version, created_index, time, rewrites, life };
+        to.write(&(key, Effect::Put(put)));
+        key.len() + value.len() + 1
+    }
+
+    /// Returns the next page, or no bytes at the end. It reads values, so it needs an
+    /// [attempt](copycat_engine::machine::values::attempt).
+    pub fn page(&mut self) -> Vec<u8> {
+        let Some(first) = self.next.take() else { return Vec::new() };
+        if let Some(all) = self.unversioned.as_mut().filter(|_| first.is_empty()) {
+            all.sort_unstable();
+            all.dedup();
+        }
+        let named = self.unversioned.as_deref().unwrap_or_default();
+        let mut named = named[named.partition_point(|it| **it < *first)..].iter().peekable();
+        let least = if self.names_all() { 0 } else { self.after + 1 };
+        let onward = Span { first, behind: None };
+        let mut put = self.keys.stamped(&onward, 0, least).peekable();
+        let (mut to, mut bytes) = (SnapshotWriter::new(), 0);
+        let next = loop {
+            let (key, record) =
+                match named.next_if(|key| put.peek().is_none_or(|it| ***key < *it.key())) {
+                    Some(key) => (&**key, self.keys.get(key)),
+                    None => {
+                        let Some(record) = put.next() else { break None };
+                        named.next_if(|key| ***key == *record.key());
+                        (record.key(), Some(record))
+                    }
+                };
+            if bytes >= PAGE {
+                break Some(key.to_vec());
+            }
+            bytes += self.write(key, record, &mut to);
+        };
+        drop(put);
+        self.next = next;
+        to.finish().0
+    }
+}
