@@ -47,7 +47,7 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     /// Runs a whole cluster in one process, for trying things out
-    Dev(commands::dev::Dev),
+    Dev(Box<commands::dev::Dev>),
     /// Writes the certificates, configuration files and admin token of a secure cluster
     Init(commands::init::Init),
     /// Runs one server

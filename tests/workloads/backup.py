@@ -1,7 +1,4 @@
-"""An operator saves a backup under load, and restores the cluster from it after the run.
-
-Automatic backups are hourly, so none of them would have the end of a run.
-"""
+"""An operator saves a backup under load, and restores the cluster from it after the run."""
 
 import json
 import time

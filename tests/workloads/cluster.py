@@ -56,16 +56,17 @@ class Cluster(testkit.Cluster):
         lines = (json.dumps({"key": key, "value": it}) + "\n" for key, it in values.items())
         self.operate("import", "-", input="".join(lines))
 
-    def restore(self, file):
-        """Takes the steps of docs/backup.md."""
+    def restore(self, *source):
+        """Takes the steps of docs/backup.md. Returns what the last of them says."""
         self.stop()
         for n in range(3):
-            home = self.home(n)
-            (home / "data").rename(home / "data.old")
-            self.operate("snapshot", "restore", file, "--config", f"{home}/copycat.toml")
+            shutil.rmtree(self.home(n) / "data")
+            line = "--output", "json", "--config", f"{self.home(n)}/copycat.toml"
+            said = self.operate("snapshot", "restore", *source, *line).stdout
         self.start()
         for n in range(3):
             self.page("prefix=&count", n)
+        return json.loads(said)
 
     def strike(self, n, kind, which):
         assert self.processes[n].poll() is None, f"server {n + 1} has exited"

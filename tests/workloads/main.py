@@ -22,6 +22,7 @@ from apps.workload import Apps
 from backup import Backup
 from cluster import Cluster
 from crowd import Crowd
+from disaster import Disaster
 from discovery.workload import Discovery
 from etcd import EtcdBackup, EtcdCluster, EtcdMistake
 from kubernetes.workload import Kubernetes
@@ -85,6 +86,8 @@ def run_on(system, options):
     new_cluster, new_mistake, new_backup = SYSTEMS[system]
     if options.workload == "zones":
         new_cluster = ZonedCluster
+    if WORKLOADS[options.workload] is Apps:
+        new_backup = Disaster
     title, logs = f"{options.workload} on {system}", options.logs / system
     report.say(title)
     logs.mkdir(parents=True, exist_ok=True)

@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import time
 from hashlib import shake_128
 from math import ceil
 
@@ -28,9 +29,11 @@ class Mistake:
         assert found == count, f"{PREFIX} has {found} keys {when}, not {count}"
 
     def delete_and_undo(self):
+        self.began = time.time()
         said = self.cluster.operate("delete", "--prefix", PREFIX).stderr
         hint = re.search(r"to undo: copycat (undo .*)", said)
         assert hint and "warning" not in said, f"the delete offers no whole undo: {said}"
+        self.index = int(re.search(r"\d+", hint[1])[0])
         say(f"deleted {len(self.values)} keys by mistake")
         self.expect(0, "after the delete")
         self.cluster.operate(*shlex.split(hint[1]))

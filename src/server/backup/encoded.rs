@@ -41,7 +41,7 @@ pub(super) fn adoption((index, term): (Index, Term), key: &[u8], value: &[u8]) -
 }
 
 /// Returns the backup of a state. All its entries get one term, since their own may be unknown.
-pub(super) fn backup_of<F: Fn(Index) -> io::Result<Entry>>(
+pub(crate) fn backup_of<F: Fn(Index) -> io::Result<Entry>>(
     state: Executor<Store>,
     (term, configuration): (Term, Configuration),
     entry: F,

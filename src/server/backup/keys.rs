@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The state of a backup, loaded into memory as a server would load it.
 pub struct SavedKeys {
-    pub(super) state: Executor<Store>,
+    pub(crate) state: Executor<Store>,
     pub(super) entries: Entries,
     pub(super) term: Term,
     pub(super) configuration: Configuration,

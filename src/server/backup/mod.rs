@@ -22,7 +22,7 @@
 pub mod archive;
 mod contents;
 mod continued;
-mod encoded;
+pub(crate) mod encoded;
 #[cfg(feature = "remote-backups")]
 pub mod etcd;
 mod keys;

@@ -42,11 +42,11 @@ pub struct Version<'a> {
     pub value: &'a [u8],
     content_type: &'a str,
     author: Option<&'a str>,
-    version: u64,
+    pub(crate) version: u64,
     created_index: u64,
     time: u64,
     rewrites: u64,
-    life: Life,
+    pub(crate) life: Life,
 }
 
 /// The state beside the keys that a restore keeps. Pieces contain this type.

@@ -2,9 +2,12 @@
 
 mod bucket;
 mod commands;
+mod continuous;
 mod disaster;
+mod encrypted;
 mod faults;
 mod kit;
 mod pods;
 mod retention;
+mod site;
 mod targets;

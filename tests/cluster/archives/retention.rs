@@ -113,3 +113,26 @@ fn pruning_pauses_for_every_byte_that_it_verifies() {
     assert_eq!(archive.prune(name(1, 4, 4 * 3_600_000), 3).unwrap(), 2);
     assert_eq!(PAUSED.load(Ordering::Relaxed), 2 * backup(0, 10).len() as u64);
 }
+
+#[test]
+fn verification_of_old_backups_delays_no_new_one() {
+    let (_turn, files) = (beside(), Directory::new());
+    let to = format!("--backup-to={}", files.join("").display());
+    let mut cluster = Cluster::start_some(1, &[&to, "--backup-every=1s"], |_, _, _| {});
+    let first = other_than(&cluster.servers[0], "");
+    let first = Name::parse(first.rsplit('/').next().unwrap()).unwrap();
+    cluster.servers[0].kill();
+    // The pruning reads the 23 that stay at 32 MiB a second, and only then deletes the oldest.
+    let path = |ms| {
+        files.join(&Name { index: 0, time_ms: first.time_ms - 1000 + ms, ..first }.to_string())
+    };
+    fs::write(path(0), backup(0, 32 << 20)).unwrap();
+    (1..30).for_each(|ms| fs::hard_link(path(0), path(ms)).unwrap());
+    cluster.servers[0].clear_output();
+    cluster.servers[0].start();
+    wait_for("two backups", || {
+        let saved = cluster.servers[0].process().output().matches("saved and verified").count();
+        (saved >= 2).then_some(())
+    });
+    assert!(path(0).exists());
+}

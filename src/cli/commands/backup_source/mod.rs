@@ -166,7 +166,7 @@ impl Source {
         if file.is_some() && named.is_none() {
             match single(&identities)? {
                 Some(_) if at.is_some() => {
-                    let text = "a moment needs automatic backups: name their directory or bucket";
+                    let text = "--at and --restore-at need the directory or bucket of backups";
                     return Err(Failure::with_code(text, 2));
                 }
                 Some(backup) => return Ok(plain(backup, identities)),

@@ -12,6 +12,7 @@ mod permits;
 mod pinned;
 mod released;
 mod rights;
+mod shipping;
 mod snapshots;
 mod undo;
 mod variants;
