@@ -51,7 +51,8 @@ fn backups_survive_failing_targets_and_dead_members() {
     let first = first["last"]["location"].as_str().unwrap();
     assert!(metric(servers[0], "copycat_backup_age_seconds").is_some());
     wait_for("pruning", || (!fs::exists(first).unwrap()).then_some(()));
-    await_output(servers[1], "doctor", "ok       backups");
+    await_output(servers[1], "doctor", "advice   backups");
+    await_output(servers[1], "status", "would lose nothing; server 1 cannot write changes");
 
     cluster.servers[2].kill();
     status(servers[0], "another attempt", |it| it["failure"].is_object());

@@ -38,8 +38,8 @@ fn fault(arg: &Arg, name: &OsStr, value: Option<&OsStr>) -> Option<String> {
     let Some(value) = value else {
         // A failed substitution must not turn off encryption or authentication.
         let long = arg.get_long()?;
-        let protects =
-            matches!(long, "auth" | "admin-token-file" | "ca") || long.starts_with("tls");
+        let protects = matches!(long, "auth" | "admin-token-file" | "ca" | "backup-recipient")
+            || long.starts_with("tls");
         return protects.then(|| format!("{name} is empty: give it a value, or unset it"));
     };
     let why = refusal(arg, value)?;

@@ -20,8 +20,12 @@ const FORMATS: [(usize, &[u8], &str, &str); 11] = [
     (257, b"ustar", "tar", "tar -xf"),
 ];
 
-/// Returns the error for a file that begins so, if it is packed.
+/// Returns the error for a file that begins so, if it is packed or a piece.
 pub(super) fn error(beginning: &[u8]) -> Option<Error> {
+    if beginning.starts_with(super::piece::MAGIC) {
+        let text = "it is a piece, which needs its own name and the files before it";
+        return Some(Error::new(ErrorKind::InvalidData, text));
+    }
     let has = |at: usize, mark| beginning.get(at..).is_some_and(|it| it.starts_with(mark));
     let (.., name, command) = FORMATS.iter().find(|it| has(it.0, it.1))?;
     let text = format!("it is packed with {name}: unpack it with `{command}` first");
@@ -42,6 +46,7 @@ mod tests {
             let text = error(at, mark);
             assert!(text.contains(name) && !text.contains("damaged"), "{text}");
         }
+        assert!(error(0, b"CCATPIEC").contains("a piece"));
         assert!(error(1, b"\x1f\x8b").contains("not a backup"));
     }
 }

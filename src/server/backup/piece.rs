@@ -16,7 +16,7 @@ use copycat_protocol::codec::{Decoder, Encoder};
 use std::io::{self, BufReader, Error, ErrorKind, Read};
 use std::sync::Arc;
 
-const MAGIC: &[u8; 8] = b"CCATPIEC";
+pub(super) const MAGIC: &[u8; 8] = b"CCATPIEC";
 /// The number of tokens and roles up to which each piece has the rules. A revocation then outlasts
 /// the loss of its own piece.
 const FEW: usize = 64;

@@ -1,6 +1,7 @@
 //! The changes between two backups, and restores to the newest state and to a moment.
 
 use super::bucket::Bucket;
+use super::kit::output;
 use super::site::{ADMIN, Site};
 use crate::harness::{beside, turn, wait_for};
 use serde_json::Value;
@@ -95,13 +96,12 @@ fn servers_restored_to_different_moments_form_no_cluster() {
     let (_turn, mut site) = (turn(), Site::new(2).started());
     let pieces = ["1", "2"].map(|value| site.save("k", value, ""));
     site.lose();
-    let identity = |id, from: &str| {
-        let said = site.restore_one(id, &format!("{from} --output=json"));
-        fs::remove_dir_all(site.path("data")).unwrap();
-        serde_json::from_str::<Value>(&said.out).unwrap()["identity"].take()
-    };
-    assert_eq!(identity(1, &pieces[1]), identity(2, &site.target));
-    assert_ne!(identity(1, &pieces[0]), identity(2, &site.target));
+    for (id, piece) in (1..).zip(&pieces) {
+        output(site.restore_one(id, piece));
+    }
+    site.spawn();
+    site.servers[0].wait_for_output("is not restored from the");
+    assert!(!site.run("get k --timeout 3s").status.success());
 }
 
 #[test]

@@ -68,6 +68,14 @@ fn secret_key_in_the_place_of_a_public_one_is_not_repeated() {
 }
 
 #[test]
+fn empty_variable_does_not_turn_encryption_off() {
+    let mut site = Site::new(1);
+    site.variables.push(("COPYCAT_BACKUP_RECIPIENT".into(), String::new()));
+    site.spawn();
+    site.servers[0].wait_for_output("COPYCAT_BACKUP_RECIPIENT is empty");
+}
+
+#[test]
 fn damaged_encrypted_backup_is_replaced_by_a_server_that_cannot_read_it() {
     let (_turn, mut site) = (beside(), Site::new(1));
     let Some(key) = generate(&site, "key") else { return };

@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::fs;
 
 /// The secret of the first admin token.
-pub const ADMIN: &str = "ct_0123456789abcdef0123456789abcdefABCDEFGHIJK";
+pub const ADMIN: &str = "ct_5f0c9e1b7a3d48c2960eb4d17f83a25c6d09e7b1f43a8c52";
 
 pub struct Site {
     pub files: Directory,
@@ -50,7 +50,7 @@ impl Site {
         [format!("--id={id}"), format!("--data={data}"), format!("--bootstrap={all}")]
     }
 
-    pub fn start(&mut self) {
+    pub fn spawn(&mut self) {
         let variables = Vec::from_iter(self.variables.iter().map(|it| [&*it.0, &it.1].join("=")));
         let wrapper = Vec::from_iter(["env"].into_iter().chain(variables.iter().map(|it| &**it)));
         for id in 1..=self.count {
@@ -64,6 +64,10 @@ impl Site {
             let log = self.files.join(&format!("{id}.log"));
             self.servers.push(Process::start_within(&wrapper, log, &line));
         }
+    }
+
+    fn start(&mut self) {
+        self.spawn();
         let are_ready = || (0..self.count).all(|n| is_ready(local(self.port + n)));
         wait_for("the servers", || are_ready().then_some(()));
     }
