@@ -173,6 +173,14 @@ groups:
           summary: "Automatic backups fail, or there is no recent good one"
           runbook_url: "docs/operations.md#copycatbackupsfail"
 
+      - alert: CopycatChangesUnsaved
+        expr: max by (job) (copycat_backup_unsaved_seconds) > 30
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A loss of all servers would lose {{ $value | humanizeDuration }} of changes"
+          runbook_url: "docs/operations.md#copycatchangesunsaved"
+
       - alert: CopycatCertificateEnds
         expr: copycat_tls_not_after_seconds - time() < 14 * 24 * 3600
         labels: { severity: warning }

@@ -203,7 +203,11 @@ test("the overview has sizes against their quotas, and the state of the backups"
   });
   await alarm(page, /backup.* The last good one is .* old/);
   await says(page, ".backups .caution", /attempts? failed/);
+  await until("another key", () => cluster.put("unsaved", "x"));
+  await says(page, ".backups", /would lose.*the last \d.* of changes/);
+  await says(page, ".backups .caution", /cannot write changes/);
   rmSync(cluster.target);
   await page.locator(".backups .badge.ok").waitFor();
+  await says(page, ".backups", /would lose\s*nothing/);
   assert.deepEqual(faults, []);
 });

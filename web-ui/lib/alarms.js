@@ -113,6 +113,22 @@ function* ofBackups({ server }) {
 }
 
 /** @param {Moment} moment @returns {Generator<Alarm>} */
+function* ofChanges({ server }) {
+  const { unsaved_ms, behind, shipping_failures: [failure] = [] } = server.backup ?? {};
+  if (!behind && !failure) return;
+  const lost = `A loss of all servers would lose the last ${duration(unsaved_ms)} of changes.`;
+  yield {
+    id: "unsaved",
+    kind: behind ? "bad" : "warn",
+    title: behind ? lost : `Server ${failure.server} cannot write changes to its backup target.`,
+    next: "Check the target of --backup-to. The servers retry by themselves.",
+    cause: failure && `Server ${failure.server} says: ${visible(failure.error)}`,
+    page: "overview",
+    commands: ["copycat doctor"],
+  };
+}
+
+/** @param {Moment} moment @returns {Generator<Alarm>} */
 function* ofTokens({ members, time: now }) {
   // Each member knows of its own callers first.
   const all = members.flatMap((m) => m.report.expiring_token ?? []);
@@ -275,8 +291,8 @@ function* ofRecent({ time: now, index, cluster, members }) {
 /** Returns the alarms of a moment, the worst first. @param {Moment} moment */
 export function alarms(moment) {
   const members = moment.members.flatMap((m) => [...ofMember(m, moment)]);
-  const others = [ofTokens, ofLimits, ofSessions, ofRecent].flatMap((of) => [...of(moment)]);
-  const found = [...ofCluster(moment), ...members, ...ofBackups(moment), ...others];
+  const others = [ofBackups, ofChanges, ofTokens, ofLimits, ofSessions, ofRecent];
+  const found = [...ofCluster(moment), ...members, ...others.flatMap((of) => [...of(moment)])];
   return ["bad", "warn", "info"].flatMap((kind) => found.filter((a) => a.kind === kind));
 }
 

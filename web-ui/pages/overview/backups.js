@@ -10,6 +10,9 @@ export function Backups({ moment: { server, index } }) {
   if (!server.backup)
     return html`<${Panel} title="Automatic backups" hint="off; --backup-to turns them on" />`;
   const { every_ms, overdue, running_on, last, failure } = server.backup;
+  const { unsaved_ms, behind, shipping_failures = [] } = server.backup;
+  const atRisk = unsaved_ms ? `the last ${duration(unsaved_ms)} of changes` : "nothing";
+  const risk = behind ? html`<${Badge} kind="bad">${atRisk}<//>` : atRisk;
   const kind = overdue ? "bad" : failure ? "warn" : last ? "ok" : "off";
   const age = last ? `${duration(last.age_ms)} ago` : "none yet";
   const running = running_on ? `, running on server ${running_on}` : "";
@@ -19,6 +22,7 @@ export function Backups({ moment: { server, index } }) {
       <${Facts}
         of=${[
           ["Last good backup", html`<${Badge} kind=${kind}>${age}<//>`],
+          ["A loss of all servers would lose", risk],
           ["Size", bytes(last?.bytes)],
           ["Taken by", last ? `server ${last.server}` : "–"],
         ]}
@@ -30,6 +34,11 @@ export function Backups({ moment: { server, index } }) {
           server ${failure.server}: <span class="name">${visible(failure.error)}</span>
         </p>
       `}
+      ${shipping_failures.map((it) => html`
+        <p class="caution">
+          Server ${it.server} cannot write changes: <span class="name">${visible(it.error)}</span>
+        </p>
+      `)}
     <//>
   `;
 }
