@@ -33,8 +33,14 @@ backup:
   secretName: ""
   # A ReadWriteMany claim, which all pods mount at /backups.
   claimName: ""
-  # A backup, or a target whose newest backup is taken. It is read only if all volumes are empty.
+  # Public keys of age, for which everything at `to` is encrypted.
+  recipients: []
+  # A backup, or a target whose newest state is taken. It is read only if all volumes are empty.
   restoreFrom: ""
+  # With `restoreFrom`: the last state up to this time, such as 2026-05-01T12:00:00Z.
+  restoreAt: ""
+  # With `restoreFrom`: a Secret whose key `identity` decrypts it. Delete it after the restore.
+  restoreIdentitySecretName: ""
 
 # Kubernetes refuses changes of these after the installation.
 storage:

@@ -160,6 +160,8 @@ def create_secrets_and_bucket() -> None:
         "AWS_SECRET_ACCESS_KEY": key,
         "AWS_ENDPOINT_URL": f"http://{address}",
     }
+    sh("age-keygen -o identity 2>/dev/null; age-keygen -y -o recipient identity")
+    node.SECRETS["age"] = {"identity": Path("identity").read_text()}
     Path("s3/bucket").mkdir(parents=True)
     start("s3", f"rclone --config /dev/null serve s3 s3 --addr {address} --auth-key test,{key}")
 
@@ -170,8 +172,12 @@ create_secrets_and_bucket()
 kube = ControlPlane()
 validate(kube)
 one = kube.upgrade(f"{SECURE},replicas=1,backup.to=s3://bucket/other")
-three, five = kube.upgrade(f"{SECURE},replicas=3"), kube.upgrade("--set replicas=5")
-restoring = kube.upgrade("--set replicas=3,backup.restoreFrom=s3://bucket/kv")
+encrypted = f"backup.recipients[0]={Path('recipient').read_text().strip()}"
+three, five = kube.upgrade(f"{SECURE},replicas=3,{encrypted}"), kube.upgrade("--set replicas=5")
+restoring = kube.upgrade(
+    "--set replicas=3,backup.restoreFrom=s3://bucket/kv,backup.restoreIdentitySecretName=age,"
+    "backup.restoreAt=2100-01-01T00:00:00Z"
+)
 kube.process.kill()
 passed("kube-apiserver accepts the release and its upgrades")
 
@@ -247,7 +253,8 @@ Path("volumes/data-copycat-0/copycat/restore.part").touch()
 pods[2].lose_volume()
 pods[0], pods[2] = Pod(restoring[0]), Pod(restoring[2])
 assert await_voters() != original
-passed("empty pods restore the last backup, also after an interrupted restore")
+assert all(it.read_bytes().startswith(b"age-") for it in Path("s3/bucket/kv").glob("*.piece"))
+passed("empty pods restore encrypted backups, also after an interrupted restore")
 
 while pods:
     pods.pop().lose_volume()

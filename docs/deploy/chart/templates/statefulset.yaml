@@ -3,6 +3,7 @@
 {{- /* With --reuse-values, a release of an older chart lacks this value. */}}
 {{- $delay := .Values.maxStopDelaySeconds | default 3600 | int }}
 {{- $scheme := empty .Values.tls.secretName | ternary "HTTP" "HTTPS" -}}
+{{- $identity := and .Values.backup.restoreFrom .Values.backup.restoreIdentitySecretName }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -93,9 +94,18 @@ spec:
             {{- with $.Values.backup.keep }}
             - --backup-keep={{ int . }}
             {{- end }}
+            {{- range $.Values.backup.recipients }}
+            - {{ printf "--backup-recipient=%s" . | quote }}
+            {{- end }}
             {{- end }}
             {{- with .Values.backup.restoreFrom }}
             - {{ printf "--restore-from=%s" . | quote }}
+            {{- with $.Values.backup.restoreAt }}
+            - {{ printf "--restore-at=%s" . | quote }}
+            {{- end }}
+            {{- if $identity }}
+            - --restore-identity=/secrets/restore/identity
+            {{- end }}
             {{- end }}
             {{- range .Values.extraArgs }}
             - {{ quote . }}
@@ -171,6 +181,9 @@ spec:
             - { name: {{ $name }}, mountPath: /secrets/{{ $name }}, readOnly: true }
             {{- end }}
             {{- end }}
+            {{- if $identity }}
+            - { name: restore, mountPath: /secrets/restore, readOnly: true }
+            {{- end }}
             {{- if .Values.backup.claimName }}
             - { name: backups, mountPath: /backups }
             {{- end }}
@@ -180,6 +193,11 @@ spec:
         - name: {{ $name }}
           secret: { secretName: {{ quote . }}, defaultMode: 0440 }
         {{- end }}
+        {{- end }}
+        {{- with $identity }}
+        - name: restore
+          # Pods must start without it once they have data.
+          secret: { secretName: {{ quote . }}, defaultMode: 0440, optional: true }
         {{- end }}
         {{- with .Values.backup.claimName }}
         - name: backups
