@@ -3,6 +3,7 @@
 mod age;
 mod allocator;
 mod arguments;
+mod brief;
 mod build;
 mod commands;
 mod config;
@@ -314,7 +315,9 @@ impl From<ServerError> for Failure {
 pub(crate) fn run() -> ExitCode {
     allocator::fit_data_limit();
     let given = config::tokens::sort_out(std::env::args_os().collect());
-    let line = match config::complete(config::command(), given.clone()) {
+    let asks_help = given.iter().any(|word| ["-h", "--help", "help"].iter().any(|it| word == it));
+    let root = if asks_help { brief::brief(config::command()) } else { config::command() };
+    let line = match config::complete(root, given.clone()) {
         Ok(line) => line,
         Err(failure) => return report(failure),
     };

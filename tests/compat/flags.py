@@ -9,6 +9,7 @@ from facts import Facts
 
 # The help omits these, so the program is asked whether it accepts them.
 HIDDEN = ["put --if-absent", "put --if-match=1", "delete --if-match=1"]
+CONNECTION = re.compile(r"^Connection options.*\n(?:.+\n)+", re.MULTILINE)
 
 
 def ask(program: Path, words: list[str]) -> str:
@@ -28,8 +29,24 @@ def argument(place: str, text: str) -> Facts:
         yield from ((place, f"value {value}") for value in values.split(", "))
 
 
+def whole_help(program: Path, words: list[str]) -> str:
+    """Returns a command's help, with the options for which it refers to another's."""
+    text = ask(program, [*words, "-h"])
+    if not words:
+        return CONNECTION.sub("", text)
+    if "other connection options" in text:
+        text += "\n" + CONNECTION.findall(ask(program, ["-h"]))[0]
+    if "tuning options" in text:
+        keys = re.findall(r"^#?([\w-]+) =", ask(program, [*words, "--print-config"]), re.MULTILINE)
+        left_out = set(keys) - set(re.findall(r"^ +--([\w-]+)", text, re.MULTILINE))
+        for entry in re.split(r"\n(?! {8})", ask(program, ["server", "-h"])):
+            if (found := re.match(r" +--([\w-]+)", entry)) and found[1] in left_out:
+                text += "\n" + entry
+    return text
+
+
 def command(program: Path, words: list[str]) -> Facts:
-    name, text = " ".join(["copycat", *words]), ask(program, [*words, "-h"])
+    name, text = " ".join(["copycat", *words]), whole_help(program, words)
     usage = re.findall(r"^Usage: (.*)", text, re.MULTILINE)[0]
     yield name, "command"
     # Of a group such as `<--a|--b>`, only one is required.

@@ -45,12 +45,18 @@ struct Usage {
 impl Usage {
     /// Returns a command and all below it.
     fn all(command: &str) -> Vec<Self> {
-        let help = copycat(&Vec::from_iter(command.split_whitespace().chain(["-h"]))).out;
+        let mut help = copycat(&Vec::from_iter(command.split_whitespace().chain(["-h"]))).out;
+        if help.contains("other connection options") {
+            help += "Options:\n";
+            help.extend(SHARED.map(|flag| format!("      {flag} <VALUE>\n")));
+        }
         let (mut all, mut arguments, mut title) = (Vec::new(), Vec::new(), "");
         for line in help.lines().filter(|line| !line.is_empty()) {
             let entry = line.trim_start().split("  ").next().unwrap_or_default();
             let (name, value) = entry.split_once(' ').unwrap_or((entry, ""));
-            let is_flag = line.starts_with("      --") && !title.starts_with("Example");
+            let is_flag = line.starts_with("      --")
+                && !title.starts_with("Example")
+                && !command.is_empty();
             if !line.starts_with(' ') {
                 title = line;
             } else if title.to_lowercase().ends_with("commands:") && name != "help" {

@@ -81,9 +81,9 @@ impl World {
                     self.saved(piece.end.index);
                 }
                 if fails {
-                    shipper.failed(now)
+                    shipper.failed(now);
                 } else {
-                    shipper.wrote(piece)
+                    shipper.wrote(piece);
                 }
                 None
             }
