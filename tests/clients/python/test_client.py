@@ -39,6 +39,8 @@ class Both(Fixture):
         for call in (client.put(key, "b", version=0), client.delete(key, version=version + 1)):
             error = await self.fails(call, "version_mismatch", copycat.ConditionFailed)
             self.assertEqual(pickle.loads(pickle.dumps(error)).problem["version"], version)
+        with self.assertRaises(TypeError):
+            await client.put(key, "b", version=None)
         self.assertTrue(await client.delete(key, version=version))
         self.assertFalse(await client.delete(key))
         self.assertIsNone(await client.get(key))

@@ -5,6 +5,7 @@ import inspect
 import math
 import random
 from collections.abc import Awaitable, Callable, Iterable
+from types import EllipsisType
 from typing import Any
 
 from . import txn
@@ -30,9 +31,13 @@ PAGE = 1000
 _TEXT = "text/plain; charset=utf-8"
 
 
-def if_version(version: int | None) -> dict[str, str]:
-    if version is None:
+def if_version(version: int | EllipsisType) -> dict[str, str]:
+    """Returns the header of a condition. `...` is none."""
+    if isinstance(version, EllipsisType):
         return {}
+    # `item and item.version` must not overwrite a key that another client has just created.
+    if version is None:
+        raise TypeError("version is None: pass 0 for a missing key, or leave it out")
     return {"If-Match": f'"{version:d}"'} if version else {"If-None-Match": "*"}
 
 
@@ -107,7 +112,8 @@ class Keys(Connected):
     @operation
     def put(
         self, key: Data, value: Data, *,
-        ttl: float | None = None, version: int | None = None, content_type: str | None = None,
+        ttl: float | None = None, version: int | EllipsisType = ...,
+        content_type: str | None = None,
     ) -> Plan[int]:
         """Sets a key, and returns its new version.
 
@@ -148,13 +154,13 @@ class Keys(Connected):
                 pause = min(pause * 2, 0.5)
 
     @operation
-    def touch(self, key: Data, ttl: float, *, version: int | None = None) -> Plan[None]:
+    def touch(self, key: Data, ttl: float, *, version: int | EllipsisType = ...) -> Plan[None]:
         """Lets an existing key live for `ttl` from now on. Its value and version stay."""
         params = {"key": raw(key), "touch": "", "ttl": duration(ttl)}
         yield from self._write("POST", "kv", params, headers=if_version(version))
 
     @operation
-    def delete(self, key: Data, *, version: int | None = None) -> Plan[bool]:
+    def delete(self, key: Data, *, version: int | EllipsisType = ...) -> Plan[bool]:
         """Deletes a key. Returns true if it existed."""
         done = yield from self._write("DELETE", "kv", {"key": raw(key)}, None, if_version(version))
         return bool(done["deleted"])

@@ -1,6 +1,7 @@
 """Sessions and locks: keep-alives, the local deadline, and fencing."""
 
 from collections.abc import Callable
+from types import EllipsisType
 from typing import Generic, TypeVar
 
 from ._errors import (
@@ -121,7 +122,7 @@ class BaseSession(Lease[E]):
         return self._session
 
     @operation
-    def put(self, key: Data, value: Data, *, version: int | None = None) -> Plan[int]:
+    def put(self, key: Data, value: Data, *, version: int | EllipsisType = ...) -> Plan[int]:
         """Sets a key that is deleted when the session ends. Returns its version."""
         if self.lost.is_set():
             raise SessionLost("session_expired", "the session is not open")
