@@ -15,7 +15,7 @@ This page is generated from `/openapi.json`, which every server serves. To updat
 
 [Shared parameters](#shared-parameters), [response headers](#response-headers) and
 [errors](#errors) are described once. The [operations](#operations) refer to them by name.
-Bodies are `application/json` unless another type is named, and their [schemas](#schemas) come last.
+Bodies are `application/json` unless another type is named, and link to their [schemas](#schemas).
 A parameter is part of the query, unless it is marked as a header or stands in the `{path}`.
 A *flag* is `true`, `false` or empty, as in `?meta`.
 
@@ -330,10 +330,25 @@ fn render(document: &Value) -> Result<String, std::fmt::Error> {
     Ok(page.trim_end().to_string() + "\n")
 }
 
+/// Leaves the schemas to the site.
+fn without_schemas(page: &str) -> String {
+    let (rest, _) = page.split_once("\n## Schemas\n").expect("they come last");
+    let pointer = "are named after their schemas. Those are in\n`/openapi.json`, and on this page \
+                   of `make site`";
+    let names = object(&document()["components"]["schemas"]).map(|(name, _)| name);
+    names.fold(rest.replace("link to their [schemas](#schemas)", pointer), |page, name| {
+        page.replace(&format!("[{name}](#{})", name.to_ascii_lowercase()), &format!("`{name}`"))
+    })
+}
+
 #[test]
 fn api_docs_are_up_to_date() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/api.md");
-    let page = render(document()).expect("a text");
+    let whole = render(document()).expect("a text");
+    if let Some(of_site) = std::env::var_os("COPYCAT_API_PAGE") {
+        std::fs::write(of_site, &whole).expect("it can be written");
+    }
+    let page = without_schemas(&whole);
     if std::env::var_os("COPYCAT_UPDATE").is_some() {
         std::fs::write(&path, &page).expect("it can be written");
     }
