@@ -141,7 +141,7 @@ limits! {
             "the process's limit, less a quarter (at most 4,096) for the log and peers";
         ConnectionBytes "connection_bytes" "memory for connections and waiting clients", 0,
             "--available-memory", "add memory or spread clients over more servers",
-            "[what the data leaves](operations.md#waiting-clients)";
+            "[what the data leaves](sizing.md#waiting-clients)";
         HttpConnections "http_connections" "HTTP connections", 64 * KI, "--connections", REUSE, "";
         EtcdConnections "etcd_connections" "etcd connections", 64 * KI, "--connections", REUSE, "";
         NativeConnections "native_connections" "native connections", 4 * KI, "", REUSE,
