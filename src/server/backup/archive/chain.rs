@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     fn name(index: u64) -> Name {
-        Name { cluster: 1, index, time_ms: index }
+        Name { cluster: 1, index, time_ms: index % 1000 }
     }
 
     fn chain(backups: &[u64], pieces: &[(u64, u64)]) -> Chain {
