@@ -112,6 +112,7 @@ pub(super) fn all(has_keys: bool) -> Value {
     let named = |(name, schema)| (name, serde_json::to_value(schema).unwrap_or_default());
     let mut all: Map<String, Value> = schemas.into_iter().map(named).collect();
     all.values_mut().for_each(unsigned);
+    all.values_mut().for_each(describe_in_place);
     name_events(&mut all);
     add_history(&mut all);
     add_zones(&mut all);
@@ -200,6 +201,19 @@ fn unsigned(schema: &mut Value) {
         }
         Value::Array(list) => list.iter_mut().for_each(unsigned),
         _ => {}
+    }
+}
+
+/// Moves the description of an inlined field into its schema. Derived schemas give it one of the
+/// type `object`, which no number or text satisfies.
+fn describe_in_place(schema: &mut Value) {
+    let fields = schema.get_mut("properties").and_then(Value::as_object_mut);
+    for field in fields.into_iter().flat_map(Map::values_mut) {
+        if let Some([own, about]) = field.get("allOf").and_then(Value::as_array).map(Vec::as_slice) {
+            let mut merged = own.clone();
+            merged["description"] = about["description"].clone();
+            *field = merged;
+        }
     }
 }
 
