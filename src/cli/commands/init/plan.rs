@@ -101,7 +101,8 @@ impl Plan {
         let mut used: Vec<String> = Vec::new();
         for address in members.iter().flat_map(|it| it.ports().map(|(_, port)| it.address(port))) {
             if used.iter().any(|other| are_same(other, &address)) {
-                return Err(format!("{address} would be used twice: give other ports"));
+                let flags = "--http-port, --peer-port or --etcd-port";
+                return Err(format!("{address} would be used twice: change {flags}"));
             }
             used.push(address);
         }
