@@ -10,7 +10,9 @@ export function Backups({ moment: { server, index } }) {
   if (!server.backup)
     return html`<${Panel} title="Automatic backups" hint="off; --backup-to turns them on" />`;
   const { every_ms, overdue, running_on, last, failure } = server.backup;
-  const { unsaved_ms, behind, shipping_failures = [] } = server.backup;
+  const { unsaved_ms, behind } = server.backup;
+  /** @type {{ server: number, error: string }[]} */
+  const unshipped = server.backup.shipping_failures ?? [];
   const atRisk = unsaved_ms ? `the last ${duration(unsaved_ms)} of changes` : "nothing";
   const risk = behind ? html`<${Badge} kind="bad">${atRisk}<//>` : atRisk;
   const kind = overdue ? "bad" : failure ? "warn" : last ? "ok" : "off";
@@ -34,7 +36,7 @@ export function Backups({ moment: { server, index } }) {
           server ${failure.server}: <span class="name">${visible(failure.error)}</span>
         </p>
       `}
-      ${shipping_failures.map((it) => html`
+      ${unshipped.map((it) => html`
         <p class="caution">
           Server ${it.server} cannot write changes: <span class="name">${visible(it.error)}</span>
         </p>
