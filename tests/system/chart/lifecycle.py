@@ -10,6 +10,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from datetime import datetime, timezone
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Any
@@ -26,6 +27,8 @@ SECURE = (
     "--set image=copycat:test,tls.secretName=tls,auth.secretName=token,etcd.enabled=true,"
     "backup.to=s3://bucket/kv,backup.every=2s,backup.secretName=s3"
 )
+# The test replaces this by the time of its mistake.
+SOME_TIME = "2100-01-01T00:00:00Z"
 BEGUN = time.monotonic()
 pods: list[Pod] = []
 acknowledged: list[str] = []
@@ -114,9 +117,14 @@ def remove(member: int) -> bool:
     return False
 
 
-def backup_index() -> int:
-    last = get(pods[0], "/v1/server")["backup"]["last"]
-    return last["index"] if last else 0
+def put_and_await_backup(key: str) -> None:
+    index = wait("a write", lambda: call(pods[0], "PUT", f"/v1/kv/{key}", "x"))["version"]
+
+    def is_saved() -> bool:
+        last = get(pods[0], "/v1/server")["backup"]["last"]
+        return last and last["index"] >= index
+
+    wait("a backup", is_saved)
 
 
 def validate(kube: ControlPlane) -> None:
@@ -176,7 +184,7 @@ encrypted = f"backup.recipients[0]={Path('recipient').read_text().strip()}"
 three, five = kube.upgrade(f"{SECURE},replicas=3,{encrypted}"), kube.upgrade("--set replicas=5")
 restoring = kube.upgrade(
     "--set replicas=3,backup.restoreFrom=s3://bucket/kv,backup.restoreIdentitySecretName=age,"
-    "backup.restoreAt=2100-01-01T00:00:00Z"
+    f"backup.restoreAt={SOME_TIME}"
 )
 kube.process.kill()
 passed("kube-apiserver accepts the release and its upgrades")
@@ -239,8 +247,11 @@ survived("five shrink to three, which ignore restoreFrom")
 
 stop.set()
 writer.join()
-index = wait("the last write", lambda: call(pods[0], "PUT", "/v1/kv/last", "x"))["version"]
-wait("a backup", lambda: backup_index() >= index)
+put_and_await_backup("last")
+now = datetime.now(timezone.utc).isoformat()
+restoring = json.loads(json.dumps(restoring).replace(SOME_TIME, now))
+time.sleep(1)
+put_and_await_backup("k-mistake")
 for pod in pods[:2]:
     pod.lose_volume()
 pods[:2] = map(Pod, restoring[:2])
@@ -253,8 +264,9 @@ Path("volumes/data-copycat-0/copycat/restore.part").touch()
 pods[2].lose_volume()
 pods[0], pods[2] = Pod(restoring[0]), Pod(restoring[2])
 assert await_voters() != original
+assert "k-mistake" not in stored_keys(pods[0])
 assert all(it.read_bytes().startswith(b"age-") for it in Path("s3/bucket/kv").glob("*.piece"))
-passed("empty pods restore encrypted backups, also after an interrupted restore")
+passed("empty pods restore a moment of encrypted backups, also after an interrupted restore")
 
 while pods:
     pods.pop().lose_volume()
