@@ -209,7 +209,8 @@ fn unsigned(schema: &mut Value) {
 fn describe_in_place(schema: &mut Value) {
     let fields = schema.get_mut("properties").and_then(Value::as_object_mut);
     for field in fields.into_iter().flat_map(Map::values_mut) {
-        if let Some([own, about]) = field.get("allOf").and_then(Value::as_array).map(Vec::as_slice) {
+        if let Some([own, about]) = field.get("allOf").and_then(Value::as_array).map(Vec::as_slice)
+        {
             let mut merged = own.clone();
             merged["description"] = about["description"].clone();
             *field = merged;
