@@ -41,7 +41,7 @@ export function delay(from, to, hold) {
     let order = Promise.resolve(true);
     /** @type {Buffer | undefined} */
     let first;
-    near.on("data", (bytes) => {
+    near.on("data", (/** @type {Buffer} */ bytes) => {
       first ??= bytes;
       order = Promise.all([order, hold(first)]).then(() => far.write(bytes));
     });
