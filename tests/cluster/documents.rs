@@ -89,7 +89,9 @@ fn guards_refuse_without_any_effect() {
 #[test]
 fn file_whose_lines_curl_has_joined_is_refused() {
     let (_turn, server, folder) = (beside(), Alone::start(), Directory::new());
-    for (format, text) in [("env", "a=1\nb=2\n"), ("yaml", "a: 1 # one\nb: 2\n")] {
+    let properties = ["a 1\nb 2\n", "a=1\nb\t2\n", "!note\na=1\n"].map(|it| ("properties", it));
+    let others = [("env", "a=1\nb=2\n"), ("yaml", "a: 1 # one\nb: 2\n")];
+    for (format, text) in others.into_iter().chain(properties) {
         fs::write(folder.join("file"), text).unwrap();
         let url = format!("http://{}/v1/kv?prefix=app&format={format}", server.0.servers[0].http);
         for (flag, answer) in [("-d", "with -T FILE"), ("--data-binary", r#""dry_run":false"#)] {

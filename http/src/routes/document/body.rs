@@ -54,7 +54,11 @@ fn check_lines(format: Format, headers: &HeaderMap, body: &[u8]) -> Result<(), P
         Format::Json => false,
         Format::Yaml | Format::Toml => count(b"#") > 0,
         Format::Env => count(b"=#") > 1,
-        Format::Properties => count(b"=:#") > 1,
+        // White space, too, separates a name from its value.
+        Format::Properties => {
+            let words = body.split(|it| b"=: \t".contains(it)).filter(|it| !it.is_empty());
+            count(b"=:#!") > 1 || words.count() > 2
+        }
     };
     let is_form = has(header::CONTENT_TYPE, b"application/x-www-form-urlencoded");
     if is_form && has(header::USER_AGENT, b"curl/") && count(b"\n") == 0 && seems_joined() {
