@@ -1,14 +1,17 @@
 //! The state of a backup after its pieces.
 
-use super::SavedKeys;
 use super::archive::{Archive, Chain, Cipher, Link, Piece, Route};
 use super::encoded::adoption;
 use super::piece::{Head, Pages, damaged};
+use super::{SavedKeys, ahead};
 use crate::engine::machine::SnapshotReader;
 use crate::store::shipping::Effect;
 use copycat_protocol::access::{Access, Hash};
-use std::io::{self, Error, Read};
+use std::io::{self, Cursor, Error, Read};
 use std::path::Path;
+
+/// The size in bytes below which a piece is read ahead.
+const SMALL: u64 = 1 << 20;
 
 /// A table of tokens, with the log time and the feature level of its state.
 pub struct Table {
@@ -30,6 +33,13 @@ pub struct Files<'a> {
 impl Files<'_> {
     fn open(&self, file: Link) -> io::Result<Box<dyn Read>> {
         self.cipher.apply(self.archive.read(&file.to_string())?)
+    }
+
+    /// Returns the plain bytes of a piece, if it is small.
+    fn whole(&self, piece: Piece) -> io::Result<Option<Vec<u8>>> {
+        let mut bytes = Vec::with_capacity(8 << 10);
+        let length = self.open(Link::Piece(piece))?.take(SMALL).read_to_end(&mut bytes)?;
+        Ok(((length as u64) < SMALL).then_some(bytes))
     }
 
     fn head(&self, piece: Piece) -> io::Result<Head> {
@@ -55,13 +65,18 @@ impl Files<'_> {
     /// use. The error comes with the last file that was applied.
     pub fn follow(&self, saved: &mut SavedKeys, route: &Route) -> Result<(), (String, Link)> {
         let (mut done, mut time, mut rules) = (Link::Backup(route.base), 0, None);
-        for &piece in &route.pieces {
+        ahead::in_order(&route.pieces, &|&piece| self.whole(piece), |&piece, whole| {
             let file = Link::Piece(piece);
-            let head = self.open(file).and_then(|from| saved.apply(piece, from));
+            let from = whole.and_then(|whole| match whole {
+                Some(bytes) => Ok(Box::new(Cursor::new(bytes)) as _),
+                None => self.open(file),
+            });
+            let head = from.and_then(|from| saved.apply(piece, from));
             let head = head.map_err(|e| (self.at(file, &e), done))?;
             (done, time) = (file, head.time);
-            rules = Some(head).filter(|it| !it.access.is_empty()).or(rules);
-        }
+            rules = Some(head).filter(|it| !it.access.is_empty()).or(rules.take());
+            Ok(())
+        })?;
         if route.pieces.is_empty() {
             return Ok(());
         }

@@ -19,6 +19,7 @@
 //! end (kind 3): `number of parts before it u64, CRC32C of every byte before this part u32, 0 u32`.
 //! Nothing follows the end.
 
+mod ahead;
 pub mod archive;
 mod contents;
 mod continued;
