@@ -56,11 +56,12 @@ impl World {
     }
 }
 
-/// Replays a log from its start and from each snapshot. `level` is the one at its end.
-fn replay(name: &str, log: &[Step], level: u32) {
+/// Replays a log from its start and from each snapshot. Its halves have these levels.
+fn replay(name: &str, log: &[Step], levels: [u32; 2]) {
     let mut worlds = vec![World::of_log()];
     for (index, step) in (1..).zip(log) {
-        let at = format!("{name}, entry {index}");
+        let (at, level) =
+            (format!("{name}, entry {index}"), levels[usize::from(index > STEPS / 2)]);
         for world in &mut worlds {
             assert_eq!(world.replay(step), step.digest, "{at}");
         }
@@ -150,7 +151,7 @@ fn check(levels: [u32; 2], logs: u64) {
     let all: Vec<Vec<Step>> = decode_operation(&bytes).unwrap();
     assert_eq!(all.len() as u64, logs);
     for (number, log) in all.iter().enumerate() {
-        replay(&format!("{name}, log {number}"), log, levels[1]);
+        replay(&format!("{name}, log {number}"), log, levels);
     }
 }
 
@@ -167,4 +168,10 @@ fn logs_that_rise_to_level_7_keep_their_digests() {
 #[test]
 fn logs_of_level_7_keep_their_digests_snapshots_verdicts_and_answers() {
     check([7; 2], 16);
+}
+
+#[test]
+fn logs_of_level_8_and_those_that_rise_to_it_keep_all_that_too() {
+    check([7, 8], 8);
+    check([8; 2], 16);
 }
