@@ -1,7 +1,6 @@
 //! The directories and backups of each released format open, and give the answers that the release
 //! gave when `record` wrote them.
 
-use crate::backup::restore;
 use crate::harness::wait_for;
 use crate::harness::{Cluster, Directory, Server, beside, copycat, json};
 use crate::insistent::Insistent;
@@ -109,7 +108,7 @@ fn assert_whole(mut cluster: Cluster, recorded: &[Exchange]) {
     assert_answers(&cluster, recorded);
 }
 
-fn directories_and_backup_open(release: &str) {
+fn directories_and_backups_open(release: &str, has_pieces: bool) {
     let _turn = beside();
     let (files, mut recorded) = unpack(release);
     let opened = Cluster::start_on(|id, data, _| {
@@ -139,49 +138,66 @@ fn directories_and_backup_open(release: &str) {
         quota["bytes"].as_object_mut().unwrap().remove("used");
     }
     recorded.insert(0, sessions);
-    let restored = Cluster::start_some(1, &[], |id, data, members| {
-        let said = restore(files.join("backup").to_str().unwrap(), data, id, members);
+    let path = |file| files.join(file).display().to_string();
+    backup_opens(&[&path("backup")], &recorded);
+    if has_pieces {
+        backup_opens(&[&path("continuous"), "--identity", &path("identity")], &recorded);
+    }
+}
+
+/// Restores, verifies and exports the backup that these arguments name.
+fn backup_opens(source: &[&str], recorded: &[Exchange]) {
+    let run = |before: &[&str], after: &[&str]| {
+        let said = copycat(&[before, source, after].concat());
         assert!(said.status.success(), "{}{}", said.out, said.err);
+        said.out
+    };
+    let restored = Cluster::start_some(1, &[], |id, data, members| {
+        let (id, data) = (id.to_string(), data.to_str().unwrap());
+        run(&["snapshot", "restore"], &["--id", &id, "--data", data, "--bootstrap", members]);
     });
-    let backup = files.join("backup");
-    let verified = copycat(&["snapshot", "verify", backup.to_str().unwrap()]);
-    assert!(verified.status.success(), "{}", verified.err);
-    let offline = copycat(&["export", "--from-backup", backup.to_str().unwrap()]);
+    run(&["snapshot", "verify"], &[]);
+    let offline = run(&["export", "--from-backup"], &[]);
     let endpoint = format!("--endpoint={}", restored.servers[0].http);
     let mut live = vec!["export".to_string(), "-".into(), endpoint];
     let token = recorded[0].headers.values().find_map(|it| it.strip_prefix("Bearer "));
     live.extend(token.map(|token| format!("--token={token}")));
     let live = copycat(&live);
-    assert!(!live.out.is_empty() && offline.out == live.out, "{}{}", offline.err, live.err);
-    assert_whole(restored, &recorded);
+    assert!(!live.out.is_empty() && offline == live.out, "{}", live.err);
+    assert_whole(restored, recorded);
 }
 
 #[test]
 fn data_of_version_0_1_0_opens_whole() {
-    directories_and_backup_open("2868008");
+    directories_and_backups_open("2868008", false);
 }
 
 #[test]
 fn data_of_level_3_opens_whole() {
-    directories_and_backup_open("4f97801");
+    directories_and_backups_open("4f97801", false);
 }
 
 #[test]
 fn data_of_level_4_opens_whole() {
-    directories_and_backup_open("6d7125e");
+    directories_and_backups_open("6d7125e", false);
 }
 
 #[test]
 fn data_of_level_5_opens_whole() {
-    directories_and_backup_open("3d017a3");
+    directories_and_backups_open("3d017a3", false);
 }
 
 #[test]
 fn data_of_level_6_opens_whole() {
-    directories_and_backup_open("a062f6e");
+    directories_and_backups_open("a062f6e", false);
 }
 
 #[test]
 fn data_of_level_7_opens_whole() {
-    directories_and_backup_open("c180bbf");
+    directories_and_backups_open("c180bbf", false);
+}
+
+#[test]
+fn data_of_level_8_opens_whole_also_from_encrypted_pieces() {
+    directories_and_backups_open("0.6.0", true);
 }

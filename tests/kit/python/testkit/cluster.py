@@ -121,8 +121,9 @@ class Cluster:
         self, *line: str, prefix: Sequence[str] = (), input: str | None = None
     ) -> subprocess.CompletedProcess[str]:
         """Runs a command as an admin who knows all servers. It has time to move all the data."""
-        admin = {"COPYCAT_CA": self.ca, "COPYCAT_TOKEN": self.token} if self.token else {}
-        admin["COPYCAT_ENDPOINT"] = ",".join(self.urls)
+        admin = {"COPYCAT_ENDPOINT": ",".join(self.urls)}
+        admin |= {"COPYCAT_TOKEN": self.token} if self.token else {}
+        admin |= {"COPYCAT_CA": self.ca} if self.token and self.ca else {}
         done = subprocess.run(
             [*prefix, self.binary, *line], cwd=self.path, env=ENVIRONMENT | admin, input=input,
             capture_output=True, text=True, timeout=10 * PATIENCE,
