@@ -5,8 +5,8 @@ use std::thread;
 
 const THREADS: usize = 8;
 
-/// Gives `take` each item with its result of `fetch`, in order, until it fails. Each of the fetching
-/// threads holds at most two results.
+/// Gives `take` each item with its result of `fetch`, in order, until it fails. Each fetching
+/// thread holds at most two results.
 pub(super) fn in_order<T: Sync, R: Send, E>(
     items: &[T],
     fetch: &(impl Fn(&T) -> R + Sync),

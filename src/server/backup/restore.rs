@@ -18,8 +18,8 @@ use std::sync::Arc;
 
 /// Returns the index after which a new cluster begins, for a backup at `index`.
 ///
-/// By default, it follows from the time. So it is above the indexes of all earlier clusters, however
-/// often and from whichever backups they were restored.
+/// By default, it follows from the time. So it is above the indexes of all earlier clusters,
+/// however often and from whichever backups they were restored.
 fn new_index(index: u64, skip: u64, now_ms: u64) -> Result<u64, ServerError> {
     match (skip, number_by_time(now_ms)) {
         (Restore::SKIP, Some(by_clock)) if index < by_clock => Ok(by_clock),

@@ -324,7 +324,7 @@ impl Target {
         self.prune(name).await
     }
 
-    /// Deletes the files that a new backup makes obsolete. If that takes long, it goes on by itself.
+    /// Deletes the files that a new backup makes obsolete. A slow deletion goes on by itself.
     async fn prune(&self, made: Name) -> Result<(), String> {
         let (running, keep, id) = (Arc::new(()), self.plan.keep, self.port.id());
         {

@@ -101,8 +101,8 @@ impl Restore {
         Ok((job, room))
     }
 
-    /// Returns the tokens of the new cluster, and the secret of a new one. All servers need the same
-    /// state, so each of several adds its own when it starts.
+    /// Returns the tokens of the new cluster, and the secret of a new one. All servers need the
+    /// same state, so each of several adds its own when it starts.
     fn tokens(&self, job: &mut Job) -> Result<(Tokens, Option<String>), Failure> {
         if !self.new_tokens {
             return Ok((Tokens::Newest, None));

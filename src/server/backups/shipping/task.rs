@@ -138,8 +138,8 @@ impl Shipping {
         }
         self.shipper.foreign().map_or(Ok(()), |index| {
             Err(format!(
-                "the target has this cluster's state of index {index}, which its servers have lost: \
-                 restore it, or move its files away"
+                "the target has this cluster's state of index {index}, which its servers have \
+                 lost: restore it, or move its files away"
             ))
         })
     }
