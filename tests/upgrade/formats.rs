@@ -13,9 +13,11 @@ use std::fs;
 use std::process::Command;
 
 /// These fields depend on the time or on the server that answers, or are text for people.
-const VOLATILE: [&str; 5] =
-    ["last_keep_alive_ms", "keep_alive_age_ms", "server", "detail", "title"];
-/// The time in milliseconds that a token's lifetime may lose during a test.
+const VOLATILE: [&str; 6] =
+    ["last_keep_alive_ms", "keep_alive_age_ms", "last_used_at_ms", "server", "detail", "title"];
+/// These fields count down.
+const REMAINING: [&str; 2] = [".expires_in_ms", ".grace_ms"];
+/// The time in milliseconds that they may lose during a test.
 const ELAPSED: u64 = 3_600_000;
 
 #[derive(Deserialize)]
@@ -50,7 +52,9 @@ fn assert_same(place: &str, old: &Value, new: &Value) {
                 assert_same(&format!("{place}[{at}]"), old, new);
             }
         }
-        (Value::Number(old), Value::Number(new)) if place.ends_with(".expires_in_ms") => {
+        (Value::Number(old), Value::Number(new))
+            if REMAINING.iter().any(|it| place.ends_with(it)) =>
+        {
             assert!(old.as_u64().unwrap().abs_diff(new.as_u64().unwrap()) < ELAPSED, "{place}");
         }
         // The default follows the memory once all members have feature level 6.

@@ -2,7 +2,9 @@
 //! entries. No other executor agrees with an amended one.
 
 use super::{Context, Executor, StateMachine};
+use crate::sessions::RecentKeys;
 use copycat_protocol::access::Access;
+use copycat_protocol::codec::DecodeError;
 use copycat_protocol::{Index, Settings};
 
 impl<M: StateMachine> Executor<M> {
@@ -23,6 +25,19 @@ impl<M: StateMachine> Executor<M> {
         self.settle();
         self.released.clear();
         result
+    }
+
+    /// Takes the idempotency keys of the commands after an index.
+    pub fn keys_after(&self, index: Index) -> RecentKeys {
+        self.context.sessions.keys.after(index)
+    }
+
+    /// Adds a page of the idempotency keys of a state with this log time.
+    ///
+    /// # Errors
+    /// If the page is malformed.
+    pub fn add_keys(&mut self, page: &[u8], time: u64) -> Result<(), DecodeError> {
+        self.context.sessions.keys.add(page, time)
     }
 
     /// Replaces the table of tokens.

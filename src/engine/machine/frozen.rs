@@ -225,14 +225,15 @@ pub fn access_and_time(bytes: &[u8]) -> Option<(Arc<Access>, u64)> {
     let (place, _) = begin(&mut Decoder::of_snapshot(bytes)).ok()?;
     let mut from = Decoder::of_snapshot(bytes);
     pass_machine(&mut from)?.1?;
-    let (principals, _) = read_back(&mut from, bytes[0], &mut Sessions::default()).ok()?;
+    let (principals, _) =
+        read_back(&mut from, (bytes[0], place.applied), &mut Sessions::default()).ok()?;
     Some((principals.access, place.time))
 }
 
 /// Reads all after the machine's part. Returns the principals and the feature level.
 fn read_back(
     from: &mut Decoder<'_>,
-    version: u8,
+    (version, applied): (u8, Index),
     sessions: &mut Sessions,
 ) -> Result<(Principals, u32), SnapshotError> {
     let mut principals = match version {
@@ -241,7 +242,7 @@ fn read_back(
     };
     let level = if version >= 4 { from.take()? } else { UNRECORDED_LEVEL };
     if version >= 5 {
-        sessions.keys.writers = Writers::load(from)?;
+        sessions.keys.writers = Writers::load(from, applied)?;
     }
     if version >= 6 {
         sessions.offset = from.take()?;
@@ -354,7 +355,7 @@ impl<M: StateMachine> Executor<M> {
             self.origins = origins;
         }
         (self.context.principals, self.context.level) =
-            read_back(&mut from, bytes[0], &mut self.context.sessions)?;
+            read_back(&mut from, (bytes[0], place.applied), &mut self.context.sessions)?;
         from.end()?;
         let Place { applied, term, time, digest, next_timer } = place;
         (self.applied, self.term, self.time, self.digest) = (applied, term, time, digest);

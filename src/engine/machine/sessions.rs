@@ -149,7 +149,7 @@ impl<M: StateMachine> Executor<M> {
 
     fn keep_key(&mut self, key: String, hash: u64, end: u64, answer: &Answer) {
         if Feature::Writers.is_in(self.context.level()) {
-            self.context.sessions.keys.writers.record(&key, end);
+            self.context.sessions.keys.writers.record(&key, end, answer.index);
         }
         self.context.sessions.keys.keep(key, hash, end, answer.clone());
     }

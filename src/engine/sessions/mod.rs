@@ -52,6 +52,7 @@ use depths::Depths;
 use ended::Ended;
 use imbl::OrdMap;
 pub(crate) use keys::Pool;
+pub use keys::RecentKeys;
 use keys::{FrozenKeys, Keys};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

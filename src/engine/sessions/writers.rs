@@ -4,12 +4,14 @@
 //! Only its highest number is remembered, which refuses late copies of all earlier writes. Applying
 //! follows these rules, so they never change without a new feature level.
 
+use bincode::{Decode, Encode};
+use copycat_protocol::Index;
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
 use copycat_protocol::limits::{Limit, Usage};
 use imbl::{OrdMap, OrdSet};
 use sha2::{Digest, Sha256};
 
-/// The maximum number of writers, which take about 70 bytes each. The keys of further writers count
+/// The maximum number of writers, which take about 80 bytes each. The keys of further writers count
 /// as plain keys, because an eviction could let a write apply twice.
 const MOST: usize = 1 << 20;
 const SEPARATOR: &str = ";copycat-seq=";
@@ -36,11 +38,18 @@ impl<'a> Numbered<'a> {
     }
 }
 
+/// A writer's highest number, and the log time at which it expires.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+pub(super) struct Writer {
+    number: u64,
+    end: u64,
+}
+
 /// The highest applied number of each writer, until the windows of all its keys have ended.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Writers {
-    /// The number, and the log time at which it expires.
-    by_id: OrdMap<u64, (u64, u64)>,
+    /// Each with an index after which it has not changed. No snapshot contains that.
+    by_id: OrdMap<u64, (Writer, Index)>,
     by_end: OrdSet<(u64, u64)>,
 }
 
@@ -55,22 +64,33 @@ impl Writers {
 
     /// Returns the highest number of a key's writer, unless it has expired at this log time.
     pub(super) fn highest(&self, key: &Numbered<'_>, time: u64) -> Option<u64> {
-        self.by_id.get(&key.id).filter(|&&(_, end)| end > time).map(|&(number, _)| number)
+        self.by_id.get(&key.id).filter(|(it, _)| it.end > time).map(|(it, _)| it.number)
     }
 
     /// Records an applied key whose window lasts until `end`, if it is numbered.
-    pub(crate) fn record(&mut self, key: &str, mut end: u64) {
-        let Some(Numbered { id, number, .. }) = Numbered::of(key) else { return };
+    pub(crate) fn record(&mut self, key: &str, end: u64, index: Index) {
+        if let Some(Numbered { id, number, .. }) = Numbered::of(key) {
+            self.set(id, Writer { number, end }, index);
+        }
+    }
+
+    pub(super) fn set(&mut self, id: u64, mut writer: Writer, index: Index) {
         match self.by_id.get(&id) {
-            Some(&(_, before)) => {
-                self.by_end.remove(&(before, id));
-                end = end.max(before);
+            Some((before, _)) => {
+                self.by_end.remove(&(before.end, id));
+                writer.end = writer.end.max(before.end);
             }
             None if self.len() >= MOST => return,
             None => {}
         }
-        self.by_id.insert(id, (number, end));
-        self.by_end.insert((end, id));
+        self.by_id.insert(id, (writer, index));
+        self.by_end.insert((writer.end, id));
+    }
+
+    /// Returns the writers that may have changed after an index, by their ids.
+    pub(super) fn after(&self, index: Index) -> Vec<(u64, Writer)> {
+        let changed = self.by_id.iter().filter(|(_, it)| it.1 > index);
+        changed.map(|(&id, it)| (id, it.0)).collect()
     }
 
     /// Returns the log times at which the first and the last writer expire.
@@ -88,12 +108,14 @@ impl Writers {
     }
 
     pub(crate) fn save(&self, to: &mut Encoder) {
-        to.put_all(self.by_id.iter());
+        to.put_all(self.by_id.iter().map(|(id, (writer, _))| (id, writer)));
     }
 
-    pub(crate) fn load(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        let by_id: OrdMap<u64, (u64, u64)> = from.take_all(|it: (u64, (u64, u64))| it)?;
-        Ok(Self { by_end: by_id.iter().map(|(&id, &(_, end))| (end, id)).collect(), by_id })
+    /// Reads the writers of the snapshot with this index.
+    pub(crate) fn load(from: &mut Decoder<'_>, index: Index) -> Result<Self, DecodeError> {
+        let by_id: OrdMap<u64, (Writer, Index)> =
+            from.take_all(|(id, writer): (u64, Writer)| (id, (writer, index)))?;
+        Ok(Self { by_end: by_id.iter().map(|(&id, (it, _))| (it.end, id)).collect(), by_id })
     }
 }
 
@@ -114,8 +136,8 @@ mod tests {
     fn writer_outlasts_the_longest_window_of_its_keys() {
         let (mut writers, key) = (Writers::default(), Numbered::of("a;copycat-seq=1"));
         let key = key.expect("a numbered key");
-        writers.record(&key.key(1), 900);
-        writers.record(&key.key(2), 500);
+        writers.record(&key.key(1), 900, 1);
+        writers.record(&key.key(2), 500, 2);
         writers.expire(899);
         assert_eq!((writers.len(), Vec::from_iter(writers.ends())), (1, vec![900, 900]));
         assert_eq!([899, 900].map(|time| writers.highest(&key, time)), [Some(2), None]);

@@ -124,7 +124,7 @@ impl Files<'_> {
 }
 
 impl SavedKeys {
-    /// Applies the keys of a piece, and returns its head.
+    /// Applies the keys and the idempotency keys of a piece, and returns its head.
     fn apply(&mut self, piece: Piece, from: Box<dyn Read>) -> io::Result<Head> {
         let (head, mut pages) = Pages::open(piece, from)?;
         let level = head.rules()?.map_or(0, |(it, _)| it.feature_level.used);
@@ -146,7 +146,10 @@ impl SavedKeys {
             let gone = (previous.as_deref(), None);
             self.state.amend(|store, context| store.discard_between(gone, context));
         }
-        Ok(head)
+        while let Some(page) = pages.next()? {
+            self.state.add_keys(page, head.time).map_err(Error::other)?;
+        }
+        pages.end().map(|()| head)
     }
 
     fn amend(&mut self, key: &[u8], effect: &Effect<'_>) -> io::Result<()> {

@@ -2,12 +2,13 @@
 //!
 //! A piece is the magic `CCATPIEC` and frames. Each frame is `length u32, checksum u32`, followed
 //! by `length` bytes. The checksum is the CRC32C of the bytes of this and all earlier frames, each
-//! after its length. The first frame is the [`Head`], the last is empty, and those between are the
-//! pages of a [`Delta`].
+//! after its length. The first frame is the [`Head`]. The pages of a [`Delta`] follow, and then
+//! those of the [`RecentKeys`]. Each of the two parts ends with an empty frame.
 
 use super::archive::{Link, Piece};
 use crate::engine::machine::values::{self, Unread};
 use crate::engine::machine::{Executor, decode_operation, encode_operation};
+use crate::engine::sessions::RecentKeys;
 use crate::engine::{Configuration, FeatureLevel, decode, encode};
 use crate::store::Store;
 use crate::store::shipping::{Delta, rules_changed};
@@ -64,10 +65,11 @@ impl Head {
 pub struct Draft {
     head: Head,
     access: Option<Arc<Access>>,
-    delta: Delta,
+    /// The parts that have not ended.
+    delta: Option<Delta>,
+    recent: Option<RecentKeys>,
     index: u64,
     checksum: u32,
-    has_ended: bool,
 }
 
 impl Draft {
@@ -88,7 +90,8 @@ impl Draft {
             head.limits = state.machine().limits();
         }
         let access = has_rules.then(|| access.clone());
-        Some(Self { head, access, delta, index: state.applied(), checksum: 0, has_ended: false })
+        let (delta, recent) = (Some(delta), Some(state.keys_after(after)));
+        Some(Self { head, access, delta, recent, index: state.applied(), checksum: 0 })
     }
 
     /// Returns the index of its state.
@@ -111,11 +114,17 @@ impl Draft {
             (self.head.name, self.head.access) = (name.to_string(), access.finish());
             return Ok([&MAGIC[..], &self.frame(&encode_operation(&self.head))].concat());
         }
-        if self.has_ended {
+        let page = if let Some(delta) = &mut self.delta {
+            let page = values::waiting(|| delta.page())?;
+            self.delta.take_if(|_| page.is_empty());
+            page
+        } else if let Some(recent) = &mut self.recent {
+            let page = recent.page();
+            self.recent.take_if(|_| page.is_empty());
+            page
+        } else {
             return Ok(Vec::new());
-        }
-        let page = values::waiting(|| self.delta.page())?;
-        self.has_ended = page.is_empty();
+        };
         Ok(self.frame(&page))
     }
 }
@@ -164,13 +173,15 @@ impl<'a> Pages<'a> {
         }
     }
 
-    /// Returns the next page, or `None` at the end.
+    /// Returns the next page, or `None` at the end of a part.
     pub(super) fn next(&mut self) -> io::Result<Option<&[u8]>> {
-        if !self.frame()?.is_empty() {
-            return Ok(Some(&self.page));
-        }
+        Ok(Some(self.frame()?).filter(|it| !it.is_empty()))
+    }
+
+    /// Checks that nothing follows.
+    pub(super) fn end(mut self) -> io::Result<()> {
         match self.from.read(&mut [0])? {
-            0 => Ok(None),
+            0 => Ok(()),
             _ => Err(damaged("it has trailing data")),
         }
     }

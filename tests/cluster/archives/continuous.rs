@@ -49,6 +49,23 @@ fn lost_site_returns_with_its_last_keys_tokens_and_quotas() {
 }
 
 #[test]
+fn retry_of_a_restored_write_does_not_apply_again() {
+    let (_turn, mut site) = (beside(), Site::new(1).started());
+    let send = |site: &Site, request, key| site.ask(request, &[("idempotency-key", key)]);
+    let (add, lock) = ("POST /v1/kv/count?add=1", "PUT /v1/locks/job?ttl=1h");
+    let keys = ["plain", "a;copycat-seq=1", "a;copycat-seq=2"];
+    let [plain, _, numbered] = keys.map(|key| send(&site, add, key));
+    assert_eq!(send(&site, lock, "lock").0, 200);
+    site.save("last", "1", "");
+
+    site.restore(&site.target.clone());
+    let retries = keys.map(|key| send(&site, add, key));
+    assert_eq!((&retries[0], retries[1].0, &retries[2]), (&plain, 409, &numbered));
+    assert_eq!(site.must("get count").trim(), "3");
+    assert_eq!(send(&site, lock, "lock").0, 409, "the lock has ended with its session");
+}
+
+#[test]
 fn moment_has_its_own_keys_and_the_newest_tokens() {
     let (_turn, mut site) = (beside(), Site::new(1).started());
     let ((leaked, old), target) = (new_token(&site, "leaked"), site.target.clone());

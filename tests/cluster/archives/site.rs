@@ -98,12 +98,17 @@ impl Site {
         said.status.success()
     }
 
+    /// Sends a request such as `GET /v1/server` as the admin. Returns its status and its JSON.
+    pub fn ask(&self, request: &str, headers: &[(&str, &str)]) -> (u16, Value) {
+        let ((method, path), token) = (request.split_once(' ').unwrap(), format!("Bearer {ADMIN}"));
+        let headers = [headers, &[("authorization", &token)]].concat();
+        let answer = crate::harness::ask(local(self.port), method, path, &headers, &[]);
+        (answer.status, crate::harness::json(&answer))
+    }
+
     /// Returns the status of the backups.
     pub fn backups(&self) -> Value {
-        let (at, token) = (local(self.port), format!("Bearer {ADMIN}"));
-        let answer =
-            crate::harness::ask(at, "GET", "/v1/server", &[("authorization", &token)], &[]);
-        crate::harness::json(&answer)["backup"].take()
+        self.ask("GET /v1/server", &[]).1["backup"].take()
     }
 
     /// Writes a key, and waits until the target has it. Returns the last file that this needs.

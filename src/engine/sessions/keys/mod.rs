@@ -4,6 +4,10 @@
 //! command, and applying checks it against the entry's time. An expired key can therefore be used
 //! again even if no applied entry has dropped it.
 
+mod recent;
+
+pub use recent::RecentKeys;
+
 use super::session::Admission;
 use super::shares::{Shares, Usage, caller};
 use super::writers::{Numbered, Writers};
