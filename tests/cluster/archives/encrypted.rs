@@ -76,6 +76,28 @@ fn empty_variable_does_not_turn_encryption_off() {
 }
 
 #[test]
+fn server_whose_recipient_was_forgotten_writes_no_clear_text() {
+    let (_turn, mut site) = (beside(), Site::new(1));
+    let Some(key) = generate(&site, "key") else { return };
+    site.flags.extend(["--backup-every=2s".into(), format!("--backup-recipient={key}")]);
+    let mut site = site.started();
+    site.servers.drain(..).for_each(Process::kill);
+    site.flags.pop();
+    let site = site.started();
+    site.must(&format!("put k {VALUE}"));
+    let has_leaked = || {
+        let read = |file| fs::read(format!("{}/{file}", site.target)).unwrap_or_default();
+        site.listing().into_iter().map(read).any(|it| String::from_utf8_lossy(&it).contains(VALUE))
+    };
+    wait_for("both refusals", || {
+        let status = site.backups();
+        assert!(!has_leaked());
+        let errors = [&status["failure"]["error"], &status["shipping_failures"][0]["error"]];
+        errors.iter().all(|it| it.to_string().contains("--backup-recipient")).then_some(())
+    });
+}
+
+#[test]
 fn damaged_encrypted_backup_is_replaced_by_a_server_that_cannot_read_it() {
     let (_turn, mut site) = (beside(), Site::new(1));
     let Some(key) = generate(&site, "key") else { return };

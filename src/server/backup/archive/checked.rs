@@ -40,6 +40,17 @@ pub(super) fn checksum(from: impl Read) -> io::Result<u32> {
 }
 
 impl Archive {
+    /// Fails if it would write clear text beside encrypted backups, as a server does whose flag was
+    /// forgotten.
+    pub fn require_no_leak(&self) -> io::Result<()> {
+        if self.cipher.is_some() || self.listing()?.values().all(|it| it.checksum.is_none()) {
+            return Ok(());
+        }
+        let why = "it has encrypted backups, so nothing is written there in clear text: give this \
+                   server --backup-recipient, or another target";
+        Err(super::at(&self.location, &io::Error::new(io::ErrorKind::InvalidInput, why)))
+    }
+
     /// Stores a file, encrypted if all are, and keeps it only if it reads back the same and
     /// `verified` accepts its checksum. Returns its size in bytes.
     pub(super) fn write_checked(

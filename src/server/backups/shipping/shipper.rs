@@ -30,6 +30,7 @@ impl Look {
         let (backups, from) = match self {
             Self::From(index) => (Vec::new(), index),
             Self::Whole => {
+                archive.require_no_leak()?;
                 let mut all = archive.list()?;
                 all.retain(|it| it.cluster == cluster);
                 let from = all.iter().rev().take(2).next_back().map_or(0, |it| it.index);
