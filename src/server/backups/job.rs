@@ -303,7 +303,7 @@ impl Target {
 
     async fn attempt(&self, cluster: u128, attempt: Attempt) -> Result<(), String> {
         // A target that hangs or lacks credentials is not worth a snapshot.
-        self.call(|_| Ok(())).await?;
+        self.call(|archive| archive.require_no_leak()).await?;
         let backup = self.snapshot(attempt).await?;
         // A restore to a moment relies on a time at which the state existed already.
         let name = Name { cluster, index: backup.index, time_ms: clock::wall_ms() };

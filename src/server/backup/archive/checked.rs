@@ -41,10 +41,12 @@ pub(super) fn checksum(from: impl Read) -> io::Result<u32> {
 
 impl Archive {
     /// Fails if it would write clear text beside encrypted backups, as a server does whose flag was
-    /// forgotten.
+    /// forgotten. A target that refuses to be listed still takes backups.
     pub fn require_no_leak(&self) -> io::Result<()> {
-        if self.cipher.is_some() || self.listing()?.values().all(|it| it.checksum.is_none()) {
-            return Ok(());
+        match self.cipher.is_none().then(|| self.listing()) {
+            Some(Ok(all)) if all.values().any(|it| it.checksum.is_some()) => {}
+            Some(Err(e)) if super::is_outage(&e) => return Err(e),
+            _ => return Ok(()),
         }
         let why = "it has encrypted backups, so nothing is written there in clear text: give this \
                    server --backup-recipient, or another target";

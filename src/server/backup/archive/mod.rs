@@ -185,7 +185,6 @@ impl Archive {
     /// Stores a backup, reads it back and verifies it. Returns its size in bytes. After a failure,
     /// including one of `from`, this tries to delete all that it has written.
     pub fn save(&self, name: Name, from: &mut dyn Read) -> io::Result<u64> {
-        self.require_no_leak()?;
         let file = name.to_string();
         // The name of an upload is fixed before its checksum is known, and nothing may follow the
         // bytes that `age` reads. So an empty file has the checksum in its name.
