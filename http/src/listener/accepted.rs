@@ -32,6 +32,8 @@ pub struct Accepted {
     pub(super) slot: Result<Slot, Limit>,
     pub(crate) place: Place,
     pub(super) stop: Receiver<()>,
+    /// This closes once the port takes no more connections.
+    pub(super) listening: Receiver<()>,
     /// The client's address.
     pub address: IpAddr,
 }
@@ -114,10 +116,15 @@ impl Accepted {
     }
 
     /// Makes a response of HTTP/1 the last on its connection, if the server is stopping or full.
-    pub fn announce_stop<B>(&self, mut response: Response<B>) -> Response<B> {
+    pub async fn announce_stop<B>(&self, mut response: Response<B>) -> Response<B> {
         // Long polls end on the same signal, and may be ahead of the order.
-        let watched = &self.place.watched;
-        if self.stop.is_closed() || watched.ordered() >= Order::Leave || watched.seat.must_close() {
+        let (watched, stops) = (&self.place.watched, self.stop.is_closed());
+        if stops {
+            // The client connects again at once. If that met the closing of the port, the system
+            // would reset it, and the outcome of its request would be unknown.
+            let _ = Box::pin(self.listening.recv()).await;
+        }
+        if stops || watched.ordered() >= Order::Leave || watched.seat.must_close() {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         response

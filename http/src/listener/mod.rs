@@ -84,6 +84,7 @@ pub async fn accept(
     };
     let spare = REFUSED_ABOVE.0.max(descriptors / REFUSED_ABOVE.1);
     let bytes = seat::PLAIN + if config.tls.is_some() { seat::TLS } else { 0 };
+    let (listens, listening) = async_channel::bounded::<()>(1);
     // Returns true if the limit of this connection would refuse any other.
     let admit = |stream: Socket, address: IpAddr| {
         let above =
@@ -107,10 +108,8 @@ pub async fn accept(
             Some(_) => refused.begin(address, meter.crowd.weigh(0)),
         };
         refusal.inspect(|&limit| place.watched.seat.deny(limit));
-        serve(
-            stream.patient(),
-            Accepted { slot, place, stop: stop.clone(), address: address.to_canonical() },
-        );
+        let (stop, listening, address) = (stop.clone(), listening.clone(), address.to_canonical());
+        serve(stream.patient(), Accepted { slot, place, stop, listening, address });
         refusal.is_some_and(|limit| limit != Limit::AddressConnections)
     };
     while let Some((stream, address)) = next(&listener, stop).await {
@@ -122,6 +121,7 @@ pub async fn accept(
     for (stream, address) in listener.close().await {
         admit(stream, address.ip());
     }
+    drop(listens);
     let notice = NOTICE.min(drain / 2);
     connections.order(Order::Leave);
     all_gone(&connections, notice).await;

@@ -77,7 +77,7 @@ fn answer(
     async move {
         watched.owed.begin();
         let response = middleware::service(visitor).oneshot(request).await?;
-        let mut response = accepted.announce_stop(response);
+        let mut response = accepted.announce_stop(response).await;
         watched.reading.store(false, Ordering::Relaxed);
         watched.waiting.store(false, Ordering::Relaxed);
         // The client may still be sending the body, so the next request cannot be found.

@@ -12,6 +12,7 @@ use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
@@ -58,7 +59,10 @@ pub(super) async fn run(port: Arc<Port>, socket: Socket, accepted: Accepted) {
     } else {
         let service = service_fn(|request: Request<Incoming>| {
             let responding = layers::respond(visitor.clone(), request.map(Body::new));
-            async { responding.await.map(|response| accepted.announce_stop(response)) }
+            async {
+                let response = responding.await;
+                Ok::<_, Infallible>(accepted.announce_stop(response?).await)
+            }
         });
         let is_served = visitor.refusal.is_none();
         let connection = accepted.http1().keep_alive(is_served).serve_connection(stream, service);

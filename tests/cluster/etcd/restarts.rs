@@ -8,7 +8,7 @@ use crate::harness::{Cluster, PATIENCE, Server, ask, get, json, peek, turn, wait
 use copycat_etcd::messages::{PutRequest, PutResponse};
 use copycat_testkit::http::{Client, Lost};
 use rustix::process::Signal;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
@@ -18,7 +18,12 @@ fn write_over_http(server: SocketAddr, [method, path, body]: [&str; 3], done: &A
     let mut client = Client::new(server, PATIENCE);
     loop {
         match client.request(method, path, &[], body.as_bytes()) {
-            Ok(answer) => assert!(answer.status < 300, "{path}: {}", answer.text()),
+            Ok(answer) => {
+                assert!(answer.status < 300, "{path}: {}", answer.text());
+                // The system would reset a connection that came just as the port is closed.
+                let is_last = answer.header("connection") == Some("close");
+                assert!(!is_last || TcpStream::connect(server).is_err(), "{path}: it listens");
+            }
             Err(Lost::NeverSent(_)) => return,
             Err(lost) => panic!("{path}: {lost}"),
         }
