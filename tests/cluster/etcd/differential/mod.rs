@@ -180,10 +180,16 @@ fn random_requests_get_the_replies_and_events_of_etcd() {
     let (seeds, rounds) = if long() { (4, 60) } else { (1, 40) };
     for seed in 0..seeds {
         let (etcd, cluster) = (Etcd::start(&program, |_| {}), super::start(1, &[]));
-        let [expected, found] = std::thread::scope(|scope| {
+        let [mut expected, found] = std::thread::scope(|scope| {
             let start = |address| scope.spawn(move || Run::of(address, seed, rounds));
             [etcd.address, cluster.servers[0].etcd()].map(start).map(|run| run.join().unwrap())
         });
+        // etcd starts a watch before it notes its `prev_kv`, so on a busy machine its first events
+        // can lack that. Only etcd gets a second run.
+        if expected.iter().map(|it| &it[1]).ne(found.iter().map(|it| &it[1])) {
+            let again = Etcd::start(&program, |_| {});
+            expected = Run::of(again.address, seed, rounds);
+        }
         let pairs = expected.iter().zip(&found).enumerate();
         let differing = pairs.filter(|(_, (a, b))| a[1] != b[1]).take(5);
         let report = differing.map(|(at, ([request, etcd], [_, own]))| {
