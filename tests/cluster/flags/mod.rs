@@ -194,7 +194,8 @@ impl Bench {
         traces.extend(out.lines().chain(err.lines()).map(Into::into).chain([status.to_string()]));
         trace_files(&folder, &mut traces);
         // A line with a time or a random number has other parts, too.
-        let parts = traces.iter().flat_map(|line| line.split(|c: char| !c.is_ascii_graphic()));
+        let is_gap = |c: char| c == ',' || !c.is_ascii_graphic();
+        let parts = traces.iter().flat_map(|line| line.split(is_gap));
         traces.extend(Vec::from_iter(parts.filter(|part| part.len() > 3).map(String::from)));
         Run { code: status.code(), refusal: is_refused.then_some(err), traces }
     }

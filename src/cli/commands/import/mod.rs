@@ -73,7 +73,7 @@ pub(in crate::cli) struct Import {
     #[arg(long, conflicts_with = "skip")]
     dry_run: bool,
     /// End a dry run with exit code 4 if there is a difference
-    #[arg(long, requires = "dry_run")]
+    #[arg(long, requires = "dry_run", conflicts_with = "skip")]
     exit_code: bool,
     /// Import nothing if a key with the prefix has changed after this index
     #[arg(long, value_name = "INDEX", conflicts_with = "skip")]
