@@ -115,6 +115,11 @@ pub(crate) struct Oracles {
     watched: Vec<Watched>,
     /// The requests that servers have not answered, with the time of their arrival.
     asked: BTreeMap<(usize, RequestId), u64>,
+    /// The changes of the configuration. They are decided in order, and each may wait for voters,
+    /// so one counts as arriving when the one before it is answered.
+    changes: BTreeSet<(usize, RequestId)>,
+    /// The time of the current step.
+    time: u64,
     /// The last round at the first arrival of each query at a term's leader. It may be doubled.
     queries: BTreeMap<(usize, Term, RequestId), u64>,
     /// Those terms and rounds for the linearizable answers of the current step.
@@ -139,6 +144,8 @@ impl Oracles {
             jumps,
             watched,
             asked: BTreeMap::new(),
+            changes: BTreeSet::new(),
+            time: 0,
             queries: BTreeMap::new(),
             reads: Vec::new(),
             rounds: BTreeMap::new(),
@@ -176,6 +183,10 @@ impl Oracles {
     }
 
     pub(crate) fn asked(&mut self, at: usize, input: Option<&SimInput>, time: u64) {
+        self.time = time;
+        if let Some(&Input::Change { id, .. }) = input {
+            self.changes.insert((at, id));
+        }
         if let Some(&Input::Query { id, .. }) = input
             && let Watched { term, role: Some(Role::Leader), .. } = self.watched[at]
         {
@@ -208,6 +219,11 @@ impl Oracles {
     ) -> Result<(), String> {
         let at = server.id as usize - 1;
         self.asked.remove(&(at, id));
+        if self.changes.remove(&(at, id)) {
+            for &later in self.changes.range((at, id)..(at + 1, 0)) {
+                self.asked.entry(later).and_modify(|since| *since = self.time);
+            }
+        }
         let by_round = response.is_some_and(|r| r.consistency == Some(Consistency::Linearizable));
         let term = self.watched[at].term;
         let last = self.queries.get(&(at, term, id)).filter(|_| by_round);
