@@ -83,7 +83,7 @@ pub struct Cluster<D: Disk, C, X> {
     pub time: u64,
     /// The source of all delays, which the test may draw from too.
     pub rng: Rng,
-    /// True if the events of the engines are printed.
+    /// True if the events and messages of the engines are printed.
     pub talkative: bool,
     /// The further time that each snapshot or compaction takes, for some servers.
     pub work_times: BTreeMap<ServerId, u64>,
@@ -444,6 +444,9 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
             Output::Send { to, message } => {
                 let (identity, cluster) = (node.identity, node.cluster());
                 let message = Payload::from(encode(&message)).decoded().expect("a whole frame");
+                if self.talkative {
+                    println!("{} {from} -> {to}: {message:?}", self.time);
+                }
                 let input = Input::Message { from, identity, cluster, message };
                 self.send(from, to, Packet::Message(input));
             }

@@ -45,7 +45,9 @@ fn every_request_ends_in_time_and_truthfully() {
 
 #[test]
 fn stopping_leader_passes_over_a_successor_that_has_just_restarted() {
-    assert_eq!(run(2575, &Options::default()).violation, None);
+    for seed in [2575, 3576] {
+        assert_eq!(run(seed, &Options::default()).violation, None, "seed {seed}");
+    }
 }
 
 #[test]

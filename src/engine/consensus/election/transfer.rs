@@ -1,5 +1,6 @@
 //! Leadership transfer (Ongaro's dissertation, 3.10).
 
+use crate::consensus::replication::progress::Mode;
 use crate::consensus::{ConfigurationError, Engine, Refusal, Unserved, encode};
 use crate::machine::Outcome;
 use crate::message::Message;
@@ -50,7 +51,7 @@ impl<D: Disk> Engine<D> {
             let key = |v: &ServerId| {
                 let (p, (is_able, priority)) = (leader.progress.get(v)?, traits[v]);
                 let fitness = (!p.is_cut_off, p.answered.is_some(), is_able, priority > 0);
-                Some((fitness, p.counted(), priority))
+                Some((fitness, p.counted(), priority, p.mode == Mode::Replicate))
             };
             voters.iter().copied().filter(heard).max_by_key(key)
         };
@@ -128,6 +129,8 @@ impl<D: Disk> Engine<D> {
             && transfer.target == from
             && let Some(p) = leader.progress.get(&from)
             && p.counted() == last
+            // One that has just restarted follows no leader before it has answered an append.
+            && p.mode == Mode::Replicate
             && p.answered >= transfer.asked
             && !transfer.sent
         {

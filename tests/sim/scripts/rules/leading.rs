@@ -92,6 +92,29 @@ fn stopping_leader_replaces_a_successor_whose_connection_breaks() {
     assert_has(&lab.input(3, Input::Disconnected(2)), "3 -> 1  TimeoutNow");
 }
 
+#[test]
+fn stopping_leader_lets_a_restarted_successor_hear_it_first() {
+    let stop = || Input::Transfer { target: None, reply: None };
+    let restarted = || {
+        let mut lab = three();
+        // The first handshake is recorded in an entry.
+        for then in ["settle; beat; crash 2; start 2", "flush 2"] {
+            let (cluster, http, level) = (lab.cluster(3), String::new(), copycat_engine::LEVEL);
+            lab.input(3, Input::Peer { id: 2, identity: 22, cluster, http, level });
+            lab.run(then);
+        }
+        lab
+    };
+    assert_has(&restarted().input(3, stop()), "3 -> 1  TimeoutNow");
+
+    let lab = &mut restarted();
+    lab.run("crash 1");
+    lab.input(3, Input::Disconnected(1));
+    assert_lacks(&lab.input(3, stop()), "TimeoutNow");
+    lab.run("wait 100ms; settle");
+    assert!(lab.leads(2));
+}
+
 /// Any further entry would make the successor's log too short to win.
 #[test]
 fn leader_that_has_handed_over_appends_no_tick_and_no_change() {
