@@ -13,9 +13,9 @@ use std::{env, thread};
 /// Returns the program under test: `COPYCAT_TEST_PROGRAM`, or the one that Cargo built with them.
 pub fn binary() -> &'static str {
     static PATH: OnceLock<String> = OnceLock::new();
-    let built = || env::current_exe().unwrap().parent().unwrap().with_file_name("copycat");
     PATH.get_or_init(|| {
-        env::var("COPYCAT_TEST_PROGRAM").unwrap_or_else(|_| built().display().to_string())
+        let given = env::var("COPYCAT_TEST_PROGRAM").or_else(|_| env::var("CARGO_BIN_EXE_copycat"));
+        given.expect("run this with `cargo test`, or set COPYCAT_TEST_PROGRAM")
     })
 }
 
