@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { NARROW, WIDE } from "./axe.mjs";
-import { browser, Cluster, dashboard, until, watched } from "./harness.mjs";
+import { browser, Cluster, close, dashboard, until, watched } from "./harness.mjs";
 import { assertQuiet, user } from "./user.mjs";
 
 const FAILURE = { code: "disk_full", detail: "the disk is full", outcome: "not_applied" };
@@ -133,7 +133,7 @@ for (const viewport of [WIDE, NARROW]) {
     const chrome = await browser();
     t.after(() => Promise.all([chrome.close(), cluster.stop()]));
     const { context, page: first } = await dashboard(cluster, chrome, []).look(1, "", { viewport });
-    await first.close();
+    await close(first);
     const enable = () => cluster.call(1, "POST", "/v1/auth", '{"enabled":true}');
     const token = await until("tokens", async () => (await enable()).json.token);
     const headers = { Authorization: `Bearer ${token}` };

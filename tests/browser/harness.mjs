@@ -177,6 +177,15 @@ function stay(context) {
   });
 }
 
+/**
+ * Leaves the dashboard, and closes its page. While a page reloads itself, Chromium drops a request
+ * to close it, and `page.close()` then waits for ever (crbug.com/536385539).
+ */
+export async function close(page) {
+  await until("an empty page", () => page.goto("about:blank").then(() => true));
+  await page.close();
+}
+
 /** Shows an address of the dashboard. */
 export const visit = (page, to) => page.evaluate((hash) => void (location.hash = hash), `#/${to}`);
 

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { alarm, browser, Cluster, dashboard, sleep, until, visit } from "./harness.mjs";
+import { alarm, browser, Cluster, close, dashboard, sleep, until, visit } from "./harness.mjs";
 
 let cluster;
 let chrome;
@@ -30,7 +30,7 @@ test("quotas show in the overview, the alarms and the log", async () => {
   await visit(page, `log?from=${index}`);
   await ui.row(page, "Entries", "set quota <b>/ · bytes none · keys 1").waitFor();
   assert.deepEqual(faults, []);
-  await page.close();
+  await close(page);
 });
 
 test("a save and a restore keep a touch that comes just before their put", async () => {
@@ -62,7 +62,7 @@ test("a save and a restore keep a touch that comes just before their put", async
   await button("Restore", page.getByRole("dialog")).click();
   await page.getByRole("dialog").waitFor({ state: "detached" });
   assert.deepEqual(await kept(), ["first", 7200000]);
-  await page.close();
+  await close(page);
 });
 
 test("entries before and after an outage have their wall times", async () => {

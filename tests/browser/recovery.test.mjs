@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { forward, serve } from "../kit/node/relay.mjs";
-import { alarm, browser, Cluster, dashboard, fromDisk, sleep, until } from "./harness.mjs";
+import { alarm, browser, Cluster, close, dashboard, fromDisk, sleep, until } from "./harness.mjs";
 import { Delayed } from "./scenes.mjs";
 import { user } from "./user.mjs";
 
@@ -44,7 +44,7 @@ test("all views outlast failed reads, an outage and a restore", LIMIT, async (t)
   const { cluster, ui } = await start(t, Cluster, [], 1);
   await mark(cluster, "mark-first");
   const { context, page: first } = await ui.look(1);
-  await first.close();
+  await close(first);
   const users = [];
   for (const view of VIEWS) {
     users.push(user(await context.newPage()));

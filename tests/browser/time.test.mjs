@@ -6,7 +6,17 @@ import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { gunzipSync } from "node:zlib";
-import { Cluster, alarm, browser, dashboard, fromDisk, until, visit, watched } from "./harness.mjs";
+import {
+  Cluster,
+  alarm,
+  browser,
+  close,
+  dashboard,
+  fromDisk,
+  until,
+  visit,
+  watched,
+} from "./harness.mjs";
 
 const TIMED = ["overview", "members", "elections", "log", "events"];
 const PARTS = ".health, .alarms, h2, .facts, .cursors, .chart .hint, [aria-rowindex='2'] a";
@@ -121,7 +131,7 @@ describe("the last hour", { timeout: 600_000 }, () => {
     await page.getByRole("link", { name: "Zoom out" }).waitFor();
     await page.locator(".plot").first().hover();
     await page.locator(".hair").nth(5).waitFor();
-    await page.close();
+    await close(page);
   });
 
   test("the killed server still has its past, and shows the gap", async () => {

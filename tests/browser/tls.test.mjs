@@ -7,7 +7,7 @@ import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { Cluster, alarm, browser, dashboard, until } from "./harness.mjs";
+import { Cluster, alarm, browser, close, dashboard, until } from "./harness.mjs";
 
 const certs = mkdtempSync(join(tmpdir(), "copycat-certs-"));
 const copycat = (...words) =>
@@ -74,7 +74,7 @@ test("the dashboard and allowed sites work over https", async (t) => {
   };
   await until("a write of the allowed site", async () => Number(await put(allowed)) > 0);
   assert.equal(await put(foreign), "refused");
-  await other.close();
+  await close(other);
 
   await cluster.kill(1);
   await page.waitForURL((url) => others.includes(url.origin));

@@ -7,7 +7,7 @@ import { readFileSync } from "node:fs";
 import { after, afterEach, before, describe, test } from "node:test";
 import { caller, may, mayAll, maySome } from "../../web-ui/lib/rights.js";
 import { flaws } from "./axe.mjs";
-import { Cluster, LONG, PATIENCE, browser, fromDisk, furnish, until } from "./harness.mjs";
+import { Cluster, LONG, PATIENCE, browser, close, fromDisk, furnish, until } from "./harness.mjs";
 
 const ROLES = {
   reader: { cluster: "read", rules: [{ prefix: "", keys: "read", locks: "read" }] },
@@ -118,7 +118,7 @@ describe("the dashboard with tokens", { timeout: 1_200_000 }, () => {
     await cluster?.stop();
   });
   afterEach(async () => {
-    for (const page of context.pages()) await page.close();
+    for (const page of context.pages()) await close(page);
     assert.deepEqual(faults.splice(0), []);
   });
 
