@@ -68,6 +68,7 @@ pub use builder::Builder;
 pub use builder::founding::allow_new_cluster;
 pub use builder::places::is_in_data;
 pub use builder::plan::Storage;
+pub use builder::start::exposed;
 pub use calls::{Error, Outcome, Reply};
 pub use cluster::{Cluster, ClusterMember};
 pub use disk::open::remedy;

@@ -345,7 +345,16 @@ impl Server {
         self.check()?;
         let given = self.tuning.cluster.given();
         let in_force = stored::check(&self.data, self.id()?, &given)?;
-        let is_founder = self.bootstrap.is_some() && !self.data.exists();
+        let is_empty = std::fs::read_dir(&self.data).map(|mut files| files.next().is_none());
+        let is_founder = self.bootstrap.is_some() && is_empty.unwrap_or(!self.data.exists());
+        // Only a start can tell whether an existing cluster has tokens.
+        let (client, etcd) = (self.client.as_deref(), self.etcd.as_deref());
+        if is_founder
+            && !self.tuning.tokens.are_required()
+            && self.ports.need_tokens(&self.http, &self.peer, client, etcd)
+        {
+            return Err(copycat_server::exposed().into());
+        }
         let settings = in_force.or(is_founder.then(|| Settings::default().with(&given)));
         match self.tuning.requests.etcd_request_bytes.zip(settings) {
             Some((bytes, Settings { largest_entry, .. })) if u64::from(bytes) > largest_entry => {

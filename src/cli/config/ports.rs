@@ -45,6 +45,10 @@ fn wrong(text: impl std::fmt::Display) -> Failure {
     Failure::with_code(text, 2)
 }
 
+fn is_loopback(address: &str) -> bool {
+    address.to_socket_addrs().into_iter().flatten().all(|a| a.ip().is_loopback())
+}
+
 impl Ports {
     /// Returns the files for TLS, if it is used.
     pub(in crate::cli) fn files(&self) -> Result<Option<TlsFiles>, Failure> {
@@ -86,6 +90,18 @@ impl Ports {
         self.risks(http, peer, client, etcd).is_ok()
     }
 
+    /// Returns true if only tokens could keep clients on other machines out.
+    pub(in crate::cli) fn need_tokens(
+        &self,
+        http: &str,
+        peer: &str,
+        client: Option<&str>,
+        etcd: Option<&str>,
+    ) -> bool {
+        let is_private = [http, client.unwrap_or(peer)].into_iter().chain(etcd).all(is_loopback);
+        !is_private && !self.tls_require_client && !self.are_allowed(http, peer, client, etcd)
+    }
+
     /// Warns of the ports that are open without TLS.
     pub(in crate::cli) fn warn(
         &self,
@@ -120,7 +136,7 @@ impl Ports {
             ("--etcd", etcd, "--insecure-etcd", self.insecure_etcd, overheard),
         ] {
             let Some(address) = address else { continue };
-            if address.to_socket_addrs().into_iter().flatten().all(|a| a.ip().is_loopback()) {
+            if is_loopback(address) {
                 continue;
             }
             if !allowed.unwrap_or(self.insecure) {

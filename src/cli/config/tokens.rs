@@ -37,7 +37,7 @@ pub(in crate::cli) struct Tokens {
 }
 
 impl Tokens {
-    fn are_required(&self) -> bool {
+    pub(in crate::cli) fn are_required(&self) -> bool {
         self.auth || self.admin_token_file.is_some()
     }
 

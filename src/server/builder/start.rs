@@ -107,7 +107,8 @@ impl Doors {
     }
 }
 
-fn exposed() -> ServerError {
+/// Returns the error of a server that has TLS, but would let every client in.
+pub fn exposed() -> ServerError {
     let text = "other machines can reach this server, and TLS alone lets every client in: require \
                 tokens with --auth, or client certificates with --tls-require-client, or pass \
                 --insecure";

@@ -141,6 +141,15 @@ fn server_refuses_to_start_with_open_ports_or_unusable_certificates() {
         fails(&format!("server --config {file}"), 2, why);
     }
 
+    let public = format!("client = '0.0.0.0:{}'\ntls = '{here}'", first + 2);
+    let exposed = format!("{server}\nbootstrap = '1={peer}'\n{public}");
+    for guard in ["auth", "tls-require-client", "insecure-clients"] {
+        fs::write(&file, format!("{exposed}\n{guard} = true")).unwrap();
+        done(&format!("config check {file}"));
+    }
+    fs::write(&file, exposed).unwrap();
+    fails(&format!("config check {file}"), 2, "TLS alone lets every client in");
+
     let open = |n| ([0, 0, 0, 0], first + n).into();
     let line = server_arguments(1, data.as_ref(), open(0), open(1), &format!("1={peer}")).join(" ");
     let line = format!("{line} --advertise-http {http} --client {}", open(2));
