@@ -51,14 +51,21 @@ fn assignment(text: &str) -> Result<(&str, String, &str), &'static str> {
         return Ok((name, raw[..comment.unwrap_or(raw.len())].trim().into(), first_line(text).1));
     }
     let mut value = String::new();
-    match first_line(quoted(after, &mut value).ok_or("a quote is not closed")?) {
-        (tail, rest) if is_blank(tail) => Ok((name, value, rest)),
-        _ => Err("text follows the closing quote: put the value in another kind of quotes"),
+    let following = quoted(after, &mut value).ok_or("a quote is not closed")?;
+    let (tail, rest) = first_line(following);
+    if !is_blank(tail) {
+        return Err("text follows the closing quote: put the value in another kind of quotes");
     }
+    // CRLF belongs to the value only if the assignment itself ends with a bare LF, as in an export.
+    if tail.ends_with('\r') || tail == following {
+        value.clear();
+        quoted(&after[..after.len() - following.len()].replace("\r\n", "\n"), &mut value);
+    }
+    Ok((name, value, rest))
 }
 
 pub(crate) fn read(text: &str) -> Result<Vec<Entry>, Error> {
-    let text = text.replace(if text.contains('\n') { "\r\n" } else { "\r" }, "\n");
+    let text = if text.contains('\n') { text.into() } else { text.replace('\r', "\n") };
     let (mut text, mut entries, mut line) = (text.as_str(), Vec::new(), 1);
     while !text.is_empty() {
         // Joined files have a mark at the start of each.

@@ -128,6 +128,7 @@ fn files_are_read_as_their_own_programs_read_them() {
         (Yaml, "a:\n  b: [\n    1\n  ]\n  c: |\n    x\n    ]\n", &["a/b=[1]", "a/c=x\n]\n"]),
         (Yaml, "a: ! 'x:'\nb: ! 1", &["a=x:", "b=1"]),
         (Toml, "a = \"\"\"\r\n1\r\n2\"\"\"\r\n", &["a=1\n2"]),
+        (Env, "A='1\r\n2'\nB=\"\\r\\n\"\r\nC='1\r\n2'", &["A=1\r\n2", "B=\r\n", "C=1\n2"]),
         (Env, "A=\"1\r\n2\"#c\r\n\u{feff}B=`'\" #`\nC='a'\\''b'", &["A=1\n2", "B='\" #", "C=a'b"]),
     ] {
         assert_eq!(keys(format, text), wanted);
@@ -214,8 +215,7 @@ proptest! {
         }));
         prop_assert_eq!(&keys(Json, &to_json(&entries)), &wanted);
         prop_assert_eq!(&keys(Yaml, &to_yaml(&entries)), &wanted);
-        // The reader takes these for the line ends of Windows.
-        let value = &entries[0].value.replace('\r', "\r ");
+        let value = &entries[0].value;
         let written = env::write(&[entry("A", value)]).unwrap();
         prop_assert_eq!(keys(Env, &written), [format!("A={value}")]);
     }
