@@ -54,6 +54,25 @@ fn each_format_is_imported_with_its_spelling() {
 }
 
 #[test]
+fn export_takes_no_key_from_a_session() {
+    let (_turn, desk) = (beside(), Desk::new(&[]));
+    let session = desk.0.fine(&["session", "create"]);
+    desk.0.fine(&["put", "a/m", "mine", "--session", session.trim(), "--ephemeral"]);
+    let export = |keys: &[&str]| {
+        let lines = keys.iter().map(|key| format!("{}\n", json!({ "key": key, "value": "v" })));
+        desk.file("keys.ndjson", String::from_iter(lines))
+    };
+    for keys in [&["a/m"][..], &["a/a", "a/m"], &["a/z", "a/m"], &["a/z", "a/m", "a/a"]] {
+        let error = desk.0.fails(1, &["import", &export(keys)]);
+        assert!(error.contains(r#"key "a/m" belongs to a session"#), "{error}");
+        assert_eq!(desk.keys("a/"), "m=mine\n");
+    }
+    desk.0.fine(&["import", &export(&["a/a", "a/z"])]);
+    desk.0.fine(&["import", &export(&["a/b", "a/m"]), "--create"]);
+    assert_eq!(desk.keys("a/"), "a=v\nb=v\nm=mine\nz=v\n");
+}
+
+#[test]
 fn import_writes_only_the_difference_in_one_entry_and_is_undone() {
     let (_turn, desk) = (beside(), Desk::new(&[]));
     let many = String::from_iter((0..3000).map(|n| format!("k{n}={n}\n")));

@@ -2,6 +2,7 @@
 
 mod compared;
 mod deploy;
+mod ephemeral;
 pub(super) mod files;
 mod folder;
 mod foreign;
@@ -15,15 +16,17 @@ use super::keys::Fence;
 use crate::cli::http::answer::UNKNOWN;
 use crate::cli::http::client::{Call, Client};
 use crate::cli::http::lease::{ATTEMPT, PATIENCE};
+use crate::cli::http::listing;
 use crate::cli::output::out;
 use crate::cli::{Failure, Target, input};
 use clap::{ArgGroup, Args};
 use copycat_etcd::snapshot::{RECOGNISED, is_snapshot};
 use copycat_http::{HttpConfig, check_put};
+use ephemeral::Span;
 use indicatif::{ProgressBar, ProgressStyle};
 use record::{Record, Sink, Summary};
 use serde_json::{Value, json};
-use source::Source;
+use source::{Rewindable, Source};
 use std::cell::LazyCell;
 use std::ffi::OsString;
 use std::io::Read;
@@ -227,10 +230,11 @@ impl Import {
     }
 
     /// Reads all input, and fails with the first keys that every server would refuse.
-    fn validate(&self, from: impl Read, client: &Client) -> Result<Summary, Failure> {
-        let (usual, mut faults) = (HttpConfig::default(), Vec::new());
+    fn validate(&self, from: impl Read, client: &Client) -> Result<(Summary, Span), Failure> {
+        let (usual, mut faults, mut span) = (HttpConfig::default(), Vec::new(), Span::default());
         let raised = LazyCell::new(|| limits_of(client));
         let read = self.read(from, &mut |record| {
+            span.include(listing::key(&record.put));
             let limits = if record.is_large() { &*raised } else { &usual };
             let Err(why) = check_put(&record.put, limits) else { return Ok(()) };
             if faults.len() == FAULTS {
@@ -240,10 +244,34 @@ impl Import {
             Ok(())
         });
         match read {
-            Ok(summary) if faults.is_empty() => return Ok(summary),
+            Ok(summary) if faults.is_empty() => return Ok((summary, span)),
             read => faults.extend(read.err().map(|failure| failure.text)),
         }
         Err(input::failure(&self.file, faults.join("; ") + "; nothing was imported"))
+    }
+
+    /// Fails if a put would make an ephemeral key permanent, so that it outlives its owner.
+    fn spare_sessions(
+        &self,
+        from: &mut dyn Rewindable,
+        span: Span,
+        client: &Client,
+    ) -> Result<(), Failure> {
+        let owned = span.ephemeral_keys(client)?;
+        if owned.is_empty() {
+            return Ok(());
+        }
+        self.read(&mut *from, &mut |record| {
+            if !owned.contains(&listing::key(&record.put)) {
+                return Ok(());
+            }
+            let place = record.place(self.unit());
+            Err(input::failure(
+                &self.file,
+                format!("{place} belongs to a session; nothing was imported"),
+            ))
+        })?;
+        from.rewind().map_err(|e| input::failure(&self.file, e))
     }
 
     fn write(&self, from: impl Read, importer: &mut Importer) -> Result<Summary, Failure> {
@@ -272,7 +300,7 @@ impl Import {
         let unread = |e| input::failure(&self.file, e);
         let file = input::open(&self.file, "the list of keys")?;
         let mut source = Source::new(file).map_err(unread)?;
-        let Summary { lines, of_sessions, warning, .. } =
+        let (Summary { lines, of_sessions, warning, .. }, span) =
             with_bar("{spinner} validating, {binary_bytes}", 0, |bar| {
                 self.validate(bar.wrap_read(&mut source), &client)
             })?;
@@ -282,7 +310,10 @@ impl Import {
         if let Some(warning) = warning {
             out::note(format_args!("warning: {warning}"));
         }
-        let (from, size) = source.again().map_err(unread)?;
+        let (mut from, size) = source.again().map_err(unread)?;
+        if !self.create {
+            self.spare_sessions(&mut *from, span, &client)?;
+        }
         let mut importer = Importer { client, unit, patience: PATIENCE, done: Done::default() };
         let result = with_bar(
             "{wide_bar} {binary_bytes}/{binary_total_bytes} {eta}",

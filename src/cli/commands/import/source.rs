@@ -1,4 +1,4 @@
-//! An input that is read twice: to validate it, and then to send it.
+//! An input that is read again after it has been validated.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -8,6 +8,10 @@ use tempfile::SpooledTempFile;
 const IN_MEMORY: usize = 1 << 20;
 /// The same without a writable temporary directory, as in a read-only container. More is an error.
 const WITHOUT_DIRECTORY: usize = 1 << 30;
+
+pub(super) trait Rewindable: Read + Seek {}
+
+impl<T: Read + Seek> Rewindable for T {}
 
 pub(super) enum Source {
     File { file: File, start: u64 },
@@ -24,7 +28,7 @@ impl Source {
     }
 
     /// Returns the bytes that have been read, and their number.
-    pub(super) fn again(self) -> io::Result<(Box<dyn Read>, u64)> {
+    pub(super) fn again(self) -> io::Result<(Box<dyn Rewindable>, u64)> {
         match self {
             Self::File { file, start } => rewound(file, start),
             Self::Pipe { copy, .. } => rewound(copy, 0),
@@ -32,7 +36,10 @@ impl Source {
     }
 }
 
-fn rewound(mut from: impl Read + Seek + 'static, start: u64) -> io::Result<(Box<dyn Read>, u64)> {
+fn rewound(
+    mut from: impl Rewindable + 'static,
+    start: u64,
+) -> io::Result<(Box<dyn Rewindable>, u64)> {
     let size = from.stream_position()?.saturating_sub(start);
     from.seek(SeekFrom::Start(start))?;
     Ok((Box::new(from.take(size)), size))
