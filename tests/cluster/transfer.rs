@@ -98,7 +98,10 @@ fn import_applies_a_batch_once_although_its_answer_is_lost() {
     let (_turn, directory) = (beside(), Directory::new());
     let (_server, http) = server(&directory);
     let losing = relay(move |request| {
-        if request.number == 0 {
+        if !request.path.starts_with("/v1/commands") {
+            return request.forward(http);
+        }
+        if get(http, "/v1/kv/a").status == 404 {
             assert_eq!(request.forward(http)?.status, 200);
             assert_eq!(get(http, "/v1/kv/a").text(), "imported");
             ask(http, "PUT", "/v1/kv/a", &[], b"newer");
