@@ -8,6 +8,7 @@ mod mock;
 
 use crate::commands::Alone;
 use crate::harness::{Directory, beside, binary, copycat, long, wait_for};
+use crate::program::Program;
 use copycat_testkit::Rng;
 use mock::Mock;
 use std::collections::BTreeSet;
@@ -275,6 +276,19 @@ fn each_argument_has_an_effect_or_is_refused() {
     let mut rng = Rng::new(1);
     let complaints = Vec::from_iter(usages.iter().flat_map(|it| bench.explore(it, &mut rng)));
     assert!(complaints.is_empty(), "{}", complaints.join("\n"));
+}
+
+/// The mock closes each connection after its response, as a proxy does now and then.
+#[test]
+fn bench_counts_no_error_at_an_announced_close() {
+    let (_turn, mock) = (beside(), Mock::start(Vec::new()));
+    let line = format!(
+        "bench --operations get --clients 4 --keys 1 --duration 2s --endpoint {}",
+        mock.address
+    );
+    let words = Vec::from_iter(line.split(' '));
+    let said = Program::start(binary(), &words, &[("ASYNC_STD_THREAD_COUNT", "4")]).said();
+    assert!(said.status.success(), "{}", said.err);
 }
 
 /// Their settings are printed all the same, so the other test cannot see these.

@@ -60,7 +60,13 @@ impl Connection {
     }
 
     async fn sender(&mut self) -> Result<&mut SendRequest<Full<Bytes>>, Failure> {
-        if self.sender.as_ref().is_none_or(SendRequest::is_closed) {
+        // `is_closed` may not know yet that the last response has announced a close.
+        if let Some(sender) = &mut self.sender
+            && sender.ready().await.is_err()
+        {
+            self.sender = None;
+        }
+        if self.sender.is_none() {
             let stream = names::SYSTEM.connect(&self.address).await.map_err(|e| self.failure(e))?;
             let stream = Socket::new(stream);
             let sender = match &self.trust {
