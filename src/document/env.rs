@@ -51,22 +51,26 @@ fn assignment(text: &str) -> Result<(&str, String, &str), &'static str> {
         return Ok((name, raw[..comment.unwrap_or(raw.len())].trim().into(), first_line(text).1));
     }
     let mut value = String::new();
-    let following = quoted(after, &mut value).ok_or("a quote is not closed")?;
-    let (tail, rest) = first_line(following);
-    if !is_blank(tail) {
-        return Err("text follows the closing quote: put the value in another kind of quotes");
+    match first_line(quoted(after, &mut value).ok_or("a quote is not closed")?) {
+        (tail, rest) if is_blank(tail) => Ok((name, value, rest)),
+        _ => Err("text follows the closing quote: put the value in another kind of quotes"),
     }
-    // CRLF belongs to the value only if the assignment itself ends with a bare LF, as in an export.
-    if tail.ends_with('\r') || tail == following {
-        value.clear();
-        quoted(&after[..after.len() - following.len()].replace("\r\n", "\n"), &mut value);
-    }
-    Ok((name, value, rest))
 }
 
 pub(crate) fn read(text: &str) -> Result<Vec<Entry>, Error> {
-    let text = if text.contains('\n') { text.into() } else { text.replace('\r', "\n") };
-    let (mut text, mut entries, mut line) = (text.as_str(), Vec::new(), 1);
+    let other_end = if text.contains('\n') { "\r\n" } else { "\r" };
+    // CRLF belongs to a value only if all lines outside of quotes end with LF, as in an export.
+    if text.contains("\r\n")
+        && let Ok((entries, true)) = assignments(text)
+    {
+        return Ok(entries);
+    }
+    assignments(&text.replace(other_end, "\n")).map(|(entries, _)| entries)
+}
+
+/// Also returns whether each line outside of quotes ends with a bare LF.
+fn assignments(mut text: &str) -> Result<(Vec<Entry>, bool), Error> {
+    let (mut entries, mut line, mut has_bare_ends) = (Vec::new(), 1, true);
     while !text.is_empty() {
         // Joined files have a mark at the start of each.
         text = text.trim_start_matches('\u{feff}');
@@ -76,10 +80,12 @@ pub(crate) fn read(text: &str) -> Result<Vec<Entry>, Error> {
             entries.push(Entry::text(name.into(), value, line));
             rest = further;
         }
-        line += text[..text.len() - rest.len()].matches('\n').count();
+        let lines = &text[..text.len() - rest.len()];
+        line += lines.matches('\n').count();
+        has_bare_ends &= lines.ends_with('\n') && !lines.ends_with("\r\n");
         text = rest;
     }
-    Ok(entries)
+    Ok((entries, has_bare_ends))
 }
 
 /// Returns the keys by their variables. Each character that such a name cannot have becomes `_`.

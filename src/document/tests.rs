@@ -128,7 +128,9 @@ fn files_are_read_as_their_own_programs_read_them() {
         (Yaml, "a:\n  b: [\n    1\n  ]\n  c: |\n    x\n    ]\n", &["a/b=[1]", "a/c=x\n]\n"]),
         (Yaml, "a: ! 'x:'\nb: ! 1", &["a=x:", "b=1"]),
         (Toml, "a = \"\"\"\r\n1\r\n2\"\"\"\r\n", &["a=1\n2"]),
-        (Env, "A='1\r\n2'\nB=\"\\r\\n\"\r\nC='1\r\n2'", &["A=1\r\n2", "B=\r\n", "C=1\n2"]),
+        (Env, "A='1\r\n2'\nB=3\n", &["A=1\r\n2", "B=3"]),
+        (Env, "A='1\r\n2'\nB=\"\\r\\n\"\r\n", &["A=1\n2", "B=\r\n"]),
+        (Env, "A='1\r\n2'", &["A=1\n2"]),
         (Env, "A=\"1\r\n2\"#c\r\n\u{feff}B=`'\" #`\nC='a'\\''b'", &["A=1\n2", "B='\" #", "C=a'b"]),
     ] {
         assert_eq!(keys(format, text), wanted);
