@@ -13,7 +13,7 @@ import { watchCaller } from "./lib/auth.js";
 import { restart, start } from "./lib/connection.js";
 import { isUnsaved } from "./lib/draft.js";
 import { time, zone } from "./lib/format.js";
-import { useLive } from "./lib/hooks.js";
+import { useLive, useMessage } from "./lib/hooks.js";
 import { html, render, useEffect, useLayoutEffect, useReducer, useState } from "./lib/html.js";
 import { play } from "./lib/incident.js";
 import { isLeaderless, live } from "./lib/live.js";
@@ -39,7 +39,7 @@ function App() {
   useLive();
   const [, draw] = useReducer((/** @type {number} */ n) => n + 1, 0);
   const [dialog, setDialog] = useState("");
-  const [said, setSaid] = useState("");
+  const [said, say] = useMessage(6000);
   const [failure, fail] = useState(/** @type {Error | null} */ (null));
   useLayoutEffect(() => {
     const redraw = () => draw(undefined);
@@ -63,10 +63,6 @@ function App() {
     const current = document.querySelector(".side [aria-current]");
     if (current instanceof HTMLElement) current.closest("nav")?.scroll(current.offsetLeft - 120, 0);
   }, [page, innerWidth]);
-  useEffect(() => {
-    const timer = setTimeout(() => setSaid(""), 6000);
-    return () => clearTimeout(timer);
-  }, [said]);
   // The failure to save or open an incident is over once the user goes on.
   useEffect(() => () => fail(null), [page, live.phase === "replay"]);
   // For measuring how long this took.
@@ -111,7 +107,7 @@ function App() {
       ${moment?.past && !about?.timed && html`
         <p class="notice">This page is not recorded: below is the present.</p>
       `}
-      ${moment && Page ? html`<${Page} moment=${moment} say=${setSaid} />` : pages().length ? html`
+      ${moment && Page ? html`<${Page} moment=${moment} say=${say} />` : pages().length ? html`
         <p class="boot" role="status">
           ${moment ? "Loading the page." : "Connecting to the server."}
         </p>

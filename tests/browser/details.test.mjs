@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { after, afterEach, before, describe, test } from "node:test";
-import { Cluster, browser, dashboard, until, visit } from "./harness.mjs";
+import { Cluster, PATIENCE, browser, dashboard, until, visit } from "./harness.mjs";
 
 describe("details of the pages", { timeout: 600_000 }, () => {
   let cluster, chrome, look, row;
@@ -288,6 +288,51 @@ describe("details of the pages", { timeout: 600_000 }, () => {
     await press(page, "Save");
     await page.getByText("Key lost is at version").waitFor();
     assert.equal((await meta("lost")).value, "later");
+  });
+
+  /** Returns the form for a new key, on a page whose timers fire only when `pass` is called. */
+  async function frozen() {
+    const { page, context } = await look(1, "#/keys?create=new");
+    await context.clock.install();
+    await page.reload();
+    await page.getByLabel("Key", { exact: true }).waitFor();
+    await context.clock.pauseAt(await page.evaluate((ms) => Date.now() + ms, PATIENCE));
+    return { page, pass: (ms) => context.clock.fastForward(ms) };
+  }
+
+  for (const [kind, before] of Object.entries({ another: "other", "the same": "said" })) {
+    test(`a confirmation stays for its whole time after ${kind} one`, async () => {
+      const { page, pass } = await frozen();
+      const create = async (name) => {
+        await cluster.call(1, "DELETE", `/v1/kv/${name}`);
+        await visit(page, `keys?create=${name}`);
+        await page.getByRole("heading", { name: "New key" }).waitFor();
+        await page.getByLabel("Key", { exact: true }).fill(name);
+        await press(page, "Create");
+        await page.waitForURL(new RegExp(`key=${name}$`));
+      };
+      await create(before);
+      for (const ms of [100, 3000]) await pass(ms);
+      await create("said");
+      // The page is held up until the time of the first one is over.
+      await pass(3500);
+      assert.match(await page.locator(".said").innerText(), /Key said was created/);
+      await pass(3000);
+      assert.equal(await page.locator(".said").innerText(), "");
+    });
+  }
+
+  test("a second copy is confirmed as long as the first", async () => {
+    const { page, pass } = await frozen();
+    const button = page.locator(".detail button", { has: page.locator("[aria-live]") });
+    await page.evaluate(() => void (navigator.clipboard.writeText = async () => {}));
+    for (const _ of [1, 2]) {
+      await button.click();
+      await pass(1000);
+      assert.equal(await button.innerText(), "Copied");
+    }
+    await pass(1000);
+    assert.equal(await button.innerText(), "Copy as curl");
   });
 
   test("marks of charts differ, and their legends tell of now", async () => {

@@ -1,6 +1,6 @@
 // Hooks that redraw components.
 
-import { useLayoutEffect, useReducer, useRef, useState } from "./html.js";
+import { useCallback, useLayoutEffect, useReducer, useRef, useState } from "./html.js";
 import { live, subscribe } from "./live.js";
 
 /** Redraws the component whenever data arrives. */
@@ -8,6 +8,22 @@ export function useLive() {
   const [, draw] = useReducer((/** @type {number} */ n) => n + 1, 0);
   useLayoutEffect(() => subscribe(() => draw(undefined)), []);
   return live;
+}
+
+/**
+ * Returns a message, and a function that shows one for a time.
+ * @param {number} ms
+ */
+export function useMessage(ms) {
+  const [message, setMessage] = useState("");
+  const timer = useRef(/** @type {ReturnType<typeof setTimeout> | undefined} */ (undefined));
+  // An effect would stop the old timer only after the next paint, when it may have fired.
+  const say = (/** @type {string} */ text) => {
+    clearTimeout(timer.current);
+    timer.current = setTimeout(() => setMessage(""), ms);
+    setMessage(text);
+  };
+  return /** @type {const} */ ([message, useCallback(say, [ms])]);
 }
 
 /** Returns a reference for an element, and the element's width in pixels. */

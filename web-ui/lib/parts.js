@@ -1,6 +1,7 @@
 // Components that several pages use: buttons, badges, panels, curl commands.
 
 import { curl } from "./api.js";
+import { useMessage } from "./hooks.js";
 import { html, useEffect, useState } from "./html.js";
 import { listedSession } from "./ids.js";
 import { mayCluster } from "./rights.js";
@@ -30,14 +31,13 @@ export async function copy(text) {
  * @param {{call: import("./api.js").Call | (() => import("./api.js").Call), label?: string}} props
  */
 export function Curl({ call, label = "Copy as curl" }) {
-  const [said, say] = useState("");
+  const [said, say] = useMessage(1500);
   const click = async () => {
     say(
       (await copy(curl(typeof call === "function" ? call() : call)))
         ? "Copied"
         : "Select and copy it",
     );
-    setTimeout(() => say(""), 1500);
   };
   return html`
     <button
