@@ -7,8 +7,9 @@ use rustix::process::Signal;
 
 fn run(server: &Alone, flags: &[&str], script: &str) -> Program {
     let endpoint = server.0.servers[0].http.to_string();
-    let line = [&["run", "--endpoint", &endpoint], flags, &["--", "sh", "-c", script]].concat();
-    Program::start(binary(), &line, &[])
+    // If the tests run under `nohup`, the program would inherit that SIGHUP is ignored.
+    let start = ["--default-signal", binary(), "run", "--endpoint", &endpoint];
+    Program::start("env", &[&start, flags, &["--", "sh", "-c", script]].concat(), &[])
 }
 
 fn sees(program: &Program, out: &str) {
