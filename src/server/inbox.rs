@@ -12,8 +12,7 @@ use async_lock::{Semaphore, SemaphoreGuardArc};
 use copycat_protocol::limits::Limit;
 use copycat_runtime::budget::Share;
 use copycat_storage::{
-    AnyDisk, Entry, LogReader, MappedFile, Persisted, Prepared, SegmentInfo, SnapshotInfo,
-    SnapshotStream,
+    Entry, LogReader, Persisted, Prepared, SegmentInfo, SnapshotInfo, SnapshotStream,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +33,7 @@ pub(crate) struct Segment {
 /// A function that reads the engine. It holds up the driver, so it must be short.
 pub(crate) struct Inspector(pub(crate) Box<Inspect>);
 
-type Inspect = dyn FnOnce(&Engine<AnyDisk>) + Send + Sync;
+type Inspect = dyn FnOnce(&Engine) + Send + Sync;
 
 impl std::fmt::Debug for Inspector {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -82,10 +81,10 @@ pub(crate) enum Event {
         /// The memory of a long frame, until the driver takes the message.
         share: Share,
     },
-    Persisted(std::io::Result<Persisted<AnyDisk>>),
-    Prepared(std::io::Result<Prepared<AnyDisk>>),
+    Persisted(std::io::Result<Persisted>),
+    Prepared(std::io::Result<Prepared>),
     /// A background job has finished, or has panicked.
-    Worked(std::thread::Result<Worked<AnyDisk>>),
+    Worked(std::thread::Result<Worked>),
     /// The thread of the state machine has finished its job.
     Applied,
     /// A read of the log has finished, or has panicked.
@@ -213,7 +212,7 @@ pub(crate) enum Event {
     },
     /// Opens the latest snapshot and its entries for a backup.
     Backup {
-        reply: Sender<Option<(SnapshotStream<MappedFile>, LogReader)>>,
+        reply: Sender<Option<(SnapshotStream, LogReader)>>,
     },
     Refused {
         peer: ServerId,

@@ -1,6 +1,6 @@
 //! Read-only access to a data directory.
 
-use crate::disk::{Disk, DiskFile};
+use crate::disk::Disk;
 use crate::entry::EntryRef;
 use crate::error::{Corrupt, OpenError};
 use crate::log;
@@ -10,22 +10,22 @@ use crate::storage::{Found, look, missing_log};
 
 /// Log, snapshot, meta record and configuration of a directory that no server uses, as the next
 /// open would find them.
-pub struct Archive<D: Disk> {
-    found: Found<D::File>,
+pub struct Archive {
+    found: Found,
 }
 
-impl<D: Disk> std::fmt::Debug for Archive<D> {
+impl std::fmt::Debug for Archive {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Archive").field("last_index", &self.last_index()).finish_non_exhaustive()
     }
 }
 
-impl<D: Disk> Archive<D> {
+impl Archive {
     /// Reads and validates the directory. A disk opened read-only is sufficient.
     ///
     /// # Errors
     /// Those of [`Storage::open`](crate::Storage::open).
-    pub fn read(disk: &D) -> Result<Archive<D>, OpenError> {
+    pub fn read(disk: &dyn Disk) -> Result<Archive, OpenError> {
         let found = look(disk, 0)?;
         match missing_log(&found.record, found.snapshot.as_ref(), &found.plan) {
             Some(missing) => Err(missing.into()),

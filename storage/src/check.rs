@@ -113,7 +113,7 @@ impl fmt::Display for Report {
 /// Verifies everything in a directory: meta record, configuration, and every checksum of the log.
 /// Reads only, so the disk may be opened read-only. If a server is using the directory, data that
 /// is only half written may be reported as a problem.
-pub fn check<D: Disk>(disk: &D) -> Report {
+pub fn check(disk: &dyn Disk) -> Report {
     let mut report = Report::default();
     let names = match names::list(disk) {
         Ok(names) => names,
@@ -138,7 +138,7 @@ pub fn check<D: Disk>(disk: &D) -> Report {
     report.refusal = refusal.map(|error| error.to_string());
     let record = check_meta(disk, &names, &mut report);
     if let Some((snapshot, plan)) = read.or_else(|| read_log(disk, &names, &mut report)) {
-        check_log::<D>(&names, record.as_ref(), snapshot.as_ref(), &plan, &mut report);
+        check_log(&names, record.as_ref(), snapshot.as_ref(), &plan, &mut report);
     }
     check_configuration(disk, &names, &mut report);
     report
@@ -146,7 +146,7 @@ pub fn check<D: Disk>(disk: &D) -> Report {
 
 /// Checks the configuration file. It repeats the log and the snapshot, so the next start repairs
 /// damage to it, except on members that have no log.
-fn check_configuration<D: Disk>(disk: &D, names: &[String], report: &mut Report) {
+fn check_configuration(disk: &dyn Disk, names: &[String], report: &mut Report) {
     match configuration::read_cache(disk, names) {
         Ok((data, None)) => report.configuration = Some(data),
         Ok((_, Some(damage))) if report.last > 0 || report.snapshot.is_some() => {
@@ -166,7 +166,7 @@ fn problem(error: &OpenError) -> String {
     }
 }
 
-fn check_meta<D: Disk>(disk: &D, names: &[String], report: &mut Report) -> Option<Record> {
+fn check_meta(disk: &dyn Disk, names: &[String], report: &mut Report) -> Option<Record> {
     let survey = match meta::survey(disk, names) {
         Ok(survey) => survey,
         Err(error) => {
@@ -197,11 +197,11 @@ fn check_meta<D: Disk>(disk: &D, names: &[String], report: &mut Report) -> Optio
 }
 
 /// The snapshot of a directory, if there is one, and its log.
-type Read<F> = (Option<SnapshotFile<F>>, Plan<F>);
+type Read = (Option<SnapshotFile>, Plan);
 
 /// Reads snapshot and log of a directory that cannot be opened. Returns `None`, and checks the
 /// files of the log one by one, if the log is inconsistent.
-fn read_log<D: Disk>(disk: &D, names: &[String], report: &mut Report) -> Option<Read<D::File>> {
+fn read_log(disk: &dyn Disk, names: &[String], report: &mut Report) -> Option<Read> {
     let snapshot = match read_snapshot(disk, names) {
         Ok(snapshot) => snapshot,
         Err(error) => {
@@ -219,11 +219,11 @@ fn read_log<D: Disk>(disk: &D, names: &[String], report: &mut Report) -> Option<
     }
 }
 
-fn check_log<D: Disk>(
+fn check_log(
     names: &[String],
     record: Option<&Record>,
-    snapshot: Option<&SnapshotFile<D::File>>,
-    plan: &Plan<D::File>,
+    snapshot: Option<&SnapshotFile>,
+    plan: &Plan,
     report: &mut Report,
 ) {
     if let Some(missing) = record.and_then(|record| missing_log(record, snapshot, plan)) {
@@ -266,7 +266,7 @@ fn check_log<D: Disk>(
         });
     }
     if let Some(snapshot) = snapshot {
-        check_snapshot::<D>(snapshot, &plan.parts, report);
+        check_snapshot(snapshot, &plan.parts, report);
     }
     if report.segments.last().is_some_and(|s| s.last > 0) {
         report.first = report.segments[0].first;
@@ -276,11 +276,7 @@ fn check_log<D: Disk>(
 }
 
 /// Verifies the payload, and that every entry the snapshot refers to is in the log.
-fn check_snapshot<D: Disk>(
-    snapshot: &SnapshotFile<D::File>,
-    parts: &[Part<D::File>],
-    report: &mut Report,
-) {
+fn check_snapshot(snapshot: &SnapshotFile, parts: &[Part], report: &mut Report) {
     report.snapshot = Some(snapshot.info());
     for block in 0..snapshot.head.blocks() {
         if let Err(problem) = snapshot.block(block) {
@@ -299,7 +295,7 @@ fn check_snapshot<D: Disk>(
 }
 
 /// Checks each log file by itself, when the log as a whole is inconsistent.
-fn log_piecemeal<D: Disk>(disk: &D, names: &[String], report: &mut Report) {
+fn log_piecemeal(disk: &dyn Disk, names: &[String], report: &mut Report) {
     let mut problems = Vec::new();
     for name in names.iter().filter(|name| log::parse(name).is_some()) {
         match log::inspect_alone(disk, name) {

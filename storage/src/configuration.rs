@@ -12,7 +12,7 @@
 use std::io;
 
 use crate::bytes::{put, u16_at, u32_at, u64_at};
-use crate::disk::{Disk, DiskFile, Flush};
+use crate::disk::Disk;
 use crate::error::{Corrupt, OpenError};
 use crate::log::compaction::remove_leftover;
 
@@ -31,14 +31,14 @@ const FORMAT: u16 = 1;
 ///
 /// # Errors
 /// Fails if the directory could not be synced, which may affect the names of other files too.
-pub(crate) fn save<D: Disk>(disk: &D, data: &[u8]) -> io::Result<io::Result<()>> {
+pub(crate) fn save(disk: &dyn Disk, data: &[u8]) -> io::Result<io::Result<()>> {
     match replace(disk, data) {
         Ok(()) => disk.sync_dir().map(Ok),
         Err(error) => Ok(Err(error)),
     }
 }
 
-fn replace<D: Disk>(disk: &D, data: &[u8]) -> io::Result<()> {
+fn replace(disk: &dyn Disk, data: &[u8]) -> io::Result<()> {
     remove_leftover(disk, TEMPORARY)?;
     let mut bytes = vec![0; HEADER + data.len()];
     put(&mut bytes, 0, MAGIC);
@@ -58,8 +58,8 @@ fn replace<D: Disk>(disk: &D, data: &[u8]) -> io::Result<()> {
 ///
 /// # Errors
 /// Fails if the file has a later format version.
-pub(crate) fn read_cache<D: Disk>(
-    disk: &D,
+pub(crate) fn read_cache(
+    disk: &dyn Disk,
     names: &[String],
 ) -> Result<(Vec<u8>, Option<String>), OpenError> {
     match read(disk, names) {
@@ -73,7 +73,7 @@ pub(crate) fn read_cache<D: Disk>(
 }
 
 /// Returns the data of the file, empty if there is none.
-pub(crate) fn read<D: Disk>(disk: &D, names: &[String]) -> Result<Vec<u8>, OpenError> {
+pub(crate) fn read(disk: &dyn Disk, names: &[String]) -> Result<Vec<u8>, OpenError> {
     if !names.iter().any(|name| name == NAME) {
         return Ok(Vec::new());
     }

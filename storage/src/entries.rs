@@ -1,6 +1,6 @@
 //! Offline access to the entries of a log.
 
-use crate::disk::{Disk, DiskFile};
+use crate::disk::Disk;
 use crate::entry::{self, EntryRef};
 use crate::log;
 use crate::names;
@@ -8,7 +8,7 @@ use crate::storage::{floor, read_snapshot};
 
 /// Calls `look` for every readable entry of a directory's log, in order. Unreadable entries are
 /// skipped; [`check`](crate::check()) reports them.
-pub fn each_entry<D: Disk>(disk: &D, mut look: impl FnMut(EntryRef<'_>)) {
+pub fn each_entry(disk: &dyn Disk, mut look: impl FnMut(EntryRef<'_>)) {
     let Ok(names) = names::list(disk) else { return };
     let snapshot = read_snapshot(disk, &names).ok().flatten();
     let Ok(plan) = log::inspect(disk, &names, floor(snapshot.as_ref())) else { return };

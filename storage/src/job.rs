@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::configuration;
-use crate::disk::{Disk, Flush};
+use crate::disk::Disk;
 use crate::log::Capture;
 use crate::meta::{MetaFiles, Record};
 use crate::snapshot;
@@ -13,16 +13,16 @@ use crate::snapshot;
 /// Makes everything durable that was written before [`Storage::flush`](crate::Storage::flush)
 /// returned this job. Dropping it without running it leaves the storage waiting forever, so drop it
 /// only together with the storage.
-pub struct FlushJob<D: Disk> {
-    pub(crate) disk: D,
+pub struct FlushJob {
+    pub(crate) disk: Arc<dyn Disk>,
     pub(crate) sequence: u64,
-    pub(crate) log: Capture<D>,
+    pub(crate) log: Capture,
     pub(crate) whole: bool,
     /// Set if log and snapshot were given up, so that the old snapshot must be deleted.
     pub(crate) forget: bool,
     /// Rename (from, to) that puts a new snapshot into effect.
     pub(crate) rename: Option<(&'static str, &'static str)>,
-    pub(crate) meta: Option<(MetaFiles<D::File>, Record)>,
+    pub(crate) meta: Option<(MetaFiles, Record)>,
     pub(crate) configuration: Option<Vec<u8>>,
     /// Files to delete last. They may remain.
     pub(crate) tidy: Vec<String>,
@@ -32,17 +32,17 @@ pub struct FlushJob<D: Disk> {
 /// Result of a successful flush; pass it to [`Storage::persisted`](crate::Storage::persisted).
 #[must_use = "the storage does not know of the flush before `persisted` is called"]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
-pub struct Persisted<D: Disk> {
+pub struct Persisted {
     pub(crate) sequence: u64,
     pub(crate) whole: bool,
     pub(crate) renamed: bool,
-    pub(crate) meta: Option<MetaFiles<D::File>>,
+    pub(crate) meta: Option<MetaFiles>,
     /// Result of writing the configuration file, with the reason for a failure; `None` if it was
     /// not to be written.
     pub(crate) configuration: Option<Result<(), String>>,
 }
 
-impl<D: Disk> Persisted<D> {
+impl Persisted {
     /// Returns the sequence number up to which every write is durable.
     /// [`Storage::unsaved`](crate::Storage::unsaved) describes an exception.
     pub fn sequence(&self) -> u64 {
@@ -50,19 +50,19 @@ impl<D: Disk> Persisted<D> {
     }
 }
 
-impl<D: Disk> std::fmt::Debug for Persisted<D> {
+impl std::fmt::Debug for Persisted {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Persisted").field("sequence", &self.sequence).finish_non_exhaustive()
     }
 }
 
-impl<D: Disk> std::fmt::Debug for FlushJob<D> {
+impl std::fmt::Debug for FlushJob {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("FlushJob").field("sequence", &self.sequence).finish_non_exhaustive()
     }
 }
 
-impl<D: Disk> FlushJob<D> {
+impl FlushJob {
     /// Returns the sequence number up to which every write will be durable after this job.
     pub fn sequence(&self) -> u64 {
         self.sequence
@@ -98,7 +98,7 @@ impl<D: Disk> FlushJob<D> {
     /// Any other I/O error. The storage that created the job then refuses to append and to flush,
     /// and reports nothing more as durable. The process must end, because the system may have
     /// dropped the pages.
-    pub fn run(self) -> io::Result<Persisted<D>> {
+    pub fn run(self) -> io::Result<Persisted> {
         let failed = Arc::clone(&self.failed);
         let result = self.steps();
         if result.is_err() {
@@ -107,7 +107,7 @@ impl<D: Disk> FlushJob<D> {
         result
     }
 
-    fn steps(self) -> io::Result<Persisted<D>> {
+    fn steps(self) -> io::Result<Persisted> {
         // Meta before log: a power cut between the two leaves a term that is newer than the log's
         // last one, as after any election. (The system may still write log pages earlier on its
         // own, so a reader of both must take the higher term.)
@@ -142,12 +142,12 @@ impl<D: Disk> FlushJob<D> {
         let configuration = self
             .configuration
             .as_deref()
-            .map(|data| configuration::save(&self.disk, data))
+            .map(|data| configuration::save(&*self.disk, data))
             .transpose()?;
         // Delete files last: everything that replaces them is durable only now.
         if !self.log.remove.is_empty() {
             for name in &self.log.remove {
-                crate::log::compaction::remove_leftover(&self.disk, name)?;
+                crate::log::compaction::remove_leftover(&*self.disk, name)?;
             }
             self.disk.sync_dir()?;
         }

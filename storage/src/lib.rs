@@ -36,11 +36,10 @@ pub use archive::Archive;
 pub use check::{Report, SegmentReport, check};
 pub use crc::stand_in;
 pub use disk::file::{
-    DirectoryError, FileDisk, FileFlush, HISTORY, MappedFile, NEW_ADMIN, clear_directory,
-    create_directory,
+    DirectoryError, FileDisk, HISTORY, NEW_ADMIN, clear_directory, create_directory,
 };
-pub use disk::ram::{AnyDisk, RamDisk};
-pub use disk::simulated::{MemDisk, MemFile, MemFlush};
+pub use disk::ram::RamDisk;
+pub use disk::simulated::MemDisk;
 pub use disk::{Disk, DiskFile, FileReader, Flush};
 pub use entries::each_entry;
 pub use entry::{Entry, EntryRef};

@@ -30,7 +30,7 @@
 use std::io;
 
 use crate::bytes::{is_zero, put, u16_at, u32_at, u64_at, u128_at};
-use crate::disk::{Disk, DiskFile, Flush};
+use crate::disk::{Disk, DiskFile};
 use crate::error::OpenError;
 
 /// Names of the two copies.
@@ -273,7 +273,7 @@ pub(crate) enum Found {
 }
 
 /// Reads one copy without changing anything.
-pub(crate) fn read<D: Disk>(disk: &D, names: &[String], name: &str) -> Result<Found, OpenError> {
+pub(crate) fn read(disk: &dyn Disk, names: &[String], name: &str) -> Result<Found, OpenError> {
     if !names.iter().any(|n| n == name) {
         return Ok(Found::Blank);
     }
@@ -308,7 +308,7 @@ impl Survey {
 }
 
 /// Reads both copies without changing anything.
-pub(crate) fn survey<D: Disk>(disk: &D, names: &[String]) -> Result<Survey, OpenError> {
+pub(crate) fn survey(disk: &dyn Disk, names: &[String]) -> Result<Survey, OpenError> {
     let copies = [read(disk, names, NAMES[0])?, read(disk, names, NAMES[1])?];
     let mut best: Option<Record> = None;
     for (copy, name) in copies.iter().zip(NAMES) {
@@ -337,20 +337,20 @@ pub(crate) fn survey<D: Disk>(disk: &D, names: &[String]) -> Result<Survey, Open
 
 /// Both copies, open for writing.
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
-pub(crate) struct MetaFiles<F> {
-    files: [F; 2],
+pub(crate) struct MetaFiles {
+    files: [Box<dyn DiskFile>; 2],
 }
 
-impl<F: DiskFile> MetaFiles<F> {
+impl MetaFiles {
     /// Opens both copies, creating missing ones, and durably writes `record` to both, the worse
     /// copy first. From then on, whatever was read is on the disk twice.
-    pub(crate) fn settle<D: Disk<File = F>>(
-        disk: &D,
+    pub(crate) fn settle(
+        disk: &dyn Disk,
         names: &[String],
         found: &Survey,
         record: &Record,
-    ) -> io::Result<MetaFiles<F>> {
-        let open = |name: &str| -> io::Result<F> {
+    ) -> io::Result<MetaFiles> {
+        let open = |name: &str| -> io::Result<Box<dyn DiskFile>> {
             if names.iter().any(|n| n == name) {
                 match disk.open(name) {
                     Ok(file) if file.len() == RECORD as u64 => return Ok(file),
@@ -392,6 +392,7 @@ impl<F: DiskFile> MetaFiles<F> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::disk::Flush;
 
     #[test]
     fn any_flipped_bit_is_seen() {
@@ -435,6 +436,7 @@ mod tests {
     type Steps = std::sync::Arc<std::sync::Mutex<Vec<String>>>;
 
     /// A file that records the operations on it in order.
+    #[derive(Debug)]
     struct Told(&'static str, Steps);
     struct ToldFlush(&'static str, Steps);
 
@@ -446,8 +448,6 @@ mod tests {
     }
 
     impl DiskFile for Told {
-        type Flush = ToldFlush;
-
         fn len(&self) -> u64 {
             RECORD as u64
         }
@@ -460,15 +460,15 @@ mod tests {
             self.1.lock().expect("no test panics with it").push(format!("write {}", self.0));
         }
 
-        fn flusher(&self, _range: std::ops::Range<u64>) -> ToldFlush {
-            ToldFlush(self.0, Steps::clone(&self.1))
+        fn flusher(&self, _range: std::ops::Range<u64>) -> Box<dyn Flush> {
+            Box::new(ToldFlush(self.0, Steps::clone(&self.1)))
         }
     }
 
     #[test]
     fn one_copy_is_durable_before_the_other_is_touched() {
         let steps = Steps::default();
-        let files = [Told("a", Steps::clone(&steps)), Told("b", Steps::clone(&steps))];
+        let files = ["a", "b"].map(|name| Box::new(Told(name, steps.clone())) as Box<dyn DiskFile>);
         let record = Record { counter: 1, born: true, ..Record::default() };
         MetaFiles { files }.save(&record).expect("it works");
         assert_eq!(

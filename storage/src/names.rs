@@ -11,7 +11,7 @@ pub(crate) const DAMAGED: &str = ".damaged";
 pub(crate) const KEPT: &str = ".kept";
 
 /// Lists the files in the directory. Fails if one of them does not belong there.
-pub(crate) fn list<D: Disk>(disk: &D) -> Result<Vec<String>, OpenError> {
+pub(crate) fn list(disk: &dyn Disk) -> Result<Vec<String>, OpenError> {
     let names = disk.list().map_err(|source| OpenError::directory("list", source))?;
     match names.iter().find(|name| !is_own(name)) {
         Some(foreign) => Err(OpenError::Foreign { name: foreign.clone() }),

@@ -1,6 +1,6 @@
 //! All that is intact in the files of a damaged directory.
 
-use crate::disk::{Disk, DiskFile};
+use crate::disk::Disk;
 use crate::entry::EntryRef;
 use crate::error::OpenError;
 use crate::log::{self, Remnant};
@@ -13,17 +13,17 @@ use crate::snapshot::{self, Reference, SnapshotFile, SnapshotInfo};
 const COMPARED: usize = 64;
 
 /// The files of a log and its snapshot, which need not fit together. Reading them changes nothing.
-pub struct Remnants<F> {
+pub struct Remnants {
     /// In the order of their ids and versions.
-    files: Vec<Remnant<F>>,
+    files: Vec<Remnant>,
     /// The newest snapshot that is whole.
-    snapshot: Option<SnapshotFile<F>>,
+    snapshot: Option<SnapshotFile>,
     outlines: Vec<Outline>,
     /// The meta record, if these are all files of a directory and it is intact.
     meta: Option<Meta>,
 }
 
-impl<F> std::fmt::Debug for Remnants<F> {
+impl std::fmt::Debug for Remnants {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Remnants").field("outlines", &self.outlines).finish_non_exhaustive()
     }
@@ -31,7 +31,7 @@ impl<F> std::fmt::Debug for Remnants<F> {
 
 /// Returns whether a snapshot is of another cluster: its first references describe other entries
 /// than those with the same index and term.
-fn is_foreign<F: DiskFile>(snapshot: &SnapshotFile<F>, files: &[Remnant<F>]) -> bool {
+fn is_foreign(snapshot: &SnapshotFile, files: &[Remnant]) -> bool {
     let references = (0..snapshot.references().min(COMPARED)).map(|i| snapshot.reference(i));
     let mut verdicts = references
         .flat_map(|reference| {
@@ -44,24 +44,24 @@ fn is_foreign<F: DiskFile>(snapshot: &SnapshotFile<F>, files: &[Remnant<F>]) -> 
     verdicts.peek().is_some() && !verdicts.any(|is_same| is_same)
 }
 
-impl<F: DiskFile> Remnants<F> {
+impl Remnants {
     /// Reads all files of a directory, including those that are set aside.
     ///
     /// # Errors
     /// If a file cannot be opened, or is of a later release.
-    pub fn of_directory<D: Disk<File = F>>(disk: &D) -> Result<Self, OpenError> {
+    pub fn of_directory(disk: &dyn Disk) -> Result<Self, OpenError> {
         let names = disk.list().map_err(|source| OpenError::directory("list", source))?;
         let meta = meta::survey(disk, &names).ok().and_then(|it| it.best).map(|it| it.meta);
         Ok(Self { meta, ..Self::read(disk, names.iter())? })
     }
 
     /// Reads the files that a repair has set aside.
-    pub(crate) fn set_aside<D: Disk<File = F>>(disk: &D) -> Result<Self, OpenError> {
+    pub(crate) fn set_aside(disk: &dyn Disk) -> Result<Self, OpenError> {
         Self::read(disk, names::list(disk)?.iter().filter(|name| names::is_set_aside(name)))
     }
 
-    pub(crate) fn read<'a, D: Disk<File = F>>(
-        disk: &D,
+    pub(crate) fn read<'a>(
+        disk: &dyn Disk,
         names: impl Iterator<Item = &'a String>,
     ) -> Result<Self, OpenError> {
         let (mut files, mut snapshots) = (Vec::new(), Vec::new());
@@ -116,7 +116,7 @@ impl<F: DiskFile> Remnants<F> {
     /// Returns the term of the entry before the first one of a file, if the file before it tells.
     fn term_before(&self, at: usize) -> Option<u64> {
         let index = self.files[at].first().checked_sub(1)?;
-        let term = |file: &Remnant<F>| file.outlines.iter().find_map(|it| it.term(index));
+        let term = |file: &Remnant| file.outlines.iter().find_map(|it| it.term(index));
         match self.files[at].header {
             Some(_) => term(&self.files[self.predecessor(at)?]),
             None => self.files[..at].iter().rev().find_map(term),

@@ -27,7 +27,7 @@ macro_rules! on_each {
             $(#[test]
             fn $name() {
                 let disk = copycat_storage::RamDisk::new(1 << 30);
-                super::$name(&copycat_storage::AnyDisk::Ram(disk));
+                super::$name(&disk);
             })*
         }
         mod directory {
@@ -64,7 +64,7 @@ on_each! {
 
 /// A second mapping sees what a killed process would leave. The sizes pass those of the write
 /// buffer and of the zeros ahead.
-fn promised_entries_of_any_size_are_in_the_file<D: Disk>(disk: &D) {
+fn promised_entries_of_any_size_are_in_the_file(disk: &(impl Disk + Clone)) {
     let (mut rng, mut log) = (Rng(1), Vec::new());
     for _ in 0..4 {
         let mut storage = open(disk, 1 << 20);
@@ -87,7 +87,7 @@ fn promised_entries_of_any_size_are_in_the_file<D: Disk>(disk: &D) {
     assert!(all(&open(disk, 1 << 20)) == log);
 }
 
-fn a_new_directory_is_empty<D: Disk>(disk: &D) {
+fn a_new_directory_is_empty(disk: &(impl Disk + Clone)) {
     let storage = open(disk, 4096);
     assert_log(&storage, &[]);
     assert!(storage.opened().fresh);
@@ -104,7 +104,7 @@ fn a_new_directory_is_empty<D: Disk>(disk: &D) {
     assert_eq!(names, ["0000000001-0001.log", "meta-0", "meta-1"]);
 }
 
-fn rolls_segments_for_any_number_of_entries_per_segment<D: Disk>(disk: &D) {
+fn rolls_segments_for_any_number_of_entries_per_segment(disk: &(impl Disk + Clone)) {
     for per in 1..=9_usize {
         // 4096 minus the header and a table of one run, shared by `per` entries.
         let size = (4096 - 64 - 64) / per - 64 - 16;
@@ -137,7 +137,7 @@ fn rolls_segments_for_any_number_of_entries_per_segment<D: Disk>(disk: &D) {
     }
 }
 
-fn truncates_anywhere<D: Disk>(disk: &D) {
+fn truncates_anywhere(disk: &(impl Disk + Clone)) {
     let mut term = 1;
     for last in [0, 1, 2, 9, 10, 11, 29, 30] {
         for flushed in [false, true] {
@@ -171,7 +171,7 @@ fn truncates_anywhere<D: Disk>(disk: &D) {
     }
 }
 
-fn truncates_again_and_again<D: Disk>(disk: &D) {
+fn truncates_again_and_again(disk: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     let mut term = 1;
@@ -195,7 +195,7 @@ fn truncates_again_and_again<D: Disk>(disk: &D) {
     assert_log(&open(disk, 4096), &log);
 }
 
-fn truncation_reuses_an_empty_segment<D: Disk>(disk: &D) {
+fn truncation_reuses_an_empty_segment(disk: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill(&mut storage, &mut log, 20, 1, 100);
@@ -211,7 +211,7 @@ fn truncation_reuses_an_empty_segment<D: Disk>(disk: &D) {
     assert_eq!(disk.list().unwrap().len(), 3);
 }
 
-fn reads_within_bounds<D: Disk>(disk: &D) {
+fn reads_within_bounds(disk: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill(&mut storage, &mut log, 25, 1, 136);
@@ -233,7 +233,7 @@ fn reads_within_bounds<D: Disk>(disk: &D) {
     assert_eq!((storage.term_start(0), storage.term_start(26)), (0, 0));
 }
 
-fn refuses_what_is_too_large<D: Disk>(disk: &D) {
+fn refuses_what_is_too_large(disk: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let most = options(4096).max_entry();
     let sequence = storage.write_sequence();
@@ -253,7 +253,7 @@ fn refuses_what_is_too_large<D: Disk>(disk: &D) {
     }
 }
 
-fn keeps_empty_values<D: Disk>(disk: &D) {
+fn keeps_empty_values(disk: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     for index in 1..200 {
@@ -267,7 +267,7 @@ fn keeps_empty_values<D: Disk>(disk: &D) {
     assert_eq!(all(&open(disk, 4096)), log);
 }
 
-fn prepares_ahead<D: Disk>(disk: &D) {
+fn prepares_ahead(disk: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill(&mut storage, &mut log, 3, 1, 100);
@@ -293,7 +293,7 @@ fn prepares_ahead<D: Disk>(disk: &D) {
     assert_eq!(storage.opened().dead.len(), 1, "an unused one is deleted");
 }
 
-fn a_late_prepared_segment_is_not_used<D: Disk>(disk: &D) {
+fn a_late_prepared_segment_is_not_used(disk: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill(&mut storage, &mut log, 15, 1, 100);
@@ -308,7 +308,7 @@ fn a_late_prepared_segment_is_not_used<D: Disk>(disk: &D) {
     assert_log(&open(disk, 4096), &log);
 }
 
-fn a_segment_size_may_change<D: Disk>(disk: &D) {
+fn a_segment_size_may_change(disk: &(impl Disk + Clone)) {
     let mut log = Vec::new();
     let mut storage = open(disk, 4096);
     fill(&mut storage, &mut log, 40, 1, 300);
@@ -333,7 +333,7 @@ fn a_segment_size_may_change<D: Disk>(disk: &D) {
     assert_log(&open(disk, 8192), &log);
 }
 
-fn segments_grow_with_the_largest_entry<D: Disk>(disk: &D) {
+fn segments_grow_with_the_largest_entry(disk: &(impl Disk + Clone)) {
     for size in [4096, 8192, 1 << 20, copycat_storage::MAX_SEGMENT] {
         let most = options(size).max_entry();
         assert_eq!(Options::segment_for(most), Some(size));
@@ -353,7 +353,7 @@ fn segments_grow_with_the_largest_entry<D: Disk>(disk: &D) {
     assert!(!storage.fit(usize::MAX) && storage.fit(100));
     assert_eq!(storage.options().segment_size, 4096);
     assert!(storage.fit(20_000));
-    let mut push = |storage: &mut copycat_storage::Storage<D>, index, bytes: usize| {
+    let mut push = |storage: &mut copycat_storage::Storage, index, bytes: usize| {
         let large = entry(index, 1, &vec![b'x'; bytes]);
         storage.append(&large).expect("it fits");
         log.push(large);
@@ -370,7 +370,7 @@ fn segments_grow_with_the_largest_entry<D: Disk>(disk: &D) {
     assert_log(&open(disk, 4096), &log);
 }
 
-fn meta_and_configuration_survive_a_reopen<D: Disk>(disk: &D) {
+fn meta_and_configuration_survive_a_reopen(disk: &(impl Disk + Clone)) {
     let mut meta = Meta {
         former: None,
         identity: 42,
@@ -413,7 +413,7 @@ fn meta_and_configuration_survive_a_reopen<D: Disk>(disk: &D) {
     assert_eq!(open(disk, 4096).configuration(), b"");
 }
 
-fn durable_index_and_sequence<D: Disk>(disk: &D) {
+fn durable_index_and_sequence(disk: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     assert!(storage.flush().is_none());
@@ -439,7 +439,7 @@ fn durable_index_and_sequence<D: Disk>(disk: &D) {
     assert_eq!(storage.durable_index(), 4);
 }
 
-fn an_idle_mark_is_written_once<D: Disk>(disk: &D) {
+fn an_idle_mark_is_written_once(disk: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     assert!(!storage.mark_idle(), "nothing to record");
     let mut log = Vec::new();
@@ -454,7 +454,7 @@ fn an_idle_mark_is_written_once<D: Disk>(disk: &D) {
 }
 
 /// Compares the log with a plain list through random appends, truncations, flushes and reopenings.
-fn matches_a_plain_list_under_random_operations<D: Disk>(disk: &D) {
+fn matches_a_plain_list_under_random_operations(disk: &(impl Disk + Clone)) {
     let mut rng = Rng(5);
     let (mut log, mut term, mut size): (Vec<Entry>, u64, u32) = (Vec::new(), 1, 4096);
     let mut storage = open(disk, size);
@@ -501,7 +501,7 @@ fn matches_a_plain_list_under_random_operations<D: Disk>(disk: &D) {
     assert!(reopened > 20 && truncated > 40, "{reopened} {truncated}");
 }
 
-fn a_clean_directory_passes_the_check<D: Disk>(disk: &D) {
+fn a_clean_directory_passes_the_check(disk: &(impl Disk + Clone)) {
     let report = check(disk);
     assert!(report.is_sound(), "{report}");
     let mut storage = open(disk, 4096);
@@ -518,7 +518,7 @@ fn a_clean_directory_passes_the_check<D: Disk>(disk: &D) {
     assert_eq!(report.meta.unwrap().identity, 42);
 }
 
-fn foreign_files_are_refused<D: Disk>(disk: &D) {
+fn foreign_files_are_refused(disk: &(impl Disk + Clone)) {
     drop(open(disk, 4096));
     drop(disk.create("notes.txt", 16).unwrap());
     let error = try_open(disk, 4096, 1).unwrap_err();

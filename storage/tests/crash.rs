@@ -56,7 +56,7 @@ impl Model {
     }
 
     /// Returns the model of a `storage` in which everything is durable.
-    fn settled(storage: &Storage<MemDisk>) -> Model {
+    fn settled(storage: &Storage) -> Model {
         let log = all(storage);
         Model {
             branches: vec![Branch { cut: log.len(), floor: log.len(), log }],
@@ -103,7 +103,7 @@ impl Model {
     }
 
     /// Panics unless `storage` is in one of the states that may be found.
-    fn assert_allowed(&self, storage: &Storage<MemDisk>, stats: &mut Stats) {
+    fn assert_allowed(&self, storage: &Storage, stats: &mut Stats) {
         let found = all(storage);
         let fits = |branch: &&Branch| branch.log.starts_with(&found) && found.len() >= branch.floor;
         let fitting = self.branches.iter().rposition(|branch| fits(&branch));
@@ -155,8 +155,8 @@ struct Life {
     /// Counter that makes every entry different.
     made: u64,
     term: u64,
-    job: Option<(FlushJob<MemDisk>, Captured)>,
-    preparing: Option<PrepareJob<MemDisk>>,
+    job: Option<(FlushJob, Captured)>,
+    preparing: Option<PrepareJob>,
     /// Set if nothing was lost but the process. The next open must then find everything.
     killed_whole: bool,
     is_buffered: bool,
@@ -195,7 +195,7 @@ impl Life {
     }
 
     /// Opens the directory, through any number of power cuts in the middle of opening.
-    fn open(&mut self) -> Storage<MemDisk> {
+    fn open(&mut self) -> Storage {
         loop {
             let interrupted = self.rng.one_in(5);
             if interrupted {
@@ -222,7 +222,7 @@ impl Life {
         }
     }
 
-    fn append(&mut self, storage: &mut Storage<MemDisk>) {
+    fn append(&mut self, storage: &mut Storage) {
         let most = storage.options().max_entry() as u64;
         let len = if self.rng.one_in(self.habits.large) {
             self.rng.below(most + 1)
@@ -239,7 +239,7 @@ impl Life {
         }
     }
 
-    fn truncate(&mut self, storage: &mut Storage<MemDisk>) {
+    fn truncate(&mut self, storage: &mut Storage) {
         let len = self.model.present().log.len() as u64;
         let back = if self.rng.one_in(8) { len } else { len.min(15) };
         let last = len - self.rng.below(back + 1);
@@ -253,7 +253,7 @@ impl Life {
     }
 
     /// Runs the outstanding flush job. Returns whether the process continues.
-    fn run_flush(&mut self, storage: &mut Storage<MemDisk>) -> bool {
+    fn run_flush(&mut self, storage: &mut Storage) -> bool {
         let Some((job, captured)) = self.job.take() else {
             return true;
         };
@@ -297,7 +297,7 @@ impl Life {
         true
     }
 
-    fn run_prepare(&mut self, storage: &mut Storage<MemDisk>) {
+    fn run_prepare(&mut self, storage: &mut Storage) {
         let Some(job) = self.preparing.take() else {
             self.preparing = storage.prepare();
             return;
@@ -316,7 +316,7 @@ impl Life {
     }
 
     /// Performs one operation. Returns whether the process continues.
-    fn step(&mut self, storage: &mut Storage<MemDisk>) -> bool {
+    fn step(&mut self, storage: &mut Storage) -> bool {
         if self.rng.one_in(self.habits.flush) {
             if self.job.is_some() {
                 return self.run_flush(storage);

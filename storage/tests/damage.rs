@@ -11,6 +11,7 @@ mod common;
 
 use common::{all, assert_log, entry, flush, open, options, settle, try_open};
 use copycat_storage::{Disk, Entry, MemDisk, Meta, OpenError, Seed, Storage, check};
+use std::sync::Arc;
 
 fn names(disk: &MemDisk) -> Vec<String> {
     disk.list().unwrap()
@@ -30,7 +31,7 @@ fn restore(image: &[(String, Vec<u8>)]) -> MemDisk {
     disk
 }
 
-fn append(storage: &mut Storage<MemDisk>, log: &mut Vec<Entry>, term: u64, data: &[u8]) {
+fn append(storage: &mut Storage, log: &mut Vec<Entry>, term: u64, data: &[u8]) {
     let entry = entry(log.len() as u64 + 1, term, data);
     storage.append(&entry).unwrap();
     log.push(entry);
@@ -339,7 +340,7 @@ fn meta_files_of_two_servers_are_refused() {
     let (own, _) = build(true, 4096);
     let other = MemDisk::new();
     let seed = Seed { identity: 43, salt: 7, now_ms: 1_000 };
-    drop(Storage::open(other.clone(), options(4096), seed).unwrap());
+    drop(Storage::open(Arc::new(other.clone()), options(4096), seed).unwrap());
     for name in ["meta-0", "meta-1"] {
         let disk = restore(&image(&own));
         disk.put(name, &other.get(name).unwrap());

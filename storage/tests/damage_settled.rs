@@ -14,6 +14,7 @@ use common::{entry, flush, open, options, settle, try_open};
 use copycat_storage::{
     Bounds, Disk, Entry, Lookup, MemDisk, OpenError, Seed, Snapshot, Storage, check,
 };
+use std::sync::Arc;
 
 type Image = Vec<(String, Vec<u8>)>;
 
@@ -30,13 +31,13 @@ fn restore(image: &Image) -> MemDisk {
     disk
 }
 
-fn snapshot(storage: &mut Storage<MemDisk>, index: u64, references: Vec<u64>, payload: Vec<u8>) {
+fn snapshot(storage: &mut Storage, index: u64, references: Vec<u64>, payload: Vec<u8>) {
     let job = storage.take_snapshot(Snapshot { index, time: 1, references, payload }).unwrap();
     assert!(storage.snapshotted(job.run()).unwrap());
     flush(storage);
 }
 
-fn compact(storage: &mut Storage<MemDisk>) {
+fn compact(storage: &mut Storage) {
     let bounds = Bounds { through: u64::MAX, global: u64::MAX, machine_snapshots: true };
     let compacted = storage.plan_major(bounds).unwrap().run();
     assert!(compacted.segments() > 0);
@@ -102,7 +103,7 @@ fn outcome(image: &Image, log: &[Entry], what: &str) -> Outcome {
             let seed = Seed { identity: 1, salt: 1, now_ms: 0 };
             if let OpenError::Corrupt(corrupt) = error {
                 let (storage, told) =
-                    Storage::open_damaged(disk, options(4096), seed, None).unwrap();
+                    Storage::open_damaged(Arc::new(disk), options(4096), seed, None).unwrap();
                 assert_eq!(told, Some(corrupt));
                 assert!(storage.meta().lost && storage.last_index() == 0, "{what}");
             }
@@ -193,7 +194,8 @@ fn file_that_the_disk_cannot_read_is_damaged() {
         let told = format!("{name} is damaged: the disk cannot read all of it");
         assert!(report.problems.contains(&told), "{name}: {report}");
         let seed = Seed { identity: 1, salt: 1, now_ms: 0 };
-        let (storage, damage) = Storage::open_damaged(disk, options(4096), seed, None).unwrap();
+        let (storage, damage) =
+            Storage::open_damaged(Arc::new(disk), options(4096), seed, None).unwrap();
         assert_eq!(damage.map(|damage| damage.to_string()), Some(told));
         assert!(storage.meta().lost && storage.last_index() == 0, "{name}");
     }
@@ -274,7 +276,7 @@ fn repair_survives_a_power_cut_at_any_step() {
         disk.corrupt("snapshot", 100, 1).unwrap();
         let mut random = common::Rng(steps);
         disk.cut_after(steps);
-        let result = Storage::open_damaged(disk.clone(), options(4096), seed, None);
+        let result = Storage::open_damaged(Arc::new(disk.clone()), options(4096), seed, None);
         let cut = disk.is_cut();
         assert!(cut || result.is_ok());
         drop(result);
@@ -287,7 +289,8 @@ fn repair_survives_a_power_cut_at_any_step() {
             let record = check(&disk).meta.unwrap();
             assert!(record.lost, "set aside before it was noted, after {steps} steps");
         }
-        let (storage, _) = Storage::open_damaged(disk.clone(), options(4096), seed, None).unwrap();
+        let (storage, _) =
+            Storage::open_damaged(Arc::new(disk.clone()), options(4096), seed, None).unwrap();
         assert!(storage.meta().lost, "after {steps} steps");
         assert_eq!(storage.meta().identity, 42);
     }

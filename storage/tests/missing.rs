@@ -6,6 +6,7 @@ mod common;
 
 use common::{Rng, assert_log, fill, flush, open, options, settle, try_open};
 use copycat_storage::{Disk, Entry, MemDisk, Meta, OpenError, Seed, Snapshot, Storage, check};
+use std::sync::Arc;
 
 type Files = Vec<(String, Vec<u8>)>;
 
@@ -48,9 +49,9 @@ fn put_back(disk: &MemDisk, files: &Files) {
     }
 }
 
-fn repair(disk: &MemDisk) -> Storage<MemDisk> {
+fn repair(disk: &MemDisk) -> Storage {
     let seed = Seed { identity: 1, salt: 1, now_ms: 0 };
-    Storage::open_damaged(disk.clone(), options(4096), seed, None).unwrap().0
+    Storage::open_damaged(Arc::new(disk.clone()), options(4096), seed, None).unwrap().0
 }
 
 fn told(disk: &MemDisk) -> String {
@@ -237,7 +238,7 @@ fn leftovers_of_a_completed_repair_are_replaced() {
     assert_eq!(disk.get("snapshot.kept").unwrap(), newer);
 }
 
-fn repair_of_all(disk: &MemDisk, log: &[Entry]) -> Storage<MemDisk> {
+fn repair_of_all(disk: &MemDisk, log: &[Entry]) -> Storage {
     move_away(disk);
     let mut storage = repair(disk);
     for entry in log {
@@ -262,10 +263,11 @@ fn a_cut_anywhere_in_a_repair_destroys_nothing() {
         let mut random = Rng(steps);
         disk.cut_after(steps);
         let seed = Seed { identity: 1, salt: 1, now_ms: 0 };
-        if let Ok((mut storage, _)) = Storage::open_damaged(disk.clone(), options(4096), seed, None)
+        if let Ok((mut storage, _)) =
+            Storage::open_damaged(Arc::new(disk.clone()), options(4096), seed, None)
         {
             let _ = log.iter().try_for_each(|entry| storage.append(entry));
-            let run = |storage: &mut Storage<MemDisk>| {
+            let run = |storage: &mut Storage| {
                 let Some(job) = storage.flush() else { return };
                 if let Ok(persisted) = job.run() {
                     storage.persisted(persisted);
@@ -316,7 +318,8 @@ fn the_planted_open_deletes_the_snapshot() {
     let (disk, _) = build();
     move_away(&disk);
     let seed = Seed { identity: 1, salt: 1, now_ms: 0 };
-    let storage = Storage::open_discarding_snapshot(disk.clone(), options(4096), seed).unwrap();
+    let storage =
+        Storage::open_discarding_snapshot(Arc::new(disk.clone()), options(4096), seed).unwrap();
     assert_eq!((storage.meta().lost, storage.snapshot(), storage.last_index()), (true, None, 0));
     assert!(!disk.list().unwrap().iter().any(|name| name.starts_with("snapshot")));
 }

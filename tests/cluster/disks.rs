@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The contents of a directory, by file name.
@@ -396,7 +397,7 @@ fn damaged_configuration_file_is_recreated() {
 fn another_boot(data: &Path) -> Meta {
     let disk = FileDisk::open(data).unwrap();
     let seed = Seed { identity: 1, salt: 1, now_ms: 1 };
-    let mut storage = Storage::open(disk, Options::default(), seed).unwrap();
+    let mut storage = Storage::open(Arc::new(disk), Options::default(), seed).unwrap();
     let meta = storage.meta().clone();
     assert!(meta.boot != 0, "it ran below always");
     storage.set_meta(Meta { boot: !meta.boot, ..meta.clone() });

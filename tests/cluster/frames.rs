@@ -11,6 +11,7 @@ use copycat_testkit::http;
 use copycat_testkit::tls::Stream;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -292,7 +293,8 @@ fn log_with_unreadable_entries_is_served() {
     let mut cluster = Cluster::start_on(|id, data, _| {
         let seed = Seed { identity: id * 1000 + 7, salt: 7, now_ms: 1000 };
         let mut storage =
-            Storage::open(FileDisk::open(data).unwrap(), Options::default(), seed).unwrap();
+            Storage::open(Arc::new(FileDisk::open(data).unwrap()), Options::default(), seed)
+                .unwrap();
         storage.set_meta(Meta { server: id, term: 1, ..storage.meta().clone() });
         let first = (1, Vec::new());
         for (index, (kind, data)) in (1..).zip(std::iter::once(&first).chain(&poison)) {

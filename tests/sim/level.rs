@@ -120,7 +120,7 @@ impl Server {
     }
 
     /// Handles an input and everything that follows from it.
-    fn act(&mut self, input: Input<MemDisk>) {
+    fn act(&mut self, input: Input) {
         let now = Now { monotonic: self.now, wall: self.wall };
         self.node.step(now, input).unwrap();
         for output in self.node.settle(now).unwrap() {

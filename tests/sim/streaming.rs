@@ -9,6 +9,7 @@ use copycat_engine::machine::{
 use copycat_engine::{Configuration, Engine, Input, Now, Options};
 use copycat_storage::{MemDisk, Seed, Storage};
 use std::cell::Cell;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A machine whose snapshot grows by `GROWTH` bytes each time that it is written.
@@ -59,7 +60,7 @@ impl<const GROWTH: usize> Frozen for Growing<GROWTH> {
 fn snapshot<const GROWTH: usize>() -> (String, Vec<u8>) {
     let (disk, seed) = (MemDisk::new(), Seed { identity: 1, salt: 1, now_ms: 1 });
     let options = copycat_storage::Options { segment_size: 4096 };
-    let storage = Storage::open(disk.clone(), options, seed).unwrap();
+    let storage = Storage::open(Arc::new(disk.clone()), options, seed).unwrap();
     let machine = MachineType::new(Growing::<GROWTH>::default);
     let members = Configuration::bootstrap([(1, "s1:1".into())]);
     let mut now = Now { monotonic: Duration::ZERO, wall: 1000 };

@@ -11,6 +11,7 @@ use copycat_engine::{
 use copycat_sim::Node;
 use copycat_storage::{Entry, MemDisk, Meta, Seed, Snapshot, Storage, WorkError};
 use copycat_store::{Query as StoreQuery, Store};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Encodes a configuration as version 0.1.0 did. This lacks the mark and the format at the
@@ -26,9 +27,10 @@ fn with_index(index: u64, configuration: &Configuration) -> Vec<u8> {
     [encode(&index), old_form(configuration)].concat()
 }
 
-fn open(disk: &MemDisk) -> Storage<MemDisk> {
+fn open(disk: &MemDisk) -> Storage {
     let options = copycat_storage::Options { segment_size: 16384 };
-    Storage::open(disk.clone(), options, Seed { identity: 11, salt: 1, now_ms: 1000 }).unwrap()
+    Storage::open(Arc::new(disk.clone()), options, Seed { identity: 11, salt: 1, now_ms: 1000 })
+        .unwrap()
 }
 
 /// Creates the data of a single server that has led a term and whose cluster has an id. Returns its

@@ -9,7 +9,6 @@
 
 use super::Engine;
 use copycat_protocol::Now;
-use copycat_storage::Disk;
 use std::time::Duration;
 
 /// A wall clock before this time in 2001 has not been set since the boot.
@@ -76,7 +75,7 @@ impl LogClock {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Records the time of an idle log once a second, while something is to end by it. A restart
     /// continues from there. Ticks in the log would do the same, but never let it come to rest.
     pub(super) fn keep_time(&mut self, now: Now) {

@@ -3,7 +3,6 @@
 use super::{Engine, Fatal, Output, RoleState};
 use crate::message::Message;
 use copycat_protocol::{Identity, Now, ServerId};
-use copycat_storage::Disk;
 
 /// A member's data, as received in a handshake.
 #[derive(Clone, Debug)]
@@ -14,7 +13,7 @@ pub(super) struct Met {
     pub(super) level: u32,
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     pub(super) fn message(
         &mut self,
         now: Now,

@@ -5,7 +5,6 @@ use super::election::Phase;
 use super::{Engine, ExecutorSlot, RoleState};
 use crate::machine::StateMachine;
 use copycat_protocol::Now;
-use copycat_storage::{Disk, DiskFile};
 use std::fmt::{self, Write};
 use std::time::Duration;
 
@@ -13,10 +12,7 @@ use std::time::Duration;
 /// explorer ends them early; see [`Engine::may_time_out`].
 pub(super) const STEADY: u64 = u64::MAX;
 
-impl<D: Disk> Engine<D>
-where
-    D::File: Clone + DiskFile,
-{
+impl Engine {
     /// Returns an independent copy. The disk handle is
     /// copied as it is: the caller must ensure that the copy works on files of its own.
     ///
@@ -85,9 +81,7 @@ where
             outputs: Vec::new(),
         }
     }
-}
 
-impl<D: Disk> Engine<D> {
     /// Writes everything that the engine's decisions depend on, except the entries of its log and
     /// the time.
     ///

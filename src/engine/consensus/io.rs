@@ -8,13 +8,13 @@ use crate::message::Message;
 use crate::sessions::Submit;
 use copycat_protocol::codec::DecodeError;
 use copycat_protocol::{Consistency, Identity, Index, Refusal, Reply, RequestId, ServerId};
-use copycat_storage::{AppendError, Corrupt, Disk, OpenError, Persisted};
+use copycat_storage::{AppendError, Corrupt, OpenError, Persisted};
 use std::time::Duration;
 use thiserror::Error;
 
 /// An event for the engine to process.
 #[derive(Debug)]
-pub enum Input<D: Disk> {
+pub enum Input {
     /// A server sent a message. `identity` and `cluster` come from its handshake.
     Message {
         /// The sender.
@@ -27,7 +27,7 @@ pub enum Input<D: Disk> {
         message: Message,
     },
     /// A flush job succeeded.
-    Persisted(Persisted<D>),
+    Persisted(Persisted),
     /// A client submits something that only a leader can log. Answered by [`Output::Reply`].
     Submit {
         /// Identifies the reply.
@@ -73,7 +73,7 @@ pub enum Input<D: Disk> {
         reply: Option<RequestId>,
     },
     /// A [`Work`](super::Work) job has ended.
-    Worked(Worked<D>),
+    Worked(Worked),
     /// The configuration is to be changed. Answered by [`Output::Reply`], with the encoded
     /// configuration, when the change is committed.
     Change {

@@ -22,7 +22,6 @@
 use super::{Configuration, Engine, Event, Kind, MEMBERS, Output, RoleState, decode};
 use crate::message::{Message, WireEntry};
 use copycat_protocol::{Identity, Index, Now, ServerId, Term};
-use copycat_storage::Disk;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -67,7 +66,7 @@ impl Voters {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Checks whether a message may be acted on. Returns the reason if not.
     pub(super) fn judge(
         &self,

@@ -6,7 +6,7 @@
 
 use super::Engine;
 use copycat_protocol::Now;
-use copycat_storage::{Disk, FlushJob};
+use copycat_storage::FlushJob;
 use std::time::Duration;
 
 /// The latency below which fsyncs are not remembered.
@@ -28,7 +28,7 @@ pub(super) struct Latency {
 }
 
 impl Latency {
-    pub(super) fn begin<D: Disk>(&mut self, now: Now, job: &FlushJob<D>) {
+    pub(super) fn begin(&mut self, now: Now, job: &FlushJob) {
         self.running = Some((now.monotonic, job.fsyncs()));
     }
 
@@ -54,7 +54,7 @@ impl Latency {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns whether a flush has been running for so long that a leader would step down.
     pub(super) fn has_hung_disk(&self, now: Now) -> bool {
         let Some((_, fsyncs)) = self.latency.running else { return false };

@@ -3,9 +3,8 @@
 use super::{Engine, RoleState};
 use crate::sessions::Pool;
 use copycat_protocol::limits::{Limit, Usage};
-use copycat_storage::Disk;
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     pub(crate) fn queue_limits(&self) -> [Usage; 2] {
         let (uncommitted, keep_alives) = match &self.role {
             RoleState::Leader(it) => {
@@ -23,7 +22,7 @@ impl<D: Disk> Engine<D> {
 
     /// Returns a function that finds the usage of the limits on sessions and idempotency keys, or
     /// `None` while the state is lent out. It walks over a frozen copy of the sessions.
-    pub fn session_limits(&self) -> Option<impl FnOnce() -> Vec<Usage> + Send + use<D>> {
+    pub fn session_limits(&self) -> Option<impl FnOnce() -> Vec<Usage> + Send + use<>> {
         let (sessions, settings) = (self.sessions()?, *self.settings());
         let (keys, event_bytes) = (&sessions.keys, self.within_memory(self.options.event_bytes));
         let shared = settings.key_bytes.saturating_sub(keys.bytes_of(Pool::Registrations));

@@ -6,7 +6,6 @@ use crate::machine::values;
 use copycat_protocol::format::Feature;
 use copycat_protocol::settings::sessions_for;
 use copycat_protocol::{Outcome, RequestId, ServerId, Settings, Submit};
-use copycat_storage::Disk;
 
 /// Queued events may take this fraction of the least memory, and so may idempotency keys.
 const SHARE: u64 = 8;
@@ -14,7 +13,7 @@ const SHARE: u64 = 8;
 /// the share that a small server has all the same.
 const FIXED: (u64, u64) = (192 << 20, 8 << 20);
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Records the memory limit of this server or of another member, in bytes.
     pub fn set_memory(&mut self, member: ServerId, bytes: u64) {
         self.room.memory.insert(member, bytes);

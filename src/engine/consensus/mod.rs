@@ -66,7 +66,7 @@ use copycat_protocol::layout::Placement;
 use copycat_protocol::{
     Index, Kind, Now, Outcome, Reply, RequestId, Role, ServerId, Term, decode, encode,
 };
-use copycat_storage::{AppendError, CompactionJob, Disk, FlushJob, Storage};
+use copycat_storage::{AppendError, CompactionJob, FlushJob, Storage};
 use dispatch::Met;
 use election::Candidate;
 use judging::Voters;
@@ -100,11 +100,11 @@ fn mix(mut z: u64) -> u64 {
 }
 
 /// One server's consensus engine, with the state machine on top.
-pub struct Engine<D: Disk> {
+pub struct Engine {
     id: ServerId,
     options: Options,
     random: u64,
-    storage: Storage<D>,
+    storage: Storage,
     recent: Recent,
     /// The state machine and the state kept beside it; see `executor_slot.rs`.
     executor_slot: ExecutorSlot,
@@ -124,9 +124,9 @@ pub struct Engine<D: Disk> {
     offsets_sessions: bool,
     background: Background,
     /// A compaction that has handed over a part of its result, until the driver takes it again.
-    paused: Option<CompactionJob<D>>,
+    paused: Option<CompactionJob>,
     room: Room,
-    installing: Installing<D>,
+    installing: Installing,
     /// The lowest durable index of all available stateful members, as last reported.
     global: Index,
     feeding: Feeding,
@@ -182,7 +182,7 @@ pub struct Engine<D: Disk> {
     outputs: Vec<Output>,
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Creates an engine on opened storage. `initial` is the configuration it was started with; a
     /// configuration in the storage takes precedence. `seed` drives the random election timeouts,
     /// and `machine` creates empty state machines.
@@ -194,7 +194,7 @@ impl<D: Disk> Engine<D> {
         mut options: Options,
         seed: u64,
         now: Now,
-        mut storage: Storage<D>,
+        mut storage: Storage,
         machine: MachineType,
         initial: Configuration,
     ) -> Result<Self, Fatal> {
@@ -323,7 +323,7 @@ impl<D: Disk> Engine<D> {
     ///
     /// # Errors
     /// Returns an error if the server must stop.
-    pub fn step(&mut self, now: Now, input: Input<D>) -> Result<(), Fatal> {
+    pub fn step(&mut self, now: Now, input: Input) -> Result<(), Fatal> {
         match input {
             Input::Message { from, identity, cluster, message } => {
                 self.message(now, from, identity, cluster, message)?;
@@ -406,7 +406,7 @@ impl<D: Disk> Engine<D> {
 
     /// Returns a job that makes all pending writes durable, or `None` if there are none or an
     /// earlier job is still running.
-    pub fn flush(&mut self, now: Now) -> Option<FlushJob<D>> {
+    pub fn flush(&mut self, now: Now) -> Option<FlushJob> {
         let job = self.storage.flush()?;
         self.latency.begin(now, &job);
         Some(job)
@@ -414,7 +414,7 @@ impl<D: Disk> Engine<D> {
 
     /// Like [`flush`](Self::flush), for a server that acknowledges writes held only in memory; see
     /// [`Storage::flush_promises`].
-    pub fn flush_promises(&mut self, now: Now) -> Option<FlushJob<D>> {
+    pub fn flush_promises(&mut self, now: Now) -> Option<FlushJob> {
         let job = self.storage.flush_promises()?;
         self.latency.begin(now, &job);
         Some(job)
@@ -440,7 +440,7 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns this server's storage, for the driver, which prepares segments ahead of need.
-    pub fn storage_mut(&mut self) -> &mut Storage<D> {
+    pub fn storage_mut(&mut self) -> &mut Storage {
         &mut self.storage
     }
 
@@ -455,7 +455,7 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns this server's storage.
-    pub fn storage(&self) -> &Storage<D> {
+    pub fn storage(&self) -> &Storage {
         &self.storage
     }
 

@@ -5,14 +5,13 @@ use crate::machine::Capacity;
 use copycat_protocol::ServerId;
 use copycat_protocol::layout::check_zone;
 use copycat_protocol::report::Report;
-use copycat_storage::Disk;
 
 /// The segments that a log takes however little it holds: the active one and the next.
 const OPEN_SEGMENTS: u64 = 2;
 /// The same with those of the reserve.
 const FIXED_SEGMENTS: u64 = OPEN_SEGMENTS + 2;
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns this server's report, or `None` while its state is lent.
     pub fn report(&self) -> Option<Report> {
         let files = self.storage.file_bytes();

@@ -15,12 +15,12 @@ use crate::message::SnapshotId;
 use crate::sessions::{EndReason, Unregister};
 use copycat_protocol::format::legacy::Founding;
 use copycat_protocol::{Index, Now};
-use copycat_storage::{Disk, Meta};
+use copycat_storage::Meta;
 
 /// The maximum number of sessions that one entry ends.
 const ENDED: usize = 1024;
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns whether nothing is known to be committed after a restored snapshot.
     fn is_at_restore(&self) -> bool {
         let is_marked = || {

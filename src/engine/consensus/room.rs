@@ -14,7 +14,7 @@ use crate::message::WireEntry;
 use crate::sessions::Submit;
 use copycat_protocol::report::Report;
 use copycat_protocol::{Index, Now, ServerId};
-use copycat_storage::{Disk, Keep};
+use copycat_storage::Keep;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
@@ -55,7 +55,7 @@ pub(super) struct Room {
     pub(super) memory: BTreeMap<ServerId, u64>,
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns the free space of the disk in bytes as of the last heartbeat interval, if the system
     /// reports it.
     pub fn free_space(&self) -> Option<u64> {

@@ -4,7 +4,6 @@ use super::apply::executor_slot::Seen;
 use super::replication::progress::Progress;
 use super::{Engine, MemberType, RoleState};
 use copycat_protocol::{Identity, Index, Role, ServerId, Term};
-use copycat_storage::Disk;
 use std::time::Duration;
 
 /// The time after which operators hear of a flush, as a multiple of that after which a leader steps
@@ -77,7 +76,7 @@ pub struct Status {
     pub sessions: usize,
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns the current status.
     pub fn status(&self) -> Status {
         let meta = self.storage.meta();

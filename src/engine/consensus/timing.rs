@@ -38,7 +38,7 @@ use super::replication::progress::Progress;
 use super::{Configuration, Engine};
 use crate::message::WireEntry;
 use copycat_protocol::{LARGEST_ENTRY, Settings};
-use copycat_storage::{AppendError, Disk};
+use copycat_storage::AppendError;
 use std::time::Duration;
 
 /// Number of heartbeats per election timeout.
@@ -47,7 +47,7 @@ const HEARTBEATS: u32 = 5;
 /// Members of all later releases rely on this number.
 const PROMISES: u32 = 4;
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns the settings of the configuration in force. If it has none, these are the settings
     /// that this server was started with.
     pub fn settings(&self) -> &Settings {

@@ -3,7 +3,6 @@
 use super::table::Place;
 use super::{Caller, Desk, PATIENCE, Request};
 use crate::{Engine, Fatal, Now, RequestId, Role, ServerId};
-use copycat_storage::Disk;
 
 impl<C: Caller> Desk<C> {
     /// Processes a change of leadership. Repeatable requests held by a former leader go to the new
@@ -12,11 +11,7 @@ impl<C: Caller> Desk<C> {
     ///
     /// # Errors
     /// If the engine must stop.
-    pub fn follow_leader<D: Disk>(
-        &mut self,
-        engine: &mut Engine<D>,
-        now: Now,
-    ) -> Result<(), Fatal> {
+    pub fn follow_leader(&mut self, engine: &mut Engine, now: Now) -> Result<(), Fatal> {
         let leads = engine.role() == Role::Leader;
         let led = std::mem::replace(&mut self.leads, leads);
         let leader = engine.leader();
@@ -56,7 +51,7 @@ impl<C: Caller> Desk<C> {
     /// Handles the possible loss of a request's holder, and of the outcome with it. A repeatable
     /// request is submitted again. Any other ends as "unknown" unless a reply arrives within an
     /// election timeout.
-    pub(super) fn lose<D: Disk>(&mut self, engine: &Engine<D>, now: Now, id: RequestId) {
+    pub(super) fn lose(&mut self, engine: &Engine, now: Now, id: RequestId) {
         let Some(pending) = self.table.get_mut(id) else { return };
         if pending.request.is_repeatable() {
             (pending.uncertain, pending.waits_since) = (true, now.monotonic);
@@ -68,7 +63,7 @@ impl<C: Caller> Desk<C> {
 
     /// Reports that the connection to or from a member broke, or was replaced by a new one.
     /// Requests or replies on the old connection may be lost.
-    pub fn disconnected<D: Disk>(&mut self, engine: &Engine<D>, now: Now, server: ServerId) {
+    pub fn disconnected(&mut self, engine: &Engine, now: Now, server: ServerId) {
         self.admission.disconnected(server);
         for id in self.table.held(|place| place == Place::Member(server)) {
             self.lose(engine, now, id);
@@ -77,7 +72,7 @@ impl<C: Caller> Desk<C> {
 
     /// Reports that a new connection to a member was refused or reset. Its last replies get only a
     /// moment to arrive, so that their callers are free again before the next leader is elected.
-    pub fn connection_refused<D: Disk>(&mut self, engine: &mut Engine<D>, now: Now, to: ServerId) {
+    pub fn connection_refused(&mut self, engine: &mut Engine, now: Now, to: ServerId) {
         engine.connection_refused(to);
         let soon = now.monotonic + engine.heartbeat_interval();
         for id in self.table.held(|place| place == Place::Member(to)) {

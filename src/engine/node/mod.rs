@@ -30,7 +30,6 @@ use super::{Engine, Fatal, Input, Now, Query, RequestId, Role, ServerId, Unserve
 use crate::options::planted;
 use admission::{Admission, Cost};
 use copycat_protocol::limits::{Limit, Usage};
-use copycat_storage::Disk;
 use returns::Returns;
 use std::time::Duration;
 use table::{Pending, Place, Table};
@@ -126,7 +125,7 @@ impl<C: Caller> Desk<C> {
     }
 
     /// Returns the usage of the queues for requests, here and in the engine.
-    pub fn limits<D: Disk>(&self, engine: &Engine<D>) -> Vec<Usage> {
+    pub fn limits(&self, engine: &Engine) -> Vec<Usage> {
         [&self.table.limits(engine.least_memory())[..], &engine.queue_limits()].concat()
     }
 
@@ -134,9 +133,9 @@ impl<C: Caller> Desk<C> {
     ///
     /// # Errors
     /// If the engine must stop.
-    pub fn admit<D: Disk>(
+    pub fn admit(
         &mut self,
-        engine: &mut Engine<D>,
+        engine: &mut Engine,
         now: Now,
         origin: Origin<C>,
         request: Request,
@@ -178,12 +177,7 @@ impl<C: Caller> Desk<C> {
 
     /// Submits a request to a server that can serve it, or parks it. A request that was forwarded
     /// to this server is not forwarded again.
-    fn hand_over<D: Disk>(
-        &mut self,
-        engine: &mut Engine<D>,
-        now: Now,
-        id: RequestId,
-    ) -> Result<(), Fatal> {
+    fn hand_over(&mut self, engine: &mut Engine, now: Now, id: RequestId) -> Result<(), Fatal> {
         let Some(pending) = self.table.get(id) else { return Ok(()) };
         if let Origin::Local(caller) = &pending.origin
             && caller.has_left()
@@ -282,7 +276,7 @@ impl<C: Caller> Desk<C> {
     ///
     /// # Errors
     /// If the engine must stop.
-    pub fn pass_time<D: Disk>(&mut self, engine: &mut Engine<D>, now: Now) -> Result<(), Fatal> {
+    pub fn pass_time(&mut self, engine: &mut Engine, now: Now) -> Result<(), Fatal> {
         if !planted!(self, TimeoutsForgotten) {
             self.expire(engine, now);
         }
@@ -292,7 +286,7 @@ impl<C: Caller> Desk<C> {
         self.submit_queued(engine, now)
     }
 
-    fn retry<D: Disk>(&mut self, engine: &mut Engine<D>, now: Now) -> Result<(), Fatal> {
+    fn retry(&mut self, engine: &mut Engine, now: Now) -> Result<(), Fatal> {
         self.retry_at = None;
         self.effects.extend(self.unreturned.take().into_iter().map(Effect::Return));
         let patience = engine.election_timeout() * self.leader.map_or(FIRST_PATIENCE, |_| PATIENCE);
@@ -314,9 +308,9 @@ impl<C: Caller> Desk<C> {
     }
 
     /// Processes a member's reply to a forwarded request.
-    pub fn returned<D: Disk>(
+    pub fn returned(
         &mut self,
-        engine: &Engine<D>,
+        engine: &Engine,
         now: Now,
         from: ServerId,
         id: RequestId,
@@ -348,9 +342,9 @@ impl<C: Caller> Desk<C> {
     ///
     /// # Errors
     /// If the engine must stop.
-    pub fn answered<D: Disk>(
+    pub fn answered(
         &mut self,
-        engine: &mut Engine<D>,
+        engine: &mut Engine,
         now: Now,
         after: Duration,
         id: RequestId,
@@ -410,7 +404,7 @@ impl<C: Caller> Desk<C> {
     }
 
     /// Ends the requests whose time is over.
-    fn expire<D: Disk>(&mut self, engine: &mut Engine<D>, now: Now) {
+    fn expire(&mut self, engine: &mut Engine, now: Now) {
         for (id, pending) in self.table.take_overdue(now.monotonic) {
             if pending.place == Place::Engine && matches!(pending.request, Request::Query { .. }) {
                 // Cannot fail, since it only forgets the query.

@@ -11,7 +11,7 @@ use crate::engine::machine::skim::cut_payload;
 use crate::store::{Uses, cut_history};
 use copycat_protocol::Refusal;
 use copycat_protocol::format::skim::{Piece, Skimmer};
-use copycat_storage::{DiskFile, Entry, Layout, SnapshotInfo, SnapshotStream};
+use copycat_storage::{Entry, Layout, SnapshotInfo, SnapshotStream};
 use std::io::{self, Error};
 use std::ops::Range;
 use std::sync::Arc;
@@ -101,11 +101,7 @@ pub(crate) struct Lean {
 impl Lean {
     /// Prepares the backup of a server's snapshot. If that `has_keys`, this reads all of it.
     /// If a value is lost, the error holds a [`Refusal`].
-    pub(crate) fn of<F: DiskFile>(
-        stream: SnapshotStream<F>,
-        log: Log<'_>,
-        has_keys: bool,
-    ) -> io::Result<Self> {
+    pub(crate) fn of(stream: SnapshotStream, log: Log<'_>, has_keys: bool) -> io::Result<Self> {
         let info = stream.info();
         let original: Original = Arc::new(move |Range { start, end }| {
             stream.chunk(start, size(end - start)).map(Vec::from).map_err(Error::other)

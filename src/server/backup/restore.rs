@@ -179,7 +179,8 @@ impl Restore {
         let identity = getrandom::u64().map_err(random)? | 1;
         let seed = Seed { identity, salt: getrandom::u32().map_err(random)?, now_ms: wall_ms() };
         let options = copycat_storage::Options::default();
-        let mut storage = Storage::open(disk.clone(), options, seed).map_err(|e| failed(&e))?;
+        let mut storage =
+            Storage::open(Arc::new(disk.clone()), options, seed).map_err(|e| failed(&e))?;
         let (file, checksum) = self.fill(parts, &mut storage, index)?;
         let old = configuration_in(&file).ok_or_else(|| {
             failed(&"this version cannot read the backup: use the version that wrote it")
@@ -253,10 +254,10 @@ impl Restore {
 
     /// Installs the snapshot in memory at an index. Returns its file, and a checksum that does not
     /// depend on that index.
-    fn fill<D: Disk>(
+    fn fill(
         &self,
         parts: Parts<'_>,
-        storage: &mut Storage<D>,
+        storage: &mut Storage,
         index: u64,
     ) -> Result<(Vec<u8>, u32), ServerError> {
         let wrong = |e: InstallError| {
@@ -369,7 +370,7 @@ mod tests {
         }
     }
 
-    fn flush(storage: &mut Storage<MemDisk>) {
+    fn flush(storage: &mut Storage) {
         storage.flush_now().expect("a flush");
     }
 
@@ -381,7 +382,7 @@ mod tests {
     fn backup_of(payload: Vec<u8>) -> Vec<u8> {
         let seed = Seed { identity: 1, salt: 2, now_ms: 3 };
         let options = copycat_storage::Options { segment_size: 4096 };
-        let mut storage = Storage::open(MemDisk::new(), options, seed).expect("it opens");
+        let mut storage = Storage::open(Arc::new(MemDisk::new()), options, seed).expect("it opens");
         for index in 1..=40 {
             storage.append(&entry(index)).expect("room");
         }
@@ -434,8 +435,8 @@ mod tests {
         assert_eq!((restored.index, restored.term, restored.entries), (30, 4, 10));
         let disk = FileDisk::open(directory.0.join("server-2")).expect("a directory");
         let seed = Seed { identity: 1, salt: 2, now_ms: 3 };
-        let mut storage =
-            Storage::open(disk, copycat_storage::Options::default(), seed).expect("it opens");
+        let mut storage = Storage::open(Arc::new(disk), copycat_storage::Options::default(), seed)
+            .expect("it opens");
         let meta = storage.meta();
         assert_eq!(
             (meta.server, meta.cluster, meta.term, meta.identity),

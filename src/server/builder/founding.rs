@@ -12,11 +12,12 @@ use crate::pods::Standing;
 use crate::transport::Listener;
 use crate::{ServerError, ServerErrorKind};
 use copycat_runtime as runtime;
-use copycat_storage::{AnyDisk, FileDisk, Founding, Meta, Options, Storage};
+use copycat_storage::{FileDisk, Founding, Meta, Options, Storage};
 use futures_lite::FutureExt;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The time for which a server with backups at its target waits for a member of their cluster.
@@ -32,7 +33,8 @@ pub fn allow_new_cluster(data: impl AsRef<Path>) -> Result<(), ServerError> {
     let data = data.as_ref();
     let failed = |e: &dyn std::fmt::Display| ServerError::new(format!("{}: {e}", data.display()));
     let disk = FileDisk::open(data).map_err(|e| failed(&e))?;
-    let mut storage = Storage::open(disk, Options::default(), seed()?).map_err(|e| failed(&e))?;
+    let mut storage =
+        Storage::open(Arc::new(disk), Options::default(), seed()?).map_err(|e| failed(&e))?;
     let meta = storage.meta().clone();
     if meta.founding != Founding::Barred && (meta.cluster != 0 || meta.origin != 0) {
         let text = format!("{} holds a cluster already: just start the server", data.display());
@@ -53,17 +55,14 @@ pub(super) fn refusal(settings: &Settings, evidence: &str) -> ServerError {
 }
 
 /// Records in the directory that there is an earlier cluster, and keeps the directory.
-pub(super) fn bar(storage: &mut Storage<AnyDisk>, traces: &mut Traces) -> Result<(), ServerError> {
+pub(super) fn bar(storage: &mut Storage, traces: &mut Traces) -> Result<(), ServerError> {
     traces.stay();
     storage.set_meta(Meta { founding: Founding::Barred, ..storage.meta().clone() });
     storage.flush_now().map_err(ServerError::new)
 }
 
 /// Fails if the directory has met the signs of an earlier cluster.
-pub(super) fn require_unbarred(
-    settings: &Settings,
-    storage: &Storage<AnyDisk>,
-) -> Result<(), ServerError> {
+pub(super) fn require_unbarred(settings: &Settings, storage: &Storage) -> Result<(), ServerError> {
     match storage.meta().founding {
         Founding::Barred => Err(refusal(settings, "it has met the signs of an earlier cluster")),
         Founding::Usual | Founding::Allowed => Ok(()),
@@ -177,7 +176,7 @@ pub(super) fn check(
     settings: &Settings,
     me: &Me,
     listener: &dyn Listener,
-    storage: &mut Storage<AnyDisk>,
+    storage: &mut Storage,
     traces: &mut Traces,
 ) -> Result<(), ServerError> {
     let meta = storage.meta();
@@ -185,7 +184,7 @@ pub(super) fn check(
     if !is_new || meta.founding != Founding::Usual {
         return Ok(());
     }
-    let is_durable = matches!(storage.disk(), AnyDisk::File(_));
+    let is_durable = storage.disk().downcast_ref::<FileDisk>().is_some();
     let claim = (is_durable && settings.bootstrap.len() == 1)
         .then(|| check_unclaimed(me, listener, settings.tls.as_ref()).err());
     let evidence = match claim.flatten() {

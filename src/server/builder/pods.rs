@@ -9,7 +9,7 @@ use crate::peer::greeting::Me;
 use crate::peer::{check_unclaimed, find_cluster};
 use crate::pods::FOUNDER;
 use crate::transport::Listener;
-use copycat_storage::{AnyDisk, DirectoryError, FileDisk, Founding};
+use copycat_storage::{DirectoryError, FileDisk, Founding};
 
 /// Empties a directory in which a restore was interrupted, if the pod can restore again.
 pub(super) fn clear_unfinished_restore(settings: &Settings) -> Result<(), ServerError> {
@@ -68,7 +68,7 @@ pub(super) fn enter(
         }
         tracing::info!("server {}: all pods are empty, so it founds the cluster", me.id);
         if let Some(restore) = &pods.restore
-            && let AnyDisk::File(disk) = kept.storage.disk()
+            && let Some(disk) = kept.storage.disk().downcast_ref::<FileDisk>()
         {
             disk.invalidate().map_err(|e| ServerError::new(format!("{}: {e}", place(settings))))?;
             drop(kept);

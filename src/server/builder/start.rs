@@ -36,7 +36,7 @@ use crate::waiters::Waiters;
 use crate::{ServerError, ServerErrorKind};
 use async_std::net::TcpListener;
 use copycat_runtime as runtime;
-use copycat_storage::{AnyDisk, Storage};
+use copycat_storage::Storage;
 use copycat_tls::Tls;
 use std::io;
 use std::net::SocketAddr;
@@ -180,7 +180,7 @@ fn secure(settings: &mut Settings, told: &str) -> Result<(), ServerError> {
 
 /// Logs the server, its version, its cluster, its data and its addresses. The end of the log shows
 /// an older copy of a whole directory, which nothing in it can tell from the original.
-fn introduce(settings: &Settings, me: &Me, http: Option<SocketAddr>, storage: &Storage<AnyDisk>) {
+fn introduce(settings: &Settings, me: &Me, http: Option<SocketAddr>, storage: &Storage) {
     let (cluster, last) = (storage.meta().cluster, storage.last_index());
     let cluster = if cluster == 0 {
         "of no cluster yet".to_string()
@@ -217,7 +217,7 @@ fn enter(
     settings: &Settings,
     me: &Me,
     listener: &dyn Listener,
-    storage: &mut Storage<AnyDisk>,
+    storage: &mut Storage,
     traces: &mut Traces,
 ) -> Result<Option<(Index, Configuration)>, ServerError> {
     if !storage.configuration().is_empty() {
@@ -248,7 +248,7 @@ fn enter(
 }
 
 /// Lets flags replace the settings of a backup until the restored cluster has begun.
-fn override_restored_settings(settings: &Settings, storage: &mut Storage<AnyDisk>) {
+fn override_restored_settings(settings: &Settings, storage: &mut Storage) {
     if let Ok((index, mut known)) = decode::<(Index, Configuration)>(storage.configuration())
         && known.cluster == 0
         && let Some(old) = known.settings.filter(|old| settings.given.differs_from(old).is_some())
@@ -260,11 +260,7 @@ fn override_restored_settings(settings: &Settings, storage: &mut Storage<AnyDisk
 
 /// Makes the log's files large enough for the largest entry. Its size comes from the cluster
 /// settings that the storage knows, or from this server's own.
-fn fit_segments(
-    settings: &Settings,
-    own: &crate::engine::Settings,
-    storage: &mut Storage<AnyDisk>,
-) {
+fn fit_segments(settings: &Settings, own: &crate::engine::Settings, storage: &mut Storage) {
     let known = decode::<(Index, Configuration)>(storage.configuration())
         .ok()
         .and_then(|(_, known)| known.settings);
@@ -286,7 +282,7 @@ fn fit_segments(
 
 /// Handles and logs the possible loss of acknowledged writes. The engine knows by now whether this
 /// server is alone.
-fn lose_unflushed(settings: &Settings, engine: &mut Engine<AnyDisk>) -> Result<(), ServerError> {
+fn lose_unflushed(settings: &Settings, engine: &mut Engine) -> Result<(), ServerError> {
     let is_alone = |c: &Configuration| c.voters().eq([settings.id]);
     let alone = is_alone(engine.configuration()) && is_alone(engine.committed_configuration());
     let mut meta = engine.storage().meta().clone();
@@ -320,7 +316,7 @@ fn engine(
     kept: Kept,
     machine: &MachineType,
     memory: Option<u64>,
-) -> Result<(Engine<AnyDisk>, Gate), ServerError> {
+) -> Result<(Engine, Gate), ServerError> {
     copycat_protocol::layout::check_zone(&settings.zone)
         .map_err(|why| ServerError::of_kind(ServerErrorKind::Parameters, why.to_string()))?;
     let mut own = crate::engine::Settings::default();
@@ -337,7 +333,7 @@ fn engine(
     options.snapshot_bytes =
         settings.snapshot_bytes.unwrap_or(u64::from(settings.segment_size) / 2);
     let (seed, disk) = (random()?, kept.storage.disk().clone());
-    let start = |mut storage: Storage<AnyDisk>| {
+    let start = |mut storage: Storage| {
         override_restored_settings(settings, &mut storage);
         fit_segments(settings, &own, &mut storage);
         let (options, now, machine) = (options.clone(), clock::now(), machine.clone());

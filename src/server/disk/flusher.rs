@@ -3,7 +3,7 @@
 use crate::clock;
 use crate::inbox::{Event, Inbox};
 use crate::monitor::Monitor;
-use copycat_storage::{AnyDisk, FlushJob, PrepareJob};
+use copycat_storage::{FlushJob, PrepareJob};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 /// A handle to the flush thread.
 #[derive(Debug)]
 pub(crate) struct Flusher {
-    jobs: SyncSender<FlushJob<AnyDisk>>,
+    jobs: SyncSender<FlushJob>,
     inbox: Inbox,
     thread: JoinHandle<()>,
     /// The thread of the latest preparation. The storage requests one at a time.
@@ -30,7 +30,7 @@ impl Flusher {
     }
 
     /// Runs a flush job. Its result arrives in the inbox.
-    pub(crate) fn flush(&self, job: FlushJob<AnyDisk>) {
+    pub(crate) fn flush(&self, job: FlushJob) {
         // The thread lives as long as this handle. If it were gone, no write would ever be
         // acknowledged.
         let _ = self.jobs.send(job);
@@ -38,7 +38,7 @@ impl Flusher {
 
     /// Creates the next segment on a thread of its own, because allocating it must not delay a
     /// flush.
-    pub(crate) fn prepare(&mut self, job: PrepareJob<AnyDisk>) {
+    pub(crate) fn prepare(&mut self, job: PrepareJob) {
         let inbox = self.inbox.clone();
         let spawned =
             copycat_runtime::small_thread().name("copycat-prepare".into()).spawn(move || {
@@ -62,7 +62,7 @@ impl Flusher {
     }
 }
 
-fn run(queue: &Receiver<FlushJob<AnyDisk>>, inbox: &Inbox, monitor: &Monitor) {
+fn run(queue: &Receiver<FlushJob>, inbox: &Inbox, monitor: &Monitor) {
     while let Ok(job) = queue.recv() {
         let begun = clock::monotonic();
         let persisted = job.run();

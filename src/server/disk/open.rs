@@ -7,10 +7,11 @@ use crate::durability::stamp::{self, Stamp};
 use crate::engine::{Configuration, Index, decode};
 use crate::{ServerError, ServerErrorKind};
 use copycat_storage::{
-    AnyDisk, Corrupt, DirectoryError, Disk, FileDisk, Former, Meta, OpenError, RamDisk, Remnants,
-    Seed, Storage, stored_configuration,
+    Corrupt, DirectoryError, Disk, FileDisk, Former, Meta, OpenError, RamDisk, Remnants, Seed,
+    Storage, stored_configuration,
 };
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// Returns the location of the storage for messages.
 pub(crate) fn place(settings: &Settings) -> String {
@@ -106,7 +107,7 @@ impl Drop for Traces {
 
 /// The opened storage of a server.
 pub(crate) struct Kept {
-    pub(crate) storage: Storage<AnyDisk>,
+    pub(crate) storage: Storage,
     /// True if the server ran with a durability below `always`, and a power failure may have lost
     /// the writes that it acknowledged last.
     pub(crate) unflushed: bool,
@@ -114,8 +115,8 @@ pub(crate) struct Kept {
 }
 
 /// Warns if other users may read the directory.
-pub(crate) fn look_at_rights(settings: &Settings, storage: &Storage<AnyDisk>) {
-    if let AnyDisk::File(disk) = storage.disk()
+pub(crate) fn look_at_rights(settings: &Settings, storage: &Storage) {
+    if let Some(disk) = storage.disk().downcast_ref::<FileDisk>()
         && let Some(mode) = disk.others_may()
     {
         let (id, place) = (settings.id, place(settings));
@@ -128,7 +129,7 @@ pub(crate) fn look_at_rights(settings: &Settings, storage: &Storage<AnyDisk>) {
 
 /// Opens the disk and the storage on it.
 pub(crate) fn open(settings: &Settings, traces: &mut Traces) -> Result<Kept, ServerError> {
-    let disk = match &settings.storage {
+    let disk: Arc<dyn Disk> = match &settings.storage {
         Some(Place::Mapped(directory)) => {
             let disk = FileDisk::open(directory).map_err(|e| {
                 let kind = match e {
@@ -138,9 +139,9 @@ pub(crate) fn open(settings: &Settings, traces: &mut Traces) -> Result<Kept, Ser
                 ServerError::of_kind(kind, format!("{}: {e}", place(settings)))
             })?;
             traces.begin(&disk);
-            AnyDisk::File(disk)
+            Arc::new(disk)
         }
-        Some(Place::Memory) => AnyDisk::Ram(RamDisk::new(settings.memory)),
+        Some(Place::Memory) => Arc::new(RamDisk::new(settings.memory)),
         None => return Err(ServerError::new("no storage is given: name a directory, or memory")),
     };
     match Storage::open(disk.clone(), log_options(settings), seed()?) {
@@ -152,7 +153,7 @@ pub(crate) fn open(settings: &Settings, traces: &mut Traces) -> Result<Kept, Ser
 
 /// Logs which copy of the meta file was written anew. Checks whether the configuration file can be
 /// read. If not, it is rebuilt from the log, or without a log requested from other members.
-fn look_at_small_files(settings: &Settings, storage: &Storage<AnyDisk>) -> Result<(), ServerError> {
+fn look_at_small_files(settings: &Settings, storage: &Storage) -> Result<(), ServerError> {
     let (id, place) = (settings.id, place(settings));
     if let Some(name) = storage.opened().meta_lost {
         tracing::warn!(
@@ -186,10 +187,7 @@ fn look_at_small_files(settings: &Settings, storage: &Storage<AnyDisk>) -> Resul
 
 /// Refuses a directory with files of two clusters. A server on it would belong to neither, and
 /// would wait for a leader in vain.
-fn look_for_mixed_files(
-    settings: &Settings,
-    storage: &Storage<AnyDisk>,
-) -> Result<(), ServerError> {
+fn look_for_mixed_files(settings: &Settings, storage: &Storage) -> Result<(), ServerError> {
     let own = storage.meta().cluster;
     let known = decode::<(Index, Configuration)>(storage.configuration())
         .map_or(0, |(_, known)| known.cluster);
@@ -216,7 +214,7 @@ pub(crate) fn seed() -> Result<Seed, ServerError> {
 /// entry, so the log counts again when its files of then are put back.
 fn look_for_older_log(
     settings: &Settings,
-    storage: &Storage<AnyDisk>,
+    storage: &Storage,
     meta: &mut Meta,
 ) -> Result<(), ServerError> {
     let last = storage.last_index();
@@ -255,7 +253,7 @@ fn look_for_older_log(
 }
 
 /// Reads the stamp of the directory, and marks the storage if that is a copy.
-fn look_for_copy(settings: &Settings, storage: &mut Storage<AnyDisk>) -> Option<Stamp> {
+fn look_for_copy(settings: &Settings, storage: &mut Storage) -> Option<Stamp> {
     let Some(Place::Mapped(directory)) = &settings.storage else { return None };
     let (mut stamp, is_copy) = Stamp::read(directory, storage.meta_counter());
     let (id, place, last) = (settings.id, place(settings), storage.last_index());
@@ -278,7 +276,7 @@ fn look_for_copy(settings: &Settings, storage: &mut Storage<AnyDisk>) -> Option<
 }
 
 /// Checks the opened storage, and records this start on the disk.
-fn prepared(settings: &Settings, mut storage: Storage<AnyDisk>) -> Result<Kept, ServerError> {
+fn prepared(settings: &Settings, mut storage: Storage) -> Result<Kept, ServerError> {
     let mut meta = storage.meta().clone();
     if meta.server != 0 && meta.server != settings.id {
         return Err(ServerError::new(format!(
@@ -305,7 +303,7 @@ fn prepared(settings: &Settings, mut storage: Storage<AnyDisk>) -> Result<Kept, 
 /// Opens the storage again after damage was found while reading it.
 pub(crate) fn reopen(
     settings: &Settings,
-    disk: AnyDisk,
+    disk: Arc<dyn Disk>,
     damage: &Corrupt,
 ) -> Result<Kept, ServerError> {
     prepared(settings, repair(settings, disk, damage, !damage.is_in_snapshot())?)
@@ -320,18 +318,18 @@ pub(crate) fn reopen(
 /// Nothing was changed then.
 fn repair(
     settings: &Settings,
-    disk: AnyDisk,
+    disk: Arc<dyn Disk>,
     damage: &Corrupt,
     is_needed: bool,
-) -> Result<Storage<AnyDisk>, ServerError> {
+) -> Result<Storage, ServerError> {
     let (directory, id) = (place(settings), settings.id);
     let failed = |e| ServerError::new(format!("{directory}: {e}"));
-    let stored =
-        stored_configuration(&disk).and_then(|bytes| decode::<(Index, Configuration)>(&bytes).ok());
+    let stored = stored_configuration(&*disk)
+        .and_then(|bytes| decode::<(Index, Configuration)>(&bytes).ok());
     let (_, stored) = stored.unwrap_or_default();
     let members = stored.members.keys().chain(settings.bootstrap.iter().map(|(id, _)| id));
     let is_alone = settings.join.is_empty() && members.into_iter().all(|&member| member == id);
-    if is_alone && (is_needed || !Remnants::of_directory(&disk).map_err(failed)?.are_enough()) {
+    if is_alone && (is_needed || !Remnants::of_directory(&*disk).map_err(failed)?.are_enough()) {
         let remedy = remedy(Some(false));
         return Err(ServerError::new(format!(
             "{directory}: {damage}; nothing was changed; {remedy}"

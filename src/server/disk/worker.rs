@@ -4,7 +4,6 @@
 use super::pace::{Pace, Used};
 use crate::engine::Work;
 use crate::inbox::{Event, Inbox};
-use copycat_storage::AnyDisk;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -18,7 +17,7 @@ const SLICE: usize = 256 * 1024;
 /// A handle to the worker thread.
 #[derive(Debug)]
 pub(crate) struct Worker {
-    works: SyncSender<Work<AnyDisk>>,
+    works: SyncSender<Work>,
     stopping: Arc<AtomicBool>,
     hurries: Arc<AtomicBool>,
     thread: JoinHandle<()>,
@@ -38,7 +37,7 @@ impl Worker {
     }
 
     /// Runs a job. Its result arrives in the inbox.
-    pub(crate) fn start(&self, work: Work<AnyDisk>) {
+    pub(crate) fn start(&self, work: Work) {
         let _ = self.works.send(work);
     }
 
@@ -55,7 +54,7 @@ impl Worker {
     }
 }
 
-fn run(queue: &Receiver<Work<AnyDisk>>, inbox: &Inbox, flags: &[Arc<AtomicBool>; 2]) {
+fn run(queue: &Receiver<Work>, inbox: &Inbox, flags: &[Arc<AtomicBool>; 2]) {
     while let Ok(work) = queue.recv() {
         let [stopping, hurries] = flags.clone();
         // A compaction must free the disk as fast as writers fill it.

@@ -8,7 +8,7 @@ use crate::inbox::{Arriving, Event};
 use crate::peer::claim_of;
 use crate::peer::greeting::{Refused, Rejection};
 use copycat_runtime as runtime;
-use copycat_storage::{Corrupt, Disk};
+use copycat_storage::Corrupt;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tracing::warn;

@@ -6,14 +6,13 @@ use crate::memory::for_connections;
 use crate::peer::frame::Frame;
 use copycat_protocol::limits::Limit;
 use copycat_runtime::meter::Meter;
-use copycat_storage::AnyDisk;
 use std::time::Duration;
 
 /// The interval between two reports. A limit can change, and a frame can be lost.
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Gives the connections the memory that the state leaves. Does nothing while the state is lent.
-pub(super) fn bound_connections(engine: &Engine<AnyDisk>, memory: Option<u64>, meter: &Meter) {
+pub(super) fn bound_connections(engine: &Engine, memory: Option<u64>, meter: &Meter) {
     if let (Some(memory), Some(sessions), Some(figures)) =
         (memory, engine.sessions(), engine.figures())
     {

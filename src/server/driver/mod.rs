@@ -42,7 +42,6 @@ use crate::engine::node::Desk;
 use crate::engine::{Engine, Fatal, Input, MemberType, Now, RequestId, Role, ServerId};
 use crate::error::ServerErrorKind;
 use copycat_runtime as runtime;
-use copycat_storage::AnyDisk;
 use futures_lite::FutureExt;
 use machine::MachineThread;
 use monitoring::Measured;
@@ -201,7 +200,7 @@ enum Turn {
 }
 
 pub(crate) struct Driver {
-    engine: Engine<AnyDisk>,
+    engine: Engine,
     id: ServerId,
     inbox: Inbox,
     flusher: Flusher,
@@ -264,7 +263,7 @@ struct Progress {
 
 impl Driver {
     pub(crate) fn new(
-        engine: Engine<AnyDisk>,
+        engine: Engine,
         wiring: Wiring,
         durability: Durability,
         first_request: RequestId,

@@ -10,7 +10,6 @@ use crate::monitor::timeline::{Progress, Step};
 use crate::peer::frame::{Frame, Question};
 use async_channel::Sender;
 use copycat_protocol::traffic::Traffic;
-use copycat_storage::{AnyDisk, Disk};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -134,7 +133,7 @@ impl Driver {
     }
 
     /// Records the start of a snapshot or a compaction.
-    pub(super) fn record_work<D: Disk>(&mut self, now: Duration, work: &Work<D>) {
+    pub(super) fn record_work(&mut self, now: Duration, work: &Work) {
         match work {
             Work::Write { .. } | Work::Snapshot(_) => {
                 self.measured.snapshot_since.get_or_insert(now);
@@ -148,7 +147,7 @@ impl Driver {
     }
 
     /// Records the end of a snapshot or a compaction, if it has not failed.
-    pub(super) fn record_worked(&mut self, now: Duration, worked: &Worked<AnyDisk>) {
+    pub(super) fn record_worked(&mut self, now: Duration, worked: &Worked) {
         let monitor = &self.door.monitor;
         if matches!(worked, Worked::Compacted(_)) {
             monitor.is_compacting.store(false, Ordering::Relaxed);

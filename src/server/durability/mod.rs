@@ -6,7 +6,7 @@ pub(crate) mod stamp;
 
 use crate::engine::{Engine, Now};
 use cache::Cache;
-use copycat_storage::{Disk, Meta, Storage};
+use copycat_storage::{Meta, Storage};
 use stamp::has_failed;
 use std::path::Path;
 use std::time::Duration;
@@ -90,8 +90,8 @@ pub(crate) const UNFLUSHED: u64 = 1 << 17;
 
 /// Durably fills the indexes that the only voter may have given out before a power failure, so that
 /// no version, fencing token or session id is issued twice.
-pub(crate) fn skip_lost_indexes<D: Disk>(
-    engine: &mut Engine<D>,
+pub(crate) fn skip_lost_indexes(
+    engine: &mut Engine,
     now: Now,
 ) -> Result<(), Box<dyn std::error::Error>> {
     let meta = engine.storage().meta().clone();
@@ -116,19 +116,14 @@ pub(crate) struct Rest {
 }
 
 /// Returns a number that changes with each write, except those of the meta record.
-fn log_writes<D: Disk>(storage: &Storage<D>) -> u64 {
+fn log_writes(storage: &Storage) -> u64 {
     storage.write_sequence().wrapping_sub(storage.meta_counter())
 }
 
 impl Rest {
     /// Writes or removes the record. Must be called after the engine's turn and before its writes
     /// are flushed. `idle` tells that nothing was appended for a while.
-    pub(crate) fn look<D: Disk>(
-        &mut self,
-        durability: Durability,
-        idle: bool,
-        storage: &mut Storage<D>,
-    ) {
+    pub(crate) fn look(&mut self, durability: Durability, idle: bool, storage: &mut Storage) {
         if durability == Durability::Always {
             return;
         }
@@ -155,7 +150,7 @@ pub(crate) struct CommitRecord {
 impl CommitRecord {
     /// Renews the record if that is due and more is committed. Only for the level `always`: at the
     /// others, committed entries may not be on this disk yet.
-    pub(crate) fn look<D: Disk>(&mut self, now: Duration, engine: &mut Engine<D>) {
+    pub(crate) fn look(&mut self, now: Duration, engine: &mut Engine) {
         let (commit, due) = (engine.commit_index(), self.renewed + engine.record_interval());
         let storage = engine.storage_mut();
         let committed = commit.min(storage.durable_index());
@@ -170,6 +165,7 @@ impl CommitRecord {
 mod tests {
     use super::*;
     use copycat_storage::{Entry, MemDisk, Options, Seed};
+    use std::sync::Arc;
 
     fn run(before: &Meta, durability: Durability, boot: u128) -> (Meta, bool) {
         let mut meta = before.clone();
@@ -210,7 +206,7 @@ mod tests {
         }
     }
 
-    fn append(storage: &mut Storage<MemDisk>) {
+    fn append(storage: &mut Storage) {
         let index = storage.last_index() + 1;
         let entry = Entry {
             index,
@@ -227,7 +223,7 @@ mod tests {
 
     /// Runs the storage like the driver below `always`: writes in memory are acknowledged, and an
     /// idle log is flushed.
-    fn turn(rest: &mut Rest, idle: bool, storage: &mut Storage<MemDisk>) {
+    fn turn(rest: &mut Rest, idle: bool, storage: &mut Storage) {
         rest.look(INTERVAL, idle, storage);
         while let Some(job) = if idle { storage.flush() } else { storage.flush_promises() } {
             let persisted = job.run().expect("a flush");
@@ -243,7 +239,8 @@ mod tests {
         let disk = MemDisk::new();
         let open = |disk: &MemDisk| {
             let seed = Seed { identity: 1, salt: 2, now_ms: 3 };
-            Storage::open(disk.clone(), Options { segment_size: 8192 }, seed).expect("it opens")
+            Storage::open(Arc::new(disk.clone()), Options { segment_size: 8192 }, seed)
+                .expect("it opens")
         };
         let (mut storage, mut rest, mut clean) = (open(&disk), Rest::default(), 0);
         for step in 0_u32..200 {

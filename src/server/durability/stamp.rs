@@ -8,7 +8,7 @@
 //! A directory that was moved to another machine is a copy, too, so the server goes on. The
 //! meta record keeps the finding, and the engine restricts its votes until it has caught up.
 
-use copycat_storage::{Disk, Storage};
+use copycat_storage::Storage;
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -72,7 +72,7 @@ impl Stamp {
     }
 
     /// Writes the stamp once, when this start has changed the meta file durably.
-    pub(crate) fn look<D: Disk>(&mut self, storage: &Storage<D>) {
+    pub(crate) fn look(&mut self, storage: &Storage) {
         let is_due = |opened: &mut u64| storage.meta_counter() > *opened && storage.is_flushed();
         if self.opened.take_if(is_due).is_some() {
             self.write(storage.meta_counter());

@@ -8,7 +8,7 @@ use crate::inbox::{Event, Inspector};
 use crate::store::Store;
 use copycat_http::{EntryView, Feed, Inspection, Read, Refusal, SessionNote, Troubles};
 use copycat_runtime as runtime;
-use copycat_storage::{AnyDisk, Entry, Storage};
+use copycat_storage::{Entry, Storage};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ fn troubles(sessions: &Sessions, circles: &[Vec<u64>]) -> Troubles {
 }
 
 /// Returns the highest index below `end` that has an entry. A restore leaves a billion without.
-fn entry_below(storage: &Storage<AnyDisk>, mut end: u64) -> Option<u64> {
+fn entry_below(storage: &Storage, mut end: u64) -> Option<u64> {
     let mut found = storage.next_entry(1).filter(|&first| first < end)?;
     while found + 1 < end {
         let middle = found.midpoint(end);
@@ -57,7 +57,7 @@ impl ServerBackend {
         &self,
         kind: fn(Inspector) -> Event,
         timeout: Duration,
-        read: impl FnOnce(&Engine<AnyDisk>) -> T + Send + Sync + 'static,
+        read: impl FnOnce(&Engine) -> T + Send + Sync + 'static,
     ) -> Result<T, Refusal> {
         let event = |reply: async_channel::Sender<T>| {
             kind(Inspector(Box::new(move |engine| drop(reply.try_send(read(engine))))))

@@ -10,7 +10,7 @@ use copycat_http::{Backup, Compaction, Refusal, SnapshotTaken};
 use copycat_protocol::access::ClusterRight;
 use copycat_protocol::store::etcd::REPAIR;
 use copycat_runtime as runtime;
-use copycat_storage::{Entry, LogReader, MappedFile, SnapshotStream, Unread};
+use copycat_storage::{Entry, LogReader, SnapshotStream, Unread};
 use futures_lite::{StreamExt, stream};
 use std::time::{Duration, Instant};
 
@@ -117,7 +117,7 @@ impl ServerBackend {
 /// A backup in progress. While it exists, the log keeps the entries that it needs.
 struct Job {
     log: LogReader,
-    stream: SnapshotStream<MappedFile>,
+    stream: SnapshotStream,
     encoder: Encoder,
     lean: Lean,
     /// The number of the snapshot's references that are done.

@@ -25,7 +25,7 @@ use async_std::task::block_on;
 use copycat_http::{Caller, Consistency, Keys, LockOutput, LockRequest, Read, Refusal, Reply};
 use copycat_protocol::access::{Access, AccessChange, AccessError, ClusterRight};
 use copycat_protocol::codec::Encoder;
-use copycat_storage::{AnyDisk, RamDisk, Seed, Storage};
+use copycat_storage::{RamDisk, Seed, Storage};
 use futures_lite::future::{or, poll_once, zip};
 use futures_util::future::join_all;
 use serde::Serialize;
@@ -36,10 +36,10 @@ use std::time::Duration;
 /// Longer than any test takes.
 const LONG: Duration = Duration::from_secs(60);
 
-fn engine() -> Engine<AnyDisk> {
+fn engine() -> Engine {
     let size = copycat_storage::Options { segment_size: 4096 };
     let storage = Storage::open(
-        AnyDisk::Ram(RamDisk::new(1 << 30)),
+        Arc::new(RamDisk::new(1 << 30)),
         size,
         Seed { identity: 1, salt: 1, now_ms: 1 },
     );

@@ -8,7 +8,7 @@ use async_channel::{Receiver, Sender};
 use copycat_protocol::format::legacy::Founding;
 use copycat_protocol::layout::Layout;
 use copycat_protocol::limits::Usage;
-use copycat_storage::{Disk, SnapshotInfo};
+use copycat_storage::SnapshotInfo;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -78,7 +78,7 @@ pub(crate) struct StateFigures {
 
 impl View {
     /// Returns the current view of an engine.
-    pub(crate) fn of<D: Disk>(engine: &Engine<D>) -> Self {
+    pub(crate) fn of(engine: &Engine) -> Self {
         let configuration = engine.configuration().clone();
         let known =
             configuration.members.keys().filter_map(|&id| Some((id, engine.member_progress(id)?)));

@@ -15,7 +15,6 @@ use copycat_protocol::limits::{Limit, Usage};
 use copycat_protocol::store::quotas::{disk_share_of, share_of};
 use copycat_protocol::store::{Answer, Query};
 use copycat_runtime as runtime;
-use copycat_storage::AnyDisk;
 use std::sync::PoisonError;
 use std::time::Duration;
 
@@ -45,7 +44,7 @@ fn of_store(
 }
 
 /// Returns the usage of the disk quota, if that is in force.
-fn on_disk(store: &Executor<Store>, engine: &Engine<AnyDisk>) -> Option<Usage> {
+fn on_disk(store: &Executor<Store>, engine: &Engine) -> Option<Usage> {
     let room = engine.capacity()?;
     let most = disk_share_of(room.disk?, room.memory);
     Some(Limit::DataDisk.at(store.machine().disk_bytes(), most))

@@ -7,13 +7,14 @@ use copycat_engine::sessions::Submit;
 use copycat_engine::{Configuration, Engine, Input, Now, Options};
 use copycat_protocol::store::etcd::Command;
 use copycat_storage::{MemDisk, Seed, Storage};
+use std::sync::Arc;
 use std::time::Duration;
 
 const START: Now = Now { monotonic: Duration::ZERO, wall: 1000 };
 const NOW: Now = Now { monotonic: Duration::from_secs(10), ..START };
 const LIMIT: u64 = 8;
 
-fn settle(engine: &mut Engine<MemDisk>) {
+fn settle(engine: &mut Engine) {
     for _ in 0..30 {
         if let Some(job) = engine.flush(NOW) {
             engine.step(NOW, Input::Persisted(job.run().expect("a flush"))).expect("it goes on");
@@ -23,7 +24,7 @@ fn settle(engine: &mut Engine<MemDisk>) {
 }
 
 /// Submits a command once for each id, and returns the number of new entries.
-fn flood(engine: &mut Engine<MemDisk>, command: Command, ids: std::ops::Range<u64>) -> u64 {
+fn flood(engine: &mut Engine, command: Command, ids: std::ops::Range<u64>) -> u64 {
     let before = engine.storage().last_index();
     let bytes = encode_operation(&crate::Command::Etcd(command));
     for id in ids {
@@ -36,7 +37,8 @@ fn flood(engine: &mut Engine<MemDisk>, command: Command, ids: std::ops::Range<u6
 #[test]
 fn lease_keep_alives_pass_an_overloaded_leader_up_to_a_bound() {
     let seed = Seed { identity: 1, salt: 1, now_ms: 1 };
-    let storage = Storage::open(MemDisk::new(), Default::default(), seed).expect("it opens");
+    let storage =
+        Storage::open(Arc::new(MemDisk::new()), Default::default(), seed).expect("it opens");
     let options = Options { uncommitted_entries: LIMIT, ..Options::default() };
     let members = Configuration::bootstrap([(1, "s1:1".into())]);
     let machine = MachineType::new(Store::default);

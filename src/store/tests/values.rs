@@ -7,11 +7,12 @@ use copycat_engine::machine::{Upkeep, operation};
 use copycat_protocol::store::history;
 use copycat_protocol::store::values::{Command as Values, Owner};
 use copycat_storage::{Bounds, Entry, MemDisk, Options, Seed, Snapshot, Storage};
+use std::sync::Arc;
 use std::time::Duration;
 
 struct Member {
     executor: Executor<Store>,
-    storage: Storage<MemDisk>,
+    storage: Storage,
 }
 
 fn large(byte: u8) -> Vec<u8> {
@@ -34,7 +35,7 @@ impl Member {
     fn at_level(level: u32) -> Self {
         let options = Options { segment_size: 8192 };
         let seed = Seed { identity: 1, salt: 1, now_ms: 1 };
-        let storage = Storage::open(MemDisk::default(), options, seed).unwrap();
+        let storage = Storage::open(Arc::new(MemDisk::default()), options, seed).unwrap();
         let mut executor = Machine::at_level(level).0;
         executor.read_from(storage.reader().unwrap().into());
         Self { executor, storage }

@@ -2,21 +2,23 @@
 //!
 //! The same log code runs over [`FileDisk`](crate::FileDisk) in a server and over
 //! [`MemDisk`](crate::MemDisk) in a simulator, so it may rely only on what both guarantee.
+//!
+//! Disks and files are trait objects. With a type parameter, each crate that names a disk would
+//! compile the storage and the engine again.
 
 pub(super) mod file;
 pub(super) mod ram;
 pub(super) mod simulated;
 
+use std::any::Any;
+use std::fmt::Debug;
 use std::io;
 use std::ops::Range;
 
 /// One flat directory of files.
 ///
-/// Clones refer to the same directory. Names are plain file names without a separator.
-pub trait Disk: Clone + Send + Sync + 'static {
-    /// A file of this disk, mapped into memory.
-    type File: DiskFile;
-
+/// Names are plain file names without a separator.
+pub trait Disk: Any + Send + Sync {
     /// Creates a file of exactly `len` zero bytes with allocated blocks, so that later writes
     /// cannot run out of space. The new name is durable only after [`Disk::sync_dir`].
     ///
@@ -24,7 +26,7 @@ pub trait Disk: Clone + Send + Sync + 'static {
     /// [`io::ErrorKind::StorageFull`] if there is no space, [`io::ErrorKind::AlreadyExists`] if the
     /// name is taken, or another I/O error. After an error the name is not left behind (unless the
     /// disk itself is gone).
-    fn create(&self, name: &str, len: u64) -> io::Result<Self::File>;
+    fn create(&self, name: &str, len: u64) -> io::Result<Box<dyn DiskFile>>;
 
     /// Maps an existing file with the contents that are *on the disk*: bytes that an earlier
     /// process failed to flush are not shown.
@@ -32,7 +34,7 @@ pub trait Disk: Clone + Send + Sync + 'static {
     /// # Errors
     /// [`io::ErrorKind::NotFound`], [`io::ErrorKind::InvalidData`] if the disk cannot read all of
     /// the file, or another I/O error.
-    fn open(&self, name: &str) -> io::Result<Self::File>;
+    fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
 
     /// Maps an existing file like [`open`](Self::open), but may take its bytes from the system's
     /// cache. So they are those on the disk only if no flush of them can have failed. The file is
@@ -40,7 +42,7 @@ pub trait Disk: Clone + Send + Sync + 'static {
     ///
     /// # Errors
     /// As [`open`](Self::open).
-    fn open_cached(&self, name: &str) -> io::Result<Self::File> {
+    fn open_cached(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         self.open(name)
     }
 
@@ -49,7 +51,7 @@ pub trait Disk: Clone + Send + Sync + 'static {
     ///
     /// # Errors
     /// As [`open`](Self::open).
-    fn open_unread(&self, name: &str) -> io::Result<Self::File> {
+    fn open_unread(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         self.open_cached(name)
     }
 
@@ -58,7 +60,7 @@ pub trait Disk: Clone + Send + Sync + 'static {
     ///
     /// # Errors
     /// [`io::ErrorKind::NotFound`], or another I/O error.
-    fn read(&self, name: &str) -> io::Result<Self::File>;
+    fn read(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
 
     /// Returns the names in the directory, sorted.
     ///
@@ -93,11 +95,15 @@ pub trait Disk: Clone + Send + Sync + 'static {
     fn available(&self) -> io::Result<u64>;
 }
 
-/// A mapped file. Its length never changes.
-pub trait DiskFile: Send + Sync + 'static {
-    /// A job that makes a range of this file durable, on any thread.
-    type Flush: Flush;
+impl dyn Disk {
+    /// Returns this disk as its own type, if that is `D`.
+    pub fn downcast_ref<D: Disk>(&self) -> Option<&D> {
+        (self as &dyn Any).downcast_ref()
+    }
+}
 
+/// A mapped file. Its length never changes.
+pub trait DiskFile: Debug + Send + Sync + 'static {
     /// Returns the length in bytes.
     fn len(&self) -> u64;
 
@@ -160,7 +166,23 @@ pub trait DiskFile: Send + Sync + 'static {
     fn release(&self, _range: Range<u64>) {}
 
     /// Returns a job that makes everything written in `range` *before this call* durable.
-    fn flusher(&self, range: Range<u64>) -> Self::Flush;
+    fn flusher(&self, range: Range<u64>) -> Box<dyn Flush>;
+
+    /// Returns an independent copy, for the explorer in `tests/sim`.
+    ///
+    /// # Panics
+    /// Panics unless the file is one of the explorer's.
+    #[cfg(feature = "planted-bugs")]
+    fn fork(&self) -> Box<dyn DiskFile> {
+        panic!("only the explorer's files can be copied")
+    }
+}
+
+#[cfg(feature = "planted-bugs")]
+impl Clone for Box<dyn DiskFile> {
+    fn clone(&self) -> Self {
+        self.fork()
+    }
 }
 
 /// Reads a file without its mapping. It sees all that was written, even after the file is deleted.
@@ -202,7 +224,7 @@ impl Trail {
 
     /// Moves to an offset, and releases the pieces that this leaves behind. The one before them is
     /// included, because a page fault also maps its neighbours.
-    pub(crate) fn follow(&mut self, file: &impl DiskFile, offset: usize) {
+    pub(crate) fn follow(&mut self, file: &dyn DiskFile, offset: usize) {
         let last = std::mem::replace(&mut self.piece, offset / PIECE);
         if last < self.piece {
             file.release((last.saturating_sub(1) * PIECE) as u64..(self.piece * PIECE) as u64);
@@ -212,7 +234,7 @@ impl Trail {
 
 /// Flushes a long file that is being written, if the bytes just written complete a piece of it. One
 /// flush of the whole file would hold up those of the log for as long as it takes.
-pub(crate) fn flush_piece(file: &impl DiskFile, written: Range<usize>) -> io::Result<()> {
+pub(crate) fn flush_piece(file: &dyn DiskFile, written: Range<usize>) -> io::Result<()> {
     if written.start / PIECE != written.end / PIECE {
         file.release(0..file.len());
         file.flusher(0..file.len()).run()?;

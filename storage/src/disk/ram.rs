@@ -1,12 +1,12 @@
-//! A disk in memory for servers, and a disk that is either in memory or in a directory.
+//! A disk in memory, for servers that keep nothing across restarts.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::file::{FileDisk, MappedFile};
-use crate::disk::Disk;
+use super::file::MappedFile;
+use crate::disk::{Disk, DiskFile};
 use crate::mapping::Mapping;
 use crate::platform;
 
@@ -51,9 +51,7 @@ fn used(names: &Names) -> u64 {
 }
 
 impl Disk for RamDisk {
-    type File = MappedFile;
-
-    fn create(&self, name: &str, len: u64) -> io::Result<MappedFile> {
+    fn create(&self, name: &str, len: u64) -> io::Result<Box<dyn DiskFile>> {
         let mut names = self.lock();
         if names.contains_key(name) {
             return Err(io::Error::from(io::ErrorKind::AlreadyExists));
@@ -68,19 +66,19 @@ impl Disk for RamDisk {
         }
         let mapping = Mapping::new(&file, true)?;
         names.insert(name.to_owned(), (len, file.clone()));
-        Ok(MappedFile::new(file, mapping))
+        Ok(Box::new(MappedFile::new(file, mapping)))
     }
 
-    fn open(&self, name: &str) -> io::Result<MappedFile> {
+    fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let file = self.find(name)?;
         let mapping = Mapping::new(&file, true)?;
-        Ok(MappedFile::new(file, mapping))
+        Ok(Box::new(MappedFile::new(file, mapping)))
     }
 
-    fn read(&self, name: &str) -> io::Result<MappedFile> {
+    fn read(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let file = self.find(name)?;
         let mapping = Mapping::new(&file, false)?;
-        Ok(MappedFile::new(file, mapping))
+        Ok(Box::new(MappedFile::new(file, mapping)))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -107,73 +105,9 @@ impl Disk for RamDisk {
     }
 }
 
-/// The disk of a server, chosen at start.
-#[derive(Clone, Debug)]
-pub enum AnyDisk {
-    /// In a directory.
-    File(FileDisk),
-    /// In memory.
-    Ram(RamDisk),
-}
-
-/// Calls the method on either kind of disk.
-macro_rules! either {
-    ($disk:expr, $name:ident $(, $argument:expr)*) => {
-        match $disk {
-            AnyDisk::File(disk) => disk.$name($($argument),*),
-            AnyDisk::Ram(disk) => disk.$name($($argument),*),
-        }
-    };
-}
-
-impl Disk for AnyDisk {
-    type File = MappedFile;
-
-    fn create(&self, name: &str, len: u64) -> io::Result<MappedFile> {
-        either!(self, create, name, len)
-    }
-
-    fn open(&self, name: &str) -> io::Result<MappedFile> {
-        either!(self, open, name)
-    }
-
-    fn open_cached(&self, name: &str) -> io::Result<MappedFile> {
-        either!(self, open_cached, name)
-    }
-
-    fn open_unread(&self, name: &str) -> io::Result<MappedFile> {
-        either!(self, open_unread, name)
-    }
-
-    fn read(&self, name: &str) -> io::Result<MappedFile> {
-        either!(self, read, name)
-    }
-
-    fn list(&self) -> io::Result<Vec<String>> {
-        either!(self, list)
-    }
-
-    fn remove(&self, name: &str) -> io::Result<()> {
-        either!(self, remove, name)
-    }
-
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        either!(self, rename, from, to)
-    }
-
-    fn sync_dir(&self) -> io::Result<()> {
-        either!(self, sync_dir)
-    }
-
-    fn available(&self) -> io::Result<u64> {
-        either!(self, available)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::{DiskFile, Flush};
 
     #[test]
     fn file_is_readable_while_written_and_after_removal() {

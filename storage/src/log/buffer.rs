@@ -23,7 +23,7 @@ impl Buffer {
     /// Adds the entry that follows the last one. A large one goes to the file at once.
     pub(super) fn append(
         &mut self,
-        file: &mut impl DiskFile,
+        file: &mut dyn DiskFile,
         offset: u32,
         head: &[u8],
         data: &[u8],
@@ -46,7 +46,7 @@ impl Buffer {
     }
 
     /// Moves all entries to the file.
-    pub(super) fn write_to(&mut self, file: &mut impl DiskFile) {
+    pub(super) fn write_to(&mut self, file: &mut dyn DiskFile) {
         if !self.bytes.is_empty() {
             file.append(u64::from(self.start), &self.bytes, &[]);
             self.bytes.clear();

@@ -11,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::disk::{Disk, DiskFile, Flush, Trail};
+use crate::disk::{Disk, Trail};
 use crate::entry;
 use crate::error::WorkError;
 use crate::log::header::{self, SegmentHeader};
@@ -75,8 +75,8 @@ impl Rule {
 /// Rewrites segments on another thread. [`Storage::plan_minor`](crate::Storage::plan_minor) and
 /// [`Storage::plan_major`](crate::Storage::plan_major) create it. Pass its result to
 /// [`Storage::compacted`](crate::Storage::compacted), even if it failed.
-pub struct CompactionJob<D: Disk> {
-    pub(crate) disk: D,
+pub struct CompactionJob {
+    pub(crate) disk: Arc<dyn Disk>,
     pub(crate) kind: Kind,
     pub(crate) bounds: Bounds,
     /// Segments to rewrite, oldest first, with their compact marks at the time of planning.
@@ -84,9 +84,9 @@ pub struct CompactionJob<D: Disk> {
     /// First index and term of each run of equal terms.
     pub(crate) runs: Vec<(u64, u64)>,
     /// Snapshots whose references stay: the durable one, and those being streamed.
-    pub(crate) keep: Vec<Arc<SnapshotFile<D::File>>>,
+    pub(crate) keep: Vec<Arc<SnapshotFile>>,
     /// Those that are not checked yet. A damaged reference would cost the entry that it named.
-    pub(crate) unchecked: Vec<Unchecked<D::File>>,
+    pub(crate) unchecked: Vec<Unchecked>,
     /// Size in bytes up to which neighbours are merged.
     pub(crate) size: usize,
     pub(crate) salt: u32,
@@ -95,11 +95,11 @@ pub struct CompactionJob<D: Disk> {
     /// It is told of the damaged entries that stay.
     pub(crate) reporter: LogReader,
     /// The first of `sources`, while it is scanned.
-    pub(crate) scanning: Option<Scanned<D::File>>,
+    pub(crate) scanning: Option<Scanned>,
     /// Segments that were scanned and are to be rewritten together.
-    pub(crate) group: Vec<Scanned<D::File>>,
-    pub(crate) writing: Option<Writing<D::File>>,
-    pub(crate) done: Vec<Output<D::File>>,
+    pub(crate) group: Vec<Scanned>,
+    pub(crate) writing: Option<Writing>,
+    pub(crate) done: Vec<Output>,
     pub(crate) looked: Vec<Looked>,
     /// Set if the job ended early for lack of space. More can be done once the replaced files are
     /// deleted.
@@ -108,8 +108,8 @@ pub struct CompactionJob<D: Disk> {
 }
 
 /// A scanned segment and the entries that stay.
-pub(crate) struct Scanned<F> {
-    segment: Segment<F>,
+pub(crate) struct Scanned {
+    segment: Segment,
     keep: Vec<u64>,
     contents: Contents,
     /// The number of entries that go. The remains of truncated ones count as one.
@@ -118,8 +118,8 @@ pub(crate) struct Scanned<F> {
     trail: Trail,
 }
 
-impl<F> Scanned<F> {
-    fn new(segment: Segment<F>) -> Self {
+impl Scanned {
+    fn new(segment: Segment) -> Self {
         let SegmentHeader { id, version, .. } = segment.header;
         let looked = Looked { id, version, left: Left::default() };
         let (keep, contents, trail) = Default::default();
@@ -136,11 +136,11 @@ pub(crate) struct Looked {
 }
 
 /// A new version of a segment that is being written.
-pub(crate) struct Writing<F> {
+pub(crate) struct Writing {
     temporary: String,
     name: String,
-    writer: Writer<F>,
-    group: VecDeque<Scanned<F>>,
+    writer: Writer,
+    group: VecDeque<Scanned>,
     /// Number of entries written from the first segment of the group.
     at: usize,
     replaces: Vec<(u32, u32)>,
@@ -148,8 +148,8 @@ pub(crate) struct Writing<F> {
 }
 
 /// A new version of a segment that is durable.
-pub(crate) struct Output<F> {
-    pub(crate) segment: Segment<F>,
+pub(crate) struct Output {
+    pub(crate) segment: Segment,
     /// Ids and versions of the segments that it replaces, oldest first.
     pub(crate) replaces: Vec<(u32, u32)>,
     pub(crate) left: Left,
@@ -157,18 +157,18 @@ pub(crate) struct Output<F> {
 
 /// The result of a compaction; pass it to [`Storage::compacted`](crate::Storage::compacted).
 #[must_use = "the storage goes on with the old segments before `compacted` is called"]
-pub struct Compacted<D: Disk> {
-    pub(crate) outputs: Vec<Output<D::File>>,
+pub struct Compacted {
+    pub(crate) outputs: Vec<Output>,
     pub(crate) looked: Vec<Looked>,
     pub(crate) epoch: u32,
     pub(crate) error: Option<WorkError>,
     kind: Kind,
     pub(crate) is_cut: bool,
     /// The job, if it has only paused.
-    pub(crate) rest: Option<Box<CompactionJob<D>>>,
+    pub(crate) rest: Option<Box<CompactionJob>>,
 }
 
-impl<D: Disk> Compacted<D> {
+impl Compacted {
     /// Returns the error that ended the compaction early, if any. Everything done before it still
     /// counts.
     pub fn error(&self) -> Option<&WorkError> {
@@ -197,7 +197,7 @@ impl<D: Disk> Compacted<D> {
     }
 }
 
-impl<D: Disk> std::fmt::Debug for Compacted<D> {
+impl std::fmt::Debug for Compacted {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Compacted")
             .field("segments", &self.outputs.len())
@@ -206,7 +206,7 @@ impl<D: Disk> std::fmt::Debug for Compacted<D> {
     }
 }
 
-impl<D: Disk> std::fmt::Debug for CompactionJob<D> {
+impl std::fmt::Debug for CompactionJob {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("CompactionJob")
             .field("kind", &self.kind)
@@ -215,14 +215,14 @@ impl<D: Disk> std::fmt::Debug for CompactionJob<D> {
     }
 }
 
-impl<D: Disk> CompactionJob<D> {
+impl CompactionJob {
     /// Returns whether this is a major compaction, which also drops tombstones.
     pub fn is_major(&self) -> bool {
         self.kind == Kind::Major
     }
 
     /// Runs the whole compaction. Blocks, and may run on any thread.
-    pub fn run(mut self) -> Compacted<D> {
+    pub fn run(mut self) -> Compacted {
         loop {
             match self.step(usize::MAX) {
                 Ok(true) => return self.finish(),
@@ -279,7 +279,7 @@ impl<D: Disk> CompactionJob<D> {
 
     /// Ends the compaction here. Returns the versions that are complete and discards the one in
     /// progress.
-    pub fn finish(mut self) -> Compacted<D> {
+    pub fn finish(mut self) -> Compacted {
         if let Some(writing) = self.writing.take() {
             // If this fails, the next open deletes the file.
             let _ = self.disk.remove(&writing.temporary);
@@ -302,7 +302,7 @@ impl<D: Disk> CompactionJob<D> {
 
     /// Hands over the versions that are complete, so that the space of the old ones is freed before
     /// the end. [`Storage::resume`](crate::Storage::resume) returns the job again.
-    pub fn pause(mut self) -> Compacted<D> {
+    pub fn pause(mut self) -> Compacted {
         let (outputs, looked) = (std::mem::take(&mut self.done), std::mem::take(&mut self.looked));
         let Self { epoch, kind, .. } = self;
         self.has_paused = true;
@@ -311,7 +311,7 @@ impl<D: Disk> CompactionJob<D> {
     }
 
     /// Ends the compaction because a step failed.
-    pub fn fail(self, error: WorkError) -> Compacted<D> {
+    pub fn fail(self, error: WorkError) -> Compacted {
         let mut compacted = self.finish();
         compacted.error = Some(error);
         compacted
@@ -319,7 +319,7 @@ impl<D: Disk> CompactionJob<D> {
 
     /// Decides for further entries of the first source whether they stay. Reads only their headers,
     /// about `bytes` bytes of them. Returns the segment once all are decided.
-    fn scan(&mut self, bytes: usize) -> Result<Option<Scanned<D::File>>, WorkError> {
+    fn scan(&mut self, bytes: usize) -> Result<Option<Scanned>, WorkError> {
         let Some(source) = self.sources.front() else { return Ok(None) };
         assert!(
             source.last <= self.bounds.through,
@@ -327,7 +327,7 @@ impl<D: Disk> CompactionJob<D> {
         );
         let mut scanned = match self.scanning.take() {
             Some(begun) => begun,
-            None => Scanned::new(source.open(&self.disk)?),
+            None => Scanned::new(source.open(&*self.disk)?),
         };
         let Scanned { segment, keep, contents, dropped, looked: Looked { left, .. }, trail } =
             &mut scanned;
@@ -432,8 +432,8 @@ impl<D: Disk> CompactionJob<D> {
         }
         let name = header::name(id, version);
         let temporary = header::temporary(id, version);
-        remove_leftover(&self.disk, &temporary)?;
-        let writer = Writer::create(&self.disk, &temporary, header, contents, runs)?;
+        remove_leftover(&*self.disk, &temporary)?;
+        let writer = Writer::create(&*self.disk, &temporary, header, contents, runs)?;
         self.writing = Some(Writing {
             temporary,
             name,
@@ -507,7 +507,7 @@ impl<D: Disk> CompactionJob<D> {
 }
 
 /// Deletes a file that is no longer needed, unless it is gone.
-pub(crate) fn remove_leftover<D: Disk>(disk: &D, name: &str) -> io::Result<()> {
+pub(crate) fn remove_leftover(disk: &dyn Disk, name: &str) -> io::Result<()> {
     match disk.remove(name) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
@@ -524,7 +524,7 @@ pub(crate) fn runs_between(runs: &[(u64, u64)], first: u64, last: u64) -> Vec<(u
 }
 
 /// Gives a new version the current compact marks of its sources.
-pub(crate) fn carry<F: DiskFile>(sources: &[Segment<F>], new: &mut Segment<F>) {
+pub(crate) fn carry(sources: &[Segment], new: &mut Segment) {
     let mut place = 0;
     for source in sources {
         for position in source.marks.positions() {

@@ -10,11 +10,11 @@ use crate::log::header;
 use crate::log::scan::{Floor, Plan, scan};
 
 /// Decides which segments form the log that belongs to the snapshot.
-pub(crate) fn inspect<D: Disk>(
-    disk: &D,
+pub(crate) fn inspect(
+    disk: &dyn Disk,
     names: &[String],
     snapshot: Floor,
-) -> Result<Plan<D::File>, OpenError> {
+) -> Result<Plan, OpenError> {
     match scan(disk, names, snapshot) {
         Err(damage @ OpenError::Corrupt(_)) if snapshot.index > 0 => {
             old_log(disk, names, snapshot).ok_or(damage)
@@ -24,7 +24,7 @@ pub(crate) fn inspect<D: Disk>(
 }
 
 /// Returns the log below a new one, if it fits the snapshot and the new one records no flush.
-fn old_log<D: Disk>(disk: &D, names: &[String], snapshot: Floor) -> Option<Plan<D::File>> {
+fn old_log(disk: &dyn Disk, names: &[String], snapshot: Floor) -> Option<Plan> {
     let new = scan(disk, names, Floor { base: snapshot.base, ..Floor::default() }).ok()?;
     if new.parts.iter().any(|part| part.file.marks(0) > 0) {
         return None;

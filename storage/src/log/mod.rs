@@ -43,7 +43,7 @@ pub(crate) use segment::{Segment, Source};
 pub(crate) use verify::{entry_at, inspect_alone, verify};
 pub(crate) use writer::{Contents, Writer};
 
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, DiskFile, Flush};
 use crate::entry::{self, EntryRef};
 use crate::error::{AppendError, Corrupt};
 use segment::write_new_header;
@@ -79,8 +79,8 @@ impl Make {
 }
 
 /// The log's part of a flush job.
-pub(crate) struct Capture<D: Disk> {
-    pub(crate) flushers: Vec<<D::File as DiskFile>::Flush>,
+pub(crate) struct Capture {
+    pub(crate) flushers: Vec<Box<dyn Flush>>,
     /// Rename (from, to) that puts the first segment of a restarted log into effect.
     pub(crate) rename: Option<(String, String)>,
     pub(crate) sync_dir: bool,
@@ -106,16 +106,16 @@ pub(crate) fn max_entry(size: u32) -> usize {
 }
 
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
-pub(crate) struct Log<D: Disk> {
-    disk: D,
+pub(crate) struct Log {
+    disk: Arc<dyn Disk>,
     make: Make,
     /// The chain, oldest segment first; never empty. Only the last segment is appended to.
-    segments: Vec<Segment<D::File>>,
+    segments: Vec<Segment>,
     /// First index and term of each run of equal terms in the log.
     runs: Vec<(u64, u64)>,
     next_id: u32,
     /// The segment created ahead of need.
-    spare: Option<(D::File, SegmentHeader)>,
+    spare: Option<(Box<dyn DiskFile>, SegmentHeader)>,
     /// Set while a prepare job is outstanding.
     preparing: bool,
     /// Offset that the active segment must reach before the next attempt to create a segment ahead.
@@ -159,16 +159,16 @@ pub enum Lookup<'a> {
     Outside,
 }
 
-impl<D: Disk> Log<D> {
+impl Log {
     pub(crate) fn failed(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.failed)
     }
 
-    fn active(&self) -> &Segment<D::File> {
+    fn active(&self) -> &Segment {
         self.segments.last().expect("a log has a segment")
     }
 
-    fn active_mut(&mut self) -> &mut Segment<D::File> {
+    fn active_mut(&mut self) -> &mut Segment {
         self.segments.last_mut().expect("a log has a segment")
     }
 
@@ -366,7 +366,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Captures everything that was written and not captured yet.
-    pub(crate) fn capture(&mut self) -> Capture<D> {
+    pub(crate) fn capture(&mut self) -> Capture {
         let full = self.segments.len() - 1;
         for i in 0..full {
             let segment = &self.segments[i];
@@ -400,7 +400,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Returns an empty capture. Everything written outlives the process, and stays to be captured.
-    pub(crate) fn promise(&mut self) -> Capture<D> {
+    pub(crate) fn promise(&mut self) -> Capture {
         self.active_mut().write_buffer();
         self.in_flight = Some(self.last_index());
         Capture { flushers: Vec::new(), rename: None, sync_dir: false, remove: Vec::new() }
@@ -444,7 +444,7 @@ impl<D: Disk> Log<D> {
 
     /// Returns a job that creates the next segment, if it is time for that. The job must leave
     /// `keep` bytes free.
-    pub(crate) fn prepare(&mut self, keep: u64) -> Option<PrepareJob<D>> {
+    pub(crate) fn prepare(&mut self, keep: u64) -> Option<PrepareJob> {
         let wanted = self.spare.is_none() && !self.preparing && self.check().is_ok();
         if !wanted || self.active().end < self.prepare_at {
             return None;
@@ -479,7 +479,7 @@ impl<D: Disk> Log<D> {
 
     /// Takes the result of the prepare job. A segment that comes too late is deleted with the next
     /// flush.
-    pub(crate) fn prepared(&mut self, result: std::io::Result<Prepared<D>>) {
+    pub(crate) fn prepared(&mut self, result: std::io::Result<Prepared>) {
         self.preparing = false;
         match result {
             // Ids rise along the log, so a segment that was overtaken by a roll cannot be used, nor
@@ -520,7 +520,7 @@ impl<D: Disk> Log<D> {
     }
 }
 
-impl<D: Disk> Drop for Log<D> {
+impl Drop for Log {
     fn drop(&mut self) {
         if let Some(active) = self.segments.last_mut() {
             active.write_buffer();
@@ -530,12 +530,12 @@ impl<D: Disk> Drop for Log<D> {
 }
 
 /// Creates the file of a segment and writes `header` to it, without a flush.
-pub(crate) fn create_segment<D: Disk>(
-    disk: &D,
+pub(crate) fn create_segment(
+    disk: &dyn Disk,
     name: &str,
     header: &SegmentHeader,
-) -> std::io::Result<D::File> {
+) -> std::io::Result<Box<dyn DiskFile>> {
     let mut file = disk.create(name, u64::from(header.size))?;
-    write_new_header(&mut file, header);
+    write_new_header(&mut *file, header);
     Ok(file)
 }

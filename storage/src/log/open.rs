@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use crate::bytes::{at, not_zero, zeros};
-use crate::disk::{Disk, DiskFile, Flush};
+use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::log::header;
 use crate::log::places::Places;
@@ -18,11 +18,7 @@ use crate::log::{Anew, Log, Make, create_segment};
 /// If a power cut interrupts this, the next open decides the same again: each step leaves a
 /// directory that leads to the same log, and removes none of the marks by which damage is
 /// recognized.
-pub(crate) fn found<D: Disk>(
-    disk: &D,
-    make: Make,
-    plan: Plan<D::File>,
-) -> Result<Log<D>, OpenError> {
+pub(crate) fn found(disk: &Arc<dyn Disk>, make: Make, plan: Plan) -> Result<Log, OpenError> {
     // Delete the highest first and sync after each one. At every moment the rest is a chain without
     // its top, never one with a hole.
     for name in &plan.beyond {
@@ -69,22 +65,18 @@ pub(crate) fn found<D: Disk>(
         segments.push(Segment::found(file, part.file.header, part.last, end, places, own.len()));
     }
     disk.sync_dir().map_err(|source| OpenError::directory("sync", source))?;
-    remove(disk, &plan.dead)?;
+    remove(&**disk, &plan.dead)?;
     Ok(log(disk, make, segments, runs, plan.next_id, plan.base))
 }
 
 /// Starts a log at index 1 and makes it durable.
-pub(crate) fn fresh<D: Disk>(
-    disk: &D,
-    make: Make,
-    plan: &Plan<D::File>,
-) -> Result<Log<D>, OpenError> {
-    remove(disk, &plan.beyond)?;
-    remove(disk, &plan.dead)?;
+pub(crate) fn fresh(disk: &Arc<dyn Disk>, make: Make, plan: &Plan) -> Result<Log, OpenError> {
+    remove(&**disk, &plan.beyond)?;
+    remove(&**disk, &plan.dead)?;
     let mut header = make.header(plan.next_id);
     header.first = 1;
     let name = header::name(header.id, header.version);
-    let file = create_segment(disk, &name, &header)
+    let file = create_segment(&**disk, &name, &header)
         .and_then(|file| file.flusher(0..file.len()).run().map(|()| file))
         .map_err(|source| OpenError::io("create", &name, source))?;
     disk.sync_dir().map_err(|source| OpenError::directory("sync", source))?;
@@ -95,7 +87,7 @@ pub(crate) fn fresh<D: Disk>(
     Ok(log(disk, make, vec![segment], Vec::new(), next_id, (0, 0)))
 }
 
-fn remove<D: Disk>(disk: &D, names: &[String]) -> Result<(), OpenError> {
+fn remove(disk: &dyn Disk, names: &[String]) -> Result<(), OpenError> {
     if names.is_empty() {
         return Ok(());
     }
@@ -105,14 +97,14 @@ fn remove<D: Disk>(disk: &D, names: &[String]) -> Result<(), OpenError> {
     disk.sync_dir().map_err(|source| OpenError::directory("sync", source))
 }
 
-fn log<D: Disk>(
-    disk: &D,
+fn log(
+    disk: &Arc<dyn Disk>,
     make: Make,
-    segments: Vec<Segment<D::File>>,
+    segments: Vec<Segment>,
     runs: Vec<(u64, u64)>,
     next_id: u32,
     base: (u32, u32),
-) -> Log<D> {
+) -> Log {
     let hole = segments.iter().filter_map(Segment::hole).max().unwrap_or(0);
     let active = segments.last().expect("a log has a segment");
     let (durable, prepare_at) = (active.last, active.header.size / 2);

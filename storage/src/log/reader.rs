@@ -13,7 +13,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Wea
 use std::time::Duration;
 
 use crate::bytes::at;
-use crate::disk::{Disk, DiskFile, FileReader};
+use crate::disk::FileReader;
 use crate::entry::{self, Bad, Entry};
 use crate::error::Corrupt;
 use crate::log::Log;
@@ -268,7 +268,7 @@ impl LogReader {
     }
 }
 
-impl<D: Disk> Log<D> {
+impl Log {
     /// Returns the reader, if the disk supports one.
     pub(crate) fn reader(&self) -> Option<LogReader> {
         self.active().file.reader().map(|_| self.reader.clone())

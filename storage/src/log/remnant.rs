@@ -12,8 +12,8 @@ use crate::outline::Outline;
 const SEARCHED: usize = 64 << 10;
 
 /// A segment's file that may be damaged anywhere.
-pub(crate) struct Remnant<F> {
-    file: F,
+pub(crate) struct Remnant {
+    file: Box<dyn DiskFile>,
     pub(crate) id: u32,
     pub(crate) version: u32,
     /// `None` if it is damaged, or was never written.
@@ -29,8 +29,8 @@ pub(crate) struct Remnant<F> {
     pub(crate) is_full: bool,
 }
 
-impl<F: DiskFile> Remnant<F> {
-    pub(crate) fn read(file: F, (id, version): (u32, u32)) -> Self {
+impl Remnant {
+    pub(crate) fn read(file: Box<dyn DiskFile>, (id, version): (u32, u32)) -> Self {
         let is_readable = file.is_readable(0..(header::HEADER + SEARCHED) as u64);
         let bytes = if is_readable { file.bytes() } else { &[] };
         let header = SegmentHeader::intact(bytes);
@@ -50,7 +50,7 @@ impl<F: DiskFile> Remnant<F> {
     /// Takes the places from the index table. Returns whether it is intact.
     fn read_table(&mut self) -> bool {
         let Some(header) = self.header.as_ref().filter(|it| it.sealed) else { return false };
-        if !super::scan::is_sealed(&header::name(header.id, header.version), &self.file) {
+        if !super::scan::is_sealed(&header::name(header.id, header.version), &*self.file) {
             return false;
         }
         let (bytes, SegmentHeader { first, mark, salt, .. }) = (self.file.bytes(), header.clone());
@@ -74,7 +74,7 @@ impl<F: DiskFile> Remnant<F> {
         let (mut offset, mut end, mut runs) = (header::HEADER, header::HEADER, Vec::new());
         let has_holes = self.header.as_ref().is_some_and(|it| it.sparse);
         while offset + entry::HEADER <= bytes.len().min(at(u32::MAX)) {
-            trail.follow(&self.file, offset);
+            trail.follow(&*self.file, offset);
             let is_readable = self.file.is_readable(offset as u64..(offset + entry::HEADER) as u64);
             let head = is_readable.then(|| entry::header(bytes, narrow(offset), self.salt).ok());
             let Some(head) = head.flatten().filter(|head| head.index > last) else {
@@ -149,7 +149,7 @@ impl<F: DiskFile> Remnant<F> {
         let offset = self.places[found].1;
         let end = self.places.get(found + 1).map_or(self.file.len(), |next| next.1.into());
         let is_readable = self.file.is_readable(offset.into()..end);
-        Trail::at(at(offset)).follow(&self.file, usize::try_from(end).ok()?);
+        Trail::at(at(offset)).follow(&*self.file, usize::try_from(end).ok()?);
         let bytes = self.file.bytes().get(at(offset)..usize::try_from(end).ok()?);
         Some((offset, bytes.filter(|_| is_readable).unwrap_or_default()))
     }

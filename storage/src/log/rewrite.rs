@@ -2,14 +2,13 @@
 
 use std::io;
 
-use crate::disk::{Disk, DiskFile, Flush};
 use crate::log::compaction::remove_leftover;
 use crate::log::{Anew, Log, header};
 
 /// The number of bytes that are copied at once.
 const PIECE: usize = 1 << 20;
 
-impl<D: Disk> Log<D> {
+impl Log {
     /// Writes the first segment again whose name is not among these. Returns that name.
     pub(crate) fn rewrite_missing(&mut self, names: &[String]) -> io::Result<Option<String>> {
         let missing = self.segments.iter().position(|it| names.binary_search(&it.name()).is_err());
@@ -20,7 +19,7 @@ impl<D: Disk> Log<D> {
             return Err(io::Error::other(format!("the disk cannot read {}", segment.name())));
         }
         let temporary = header::temporary(segment.header.id, segment.header.version);
-        remove_leftover(&self.disk, &temporary)?;
+        remove_leftover(&*self.disk, &temporary)?;
         let mut file = self.disk.create(&temporary, segment.file.len())?;
         for (offset, piece) in (0..).step_by(PIECE).zip(segment.file.bytes().chunks(PIECE)) {
             file.append(offset, piece, &[]);

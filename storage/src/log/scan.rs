@@ -40,13 +40,13 @@ use crate::log::table::{FOOTER, Table};
 use crate::names::stem_of_set_aside;
 
 /// A segment file with a valid header.
-pub(crate) struct File<F> {
+pub(crate) struct File {
     pub(crate) name: String,
-    pub(crate) file: F,
+    pub(crate) file: Box<dyn DiskFile>,
     pub(crate) header: SegmentHeader,
 }
 
-impl<F: DiskFile> File<F> {
+impl File {
     pub(crate) fn corrupt(&self, offset: u32, index: u64, reason: &'static str) -> OpenError {
         OpenError::Corrupt(Corrupt {
             file: self.name.clone(),
@@ -133,14 +133,14 @@ impl Content {
 }
 
 /// A segment of the log.
-pub(crate) struct Part<F> {
-    pub(crate) file: File<F>,
+pub(crate) struct Part {
+    pub(crate) file: File,
     /// Last index that is in the log, or `first - 1` if there is none.
     pub(crate) last: u64,
     pub(crate) content: Content,
 }
 
-impl<F> Part<F> {
+impl Part {
     /// Returns the number of its indexes that have no entry.
     pub(crate) fn holes(&self) -> u64 {
         match &self.content {
@@ -153,9 +153,9 @@ impl<F> Part<F> {
 }
 
 /// The log as found, and the steps that an open has to take.
-pub(crate) struct Plan<F> {
+pub(crate) struct Plan {
     /// The log, oldest segment first. Empty if no segment was ever used (or all are gone).
-    pub(crate) parts: Vec<Part<F>>,
+    pub(crate) parts: Vec<Part>,
     /// Segments above the end of the log, to be deleted one by one in this order.
     pub(crate) beyond: Vec<String>,
     /// Offset of the end of the last entry, if the bytes behind it are not all zeros.
@@ -184,13 +184,9 @@ pub(crate) struct Floor {
 
 /// Reads the headers of all segments and decides what the log is. Reads the entries of sealed
 /// segments only if it has to look for marks.
-pub(super) fn scan<D: Disk>(
-    disk: &D,
-    names: &[String],
-    snapshot: Floor,
-) -> Result<Plan<D::File>, OpenError> {
-    let mut used: Vec<File<D::File>> = Vec::new();
-    let mut unused: Vec<File<D::File>> = Vec::new();
+pub(super) fn scan(disk: &dyn Disk, names: &[String], snapshot: Floor) -> Result<Plan, OpenError> {
+    let mut used: Vec<File> = Vec::new();
+    let mut unused: Vec<File> = Vec::new();
     let mut dead = Vec::new();
     let mut next_id = 1;
     for name in names {
@@ -250,7 +246,7 @@ pub(super) fn scan<D: Disk>(
 }
 
 /// Returns whether a file is a sealed segment whose header and table can be read.
-pub(super) fn is_sealed(name: &str, file: &impl DiskFile) -> bool {
+pub(super) fn is_sealed(name: &str, file: &dyn DiskFile) -> bool {
     let (bytes, len) = (file.bytes(), file.len());
     let ends_well = |tail: usize| file.is_readable(len.saturating_sub(tail as u64)..len);
     file.is_readable(0..header::HEADER as u64)
@@ -263,9 +259,9 @@ pub(super) fn is_sealed(name: &str, file: &impl DiskFile) -> bool {
 
 /// Opens a segment. One is sealed only after all of it was flushed, so the system's cache has what
 /// the disk has. Its entries are checked when they are needed.
-fn open<D: Disk>(disk: &D, name: &str) -> std::io::Result<D::File> {
+fn open(disk: &dyn Disk, name: &str) -> std::io::Result<Box<dyn DiskFile>> {
     let file = disk.open_unread(name)?;
-    if is_sealed(name, &file) {
+    if is_sealed(name, &*file) {
         return Ok(file);
     }
     // The system keeps pages that are mapped.
@@ -287,7 +283,7 @@ fn missing_name(names: &[String], id: u32) -> String {
 /// install that the snapshot does not know was never finished. Of two versions of a segment the
 /// higher one is complete, or it would not have its name. (No chain leads to segments that were
 /// merged into another one, nor to the log before an install.)
-fn superseded<F>(used: &mut Vec<File<F>>, base: (u32, u32)) -> Vec<String> {
+fn superseded(used: &mut Vec<File>, base: (u32, u32)) -> Vec<String> {
     let mut highest = std::collections::BTreeMap::new();
     for file in used.iter() {
         let version = highest.entry(file.header.id).or_insert(0);
@@ -306,7 +302,7 @@ fn superseded<F>(used: &mut Vec<File<F>>, base: (u32, u32)) -> Vec<String> {
 }
 
 /// Rejects a log that does not match the snapshot, because neither alone says what the state was.
-fn check_floor<F>(plan: &Plan<F>, snapshot: Floor) -> Result<(), OpenError> {
+fn check_floor(plan: &Plan, snapshot: Floor) -> Result<(), OpenError> {
     let wrong = |file: &str, index, reason| {
         Err(OpenError::Corrupt(Corrupt { file: file.to_owned(), offset: 0, index, reason }))
     };
@@ -340,7 +336,7 @@ fn check_floor<F>(plan: &Plan<F>, snapshot: Floor) -> Result<(), OpenError> {
 
 /// Returns the ids of `top` and of the segments that it leads back to, oldest first. If one of them
 /// is missing, returns its id and first index as the error.
-fn chain_of<F>(used: &[File<F>], top: &File<F>) -> Result<Vec<u32>, (u32, u64)> {
+fn chain_of(used: &[File], top: &File) -> Result<Vec<u32>, (u32, u64)> {
     let mut chain = vec![top.header.id];
     let mut above = &top.header;
     while above.prev != 0 {
@@ -360,12 +356,12 @@ fn chain_of<F>(used: &[File<F>], top: &File<F>) -> Result<Vec<u32>, (u32, u64)> 
 }
 
 /// Reads the segments of a complete chain and finds the end of the log.
-fn read_chain<F: DiskFile>(
-    used: Vec<File<F>>,
-    unused: &[File<F>],
+fn read_chain(
+    used: Vec<File>,
+    unused: &[File],
     chain: &[u32],
     [covered, floor]: [u64; 2],
-    plan: &mut Plan<F>,
+    plan: &mut Plan,
 ) -> Result<(), OpenError> {
     let mut contents = Vec::new();
     let mut term = 0;
@@ -425,15 +421,15 @@ fn read_chain<F: DiskFile>(
     Ok(())
 }
 
-fn find<F>(used: &[File<F>], id: u32) -> &File<F> {
+fn find(used: &[File], id: u32) -> &File {
     let i = used.partition_point(|file| file.header.id < id);
     &used[i]
 }
 
 /// Reads one segment of the log, in which only entries below `bound` count. Returns its contents
 /// and its last index.
-fn read_segment<F: DiskFile>(
-    file: &File<F>,
+fn read_segment(
+    file: &File,
     covered: u64,
     bound: Option<u64>,
 ) -> Result<(Content, u64), OpenError> {
@@ -467,13 +463,7 @@ fn read_segment<F: DiskFile>(
 
 /// Returns the highest index that is recorded as flushed: by `floor`, behind `offset` in `file`, or
 /// in files with a higher id.
-fn marks_above<F: DiskFile>(
-    used: &[File<F>],
-    unused: &[File<F>],
-    file: &File<F>,
-    offset: u32,
-    floor: u64,
-) -> u64 {
+fn marks_above(used: &[File], unused: &[File], file: &File, offset: u32, floor: u64) -> u64 {
     let mut highest = floor.max(file.marks(offset));
     for other in used.iter().filter(|o| o.header.id > file.header.id) {
         highest = highest.max(other.marks(0));

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::bytes::{at, narrow, put};
-use crate::disk::{Disk, DiskFile, Trail};
+use crate::disk::{Disk, DiskFile, Flush, Trail};
 use crate::entry::{self, Bad, EntryRef};
 use crate::error::Corrupt;
 use crate::log::buffer::Buffer;
@@ -73,8 +73,8 @@ impl Left {
 
 #[derive(Debug)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
-pub(crate) struct Segment<F> {
-    pub(crate) file: F,
+pub(crate) struct Segment {
+    pub(crate) file: Box<dyn DiskFile>,
     /// Empty unless this is the active segment, or was opened from a [`Source`] of that.
     pub(super) buffer: Buffer,
     /// Header as last written to the file.
@@ -100,9 +100,9 @@ pub(crate) struct Segment<F> {
     pub(crate) left: Left,
 }
 
-impl<F: DiskFile> Segment<F> {
+impl Segment {
     /// Creates a segment without entries and writes its header.
-    pub(crate) fn blank(file: F, header: SegmentHeader) -> Segment<F> {
+    pub(crate) fn blank(file: Box<dyn DiskFile>, header: SegmentHeader) -> Segment {
         let (last, end) = (header.first - 1, narrow(header::HEADER));
         let mut segment = Segment::found(file, header, last, end, Places::Offsets(Vec::new()), 0);
         segment.write_header();
@@ -111,13 +111,13 @@ impl<F: DiskFile> Segment<F> {
 
     /// Creates a segment as found at open, with all of it durable.
     pub(crate) fn found(
-        file: F,
+        file: Box<dyn DiskFile>,
         header: SegmentHeader,
         last: u64,
         end: u32,
         places: Places,
         runs: usize,
-    ) -> Segment<F> {
+    ) -> Segment {
         Segment {
             file,
             buffer: Buffer::default(),
@@ -209,7 +209,7 @@ impl<F: DiskFile> Segment<F> {
     pub(crate) fn append(&mut self, entry: EntryRef<'_>, mark: u64, new_term: bool) {
         let offset = self.end;
         let head = entry::encode(entry, mark, self.header.salt, offset);
-        self.buffer.append(&mut self.file, offset, &head, entry.data);
+        self.buffer.append(&mut *self.file, offset, &head, entry.data);
         self.mark_dirty(offset, head.len() + entry.data.len());
         if let Places::Offsets(offsets) = &mut self.places {
             offsets.push(offset);
@@ -223,7 +223,7 @@ impl<F: DiskFile> Segment<F> {
 
     /// Passes all entries to the system, so that they outlive the process.
     pub(crate) fn write_buffer(&mut self) {
-        self.buffer.write_to(&mut self.file);
+        self.buffer.write_to(&mut *self.file);
     }
 
     /// Does the same if a flush follows soon.
@@ -238,7 +238,7 @@ impl<F: DiskFile> Segment<F> {
     /// Ends the appends, and removes the entries above `last`, which is at least the first index.
     /// Their bytes stay: on the disk, the header of the next segment marks the end of this one.
     pub(crate) fn cut(&mut self, last: u64) {
-        std::mem::take(&mut self.buffer).write_to(&mut self.file);
+        std::mem::take(&mut self.buffer).write_to(&mut *self.file);
         self.last = last;
         let count = self.count();
         if let Places::Offsets(offsets) = &mut self.places {
@@ -296,7 +296,7 @@ impl<F: DiskFile> Segment<F> {
 
     /// Returns a job that makes everything written since the last capture durable, if there is
     /// anything.
-    pub(crate) fn capture(&mut self) -> Option<F::Flush> {
+    pub(crate) fn capture(&mut self) -> Option<Box<dyn Flush>> {
         self.write_for_flush();
         let head = 0..narrow(header::HEADER);
         let lazy = std::mem::take(&mut self.lazy).then_some(head);
@@ -346,7 +346,7 @@ impl<F: DiskFile> Segment<F> {
         }
         let mut trail = Trail::at(end);
         unused.chunks(ZEROS.len()).enumerate().any(|(i, page)| {
-            trail.follow(&self.file, end + i * ZEROS.len());
+            trail.follow(&*self.file, end + i * ZEROS.len());
             !ZEROS.starts_with(page)
         })
     }
@@ -354,7 +354,7 @@ impl<F: DiskFile> Segment<F> {
     /// Moves the trail of a reader to the entry at `index`.
     pub(crate) fn follow(&self, trail: &mut Trail, index: u64) {
         if let Some(offset) = self.offset(index) {
-            trail.follow(&self.file, at(offset));
+            trail.follow(&*self.file, at(offset));
         }
     }
 
@@ -513,7 +513,7 @@ pub(crate) struct Source {
 
 impl Source {
     /// Maps the file. Entries appended since this was created are not visible.
-    pub(crate) fn open<D: Disk>(&self, disk: &D) -> std::io::Result<Segment<D::File>> {
+    pub(crate) fn open(&self, disk: &dyn Disk) -> std::io::Result<Segment> {
         let file = disk.read(&header::name(self.header.id, self.header.version))?;
         let (places, runs) = (self.places.clone(), self.places.runs().len());
         let found = Segment::found(file, self.header.clone(), self.last, self.end, places, runs);
@@ -527,7 +527,7 @@ fn narrow64(count: u64) -> usize {
 }
 
 /// Writes the header of a new segment to a file that is not used as a segment yet.
-pub(crate) fn write_new_header<F: DiskFile>(file: &mut F, header: &SegmentHeader) {
+pub(crate) fn write_new_header(file: &mut dyn DiskFile, header: &SegmentHeader) {
     let mut sector = [0; header::HEADER];
     put(&mut sector, 0, &header.encode());
     file.write(0, &sector);

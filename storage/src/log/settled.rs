@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::bytes::narrow;
-use crate::disk::Disk;
+use crate::disk::DiskFile;
 use crate::entry::EntryRef;
 use crate::error::{AppendError, Corrupt};
 use crate::log::compaction::{self, Bounds, Compacted, CompactionJob, Kind, MOST_SOURCES, Output};
@@ -48,7 +48,7 @@ impl Estimate {
     }
 }
 
-impl<D: Disk> Log<D> {
+impl Log {
     pub(crate) fn base(&self) -> (u32, u32) {
         self.base
     }
@@ -84,7 +84,7 @@ impl<D: Disk> Log<D> {
     /// Returns the entry that a snapshot refers to.
     pub(crate) fn referred(
         &self,
-        snapshot: &SnapshotFile<D::File>,
+        snapshot: &SnapshotFile,
         index: u64,
         hint: &mut usize,
     ) -> Result<Option<EntryRef<'_>>, Corrupt> {
@@ -109,7 +109,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Marks every entry up to the snapshot as released, except those that the snapshot refers to.
-    pub(crate) fn release_unreferred(&mut self, snapshot: &SnapshotFile<D::File>) {
+    pub(crate) fn release_unreferred(&mut self, snapshot: &SnapshotFile) {
         let through = snapshot.info().index;
         let mut next = 0;
         for segment in self.segments.iter_mut().take_while(|segment| segment.first() <= through) {
@@ -129,7 +129,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Estimates what a compaction would drop that keeps everything that `keep` refers to.
-    fn estimate(&self, i: usize, keep: &[Arc<SnapshotFile<D::File>>]) -> Estimate {
+    fn estimate(&self, i: usize, keep: &[Arc<SnapshotFile>]) -> Estimate {
         let segment = &self.segments[i];
         let entries = segment.entries();
         // An entry counts once for each snapshot that refers to it. So less may be dropped while
@@ -148,7 +148,7 @@ impl<D: Disk> Log<D> {
 
     /// Returns whether a compaction would copy much of a segment that is still being overwritten.
     /// After the next snapshot, it will probably have to copy less.
-    fn is_dying(&self, i: usize, snapshot: &SnapshotFile<D::File>) -> bool {
+    fn is_dying(&self, i: usize, snapshot: &SnapshotFile) -> bool {
         let segment = &self.segments[i];
         let [from, to] =
             [segment.first(), segment.last + 1].map(|at| snapshot.references_below(at));
@@ -165,8 +165,8 @@ impl<D: Disk> Log<D> {
     pub(crate) fn plan_minor(
         &self,
         bounds: Bounds,
-        keep: Vec<Arc<SnapshotFile<D::File>>>,
-    ) -> Option<CompactionJob<D>> {
+        keep: Vec<Arc<SnapshotFile>>,
+    ) -> Option<CompactionJob> {
         let size = self.make.size as usize;
         let youngest = self.eligible(bounds.through).checked_sub(1)?;
         let waits = keep.first().is_some_and(|snapshot| self.is_dying(youngest, snapshot));
@@ -205,8 +205,8 @@ impl<D: Disk> Log<D> {
     pub(crate) fn plan_major(
         &self,
         bounds: Bounds,
-        keep: Vec<Arc<SnapshotFile<D::File>>>,
-    ) -> Option<CompactionJob<D>> {
+        keep: Vec<Arc<SnapshotFile>>,
+    ) -> Option<CompactionJob> {
         let eligible = self.eligible(bounds.through);
         let sources =
             self.segments[..eligible].iter().map(|segment| segment.source(u64::MAX)).collect();
@@ -218,8 +218,8 @@ impl<D: Disk> Log<D> {
         kind: Kind,
         bounds: Bounds,
         sources: VecDeque<Source>,
-        keep: Vec<Arc<SnapshotFile<D::File>>>,
-    ) -> CompactionJob<D> {
+        keep: Vec<Arc<SnapshotFile>>,
+    ) -> CompactionJob {
         CompactionJob {
             disk: self.disk.clone(),
             kind,
@@ -245,7 +245,7 @@ impl<D: Disk> Log<D> {
 
     /// Puts the new versions into use. The next flush job deletes the files that they replace.
     /// Returns whether there is something to flush.
-    pub(crate) fn compacted(&mut self, compacted: Compacted<D>) -> bool {
+    pub(crate) fn compacted(&mut self, compacted: Compacted) -> bool {
         if compacted.epoch != self.epoch {
             // These versions belong to a log that has been replaced since.
             self.dead.extend(compacted.outputs.iter().map(|output| output.segment.name()));
@@ -266,12 +266,12 @@ impl<D: Disk> Log<D> {
         changed
     }
 
-    fn replace(&mut self, output: Output<D::File>) {
+    fn replace(&mut self, output: Output) {
         let mut new = output.segment;
         let from = self.segments.partition_point(|s| s.header.id < output.replaces[0].0);
         let range = from..from + output.replaces.len();
         self.expose(new.last);
-        let old: Vec<Segment<D::File>> = self.segments.drain(range.clone()).collect();
+        let old: Vec<Segment> = self.segments.drain(range.clone()).collect();
         let same =
             old.iter().map(|s| (s.header.id, s.header.version)).eq(output.replaces.iter().copied());
         assert!(same, "a new version takes the place of what it was made from");
@@ -295,7 +295,9 @@ impl<D: Disk> Log<D> {
 
     /// Creates the file of the next segment. [`Log::install`] needs a new one even if there is a
     /// segment created ahead, because ids rise along the log.
-    pub(crate) fn next_segment(&mut self) -> Result<(D::File, SegmentHeader), AppendError> {
+    pub(crate) fn next_segment(
+        &mut self,
+    ) -> Result<(Box<dyn DiskFile>, SegmentHeader), AppendError> {
         self.check()?;
         let header = self.make.header(self.next_id);
         self.next_id += 1;
@@ -309,9 +311,9 @@ impl<D: Disk> Log<D> {
     /// The flush job that makes this durable deletes the old files.
     pub(crate) fn install(
         &mut self,
-        segments: Vec<Segment<D::File>>,
+        segments: Vec<Segment>,
         runs: Vec<(u64, u64)>,
-        next: (D::File, SegmentHeader),
+        next: (Box<dyn DiskFile>, SegmentHeader),
     ) {
         if let Some((_, spare)) = self.spare.take() {
             self.dead.push(header::name(spare.id, spare.version));

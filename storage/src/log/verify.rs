@@ -1,6 +1,6 @@
 //! Reading all entries, for the offline check.
 
-use crate::disk::{Disk, DiskFile};
+use crate::disk::Disk;
 use crate::entry::{self, Bad, EntryRef};
 use crate::error::{Corrupt, OpenError};
 use crate::log::header::SegmentHeader;
@@ -9,7 +9,7 @@ use crate::log::sparse::Sparse;
 use crate::log::table::Table;
 
 /// Checks every entry of a segment.
-pub(crate) fn verify<F: DiskFile>(part: &Part<F>) -> (Walk, Option<Corrupt>) {
+pub(crate) fn verify(part: &Part) -> (Walk, Option<Corrupt>) {
     if let Content::Sparse(table) = &part.content {
         return verify_sparse(part, table);
     }
@@ -25,7 +25,7 @@ pub(crate) fn verify<F: DiskFile>(part: &Part<F>) -> (Walk, Option<Corrupt>) {
 }
 
 /// Checks every entry of a segment with holes.
-fn verify_sparse<F: DiskFile>(part: &Part<F>, table: &Sparse) -> (Walk, Option<Corrupt>) {
+fn verify_sparse(part: &Part, table: &Sparse) -> (Walk, Option<Corrupt>) {
     let (bytes, salt) = (part.file.file.bytes(), part.file.header.salt);
     let mut walk = Walk { end: table.end, runs: table.runs.clone(), ..Walk::default() };
     for position in 0..table.count {
@@ -46,7 +46,7 @@ fn verify_sparse<F: DiskFile>(part: &Part<F>, table: &Sparse) -> (Walk, Option<C
 }
 
 /// Returns the offset of the entry at `index` in a segment of the log, or `None` if there is none.
-fn place<F: DiskFile>(part: &Part<F>, index: u64) -> Option<u32> {
+fn place(part: &Part, index: u64) -> Option<u32> {
     let first = part.file.header.first;
     if index < first || index > part.last {
         return None;
@@ -64,7 +64,7 @@ fn place<F: DiskFile>(part: &Part<F>, index: u64) -> Option<u32> {
 }
 
 /// Returns the entry at `index` of a log, or `None` if it is missing or damaged. For offline use.
-pub(crate) fn entry_at<F: DiskFile>(parts: &[Part<F>], index: u64) -> Option<EntryRef<'_>> {
+pub(crate) fn entry_at(parts: &[Part], index: u64) -> Option<EntryRef<'_>> {
     let i = parts.partition_point(|part| part.file.header.first <= index).checked_sub(1)?;
     let (part, offset) = (&parts[i], place(&parts[i], index)?);
     let (_, entry) = entry::read(part.file.file.bytes(), offset, part.file.header.salt).ok()?;
@@ -81,7 +81,7 @@ pub(crate) struct Alone {
 }
 
 /// Checks a single file by itself. Returns `None` if it is unused.
-pub(crate) fn inspect_alone<D: Disk>(disk: &D, name: &str) -> Result<Option<Alone>, OpenError> {
+pub(crate) fn inspect_alone(disk: &dyn Disk, name: &str) -> Result<Option<Alone>, OpenError> {
     let file = disk.open(name).map_err(|source| OpenError::open(name, source))?;
     let header = match SegmentHeader::decode(name, file.bytes())? {
         Some(header) if header.first > 0 => header,

@@ -40,8 +40,8 @@ impl Contents {
 
 /// A settled segment that is being written. Nothing in it counts before all of it is durable.
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
-pub(crate) struct Writer<F> {
-    file: F,
+pub(crate) struct Writer {
+    file: Box<dyn DiskFile>,
     buffer: Buffer,
     header: SegmentHeader,
     runs: Vec<(u64, u64)>,
@@ -49,16 +49,16 @@ pub(crate) struct Writer<F> {
     end: u32,
 }
 
-impl<F: DiskFile> Writer<F> {
+impl Writer {
     /// Creates the file `name` for `contents`. `header` has the indexes that the segment covers
     /// (`first` to `mark`) and its predecessor; `runs` has the terms of these indexes.
-    pub(crate) fn create<D: Disk<File = F>>(
-        disk: &D,
+    pub(crate) fn create(
+        disk: &dyn Disk,
         name: &str,
         mut header: SegmentHeader,
         contents: Contents,
         runs: Vec<(u64, u64)>,
-    ) -> io::Result<Writer<F>> {
+    ) -> io::Result<Writer> {
         header.size = u32::try_from(contents.size(runs.len())).map_err(|_| {
             io::Error::new(io::ErrorKind::FileTooLarge, "a segment of more than 4 GiB")
         })?;
@@ -90,7 +90,7 @@ impl<F: DiskFile> Writer<F> {
 
     fn put(&mut self, index: u64, head: &[u8], data: &[u8]) {
         debug_assert!(self.taken.last().is_none_or(|last| last.0 < index), "entries in order");
-        self.buffer.append(&mut self.file, self.end, head, data);
+        self.buffer.append(&mut *self.file, self.end, head, data);
         self.taken.push((index, self.end));
         self.end += narrow(entry::footprint(data.len()));
     }
@@ -99,12 +99,12 @@ impl<F: DiskFile> Writer<F> {
     pub(crate) fn push_flushing(&mut self, entry: EntryRef<'_>) -> io::Result<()> {
         let start = at(self.end);
         self.push(entry);
-        flush_piece(&self.file, start..at(self.end))
+        flush_piece(&*self.file, start..at(self.end))
     }
 
     /// Writes the table and the header, without a flush.
-    pub(crate) fn finish(mut self) -> Segment<F> {
-        self.buffer.write_to(&mut self.file);
+    pub(crate) fn finish(mut self) -> Segment {
+        self.buffer.write_to(&mut *self.file);
         let (header, runs) = (self.header, self.runs);
         if header.sparse {
             let hole = highest_hole(&self.taken, header.first, header.mark);
@@ -132,12 +132,12 @@ impl<F: DiskFile> Writer<F> {
     }
 
     fn done(
-        mut file: F,
+        mut file: Box<dyn DiskFile>,
         header: SegmentHeader,
         end: u32,
         places: Places,
         runs: usize,
-    ) -> Segment<F> {
+    ) -> Segment {
         file.write(0, &header.encode());
         let last = header.mark;
         Segment::found(file, header, last, end, places, runs)

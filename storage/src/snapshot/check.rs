@@ -1,7 +1,7 @@
 //! The check of a snapshot's file while its server runs.
 
 use crate::bytes::u32_at;
-use crate::disk::{DiskFile, FileReader};
+use crate::disk::FileReader;
 use crate::snapshot::file::{BLOCK, HEADER, Head, SnapshotFile, SnapshotInfo};
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ impl std::fmt::Debug for SnapshotCheck {
 }
 
 impl SnapshotCheck {
-    pub(crate) fn of<F: DiskFile>(snapshot: &SnapshotFile<F>) -> Option<Self> {
+    pub(crate) fn of(snapshot: &SnapshotFile) -> Option<Self> {
         let sums = snapshot.reference_at(snapshot.references());
         Some(Self { reader: snapshot.file.reader()?.into(), head: snapshot.head, sums })
     }

@@ -310,22 +310,29 @@ fn assemble(mut head: Head, front: Vec<u8>, mut payload: Vec<u8>) -> Vec<u8> {
 /// A snapshot whose header and tables were checked.
 #[derive(Debug)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
-pub(crate) struct SnapshotFile<F> {
+pub(crate) struct SnapshotFile {
     pub(crate) name: &'static str,
-    pub(crate) file: F,
+    pub(crate) file: Box<dyn DiskFile>,
     pub(crate) head: Head,
     /// The number of references below some indexes; see [`count_below`](Self::count_below).
     below: BTreeMap<u64, usize>,
 }
 
-impl<F: DiskFile> SnapshotFile<F> {
+impl SnapshotFile {
     /// Wraps a file that the caller has written, or checks later.
-    pub(crate) fn unchecked(name: &'static str, file: F, head: Head) -> SnapshotFile<F> {
+    pub(crate) fn unchecked(
+        name: &'static str,
+        file: Box<dyn DiskFile>,
+        head: Head,
+    ) -> SnapshotFile {
         SnapshotFile { name, file, head, below: BTreeMap::new() }
     }
 
     /// Checks the header and the tables. The payload is checked when it is read.
-    pub(crate) fn new(name: &'static str, file: F) -> Result<SnapshotFile<F>, OpenError> {
+    pub(crate) fn new(
+        name: &'static str,
+        file: Box<dyn DiskFile>,
+    ) -> Result<SnapshotFile, OpenError> {
         let head = Head::decode(name, file.bytes(), file.len())?;
         let found = SnapshotFile::unchecked(name, file, head);
         found.check_tables()?;
@@ -406,7 +413,7 @@ impl<F: DiskFile> SnapshotFile<F> {
         let mut trail = Trail::default();
         for first in firsts {
             let count = self.references_below(first);
-            trail.follow(&self.file, self.reference_at(count));
+            trail.follow(&*self.file, self.reference_at(count));
             self.below.insert(first, count);
         }
     }
@@ -451,14 +458,14 @@ impl<F: DiskFile> SnapshotFile<F> {
 
     /// Releases the pages that a reader has passed, which now reads this range of the file.
     pub(crate) fn release_behind(&self, range: Range<usize>) {
-        Trail::at(range.start).follow(&self.file, range.end);
+        Trail::at(range.start).follow(&*self.file, range.end);
     }
 
     /// Checks the whole payload without keeping it in memory.
     pub(crate) fn check_payload(&self) -> Result<(), Corrupt> {
         let mut trail = Trail::default();
         (0..self.head.blocks()).try_for_each(|i| {
-            trail.follow(&self.file, self.head.front() + i * BLOCK);
+            trail.follow(&*self.file, self.head.front() + i * BLOCK);
             self.block(i).map(drop)
         })
     }

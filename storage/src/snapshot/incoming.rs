@@ -5,9 +5,10 @@
 //! log in use, and a single rename then makes it the log.
 
 use std::io;
+use std::sync::Arc;
 
 use crate::bytes::narrow;
-use crate::disk::{Disk, DiskFile, Flush};
+use crate::disk::Disk;
 use crate::entry::EntryRef;
 use crate::error::{AppendError, Corrupt, OpenError};
 use crate::log::compaction::runs_between;
@@ -85,9 +86,9 @@ struct Group {
 /// is `Send`, but all it does is copy into memory. To give up, pass it to
 /// [`Storage::abandon`](crate::Storage::abandon).
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
-pub struct Incoming<D: Disk> {
-    disk: D,
-    snapshot: SnapshotFile<D::File>,
+pub struct Incoming {
+    disk: Arc<dyn Disk>,
+    snapshot: SnapshotFile,
     received: u64,
     begun: Begun,
     groups: Vec<Group>,
@@ -95,12 +96,12 @@ pub struct Incoming<D: Disk> {
     first_id: u32,
     /// Number of the next reference.
     next: usize,
-    writer: Option<Writer<D::File>>,
-    segments: Vec<Segment<D::File>>,
+    writer: Option<Writer>,
+    segments: Vec<Segment>,
     made: Vec<String>,
 }
 
-impl<D: Disk> std::fmt::Debug for Incoming<D> {
+impl std::fmt::Debug for Incoming {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Incoming")
             .field("info", &self.info())
@@ -111,19 +112,23 @@ impl<D: Disk> std::fmt::Debug for Incoming<D> {
 
 /// Fails early if an install would fill the disk in vain. It has `taken` some of its bytes already.
 /// It may use the reserve, since nothing else can free the old log.
-fn require_room(disk: &impl Disk, needed: u64, taken: u64) -> Result<(), InstallError> {
+fn require_room(disk: &dyn Disk, needed: u64, taken: u64) -> Result<(), InstallError> {
     match disk.available() {
         Ok(free) if free < needed - taken => Err(InstallError::NoRoom(needed)),
         _ => Ok(()),
     }
 }
 
-impl<D: Disk> Incoming<D> {
+impl Incoming {
     /// Starts with the first bytes of the file, which must contain the header.
-    pub(crate) fn begin(disk: D, first: &[u8], begun: Begun) -> Result<Incoming<D>, InstallError> {
-        let head = Incoming::<D>::peek(first)?;
-        crate::log::compaction::remove_leftover(&disk, RECEIVING)?;
-        require_room(&disk, head.info.size.saturating_add(begun.segment_size as u64), 0)?;
+    pub(crate) fn begin(
+        disk: Arc<dyn Disk>,
+        first: &[u8],
+        begun: Begun,
+    ) -> Result<Incoming, InstallError> {
+        let head = Incoming::peek(first)?;
+        crate::log::compaction::remove_leftover(&*disk, RECEIVING)?;
+        require_room(&*disk, head.info.size.saturating_add(begun.segment_size as u64), 0)?;
         let file = disk.create(RECEIVING, head.info.size)?;
         Ok(Incoming {
             disk,
@@ -177,7 +182,7 @@ impl<D: Disk> Incoming<D> {
         self.received += bytes.len() as u64;
         if before < front && self.received >= front {
             // The header in the file must be the one with which the install started.
-            let head = Incoming::<D>::peek(&self.snapshot.file.bytes()[..HEADER])?;
+            let head = Incoming::peek(&self.snapshot.file.bytes()[..HEADER])?;
             if head != self.snapshot.head {
                 return Err(InstallError::Unusable("another snapshot's bytes".to_owned()));
             }
@@ -185,7 +190,7 @@ impl<D: Disk> Incoming<D> {
             self.groups = self.plan()?;
             let sizes = self.groups.iter().map(|group| group.contents.size(head.runs));
             let more: u64 = sizes.chain([self.begun.segment_size]).map(|size| size as u64).sum();
-            require_room(&self.disk, info.size + more, info.size)?;
+            require_room(&*self.disk, info.size + more, info.size)?;
         }
         Ok(self.received >= front)
     }
@@ -275,7 +280,7 @@ impl<D: Disk> Incoming<D> {
     fn write_next(
         &mut self,
         index: u64,
-        write: impl FnOnce(&mut Writer<D::File>),
+        write: impl FnOnce(&mut Writer),
     ) -> Result<(), InstallError> {
         while self.groups[self.segments.len()].last < index {
             self.close()?;
@@ -314,7 +319,7 @@ impl<D: Disk> Incoming<D> {
         };
         let name = segment_name(id, 1);
         let runs = runs_between(&self.snapshot.runs(), group.first, group.last);
-        self.writer = Some(Writer::create(&self.disk, &name, header, group.contents, runs)?);
+        self.writer = Some(Writer::create(&*self.disk, &name, header, group.contents, runs)?);
         self.made.push(name);
         Ok(())
     }
@@ -342,7 +347,7 @@ impl<D: Disk> Incoming<D> {
     }
 
     /// Returns a job that makes the finished snapshot durable next to the log in use.
-    pub(crate) fn into_job(self) -> StageJob<D> {
+    pub(crate) fn into_job(self) -> StageJob {
         StageJob { incoming: self }
     }
 
@@ -353,11 +358,11 @@ impl<D: Disk> Incoming<D> {
 }
 
 /// A job that makes a received snapshot and its entries durable. It may run on any thread.
-pub struct StageJob<D: Disk> {
-    incoming: Incoming<D>,
+pub struct StageJob {
+    incoming: Incoming,
 }
 
-impl<D: Disk> std::fmt::Debug for StageJob<D> {
+impl std::fmt::Debug for StageJob {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("StageJob").field("info", &self.incoming.info()).finish_non_exhaustive()
     }
@@ -366,21 +371,21 @@ impl<D: Disk> std::fmt::Debug for StageJob<D> {
 /// A snapshot of another server that is complete and durable, but not in effect yet; pass it to
 /// [`Storage::install`](crate::Storage::install).
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
-pub struct Staged<D: Disk> {
-    pub(crate) snapshot: SnapshotFile<D::File>,
-    pub(crate) segments: Vec<Segment<D::File>>,
+pub struct Staged {
+    pub(crate) snapshot: SnapshotFile,
+    pub(crate) segments: Vec<Segment>,
     pub(crate) made: Vec<String>,
     pub(crate) epoch: u32,
 }
 
-impl<D: Disk> Staged<D> {
+impl Staged {
     /// Returns information about the snapshot.
     pub fn info(&self) -> SnapshotInfo {
         self.snapshot.info()
     }
 }
 
-impl<D: Disk> std::fmt::Debug for Staged<D> {
+impl std::fmt::Debug for Staged {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Staged").field("info", &self.info()).finish_non_exhaustive()
     }
@@ -388,14 +393,14 @@ impl<D: Disk> std::fmt::Debug for Staged<D> {
 
 /// A staged snapshot that was not installed, and the reason. Nothing has changed. Pass the snapshot
 /// to [`Storage::abandon_staged`](crate::Storage::abandon_staged), or retry.
-pub struct Refused<D: Disk> {
+pub struct Refused {
     /// The snapshot that was refused.
-    pub staged: Staged<D>,
+    pub staged: Staged,
     /// Reason for the refusal.
     pub reason: InstallError,
 }
 
-impl<D: Disk> std::fmt::Debug for Refused<D> {
+impl std::fmt::Debug for Refused {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Refused")
             .field("staged", &self.staged)
@@ -404,12 +409,12 @@ impl<D: Disk> std::fmt::Debug for Refused<D> {
     }
 }
 
-impl<D: Disk> StageJob<D> {
+impl StageJob {
     /// Checks the payload and makes everything durable. Blocks, and may run on any thread.
     ///
     /// # Errors
     /// [`InstallError::Unusable`], or any I/O error. The received files are then deleted.
-    pub fn run(self) -> Result<Staged<D>, InstallError> {
+    pub fn run(self) -> Result<Staged, InstallError> {
         let (disk, made) = (self.incoming.disk.clone(), self.incoming.made.clone());
         let result = self.steps();
         if result.is_err() {
@@ -421,7 +426,7 @@ impl<D: Disk> StageJob<D> {
         result
     }
 
-    fn steps(self) -> Result<Staged<D>, InstallError> {
+    fn steps(self) -> Result<Staged, InstallError> {
         let Incoming { disk, mut snapshot, begun, segments, made, .. } = self.incoming;
         snapshot.check_payload()?;
         for segment in &segments {

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::disk::{Disk, DiskFile};
+use crate::disk::Disk;
 use crate::error::WorkError;
 use crate::log::Log;
 use crate::log::compaction::remove_leftover;
@@ -44,48 +44,48 @@ impl From<Box<dyn SnapshotState>> for Contents {
 
 /// Writes a snapshot to a temporary file. [`Storage::take_snapshot`](crate::Storage::take_snapshot)
 /// creates it. Pass its result to [`Storage::snapshotted`](crate::Storage::snapshotted).
-pub struct SnapshotJob<D: Disk> {
-    disk: D,
+pub struct SnapshotJob {
+    disk: Arc<dyn Disk>,
     /// The mutex is never locked. It makes the job `Sync`.
     contents: Mutex<Contents>,
-    resolver: Resolver<D>,
+    resolver: Resolver,
     index: u64,
     term: u64,
     time: u64,
     runs: Vec<(u64, u64)>,
     base: (u32, u32),
     epoch: u32,
-    writer: Option<Writer<D::File>>,
+    writer: Option<Writer>,
 }
 
 /// A complete snapshot that is not in effect yet; pass it to
 /// [`Storage::snapshotted`](crate::Storage::snapshotted).
 #[must_use = "the snapshot never counts before `snapshotted` is called"]
-pub struct Written<D: Disk> {
-    pub(crate) file: SnapshotFile<D::File>,
+pub struct Written {
+    pub(crate) file: SnapshotFile,
     pub(crate) epoch: u32,
 }
 
-impl<D: Disk> std::fmt::Debug for SnapshotJob<D> {
+impl std::fmt::Debug for SnapshotJob {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SnapshotJob").field("index", &self.index).finish_non_exhaustive()
     }
 }
 
-impl<D: Disk> std::fmt::Debug for Written<D> {
+impl std::fmt::Debug for Written {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Written").field("info", &self.file.info()).finish_non_exhaustive()
     }
 }
 
-impl<D: Disk> SnapshotJob<D> {
+impl SnapshotJob {
     /// Creates a job. `term` is that of the snapshot's index, and `last` the snapshot before it.
     pub(crate) fn new(
-        disk: D,
-        log: &Log<D>,
+        disk: Arc<dyn Disk>,
+        log: &Log,
         (index, term, time): (u64, u64, u64),
         contents: Contents,
-        last: Option<Arc<SnapshotFile<D::File>>>,
+        last: Option<Arc<SnapshotFile>>,
     ) -> Self {
         Self {
             resolver: Resolver::new(disk.clone(), log, index, last),
@@ -105,7 +105,7 @@ impl<D: Disk> SnapshotJob<D> {
     ///
     /// # Errors
     /// See [`SnapshotJob::step`].
-    pub fn run(mut self) -> Result<Written<D>, WorkError> {
+    pub fn run(mut self) -> Result<Written, WorkError> {
         loop {
             if let Some(written) = self.step(usize::MAX)? {
                 return Ok(written);
@@ -120,7 +120,7 @@ impl<D: Disk> SnapshotJob<D> {
     /// [`WorkError::Missing`] if the snapshot refers to an entry that is not in the log, the damage
     /// of such an entry, or any I/O error. The job is then over, but its error must still be passed
     /// to [`Storage::snapshotted`](crate::Storage::snapshotted).
-    pub fn step(&mut self, bytes: usize) -> Result<Option<Written<D>>, WorkError> {
+    pub fn step(&mut self, bytes: usize) -> Result<Option<Written>, WorkError> {
         self.step_resting(bytes, &(Arc::new(|| true) as Rest))
     }
 
@@ -134,7 +134,7 @@ impl<D: Disk> SnapshotJob<D> {
         &mut self,
         bytes: usize,
         rest: &Rest,
-    ) -> Result<Option<Written<D>>, WorkError> {
+    ) -> Result<Option<Written>, WorkError> {
         let writer = match self.writer.take() {
             Some(begun) => begun,
             None => self.create(rest)?,
@@ -146,7 +146,7 @@ impl<D: Disk> SnapshotJob<D> {
     }
 
     /// Allocates the whole file, so that a full disk is noticed before anything is written.
-    fn create(&mut self, rest: &Rest) -> io::Result<Writer<D::File>> {
+    fn create(&mut self, rest: &Rest) -> io::Result<Writer> {
         let contents = self.contents.get_mut().unwrap_or_else(PoisonError::into_inner);
         let size = match &mut contents.payload {
             Some(Payload::Bytes(bytes, _)) => bytes.len(),
@@ -155,7 +155,7 @@ impl<D: Disk> SnapshotJob<D> {
         };
         let (references, runs) = (contents.references.0, self.runs.len());
         let head = Head::new(self.index, self.term, self.time, size, references, runs);
-        remove_leftover(&self.disk, WRITING)?;
+        remove_leftover(&*self.disk, WRITING)?;
         let file = self.disk.create(WRITING, head.info.size)?;
         Ok(Writer::new(file, Head { base: self.base, ..head }))
     }
@@ -164,10 +164,10 @@ impl<D: Disk> SnapshotJob<D> {
     /// memory the longer it lives.
     fn write(
         &mut self,
-        mut writer: Writer<D::File>,
+        mut writer: Writer,
         mut left: usize,
         rest: &Rest,
-    ) -> Result<Option<Written<D>>, WorkError> {
+    ) -> Result<Option<Written>, WorkError> {
         let contents = self.contents.get_mut().unwrap_or_else(PoisonError::into_inner);
         match contents.payload.take() {
             Some(Payload::Bytes(bytes, done)) if done < bytes.len() => {
@@ -201,11 +201,7 @@ impl<D: Disk> SnapshotJob<D> {
 }
 
 /// Lets a state write itself. That cannot be stopped, so its bytes are ignored after an error.
-fn encode<F: DiskFile>(
-    state: Box<dyn SnapshotState>,
-    writer: Writer<F>,
-    rest: Rest,
-) -> io::Result<Writer<F>> {
+fn encode(state: Box<dyn SnapshotState>, writer: Writer, rest: Rest) -> io::Result<Writer> {
     let interrupted = || io::Error::from(io::ErrorKind::Interrupted);
     let result = Arc::new(Mutex::new(Ok(writer)));
     let shared = Arc::clone(&result);

@@ -28,7 +28,6 @@ pub(crate) use incoming::Begun;
 pub(crate) use job::Contents;
 pub(crate) use source::referred;
 
-use crate::disk::DiskFile;
 use crate::error::Corrupt;
 
 /// A snapshot from the engine, to be written.
@@ -65,9 +64,9 @@ pub trait SnapshotState: Send {
 
 /// A complete snapshot under a temporary name.
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
-pub(crate) struct Commit<F> {
+pub(crate) struct Commit {
     pub(crate) from: &'static str,
-    pub(crate) snapshot: Arc<SnapshotFile<F>>,
+    pub(crate) snapshot: Arc<SnapshotFile>,
     /// Set while a flush job that renames it is outstanding.
     pub(crate) in_flight: bool,
     /// Set if it was given up in the meantime, together with the log.
@@ -85,25 +84,25 @@ pub(crate) enum Work {
 
 /// The snapshots that a storage knows.
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
-pub(crate) struct Snapshots<F> {
+pub(crate) struct Snapshots {
     /// The snapshot that the log builds on.
-    pub(crate) current: Option<Arc<SnapshotFile<F>>>,
+    pub(crate) current: Option<Arc<SnapshotFile>>,
     /// Set if the next flush must delete the file of a snapshot that was given up.
     pub(crate) forget: bool,
     /// The snapshot that the next flush makes durable.
-    pub(crate) commit: Option<Commit<F>>,
+    pub(crate) commit: Option<Commit>,
     pub(crate) work: Work,
     /// True if the file of `current` is damaged or missing. One at the same index may replace it.
     pub(crate) is_damaged: bool,
     /// Snapshots being streamed. The entries that they refer to stay.
-    streams: Vec<Weak<SnapshotFile<F>>>,
+    streams: Vec<Weak<SnapshotFile>>,
     /// Set if compaction ignores the snapshots.
     #[cfg(feature = "planted-bugs")]
     pub(crate) ignored: bool,
 }
 
-impl<F: DiskFile> Snapshots<F> {
-    pub(crate) fn new(current: Option<SnapshotFile<F>>) -> Snapshots<F> {
+impl Snapshots {
+    pub(crate) fn new(current: Option<SnapshotFile>) -> Snapshots {
         Snapshots {
             current: current.map(Arc::new),
             forget: false,
@@ -123,7 +122,7 @@ impl<F: DiskFile> Snapshots<F> {
     }
 
     /// Returns the snapshot that is becoming durable.
-    pub(crate) fn pending(&self) -> Option<&Commit<F>> {
+    pub(crate) fn pending(&self) -> Option<&Commit> {
         self.commit.as_ref().filter(|commit| !commit.dropped)
     }
 
@@ -139,7 +138,7 @@ impl<F: DiskFile> Snapshots<F> {
         self.commit.take().map(|commit| commit.from)
     }
 
-    pub(crate) fn stream(&mut self) -> Option<SnapshotStream<F>> {
+    pub(crate) fn stream(&mut self) -> Option<SnapshotStream> {
         let snapshot = Arc::clone(self.current.as_ref()?);
         self.streams.retain(|stream| stream.strong_count() > 0);
         self.streams.push(Arc::downgrade(&snapshot));
@@ -154,7 +153,7 @@ impl<F: DiskFile> Snapshots<F> {
     }
 
     /// Returns the snapshots whose references must stay in the log.
-    pub(crate) fn keep(&self) -> Vec<Arc<SnapshotFile<F>>> {
+    pub(crate) fn keep(&self) -> Vec<Arc<SnapshotFile>> {
         let mut keep: Vec<_> = self.current.iter().cloned().collect();
         for stream in self.streams.iter().filter_map(Weak::upgrade) {
             if !keep.iter().any(|other| Arc::ptr_eq(other, &stream)) {
@@ -167,23 +166,23 @@ impl<F: DiskFile> Snapshots<F> {
 
 /// A snapshot being sent to another server. While it (or a clone) exists, compaction keeps the
 /// entries that it refers to, even after a newer snapshot has replaced it.
-pub struct SnapshotStream<F: DiskFile> {
-    snapshot: Arc<SnapshotFile<F>>,
+pub struct SnapshotStream {
+    snapshot: Arc<SnapshotFile>,
 }
 
-impl<F: DiskFile> Clone for SnapshotStream<F> {
+impl Clone for SnapshotStream {
     fn clone(&self) -> Self {
         SnapshotStream { snapshot: Arc::clone(&self.snapshot) }
     }
 }
 
-impl<F: DiskFile> std::fmt::Debug for SnapshotStream<F> {
+impl std::fmt::Debug for SnapshotStream {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SnapshotStream").field("info", &self.info()).finish_non_exhaustive()
     }
 }
 
-impl<F: DiskFile> SnapshotStream<F> {
+impl SnapshotStream {
     /// Returns information about the snapshot being streamed.
     pub fn info(&self) -> SnapshotInfo {
         self.snapshot.info()

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::bytes::at;
-use crate::disk::{Disk, DiskFile, Trail};
+use crate::disk::{Disk, Trail};
 use crate::entry;
 use crate::error::{Corrupt, WorkError};
 use crate::log::{Log, LogReader, Segment, Source};
@@ -20,8 +20,8 @@ const COPIED: usize = 16;
 /// A snapshot, while its tables are checked. They may have changed since they were written.
 #[derive(Debug)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
-pub(crate) struct Unchecked<F> {
-    snapshot: Arc<SnapshotFile<F>>,
+pub(crate) struct Unchecked {
+    snapshot: Arc<SnapshotFile>,
     /// The number of references that are passed, and the size of their entries in bytes.
     next: usize,
     entries: u64,
@@ -30,8 +30,8 @@ pub(crate) struct Unchecked<F> {
     checksum: u32,
 }
 
-impl<F: DiskFile> Unchecked<F> {
-    pub(crate) fn new(snapshot: Arc<SnapshotFile<F>>) -> Self {
+impl Unchecked {
+    pub(crate) fn new(snapshot: Arc<SnapshotFile>) -> Self {
         Self { snapshot, next: 0, entries: 0, offset: HEADER, checksum: 0 }
     }
 
@@ -57,8 +57,8 @@ impl<F: DiskFile> Unchecked<F> {
 }
 
 /// The last snapshot, whose references spare the next one from reading the same entries again.
-struct Earlier<F> {
-    snapshot: Arc<SnapshotFile<F>>,
+struct Earlier {
+    snapshot: Arc<SnapshotFile>,
     /// The number of its first reference that is not passed yet.
     next: usize,
     /// The number of parts that its entries are divided into, and the part that is read again.
@@ -67,9 +67,9 @@ struct Earlier<F> {
     trail: Trail,
 }
 
-impl<F: DiskFile> Earlier<F> {
+impl Earlier {
     /// Returns `None` if all its entries are to be read again. `index` is that of the new snapshot.
-    fn new(passed: Unchecked<F>, segment_size: u32, index: u64) -> Option<Self> {
+    fn new(passed: Unchecked, segment_size: u32, index: u64) -> Option<Self> {
         let Unchecked { snapshot, entries, checksum, .. } = passed;
         let parts = entries / (SCRUBBED * u64::from(segment_size));
         if parts < 2 || checksum != snapshot.info().checksum {
@@ -82,32 +82,32 @@ impl<F: DiskFile> Earlier<F> {
     /// Returns the reference to an entry, unless the entry must be read. Indexes must rise.
     fn reference(&mut self, index: u64) -> Option<Reference> {
         let is_known = self.snapshot.refers_from(&mut self.next, index);
-        self.trail.follow(&self.snapshot.file, self.snapshot.reference_at(self.next));
+        self.trail.follow(&*self.snapshot.file, self.snapshot.reference_at(self.next));
         let is_copied = is_known && index / STRIPE % self.parts != self.scrubbed;
         is_copied.then(|| self.snapshot.reference(self.next))
     }
 }
 
 /// Reads entries at rising indexes from a log that another thread appends to.
-struct Reader<D: Disk> {
-    disk: D,
+struct Reader {
+    disk: Arc<dyn Disk>,
     /// The log's segments, oldest first.
     sources: Vec<Source>,
-    open: Option<(usize, Segment<D::File>)>,
+    open: Option<(usize, Segment)>,
     trail: Trail,
 }
 
-impl<D: Disk> Reader<D> {
-    fn new(disk: D, sources: Vec<Source>) -> Reader<D> {
+impl Reader {
+    fn new(disk: Arc<dyn Disk>, sources: Vec<Source>) -> Reader {
         Reader { disk, sources, open: None, trail: Trail::default() }
     }
 
     /// Returns the segment with an entry.
-    fn segment(&mut self, index: u64) -> Result<&Segment<D::File>, WorkError> {
+    fn segment(&mut self, index: u64) -> Result<&Segment, WorkError> {
         let place = self.sources.partition_point(|source| source.header.first <= index);
         let place = place.checked_sub(1).ok_or(WorkError::Missing(index))?;
         if self.open.as_ref().is_none_or(|(open, _)| *open != place) {
-            self.open = Some((place, self.sources[place].open(&self.disk)?));
+            self.open = Some((place, self.sources[place].open(&*self.disk)?));
         }
         let (_, segment) = self.open.as_ref().ok_or(WorkError::Missing(index))?;
         segment.follow(&mut self.trail, index);
@@ -116,24 +116,24 @@ impl<D: Disk> Reader<D> {
 }
 
 /// Turns rising indexes into references.
-pub(super) struct Resolver<D: Disk> {
-    log: Reader<D>,
-    last: Option<Unchecked<D::File>>,
-    earlier: Option<Earlier<D::File>>,
+pub(super) struct Resolver {
+    log: Reader,
+    last: Option<Unchecked>,
+    earlier: Option<Earlier>,
     /// The last snapshot if its tables are intact.
-    intact: Option<Arc<SnapshotFile<D::File>>>,
+    intact: Option<Arc<SnapshotFile>>,
     reporter: LogReader,
     /// The index of the new snapshot.
     index: u64,
     segment_size: u32,
 }
 
-impl<D: Disk> Resolver<D> {
+impl Resolver {
     pub(super) fn new(
-        disk: D,
-        log: &Log<D>,
+        disk: Arc<dyn Disk>,
+        log: &Log,
         index: u64,
-        last: Option<Arc<SnapshotFile<D::File>>>,
+        last: Option<Arc<SnapshotFile>>,
     ) -> Self {
         let (segment_size, reporter) = (log.segment_size(), log.reporter());
         let (log, last) = (Reader::new(disk, log.sources(index)), last.map(Unchecked::new));

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use crate::disk::DiskFile;
 use crate::entry::EntryRef;
 use crate::error::Corrupt;
 use crate::log::Segment;
@@ -10,18 +9,18 @@ use crate::snapshot::SnapshotFile;
 
 /// A snapshot with its own mappings of the log, from which another thread can load a state. Nothing
 /// that happens to the storage changes it.
-pub struct SnapshotSource<F: DiskFile> {
-    pub(crate) snapshot: Arc<SnapshotFile<F>>,
-    pub(crate) segments: Vec<Segment<F>>,
+pub struct SnapshotSource {
+    pub(crate) snapshot: Arc<SnapshotFile>,
+    pub(crate) segments: Vec<Segment>,
 }
 
-impl<F: DiskFile> std::fmt::Debug for SnapshotSource<F> {
+impl std::fmt::Debug for SnapshotSource {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("SnapshotSource").field(&self.snapshot.info()).finish_non_exhaustive()
     }
 }
 
-impl<F: DiskFile> SnapshotSource<F> {
+impl SnapshotSource {
     /// Works like [`Storage::snapshot_payload`](crate::Storage::snapshot_payload).
     ///
     /// # Errors
@@ -39,9 +38,9 @@ impl<F: DiskFile> SnapshotSource<F> {
     }
 }
 
-pub(crate) fn referred<'a, F: DiskFile>(
-    snapshot: &SnapshotFile<F>,
-    segments: &'a [Segment<F>],
+pub(crate) fn referred<'a>(
+    snapshot: &SnapshotFile,
+    segments: &'a [Segment],
     index: u64,
     hint: &mut usize,
 ) -> Result<Option<EntryRef<'a>>, Corrupt> {

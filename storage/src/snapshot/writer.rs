@@ -3,12 +3,12 @@
 use std::io;
 
 use crate::bytes::align8;
-use crate::disk::{DiskFile, Flush, flush_piece};
+use crate::disk::{DiskFile, flush_piece};
 use crate::snapshot::file::{BLOCK, HEADER, Head, NAME, SnapshotFile};
 
 /// Fills a file of a known size through a buffer of one block.
-pub(super) struct Writer<F> {
-    file: F,
+pub(super) struct Writer {
+    file: Box<dyn DiskFile>,
     head: Head,
     /// The bytes that are not written yet, and their offset in the file.
     buffer: Vec<u8>,
@@ -21,8 +21,8 @@ fn wrong_size() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, "the state does not have the measured size")
 }
 
-impl<F: DiskFile> Writer<F> {
-    pub(super) fn new(file: F, head: Head) -> Self {
+impl Writer {
+    pub(super) fn new(file: Box<dyn DiskFile>, head: Head) -> Self {
         Self { file, head, buffer: Vec::new(), offset: head.front(), sums: Vec::new() }
     }
 
@@ -53,7 +53,7 @@ impl<F: DiskFile> Writer<F> {
         self.file.append(range.start as u64, &self.buffer, &[]);
         self.buffer.clear();
         self.offset = range.end;
-        flush_piece(&self.file, range)
+        flush_piece(&*self.file, range)
     }
 
     /// Ends the payload, and begins the tables with the runs of equal terms.
@@ -66,7 +66,7 @@ impl<F: DiskFile> Writer<F> {
     }
 
     /// Completes the file after the last reference, and makes it durable.
-    pub(super) fn finish(mut self) -> io::Result<SnapshotFile<F>> {
+    pub(super) fn finish(mut self) -> io::Result<SnapshotFile> {
         let mut sums = std::mem::take(&mut self.sums);
         sums.resize(align8(sums.len()), 0);
         self.push(&sums)?;

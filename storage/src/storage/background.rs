@@ -3,7 +3,6 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::disk::Disk;
 use crate::entry::EntryRef;
 use crate::error::{AppendError, Corrupt, WorkError};
 use crate::log::{Bounds, Compacted, CompactionJob, Lookup};
@@ -16,7 +15,7 @@ use crate::snapshot::{
 };
 use crate::storage::Storage;
 
-impl<D: Disk> Storage<D> {
+impl Storage {
     /// Returns information about the snapshot that the log builds on: the latest durable one, or
     /// one installed since.
     pub fn snapshot(&self) -> Option<SnapshotInfo> {
@@ -45,10 +44,10 @@ impl<D: Disk> Storage<D> {
     ///
     /// # Errors
     /// [`io::ErrorKind::NotFound`] if there is no snapshot, or any error of opening a segment.
-    pub fn snapshot_source(&self) -> io::Result<SnapshotSource<D::File>> {
+    pub fn snapshot_source(&self) -> io::Result<SnapshotSource> {
         let snapshot = self.snapshots.current.clone().ok_or(io::ErrorKind::NotFound)?;
         let sources = self.log.sources(snapshot.info().index);
-        let segments = sources.iter().map(|it| it.open(&self.disk)).collect::<io::Result<_>>()?;
+        let segments = sources.iter().map(|it| it.open(&*self.disk)).collect::<io::Result<_>>()?;
         Ok(SnapshotSource { snapshot, segments })
     }
 
@@ -131,7 +130,7 @@ impl<D: Disk> Storage<D> {
     ///
     /// # Panics
     /// Panics if the snapshot's index is not in the log.
-    pub fn take_snapshot(&mut self, snapshot: Snapshot) -> Option<SnapshotJob<D>> {
+    pub fn take_snapshot(&mut self, snapshot: Snapshot) -> Option<SnapshotJob> {
         self.snapshot_job(snapshot.index, snapshot.time, snapshot.into())
     }
 
@@ -142,7 +141,7 @@ impl<D: Disk> Storage<D> {
         index: u64,
         time: u64,
         state: Box<dyn SnapshotState>,
-    ) -> Option<SnapshotJob<D>> {
+    ) -> Option<SnapshotJob> {
         self.snapshot_job(index, time, state.into())
     }
 
@@ -152,7 +151,7 @@ impl<D: Disk> Storage<D> {
         is_idle && !self.has_failed() && !self.log.is_anew()
     }
 
-    fn snapshot_job(&mut self, index: u64, time: u64, what: Contents) -> Option<SnapshotJob<D>> {
+    fn snapshot_job(&mut self, index: u64, time: u64, what: Contents) -> Option<SnapshotJob> {
         let least = self.snapshots.floor() + u64::from(!self.snapshots.is_damaged);
         if !self.can_take_snapshot() || index < least {
             return None;
@@ -170,10 +169,7 @@ impl<D: Disk> Storage<D> {
     ///
     /// # Errors
     /// Passes on the error of the job. It is not fatal.
-    pub fn snapshotted(
-        &mut self,
-        result: Result<Written<D>, WorkError>,
-    ) -> Result<bool, WorkError> {
+    pub fn snapshotted(&mut self, result: Result<Written, WorkError>) -> Result<bool, WorkError> {
         self.snapshots.work = Work::Idle;
         let written = result?;
         if written.epoch != self.log.epoch() {
@@ -195,7 +191,7 @@ impl<D: Disk> Storage<D> {
 
     /// Returns the snapshot as a stream, to be sent to another server. The entries that it refers
     /// to stay in the log while the stream exists.
-    pub fn stream(&mut self) -> Option<SnapshotStream<D::File>> {
+    pub fn stream(&mut self) -> Option<SnapshotStream> {
         // A power cut may still undo a snapshot that was installed a moment ago, but its contents
         // are true.
         self.snapshots.stream()
@@ -249,7 +245,7 @@ impl<D: Disk> Storage<D> {
     /// Plans a compaction of segments that are worth it: those with many dead entries, merged with
     /// small neighbours. Returns `None` if there are none, if there is no durable snapshot, and
     /// while another snapshot or compaction is in progress.
-    pub fn plan_minor(&mut self, bounds: Bounds) -> Option<CompactionJob<D>> {
+    pub fn plan_minor(&mut self, bounds: Bounds) -> Option<CompactionJob> {
         let bounds = self.bounded(bounds)?;
         let job = self.log.plan_minor(bounds, self.snapshots.keep())?;
         self.snapshots.work = Work::Compaction;
@@ -258,7 +254,7 @@ impl<D: Disk> Storage<D> {
 
     /// Plans a compaction of every segment at or below the bounds, from the first on, which also
     /// drops tombstones. Returns `None` in the same cases as [`Storage::plan_minor`].
-    pub fn plan_major(&mut self, bounds: Bounds) -> Option<CompactionJob<D>> {
+    pub fn plan_major(&mut self, bounds: Bounds) -> Option<CompactionJob> {
         let bounds = self.bounded(bounds)?;
         let job = self.log.plan_major(bounds, self.snapshots.keep())?;
         self.snapshots.work = Work::Compaction;
@@ -292,7 +288,7 @@ impl<D: Disk> Storage<D> {
     /// # Errors
     /// Passes on the error of the job. It is not fatal, unless [`Storage::has_failed`] returns
     /// true.
-    pub fn compacted(&mut self, mut compacted: Compacted<D>) -> Result<(), WorkError> {
+    pub fn compacted(&mut self, mut compacted: Compacted) -> Result<(), WorkError> {
         self.snapshots.work = Work::Idle;
         let error = compacted.error.take();
         if self.log.compacted(compacted) {
@@ -309,7 +305,7 @@ impl<D: Disk> Storage<D> {
     /// # Errors
     /// The result, if the job has ended, or its log was replaced.
     #[allow(clippy::result_large_err)] // it is the usual case
-    pub fn resume(&mut self, mut part: Compacted<D>) -> Result<CompactionJob<D>, Compacted<D>> {
+    pub fn resume(&mut self, mut part: Compacted) -> Result<CompactionJob, Compacted> {
         let Some(job) = part.rest.take().filter(|_| part.epoch == self.log.epoch()) else {
             return Err(part);
         };
@@ -324,8 +320,8 @@ impl<D: Disk> Storage<D> {
     /// [`InstallError::Stale`] or [`InstallError::InLog`] if the snapshot is not needed here,
     /// [`InstallError::Unusable`] if the bytes do not belong to a snapshot,
     /// [`InstallError::NoRoom`], or any I/O error.
-    pub fn receive(&mut self, first: &[u8]) -> Result<Incoming<D>, InstallError> {
-        let info = Incoming::<D>::peek(first)?.info;
+    pub fn receive(&mut self, first: &[u8]) -> Result<Incoming, InstallError> {
+        let info = Incoming::peek(first)?.info;
         self.is_wanted(&info)?;
         if self.snapshots.commit.as_ref().is_some_and(|commit| commit.from == RECEIVING) {
             return Err(InstallError::Busy);
@@ -357,7 +353,7 @@ impl<D: Disk> Storage<D> {
 
     /// Returns the entries that a snapshot being received needs from the index `first` on, up to
     /// one that is here.
-    pub fn wanted(&self, incoming: &Incoming<D>, first: u64) -> impl Iterator<Item = Reference> {
+    pub fn wanted(&self, incoming: &Incoming, first: u64) -> impl Iterator<Item = Reference> {
         incoming.needs(first).take_while(|reference| self.own(reference).is_none())
     }
 
@@ -376,7 +372,7 @@ impl<D: Disk> Storage<D> {
     /// the one referred to, or any I/O error if a file had to be created.
     pub fn stage<'a>(
         &mut self,
-        incoming: &mut Incoming<D>,
+        incoming: &mut Incoming,
         entry: impl Into<EntryRef<'a>>,
     ) -> Result<(), InstallError> {
         self.give_ids(incoming);
@@ -389,7 +385,7 @@ impl<D: Disk> Storage<D> {
     /// As [`stage`](Self::stage).
     pub fn stage_damaged(
         &mut self,
-        incoming: &mut Incoming<D>,
+        incoming: &mut Incoming,
         data: Vec<u8>,
     ) -> Result<(), InstallError> {
         self.give_ids(incoming);
@@ -403,7 +399,7 @@ impl<D: Disk> Storage<D> {
     /// Any I/O error if a file had to be created.
     pub fn stage_own(
         &mut self,
-        incoming: &mut Incoming<D>,
+        incoming: &mut Incoming,
         most: usize,
     ) -> Result<usize, InstallError> {
         self.give_ids(incoming);
@@ -423,7 +419,7 @@ impl<D: Disk> Storage<D> {
     /// # Errors
     /// [`InstallError::Order`] or [`InstallError::Offset`] if something is missing, or any I/O
     /// error. The snapshot is then discarded.
-    pub fn received(&mut self, mut incoming: Incoming<D>) -> Result<StageJob<D>, InstallError> {
+    pub fn received(&mut self, mut incoming: Incoming) -> Result<StageJob, InstallError> {
         self.give_ids(&mut incoming);
         if let Err(error) = incoming.finish() {
             self.abandon(incoming);
@@ -432,7 +428,7 @@ impl<D: Disk> Storage<D> {
         Ok(incoming.into_job())
     }
 
-    fn give_ids(&mut self, incoming: &mut Incoming<D>) {
+    fn give_ids(&mut self, incoming: &mut Incoming) {
         if let Some(count) = incoming.ids_needed() {
             incoming.set_ids(self.log.take_ids(count));
         }
@@ -447,7 +443,7 @@ impl<D: Disk> Storage<D> {
     /// [`InstallError::Stale`] or [`InstallError::InLog`] if the snapshot is no longer needed,
     /// [`InstallError::Busy`] until the next flush, or the error if no segment to continue in could
     /// be created. Nothing has changed then.
-    pub fn install(&mut self, staged: Staged<D>) -> Result<(), Box<Refused<D>>> {
+    pub fn install(&mut self, staged: Staged) -> Result<(), Box<Refused>> {
         if let Err(reason) = self.installable(&staged) {
             return Err(Box::new(Refused { staged, reason }));
         }
@@ -468,7 +464,7 @@ impl<D: Disk> Storage<D> {
         Ok(())
     }
 
-    fn installable(&self, staged: &Staged<D>) -> Result<(), InstallError> {
+    fn installable(&self, staged: &Staged) -> Result<(), InstallError> {
         self.is_wanted(&staged.info())?;
         if self.snapshots.commit.is_some() {
             return Err(InstallError::Busy);
@@ -482,7 +478,7 @@ impl<D: Disk> Storage<D> {
     }
 
     /// Stops receiving a snapshot and frees the space that it took.
-    pub fn abandon(&mut self, incoming: Incoming<D>) {
+    pub fn abandon(&mut self, incoming: Incoming) {
         for name in incoming.files() {
             // If a file remains, the next open deletes it.
             let _ = self.disk.remove(name);
@@ -490,7 +486,7 @@ impl<D: Disk> Storage<D> {
     }
 
     /// Discards a staged snapshot and frees the space that it took.
-    pub fn abandon_staged(&mut self, staged: Staged<D>) {
+    pub fn abandon_staged(&mut self, staged: Staged) {
         for name in staged.made {
             let _ = self.disk.remove(&name);
         }
@@ -518,10 +514,11 @@ mod tests {
     use crate::{Entry, MemDisk, Options, Seed};
 
     /// Creates a storage with this number of entries.
-    fn storage(entries: u64) -> Storage<MemDisk> {
+    fn storage(entries: u64) -> Storage {
         let (options, seed) =
             (Options { segment_size: 1 << 20 }, Seed { identity: 1, salt: 2, now_ms: 3 });
-        let mut storage = Storage::open(MemDisk::new(), options, seed).expect("an empty disk");
+        let mut storage =
+            Storage::open(Arc::new(MemDisk::new()), options, seed).expect("an empty disk");
         for index in 1..=entries {
             storage.append(&Entry { index, term: 1, ..Entry::default() }).expect("room");
         }
@@ -580,7 +577,7 @@ mod tests {
         let bytes = snapshot_of(9, Vec::new());
         let mut incoming = storage.receive(&bytes[..100]).expect("it is newer");
         incoming.write(100, &bytes[100..]).expect("no damage");
-        storage.disk().set_capacity(Some(0));
+        storage.disk().downcast_ref::<MemDisk>().expect("a simulated disk").set_capacity(Some(0));
         assert!(matches!(storage.received(incoming), Err(InstallError::Io(_))));
         assert_eq!(storage.disk().list().expect("no faults"), before);
     }

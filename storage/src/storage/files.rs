@@ -1,7 +1,7 @@
 //! Examination of a data directory before it is opened.
 
 use crate::configuration;
-use crate::disk::{Disk, DiskFile};
+use crate::disk::Disk;
 use crate::error::{Corrupt, OpenError};
 use crate::log::{self, Floor, Plan};
 use crate::meta::{self, Meta, Record};
@@ -10,7 +10,7 @@ use crate::snapshot::{self, SnapshotFile};
 
 /// An examined directory, as needed by an open and by the offline check. The examination changes
 /// nothing.
-pub(crate) struct Found<F> {
+pub(crate) struct Found {
     pub(crate) names: Vec<String>,
     pub(crate) survey: meta::Survey,
     /// The record that both meta files are to hold.
@@ -20,12 +20,12 @@ pub(crate) struct Found<F> {
     pub(crate) configuration: Vec<u8>,
     /// Reason why there is no configuration although its file exists.
     pub(crate) cache: Option<String>,
-    pub(crate) snapshot: Option<SnapshotFile<F>>,
-    pub(crate) plan: Plan<F>,
+    pub(crate) snapshot: Option<SnapshotFile>,
+    pub(crate) plan: Plan,
 }
 
 /// Examines a directory. `identity` is used if the directory is new.
-pub(crate) fn look<D: Disk>(disk: &D, identity: u64) -> Result<Found<D::File>, OpenError> {
+pub(crate) fn look(disk: &dyn Disk, identity: u64) -> Result<Found, OpenError> {
     let names = names::list(disk)?;
     let survey = meta::survey(disk, &names)?;
     let (record, fresh) = choose_meta(&survey, &names, identity)?;
@@ -37,7 +37,7 @@ pub(crate) fn look<D: Disk>(disk: &D, identity: u64) -> Result<Found<D::File>, O
 
 /// Returns the configuration in a directory without opening the directory. It tells a server with a
 /// damaged log who the other members are. Returns `None` if there is none that can be read.
-pub fn stored_configuration<D: Disk>(disk: &D) -> Option<Vec<u8>> {
+pub fn stored_configuration(disk: &dyn Disk) -> Option<Vec<u8>> {
     let names = disk.list().ok()?;
     configuration::read(disk, &names).ok().filter(|data| !data.is_empty())
 }
@@ -45,20 +45,20 @@ pub fn stored_configuration<D: Disk>(disk: &D) -> Option<Vec<u8>> {
 /// Returns an error if a log was started in a directory and is not there, whatever else is. A power
 /// cut never removes all of a log: its first segment is durable before the meta record says that
 /// there is one, and a later segment is durable before an earlier one is deleted.
-pub(crate) fn missing_log<F: DiskFile>(
+pub(crate) fn missing_log(
     record: &Record,
-    snapshot: Option<&SnapshotFile<F>>,
-    plan: &Plan<F>,
+    snapshot: Option<&SnapshotFile>,
+    plan: &Plan,
 ) -> Option<Corrupt> {
     let missing = plan.parts.is_empty() && record.born;
     missing.then(|| Corrupt::log_missing(floor(snapshot).index))
 }
 
 /// Reads the snapshot and checks its header and tables.
-pub(crate) fn read_snapshot<D: Disk>(
-    disk: &D,
+pub(crate) fn read_snapshot(
+    disk: &dyn Disk,
     names: &[String],
-) -> Result<Option<SnapshotFile<D::File>>, OpenError> {
+) -> Result<Option<SnapshotFile>, OpenError> {
     if !names.iter().any(|name| name == snapshot::NAME) {
         return Ok(None);
     }
@@ -70,7 +70,7 @@ pub(crate) fn read_snapshot<D: Disk>(
 }
 
 /// Returns the snapshot's statements about the log.
-pub(crate) fn floor<F: DiskFile>(snapshot: Option<&SnapshotFile<F>>) -> Floor {
+pub(crate) fn floor(snapshot: Option<&SnapshotFile>) -> Floor {
     snapshot.map_or_else(Floor::default, |snapshot| {
         let info = snapshot.info();
         Floor { index: info.index, term: info.term, base: snapshot.head.base }

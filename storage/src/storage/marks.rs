@@ -1,10 +1,9 @@
 //! The fields of the meta record that only the engine uses. Each change becomes durable with the
 //! flush that covers it.
 
-use crate::disk::Disk;
 use crate::storage::Storage;
 
-impl<D: Disk> Storage<D> {
+impl Storage {
     pub(super) fn note_record_changed(&mut self) {
         self.record.counter += 1;
         self.meta_dirty = true;

@@ -12,7 +12,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::disk::{Disk, DiskFile};
+use crate::disk::Disk;
 use crate::entry::{Entry, EntryRef};
 use crate::error::{AppendError, Corrupt, OpenError};
 use crate::job::{FlushJob, Persisted};
@@ -126,14 +126,14 @@ pub struct Opened {
 /// blocks on the disk except [`Storage::open`] and the creation of a segment that was not prepared.
 /// Writes to the system's cache happen on the caller's thread.
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
-pub struct Storage<D: Disk> {
-    disk: D,
+pub struct Storage {
+    disk: Arc<dyn Disk>,
     options: Options,
-    log: Log<D>,
-    snapshots: Snapshots<D::File>,
+    log: Log,
+    snapshots: Snapshots,
     record: Record,
     /// `None` while the outstanding flush job has them.
-    meta_files: Option<MetaFiles<D::File>>,
+    meta_files: Option<MetaFiles>,
     meta_dirty: bool,
     configuration: Vec<u8>,
     configuration_dirty: bool,
@@ -144,7 +144,7 @@ pub struct Storage<D: Disk> {
     /// Files that a repair has set aside until it is complete.
     kept: Vec<String>,
     /// Their contents.
-    remnants: Option<Arc<Remnants<D::File>>>,
+    remnants: Option<Arc<Remnants>>,
     /// Sequence number of the last write.
     sequence: u64,
     /// Sequence number of the last write that counts as durable.
@@ -160,7 +160,7 @@ pub struct Storage<D: Disk> {
     opened: Opened,
 }
 
-impl<D: Disk> std::fmt::Debug for Storage<D> {
+impl std::fmt::Debug for Storage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Storage")
             .field("last_index", &self.last_index())
@@ -170,7 +170,7 @@ impl<D: Disk> std::fmt::Debug for Storage<D> {
     }
 }
 
-impl<D: Disk> Storage<D> {
+impl Storage {
     /// Returns the findings and actions of the open.
     pub fn opened(&self) -> &Opened {
         &self.opened
@@ -206,7 +206,7 @@ impl<D: Disk> Storage<D> {
     }
 
     /// Returns the disk that holds the storage.
-    pub fn disk(&self) -> &D {
+    pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
     }
 
@@ -430,7 +430,7 @@ impl<D: Disk> Storage<D> {
 
     /// Returns a job that makes every write so far durable. Returns `None` if all are durable,
     /// while another job is outstanding, and after a flush has failed.
-    pub fn flush(&mut self) -> Option<FlushJob<D>> {
+    pub fn flush(&mut self) -> Option<FlushJob> {
         if self.flushed == self.sequence {
             return None;
         }
@@ -453,14 +453,14 @@ impl<D: Disk> Storage<D> {
     /// configuration are flushed all the same, and so is everything if the job writes the latter or
     /// deletes files that were replaced. Only real flushes change what the log itself records about
     /// its durability.
-    pub fn flush_promises(&mut self) -> Option<FlushJob<D>> {
+    pub fn flush_promises(&mut self) -> Option<FlushJob> {
         if self.durable == self.sequence {
             return None;
         }
         self.job(false)
     }
 
-    fn job(&mut self, log: bool) -> Option<FlushJob<D>> {
+    fn job(&mut self, log: bool) -> Option<FlushJob> {
         if self.flushing || self.has_failed() {
             return None;
         }
@@ -504,7 +504,7 @@ impl<D: Disk> Storage<D> {
     ///
     /// # Panics
     /// Panics if no job is outstanding.
-    pub fn persisted(&mut self, persisted: Persisted<D>) {
+    pub fn persisted(&mut self, persisted: Persisted) {
         assert!(self.flushing, "a flush that nobody asked for");
         self.flushing = false;
         self.durable = persisted.sequence;
@@ -528,7 +528,7 @@ impl<D: Disk> Storage<D> {
 
     /// Takes the result of the outstanding prepare job. An error is not fatal: the next segment is
     /// tried again later, at the latest by the append that needs it.
-    pub fn prepared(&mut self, result: io::Result<Prepared<D>>) {
+    pub fn prepared(&mut self, result: io::Result<Prepared>) {
         match result.as_ref().map_err(io::Error::kind) {
             Ok(_) => self.is_denied = false,
             Err(io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {

@@ -12,14 +12,14 @@ use crate::remnants::Remnants;
 use crate::snapshot::{self, Snapshots};
 use crate::storage::{Missing, Opened, Options, Seed, Storage, files, look, missing_log, repair};
 
-impl<D: Disk> Storage<D> {
+impl Storage {
     /// Opens a directory. Creates its files if it is empty, repairs what a power cut leaves, and
     /// refuses everything that only damage explains, including a missing log. On return everything
     /// found is durable.
     ///
     /// # Errors
     /// See [`OpenError`]. Everything is examined before anything is changed.
-    pub fn open(disk: D, options: Options, seed: Seed) -> Result<Storage<D>, OpenError> {
+    pub fn open(disk: Arc<dyn Disk>, options: Options, seed: Seed) -> Result<Storage, OpenError> {
         Storage::open_with(disk, options, seed, Missing::Refuse)
     }
 
@@ -30,22 +30,22 @@ impl<D: Disk> Storage<D> {
     /// As [`Storage::open`].
     #[cfg(feature = "planted-bugs")]
     pub fn open_discarding_snapshot(
-        disk: D,
+        disk: Arc<dyn Disk>,
         options: Options,
         seed: Seed,
-    ) -> Result<Storage<D>, OpenError> {
+    ) -> Result<Storage, OpenError> {
         Storage::open_with(disk, options, seed, Missing::Discard)
     }
 
     pub(super) fn open_with(
-        disk: D,
+        disk: Arc<dyn Disk>,
         options: Options,
         seed: Seed,
         missing: Missing,
-    ) -> Result<Storage<D>, OpenError> {
+    ) -> Result<Storage, OpenError> {
         options.check()?;
-        repair::keep_returned(&disk, seed.identity)?;
-        let found = look(&disk, seed.identity)?;
+        repair::keep_returned(&*disk, seed.identity)?;
+        let found = look(&*disk, seed.identity)?;
         let lost = missing_log(&found.record, found.snapshot.as_ref(), &found.plan);
         let log_lost = lost.is_some();
         if let Some(lost) = lost.filter(|_| missing == Missing::Refuse) {
@@ -76,7 +76,7 @@ impl<D: Disk> Storage<D> {
             plan.next_id = plan.next_id.max(record.ids_before().saturating_add(1));
         }
         let io = |source| OpenError::io("write", "the meta files", source);
-        let mut files = MetaFiles::settle(&disk, &names, &survey, &record).map_err(io)?;
+        let mut files = MetaFiles::settle(&*disk, &names, &survey, &record).map_err(io)?;
         if names.iter().any(|name| name == configuration::TEMPORARY) {
             disk.remove(configuration::TEMPORARY)
                 .map_err(|source| OpenError::io("delete", configuration::TEMPORARY, source))?;
@@ -92,8 +92,8 @@ impl<D: Disk> Storage<D> {
         }
         let (mut kept, mut remnants) = (Vec::new(), None);
         if record.meta.lost {
-            kept = names::list(&disk)?.into_iter().filter(|name| is_kept(name)).collect();
-            remnants = Some(Arc::new(Remnants::set_aside(&disk)?));
+            kept = names::list(&*disk)?.into_iter().filter(|name| is_kept(name)).collect();
+            remnants = Some(Arc::new(Remnants::set_aside(&*disk)?));
         } else {
             // These files belong to a completed repair. If one remains it does no harm, and a later
             // open deletes it.

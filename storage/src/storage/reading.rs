@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use crate::disk::Disk;
 use crate::entry::EntryRef;
 use crate::log::LogReader;
 use crate::outline::Outline;
 use crate::remnants::Remnants;
 use crate::storage::Storage;
 
-impl<D: Disk> Storage<D> {
+impl Storage {
     /// Returns a reader of the entries that the snapshot covers or that are
     /// [exposed](Self::expose), or `None` if the disk supports none.
     pub fn reader(&self) -> Option<LogReader> {
@@ -34,7 +33,7 @@ impl<D: Disk> Storage<D> {
     }
 
     /// Returns the files that a repair has set aside, until it is complete.
-    pub fn remnants(&self) -> Option<&Remnants<D::File>> {
+    pub fn remnants(&self) -> Option<&Remnants> {
         self.remnants.as_deref()
     }
 

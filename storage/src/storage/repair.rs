@@ -8,8 +8,9 @@ use crate::names::{self, DAMAGED, KEPT, is_kept, is_leftover};
 use crate::remnants::Remnants;
 use crate::snapshot::{self, Work};
 use crate::storage::{Missing, Options, Seed, Storage, choose_meta};
+use std::sync::Arc;
 
-impl<D: Disk> Storage<D> {
+impl Storage {
     /// Opens a directory like [`Storage::open`], but accepts damage. From a damaged directory it
     /// keeps the identity, the term, the vote and the configuration. Log and snapshot become the
     /// [`remnants`](Self::remnants), and `meta().lost` is durable *before* anything is
@@ -28,11 +29,11 @@ impl<D: Disk> Storage<D> {
     /// # Errors
     /// As [`Storage::open`], except for [`OpenError::Corrupt`].
     pub fn open_damaged(
-        disk: D,
+        disk: Arc<dyn Disk>,
         options: Options,
         seed: Seed,
         known: Option<Corrupt>,
-    ) -> Result<(Storage<D>, Option<Corrupt>), OpenError> {
+    ) -> Result<(Storage, Option<Corrupt>), OpenError> {
         options.check()?;
         let damage = match known {
             Some(damage) => damage,
@@ -42,7 +43,7 @@ impl<D: Disk> Storage<D> {
                 Err(error) => return Err(error),
             },
         };
-        set_aside(&disk, seed, &damage)?;
+        set_aside(&*disk, seed, &damage)?;
         Ok((Storage::open_with(disk, options, seed, Missing::Begin)?, Some(damage)))
     }
 
@@ -95,19 +96,19 @@ impl<D: Disk> Storage<D> {
     }
 }
 
-fn sync<D: Disk>(disk: &D) -> Result<(), OpenError> {
+fn sync(disk: &dyn Disk) -> Result<(), OpenError> {
     disk.sync_dir().map_err(|source| OpenError::directory("sync", source))
 }
 
-fn remove<D: Disk>(disk: &D, name: &str) -> Result<(), OpenError> {
+fn remove(disk: &dyn Disk, name: &str) -> Result<(), OpenError> {
     disk.remove(name).map_err(|source| OpenError::io("delete", name, source))
 }
 
-fn rename<D: Disk>(disk: &D, name: &str, to: &str) -> Result<(), OpenError> {
+fn rename(disk: &dyn Disk, name: &str, to: &str) -> Result<(), OpenError> {
     disk.rename(name, to).map_err(|source| OpenError::io("rename", name, source))
 }
 
-fn set_aside<D: Disk>(disk: &D, seed: Seed, damage: &Corrupt) -> Result<(), OpenError> {
+fn set_aside(disk: &dyn Disk, seed: Seed, damage: &Corrupt) -> Result<(), OpenError> {
     let names = names::list(disk)?;
     let survey = meta::survey(disk, &names)?;
     let (mut record, _) = choose_meta(&survey, &names, seed.identity)?;
@@ -157,7 +158,7 @@ fn set_aside<D: Disk>(disk: &D, seed: Seed, damage: &Corrupt) -> Result<(), Open
 }
 
 /// Takes a file out of use. Of two snapshots, the better one stays.
-fn keep<D: Disk>(disk: &D, name: &str) -> Result<(), OpenError> {
+fn keep(disk: &dyn Disk, name: &str) -> Result<(), OpenError> {
     let (aside, names) = (format!("{name}{KEPT}"), names::list(disk)?);
     let index_without = |other: &str| {
         let files = Remnants::read(disk, names.iter().filter(|it| *it != other));
@@ -175,7 +176,7 @@ fn keep<D: Disk>(disk: &D, name: &str) -> Result<(), OpenError> {
 
 /// Sets aside the files of the abandoned log that were put back while its repair is incomplete.
 /// They replace those of the same names, and may show where that log ended.
-pub(crate) fn keep_returned<D: Disk>(disk: &D, identity: u64) -> Result<(), OpenError> {
+pub(crate) fn keep_returned(disk: &dyn Disk, identity: u64) -> Result<(), OpenError> {
     let names = names::list(disk)?;
     let survey = meta::survey(disk, &names)?;
     let (mut record, _) = choose_meta(&survey, &names, identity)?;

@@ -2,7 +2,6 @@
 
 use std::io;
 
-use crate::disk::Disk;
 use crate::error::AppendError;
 use crate::log::PrepareJob;
 use crate::snapshot::Work;
@@ -18,7 +17,7 @@ pub enum Keep {
     Work,
 }
 
-impl<D: Disk> Storage<D> {
+impl Storage {
     /// Returns the number of bytes that are kept free: one segment for the log, one for a
     /// compaction, and the next snapshot. Work in progress already has its share.
     pub fn reserve(&self) -> u64 {
@@ -104,7 +103,7 @@ impl<D: Disk> Storage<D> {
 
     /// Returns a job that creates the next segment, if the active one is half full and there is no
     /// next one yet. The job leaves the reserve free, or fails.
-    pub fn prepare(&mut self) -> Option<PrepareJob<D>> {
+    pub fn prepare(&mut self) -> Option<PrepareJob> {
         let keep = self.reserve();
         self.log.prepare(keep)
     }

@@ -2,6 +2,7 @@
 #![allow(dead_code, unreachable_pub)] // each test binary uses only a part of this
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use copycat_storage::{Disk, Entry, OpenError, Options, Seed, Storage};
@@ -47,36 +48,40 @@ pub fn options(segment_size: u32) -> Options {
     Options { segment_size }
 }
 
-pub fn try_open<D: Disk>(disk: &D, segment_size: u32, salt: u32) -> Result<Storage<D>, OpenError> {
+pub fn try_open(
+    disk: &(impl Disk + Clone),
+    segment_size: u32,
+    salt: u32,
+) -> Result<Storage, OpenError> {
     let seed = Seed { identity: 42, salt, now_ms: 1_000 };
-    Storage::open(disk.clone(), options(segment_size), seed)
+    Storage::open(Arc::new(disk.clone()), options(segment_size), seed)
 }
 
-pub fn open<D: Disk>(disk: &D, segment_size: u32) -> Storage<D> {
+pub fn open(disk: &(impl Disk + Clone), segment_size: u32) -> Storage {
     try_open(disk, segment_size, 7).expect("the directory opens")
 }
 
 /// Flushes until everything is durable.
-pub fn flush<D: Disk>(storage: &mut Storage<D>) {
+pub fn flush(storage: &mut Storage) {
     storage.flush_now().expect("the flush succeeds");
     assert_eq!(storage.durable_sequence(), storage.write_sequence());
     assert_eq!(storage.durable_index(), storage.last_index());
 }
 
 /// Flushes everything, then records and flushes the idle mark.
-pub fn settle<D: Disk>(storage: &mut Storage<D>) {
+pub fn settle(storage: &mut Storage) {
     flush(storage);
     if storage.mark_idle() {
         flush(storage);
     }
 }
 
-pub fn all<D: Disk>(storage: &Storage<D>) -> Vec<Entry> {
+pub fn all(storage: &Storage) -> Vec<Entry> {
     storage.entries(storage.first_index(), usize::MAX, usize::MAX).expect("every entry is whole")
 }
 
 /// Asserts that everything the storage reports about its log agrees with `log`.
-pub fn assert_log<D: Disk>(storage: &Storage<D>, log: &[Entry]) {
+pub fn assert_log(storage: &Storage, log: &[Entry]) {
     assert_eq!(all(storage), log);
     assert_eq!(storage.first_index(), 1);
     assert_eq!(storage.last_index(), log.len() as u64);
@@ -121,13 +126,7 @@ impl Drop for Directory {
 }
 
 /// Appends entries to `storage` and `log` until the log has `last` entries.
-pub fn fill<D: Disk>(
-    storage: &mut Storage<D>,
-    log: &mut Vec<Entry>,
-    last: u64,
-    term: u64,
-    size: usize,
-) {
+pub fn fill(storage: &mut Storage, log: &mut Vec<Entry>, last: u64, term: u64, size: usize) {
     for index in log.len() as u64 + 1..=last {
         let byte = u8::try_from(index % 251).unwrap();
         let entry = entry(index, term, &vec![byte; size]);

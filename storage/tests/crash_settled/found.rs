@@ -2,10 +2,11 @@
 
 use super::common::options;
 use super::life::{Branch, Life, Record};
-use copycat_storage::{Disk, Lookup, MemDisk, OpenError, Seed, Storage, check};
+use copycat_storage::{Disk, Lookup, OpenError, Seed, Storage, check};
+use std::sync::Arc;
 
 impl Life {
-    pub(crate) fn open(&mut self) -> Storage<MemDisk> {
+    pub(crate) fn open(&mut self) -> Storage {
         loop {
             let names = self.disk.list().unwrap_or_default();
             self.stats.leftovers_found +=
@@ -17,7 +18,7 @@ impl Life {
                 assert!(report.is_sound(), "{report}");
             }
             let seed = Seed { identity: 42, salt: self.rng.next() as u32, now_ms: 1_000 };
-            match Storage::open(self.disk.clone(), options(self.segment), seed) {
+            match Storage::open(Arc::new(self.disk.clone()), options(self.segment), seed) {
                 Ok(storage) if !self.disk.is_cut() => {
                     self.disk.cut_after(u64::MAX);
                     return storage;
@@ -36,7 +37,7 @@ impl Life {
 
     /// Panics unless `storage` is in one of the states that may be found. The model then becomes
     /// that state.
-    pub(crate) fn judge(&mut self, storage: &Storage<MemDisk>) {
+    pub(crate) fn judge(&mut self, storage: &Storage) {
         let found = storage.snapshot();
         let index = found.map_or(0, |found| found.index);
         let payload = storage.snapshot_payload().unwrap();

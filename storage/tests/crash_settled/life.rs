@@ -59,12 +59,12 @@ stats! {
 /// The install in progress.
 pub(crate) enum Receiving {
     No,
-    Chunks(Box<(Incoming<MemDisk>, Leader)>),
-    Staged(Box<(Staged<MemDisk>, Vec<Entry>, Record)>),
+    Chunks(Box<(Incoming, Leader)>),
+    Staged(Box<(Staged, Vec<Entry>, Record)>),
 }
 
 /// The sending server, its log through the snapshot, and the snapshot.
-pub(crate) type Leader = (Storage<MemDisk>, Vec<Entry>, Record);
+pub(crate) type Leader = (Storage, Vec<Entry>, Record);
 
 /// One directory through several crashes.
 pub(crate) struct Life {
@@ -85,9 +85,9 @@ pub(crate) struct Life {
     pub(crate) giving_up: bool,
     pub(crate) given_up_in: u64,
     pub(crate) released: BTreeSet<u64>,
-    pub(crate) flush: Option<(FlushJob<MemDisk>, Captured)>,
-    pub(crate) snapshot: Option<(SnapshotJob<MemDisk>, Record)>,
-    pub(crate) compaction: Option<CompactionJob<MemDisk>>,
+    pub(crate) flush: Option<(FlushJob, Captured)>,
+    pub(crate) snapshot: Option<(SnapshotJob, Record)>,
+    pub(crate) compaction: Option<CompactionJob>,
     pub(crate) receiving: Receiving,
     pub(crate) stats: Stats,
     pub(crate) killed_whole: bool,

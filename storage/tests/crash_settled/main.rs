@@ -19,7 +19,7 @@ mod receive;
 mod work;
 
 use common::{entry, settle};
-use copycat_storage::{Disk, Entry, MemDisk, Meta, Storage};
+use copycat_storage::{Disk, Entry, Meta, Storage};
 use life::{Branch, Life, Receiving, Record};
 use lives::live;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +35,7 @@ impl Life {
         entry
     }
 
-    fn append(&mut self, storage: &mut Storage<MemDisk>) {
+    fn append(&mut self, storage: &mut Storage) {
         let entry = self.next_entry(storage.last_index() + 1, self.term);
         match storage.append(&entry) {
             Ok(()) => self.branches.last_mut().unwrap().log.push(entry),
@@ -43,7 +43,7 @@ impl Life {
         }
     }
 
-    fn truncate(&mut self, storage: &mut Storage<MemDisk>) {
+    fn truncate(&mut self, storage: &mut Storage) {
         let len = self.present().log.len() as u64;
         let last = len - self.rng.below((len - self.committed).min(12) + 1);
         if storage.truncate(last).is_ok() {
@@ -61,7 +61,7 @@ impl Life {
         }
     }
 
-    fn give_up(&mut self, storage: &mut Storage<MemDisk>) -> bool {
+    fn give_up(&mut self, storage: &mut Storage) -> bool {
         if storage.give_up().is_err() {
             assert!(self.disk.is_cut() || storage.has_failed());
             return false;
@@ -80,13 +80,13 @@ impl Life {
     }
 
     /// Clears `lost`, because the server has caught up again.
-    fn find_again(&mut self, storage: &mut Storage<MemDisk>) {
+    fn find_again(&mut self, storage: &mut Storage) {
         storage.set_meta(Meta { lost: false, ..storage.meta().clone() });
         settle(storage);
         self.branches[0].lost = false;
     }
 
-    fn step(&mut self, storage: &mut Storage<MemDisk>) -> bool {
+    fn step(&mut self, storage: &mut Storage) -> bool {
         let goes_on = match self.rng.below(40) {
             0..=3 => self.step_flush(storage),
             4..=7 => self.step_snapshot(storage),

@@ -35,7 +35,7 @@ impl Life {
         (leader, log, Record { index, references, payload, epoch: 0 })
     }
 
-    pub(crate) fn step_receive(&mut self, storage: &mut Storage<MemDisk>) -> bool {
+    pub(crate) fn step_receive(&mut self, storage: &mut Storage) -> bool {
         match std::mem::replace(&mut self.receiving, Receiving::No) {
             Receiving::No => {
                 let (mut leader, log, record) = self.leader();

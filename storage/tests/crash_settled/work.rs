@@ -2,11 +2,11 @@
 
 use super::life::{Captured, Life, Record};
 use super::lives::raise_floors;
-use copycat_storage::{Bounds, Lookup, MemDisk, Snapshot, Storage};
+use copycat_storage::{Bounds, Lookup, Snapshot, Storage};
 
 impl Life {
     /// Takes a flush job, or runs the outstanding one. Returns whether the process continues.
-    pub(crate) fn step_flush(&mut self, storage: &mut Storage<MemDisk>) -> bool {
+    pub(crate) fn step_flush(&mut self, storage: &mut Storage) -> bool {
         let Some((job, captured)) = self.flush.take() else {
             let carries = storage.is_snapshot_pending();
             let promise = self.rng.one_in(4);
@@ -60,7 +60,7 @@ impl Life {
         true
     }
 
-    pub(crate) fn step_snapshot(&mut self, storage: &mut Storage<MemDisk>) -> bool {
+    pub(crate) fn step_snapshot(&mut self, storage: &mut Storage) -> bool {
         let Some((mut job, record)) = self.snapshot.take() else {
             let last = storage.last_index();
             if last <= self.committed {
@@ -114,7 +114,7 @@ impl Life {
         goes_on
     }
 
-    pub(crate) fn step_compaction(&mut self, storage: &mut Storage<MemDisk>) -> bool {
+    pub(crate) fn step_compaction(&mut self, storage: &mut Storage) -> bool {
         let Some(mut job) = self.compaction.take() else {
             let through =
                 if self.rng.one_in(3) { self.rng.below(self.committed + 1) } else { u64::MAX };

@@ -21,7 +21,7 @@ super::on_both! {
     compacts_a_log_without_live_entries
 }
 
-fn compaction_keeps_all_indexes<D: Disk>(disk: &D, _: &D) {
+fn compaction_keeps_all_indexes(disk: &(impl Disk + Clone), _: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill_mode(&mut storage, &mut log, 90, 1, |_| RELEASE);
@@ -68,7 +68,10 @@ fn compaction_keeps_all_indexes<D: Disk>(disk: &D, _: &D) {
 }
 
 /// With the durability `never`, a busy server runs only such jobs.
-fn replaced_files_are_deleted_without_a_requested_flush<D: Disk>(disk: &D, _: &D) {
+fn replaced_files_are_deleted_without_a_requested_flush(
+    disk: &(impl Disk + Clone),
+    _: &(impl Disk + Clone),
+) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill_mode(&mut storage, &mut log, 200, 1, |_| RELEASE);
@@ -83,7 +86,10 @@ fn replaced_files_are_deleted_without_a_requested_flush<D: Disk>(disk: &D, _: &D
     assert!(left.len() < before.len(), "{before:?} became {left:?}");
 }
 
-fn minor_keeps_tombstones_and_major_drops_them<D: Disk>(disk: &D, _: &D) {
+fn minor_keeps_tombstones_and_major_drops_them(
+    disk: &(impl Disk + Clone),
+    _: &(impl Disk + Clone),
+) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     let mode = |index: u64| if index.is_multiple_of(3) { TOMBSTONE } else { RELEASE };
@@ -109,7 +115,7 @@ fn minor_keeps_tombstones_and_major_drops_them<D: Disk>(disk: &D, _: &D) {
     assert_eq!(present(&open(disk, 4096), &log), (edge + 1..=120).collect());
 }
 
-fn each_mode_drops_the_expected_entries<D: Disk>(disk: &D, _: &D) {
+fn each_mode_drops_the_expected_entries(disk: &(impl Disk + Clone), _: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill_mode(&mut storage, &mut log, 200, 1, |index| (index % 11) as u8);
@@ -163,7 +169,7 @@ fn each_mode_drops_the_expected_entries<D: Disk>(disk: &D, _: &D) {
     );
 }
 
-fn nothing_is_dropped_above_the_bounds<D: Disk>(disk: &D, _: &D) {
+fn nothing_is_dropped_above_the_bounds(disk: &(impl Disk + Clone), _: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill_mode(&mut storage, &mut log, 100, 1, |_| RELEASE);
@@ -183,7 +189,7 @@ fn nothing_is_dropped_above_the_bounds<D: Disk>(disk: &D, _: &D) {
     present(&storage, &log);
 }
 
-fn compaction_keeps_referenced_entries<D: Disk>(disk: &D, _: &D) {
+fn compaction_keeps_referenced_entries(disk: &(impl Disk + Clone), _: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill_mode(&mut storage, &mut log, 100, 1, |index| [2, 3, 8][(index % 3) as usize]);
@@ -206,7 +212,10 @@ fn compaction_keeps_referenced_entries<D: Disk>(disk: &D, _: &D) {
     );
 }
 
-fn compaction_keeps_entries_of_a_streamed_snapshot<D: Disk>(disk: &D, _: &D) {
+fn compaction_keeps_entries_of_a_streamed_snapshot(
+    disk: &(impl Disk + Clone),
+    _: &(impl Disk + Clone),
+) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill_mode(&mut storage, &mut log, 100, 1, |_| RELEASE);
@@ -230,7 +239,7 @@ fn compaction_keeps_entries_of_a_streamed_snapshot<D: Disk>(disk: &D, _: &D) {
     assert!(!found.contains(&1) && found.contains(&2) && !found.contains(&3));
 }
 
-fn releases_during_a_compaction_are_kept<D: Disk>(disk: &D, _: &D) {
+fn releases_during_a_compaction_are_kept(disk: &(impl Disk + Clone), _: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill_mode(&mut storage, &mut log, 100, 1, |_| RELEASE);
@@ -260,7 +269,7 @@ fn releases_during_a_compaction_are_kept<D: Disk>(disk: &D, _: &D) {
     assert_eq!(found, left, "and the later ones were not lost");
 }
 
-fn neighbours_are_merged<D: Disk>(disk: &D, _: &D) {
+fn neighbours_are_merged(disk: &(impl Disk + Clone), _: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill_mode(&mut storage, &mut log, 600, 1, |_| RELEASE);
@@ -283,7 +292,7 @@ fn neighbours_are_merged<D: Disk>(disk: &D, _: &D) {
     assert_eq!(storage.segments().len(), segments.len());
 }
 
-fn compaction_in_steps_gives_the_same_result<D: Disk>(disk: &D, other: &D) {
+fn compaction_in_steps_gives_the_same_result<D: Disk + Clone>(disk: &D, other: &D) {
     let images: Vec<_> = [disk, other]
         .into_iter()
         .zip([usize::MAX, 1])
@@ -324,7 +333,7 @@ fn compaction_in_steps_gives_the_same_result<D: Disk>(disk: &D, other: &D) {
     assert_eq!(images[0], images[1]);
 }
 
-fn snapshot_and_compaction_exclude_each_other<D: Disk>(disk: &D, _: &D) {
+fn snapshot_and_compaction_exclude_each_other(disk: &(impl Disk + Clone), _: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill_mode(&mut storage, &mut log, 100, 1, |_| 2);
@@ -350,7 +359,7 @@ fn snapshot_and_compaction_exclude_each_other<D: Disk>(disk: &D, _: &D) {
     present(&storage, &log);
 }
 
-fn entries_stop_before_a_hole<D: Disk>(disk: &D, _: &D) {
+fn entries_stop_before_a_hole(disk: &(impl Disk + Clone), _: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill_mode(&mut storage, &mut log, 60, 1, |_| RELEASE);
@@ -369,7 +378,7 @@ fn entries_stop_before_a_hole<D: Disk>(disk: &D, _: &D) {
     assert_eq!(storage.lookup(61), Ok(Lookup::Outside));
 }
 
-fn compacts_a_log_without_live_entries<D: Disk>(disk: &D, _: &D) {
+fn compacts_a_log_without_live_entries(disk: &(impl Disk + Clone), _: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill_mode(&mut storage, &mut log, 40, 2, |_| 2);
@@ -494,7 +503,7 @@ fn only_the_youngest_segment_waits_while_its_large_entries_are_released() {
         let dead = (1..=30).filter(|index| (index - 1) % 15 < 15 - referred + released);
         dead.for_each(|index| _ = storage.release(index));
         minor(&mut storage, everything());
-        let holes = |storage: &Storage<_>| storage.segments().iter().map(|s| s.holes).sum::<u64>();
+        let holes = |storage: &Storage| storage.segments().iter().map(|s| s.holes).sum::<u64>();
         assert_eq!(holes(&storage), rewritten * (15 - referred), "{referred}, {released}");
         major(&mut storage, everything());
         assert_eq!(holes(&storage), 2 * (15 - referred));

@@ -1,7 +1,7 @@
 //! Shared steps of these tests.
 
 use super::common::{entry, flush};
-use copycat_storage::{Bounds, Disk, Entry, Lookup, Snapshot, Storage};
+use copycat_storage::{Bounds, Entry, Lookup, Snapshot, Storage};
 use std::collections::BTreeSet;
 
 pub(crate) const RELEASE: u8 = 3;
@@ -11,8 +11,8 @@ pub(crate) fn everything() -> Bounds {
     Bounds { through: u64::MAX, global: u64::MAX, machine_snapshots: true }
 }
 
-pub(crate) fn fill_mode<D: Disk>(
-    storage: &mut Storage<D>,
+pub(crate) fn fill_mode(
+    storage: &mut Storage,
     log: &mut Vec<Entry>,
     last: u64,
     term: u64,
@@ -27,12 +27,7 @@ pub(crate) fn fill_mode<D: Disk>(
 }
 
 /// Takes a snapshot and makes it durable.
-pub(crate) fn snapshot<D: Disk>(
-    storage: &mut Storage<D>,
-    index: u64,
-    references: &[u64],
-    payload: &[u8],
-) {
+pub(crate) fn snapshot(storage: &mut Storage, index: u64, references: &[u64], payload: &[u8]) {
     let spec = Snapshot {
         index,
         time: 7_000 + index,
@@ -45,7 +40,7 @@ pub(crate) fn snapshot<D: Disk>(
     assert_eq!(storage.snapshot().unwrap().index, index);
 }
 
-pub(crate) fn major<D: Disk>(storage: &mut Storage<D>, bounds: Bounds) -> usize {
+pub(crate) fn major(storage: &mut Storage, bounds: Bounds) -> usize {
     let Some(job) = storage.plan_major(bounds) else {
         return 0;
     };
@@ -55,7 +50,7 @@ pub(crate) fn major<D: Disk>(storage: &mut Storage<D>, bounds: Bounds) -> usize 
     made
 }
 
-pub(crate) fn minor<D: Disk>(storage: &mut Storage<D>, bounds: Bounds) -> usize {
+pub(crate) fn minor(storage: &mut Storage, bounds: Bounds) -> usize {
     let mut made = 0;
     for _ in 0..100 {
         let Some(job) = storage.plan_minor(bounds) else {
@@ -70,7 +65,7 @@ pub(crate) fn minor<D: Disk>(storage: &mut Storage<D>, bounds: Bounds) -> usize 
 
 /// Returns the indexes that have an entry. Checks each entry against `log`, and everything else
 /// that the storage reports about the log.
-pub(crate) fn present<D: Disk>(storage: &Storage<D>, log: &[Entry]) -> BTreeSet<u64> {
+pub(crate) fn present(storage: &Storage, log: &[Entry]) -> BTreeSet<u64> {
     let mut found = BTreeSet::new();
     assert_eq!((storage.first_index(), storage.last_index()), (1, log.len() as u64));
     let mut start = (0, 0);

@@ -4,6 +4,7 @@ use super::common::{Directory, all, fill, flush, open, options, settle, try_open
 use super::helpers::{RELEASE, everything, fill_mode, major, present, snapshot};
 use copycat_storage::{Disk, Entry, Incoming, InstallError, OpenError, Storage, check};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 super::on_both! {
     a_snapshot_is_installed
@@ -16,7 +17,7 @@ super::on_both! {
 
 /// Creates a leader's log with holes and a snapshot at 180 of 200 entries. Returns the storage, the
 /// log, and the indexes that the snapshot refers to.
-fn leader<D: Disk>(disk: &D) -> (Storage<D>, Vec<Entry>, Vec<u64>) {
+fn leader(disk: &(impl Disk + Clone)) -> (Storage, Vec<Entry>, Vec<u64>) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill_mode(&mut storage, &mut log, 120, 1, |_| RELEASE);
@@ -35,10 +36,7 @@ fn leader<D: Disk>(disk: &D) -> (Storage<D>, Vec<Entry>, Vec<u64>) {
 
 /// Streams the leader's snapshot until it is complete. Returns it, and the indexes of the entries
 /// that were requested.
-pub(crate) fn receive<D: Disk>(
-    from: &mut Storage<D>,
-    to: &mut Storage<D>,
-) -> (Incoming<D>, Vec<u64>) {
+pub(crate) fn receive(from: &mut Storage, to: &mut Storage) -> (Incoming, Vec<u64>) {
     let stream = from.stream().unwrap();
     let mut incoming = to.receive(stream.chunk(0, 1_000).unwrap()).unwrap();
     let mut asked = Vec::new();
@@ -64,7 +62,7 @@ pub(crate) fn receive<D: Disk>(
     (incoming, asked)
 }
 
-fn a_snapshot_is_installed<D: Disk>(disk: &D, other: &D) {
+fn a_snapshot_is_installed(disk: &(impl Disk + Clone), other: &(impl Disk + Clone)) {
     let (mut from, log, live) = leader(disk);
     let mut to = open(other, 8192);
     let mut own = Vec::new();
@@ -115,7 +113,7 @@ fn a_snapshot_is_installed<D: Disk>(disk: &D, other: &D) {
     assert!(check(other).is_sound(), "{}", check(other));
 }
 
-fn install_reuses_local_entries<D: Disk>(disk: &D, other: &D) {
+fn install_reuses_local_entries(disk: &(impl Disk + Clone), other: &(impl Disk + Clone)) {
     let (mut from, log, live) = leader(disk);
     let mut to = open(other, 4096);
     let mut own = Vec::new();
@@ -129,7 +127,7 @@ fn install_reuses_local_entries<D: Disk>(disk: &D, other: &D) {
     assert_eq!(present(&to, &log[..180]), live.into_iter().collect());
 }
 
-fn unneeded_install_is_refused<D: Disk>(disk: &D, other: &D) {
+fn unneeded_install_is_refused(disk: &(impl Disk + Clone), other: &(impl Disk + Clone)) {
     let (mut from, log, _) = leader(disk);
     let stream = from.stream().unwrap();
     let first = stream.chunk(0, 4_000).unwrap();
@@ -160,7 +158,7 @@ fn unneeded_install_is_refused<D: Disk>(disk: &D, other: &D) {
     assert!(check(other).notes.is_empty(), "{}", check(other));
 }
 
-fn abandoned_install_leaves_no_files<D: Disk>(disk: &D, other: &D) {
+fn abandoned_install_leaves_no_files(disk: &(impl Disk + Clone), other: &(impl Disk + Clone)) {
     let (mut from, _, _) = leader(disk);
     let mut to = open(other, 4096);
     let mut own = Vec::new();
@@ -181,13 +179,13 @@ fn abandoned_install_leaves_no_files<D: Disk>(disk: &D, other: &D) {
     assert_eq!((other.list().unwrap(), to.snapshot()), (before, None));
 }
 
-fn set_vote<D: Disk>(storage: &mut Storage<D>) {
+fn set_vote(storage: &mut Storage) {
     let meta = copycat_storage::Meta { term: 9, vote: 2, ..storage.meta().clone() };
     storage.set_meta(meta);
     flush(storage);
 }
 
-fn a_damaged_directory_is_set_aside<D: Disk>(disk: &D, other: &D) {
+fn a_damaged_directory_is_set_aside(disk: &(impl Disk + Clone), other: &(impl Disk + Clone)) {
     let (mut from, log, live) = leader(disk);
     let mut to = open(other, 4096);
     let (incoming, _) = receive(&mut from, &mut to);
@@ -198,11 +196,12 @@ fn a_damaged_directory_is_set_aside<D: Disk>(disk: &D, other: &D) {
     drop(to);
     // Damage the header of a segment, as a faulty disk would.
     let mut file = other.open(&name).unwrap();
-    copycat_storage::DiskFile::write(&mut file, 20, &[0xFF]);
+    copycat_storage::DiskFile::write(&mut *file, 20, &[0xFF]);
     drop(file);
     assert!(matches!(try_open(other, 4096, 1), Err(OpenError::Corrupt(_))));
     let seed = copycat_storage::Seed { identity: 1, salt: 1, now_ms: 0 };
-    let (to, damage) = Storage::open_damaged(other.clone(), options(4096), seed, None).unwrap();
+    let (to, damage) =
+        Storage::open_damaged(Arc::new(other.clone()), options(4096), seed, None).unwrap();
     assert_eq!(damage.unwrap().file, name);
     assert!(to.meta().lost && to.log_lost());
     assert_eq!((to.meta().identity, to.meta().term, to.meta().vote), (42, 9, 2));
@@ -220,11 +219,12 @@ fn a_damaged_directory_is_set_aside<D: Disk>(disk: &D, other: &D) {
     assert_eq!(present(&to, &log[..180]), live.into_iter().collect());
     drop(to);
     // A sound directory is simply opened.
-    let (_, damage) = Storage::open_damaged(other.clone(), options(4096), seed, None).unwrap();
+    let (_, damage) =
+        Storage::open_damaged(Arc::new(other.clone()), options(4096), seed, None).unwrap();
     assert_eq!(damage, None);
 }
 
-fn damage_found_while_running_is_set_aside<D: Disk>(disk: &D, _: &D) {
+fn damage_found_while_running_is_set_aside(disk: &(impl Disk + Clone), _: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill(&mut storage, &mut log, 60, 1, 300);
@@ -232,7 +232,7 @@ fn damage_found_while_running_is_set_aside<D: Disk>(disk: &D, _: &D) {
     set_vote(&mut storage);
     drop(storage);
     let mut file = disk.open("0000000001-0001.log").unwrap();
-    copycat_storage::DiskFile::write(&mut file, 300, &[0xFF, 0xFF]);
+    copycat_storage::DiskFile::write(&mut *file, 300, &[0xFF, 0xFF]);
     drop(file);
     let storage = open(disk, 4096);
     let corrupt = (1..=60).find_map(|index| storage.get(index).err()).unwrap();
@@ -240,7 +240,7 @@ fn damage_found_while_running_is_set_aside<D: Disk>(disk: &D, _: &D) {
     let seed = copycat_storage::Seed { identity: 1, salt: 1, now_ms: 0 };
     let options = options(4096);
     let (storage, damage) =
-        Storage::open_damaged(disk.clone(), options, seed, Some(corrupt)).unwrap();
+        Storage::open_damaged(Arc::new(disk.clone()), options, seed, Some(corrupt)).unwrap();
     assert_eq!(damage.unwrap().file, "0000000001-0001.log");
     assert!(storage.meta().lost && storage.last_index() == 0);
     assert_eq!((storage.meta().term, storage.meta().vote), (9, 2));

@@ -17,7 +17,7 @@ fn faults() -> u64 {
 
 /// Returns the page faults of some work after a release of memory. It is the least of several
 /// rounds, because the first one finds nothing mapped, and the system may take a page at any time.
-fn faults_of(storage: &mut Storage<FileDisk>, work: impl Fn(&mut Storage<FileDisk>, u64)) -> u64 {
+fn faults_of(storage: &mut Storage, work: impl Fn(&mut Storage, u64)) -> u64 {
     let round = |round| {
         storage.release_memory();
         let before = faults();
@@ -28,7 +28,7 @@ fn faults_of(storage: &mut Storage<FileDisk>, work: impl Fn(&mut Storage<FileDis
 }
 
 /// Creates a log with a snapshot of its even entries. Only the first segments have holes.
-fn half_compacted(directory: &Directory) -> Storage<FileDisk> {
+fn half_compacted(directory: &Directory) -> Storage {
     let mut storage = open(&FileDisk::open(&directory.0).unwrap(), SEGMENT);
     fill_mode(&mut storage, &mut Vec::new(), ENTRIES, 1, |_| RELEASE);
     settle(&mut storage);
@@ -58,7 +58,7 @@ fn entries_leave_the_memory_and_tables_stay() {
 
 #[test]
 fn references_of_a_segment_are_counted_without_reading_the_snapshot() {
-    let count = |storage: &mut Storage<FileDisk>, _| {
+    let count = |storage: &mut Storage, _| {
         for segment in storage.segments() {
             let even = segment.last / 2 - (segment.first - 1) / 2;
             assert_eq!(storage.references_between(segment.first, segment.last) as u64, even);
@@ -68,8 +68,7 @@ fn references_of_a_segment_are_counted_without_reading_the_snapshot() {
     let mut written = half_compacted(&directory);
     assert_eq!(written.references_between(ENTRIES, ENTRIES), 1);
     assert_eq!(faults_of(&mut written, count), 0, "written");
-    let search =
-        |storage: &mut Storage<FileDisk>, _| _ = black_box(storage.references_between(7, 9));
+    let search = |storage: &mut Storage, _| _ = black_box(storage.references_between(7, 9));
     assert!(faults_of(&mut written, search) > 0, "other indexes are searched in the file");
     drop(written);
     let mut opened = open(&FileDisk::open(&directory.0).unwrap(), SEGMENT);

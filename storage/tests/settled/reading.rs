@@ -15,7 +15,7 @@ const IDLE: Duration = Duration::from_secs(30);
 const MOST: Duration = Duration::from_secs(100);
 
 /// Returns a log of 200 entries, whose snapshot refers to every ninth.
-fn filled<D: Disk>(disk: &D) -> (Storage<D>, Vec<Entry>, LogReader) {
+fn filled(disk: &(impl Disk + Clone)) -> (Storage, Vec<Entry>, LogReader) {
     let (mut storage, mut log) = (open(disk, 4096), Vec::new());
     fill_mode(&mut storage, &mut log, 200, 1, |_| RELEASE);
     settle(&mut storage);
@@ -37,7 +37,7 @@ fn damage(disk: &MemDisk) {
     disk.corrupt(&name, at as u64 + 50, 1).unwrap();
 }
 
-fn reader_sees_only_exposed_entries<D: Disk>(disk: &D, _: &D) {
+fn reader_sees_only_exposed_entries(disk: &(impl Disk + Clone), _: &(impl Disk + Clone)) {
     let (mut storage, log, reader) = filled(disk);
     assert_eq!(reader.entry(171, true), Err(Unread::Gone(171)));
     let next = entry(201, 1, b"not flushed");
@@ -55,7 +55,10 @@ fn reader_sees_only_exposed_entries<D: Disk>(disk: &D, _: &D) {
     assert_eq!(reader.entry(2, true), Err(Unread::Gone(2)));
 }
 
-fn reader_follows_a_compaction_unless_it_is_pinned<D: Disk>(disk: &D, _: &D) {
+fn reader_follows_a_compaction_unless_it_is_pinned(
+    disk: &(impl Disk + Clone),
+    _: &(impl Disk + Clone),
+) {
     let (mut storage, log, reader) = filled(disk);
     let pinned = reader.pinned();
     assert!(major(&mut storage, everything()) > 0);
@@ -68,7 +71,10 @@ fn reader_follows_a_compaction_unless_it_is_pinned<D: Disk>(disk: &D, _: &D) {
     assert_eq!(pinned.entry(2, true).as_ref(), Ok(&log[1]));
 }
 
-fn paused_compaction_frees_space_before_its_end<D: Disk>(disk: &D, _: &D) {
+fn paused_compaction_frees_space_before_its_end(
+    disk: &(impl Disk + Clone),
+    _: &(impl Disk + Clone),
+) {
     let (mut storage, mut log) = (open(disk, 4096), Vec::new());
     fill_mode(&mut storage, &mut log, 400, 1, |_| RELEASE);
     settle(&mut storage);

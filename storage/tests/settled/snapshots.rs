@@ -12,7 +12,7 @@ super::on_both! {
     snapshot_of_another_server_finds_no_entries
 }
 
-fn snapshot_takes_effect_after_a_flush<D: Disk>(disk: &D, _: &D) {
+fn snapshot_takes_effect_after_a_flush(disk: &(impl Disk + Clone), _: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill(&mut storage, &mut log, 20, 1, 100);
@@ -36,7 +36,7 @@ fn snapshot_takes_effect_after_a_flush<D: Disk>(disk: &D, _: &D) {
     assert!(check(disk).is_sound());
 }
 
-fn a_snapshot_reads_back<D: Disk>(disk: &D, _: &D) {
+fn a_snapshot_reads_back(disk: &(impl Disk + Clone), _: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill(&mut storage, &mut log, 30, 1, 100);
@@ -69,7 +69,10 @@ fn a_snapshot_reads_back<D: Disk>(disk: &D, _: &D) {
     }
 }
 
-fn snapshot_at_or_below_the_current_one_is_refused<D: Disk>(disk: &D, _: &D) {
+fn snapshot_at_or_below_the_current_one_is_refused(
+    disk: &(impl Disk + Clone),
+    _: &(impl Disk + Clone),
+) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill(&mut storage, &mut log, 20, 1, 100);
@@ -82,7 +85,7 @@ fn snapshot_at_or_below_the_current_one_is_refused<D: Disk>(disk: &D, _: &D) {
     assert_eq!(disk.list().unwrap().iter().filter(|name| name.starts_with("snapshot")).count(), 1);
 }
 
-fn snapshot_with_a_missing_reference_fails<D: Disk>(disk: &D, _: &D) {
+fn snapshot_with_a_missing_reference_fails(disk: &(impl Disk + Clone), _: &(impl Disk + Clone)) {
     let mut storage = open(disk, 4096);
     let mut log = Vec::new();
     fill_mode(&mut storage, &mut log, 60, 1, |_| RELEASE);
@@ -104,7 +107,10 @@ fn snapshot_with_a_missing_reference_fails<D: Disk>(disk: &D, _: &D) {
 }
 
 /// Two clusters with the same terms and indexes may hold different entries.
-fn snapshot_of_another_server_finds_no_entries<D: Disk>(disk: &D, other: &D) {
+fn snapshot_of_another_server_finds_no_entries(
+    disk: &(impl Disk + Clone),
+    other: &(impl Disk + Clone),
+) {
     let mut storage = open(disk, 4096);
     fill(&mut storage, &mut Vec::new(), 20, 1, 100);
     snapshot(&mut storage, 15, &[3, 9], b"state");

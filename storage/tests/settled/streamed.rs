@@ -27,14 +27,14 @@ fn payload(length: usize) -> Vec<u8> {
     (0..length).map(|i| (i % 251) as u8).collect()
 }
 
-fn with_snapshot(disk: &MemDisk) -> Storage<MemDisk> {
+fn with_snapshot(disk: &MemDisk) -> Storage {
     let mut storage = open(disk, 4096);
     fill(&mut storage, &mut Vec::new(), 20, 1, 100);
     snapshot(&mut storage, 10, &[3], b"old");
     storage
 }
 
-fn job(storage: &mut Storage<MemDisk>, length: usize, announced: usize) -> SnapshotJob<MemDisk> {
+fn job(storage: &mut Storage, length: usize, announced: usize) -> SnapshotJob {
     storage.take_snapshot_of(15, 7_015, Box::new(State(payload(length), announced))).unwrap()
 }
 

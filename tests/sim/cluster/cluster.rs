@@ -1,5 +1,6 @@
 //! Nodes that run by themselves, on connections that behave like those of real servers.
 
+use crate::NodeDisk;
 use crate::links::{Burst, Link};
 use crate::node::{Frame, Node, Outgoing, bootstrap};
 use crate::queue::{Queue, Ticket};
@@ -9,7 +10,6 @@ use copycat_engine::{
     ApplyJob, Configuration, Engine, Fatal, Input, LEVEL, Now, Output, Payload, Refusal, Reply,
     RequestId, Role, ServerId, encode,
 };
-use copycat_storage::Disk;
 use copycat_testkit::Rng;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -34,16 +34,16 @@ pub enum News<C, X> {
     Failed(ServerId, Fatal),
 }
 
-enum Event<D: Disk, X> {
+enum Event<X> {
     /// An event for a server in one of its lives.
-    Server(ServerId, u64, Step<D>),
+    Server(ServerId, u64, Step),
     /// An event of the test, and the server whose pause delays it.
     Test(Option<ServerId>, X),
 }
 
-enum Step<D: Disk> {
+enum Step {
     /// A packet of a server arrives, on the connection with this number.
-    Receive(ServerId, u64, Packet<D>),
+    Receive(ServerId, u64, Packet),
     Dial(ServerId),
     /// The server notices that its connection to another is broken.
     Disconnected(ServerId),
@@ -58,14 +58,14 @@ enum Step<D: Disk> {
     Wake,
 }
 
-enum Packet<D: Disk> {
-    Message(Input<D>),
+enum Packet {
+    Message(Input),
     Frame(Frame),
     /// The orderly end of the connection.
     End,
 }
 
-struct Host<D: Disk, C> {
+struct Host<D, C> {
     node: Node<D, C>,
     paused_until: u64,
     /// The time at which a server that was asked to stop ends at the latest.
@@ -78,7 +78,7 @@ struct Host<D: Disk, C> {
 ///
 /// A run is a pure function of the generator's seed and of the calls. Nothing fails unless the test
 /// asks for it. All times are in microseconds. Methods panic for an unknown server.
-pub struct Cluster<D: Disk, C, X> {
+pub struct Cluster<D, C, X> {
     /// The simulated time.
     pub time: u64,
     /// The source of all delays, which the test may draw from too.
@@ -90,12 +90,12 @@ pub struct Cluster<D: Disk, C, X> {
     initial: Configuration,
     hosts: BTreeMap<ServerId, Host<D, C>>,
     links: BTreeMap<(ServerId, ServerId), Link>,
-    queue: Queue<Event<D, X>>,
+    queue: Queue<Event<X>>,
     news: VecDeque<News<C, X>>,
 }
 
 /// The calls of a test.
-impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
+impl<D: NodeDisk, C: Caller, X> Cluster<D, C, X> {
     /// Starts a new cluster of these servers.
     pub fn new(seed: u64, nodes: Vec<Node<D, C>>) -> Self {
         let mut cluster = Self {
@@ -220,7 +220,7 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
     }
 
     /// Returns the engine of a server that runs.
-    pub fn engine(&self, id: ServerId) -> &Engine<D> {
+    pub fn engine(&self, id: ServerId) -> &Engine {
         self.node(id).engine()
     }
 
@@ -256,7 +256,7 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
 }
 
 /// The shell of the servers.
-impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
+impl<D: NodeDisk, C: Caller, X> Cluster<D, C, X> {
     fn host(&mut self, id: ServerId) -> &mut Host<D, C> {
         self.hosts.get_mut(&id).expect("a server")
     }
@@ -269,7 +269,7 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
         self.hosts.keys().copied().filter(|&peer| peer != id).collect()
     }
 
-    fn after(&mut self, delay: u64, at: ServerId, step: Step<D>) {
+    fn after(&mut self, delay: u64, at: ServerId, step: Step) {
         self.queue.push(self.time + delay, Event::Server(at, self.node(at).life, step));
     }
 
@@ -282,7 +282,7 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
         }
     }
 
-    fn handle(&mut self, at: ServerId, step: Step<D>) -> Result<(), Fatal> {
+    fn handle(&mut self, at: ServerId, step: Step) -> Result<(), Fatal> {
         let (now, node) = (self.now(), self.node_mut(at));
         match step {
             Step::Receive(from, connection, packet) => {
@@ -372,7 +372,7 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
         self.node_mut(at).step(now, input)
     }
 
-    fn send(&mut self, from: ServerId, to: ServerId, packet: Packet<D>) {
+    fn send(&mut self, from: ServerId, to: ServerId, packet: Packet) {
         let (arrives, link) = (self.time + 50 + self.rng.below(400), self.link(from, to));
         if link.seems_open {
             link.arrives = arrives.max(link.arrives + 1);
@@ -386,7 +386,7 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
         from: ServerId,
         at: ServerId,
         connection: u64,
-        packet: Packet<D>,
+        packet: Packet,
     ) -> Result<(), Fatal> {
         let (now, time, link) = (self.now(), self.time, self.link(from, at));
         if !link.is_open || link.connection != connection {

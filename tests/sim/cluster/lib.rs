@@ -10,5 +10,5 @@ mod node;
 mod queue;
 
 pub use cluster::{Cluster, News};
-pub use node::{Frame, Nobody, Node, Outgoing, bootstrap};
+pub use node::{Frame, Nobody, Node, NodeDisk, Outgoing, bootstrap};
 pub use queue::{Queue, Ticket};

@@ -8,6 +8,7 @@ use copycat_engine::{
     RequestId, ServerId, Unserved, Work,
 };
 use copycat_storage::{Corrupt, Disk, FlushJob, MemDisk, Seed, Storage};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Returns the first configuration of a cluster of these servers.
@@ -45,10 +46,28 @@ pub enum Outgoing<C> {
     Preload(ServerId, RequestId),
 }
 
+/// The disk of a node: a simulated one, into which a test injects faults, or any other.
+pub trait NodeDisk {
+    /// Returns a handle to the same files, for a storage.
+    fn share(&self) -> Arc<dyn Disk>;
+}
+
+impl NodeDisk for MemDisk {
+    fn share(&self) -> Arc<dyn Disk> {
+        Arc::new(self.clone())
+    }
+}
+
+impl NodeDisk for Arc<dyn Disk> {
+    fn share(&self) -> Arc<dyn Disk> {
+        Arc::clone(self)
+    }
+}
+
 /// A server with a disk of type `D` and clients of type `C`.
 ///
 /// The methods that step it panic while it is down, and return an error if its engine must stop.
-pub struct Node<D: Disk = MemDisk, C = Nobody> {
+pub struct Node<D = MemDisk, C = Nobody> {
     /// The server's id.
     pub id: ServerId,
     /// The identity of its directory.
@@ -70,16 +89,16 @@ pub struct Node<D: Disk = MemDisk, C = Nobody> {
     /// The number of starts. Events for an earlier life are dropped.
     pub life: u64,
     /// The engine, or `None` while the server is down.
-    pub engine: Option<Engine<D>>,
+    pub engine: Option<Engine>,
     /// The desk with the pending requests.
     pub desk: Desk<C>,
     /// The flush that is running.
-    pub flush: Option<FlushJob<D>>,
+    pub flush: Option<FlushJob>,
     /// The background work that is running.
-    pub work: Option<Work<D>>,
+    pub work: Option<Work>,
 }
 
-impl<D: Disk, C: Caller> Node<D, C> {
+impl<D: NodeDisk, C: Caller> Node<D, C> {
     /// Creates a server that is down.
     pub fn new(id: ServerId, disk: D, options: Options, machine: MachineType) -> Self {
         Self {
@@ -102,16 +121,16 @@ impl<D: Disk, C: Caller> Node<D, C> {
     }
 
     /// Opens the disk. Panics if it is damaged, unless the server [repairs](Self::repairs).
-    pub fn open(&self) -> Storage<D> {
+    pub fn open(&self) -> Storage {
         self.open_despite(None)
     }
 
-    fn open_despite(&self, known: Option<Corrupt>) -> Storage<D> {
+    fn open_despite(&self, known: Option<Corrupt>) -> Storage {
         let seed = Seed { identity: self.identity, salt: 7, now_ms: 1000 };
         let options = copycat_storage::Options { segment_size: self.segment_size };
         let opened = match self.repairs {
-            true => Storage::open_damaged(self.disk.clone(), options, seed, known).map(|it| it.0),
-            false => Storage::open(self.disk.clone(), options, seed),
+            true => Storage::open_damaged(self.disk.share(), options, seed, known).map(|it| it.0),
+            false => Storage::open(self.disk.share(), options, seed),
         };
         opened.expect("the disk opens")
     }
@@ -133,7 +152,7 @@ impl<D: Disk, C: Caller> Node<D, C> {
     /// Starts the server on storage that the caller has opened.
     pub fn start_on(
         &mut self,
-        mut storage: Storage<D>,
+        mut storage: Storage,
         now: Now,
         seed: u64,
         initial: &Configuration,
@@ -176,21 +195,21 @@ impl<D: Disk, C: Caller> Node<D, C> {
     }
 
     /// Returns the engine.
-    pub fn engine(&self) -> &Engine<D> {
+    pub fn engine(&self) -> &Engine {
         self.engine.as_ref().expect("the server is up")
     }
 
     /// Returns the engine for a change.
-    pub fn engine_mut(&mut self) -> &mut Engine<D> {
+    pub fn engine_mut(&mut self) -> &mut Engine {
         self.parts().0
     }
 
-    fn parts(&mut self) -> (&mut Engine<D>, &mut Desk<C>) {
+    fn parts(&mut self) -> (&mut Engine, &mut Desk<C>) {
         (self.engine.as_mut().expect("the server is up"), &mut self.desk)
     }
 
     /// Passes an input to the engine.
-    pub fn step(&mut self, now: Now, input: Input<D>) -> Result<(), Fatal> {
+    pub fn step(&mut self, now: Now, input: Input) -> Result<(), Fatal> {
         self.engine_mut().step(now, input)
     }
 

@@ -10,7 +10,6 @@ use copycat_engine::node::Request;
 use copycat_engine::sessions::Submit;
 use copycat_engine::{Engine, Kind};
 use copycat_protocol::access::{ANONYMOUS, Access, AccessChange, MEMBER, NewToken, Role, TokenId};
-use copycat_storage::MemDisk;
 use copycat_store::{Answer, Command, Condition, Query, Store};
 use copycat_testkit::Rng;
 use std::collections::BTreeMap;
@@ -47,7 +46,7 @@ pub(crate) fn requests(known: &Access, rng: &mut Rng) -> [Request; 2] {
 }
 
 /// Compares a server's keys with its log. Returns the counts for [`KINDS`].
-pub(crate) fn check(engine: &Engine<MemDisk>) -> Result<[u64; 2], String> {
+pub(crate) fn check(engine: &Engine) -> Result<[u64; 2], String> {
     let (mut is_on, mut role_writes, mut ends) = (false, None, BTreeMap::new());
     let (mut expected, mut counts, mut tenants) = (BTreeMap::new(), [0; 2], vec![ANONYMOUS]);
     for index in 1..=engine.applied() {

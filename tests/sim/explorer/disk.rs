@@ -108,10 +108,8 @@ pub(crate) struct ForkFlush {
 }
 
 impl Disk for ForkDisk {
-    type File = ForkFile;
-
-    fn create(&self, name: &str, len: u64) -> io::Result<ForkFile> {
-        here(|files| {
+    fn create(&self, name: &str, len: u64) -> io::Result<Box<dyn DiskFile>> {
+        here(|files| -> io::Result<Box<dyn DiskFile>> {
             if files.names.contains_key(name) {
                 return Err(io::Error::from(io::ErrorKind::AlreadyExists));
             }
@@ -122,18 +120,18 @@ impl Disk for ForkDisk {
                 .nodes
                 .insert(id, Node { current: Arc::clone(&bytes), durable: Arc::clone(&bytes) });
             Arc::make_mut(&mut files.names).insert(name.to_string(), id);
-            Ok(ForkFile { id, bytes })
+            Ok(Box::new(ForkFile { id, bytes }))
         })
     }
 
-    fn open(&self, name: &str) -> io::Result<ForkFile> {
-        here(|files| {
+    fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        here(|files| -> io::Result<Box<dyn DiskFile>> {
             let id = files.id(name)?;
-            Ok(ForkFile { id, bytes: Arc::clone(&files.nodes[&id].current) })
+            Ok(Box::new(ForkFile { id, bytes: Arc::clone(&files.nodes[&id].current) }))
         })
     }
 
-    fn read(&self, name: &str) -> io::Result<ForkFile> {
+    fn read(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         self.open(name)
     }
 
@@ -174,8 +172,6 @@ impl Disk for ForkDisk {
 }
 
 impl DiskFile for ForkFile {
-    type Flush = ForkFlush;
-
     fn len(&self) -> u64 {
         self.bytes.len() as u64
     }
@@ -194,14 +190,18 @@ impl DiskFile for ForkFile {
         });
     }
 
-    fn flusher(&self, range: Range<u64>) -> ForkFlush {
+    fn flusher(&self, range: Range<u64>) -> Box<dyn Flush> {
         let end = range.end.div_ceil(PAGE) * PAGE;
         let place = |at: u64| usize::try_from(at.min(self.len())).expect("a small file");
-        ForkFlush {
+        Box::new(ForkFlush {
             id: self.id,
             range: place(range.start / PAGE * PAGE)..place(end),
             bytes: Arc::clone(&self.bytes),
-        }
+        })
+    }
+
+    fn fork(&self) -> Box<dyn DiskFile> {
+        Box::new(self.clone())
     }
 }
 

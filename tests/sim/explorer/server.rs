@@ -6,9 +6,10 @@ use copycat_engine::machine::MachineType;
 use copycat_engine::{Configuration, Engine, Kind, Now, Options};
 use copycat_storage::{Lookup, Seed, Storage};
 use std::rc::Rc;
+use std::sync::Arc;
 
-pub(crate) type Explored = Engine<ForkDisk>;
-pub(crate) type Input = copycat_engine::Input<ForkDisk>;
+pub(crate) type Explored = Engine;
+pub(crate) type Input = copycat_engine::Input;
 
 /// The size of log segments: small, so that copies are cheap.
 pub(crate) const SEGMENT: u32 = 4096;
@@ -36,7 +37,7 @@ pub(crate) struct Holding {
 }
 
 impl Holding {
-    fn of(storage: &Storage<ForkDisk>) -> Self {
+    fn of(storage: &Storage) -> Self {
         let (first, last) = (storage.first_index(), storage.last_index());
         let meta = storage.meta();
         let mut holding = Self {
@@ -147,7 +148,7 @@ impl Server {
         let random = id * 1000 + self.life;
         let engine = with(&mut self.files, || {
             // A lost log is given up, to be recovered from the others.
-            let opened = Storage::open_damaged(ForkDisk, segment, seed, None);
+            let opened = Storage::open_damaged(Arc::new(ForkDisk), segment, seed, None);
             let (storage, _) = opened.map_err(|e| e.to_string())?;
             let durable = Holding::of(&storage);
             let engine = Engine::new(

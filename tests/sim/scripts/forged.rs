@@ -6,7 +6,6 @@ use copycat_engine::{
     AppendOutcome, Configuration, Event, Input, Kind, LEVEL, Message, Options, Output, Role,
     SnapshotId, Want, WireEntry,
 };
-use copycat_storage::MemDisk;
 use std::time::Duration;
 
 const MOST: u64 = u64::MAX;
@@ -439,7 +438,7 @@ fn servers_survive_random_messages() {
             if draw(4) == 0 {
                 lab.time += Duration::from_millis(draw(200) as u64);
                 let other = 1 + draw(3) as u64;
-                lab.step(other, None::<Input<MemDisk>>);
+                lab.step(other, None::<Input>);
                 lab.flush(other);
                 lab.order("deliver");
             }

@@ -74,7 +74,7 @@ impl Lab {
         self.node(id).start(now, seed, &initial);
     }
 
-    fn step(&mut self, id: u64, input: Option<Input<MemDisk>>) {
+    fn step(&mut self, id: u64, input: Option<Input>) {
         let now = self.now();
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.is_up()) else { return };
         if let Some(input) = input {
@@ -159,7 +159,7 @@ impl Lab {
         self.trace.truncate(shown);
     }
 
-    fn running(&mut self, id: u64) -> &mut Engine<MemDisk> {
+    fn running(&mut self, id: u64) -> &mut Engine {
         self.node(id).engine_mut()
     }
 

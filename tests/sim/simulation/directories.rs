@@ -28,7 +28,8 @@ pub(crate) struct Image {
 
 impl Image {
     fn of(engine: &SimEngine, is_clone: bool) -> Self {
-        let disk = engine.storage().disk().fork();
+        let disk =
+            engine.storage().disk().downcast_ref::<MemDisk>().expect("a simulated disk").fork();
         disk.restart();
         Self {
             disk,

@@ -10,10 +10,11 @@ use copycat_store::Store;
 use copycat_testkit::Rng;
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) type SimEngine = Engine<MemDisk>;
-pub(crate) type SimInput = copycat_engine::Input<MemDisk>;
+pub(crate) type SimEngine = Engine;
+pub(crate) type SimInput = copycat_engine::Input;
 
 /// The role of a server for the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -193,13 +194,14 @@ impl Server {
         options: copycat_storage::Options,
         seed: Seed,
         known: Option<Corrupt>,
-    ) -> Result<Storage<MemDisk>, String> {
+    ) -> Result<Storage, String> {
         #[cfg(feature = "planted-bugs")]
         if self.options.bug == Some(copycat_engine::Bug::StartDiscardsSnapshot) {
-            let opened = Storage::open_discarding_snapshot(self.disk.clone(), options, seed);
+            let opened =
+                Storage::open_discarding_snapshot(Arc::new(self.disk.clone()), options, seed);
             return opened.map_err(|e| e.to_string());
         }
-        let opened = Storage::open_damaged(self.disk.clone(), options, seed, known);
+        let opened = Storage::open_damaged(Arc::new(self.disk.clone()), options, seed, known);
         let (storage, damage) = opened.map_err(|e: OpenError| e.to_string())?;
         if damage.is_some() {
             if !self.flipped && !self.log_gone {
@@ -213,12 +215,12 @@ impl Server {
 
     /// Returns what would remain of this server if the power failed now, with the greatest possible
     /// loss. Returns `None` if that start would find a flipped byte that the last one did not read.
-    pub(crate) fn after_worst_power_cut(&self) -> Option<Storage<MemDisk>> {
+    pub(crate) fn after_worst_power_cut(&self) -> Option<Storage> {
         let disk = self.disk.fork();
         disk.crash(&mut || 0);
         disk.set_capacity(None);
         let options = copycat_storage::Options { segment_size: self.segment_size };
-        match Storage::open(disk, options, Seed { identity: 1, salt: 1, now_ms: 0 }) {
+        match Storage::open(Arc::new(disk), options, Seed { identity: 1, salt: 1, now_ms: 0 }) {
             Err(OpenError::Corrupt(_)) if self.flipped => None,
             opened => Some(opened.expect("what is left opens")),
         }
@@ -255,16 +257,17 @@ impl Server {
         let seed = Seed { identity: self.identity, salt: self.life as u32 ^ 77, now_ms: 0 };
         #[cfg(feature = "planted-bugs")]
         if self.options.bug == Some(copycat_engine::Bug::StartDiscardsSnapshot) {
-            drop(Storage::open_discarding_snapshot(self.disk.clone(), options, seed));
+            drop(Storage::open_discarding_snapshot(Arc::new(self.disk.clone()), options, seed));
         }
-        let first = Storage::open(self.disk.clone(), options, seed);
+        let first = Storage::open(Arc::new(self.disk.clone()), options, seed);
         for (name, bytes) in &kept {
             self.disk.put(name, bytes);
         }
         if first.is_ok() {
             return Err(format!("it starts with nothing, its files are {:?}", self.disk.list()));
         }
-        let there = Storage::open(self.disk.fork(), options, seed).map_err(|e| e.to_string())?;
+        let there =
+            Storage::open(Arc::new(self.disk.fork()), options, seed).map_err(|e| e.to_string())?;
         match self.durable_when_down.iter().find(|&&(index, term)| there.term(index) != Some(term))
         {
             Some((index, _)) => Err(format!("entry {index} is gone")),

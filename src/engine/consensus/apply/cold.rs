@@ -7,7 +7,6 @@ use crate::machine::values::{self, Fetched, Lack, Unread, Wanted};
 use crate::sessions::Submit;
 use copycat_protocol::limits::Limit;
 use copycat_protocol::{Consistency, Index, Now, RequestId};
-use copycat_storage::Disk;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The number of jobs at a time, for a few values and for many. Scans thus never hold up single
@@ -52,7 +51,7 @@ impl Aside {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Lets a request wait for the values that it lacks.
     pub(super) fn set_aside(
         &mut self,

@@ -3,10 +3,9 @@
 
 use crate::consensus::{Engine, Event, Fatal, Output, RoleState};
 use copycat_protocol::ServerId;
-use copycat_storage::Disk;
 use std::collections::BTreeMap;
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Compares this server's state with that of a majority.
     ///
     /// # Errors

@@ -16,7 +16,6 @@ use crate::sessions::{Sessions, Submit};
 use copycat_protocol::access::Access;
 use copycat_protocol::limits::Limit;
 use copycat_protocol::{Index, Now, Payload, RequestId};
-use copycat_storage::Disk;
 use std::sync::Arc;
 
 /// The size in bytes from which the machine may share an entry's buffer. An entry is a bit longer
@@ -174,7 +173,7 @@ pub(in crate::consensus) fn weight(data: usize) -> u64 {
     64 + data as u64
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns the state machine and the state kept beside it, or `None` while they are lent out
     /// or if the engine was created for another type of state machine.
     pub fn executor<M: StateMachine>(&self) -> Option<&Executor<M>> {

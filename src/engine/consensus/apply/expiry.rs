@@ -18,7 +18,7 @@ use crate::consensus::{CompactionMode, Engine, Kind, RoleState, encode};
 use crate::machine::Replica;
 use crate::sessions::{Sessions, Unregister};
 use copycat_protocol::{Index, Now};
-use copycat_storage::{Disk, EntryRef};
+use copycat_storage::EntryRef;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -98,7 +98,7 @@ impl Expiry {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Ends overdue sessions, or starts the round that must be confirmed first.
     pub(in crate::consensus) fn expire_sessions(&mut self, now: Now) {
         // Requests that clients sent in the meantime have not been processed yet.

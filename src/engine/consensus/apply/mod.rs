@@ -12,7 +12,6 @@ pub(super) mod waiting;
 use super::{Applied, Engine, Event, Fatal, Output, RoleState, Unserved};
 use crate::machine::{GREAT_EFFORT, values};
 use copycat_protocol::{RequestId, Term};
-use copycat_storage::Disk;
 use executor_slot::{shared, weight};
 
 /// Maximum age of a reported event, in milliseconds of log time. Older events are not reported
@@ -23,7 +22,7 @@ const TOLD_AGAIN: u64 = 60_000;
 /// effort of the state machine count, too.
 const BYTES: u64 = 2 << 20;
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Applies a bounded number of committed entries. Returns whether there are more.
     pub(super) fn apply(&mut self) -> Result<bool, Fatal> {
         if self.options.machine_thread || !self.is_resident() {
@@ -160,6 +159,7 @@ mod tests {
     use crate::{Configuration, Input, Now, Options};
     use copycat_protocol::CompactionMode;
     use copycat_storage::{MemDisk, Seed, Storage};
+    use std::sync::Arc;
     use std::time::Duration;
 
     /// Counts its commands, and checks that it can share the large ones.
@@ -224,7 +224,7 @@ mod tests {
     fn apply(options: Options, commands: &[Vec<u8>]) {
         let machine = MachineType::new(|| Sharing { applied: 0 });
         let (sizes, seed) = (Default::default(), Seed { identity: 1, salt: 1, now_ms: 1 });
-        let storage = Storage::open(MemDisk::new(), sizes, seed).expect("it opens");
+        let storage = Storage::open(Arc::new(MemDisk::new()), sizes, seed).expect("it opens");
         let members = Configuration::bootstrap([(1, "s1:1".into())]);
         let mut now = Now { monotonic: Duration::ZERO, wall: 1000 };
         let engine = Engine::new(1, options, 1, now, storage, machine, members);

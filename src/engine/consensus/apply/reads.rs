@@ -18,7 +18,6 @@ use crate::options::planted;
 use copycat_protocol::access::TokenId;
 use copycat_protocol::limits::Limit;
 use copycat_protocol::{Consistency, Index, Now, RequestId};
-use copycat_storage::Disk;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -156,7 +155,7 @@ impl Reads {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     pub(in crate::consensus) fn query(&mut self, now: Now, id: RequestId, query: Query) {
         if self.reads.len() >= self.options.waiting_queries {
             return self.decline(id, Refusal::Overloaded(Some(Limit::Deferred)));

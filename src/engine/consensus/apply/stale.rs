@@ -6,9 +6,8 @@
 use crate::consensus::{Engine, Refusal, Reply};
 use crate::machine::{Ask, Outcome};
 use copycat_protocol::{Consistency, Index};
-use copycat_storage::Disk;
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Commits the entries that the disk records as committed, unless a leader is known.
     pub fn recall_commit(&mut self) {
         let recorded = self.known_committed().min(self.storage.last_index());

@@ -8,7 +8,6 @@ use crate::machine::values::{self, Lack, Reading, Unread, ValueReader};
 use crate::machine::{Upkeep, operation};
 use copycat_protocol::access::{ANONYMOUS, MEMBER, TokenId};
 use copycat_protocol::{Index, Now};
-use copycat_storage::Disk;
 use std::time::Duration;
 
 /// Dead parts of held entries may take this fraction of the bytes between two snapshots.
@@ -30,7 +29,7 @@ pub(in crate::consensus) struct NextUpkeep {
     pub(in crate::consensus) has_run: bool,
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns the token of the commands that a leader logs by itself.
     pub(in crate::consensus) fn own_token(&self) -> TokenId {
         if self.state().access().is_enabled() { MEMBER } else { ANONYMOUS }

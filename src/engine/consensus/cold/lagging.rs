@@ -4,7 +4,6 @@
 use super::{Entries, Order};
 use crate::consensus::Engine;
 use copycat_protocol::{Index, ServerId};
-use copycat_storage::Disk;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
@@ -19,7 +18,7 @@ pub(super) fn run(first: Index, entries: Entries) -> RangeInclusive<Index> {
     first..=entries.read().last().map_or(first, |(last, _)| last)
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns the most entries from an index on that a message to a member may have. Returns
     /// `None` until a job has read them.
     pub(in crate::consensus) fn entries_at_hand(

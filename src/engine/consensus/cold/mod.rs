@@ -14,7 +14,7 @@ use super::{Engine, Fatal};
 use crate::machine::values::{Fetched, Reading, Unread, Wanted};
 use crate::message::SnapshotId;
 use copycat_protocol::{Index, Now, RequestId, ServerId};
-use copycat_storage::{Disk, Entry, LogReader, SnapshotCheck, SnapshotInfo};
+use copycat_storage::{Entry, LogReader, SnapshotCheck, SnapshotInfo};
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -156,7 +156,7 @@ impl From<Unread> for Fatal {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Leaves the reads that wait for the disk to [`read_job`](Self::read_job), and checks the held
     /// entries in the background. The driver must also run the jobs of [`lend`](Self::lend), and
     /// should ask members of the previous release for the [`damaged`](Self::damaged) entries.

@@ -4,7 +4,7 @@
 use super::{Entries, Order};
 use crate::consensus::Engine;
 use copycat_protocol::{Index, Now};
-use copycat_storage::{Disk, SnapshotInfo};
+use copycat_storage::SnapshotInfo;
 use std::time::Duration;
 
 /// The most that one job reads: bytes and entries.
@@ -45,7 +45,7 @@ pub(super) fn run(entries: Entries) -> (Index, u64) {
     })
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     pub(super) fn scrubbed_snapshot(&mut self, now: Now, info: SnapshotInfo, is_intact: bool) {
         self.cold.scrub.note_read(now.monotonic, 0, info.size);
         if !is_intact && self.storage.snapshot() == Some(info) {

@@ -10,7 +10,6 @@
 
 use crate::consensus::{Engine, RoleState};
 use copycat_protocol::{Index, ServerId, Term};
-use copycat_storage::Disk;
 use std::collections::BTreeMap;
 
 /// The knowledge that a server on a copy has gained since its start.
@@ -22,7 +21,7 @@ pub(in crate::consensus) struct Probation {
     goal: Option<(Term, Index)>,
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     pub(super) fn note_poll(&mut self, from: ServerId, term: Term, last: Index, last_term: Term) {
         if self.storage.is_copy() && self.configuration().is_voter(from) {
             self.probation.polls.insert(from, (term, (last_term, last)));

@@ -13,14 +13,13 @@ use super::Phase;
 use crate::consensus::{Engine, RoleState};
 use crate::options::planted;
 use copycat_protocol::{Index, Now, ServerId, Term};
-use copycat_storage::Disk;
 use std::cmp::Reverse;
 use std::time::Duration;
 
 /// The number of pre-votes per P of an early candidate.
 const POLLS: u32 = 16;
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Reports that a new connection to a member was refused or reset: a hint that its process is
     /// gone.
     pub fn connection_refused(&mut self, id: ServerId) {

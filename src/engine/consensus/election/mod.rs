@@ -14,7 +14,6 @@ use super::replication::promises::Promise;
 use super::{Engine, Event, MemberType, Output, RoleState};
 use crate::message::Message;
 use copycat_protocol::{Index, Now, Role, ServerId, Term};
-use copycat_storage::Disk;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -41,7 +40,7 @@ pub(super) struct Candidate {
     pub(super) deadline: Duration,
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns how long a new follower waits before it stands for election. A cluster of one need
     /// not wait, but an uncommitted configuration does not make it one. A server that followed
     /// another leader within T waits until that leader's lease has expired.

@@ -6,7 +6,6 @@
 use crate::consensus::{Engine, RoleState};
 use crate::machine::DIGEST_EVERY;
 use copycat_protocol::{Index, Now, ServerId};
-use copycat_storage::Disk;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -56,7 +55,7 @@ impl Attempts {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// On the leader, hands leadership to the voter with the highest priority, if that is above the
     /// leader's own. The voter must be heard, be in step and have disk space.
     pub(in crate::consensus) fn prefer(&mut self, now: Now) {

@@ -3,9 +3,9 @@
 use crate::consensus::replication::follower::Follower;
 use crate::consensus::{CompactionMode, Engine, Event, Kind, Output, RoleState, Unserved};
 use copycat_protocol::{Now, Role, ServerId, Term};
-use copycat_storage::{AppendError, Disk};
+use copycat_storage::AppendError;
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Adopts a higher term that was seen, as a follower that has not voted in it.
     pub(in crate::consensus) fn adopt_term(&mut self, now: Now, term: Term) {
         assert!(term > self.term(), "term {} -> {term}", self.term());

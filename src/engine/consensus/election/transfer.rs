@@ -5,7 +5,6 @@ use crate::consensus::{ConfigurationError, Engine, Refusal, Unserved, encode};
 use crate::machine::Outcome;
 use crate::message::Message;
 use copycat_protocol::{Now, RequestId, ServerId};
-use copycat_storage::Disk;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -24,7 +23,7 @@ pub(in crate::consensus) struct Transfer {
     asked: Option<Duration>,
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Starts a leadership transfer.
     pub(in crate::consensus) fn start_transfer(
         &mut self,

@@ -8,7 +8,7 @@
 
 use crate::consensus::{Configuration, Engine};
 use copycat_protocol::{Identity, ServerId};
-use copycat_storage::{Disk, Founding, Meta};
+use copycat_storage::{Founding, Meta};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The reply of a server in the initial list, if it knows of any cluster.
@@ -61,7 +61,7 @@ impl FirstStart {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Handles a peer that refuses this server because it knows another directory in its place, or
     /// has backups. Returns true if this server must flush and stop.
     pub fn meet_earlier_cluster(&mut self) -> bool {

@@ -7,9 +7,8 @@
 
 use crate::consensus::Engine;
 use copycat_protocol::{Now, ServerId};
-use copycat_storage::Disk;
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns whether the founding is logged, committed or not.
     pub(in crate::consensus) fn is_founded(&self) -> bool {
         self.configuration().is_founded()

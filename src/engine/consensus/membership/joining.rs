@@ -2,7 +2,7 @@
 
 use crate::consensus::{Configuration, encode};
 use copycat_protocol::Index;
-use copycat_storage::{Disk, Founding, Meta, Storage};
+use copycat_storage::{Founding, Meta, Storage};
 use std::io;
 
 /// Stores the committed configuration that admits a new server, and the index of its entry. Blocks
@@ -13,8 +13,8 @@ use std::io;
 ///
 /// # Errors
 /// Returns an error if the flush fails. The storage cannot be used any further then.
-pub fn record_join<D: Disk>(
-    storage: &mut Storage<D>,
+pub fn record_join(
+    storage: &mut Storage,
     index: Index,
     configuration: &Configuration,
 ) -> io::Result<()> {
@@ -28,10 +28,12 @@ pub fn record_join<D: Disk>(
 mod tests {
     use super::*;
     use copycat_storage::{MIN_SEGMENT, MemDisk, Options, Seed};
+    use std::sync::Arc;
 
-    fn open(disk: &MemDisk) -> Storage<MemDisk> {
+    fn open(disk: &MemDisk) -> Storage {
         let seed = Seed { identity: 1, salt: 1, now_ms: 1 };
-        Storage::open(disk.clone(), Options { segment_size: MIN_SEGMENT }, seed).expect("a disk")
+        Storage::open(Arc::new(disk.clone()), Options { segment_size: MIN_SEGMENT }, seed)
+            .expect("a disk")
     }
 
     fn known() -> Configuration {

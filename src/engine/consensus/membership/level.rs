@@ -12,7 +12,7 @@ use crate::consensus::{Configuration, Engine, FeatureLevel, Member};
 use crate::machine::Traits;
 use copycat_protocol::LevelChange;
 use copycat_protocol::{ConfigurationError, LEVEL, Now, OLDEST_LEVEL, Refusal, ServerId};
-use copycat_storage::{Disk, Meta};
+use copycat_storage::Meta;
 
 /// The time for which the way back from an upgrade stays open.
 const FINALIZE_AFTER_MS: u64 = 24 * 3_600_000;
@@ -54,7 +54,7 @@ impl Configuration {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns the feature level that this leader wants to be in force.
     pub(in crate::consensus) fn wanted_level(&self, now: Now, known: &Known<'_>) -> FeatureLevel {
         let current = self.configurations.current();

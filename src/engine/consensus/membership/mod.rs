@@ -29,7 +29,6 @@ use crate::message::Message;
 use crate::options::planted;
 use change::Known;
 use copycat_protocol::{Index, LEVEL, Now, RequestId, ServerId};
-use copycat_storage::Disk;
 use std::time::Duration;
 
 /// Maximum number of queued changes.
@@ -40,7 +39,7 @@ fn is_guarded(change: &Change) -> bool {
     matches!(change, Change::Type { force: false, .. } | Change::Remove { force: false, .. })
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns this server's type in the configuration in force, or `None` if it is not a member.
     pub(super) fn own_type(&self) -> Option<MemberType> {
         let current = self.configuration();

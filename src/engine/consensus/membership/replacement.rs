@@ -12,7 +12,6 @@ use crate::Configuration;
 use crate::consensus::{Engine, RoleState};
 use copycat_protocol::MemberType::{self, Active, Passive, Reserve};
 use copycat_protocol::{Now, ServerId};
-use copycat_storage::Disk;
 
 /// The number of election timeouts for which a member must be silent before it is replaced. That
 /// is longer than an ordinary restart.
@@ -200,7 +199,7 @@ impl Configuration {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Sets the number of election timeouts after which a silent member is replaced.
     pub fn replace_after(&mut self, timeouts: u32) {
         self.replacement_patience = timeouts;

@@ -2,7 +2,7 @@
 
 use super::configuration::Configuration;
 use copycat_protocol::{Identity, Index, MemberType, ServerId};
-use copycat_storage::{Disk, Meta, Storage};
+use copycat_storage::{Meta, Storage};
 
 /// The latest configuration known to be committed (or that the server was started with), and all
 /// configurations above it in the log, oldest first. The last one is in force from the moment it is
@@ -76,10 +76,10 @@ impl Configurations {
     /// it followed can hold a lease. This holds if the last entry is of the term in which it voted
     /// for itself, and nobody could be elected without its vote when that term began. Its vote for
     /// itself is not enough, because a candidate may have followed another leader in the same term.
-    pub(in crate::consensus) fn led_alone<D: Disk>(
+    pub(in crate::consensus) fn led_alone(
         &self,
         id: ServerId,
-        storage: &Storage<D>,
+        storage: &Storage,
         meta: &Meta,
     ) -> bool {
         let began = storage.term_start(storage.last_index());

@@ -5,7 +5,6 @@ use crate::consensus::Engine;
 use copycat_protocol::ServerId;
 use copycat_protocol::layout::Layout;
 use copycat_protocol::layout::Placement;
-use copycat_storage::Disk;
 use std::collections::BTreeSet;
 
 /// The part of a [`Placement`] that the member itself decides.
@@ -22,7 +21,7 @@ impl Configuration {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Sets this server's zone, and whether automatic replacement must leave its type alone.
     pub fn set_place(&mut self, zone: String, is_barred: bool) {
         self.placement = Placement { zone, is_barred, stands_in_for: None };

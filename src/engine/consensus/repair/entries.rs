@@ -15,7 +15,7 @@ use crate::message::Message;
 use copycat_protocol::format::Feature;
 use copycat_protocol::report::Damage;
 use copycat_protocol::{Index, Now, ServerId, Term};
-use copycat_storage::{Corrupt, Disk, EntryRef, LogReader};
+use copycat_storage::{Corrupt, EntryRef, LogReader};
 use std::time::Duration;
 
 /// The number of election timeouts for which requests wait for a repair.
@@ -60,7 +60,7 @@ fn naming(keys: &[Vec<u8>]) -> String {
     keys.iter().map(|key| format!("; key \"{}\"", key.escape_ascii())).collect()
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     pub(in crate::consensus) fn begin_repair(&mut self, damage: Corrupt) {
         let (now, index) = (self.background.now, damage.index);
         // A reader may have met the damage before its repair, or in another log.

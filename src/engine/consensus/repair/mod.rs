@@ -19,7 +19,7 @@ mod search;
 use super::{Engine, Fatal};
 use copycat_protocol::report::Damage;
 use copycat_protocol::{Index, Now};
-use copycat_storage::{Corrupt, Disk};
+use copycat_storage::Corrupt;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ impl Repairs {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Advances all repairs. Returns whether there is more to do at once.
     pub(super) fn repair(&mut self, now: Now) -> Result<bool, Fatal> {
         self.note_damage();

@@ -10,7 +10,7 @@ use super::search::{EntryId, WANTED};
 use crate::consensus::{Configuration, Engine, Fatal, RoleState, decode};
 use crate::message::{Holdings, SnapshotId};
 use copycat_protocol::{Index, Now, ServerId, Term};
-use copycat_storage::{Disk, Meta, Outline};
+use copycat_storage::{Meta, Outline};
 use std::time::Duration;
 
 /// The number of election timeouts after which all that has failed is tried again.
@@ -44,7 +44,7 @@ fn is_enough(end: (Term, Index), voters: &[&Holdings], quorum: usize) -> bool {
         && (ahead == 0 || ahead + unknown < quorum)
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Sets the files aside, if an entry cannot be repaired in its place.
     pub(super) fn set_files_aside(&mut self, now: Now) -> Result<(), Fatal> {
         let Some(damage) = self.repairs.incurable.clone() else { return Ok(()) };

@@ -4,7 +4,7 @@ use crate::consensus::{Engine, MemberType};
 use crate::message::{Holdings, Message, WireEntry};
 use copycat_protocol::format::Feature;
 use copycat_protocol::{Index, Payload, ServerId, Term};
-use copycat_storage::{Disk, Outline, Remnants};
+use copycat_storage::{Outline, Remnants};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -80,7 +80,7 @@ impl Search {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns the other members that hold data.
     pub(super) fn holders(&self) -> impl Iterator<Item = ServerId> {
         let members = self.configuration().members.iter();

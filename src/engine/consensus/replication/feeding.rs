@@ -11,7 +11,6 @@ use crate::consensus::MemberType;
 use crate::consensus::{Engine, Fatal, RoleState};
 use crate::message::{AppendOutcome, Message, WireEntry};
 use copycat_protocol::{Index, Now, ServerId, Term};
-use copycat_storage::Disk;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -86,7 +85,7 @@ impl FeedState {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Chooses the members to feed, and feeds them.
     pub(in crate::consensus) fn feed(&mut self, now: Now) -> Result<(), Fatal> {
         self.choose_fed(now);

@@ -5,7 +5,7 @@ use crate::Configuration;
 use crate::consensus::{Engine, Event, Fatal, Kind, MemberType, Output, RoleState, decode};
 use crate::message::{AppendOutcome, Message, WireEntry};
 use copycat_protocol::{Index, Now, ServerId, Term};
-use copycat_storage::{AppendError, Disk, Meta};
+use copycat_storage::{AppendError, Meta};
 use std::time::Duration;
 
 /// Divisor of T: early candidates are spread over this fraction of it.
@@ -64,7 +64,7 @@ impl Follower {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     #[allow(clippy::too_many_arguments)] // the fields of one message
     pub(in crate::consensus) fn on_append(
         &mut self,

@@ -16,7 +16,6 @@ use crate::sessions::KeepAlive;
 use crate::sessions::sequencing::Sequencing;
 use copycat_protocol::{Index, Now, RequestId, ServerId, encode};
 use copycat_protocol::{format::Feature, ids::number_by_time};
-use copycat_storage::Disk;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -130,7 +129,7 @@ impl Leader {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Becomes the leader, after a majority has voted for this server in its term. This is the only
     /// place where a server does so.
     pub(in crate::consensus) fn become_leader(&mut self, now: Now) {

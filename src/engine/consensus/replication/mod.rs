@@ -18,7 +18,6 @@ pub(super) mod traffic;
 use super::{Engine, Fatal, RoleState};
 use crate::message::Message;
 use copycat_protocol::{Index, Now, ServerId};
-use copycat_storage::Disk;
 use progress::Progress;
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -27,7 +26,7 @@ use std::time::Duration;
 /// catches up over several polls.
 const APPENDS_A_POLL: usize = 4;
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Sends each member the entries that it lacks, within the window, and at least a heartbeat if
     /// a new round or a waiting reader requires one.
     pub(super) fn replicate(&mut self, now: Now) -> Result<(), Fatal> {

@@ -3,7 +3,7 @@
 use crate::consensus::{Engine, Fatal};
 use crate::message::Message;
 use copycat_protocol::{Now, ServerId, Term};
-use copycat_storage::{Disk, Persisted};
+use copycat_storage::Persisted;
 use std::collections::VecDeque;
 
 #[derive(Debug)]
@@ -50,11 +50,11 @@ impl Promises {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     pub(in crate::consensus) fn persisted(
         &mut self,
         now: Now,
-        persisted: Persisted<D>,
+        persisted: Persisted,
     ) -> Result<(), Fatal> {
         self.storage.persisted(persisted);
         if self.latency.age(now) > self.flush_stall() {

@@ -5,7 +5,6 @@ use crate::consensus::apply::executor_slot::weight;
 use crate::consensus::{Engine, Fatal, RoleState};
 use crate::message::WireEntry;
 use copycat_protocol::Index;
-use copycat_storage::Disk;
 use std::collections::VecDeque;
 
 /// The maximum size of the entries in bytes, and their maximum number. A member that is further
@@ -67,7 +66,7 @@ impl Recent {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns the entries for a message: up to `count` consecutive ones, of up to
     /// [`Options::append_bytes`](crate::Options) in total, but at least one unless they are
     /// damaged.

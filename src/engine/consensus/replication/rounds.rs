@@ -5,11 +5,10 @@
 
 use crate::consensus::{Engine, RoleState};
 use copycat_protocol::{Now, ServerId};
-use copycat_storage::Disk;
 use std::cmp::Reverse;
 use std::time::Duration;
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Leaves the members that a majority does not need out of the round that has just begun.
     pub(in crate::consensus) fn ask_only_majority(&mut self) {
         let RoleState::Leader(leader) = &self.role else { return };

@@ -6,7 +6,6 @@
 
 use crate::consensus::{Engine, RoleState};
 use copycat_protocol::{Now, ServerId};
-use copycat_storage::Disk;
 use std::time::Duration;
 
 /// Number of election timeouts for which traffic excuses a missing answer. That may be lost, and
@@ -36,7 +35,7 @@ impl Excuse {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     pub(in crate::consensus) fn on_traffic(&mut self, now: Now, peer: ServerId, traffic: Traffic) {
         let excuse = Excuse { at: now.monotonic, election_timeout: self.election_timeout() };
         self.installing.excuse(peer, excuse);

@@ -10,7 +10,7 @@ use super::work::Streamed;
 use crate::consensus::{Engine, Fatal, RoleState, Work, Worked, encode};
 use crate::consensus::{MemberStatus, MemberType};
 use copycat_protocol::{Index, ServerId};
-use copycat_storage::{AppendError, Disk, Snapshot, WorkError};
+use copycat_storage::{AppendError, Snapshot, WorkError};
 use std::io::ErrorKind::InvalidInput;
 use std::time::Duration;
 
@@ -136,10 +136,10 @@ impl Background {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns the next job for another thread, or `None` if there is nothing to do or a job is
     /// still running.
-    pub fn work(&mut self) -> Option<Work<D>> {
+    pub fn work(&mut self) -> Option<Work> {
         if let Some(job) = self.paused.take() {
             return Some(Work::Compact(job));
         }
@@ -196,7 +196,7 @@ impl<D: Disk> Engine<D> {
         growth(self.options.snapshot_bytes, last, self.id, quiet_seconds)
     }
 
-    fn snapshotting(&mut self) -> Option<Work<D>> {
+    fn snapshotting(&mut self) -> Option<Work> {
         if self.background.rounds.is_owed || !self.storage.can_take_snapshot() {
             return None;
         }
@@ -243,7 +243,7 @@ impl<D: Disk> Engine<D> {
     pub(in crate::consensus) fn worked(
         &mut self,
         now: crate::Now,
-        worked: Worked<D>,
+        worked: Worked,
     ) -> Result<(), Fatal> {
         let worked = match worked {
             Worked::Compacted(part) => match self.resume_compaction(part) {

@@ -5,7 +5,6 @@
 //! leader admits the rate that it and a majority can take: a minority never limits the cluster.
 
 use crate::consensus::{Engine, RoleState};
-use copycat_storage::Disk;
 use std::time::Duration;
 
 /// The bytes by which the backlog may exceed two snapshots' worth of entries, on any disk.
@@ -54,7 +53,7 @@ impl Backlog {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns the bytes by which the log can grow before the disk counts as full.
     pub(super) fn headroom(&self) -> u64 {
         let last = self.storage.snapshot().map_or(0, |it| it.size);

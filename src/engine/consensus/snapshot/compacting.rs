@@ -6,7 +6,7 @@
 use crate::consensus::{Engine, Event, Fatal, Output, Work};
 use crate::options::planted;
 use copycat_protocol::Index;
-use copycat_storage::{Bounds, Compacted, Disk};
+use copycat_storage::{Bounds, Compacted};
 
 /// Least number of snapshots from one major compaction to the next, unless space is at stake. A
 /// major compaction searches the whole log for entries that undo earlier ones.
@@ -42,7 +42,7 @@ pub(in crate::consensus) struct Rounds {
     after: u64,
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Requests a compaction as soon as possible. Returns whether one is possible: not before there
     /// is a snapshot.
     pub fn request_compaction(&mut self, major: bool) -> bool {
@@ -87,7 +87,7 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns the next job of the round.
-    pub(super) fn compacting(&mut self) -> Option<Work<D>> {
+    pub(super) fn compacting(&mut self) -> Option<Work> {
         let Rounds { is_open, seen, after, .. } = self.background.rounds;
         if !is_open || seen == 0 || self.storage.is_snapshot_pending() {
             return None;
@@ -123,7 +123,7 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Takes a part of a compaction's result, and lets the job go on. Returns a complete result.
-    pub(super) fn resume_compaction(&mut self, part: Compacted<D>) -> Option<Compacted<D>> {
+    pub(super) fn resume_compaction(&mut self, part: Compacted) -> Option<Compacted> {
         let (copied, laggards) = (part.bytes(), self.laggards().collect());
         match self.storage.resume(part) {
             Ok(job) => self.paused = Some(job),
@@ -135,7 +135,7 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Handles the result of a compaction.
-    pub(super) fn compacted(&mut self, compacted: Compacted<D>) -> Result<(), Fatal> {
+    pub(super) fn compacted(&mut self, compacted: Compacted) -> Result<(), Fatal> {
         let (is_cut, segments) = (compacted.is_cut(), compacted.segments());
         if compacted.is_major() {
             self.background.rounds.copied += compacted.bytes();

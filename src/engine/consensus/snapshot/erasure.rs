@@ -7,7 +7,7 @@
 
 use crate::consensus::{Engine, Work};
 use copycat_protocol::Index;
-use copycat_storage::{Bounds, Disk};
+use copycat_storage::Bounds;
 use std::time::Duration;
 
 /// The least time between two steps.
@@ -40,14 +40,14 @@ impl Erasure {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns the index up to which all that the state machine has forgotten has left the files.
     pub(in crate::consensus) fn erased_through(&self) -> Index {
         self.background.erasure.done
     }
 
     /// Takes the next step of an erasure, if one is due. Returns the job of the last step.
-    pub(super) fn erasing(&mut self, now: Duration) -> Option<Work<D>> {
+    pub(super) fn erasing(&mut self, now: Duration) -> Option<Work> {
         let pause = if self.work_failed().is_some() { RETRY } else { PAUSE };
         let erasure = &mut self.background.erasure;
         if erasure.target <= erasure.done {

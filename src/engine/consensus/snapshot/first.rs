@@ -4,9 +4,9 @@
 use crate::consensus::{Engine, Fatal};
 use crate::machine::operation;
 use crate::threads::ONE_THREAD;
-use copycat_storage::{Disk, Snapshot};
+use copycat_storage::Snapshot;
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     pub(super) fn checks_next_snapshot(&self) -> bool {
         self.machine.checks_first_snapshot && self.storage.snapshot().is_none()
     }

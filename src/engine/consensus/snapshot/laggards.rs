@@ -9,7 +9,6 @@
 use crate::consensus::replication::progress::Progress;
 use crate::consensus::{Engine, Event, Output, RoleState};
 use copycat_protocol::{Index, ServerId};
-use copycat_storage::Disk;
 
 /// The number of segments that are kept even for a small state.
 const SEGMENTS: u64 = 8;
@@ -17,7 +16,7 @@ const SEGMENTS: u64 = 8;
 /// state before the log has grown by as much. The rest is for the time of its install.
 const STATES: u64 = 2;
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns the progress of a member if this server sends it entries.
     fn supplied(&self, id: ServerId) -> Option<&Progress> {
         match &self.role {

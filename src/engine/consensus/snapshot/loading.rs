@@ -9,7 +9,7 @@ use crate::consensus::{Engine, Event, Fatal, Output, decode};
 use crate::machine::{Replica, SnapshotError, operation};
 use crate::threads::Threads;
 use copycat_protocol::Index;
-use copycat_storage::{Corrupt, Disk, EntryRef};
+use copycat_storage::{Corrupt, EntryRef};
 use std::cell::Cell;
 use std::sync::OnceLock;
 
@@ -64,7 +64,7 @@ impl Load {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns whether the state is being loaded on another thread.
     pub fn is_loading(&self) -> bool {
         !self.is_resident() && self.storage.snapshot().is_some_and(|it| it.index > self.applied())

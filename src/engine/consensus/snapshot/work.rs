@@ -3,7 +3,7 @@
 use crate::machine::FrozenExecutor;
 use copycat_protocol::codec::Encoder;
 use copycat_storage::{
-    Compacted, CompactionJob, Disk, InstallError, Rest, Sink, Snapshot, SnapshotJob, SnapshotState,
+    Compacted, CompactionJob, InstallError, Rest, Sink, Snapshot, SnapshotJob, SnapshotState,
     StageJob, Staged, WorkError, Written,
 };
 use std::io::ErrorKind::Interrupted;
@@ -50,7 +50,7 @@ impl SnapshotState for Streamed {
 /// A job for another thread. Only one runs at a time, and its result is returned as
 /// [`Input::Worked`](crate::consensus::Input::Worked).
 #[allow(clippy::large_enum_variant)] // there is only one at a time
-pub enum Work<D: Disk> {
+pub enum Work {
     /// Encode the frozen state in memory, after the encoded configuration. Only a machine whose
     /// size cannot be measured needs this; see [`Frozen::write`](crate::machine::Frozen::write).
     Write {
@@ -64,26 +64,26 @@ pub enum Work<D: Disk> {
         size: usize,
     },
     /// Write a snapshot.
-    Snapshot(SnapshotJob<D>),
+    Snapshot(SnapshotJob),
     /// Rewrite segments without the entries that are no longer needed.
-    Compact(CompactionJob<D>),
+    Compact(CompactionJob),
     /// Make a snapshot from another server durable.
-    Stage(StageJob<D>),
+    Stage(StageJob),
 }
 
 /// The result of a [`Work`] job.
-pub enum Worked<D: Disk> {
+pub enum Worked {
     /// The contents of a snapshot.
     Written(Snapshot),
     /// A snapshot was written, or writing it failed.
-    Snapshot(Result<Written<D>, WorkError>),
+    Snapshot(Result<Written, WorkError>),
     /// A compaction has ended.
-    Compacted(Compacted<D>),
+    Compacted(Compacted),
     /// A snapshot from another server was made durable, or this failed.
-    Staged(Result<Staged<D>, InstallError>),
+    Staged(Result<Staged, InstallError>),
 }
 
-impl<D: Disk> std::fmt::Debug for Work<D> {
+impl std::fmt::Debug for Work {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Write { .. } => "Write",
@@ -94,7 +94,7 @@ impl<D: Disk> std::fmt::Debug for Work<D> {
     }
 }
 
-impl<D: Disk> std::fmt::Debug for Worked<D> {
+impl std::fmt::Debug for Worked {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Written(_) => "Written",
@@ -105,7 +105,7 @@ impl<D: Disk> std::fmt::Debug for Worked<D> {
     }
 }
 
-impl<D: Disk> Work<D> {
+impl Work {
     /// Runs the job and blocks until it is done. Calls `rest` after each slice of `slice` bytes.
     /// `rest` may sleep, to leave the disk to flushes. If it returns false, the job is dropped and
     /// `None` is returned, and the engine cannot be used any further. (Encoding the state is never
@@ -114,7 +114,7 @@ impl<D: Disk> Work<D> {
         self,
         slice: usize,
         rest: impl Fn() -> bool + Send + Sync + 'static,
-    ) -> Option<Worked<D>> {
+    ) -> Option<Worked> {
         let rest: Rest = Arc::new(rest);
         Some(match self {
             Self::Write { frozen, configuration, time, size } => {

@@ -6,12 +6,11 @@ use crate::consensus::{Engine, Fatal, Kind, Refusal, RoleState};
 use crate::sessions::sequencing::Logged;
 use crate::sessions::{Admission, Pool, SessionError};
 use copycat_protocol::{Now, RequestId, Settings};
-use copycat_storage::Disk;
 
 /// More than the size of the key and the answer of a registration, in bytes.
 const REGISTRATION: u64 = 512;
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns the maximum number of idempotency keys in a pool, and their maximum size.
     pub(in crate::consensus) fn bounds_of(&self, pool: Pool) -> (u64, u64) {
         let Settings { keys, key_bytes, sessions, .. } = *self.settings();

@@ -29,7 +29,6 @@ use copycat_protocol::format::Feature;
 use copycat_protocol::format::legacy;
 use copycat_protocol::limits::Limit;
 use copycat_protocol::{Index, Now, Payload, RequestId, SessionId, Setting};
-use copycat_storage::Disk;
 
 /// Maximum number of keep-alives in one entry.
 const KEEP_ALIVES: usize = 1024;
@@ -50,7 +49,7 @@ pub(super) struct Draft {
     pub(super) data: Payload,
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns whether a submission with a number or a key repeats one that is in the log, so that
     /// it takes no room there. The same goes for a number of a session that has ended.
     fn is_repeat(&self, submit: &Submit, time: u64) -> bool {

@@ -6,9 +6,8 @@ use crate::sessions::sequencing::Logged;
 use crate::sessions::{Admission, Session, SessionError, Submit, hash};
 use copycat_protocol::limits::Limit;
 use copycat_protocol::{Now, RequestId, SessionId, Settings};
-use copycat_storage::Disk;
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     pub(super) fn numbered(
         &mut self,
         now: Now,

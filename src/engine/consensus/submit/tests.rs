@@ -7,6 +7,7 @@ use crate::sessions::Submit;
 use crate::{Configuration, Engine, Input, Now, Options, Role};
 use copycat_protocol::CompactionMode;
 use copycat_storage::{MemDisk, Seed, Storage};
+use std::sync::Arc;
 use std::time::Duration;
 
 const START: Now = Now { monotonic: Duration::ZERO, wall: 1000 };
@@ -30,7 +31,7 @@ impl StateMachine for Nothing {
     fn query(&self, (): ()) {}
 }
 
-fn turn(engine: &mut Engine<MemDisk>) {
+fn turn(engine: &mut Engine) {
     if let Some(job) = engine.flush(NOW) {
         engine.step(NOW, Input::Persisted(job.run().expect("a flush"))).expect("it goes on");
     }
@@ -38,9 +39,10 @@ fn turn(engine: &mut Engine<MemDisk>) {
 }
 
 /// Starts the only member of a cluster, and returns it as soon as it leads.
-fn elected(disk: &MemDisk) -> Engine<MemDisk> {
+fn elected(disk: &MemDisk) -> Engine {
     let seed = Seed { identity: 1, salt: 1, now_ms: 1 };
-    let storage = Storage::open(disk.clone(), Default::default(), seed).expect("it opens");
+    let storage =
+        Storage::open(Arc::new(disk.clone()), Default::default(), seed).expect("it opens");
     let options = Options { uncommitted_entries: LIMIT, ..Options::default() };
     let members = Configuration::bootstrap([(1, "s1:1".into())]);
     let engine = Engine::new(1, options, 1, START, storage, MachineType::new(|| Nothing), members);
@@ -55,7 +57,7 @@ fn elected(disk: &MemDisk) -> Engine<MemDisk> {
 }
 
 /// Submits more commands than there is room for, and returns the number that were logged.
-fn flood(engine: &mut Engine<MemDisk>) -> u64 {
+fn flood(engine: &mut Engine) -> u64 {
     let before = engine.storage().last_index();
     for id in 0..2 * LIMIT {
         let submit = Submit::command(encode_operation(&7_u8), CompactionMode::Default);

@@ -11,6 +11,7 @@ use crate::*;
 use copycat_protocol::{Ask, CompactionMode};
 use copycat_storage::{MemDisk, Seed, Storage};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The engine's own id.
@@ -55,7 +56,7 @@ fn options() -> Options {
 
 /// An engine with its clock and its outputs.
 struct Rig {
-    engine: Engine<MemDisk>,
+    engine: Engine,
     time: u64,
     others: Vec<ServerId>,
     sent: Vec<(ServerId, Message)>,
@@ -81,7 +82,7 @@ impl Rig {
         }
         let seed = Seed { identity: ME, salt: 1, now_ms: 1 };
         let small = copycat_storage::Options { segment_size: 64 * 1024 };
-        let storage = Storage::open(MemDisk::new(), small, seed).unwrap();
+        let storage = Storage::open(Arc::new(MemDisk::new()), small, seed).unwrap();
         let machine = MachineType::new(|| Timers);
         let mut rig = Self {
             engine: Engine::new(ME, options, 1, at(0), storage, machine, all).unwrap(),
@@ -118,7 +119,7 @@ impl Rig {
         rig
     }
 
-    fn step(&mut self, input: Input<MemDisk>) {
+    fn step(&mut self, input: Input) {
         self.engine.step(at(self.time), input).unwrap();
     }
 
@@ -191,7 +192,7 @@ impl Rig {
         }
     }
 
-    fn request(&mut self, input: impl FnOnce(RequestId) -> Input<MemDisk>) -> RequestId {
+    fn request(&mut self, input: impl FnOnce(RequestId) -> Input) -> RequestId {
         self.requests += 1;
         self.step(input(self.requests));
         self.settle();

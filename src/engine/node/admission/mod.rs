@@ -17,7 +17,6 @@ use super::table::{Place, Table};
 use super::{Caller, Desk, Effect, Origin};
 use crate::machine::GREAT_EFFORT;
 use crate::{Engine, Fatal, Index, Now, RequestId, Role, ServerId};
-use copycat_storage::Disk;
 use std::time::Duration;
 
 /// The cost of a request for the requests behind it in the log.
@@ -39,7 +38,7 @@ pub(super) struct Admission {
 
 impl Admission {
     /// Charges a request that the engine has just received. `before` was the last index until then.
-    pub(super) fn charge<D: Disk>(&mut self, engine: &Engine<D>, before: Index, cost: Cost) {
+    pub(super) fn charge(&mut self, engine: &Engine, before: Index, cost: Cost) {
         if engine.storage().last_index() > before {
             self.brake.charge(cost.bytes);
         }
@@ -65,9 +64,9 @@ fn is_at<C>(table: &Table<C>, id: RequestId, place: Place) -> bool {
 
 impl<C: Caller> Desk<C> {
     /// Returns the cost of a request that may enter this leader's log now. Queues any other.
-    pub(super) fn admit_to_log<D: Disk>(
+    pub(super) fn admit_to_log(
         &mut self,
-        engine: &mut Engine<D>,
+        engine: &mut Engine,
         now: Now,
         id: RequestId,
     ) -> Result<Option<Cost>, Fatal> {
@@ -101,11 +100,7 @@ impl<C: Caller> Desk<C> {
     }
 
     /// Hands over the queued commands that fit now, or all if this server no longer leads.
-    pub(super) fn submit_queued<D: Disk>(
-        &mut self,
-        engine: &mut Engine<D>,
-        now: Now,
-    ) -> Result<(), Fatal> {
+    pub(super) fn submit_queued(&mut self, engine: &mut Engine, now: Now) -> Result<(), Fatal> {
         self.submit_costly(engine, now)?;
         self.submit_large(engine, now)
     }
@@ -119,7 +114,7 @@ impl<C: Caller> Desk<C> {
     }
 
     /// Hands over the large commands whose turn it is, or all if this server no longer leads.
-    fn submit_large<D: Disk>(&mut self, engine: &mut Engine<D>, now: Now) -> Result<(), Fatal> {
+    fn submit_large(&mut self, engine: &mut Engine, now: Now) -> Result<(), Fatal> {
         let least = engine.large_command();
         let has_passed = |id| {
             [Place::Unrated, Place::Costly, Place::Engine]
@@ -144,7 +139,7 @@ impl<C: Caller> Desk<C> {
         Ok(())
     }
 
-    fn preload<D: Disk>(&mut self, engine: &Engine<D>, now: Now, id: RequestId) {
+    fn preload(&mut self, engine: &Engine, now: Now, id: RequestId) {
         let Some(pending) = self.table.get_mut(id).filter(|it| it.place == Place::Queued) else {
             return;
         };
@@ -160,7 +155,7 @@ impl<C: Caller> Desk<C> {
 
     /// Hands over the costly commands that there is room for, or all if this server no longer
     /// leads.
-    fn submit_costly<D: Disk>(&mut self, engine: &mut Engine<D>, now: Now) -> Result<(), Fatal> {
+    fn submit_costly(&mut self, engine: &mut Engine, now: Now) -> Result<(), Fatal> {
         let leads = engine.role() == Role::Leader;
         self.admission.costly.applied(if leads { engine.applied() } else { Index::MAX });
         self.admission.brake.pass_time(now.monotonic, engine.write_rate());
@@ -179,9 +174,9 @@ impl<C: Caller> Desk<C> {
     }
 
     /// Hands over a request if it still waits at this place.
-    fn resume<D: Disk>(
+    fn resume(
         &mut self,
-        engine: &mut Engine<D>,
+        engine: &mut Engine,
         now: Now,
         id: RequestId,
         place: Place,

@@ -4,7 +4,7 @@ use super::survivor::{Files, Survivor};
 use crate::backup::contents::parts;
 use crate::engine::machine::values::{Location, Unread};
 use crate::engine::{Configuration, Index, Term, decode};
-use copycat_storage::{Corrupt, Disk, DiskFile, Entry, EntryRef, Layout, Outline};
+use copycat_storage::{Corrupt, Disk, Entry, EntryRef, Layout, Outline};
 use copycat_storage::{Reference, correct_snapshot};
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -5,14 +5,14 @@ use crate::backup::target::at;
 use crate::durability::is_unflushed;
 use crate::engine::{Configuration, Index, Kind, ServerId, Term, decode};
 use crate::error::ServerError;
+use copycat_storage::Remnants;
 use copycat_storage::{
     Archive, DirectoryError, FileDisk, OpenError, Outline, stored_configuration,
 };
-use copycat_storage::{Disk, Remnants};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub(super) type Files = Remnants<<FileDisk as Disk>::File>;
+pub(super) type Files = Remnants;
 
 /// More bytes than a configuration has.
 const CONFIGURATION: usize = 1 << 20;

@@ -3,7 +3,7 @@
 use crate::engine::{Engine, Index};
 use crate::inbox::{ChoreRefusal, Compacted, Taken};
 use async_channel::Sender;
-use copycat_storage::{Disk, SegmentInfo};
+use copycat_storage::SegmentInfo;
 use std::collections::BTreeSet;
 
 /// The maximum number of callers that wait for a snapshot.
@@ -36,7 +36,7 @@ fn bytes(segments: &[SegmentInfo]) -> u64 {
 }
 
 /// Returns the reason why the requested work was not done.
-fn failure<D: Disk>(engine: &Engine<D>) -> ChoreRefusal {
+fn failure(engine: &Engine) -> ChoreRefusal {
     if engine.work_failed().is_some_and(|failed| failed.is_full) {
         ChoreRefusal::Full
     } else {
@@ -46,7 +46,7 @@ fn failure<D: Disk>(engine: &Engine<D>) -> ChoreRefusal {
 
 impl Maintenance {
     /// Takes a snapshot, unless the latest one is current.
-    pub(crate) fn take_snapshot<D: Disk>(&mut self, engine: &mut Engine<D>, reply: Answer<Taken>) {
+    pub(crate) fn take_snapshot(&mut self, engine: &mut Engine, reply: Answer<Taken>) {
         let applied = engine.applied();
         if let Some(info) = engine.storage().snapshot().filter(|info| info.index >= applied) {
             let _ = reply.try_send(Ok(Taken { new: false, info }));
@@ -60,12 +60,7 @@ impl Maintenance {
     }
 
     /// Compacts the log, unless another caller waits for that.
-    pub(crate) fn compact<D: Disk>(
-        &mut self,
-        engine: &mut Engine<D>,
-        major: bool,
-        reply: Answer<Compacted>,
-    ) {
+    pub(crate) fn compact(&mut self, engine: &mut Engine, major: bool, reply: Answer<Compacted>) {
         if self.compaction.is_some() {
             let _ = reply.try_send(Err(ChoreRefusal::Busy));
             return;
@@ -89,7 +84,7 @@ impl Maintenance {
 
     /// Replies to the callers whose request is done or has failed. Must be called after the engine
     /// was asked for its work.
-    pub(crate) fn look<D: Disk>(&mut self, engine: &Engine<D>) {
+    pub(crate) fn look(&mut self, engine: &Engine) {
         if self.snapshots.is_empty() && self.compaction.is_none() {
             return;
         }

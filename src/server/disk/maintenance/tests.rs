@@ -7,11 +7,12 @@ use crate::engine::{Configuration, Input, Now, Options, Work};
 use crate::store::{Command, Condition, Store};
 use copycat_protocol::CompactionMode;
 use copycat_storage::{MemDisk, Seed, Storage};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The engine of a single server, and its clock.
 struct Alone {
-    engine: Engine<MemDisk>,
+    engine: Engine,
     now: Now,
 }
 
@@ -23,7 +24,8 @@ fn put(key: Vec<u8>, value: Vec<u8>) -> Command {
 impl Alone {
     fn start(disk: &MemDisk, segment_size: u32, options: Options) -> Self {
         let seed = Seed { identity: 1, salt: 1, now_ms: 1 };
-        let storage = Storage::open(disk.clone(), copycat_storage::Options { segment_size }, seed);
+        let storage =
+            Storage::open(Arc::new(disk.clone()), copycat_storage::Options { segment_size }, seed);
         let storage = storage.expect("it opens");
         let machine = MachineType::new(|| Store::with_changes(0));
         let members = Configuration::bootstrap([(1, "s1:1".into())]);
@@ -74,7 +76,7 @@ impl Alone {
         self.settle();
     }
 
-    fn finish(&mut self, work: Work<MemDisk>) {
+    fn finish(&mut self, work: Work) {
         let worked = work.run(usize::MAX, || true).expect("it ends");
         self.engine.step(self.now, Input::Worked(worked)).expect("it goes on");
         self.settle();

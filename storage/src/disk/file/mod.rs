@@ -343,9 +343,7 @@ fn read_all(file: &File) -> io::Result<()> {
 }
 
 impl Disk for FileDisk {
-    type File = MappedFile;
-
-    fn create(&self, name: &str, len: u64) -> io::Result<MappedFile> {
+    fn create(&self, name: &str, len: u64) -> io::Result<Box<dyn DiskFile>> {
         self.writable()?;
         let path = self.file(name);
         let file = new_file().create_new(true).open(&path)?;
@@ -355,7 +353,7 @@ impl Disk for FileDisk {
             .and_then(|()| closer::keep(&file))
             .and_then(|()| Mapping::new(&file, true));
         match made {
-            Ok(mapping) => Ok(MappedFile::new(Arc::new(file), mapping)),
+            Ok(mapping) => Ok(Box::new(MappedFile::new(Arc::new(file), mapping))),
             Err(error) => {
                 // Report the first error. If the file is left behind, the next open deletes it.
                 let _ = fs::remove_file(&path);
@@ -364,7 +362,7 @@ impl Disk for FileDisk {
         }
     }
 
-    fn open(&self, name: &str) -> io::Result<MappedFile> {
+    fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let writable = self.shared.writable;
         let file = self.open_file(name, writable)?;
         // After a failed flush the page cache holds bytes that are marked clean but are not on the
@@ -375,10 +373,10 @@ impl Disk for FileDisk {
         platform::drop_cache(&file)?;
         read_all(&file)?;
         let mapping = Mapping::new(&file, writable)?;
-        Ok(MappedFile::new(Arc::new(file), mapping))
+        Ok(Box::new(MappedFile::new(Arc::new(file), mapping)))
     }
 
-    fn open_cached(&self, name: &str) -> io::Result<MappedFile> {
+    fn open_cached(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         // An offline check is asked about the disk itself.
         if !self.shared.writable {
             return self.open(name);
@@ -390,20 +388,20 @@ impl Disk for FileDisk {
         if !mapping.populate(0..mapping.bytes().len()) {
             read_all(&file)?;
         }
-        Ok(MappedFile::new(Arc::new(file), mapping))
+        Ok(Box::new(MappedFile::new(Arc::new(file), mapping)))
     }
 
-    fn open_unread(&self, name: &str) -> io::Result<MappedFile> {
+    fn open_unread(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         if !self.shared.writable {
             return self.open(name);
         }
         let file = self.open_file(name, true)?;
         platform::flush(&file)?;
-        MappedFile::unread(file, true)
+        Ok(Box::new(MappedFile::unread(file, true)?))
     }
 
-    fn read(&self, name: &str) -> io::Result<MappedFile> {
-        MappedFile::unread(self.open_file(name, false)?, false)
+    fn read(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        Ok(Box::new(MappedFile::unread(self.open_file(name, false)?, false)?))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -446,7 +444,7 @@ impl Disk for FileDisk {
 
 /// A file of a [`FileDisk`], or of a [`RamDisk`](crate::RamDisk).
 #[derive(Debug)]
-pub struct MappedFile {
+pub(crate) struct MappedFile {
     file: Arc<File>,
     mapping: Mapping,
     /// The offset up to which appends need no zeros ahead; 0 before the first one.
@@ -482,8 +480,6 @@ fn position(offset: u64) -> usize {
 }
 
 impl DiskFile for MappedFile {
-    type Flush = FileFlush;
-
     fn len(&self) -> u64 {
         self.mapping.bytes().len() as u64
     }
@@ -547,14 +543,14 @@ impl DiskFile for MappedFile {
         self.mapping.release(position(range.start)..position(range.end));
     }
 
-    fn flusher(&self, _range: Range<u64>) -> FileFlush {
-        FileFlush { file: Arc::clone(&self.file), error: self.error.clone() }
+    fn flusher(&self, _range: Range<u64>) -> Box<dyn Flush> {
+        Box::new(FileFlush { file: Arc::clone(&self.file), error: self.error.clone() })
     }
 }
 
 /// A job that makes a [`MappedFile`] durable.
 #[derive(Debug)]
-pub struct FileFlush {
+struct FileFlush {
     file: Arc<File>,
     error: Option<Arc<io::Error>>,
 }

@@ -14,20 +14,20 @@ fn flush_of_a_small_append_writes_few_pages() {
     let path = std::env::temp_dir().join(format!("copycat-appends-{}", std::process::id()));
     let disk = FileDisk::open(&path).expect("a directory");
     let (mut file, mut all) = (disk.create("log", 8 << 20).expect("a file"), Vec::new());
-    let mut append = |file: &mut MappedFile, bytes| {
+    let mut append = |file: &mut dyn DiskFile, bytes| {
         if bytes < BUFFER {
             file.zero_ahead(all.len() as u64..(all.len() + 4 + bytes) as u64);
         }
         file.append(all.len() as u64, b"head", &vec![7; bytes]);
         all.extend([b"head".to_vec(), vec![7; bytes]].concat());
     };
-    append(&mut file, BUFFER);
+    append(&mut *file, BUFFER);
     // Read-ahead takes a while to reach its full size.
-    (0..1500).for_each(|_| append(&mut file, 4000));
+    (0..1500).for_each(|_| append(&mut *file, 4000));
     let before = dirtied();
     for _ in 0..20 {
         file.flusher(0..0).run().expect("a flush");
-        append(&mut file, 100);
+        append(&mut *file, 100);
     }
     let each = dirtied().zip(before).map_or(0, |(after, before)| (after - before) / 20);
     let found = disk.open("log").expect("the file");
@@ -67,9 +67,12 @@ fn unreadable_bytes_are_an_error_of_their_own() {
 fn failed_append_fails_the_flush_and_leaves_the_mapping_alone() {
     let path = std::env::temp_dir().join(format!("copycat-fallback-{}", std::process::id()));
     let disk = FileDisk::open(&path).expect("a directory");
-    let mut file = disk.create("log", 4096).expect("a file");
+    drop(disk.create("log", 4096).expect("a file"));
+    let writable = disk.open_file("log", true).expect("the file");
+    let mapping = Mapping::new(&writable, true).expect("a mapping");
     // No write succeeds on a descriptor for reading.
-    file.file = Arc::new(File::open(path.join("log")).expect("the file"));
+    let read_only = File::open(path.join("log")).expect("the file");
+    let mut file = MappedFile::new(Arc::new(read_only), mapping);
     file.append(2, b"head", b"data");
     let found = fs::read(path.join("log")).expect("the file");
     fs::remove_dir_all(path).expect("it is ours");

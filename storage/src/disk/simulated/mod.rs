@@ -309,9 +309,7 @@ impl Inner {
 }
 
 impl Disk for MemDisk {
-    type File = MemFile;
-
-    fn create(&self, name: &str, len: u64) -> io::Result<MemFile> {
+    fn create(&self, name: &str, len: u64) -> io::Result<Box<dyn DiskFile>> {
         let mut inner = self.lock();
         inner.alive()?;
         if inner.names.contains_key(name) {
@@ -333,15 +331,15 @@ impl Disk for MemDisk {
         inner.nodes.insert(id, Node::new(size));
         inner.names.insert(name.to_owned(), id);
         inner.changes.push(Change::Create(name.to_owned(), id));
-        Ok(MemFile {
+        Ok(Box::new(MemFile {
             disk: self.clone(),
             id,
             life: inner.life,
             view: View::new(id, &self.flips, vec![0; size]),
-        })
+        }))
     }
 
-    fn open(&self, name: &str) -> io::Result<MemFile> {
+    fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let mut inner = self.lock();
         inner.alive()?;
         let (id, life) = (inner.id(name)?, inner.life);
@@ -355,31 +353,34 @@ impl Disk for MemDisk {
             node.current[range.clone()].copy_from_slice(&node.durable[range]);
             node.journal.remove(&page);
         }
-        Ok(MemFile {
+        Ok(Box::new(MemFile {
             disk: self.clone(),
             id,
             life,
             view: View::new(id, &self.flips, node.current.clone()),
-        })
+        }))
     }
 
-    fn open_cached(&self, name: &str) -> io::Result<MemFile> {
+    fn open_cached(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let file = self.read(name)?;
-        let is_unreadable = self.lock().nodes.get(&file.id).is_some_and(|node| node.unreadable);
+        let is_unreadable = {
+            let inner = self.lock();
+            inner.nodes.get(&inner.id(name)?).is_some_and(|node| node.unreadable)
+        };
         if is_unreadable { self.open(name) } else { Ok(file) }
     }
 
-    fn read(&self, name: &str) -> io::Result<MemFile> {
+    fn read(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let inner = self.lock();
         inner.alive()?;
         let (id, life) = (inner.id(name)?, inner.life);
         let node = inner.nodes.get(&id).ok_or_else(power_cut)?;
-        Ok(MemFile {
+        Ok(Box::new(MemFile {
             disk: self.clone(),
             id,
             life,
             view: View::new(id, &self.flips, node.current.clone()),
-        })
+        }))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -426,7 +427,7 @@ impl Disk for MemDisk {
 
 /// A file of a [`MemDisk`].
 #[derive(Debug)]
-pub struct MemFile {
+struct MemFile {
     disk: MemDisk,
     id: u64,
     life: u64,
@@ -434,8 +435,6 @@ pub struct MemFile {
 }
 
 impl DiskFile for MemFile {
-    type Flush = MemFlush;
-
     fn len(&self) -> u64 {
         self.bytes().len() as u64
     }
@@ -472,21 +471,21 @@ impl DiskFile for MemFile {
         assert!(lost.is_empty(), "a real disk might lose bytes behind offset {start}");
     }
 
-    fn flusher(&self, range: Range<u64>) -> MemFlush {
+    fn flusher(&self, range: Range<u64>) -> Box<dyn Flush> {
         let page = |at: u64| usize::try_from(at).unwrap_or(usize::MAX) / PAGE;
-        MemFlush {
+        Box::new(MemFlush {
             disk: self.disk.clone(),
             id: self.id,
             life: self.life,
             pages: page(range.start)..page(range.end.saturating_sub(1)).saturating_add(1),
             number: self.disk.lock().writes,
-        }
+        })
     }
 }
 
 /// A job that makes pages of a [`MemFile`] durable, as they were when the job was created.
 #[derive(Debug)]
-pub struct MemFlush {
+struct MemFlush {
     disk: MemDisk,
     id: u64,
     life: u64,

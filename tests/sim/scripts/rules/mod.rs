@@ -18,7 +18,7 @@ mod votes;
 use super::rounds::settle;
 use super::{Lab, command};
 use copycat_engine::{Input, Kind, Message, Role, WireEntry};
-use copycat_storage::{MemDisk, Meta};
+use copycat_storage::Meta;
 use std::time::Duration;
 
 /// Returns three servers. Server 3 leads term 1, and all logs end with the committed entry 2.
@@ -86,7 +86,7 @@ impl Lab {
     }
 
     /// Passes an input to a server, and returns the trace. Nothing is flushed.
-    fn input(&mut self, to: u64, input: Input<MemDisk>) -> String {
+    fn input(&mut self, to: u64, input: Input) -> String {
         let before = self.trace.len();
         self.step(to, Some(input));
         self.trace[before..].to_owned()

@@ -15,7 +15,7 @@ use copycat_engine::{
     AppendOutcome, Configuration, Index, Kind, MemberType, Message, Options, Role, Status, Term,
     decode,
 };
-use copycat_storage::{Entry, EntryRef, Lookup, MemDisk, Storage};
+use copycat_storage::{Entry, EntryRef, Lookup, Storage};
 use copycat_store::{Answer, Command, Listed, Listing, Query, Store};
 use copycat_testkit::Rng;
 use std::collections::BTreeMap;
@@ -525,7 +525,7 @@ impl Invariants {
 }
 
 /// Returns the index of the latest configuration in this storage.
-fn latest_configuration(storage: &Storage<MemDisk>) -> Index {
+fn latest_configuration(storage: &Storage) -> Index {
     let told =
         decode::<(Index, Configuration)>(storage.configuration()).map_or(0, |(index, _)| index);
     let is_one = |index: &Index| match storage.lookup(*index) {

@@ -17,7 +17,7 @@ use crate::consensus::{ApplyJob, Engine, Fatal, RoleState, Unserved, Work};
 use crate::message::{Message, SnapshotId, Want, WireEntry};
 use copycat_protocol::{Index, Now, ServerId, Term};
 use copycat_storage::{
-    Disk, Incoming, InstallError, Refused, SnapshotInfo, SnapshotStream, Staged, Storage,
+    Incoming, InstallError, Refused, SnapshotInfo, SnapshotStream, Staged, Storage,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -47,8 +47,8 @@ fn is_outdated(e: &InstallError) -> bool {
 }
 
 /// A snapshot that another server is fetching from this one.
-struct Outgoing<D: Disk> {
-    stream: SnapshotStream<D::File>,
+struct Outgoing {
+    stream: SnapshotStream,
     /// Time of the last request.
     asked: Duration,
     /// The time until which the link counts as busy with the answer.
@@ -58,11 +58,11 @@ struct Outgoing<D: Disk> {
 }
 
 /// A snapshot that this server is fetching.
-struct Receiving<D: Disk> {
+struct Receiving {
     id: SnapshotId,
     from: ServerId,
     /// The received data; `None` before the first piece.
-    incoming: Option<Incoming<D>>,
+    incoming: Option<Incoming>,
     window: Window,
     /// Time of the last request or piece. Requests are repeated if no piece follows.
     asked: Duration,
@@ -72,7 +72,7 @@ struct Receiving<D: Disk> {
     excused: Duration,
 }
 
-impl<D: Disk> Receiving<D> {
+impl Receiving {
     fn is_complete(&self) -> bool {
         self.incoming.as_ref().is_some_and(Incoming::is_complete)
     }
@@ -88,7 +88,7 @@ impl<D: Disk> Receiving<D> {
 
     /// Returns the next request, its end, and the size of its answer in bytes. It asks for no more
     /// than the sender puts into a piece.
-    fn request(&self, storage: &Storage<D>, piece: u64) -> Option<(Want, Position, u64)> {
+    fn request(&self, storage: &Storage, piece: u64) -> Option<(Want, Position, u64)> {
         match self.window.end().unwrap_or(self.position()) {
             Position::Byte(offset) => {
                 let size = self.incoming.as_ref().map_or(1, |it| it.info().size);
@@ -111,7 +111,7 @@ impl<D: Disk> Receiving<D> {
     }
 
     /// Copies up to a piece of the next entries from the own log. Returns whether there were any.
-    fn copy(&mut self, storage: &mut Storage<D>, piece: u64) -> Result<bool, InstallError> {
+    fn copy(&mut self, storage: &mut Storage, piece: u64) -> Result<bool, InstallError> {
         let whole = self.incoming.as_mut().filter(|it| it.received() == it.info().size);
         let (Some(incoming), mut bytes) = (whole, 0) else { return Ok(false) };
         let mut copied = None;
@@ -128,16 +128,16 @@ impl<D: Disk> Receiving<D> {
 }
 
 /// The snapshot transfers under way.
-pub(in crate::consensus) struct Installing<D: Disk> {
-    outgoing: BTreeMap<ServerId, Outgoing<D>>,
+pub(in crate::consensus) struct Installing {
+    outgoing: BTreeMap<ServerId, Outgoing>,
     /// The members for which a job reads entries.
     reading: BTreeSet<ServerId>,
-    receiving: Option<Receiving<D>>,
+    receiving: Option<Receiving>,
     /// True while a job makes the received snapshot durable.
     staging: bool,
     /// A durable snapshot that waits to replace the log, for a flush or for the state machine's
     /// return.
-    staged: Option<Staged<D>>,
+    staged: Option<Staged>,
     /// The job that loads an installed snapshot, until the driver takes it.
     pub(in crate::consensus) load: Option<ApplyJob>,
     /// The number of [`STALLS`] that are left. Until then, offers are ignored.
@@ -152,7 +152,7 @@ pub(in crate::consensus) struct Installing<D: Disk> {
     wish: Option<skipping::Wish>,
 }
 
-impl<D: Disk> Default for Installing<D> {
+impl Default for Installing {
     fn default() -> Self {
         Self {
             outgoing: BTreeMap::new(),
@@ -170,7 +170,7 @@ impl<D: Disk> Default for Installing<D> {
     }
 }
 
-impl<D: Disk> Installing<D> {
+impl Installing {
     /// Returns the index of the snapshot that a member fetches or installs.
     pub(in crate::consensus) fn fetched_by(&self, member: ServerId) -> Option<Index> {
         self.outgoing.get(&member).map(|o| o.stream.info().index)
@@ -199,7 +199,7 @@ impl<D: Disk> Installing<D> {
     }
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns the sender of the snapshot that is being fetched, its sizes, and the bytes and the
     /// entries that are here.
     pub fn fetching(&self) -> Option<(ServerId, SnapshotInfo, u64, u64)> {
@@ -251,7 +251,7 @@ impl<D: Disk> Engine<D> {
         }
         // Offers repeat, and each further request would bring the same piece again. A transfer from
         // another server continues as long as data arrives.
-        let goes_on = |r: &Receiving<D>| match r.from == from {
+        let goes_on = |r: &Receiving| match r.from == from {
             true => r.id == id,
             false => now.monotonic < r.excused.max(r.got + self.election_timeout()),
         };
@@ -315,7 +315,7 @@ impl<D: Disk> Engine<D> {
         offset: u64,
         bytes: &[u8],
     ) {
-        let wanted = |r: &&mut Receiving<D>| r.id == id && r.from == from && !bytes.is_empty();
+        let wanted = |r: &&mut Receiving| r.id == id && r.from == from && !bytes.is_empty();
         let Some(receiving) = self.installing.receiving.as_mut().filter(wanted) else { return };
         if Position::Byte(offset) > receiving.position() {
             return receiving.window.overtaken(receiving.position());
@@ -435,7 +435,7 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns a job that makes the received snapshot durable, if it is complete.
-    pub(in crate::consensus) fn staging(&mut self) -> Option<Work<D>> {
+    pub(in crate::consensus) fn staging(&mut self) -> Option<Work> {
         if !self.installing.receiving.as_ref().is_some_and(Receiving::is_complete) {
             return None;
         }
@@ -455,7 +455,7 @@ impl<D: Disk> Engine<D> {
     pub(in crate::consensus) fn staged(
         &mut self,
         now: Now,
-        result: Result<Staged<D>, InstallError>,
+        result: Result<Staged, InstallError>,
     ) -> Result<(), Fatal> {
         self.installing.staging = false;
         match result {
@@ -468,7 +468,7 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Replaces log and state with a received snapshot.
-    fn install(&mut self, now: Now, staged: Staged<D>) -> Result<(), Fatal> {
+    fn install(&mut self, now: Now, staged: Staged) -> Result<(), Fatal> {
         let info = staged.info();
         let leads = matches!(self.role, RoleState::Leader(_));
         // Entries that were committed here in the meantime are never taken back (openraft #543).
@@ -531,17 +531,13 @@ impl<D: Disk> Engine<D> {
 
 #[cfg(feature = "planted-bugs")]
 mod explore {
-    use super::{Disk, Incoming, Installing, Outgoing, Receiving, Staged};
+    use super::{Installing, Outgoing, Receiving};
     use std::fmt;
 
-    impl<D: Disk> Clone for Installing<D>
-    where
-        Incoming<D>: Clone,
-        Staged<D>: Clone,
-    {
+    impl Clone for Installing {
         fn clone(&self) -> Self {
             assert!(self.load.is_none(), "a lent executor cannot be copied");
-            let outgoing = |o: &Outgoing<D>| Outgoing {
+            let outgoing = |o: &Outgoing| Outgoing {
                 stream: o.stream.clone(),
                 wanted: o.wanted.clone(),
                 ..*o
@@ -566,7 +562,7 @@ mod explore {
         }
     }
 
-    impl<D: Disk> fmt::Debug for Installing<D> {
+    impl fmt::Debug for Installing {
         fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             for (to, o) in &self.outgoing {
                 write!(f, "{to} {:?} {:?} {:?}", o.stream, o.asked, o.excused)?;

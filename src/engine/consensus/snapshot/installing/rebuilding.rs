@@ -5,10 +5,10 @@ use super::window::Position;
 use crate::consensus::Engine;
 use crate::message::{SnapshotId, WireEntry};
 use copycat_protocol::{Index, Now, ServerId};
-use copycat_storage::{Disk, Reference};
+use copycat_storage::Reference;
 use std::time::Duration;
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Begins to fetch a snapshot from a member, or from the files that were set aside here.
     pub(in crate::consensus) fn take_snapshot_from(
         &mut self,
@@ -53,7 +53,7 @@ impl<D: Disk> Engine<D> {
 
     /// Returns whether an entry may have come with a snapshot that is not installed yet.
     pub(in crate::consensus) fn may_be_incoming(&self, index: Index) -> bool {
-        let is_passed = |it: &super::Receiving<D>| it.position() > Position::Entry(index);
+        let is_passed = |it: &super::Receiving| it.position() > Position::Entry(index);
         self.installing.receiving.as_ref().map_or(self.is_receiving(), is_passed)
     }
 

@@ -4,7 +4,7 @@ use super::{ENTRIES, Engine, KEPT, Outgoing};
 use crate::consensus::cold::{Entries, Order};
 use crate::message::{Message, SnapshotId, Want, WireEntry};
 use copycat_protocol::{Index, Now, ServerId};
-use copycat_storage::{Corrupt, Disk, Entry, SnapshotStream, Unread};
+use copycat_storage::{Corrupt, Entry, SnapshotStream, Unread};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const INSTALL: u32 = 600;
 /// Maximum number of a member's requests that wait for the disk.
 const WANTED: usize = 256;
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Returns whether a member that has the log before `next` can be sent entries. Otherwise, it
     /// is offered the snapshot.
     pub(in crate::consensus) fn has_entries_from(&self, next: Index) -> bool {
@@ -76,7 +76,7 @@ impl<D: Disk> Engine<D> {
         want: Want,
     ) -> Result<(), Corrupt> {
         let asked = now.monotonic;
-        let wanted = |stream: &SnapshotStream<D::File>| SnapshotId::from(stream.info()) == snapshot;
+        let wanted = |stream: &SnapshotStream| SnapshotId::from(stream.info()) == snapshot;
         if !self.installing.outgoing.get(&from).is_some_and(|o| wanted(&o.stream)) {
             self.installing.outgoing.remove(&from);
             match self.storage.stream().filter(wanted) {

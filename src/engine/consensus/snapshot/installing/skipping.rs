@@ -11,7 +11,6 @@ use crate::consensus::{Engine, RoleState};
 use crate::machine::CompactionMode;
 use crate::message::{Message, SnapshotId, Want};
 use copycat_protocol::{Index, Kind, Now, ServerId, Term};
-use copycat_storage::Disk;
 use std::time::Duration;
 
 /// The number of election timeouts for which it waits before each request.
@@ -31,7 +30,7 @@ pub(super) struct Wish {
     is_granted: bool,
 }
 
-impl<D: Disk> Engine<D> {
+impl Engine {
     /// Asks for a snapshot if the next entry does not fit, and no compaction can change that.
     pub(in crate::consensus) fn ask_to_skip(&mut self, now: Now) {
         let wait = self.election_timeout() * WAIT;

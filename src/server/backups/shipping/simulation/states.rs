@@ -6,7 +6,6 @@ use crate::backup::{Files, SavedKeys};
 use crate::engine::machine::{Executor, Outcome, StateMachine, decode_output, operation, values};
 use crate::engine::{Engine, Index};
 use crate::store::{Answer, Item, Listed, Listing, Output, Query, Store};
-use copycat_storage::MemDisk;
 use copycat_testkit::Rng;
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -48,7 +47,7 @@ fn state_of(state: &Executor<Store>) -> State {
 }
 
 /// Returns a backup of a server's present state.
-pub(super) fn backup(engine: &Engine<MemDisk>) -> Vec<u8> {
+pub(super) fn backup(engine: &Engine) -> Vec<u8> {
     let (mut copy, mut bytes) = (Executor::of_log(Store::default()), Vec::new());
     let (frozen, held) = engine.executor::<Store>().unwrap().freeze().write();
     let entry = |index| (index, engine.storage().get(index).unwrap().unwrap().to_owned());

@@ -10,10 +10,11 @@ use crate::engine::{self, MemberType, Options, Refusal, Reply, Role, ServerId};
 use crate::wire::{ToClient, ToServer};
 use clients::Asker;
 use copycat_sim::{News, Node};
-use copycat_storage::{AnyDisk, FileDisk, RamDisk};
+use copycat_storage::{Disk, FileDisk, RamDisk};
 use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// In microseconds, like all times here.
@@ -40,7 +41,7 @@ pub(super) enum Event {
     Turn { client: usize },
 }
 
-type Servers = copycat_sim::Cluster<AnyDisk, Asker, Event>;
+type Servers = copycat_sim::Cluster<Arc<dyn Disk>, Asker, Event>;
 
 pub(super) struct Cluster<M: StateMachine> {
     servers: Servers,
@@ -92,11 +93,11 @@ impl<M: StateMachine + Default> Cluster<M> {
         directory: &Path,
         (id, identity): (ServerId, u64),
         options: Options,
-    ) -> Node<AnyDisk, Asker> {
+    ) -> Node<Arc<dyn Disk>, Asker> {
         let place = directory.join(identity.to_string());
-        let disk = match level {
-            Level::Memory => AnyDisk::Ram(RamDisk::new(64 << 20)),
-            Level::Mapped => AnyDisk::File(FileDisk::open(&place).expect("a directory")),
+        let disk: Arc<dyn Disk> = match level {
+            Level::Memory => Arc::new(RamDisk::new(64 << 20)),
+            Level::Mapped => Arc::new(FileDisk::open(&place).expect("a directory")),
         };
         let node = Node::new(id, disk, options, MachineType::new(M::default));
         Node { identity, segment_size: copycat_storage::MIN_SEGMENT, ..node }
