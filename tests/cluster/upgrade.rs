@@ -15,7 +15,7 @@ use crate::harness::{
 use crate::load::{Load, assert_kept, read_all};
 use crate::sessions::{Caller, Ends, contend, count_up};
 use crate::upkeep::thin_out;
-use copycat_engine::LEVEL;
+use copycat_engine::{LEVEL, OLDEST_LEVEL};
 use serde_json::json as value;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -27,7 +27,7 @@ const ARCHIVE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/upgrade/0.1.0.
 /// A command that version 0.1.0 does not know.
 const NEW: &str = "/v1/kv/counter?add=1";
 /// The feature level of the commit in `tests/upgrade/previous`.
-const PREVIOUS_LEVEL: u32 = 7;
+const PREVIOUS_LEVEL: u32 = 8;
 /// Without a new level, there is nothing to lower or finalize, and the way back stays open.
 const ADDS_LEVEL: bool = LEVEL != PREVIOUS_LEVEL;
 
@@ -252,31 +252,40 @@ fn member_that_missed_the_rollback_follows_the_previous_release() {
     wait_for_level(&cluster, PREVIOUS_LEVEL);
 }
 
-#[test]
-#[ignore = "it needs a build of the previous release: make upgrade"]
-fn cluster_below_level_7_is_not_upgraded_one_by_one_but_all_at_once() {
-    let _turn = beside();
-    let previous = previous_release();
-    let mut cluster = Cluster::start_as(&previous, 3, &["--hold-level", "6"], |_, _, _| {});
-    let mut c = crate::insistent::Insistent::new(&cluster.addresses(), 0);
-    let [first, _] = ["1", "2"].map(|value| c.index("PUT /v1/kv/k", value));
-    let budget = wait_for("the default budget", || {
-        c.ok("GET /v1/history", "")["budget"].as_u64().filter(|&it| it > 64 << 20)
-    });
-    cluster.wait_until_caught_up();
-
-    let server = &mut cluster.servers[0];
-    assert!(server.stop().success());
+/// Checks that a server of this build refuses to run beside the others, and changes no file.
+fn assert_refused_alone(server: &mut Server) {
     let files = |data: &Path| {
         let paths = std::fs::read_dir(data).unwrap().map(|it| it.unwrap().path());
         std::collections::BTreeMap::from_iter(paths.map(|it| (it.clone(), std::fs::read(it).ok())))
     };
     let before = files(&server.data);
-    server.program = binary().to_string();
     server.start();
     wait_for("the server to end", || server.has_ended().then_some(()));
     assert!(server.process().output().contains("level --finalize"));
     assert!(files(&server.data) == before, "its directory has changed");
+}
+
+/// If this build no longer runs that level, the servers are upgraded only all at once.
+#[test]
+#[ignore = "it needs a build of the previous release: make upgrade"]
+fn cluster_at_the_oldest_level_of_the_previous_release_is_upgraded() {
+    let _turn = beside();
+    let held = PREVIOUS_LEVEL - 1;
+    let flags = ["--hold-level", &held.to_string()];
+    let mut cluster = Cluster::start_as(&previous_release(), 3, &flags, |_, _, _| {});
+    let mut c = crate::insistent::Insistent::new(&cluster.addresses(), 0);
+    let [first, _] = ["1", "2"].map(|value| c.index("PUT /v1/kv/k", value));
+    cluster.wait_until_caught_up();
+
+    let server = &mut cluster.servers[0];
+    assert!(server.stop().success());
+    server.program = binary().to_string();
+    if held < OLDEST_LEVEL {
+        assert_refused_alone(server);
+    } else {
+        server.start();
+        cluster.wait_until_ready();
+    }
 
     for server in &mut cluster.servers {
         server.kill();
@@ -284,7 +293,6 @@ fn cluster_below_level_7_is_not_upgraded_one_by_one_but_all_at_once() {
     }
     cluster.servers.iter_mut().for_each(Server::start);
     cluster.wait_until_ready();
-    assert_eq!(c.ok("GET /v1/cluster/level", "")["used"], 7);
-    assert_eq!(c.ok("GET /v1/cluster/settings", "")["history_bytes"], budget);
+    assert_eq!(c.ok("GET /v1/cluster/level", "")["used"], OLDEST_LEVEL);
     assert_eq!(c.ask(&format!("GET /v1/kv/k?at={first}"), "").text(), "1");
 }

@@ -1,4 +1,4 @@
-// A program for version 0.5.0 that calls every public method: tour.mjs URL
+// A program for version 0.6.0 that calls every public method: tour.mjs URL
 
 import { ok, rejects, deepEqual as same } from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -63,6 +63,16 @@ async function changes(client) {
   await client.delete("h");
 }
 
+async function documents(client) {
+  await client.put("app/db/host", "a");
+  const documents = client.watchDocument("app/");
+  same((await documents.next()).value, { db: { host: "a" } });
+  await client.put("app/db/host", "b");
+  same((await documents.next()).value, { db: { host: "b" } });
+  await documents.return();
+  await client.delete("app/db/host");
+}
+
 async function leases(client) {
   for (const end of ["close", Symbol.asyncDispose]) {
     const session = await client.session({ ttlMs, name: "tour" });
@@ -125,7 +135,7 @@ async function jobs(client) {
 
 const options = { timeoutMs: ttlMs, attemptTimeoutMs: ttlMs };
 const [client, other] = [0, 1].map(() => new copycat.Client(process.argv[2], options));
-for (const part of [keys, changes, leases, jobs, renewal]) await part(client);
+for (const part of [keys, changes, documents, leases, jobs, renewal]) await part(client);
 await client.close();
 same(await other.leader("pool"), null);
 await other[Symbol.asyncDispose]();

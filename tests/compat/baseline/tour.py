@@ -1,4 +1,4 @@
-"""A program for version 0.5.0 that calls every public method of both clients: tour.py URL"""
+"""A program for version 0.6.0 that calls every public method of both clients: tour.py URL"""
 
 import asyncio
 import inspect
@@ -82,6 +82,15 @@ class Tour:
         same((await done(client.get(key))).value, b"one")
         await done(client.delete(key))
 
+    async def documents(self, client):
+        done, step = self.done, anext if self.is_async else next
+        await done(client.put("app/db/host", "a"))
+        documents = client.watch_document("app/")
+        same(await done(step(documents)), {"db": {"host": "a"}})
+        await done(client.put("app/db/host", "b"))
+        same(await done(step(documents)), {"db": {"host": "b"}})
+        await done(client.delete("app/db/host"))
+
     async def leases(self, client):
         done, entered = self.done, self.entered
         async with entered(client.session(ttl=LONG, name="tour")) as session:
@@ -140,7 +149,8 @@ class Tour:
 
     async def run(self, url):
         async with self.entered(self.kind(url, timeout=LONG, attempt_timeout=LONG)) as client:
-            for part in (self.keys, self.changes, self.leases, self.jobs, self.renewal):
+            parts = (self.keys, self.changes, self.documents, self.leases, self.jobs, self.renewal)
+            for part in parts:
                 await part(client)
             await self.done(client.aclose() if self.is_async else client.close())
             with raises(copycat.CopycatError):
