@@ -1,10 +1,6 @@
 //! Faults of the configuration file. It repeats what the log says, so they affect nothing else.
-// Tests panic on failure.
-#![allow(clippy::unwrap_used)]
 
-mod common;
-
-use common::{all, assert_log, entry, fill, flush, open, settle, try_open};
+use crate::common::{all, assert_log, entry, fill, flush, open, settle, try_open};
 use copycat_storage::{AppendError, Disk, MemDisk, Meta, check};
 
 #[test]

@@ -1,18 +1,9 @@
 //! The contract of a storage, on a real directory, in memory, and on the simulated disk.
-// Tests panic on failure, and their numbers are small enough for these casts.
-#![allow(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    clippy::print_stderr,
-    clippy::cast_possible_truncation
-)]
 
-mod common;
-
-use common::{
+use crate::common::{
     Directory, Rng, all, assert_log, entry, fill, flush, open, options, settle, try_open,
 };
-use copycat_storage::{AppendError, Disk, DiskFile, Entry, Meta, OpenError, Options, check};
+use copycat_storage::{AppendError, Disk, Entry, Meta, OpenError, Options, check};
 
 /// Runs each test on every kind of disk.
 macro_rules! on_each {

@@ -1,22 +1,11 @@
 //! Crash images: power cuts at any moment of a random life, and the conditions that must hold after
 //! each.
-// Tests panic on failure, and their numbers are small enough for these casts.
-#![allow(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    clippy::print_stderr,
-    clippy::cast_possible_truncation
-)]
 
-mod common;
-#[path = "common/lives.rs"]
-mod lives;
-
-use common::{Rng, all, assert_log, entry, try_open};
+use crate::common::lives::{buffer_size, live, power_cut, raise_floors, stats};
+use crate::common::{Rng, all, assert_log, entry, try_open};
 use copycat_storage::{
     Disk, Entry, FlushJob, MemDisk, Meta, OpenError, PrepareJob, Storage, check,
 };
-use lives::{buffer_size, live, power_cut, raise_floors, stats};
 
 /// A state that the log grew to, up to a truncation or the present.
 #[derive(Clone, Debug)]

@@ -1,15 +1,6 @@
 //! Damage that no power cut explains. It must be reported, never taken for the end of the log.
-// Tests panic on failure, and their numbers are small enough for these casts.
-#![allow(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    clippy::print_stderr,
-    clippy::cast_possible_truncation
-)]
 
-mod common;
-
-use common::{all, assert_log, entry, flush, open, options, settle, try_open};
+use crate::common::{all, assert_log, entry, flush, open, options, settle, try_open};
 use copycat_storage::{Disk, Entry, MemDisk, Meta, OpenError, Seed, Storage, check};
 use std::sync::Arc;
 

@@ -1,16 +1,7 @@
 //! Damage of snapshots and of compacted and installed segments. It is reported with its position,
 //! and never taken for something else.
-// Tests panic on failure, and their numbers are small enough for these casts.
-#![allow(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    clippy::print_stderr,
-    clippy::cast_possible_truncation
-)]
 
-mod common;
-
-use common::{entry, flush, open, options, settle, try_open};
+use crate::common::{entry, flush, open, options, settle, try_open};
 use copycat_storage::{
     Bounds, Disk, Entry, Lookup, MemDisk, OpenError, Seed, Snapshot, Storage, check,
 };
@@ -274,7 +265,7 @@ fn repair_survives_a_power_cut_at_any_step() {
     for steps in 0..60 {
         let [(disk, _), _] = build();
         disk.corrupt("snapshot", 100, 1).unwrap();
-        let mut random = common::Rng(steps);
+        let mut random = crate::common::Rng(steps);
         disk.cut_after(steps);
         let result = Storage::open_damaged(Arc::new(disk.clone()), options(4096), seed, None);
         let cut = disk.is_cut();

@@ -1,15 +1,6 @@
 //! Errors of callers, faults of the disk, and properties that only a real directory has.
-// Tests panic on failure, and their numbers are small enough for these casts.
-#![allow(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    clippy::print_stderr,
-    clippy::cast_possible_truncation
-)]
 
-mod common;
-
-use common::{Directory, all, assert_log, entry, fill, flush, open, settle};
+use crate::common::{Directory, all, assert_log, entry, fill, flush, open, settle};
 use copycat_storage::{
     AppendError, DirectoryError, Disk, FileDisk, Keep, MemDisk, Meta, check, clear_directory,
 };

@@ -1,10 +1,6 @@
 //! Giving up the whole log.
-// Tests panic on failure.
-#![allow(clippy::unwrap_used)]
 
-mod common;
-
-use common::{assert_log, fill, flush, open, settle};
+use crate::common::{assert_log, fill, flush, open, settle};
 use copycat_storage::{AppendError, Disk, MemDisk, Meta, Snapshot};
 
 #[test]

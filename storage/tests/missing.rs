@@ -1,10 +1,6 @@
 //! Missing log files: moved away, or on a disk that is not mounted. An open destroys nothing.
-// Tests panic on failure.
-#![allow(clippy::unwrap_used)]
 
-mod common;
-
-use common::{Rng, assert_log, fill, flush, open, options, settle, try_open};
+use crate::common::{Rng, assert_log, fill, flush, open, options, settle, try_open};
 use copycat_storage::{Disk, Entry, MemDisk, Meta, OpenError, Seed, Snapshot, Storage, check};
 use std::sync::Arc;
 
@@ -310,16 +306,4 @@ fn missing_segment_is_reported_under_its_original_name() {
     unnamed.remove(second).unwrap();
     let text = told(&unnamed);
     assert!(text.starts_with(&format!("{}-*.log is missing", &second[..10])), "{text}");
-}
-
-#[cfg(feature = "planted-bugs")]
-#[test]
-fn the_planted_open_deletes_the_snapshot() {
-    let (disk, _) = build();
-    move_away(&disk);
-    let seed = Seed { identity: 1, salt: 1, now_ms: 0 };
-    let storage =
-        Storage::open_discarding_snapshot(Arc::new(disk.clone()), options(4096), seed).unwrap();
-    assert_eq!((storage.meta().lost, storage.snapshot(), storage.last_index()), (true, None, 0));
-    assert!(!disk.list().unwrap().iter().any(|name| name.starts_with("snapshot")));
 }

@@ -1,10 +1,9 @@
 //! Shared code of the tests with power cuts: lives that end at any moment, and counters of the
 //! events in them.
-#![allow(unreachable_pub)]
 
 use copycat_storage::MemDisk;
 
-use super::common::Rng;
+use crate::common::Rng;
 
 /// Defines counters by name. They are summed over all lives.
 macro_rules! stats {
@@ -14,7 +13,7 @@ macro_rules! stats {
         #[derive(Clone, Copy, Debug, Default)]
         pub(crate) struct Stats { $(pub(crate) $field: u64,)* }
 
-        impl $crate::lives::Count for Stats {
+        impl $crate::common::lives::Count for Stats {
             fn images(&self) -> u64 {
                 self.images
             }

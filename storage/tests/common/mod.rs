@@ -1,5 +1,6 @@
 //! Shared code of this crate's tests.
-#![allow(dead_code, unreachable_pub)] // each test binary uses only a part of this
+
+pub mod lives;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Validation of the state that is found after a crash.
 
-use super::common::options;
 use super::life::{Branch, Life, Record};
+use crate::common::options;
 use copycat_storage::{Disk, Lookup, OpenError, Seed, Storage, check};
 use std::sync::Arc;
 

@@ -6,8 +6,8 @@ use copycat_storage::{
     CompactionJob, Entry, FlushJob, Incoming, MemDisk, SnapshotJob, Staged, Storage,
 };
 
-use super::common::Rng;
-use super::lives::{buffer_size, power_cut, stats};
+use crate::common::Rng;
+use crate::common::lives::{buffer_size, power_cut, stats};
 
 /// A log as it was until a truncation, an install, or the present.
 #[derive(Clone, Debug)]

@@ -1,7 +1,7 @@
 //! Installs of another server's snapshot.
 
-use super::common::{open, settle};
 use super::life::{Branch, Leader, Life, Receiving, Record};
+use crate::common::{open, settle};
 use copycat_storage::{InstallError, MemDisk, Snapshot, Storage};
 
 impl Life {

@@ -1,7 +1,7 @@
 //! Flushes, snapshots and compactions, any of which a power cut may interrupt.
 
 use super::life::{Captured, Life, Record};
-use super::lives::raise_floors;
+use crate::common::lives::raise_floors;
 use copycat_storage::{Bounds, Lookup, Snapshot, Storage};
 
 impl Life {

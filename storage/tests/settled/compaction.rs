@@ -1,7 +1,7 @@
 //! Compaction and the holes that it leaves.
 
-use super::common::{Directory, Rng, entry, flush, open, settle};
 use super::helpers::{RELEASE, TOMBSTONE, everything, fill_mode, major, minor, present, snapshot};
+use crate::common::{Directory, Rng, entry, flush, open, settle};
 use copycat_storage::{Bounds, Disk, Entry, Lookup, MemDisk, Snapshot, Storage, WorkError, check};
 use std::collections::BTreeSet;
 

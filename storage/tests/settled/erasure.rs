@@ -1,8 +1,8 @@
 //! Bytes that are not in the log, but still in its directory.
 
-use super::common::{entry, fill, flush, open, settle};
 use super::helpers::{everything, major, present, snapshot};
-use copycat_storage::{Disk, DiskFile, MemDisk, Meta};
+use crate::common::{entry, fill, flush, open, settle};
+use copycat_storage::{Disk, MemDisk, Meta};
 
 const SECRET: &[u8] = b"correct-horse";
 

@@ -1,6 +1,6 @@
 //! Shared steps of these tests.
 
-use super::common::{entry, flush};
+use crate::common::{entry, flush};
 use copycat_storage::{Bounds, Entry, Lookup, Snapshot, Storage};
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
 //! Installs of another server's snapshot, and repair.
 
-use super::common::{Directory, all, fill, flush, open, options, settle, try_open};
 use super::helpers::{RELEASE, everything, fill_mode, major, present, snapshot};
+use crate::common::{Directory, all, fill, flush, open, options, settle, try_open};
 use copycat_storage::{Disk, Entry, Incoming, InstallError, OpenError, Storage, check};
 use std::collections::BTreeSet;
 use std::sync::Arc;

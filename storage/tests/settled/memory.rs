@@ -1,8 +1,8 @@
 //! The pages that stay in memory, seen by the page faults of the test's own thread.
 
-use super::common::{Directory, flush, open, settle};
 use super::helpers::{RELEASE, everything, fill_mode, major, snapshot};
 use super::installs::receive;
+use crate::common::{Directory, flush, open, settle};
 use copycat_storage::{Bounds, FileDisk, Storage};
 use std::hint::black_box;
 

@@ -1,7 +1,7 @@
 //! Reads on other threads, the files that they keep, and the repair of single entries.
 
-use super::common::{Directory, Rng, entry, flush, open, settle};
 use super::helpers::{RELEASE, everything, fill_mode, major, present, snapshot};
+use crate::common::{Directory, Rng, entry, flush, open, settle};
 use copycat_storage::{Disk, Entry, LogReader, MemDisk, Storage, Unread, check};
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Snapshots: when they take effect, and their contents.
 
-use super::common::{Directory, all, fill, flush, open, settle};
 use super::helpers::{RELEASE, everything, fill_mode, major, present, snapshot};
-use copycat_storage::{Disk, DiskFile, FileDisk, Flush, MemDisk, Snapshot, WorkError, check};
+use crate::common::{Directory, all, fill, flush, open, settle};
+use copycat_storage::{Disk, FileDisk, MemDisk, Snapshot, WorkError, check};
 
 super::on_both! {
     snapshot_takes_effect_after_a_flush

@@ -1,7 +1,7 @@
 //! Snapshots that a state encodes directly into their file.
 
-use super::common::{fill, flush, open};
 use super::helpers::snapshot;
+use crate::common::{fill, flush, open};
 use copycat_storage::{Disk, MemDisk, Rest, Sink, SnapshotJob, SnapshotState, Storage, WorkError};
 use std::io::ErrorKind;
 use std::sync::Arc;

@@ -1,27 +1,15 @@
 //! Crash images in the middle of snapshots, compactions, installs and of giving up the log, and the
 //! conditions that must hold after each.
-// Tests panic on failure, and their numbers are small enough for these casts.
-#![allow(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    clippy::print_stderr,
-    clippy::cast_possible_truncation
-)]
-
-#[path = "../common/mod.rs"]
-mod common;
-#[path = "../common/lives.rs"]
-mod lives;
 
 mod found;
 mod life;
 mod receive;
 mod work;
 
-use common::{entry, settle};
+use crate::common::lives::live;
+use crate::common::{entry, settle};
 use copycat_storage::{Disk, Entry, Meta, Storage};
 use life::{Branch, Life, Receiving, Record};
-use lives::live;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Life {

@@ -1,15 +1,5 @@
 //! Snapshots, holes, compaction, installs and repair, on a real directory and on the simulated
 //! disk.
-// Tests panic on failure, and their numbers are small enough for these casts.
-#![allow(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    clippy::print_stderr,
-    clippy::cast_possible_truncation
-)]
-
-#[path = "../common/mod.rs"]
-mod common;
 
 mod compaction;
 mod erasure;
