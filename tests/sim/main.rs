@@ -30,6 +30,7 @@ mod sharing;
 mod simulation;
 mod skipped;
 mod space;
+mod stateright;
 mod streaming;
 mod timeouts;
 mod upgrade;

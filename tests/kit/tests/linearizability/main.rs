@@ -2,7 +2,6 @@
 //! order, and on random histories of a correct register, with and without a changed answer.
 
 mod random;
-mod stateright;
 mod table;
 
 use copycat_testkit::Rng;

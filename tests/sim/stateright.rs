@@ -1,10 +1,14 @@
-//! A comparison with an independent checker: `stateright`'s tester, which tries every order of the
-//! operations. Both judge the same histories. The rules of the register are written down here
-//! again, in the tester's terms.
+//! A comparison of our linearizability checker with an independent one: `stateright`'s tester,
+//! which tries every order of the operations. Both judge the same histories. The rules of the
+//! register are written down here again, in the tester's terms.
 
-use crate::random::{Entry, Plan, history, mutate, run};
+#[allow(dead_code)] // the checker's own tests use the rest
+#[path = "../kit/tests/linearizability/random.rs"]
+mod random;
+
 use copycat_testkit::Rng;
 use copycat_testkit::linearizability::{Kind, Op, Outcome, Require, Written};
+use random::{Entry, Plan, history, mutate, run};
 use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
 
 /// Number of histories that both judge.
