@@ -36,6 +36,14 @@ pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static
     task::spawn(limited(future.boxed()))
 }
 
+/// Runs work that may block on a thread of its own.
+pub fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
+    // Boxed for the same reason.
+    task::spawn_blocking(Box::new(work) as Box<dyn FnOnce() -> T + Send>)
+}
+
 /// Blocks the thread on a future that needs other tasks to run. If the caller is itself a task,
 /// its thread may be the executor's only one, so another stands in for it meanwhile.
 pub fn wait_for<T>(future: impl Future<Output = T>) -> T {
@@ -76,7 +84,7 @@ async fn in_turn<T: Send + 'static>(
     turn: impl Send + 'static,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {
-    let done = task::spawn_blocking(move || {
+    let done = spawn_blocking(move || {
         let _turn = turn;
         catch_unwind(AssertUnwindSafe(work))
     });
