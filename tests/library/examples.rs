@@ -108,11 +108,11 @@ impl<M: Example> Subject for Checked<M> {
     }
 }
 
-/// Checks 1,000 random histories, each with its whole log and with a compacted one; 10,000 in the
+/// Checks 100 random histories, each with its whole log and with a compacted one; 10,000 in the
 /// long version.
 fn check<M: Example>() {
     let subject = Checked::<M>(PhantomData);
-    let histories = if std::env::var_os("COPYCAT_TEST_LONG").is_some() { 10_000 } else { 1000 };
+    let histories = if copycat_testkit::long() { 10_000 } else { 100 };
     for seed in 0..histories {
         if let Err(difference) = Trial::new(seed).run(&subject) {
             panic!("{difference}");

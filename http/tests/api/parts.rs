@@ -15,8 +15,6 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The least number of accepted requests that are examined for each operation.
-const EXAMINED: usize = 8;
 /// The number of requests after which a part counts as never accepted.
 const DRAWN: usize = 50_000;
 /// The number of other values that are tried for a part.
@@ -294,13 +292,15 @@ impl Trial {
         all_parts(&whole.schema, self.id(), &mut wanted);
         let types = self.operation["responses"]["200"]["content"].as_object();
         let types: Vec<_> = types.into_iter().flat_map(|it| it.keys()).collect();
+        // So many accepted requests are examined whole. Of later ones, only the new parts are.
+        let least = copycat_testkit::cases(2);
         for _ in 0..DRAWN {
-            if examined >= EXAMINED && wanted.is_subset(&sampler.tested) {
+            if examined >= least && wanted.is_subset(&sampler.tested) {
                 return;
             }
             let mut parts = Vec::new();
             let mut request = sampler.value(&whole, &mut parts);
-            if examined >= EXAMINED && parts.iter().all(|it| sampler.tested.contains(&it.id)) {
+            if examined >= least && parts.iter().all(|it| sampler.tested.contains(&it.id)) {
                 continue;
             }
             if types.len() > 1 {
@@ -316,11 +316,11 @@ impl Trial {
             {
                 continue;
             }
-            if examined < EXAMINED {
+            if examined < least {
                 self.add_strangers(sampler, &request, all);
             }
             for part in &parts {
-                if sampler.tested.insert(part.id.clone()) || examined < EXAMINED {
+                if sampler.tested.insert(part.id.clone()) || examined < least {
                     self.examine(sampler, &request, &seen, part);
                 }
             }

@@ -80,7 +80,7 @@ fn fuzzed_files_are_read_or_refused() {
     let is_structure =
         |&at: &usize| good[at.saturating_sub(8)..=at].iter().any(|b| ![0, 7].contains(b));
     let places: Vec<usize> = (0..good.len() - 40).filter(is_structure).collect();
-    let rounds = if std::env::var_os("COPYCAT_TEST_LONG").is_some() { 2_000_000 } else { 10_000 };
+    let rounds = if copycat_testkit::long() { 2_000_000 } else { 10_000 };
     let mut refused = 0;
     for seed in 0..rounds {
         let (mut rng, mut bad) = (Rng::new(seed), good.clone());

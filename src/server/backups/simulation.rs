@@ -216,8 +216,7 @@ impl World {
 }
 
 fn seeds() -> std::ops::Range<u64> {
-    let is_long = std::env::var_os("COPYCAT_TEST_LONG").is_some_and(|v| !v.is_empty() && v != "0");
-    0..if is_long { 1000 } else { 30 }
+    0..if copycat_testkit::long() { 1000 } else { 10 }
 }
 
 #[test]

@@ -2,6 +2,7 @@ use super::ranges::Ranges;
 use super::state::{Batch, State};
 use crate::store::{ChangeKind, Changes, Follow, Journal, KeyChange, KeyRange};
 use copycat_protocol::access::Visible;
+use copycat_testkit::cases;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
@@ -31,6 +32,7 @@ fn change_looks_only_at_the_ranges_near_its_key() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(cases(64)))]
     #[test]
     fn exactly_the_ranges_of_a_key_are_taken(all in vec(range(), 20), keys in vec(key(), 0..8)) {
         let (mut ranges, mut left) = (Ranges::default(), Vec::from_iter((0..).zip(all)));

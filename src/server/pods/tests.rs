@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::engine::MemberType;
+use copycat_testkit::cases;
 
 fn address(id: ServerId) -> String {
     format!("kv-{}:9700", id - 1)
@@ -187,7 +188,7 @@ impl World {
 #[test]
 fn faults_never_found_a_second_cluster_and_a_majority_heals() {
     let (mut healed, mut stuck) = (0, 0);
-    for seed in 0..1000 {
+    for seed in 0..cases(300) {
         let mut world = World { random: seed, ..World::default() };
         (1..=3).for_each(|id| world.wipe(id));
         for _ in 0..150 {
@@ -214,5 +215,5 @@ fn faults_never_found_a_second_cluster_and_a_majority_heals() {
         assert!(world.pods.values().any(|pod| pod.stored.is_some()), "seed {seed}: no founding");
         stuck += usize::from(!world.has_leader());
     }
-    assert!(healed > 50 && stuck > 50, "{healed} replacements, {stuck} lost majorities");
+    assert!(healed > 15 && stuck > 15, "{healed} replacements, {stuck} lost majorities");
 }

@@ -26,10 +26,9 @@ use copycat_testkit::Mutator;
 const MEMORY: u64 = 256 * 1024 * 1024;
 
 fn times() -> usize {
-    let long = std::env::var_os("COPYCAT_TEST_LONG").is_some_and(|v| !v.is_empty() && v != "0");
     // Unoptimised builds run ten times slower.
     let usual = if cfg!(debug_assertions) { 10_000 } else { 100_000 };
-    if long { 40 * usual } else { usual }
+    if copycat_testkit::long() { 40 * usual } else { usual }
 }
 
 /// Checks that `read` accepts all samples, then calls it with random mutations of them.

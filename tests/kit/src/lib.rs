@@ -10,10 +10,12 @@ pub mod proxy;
 pub mod relay;
 mod rng;
 pub mod servers;
+mod size;
 mod skip;
 pub mod tls;
 pub mod turn;
 
 pub use mutator::Mutator;
 pub use rng::Rng;
+pub use size::{cases, long};
 pub use skip::skip;

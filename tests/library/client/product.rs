@@ -155,9 +155,12 @@ fn cancelled_call_leaves_no_watch() {
     let cluster = Cluster::start("cancelled");
     block_on(async {
         let keys = within(60, cluster.keys()).await;
-        for n in 0..1000 {
-            let mut call = std::pin::pin!(keys.watch(n.to_string()));
-            futures_lite::future::poll_once(&mut call).await;
+        for first in (0..1000).step_by(50) {
+            let calls = (first..first + 50).map(|n| Box::pin(keys.watch(n.to_string())));
+            let mut calls = Vec::from_iter(calls);
+            for call in &mut calls {
+                futures_lite::future::poll_once(call).await;
+            }
             within(60, async { keys.put("after", "").await }).await.unwrap();
         }
         within(60, async { keys.watch("more than a session may have at once").await.unwrap() })

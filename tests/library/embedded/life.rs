@@ -178,7 +178,7 @@ fn in_memory_log_is_compacted_and_limited() {
     let mut refused = 0;
     for _ in 0..256 {
         until("there is room again", || {
-            match block(server.submit(Command::Fill(vec![7; 256 << 10]))) {
+            match block(server.submit(Command::Fill("7".repeat(256 << 10)))) {
                 Ok(_) => Some(()),
                 Err(Error::StorageFull) => {
                     refused += 1;

@@ -23,7 +23,7 @@ impl<C> Default for Tally<C> {
 pub(crate) enum Command {
     Add(u64),
     /// Bytes that only fill the log.
-    Fill(Vec<u8>),
+    Fill(String),
 }
 
 struct Sum(u64);

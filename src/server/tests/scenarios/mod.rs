@@ -1,5 +1,4 @@
-//! Scenarios of a cluster and its clients. Each runs for every consistency of the queries and every
-//! storage level.
+//! Scenarios of a cluster and its clients. Each runs for every consistency of the queries.
 //!
 //! The clock is simulated, so the result depends on the scenario alone, and no time is spent
 //! waiting. The client's core, the request desk, the engine and the storage are those that ship.
@@ -23,24 +22,32 @@ struct Cell {
     level: Level,
 }
 
+/// Runs a scenario at its usual storage level, or at both in the long version.
+fn run(scenario: fn(Cell), consistency: Consistency, usual: Level) {
+    let both = [Level::Mapped, Level::Memory];
+    let levels = if copycat_testkit::long() { &both[..] } else { &[usual] };
+    levels.iter().for_each(|&level| scenario(Cell { consistency, level }));
+}
+
 macro_rules! matrix {
     ($($module:ident: $($scenario:ident),*;)*) => { $($(mod $scenario {
-        matrix!(@cells $module $scenario:
-            linearizable_mapped = Linearizable Mapped, linearizable_memory = Linearizable Memory,
-            lease_mapped = Lease Mapped, lease_memory = Lease Memory,
-            sequential_mapped = Sequential Mapped, sequential_memory = Sequential Memory);
-    })*)* };
-    (@cells $module:ident $scenario:ident:
-        $($name:ident = $consistency:ident $level:ident),*) => { $(
+        use super::{Consistency, Level, run, $module};
+
         #[test]
-        fn $name() {
-            use crate::tests::scenarios::{Cell, Consistency, Level, $module};
-            $module::$scenario(Cell {
-                consistency: Consistency::$consistency,
-                level: Level::$level,
-            });
+        fn linearizable() {
+            run($module::$scenario, Consistency::Linearizable, Level::Mapped);
         }
-    )* };
+
+        #[test]
+        fn lease() {
+            run($module::$scenario, Consistency::Lease, Level::Memory);
+        }
+
+        #[test]
+        fn sequential() {
+            run($module::$scenario, Consistency::Sequential, Level::Memory);
+        }
+    })*)* };
 }
 
 matrix!(

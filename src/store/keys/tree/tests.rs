@@ -1,5 +1,6 @@
 use super::*;
 use crate::Meta;
+use copycat_testkit::cases;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
@@ -50,6 +51,7 @@ fn key_below_the_bound_of_a_first_child_survives_a_merge() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(cases(64)))]
     #[test]
     fn keys_match_btreemap_model(
         steps in prop::collection::vec((any::<u8>(), key(), prop::option::of(key())), 1..300),

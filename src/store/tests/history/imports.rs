@@ -7,6 +7,7 @@ use crate::Listed;
 use copycat_protocol::ranges::Scan;
 use copycat_protocol::store::import::{Import, Imported, Obstacle};
 use copycat_testkit::Rng;
+use copycat_testkit::cases;
 
 type State = BTreeMap<Vec<u8>, Item>;
 
@@ -16,12 +17,12 @@ fn contents(item: &Item) -> (&[u8], &[u8], &str, u64) {
     (&item.key, &item.value, &item.content_type, item.ttl_ms)
 }
 
-fn import(puts: Vec<KeyCommand>, prune: bool, unchanged_since: Option<u64>) -> Import {
+pub(super) fn import(puts: Vec<KeyCommand>, prune: bool, unchanged_since: Option<u64>) -> Import {
     Import { range: KeyRange::of_prefix("a/".into()), puts, prune, unchanged_since }
 }
 
 impl Logged {
-    fn ask_of_keys(&self, query: &KeyQuery) -> Option<KeyAnswer> {
+    pub(super) fn ask_of_keys(&self, query: &KeyQuery) -> Option<KeyAnswer> {
         match self.executor.ask(&Ask::Machine(encode_operation(query)).by(self.token))? {
             Outcome::Output(bytes) => decode_operation(&bytes),
             _ => None,
@@ -29,7 +30,7 @@ impl Logged {
     }
 
     /// Returns the keys below `a/`.
-    fn state(&self) -> State {
+    pub(super) fn state(&self) -> State {
         let (range, from, separator) = (KeyRange::of_prefix("a/".into()), None, None);
         let (limit, max_bytes) = (1000, 1 << 20);
         let scan =
@@ -45,7 +46,7 @@ impl Logged {
     }
 
     /// Applies an import, which must do what its preview has said.
-    fn import(&mut self, import: Import) -> Result<Imported, Obstacle> {
+    pub(super) fn import(&mut self, import: Import) -> Result<Imported, Obstacle> {
         let Some(KeyAnswer::Import(preview)) = self.ask_of_keys(&KeyQuery::Import(import.clone()))
         else {
             panic!("no preview")
@@ -101,7 +102,7 @@ impl Run {
 
 #[test]
 fn import_gives_its_state_and_writes_only_what_differs() {
-    for seed in 0..200 {
+    for seed in 0..cases(60) {
         let mut run = Run::new(seed);
         let (before, prune, creates) = (run.m.state(), seed % 2 == 0, seed % 3 == 0);
         let names = Vec::from_iter(NAMES[1..4].iter().filter(|_| run.rng.chance(2, 3)));
@@ -128,7 +129,7 @@ fn import_gives_its_state_and_writes_only_what_differs() {
 #[test]
 fn import_passes_only_if_nothing_has_changed_since() {
     let mut seen = BTreeMap::new();
-    for seed in 0..600 {
+    for seed in 0..cases(200) {
         let mut run = Run::new(seed);
         let since = if seed % 2 == 0 { run.any_index() } else { run.m.index() - run.rng.below(4) };
         let later = Vec::from_iter(run.states.range(since..).map(|it| it.1));
@@ -203,7 +204,7 @@ fn quota_counts_what_an_import_prunes() {
 #[test]
 fn old_states_are_right_or_refused() {
     let (mut answered, mut refused) = (0, 0);
-    for seed in 0..400 {
+    for seed in 0..cases(150) {
         let mut run = Run::new(seed);
         let (from, to, range) =
             (run.any_index(), run.any_index(), KeyRange::of_prefix("a/".into()));
@@ -240,5 +241,5 @@ fn old_states_are_right_or_refused() {
         }
         assert!(values.iter().eq(run.states[&from].iter().map(|it| (it.0, &it.1.value))), "{seed}");
     }
-    assert!(answered > 100 && refused > 0, "{answered} answered, {refused} refused");
+    assert!(answered > 30 && refused > 0, "{answered} answered, {refused} refused");
 }

@@ -233,6 +233,7 @@ fn play<'a>(actions: impl Iterator<Item = (&'a Action, bool)>) -> (Logged, Model
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(copycat_testkit::cases(64)))]
     #[test]
     fn history_agrees_with_a_map_for_each_index(
         actions in vec((action(), proptest::bool::weighted(0.2)), 1..30),

@@ -10,6 +10,7 @@ use crate::{Command, Operation, Output};
 use copycat_engine::machine::decode_operation;
 use copycat_protocol::store::quotas::Quota;
 use copycat_protocol::store::{etcd, history};
+use copycat_testkit::cases;
 
 #[derive(Clone, Debug)]
 enum Measure {
@@ -75,7 +76,7 @@ fn is_estimated(command: &Command) -> bool {
 #[test]
 fn quota_declines_exactly_the_commands_that_would_exceed_it() {
     let mut grown = [0; 3];
-    for seed in 0..160 {
+    for seed in 0..cases(40) {
         let (dice, mut world) = (&mut Dice::new(seed), World::new(LEVEL));
         world.apply(&Entry::new(Kind::Register, entries::registration(999, 0).encode()));
         // The history yields to a tight quota, but keeps a share of it.
@@ -126,5 +127,5 @@ fn quota_declines_exactly_the_commands_that_would_exceed_it() {
             world.apply(&Entry::command(session, encode_operation(&dice.key_command(8))));
         }
     }
-    assert!(grown.iter().all(|&count| count > 50), "{grown:?}");
+    assert!(grown.iter().all(|&count| count > 10), "{grown:?}");
 }

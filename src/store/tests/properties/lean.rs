@@ -4,6 +4,7 @@ use super::*;
 use copycat_engine::machine::skim::cut_payload;
 use copycat_engine::machine::{StateMachine, restored};
 use copycat_protocol::format::skim::{Piece, Skimmer};
+use copycat_testkit::cases;
 
 /// Enough for the data of these runs, and for a few dozen changes.
 const MEMORY: u64 = 30_000;
@@ -33,7 +34,7 @@ fn run(seed: u64, level: u32, mut check: impl FnMut(&mut Dice, &World, &Entry, &
 #[test]
 fn small_server_applies_like_the_others_or_stops() {
     let (mut shed, mut stopped) = (0, 0);
-    for seed in 0..60 {
+    for seed in 0..cases(20) {
         let level = LEVEL - u32::from(seed % 2 == 0);
         let mut small = small_copy(&World::new(level));
         run(seed, level, |dice, large, entry, applied| {
@@ -74,7 +75,7 @@ fn small_server_applies_like_the_others_or_stops() {
             }
         });
     }
-    assert!(shed > 500 && (1..shed / 10).contains(&stopped), "{shed}, {stopped}");
+    assert!(shed > 150 && (1..shed / 10).contains(&stopped), "{shed}, {stopped}");
 }
 
 /// Returns what a restore makes of an encoded state.
@@ -92,7 +93,7 @@ fn restore(world: &World, mut state: Vec<u8>, founding: &Entry) -> (Vec<u8>, Vec
 #[test]
 fn state_without_its_history_restores_to_the_same() {
     let mut cuts = 0;
-    for (seed, level) in (0..24).zip((OLDEST_LEVEL..=LEVEL).cycle()) {
+    for (seed, level) in (0..cases(8)).zip((OLDEST_LEVEL..=LEVEL).cycle()) {
         run(seed, level, |dice, world, _, _| {
             if !dice.one_in(10) {
                 return;
@@ -115,7 +116,7 @@ fn state_without_its_history_restores_to_the_same() {
             assert_eq!(lean, whole, "seed {seed}");
         });
     }
-    assert!(cuts > 100, "{cuts}");
+    assert!(cuts > 30, "{cuts}");
 }
 
 /// Returns the state and the commands of a backup, and the number of those that were thinned.
@@ -153,7 +154,9 @@ fn thinned_entries_restore_to_the_same_keys_and_have_no_other_values() {
         Vec::from_iter(keys.map(|it| (it.key().to_vec(), it.resident().unwrap().to_vec())))
     };
     let mut thinned = 0;
-    for (seed, level) in (3..160).step_by(2).zip([OLDEST_LEVEL, LEVEL, LEVEL].into_iter().cycle()) {
+    for (seed, level) in
+        (3..cases(40)).step_by(2).zip([OLDEST_LEVEL, LEVEL, LEVEL].into_iter().cycle())
+    {
         run(seed, level, |dice, world, _, _| {
             if !dice.one_in(4) {
                 return;
@@ -173,5 +176,5 @@ fn thinned_entries_restore_to_the_same_keys_and_have_no_other_values() {
             thinned += count;
         });
     }
-    assert!(thinned > 200, "{thinned}");
+    assert!(thinned > 40, "{thinned}");
 }

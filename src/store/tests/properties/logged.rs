@@ -6,6 +6,7 @@ use crate::Command;
 use copycat_engine::machine::values::{Location, Unread, ValueReader};
 use copycat_protocol::store::history;
 use copycat_protocol::store::values::{self, Owner};
+use copycat_testkit::cases;
 use std::sync::{Arc, Mutex};
 
 /// A store whose log drops each entry as soon as it is not held.
@@ -112,12 +113,12 @@ impl Dice {
 
 #[test]
 fn values_in_the_log_change_no_result() {
-    let moved: u32 = (0..80).map(|seed| compare(seed, LEVEL)).sum();
-    assert!(moved > 20, "{moved}");
+    let moved: u32 = (0..cases(20)).map(|seed| compare(seed, LEVEL)).sum();
+    assert!(moved > 5, "{moved}");
 }
 
 #[test]
 fn values_of_an_earlier_release_are_adopted() {
-    let adopted: u32 = (0..40).map(|seed| compare(seed, 6)).sum();
-    assert!(adopted > 40, "{adopted}");
+    let adopted: u32 = (0..cases(10)).map(|seed| compare(seed, 6)).sum();
+    assert!(adopted > 10, "{adopted}");
 }

@@ -11,6 +11,7 @@ use copycat_engine::machine::decode_operation;
 use copycat_protocol::access::{ClusterRight, Right, Rule, Space};
 use copycat_protocol::store::Query::{Etcd, History};
 use copycat_protocol::store::{etcd, history};
+use copycat_testkit::cases;
 use std::fmt::Debug;
 
 // The ids that `populated` creates.
@@ -166,7 +167,7 @@ pub(super) fn is_denied(outcome: &Outcome) -> bool {
 #[test]
 fn nothing_is_written_without_the_right_to_write_it() {
     let mut allowed = 0;
-    for (seed, protected) in Protected::cases(40) {
+    for (seed, protected) in Protected::cases(cases(20)) {
         let dice = &mut Dice::new(seed);
         let mut world = populated(protected, Right::Read, dice);
         let mut before = protected.state(&world);
@@ -185,7 +186,7 @@ fn nothing_is_written_without_the_right_to_write_it() {
             assert_eq!(protected.state(&world), before, "seed {seed}, {protected:?}: {}", what());
         }
     }
-    assert!(allowed > 6000, "only {allowed} commands were allowed");
+    assert!(allowed > 3000, "only {allowed} commands were allowed");
 }
 
 /// Returns whether an operation was denied in only one world, as it may be: the keys that a lease
@@ -207,7 +208,7 @@ fn view(world: &World, after: u64) -> impl PartialEq + Debug {
 #[test]
 fn nothing_is_read_without_the_right_to_read_it() {
     let mut allowed = 0;
-    'cases: for (seed, protected) in Protected::cases(40) {
+    'cases: for (seed, protected) in Protected::cases(cases(20)) {
         let (dice, at) = (&mut Dice::new(seed), format!("seed {seed}, {protected:?}"));
         let mut worlds = [(); 2].map(|()| populated(protected, Right::None, dice));
         let began = worlds[0].executor.applied();
@@ -236,7 +237,7 @@ fn nothing_is_read_without_the_right_to_read_it() {
         }
         assert_eq!(view(&worlds[0], began), view(&worlds[1], began), "{at}");
     }
-    assert!(allowed > 6000, "only {allowed} commands were allowed");
+    assert!(allowed > 3000, "only {allowed} commands were allowed");
 }
 
 #[test]

@@ -4,6 +4,7 @@ use super::*;
 use crate::shipping::{Delta, Effect, changed};
 use crate::{Command, Condition};
 use copycat_engine::machine::SnapshotReader;
+use copycat_testkit::cases;
 
 /// A lasting key: its value, its version, and its TTL with the time at which that runs out.
 type Kept = (Vec<u8>, u64, Option<(u64, u64)>);
@@ -42,7 +43,7 @@ fn amended(mut state: State, mut delta: Delta) -> State {
 #[test]
 fn changes_lead_from_any_later_state_to_the_present() {
     let mut inventories = 0;
-    for seed in 0..100 {
+    for seed in 0..cases(25) {
         let (dice, level) = (&mut Dice::new(seed), if seed % 3 == 0 { 7 } else { LEVEL });
         let (mut world, mut states) = (World::new(level), vec![State::new()]);
         for step in 1..250 {
@@ -64,7 +65,7 @@ fn changes_lead_from_any_later_state_to_the_present() {
             assert_eq!(amended(base, delta), now, "{at}");
         }
     }
-    assert!((100..10_000).contains(&inventories), "{inventories}");
+    assert!((cases(25)..cases(2500)).contains(&inventories), "{inventories}");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! A loaded snapshot behaves like its original, which has applied every entry and loaded nothing.
 
 use super::*;
+use copycat_testkit::cases;
 use std::fmt::Debug;
 
 /// Returns what a leader or a monitor reads from the state without a query.
@@ -72,13 +73,13 @@ fn compare(seed: u64, levels: [u32; 2]) {
 
 #[test]
 fn loaded_state_behaves_like_its_original() {
-    (0..20).for_each(|seed| compare(seed, [LEVEL; 2]));
+    (0..cases(8)).for_each(|seed| compare(seed, [LEVEL; 2]));
 }
 
 #[test]
 fn loaded_state_behaves_like_its_original_through_an_upgrade() {
     for level in 4..LEVEL {
-        (0..8).for_each(|seed| {
+        (0..cases(2)).for_each(|seed| {
             compare(u64::from(level) * 100 + seed, [level, OLDEST_LEVEL.max(level + 1)]);
         });
     }

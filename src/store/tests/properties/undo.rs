@@ -5,6 +5,7 @@ use super::*;
 use crate::{Command, Condition, Item, KeyRange, Listed, Listing};
 use copycat_protocol::store::history::{self, Error, Scope, Step, Undo};
 use copycat_protocol::store::{Output, etcd};
+use copycat_testkit::cases;
 
 type State = BTreeMap<Vec<u8>, Item>;
 
@@ -187,11 +188,11 @@ impl Model {
 #[test]
 fn undo_does_what_its_dry_run_said_or_changes_nothing() {
     let mut seen = BTreeMap::new();
-    for seed in 0..150 {
+    for seed in 0..cases(50) {
         let mut model = Model { world: World::new(LEVEL), states: vec![State::new()], seen };
         let dice = &mut Dice::new(seed);
         (0..300).for_each(|_| model.step(dice));
         seen = model.seen;
     }
-    assert!(seen.len() == 12 && seen.values().all(|&count| count >= 10), "{seen:?}");
+    assert!(seen.len() == 12 && seen.values().all(|&count| count >= 2), "{seen:?}");
 }

@@ -22,11 +22,6 @@ use std::{fs, thread};
 /// Time limit for anything that should be immediate, even on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Returns true if the long versions of the tests are requested.
-pub fn long() -> bool {
-    std::env::var_os("COPYCAT_TEST_LONG").is_some_and(|v| !v.is_empty() && v != "0")
-}
-
 /// Waits until `done` returns a value. Panics after [`PATIENCE`].
 pub fn wait_for<T>(what: &str, mut done: impl FnMut() -> Option<T>) -> T {
     let begin = Instant::now();

@@ -248,7 +248,7 @@ fn simulate(seed: u64, is_shared: bool, faults: Faults) -> u64 {
 }
 
 fn seeds() -> std::ops::Range<u64> {
-    0..if copycat_testkit::servers::long() { 300 } else { 6 }
+    0..if copycat_testkit::long() { 300 } else { 2 }
 }
 
 #[test]

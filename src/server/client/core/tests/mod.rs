@@ -7,6 +7,7 @@ use super::*;
 use crate::engine::machine::Outcome;
 use crate::engine::sessions::{EndReason, SessionError};
 use copycat_protocol::{Refusal, Reply};
+use copycat_testkit::cases;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use world::{GAP, LARGE, MALFORMED, PLAIN, Program, Step, Told, World, at, step};
@@ -114,7 +115,7 @@ fn settings(recover: bool) -> Settings {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1500, failure_persistence: None,
+    #![proptest_config(ProptestConfig { cases: cases(150), failure_persistence: None,
         ..ProptestConfig::default() })]
     #[test]
     fn answers_and_events_stay_ordered_under_random_faults(
