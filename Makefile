@@ -1,5 +1,6 @@
-# `make test` needs only the Rust toolchain. It installs other tools where it can (see .ci/install),
-# and its last lines list the checks that it had to skip. If CI is set, a skip is a failure.
+# `cargo test` needs only Rust. `make test` runs it and then all other checks. It installs their
+# tools where it can (see .ci/install), and its last lines list the checks that it had to skip. If CI
+# is set, a skip is a failure.
 #
 # Written outside of target/: the files that `fix`, `seeds` and the benchmarks are for;
 # copycat-data/ by `run`; node_modules/ in three folders below tests/; Cargo's bin directory by
@@ -21,11 +22,10 @@ STEPS ?= 4200
 # The length of a run of `workloads`, which outlasts the idempotency window.
 WORKLOAD_SECONDS ?= 720
 WORKLOADS ?= apps zones kubernetes discovery years full shapes storm
-# Tests run the code that ships. Only the simulator and one storage test get `planted-bugs`, which
-# also shrinks tree nodes and snapshot pieces.
-SHIPPED = --workspace --exclude copycat-sim
-TEST = $(CARGO) test $(SHIPPED)
-PLANTED = $(CARGO) test --profile quick -p copycat-sim -p copycat-storage --features planted-bugs
+# Tests run the code that ships. Only the simulator gets `planted-bugs`, which also shrinks tree
+# nodes and snapshot pieces.
+TEST = $(CARGO) test
+CLIPPY = $(CARGO) clippy --workspace --features planted-bugs
 # The simulator with all planted bugs. In a shared target directory, Cargo would take the patched
 # crates for the real ones.
 PATCHED = $(CARGO) test --profile quick --manifest-path target/planted/tree/Cargo.toml \
@@ -34,6 +34,9 @@ PATCHED = $(CARGO) test --profile quick --manifest-path target/planted/tree/Carg
 # the tests that wait for all of it would occupy every thread, and the others would run one by one.
 CLUSTER = COPYCAT_TEST_PROGRAM=$(PROGRAM) $(TEST) --test cluster -- --nocapture --test-threads 32 $(ONLY)
 DIST = "$(CURDIR)/target/tuned/copycat"
+# A server takes one executor thread on two cores, and up to four on larger machines. Half of the
+# Rust tests choose four by themselves (tests/kit/src/servers/threads.rs). So do these stages.
+clients fuzz full-server: export ASYNC_STD_THREAD_COUNT ?= 4
 PROGRAM = "$$(realpath "$${CARGO_TARGET_DIR:-target}/quick/copycat")"
 
 .PHONY: $(shell sed -nE 's/^([a-z-]+):.*/\1/p' Makefile)
@@ -44,19 +47,20 @@ help:
 ## Every day
 
 run: ## a cluster of three in one process, at http://127.0.0.1:8700
-	@$(CARGO) run --profile first -- dev
+	@$(CARGO) run -- dev
 
-check: ## for the inner loop: format, lints, and the tests without processes or simulator
+check: ## for the inner loop: format, lints and `cargo test`
 	@.ci/stages check
 
 fix: ## formats, and mends what the lints can mend
 	@$(CARGO) fmt --all
 	$(CARGO) fmt --all --manifest-path benches/compare/Cargo.toml -- --config-path rustfmt.toml
 	$(CARGO) fmt --manifest-path examples/axum/Cargo.toml -- --config-path rustfmt.toml
-	$(CARGO) clippy --workspace --all-targets --features planted-bugs --fix --allow-dirty --allow-staged
+	$(CLIPPY) --all-targets --fix --allow-dirty --allow-staged
+	$(CLIPPY) --test cluster --fix --allow-dirty --allow-staged
 
 # Tests of real servers mostly wait. The parts that only compute get the time that those leave.
-test: ## everything: lints, compatibility, unit tests, simulator, real processes, a browser
+test: ## everything: `cargo test`, then lints, compatibility, simulator, real clusters, a browser
 	@.ci/stages test
 
 ## The stages of `make test`
@@ -66,25 +70,30 @@ prepare: ## installs the tools that the tests use, where it can
 
 style: ## rustfmt and Clippy
 	@$(CARGO) fmt --all -- --check
-	$(CARGO) clippy --workspace --all-targets --features planted-bugs -- -D warnings
+	$(CLIPPY) --all-targets -- -D warnings
+	# That leaves out the tests which `cargo test` does not run.
+	$(CLIPPY) --test cluster -- -D warnings
 
 lint: ## ShellCheck, Ruff, Biome, mypy, tsc and go vet, on the files that .ci/lint-exempt does not list
 	@.ci/lint
 
-verify: style ## style, and docs, dependencies, imports in circles, the patch of planted bugs; writes nothing
+verify: style ## style, and docs, dependencies, imports in circles; writes nothing
 	@if grep -rl 'feature = "planted-bugs"' --include='*.rs' tests */tests |
-		grep -vE '^(tests/sim/|storage/tests/missing.rs)'; then
+		grep -v '^tests/sim/'; then
 		echo "error: these tests are never built with planted-bugs" >&2
 		exit 1
 	fi
-	$(CARGO) clippy --lib --no-default-features -- -D warnings
-	if $(CARGO) tree --no-default-features --edges normal --prefix none | grep -E '^(axum|hyper|clap) '; then
+	if $(CARGO) tree --package copycat --no-default-features --edges normal --prefix none | grep -E '^(axum|hyper|clap) '; then
 		echo "error: a program that embeds a server without its HTTP API would compile these" >&2
 		exit 1
 	fi
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --quiet
 	.ci/no-tokio
-	tests/sim/planted/patch check
+	features() { $(CARGO) tree --edges "$$1" --prefix none --format '{p} {f}' | sed 's/ (\*)//' | sort -u; }
+	if comm -23 <(features normal,build) <(features normal,build,dev) | grep .; then
+		echo "error: the tests give these crates more features, so \`cargo test\` compiles them again" >&2
+		exit 1
+	fi
 	mkdir -p target && MAKEFLAGS= rustc --edition 2024 .ci/circles.rs -o target/circles && target/circles
 	$(CARGO) fmt --all --manifest-path benches/compare/Cargo.toml -- --check --config-path rustfmt.toml
 	$(CARGO) tree --locked --quiet --depth 0 --manifest-path benches/compare/Cargo.toml >/dev/null
@@ -93,7 +102,8 @@ verify: style ## style, and docs, dependencies, imports in circles, the patch of
 		exit 1
 	fi
 	$(CARGO) fmt --manifest-path examples/axum/Cargo.toml -- --check --config-path rustfmt.toml
-	$(CARGO) clippy --locked --manifest-path examples/axum/Cargo.toml --target-dir "$${CARGO_TARGET_DIR:-target}" -- -D warnings
+	# This also builds the library without its default features.
+	CARGO_BUILD_WARNINGS=deny $(CARGO) clippy --locked --manifest-path examples/axum/Cargo.toml --target-dir "$${CARGO_TARGET_DIR:-target}" -- -D warnings
 	.ci/install cargo-deny
 	if $(CARGO) deny --version >/dev/null 2>&1; then
 		$(CARGO) deny --all-features check --hide-inclusion-graph bans licenses sources
@@ -105,21 +115,19 @@ compat: build ## routes, fields, flags and client packages against those of the 
 	@tests/compat/check $(PROGRAM)
 
 build: ## the program that the tests run, lightly optimised
-	@features=$$($(CARGO) tree $(SHIPPED) --prefix none --format '{p} {f}')
+	@features=$$($(CARGO) tree --prefix none --format '{p} {f}')
 	if grep planted-bugs <<<"$$features"; then
 		echo "error: these crates would be tested with planted bugs and shrunken sizes" >&2
 		exit 1
 	fi
-	$(CARGO) build --profile quick
+	$(CARGO) build --profile quick --bin copycat
 
-unit: ## unit, contract, golden and crash-image tests
-	@$(TEST) --lib --bins
-	$(TEST) --doc
-	$(TEST) $$(find tests http/tests storage/tests tests/kit/tests -mindepth 1 -maxdepth 1 \( -name '*.rs' -o -exec test -f {}/main.rs \; \) -print |
-		sed -E 's|.*/||; s|\.rs$$||' | grep -vxE 'sim|cluster' | sort -u | sed 's/^/--test /') -- --test-threads 6
+unit: ## `cargo test`: unit, storage, HTTP and library tests, and a smoke test of real processes
+	@$(TEST)
 
 simulate: ## the simulator, the request desk, the explorer, golden scripts, the replay checker, and a few planted bugs
-	@$(PLANTED) --test sim --test missing $(ONLY)
+	@# With the features of the whole workspace, it shares its dependencies with `build`.
+	$(TEST) --profile quick --workspace --features planted-bugs --test sim $(ONLY)
 
 cluster-tests:
 	@$(TEST) --test cluster --no-run
@@ -180,6 +188,9 @@ planted: ## the planted bugs must be found, in a copy of the tree with tests/sim
 	$(PATCHED) --include-ignored planted scripts:: desk::returns \
 		--skip explorer::planted::search --skip each_planted_bug_is_found_again
 
+long-unit: ## the randomised tests of `cargo test`, with twenty times the seeds or more
+	@COPYCAT_TEST_LONG=1 $(TEST) --profile quick --tests -- --skip fuzz
+
 long-seeds: ## SEEDS=50000 simulated runs, SEEDS_OF_TWO=10000 with two voters, 10,000 of the request desk
 	@export COPYCAT_SIM_STEPS=$(STEPS)
 	COPYCAT_SIM_ALL=1 COPYCAT_SIM_SEEDS=$(SEEDS) $(SIMULATE) simulation::random_faults
@@ -197,6 +208,7 @@ long-cluster: build ## real processes: more rounds, more clients, every damaged 
 dist-cluster: PROGRAM = $(DIST)
 dist-cluster: packaged ## `cluster` with the program of the packages, and with more threads
 	@.ci/install age curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone nginx
+	COPYCAT_TEST_PROGRAM=$(PROGRAM) $(TEST) --test smoke
 	ASYNC_STD_THREAD_COUNT=3 $(CLUSTER)
 
 long-soak: build ## the memory of idle servers, and of 11 minutes of puts with idempotency keys
@@ -255,7 +267,7 @@ scale: packaged ## server CPU and memory of many watches, leases and keys, again
 
 everyday: ## everyday jobs through each interface, against Consul and etcd (EVERYDAY="--only get --tls off" for a look)
 	@$(CARGO) build --release --example bench-native
-	$(CARGO) build --release
+	$(CARGO) build --release --bin copycat
 	benches/scale/run target/release/copycat everyday $(EVERYDAY)
 
 ## Releases and the manual

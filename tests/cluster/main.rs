@@ -51,7 +51,6 @@ mod history;
 mod hostile;
 mod hosts;
 mod inputs;
-mod insistent;
 mod large;
 mod level;
 mod load;
@@ -101,6 +100,8 @@ mod volumes;
 mod waiting;
 mod waits;
 mod zones;
+
+use copycat_testkit::servers::insistent;
 
 #[test]
 #[cfg(not(target_os = "linux"))]

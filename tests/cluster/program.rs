@@ -1,6 +1,6 @@
 //! A running program whose output can be read meanwhile.
 
-use crate::harness::{Directory, Said, get, json, wait_for};
+use crate::harness::{Directory, Said, executor_threads, get, json, wait_for};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde_json::Value;
 use std::fs::{self, File};
@@ -26,6 +26,7 @@ impl Program {
             // Ports are reused, so no test may find the working endpoint of another.
             .env("XDG_CACHE_HOME", "/dev/null")
             .args(arguments.iter().map(AsRef::as_ref))
+            .envs(executor_threads())
             .envs(environment.iter().copied())
             // Files that it leaves behind when it is killed are deleted with the others.
             .env("TMPDIR", files.join(""))

@@ -1,6 +1,8 @@
 //! Earlier releases: directories that version 0.1.0 wrote, and a cluster that is upgraded and
 //! downgraded while it serves. `tests/upgrade/README.md` describes both.
 
+#[path = "../upgrade/fixture.rs"]
+mod fixture;
 #[path = "../upgrade/formats.rs"]
 mod formats;
 #[path = "../upgrade/history.rs"]

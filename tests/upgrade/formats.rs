@@ -1,90 +1,19 @@
 //! The directories and backups of each released format open, and give the answers that the release
 //! gave when `record` wrote them.
 
-use crate::harness::wait_for;
-use crate::harness::{Cluster, Directory, Server, beside, copycat, json};
-use crate::insistent::Insistent;
+use super::fixture::{Exchange, assert_answers, send, unpack};
+use crate::harness::{Cluster, Server, beside, copycat, wait_for};
 use copycat_engine::LEVEL;
-use copycat_testkit::http::Answer;
-use serde::Deserialize;
-use serde_json::Value;
-use std::collections::BTreeMap;
 use std::fs;
-use std::process::Command;
 
-/// These fields depend on the time or on the server that answers, or are text for people.
-const VOLATILE: [&str; 6] =
-    ["last_keep_alive_ms", "keep_alive_age_ms", "last_used_at_ms", "server", "detail", "title"];
-/// These fields count down.
-const REMAINING: [&str; 2] = [".expires_in_ms", ".grace_ms"];
-/// The time in milliseconds that they may lose during a test.
-const ELAPSED: u64 = 3_600_000;
-
-#[derive(Deserialize)]
-struct Exchange {
-    request: String,
-    headers: BTreeMap<String, String>,
-    body: String,
-    status: u16,
-    answer: Value,
-}
-
-fn unpack(release: &str) -> (Directory, Vec<Exchange>) {
-    let files = Directory::new();
-    let archive = format!("{}/tests/upgrade/{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
-    let tar = Command::new("tar").args(["-xzf", &archive, "-C"]).arg(files.join("")).status();
-    assert!(tar.unwrap().success());
-    let recorded = serde_json::from_slice(&fs::read(files.join("answers.json")).unwrap()).unwrap();
-    (files, recorded)
-}
-
-/// Asserts that two values are equal, except that objects may have gained fields.
-fn assert_same(place: &str, old: &Value, new: &Value) {
-    match (old, new) {
-        (Value::Object(old), Value::Object(_)) => {
-            for (field, old) in old.iter().filter(|(field, _)| !VOLATILE.contains(&&***field)) {
-                assert_same(&format!("{place}.{field}"), old, &new[field]);
-            }
-        }
-        (Value::Array(old), Value::Array(new)) => {
-            assert_eq!(new.len(), old.len(), "length of {place}");
-            for (at, (old, new)) in old.iter().zip(new).enumerate() {
-                assert_same(&format!("{place}[{at}]"), old, new);
-            }
-        }
-        (Value::Number(old), Value::Number(new))
-            if REMAINING.iter().any(|it| place.ends_with(it)) =>
-        {
-            assert!(old.as_u64().unwrap().abs_diff(new.as_u64().unwrap()) < ELAPSED, "{place}");
-        }
-        // The default follows the memory once all members have feature level 6.
-        _ if place.ends_with("settings: .sessions") && old == 65_536 && new != old => {
-            assert_eq!(new.as_u64().unwrap() % 8191, 0, "{place}");
-        }
-        _ => assert_eq!(new, old, "{place}"),
-    }
-}
-
-fn send(server: &Server, request: &str, headers: &BTreeMap<String, String>, body: &str) -> Answer {
-    let headers: Vec<_> = headers.iter().map(|(name, value)| (&**name, &**value)).collect();
-    Insistent::new(&[server.http], 0).send(request, &headers, body)
-}
-
-fn assert_answers(cluster: &Cluster, recorded: &[Exchange]) {
-    for server in &cluster.servers {
-        for Exchange { request, headers, body, status, answer } in recorded {
-            let place = format!("server {}, {request}: ", server.id);
-            let found = send(server, request, headers, body);
-            assert_eq!(found.status, *status, "{place}{}", found.text());
-            assert_same(&place, answer, &json(&found));
-        }
-    }
+fn assert_all_answer(cluster: &Cluster, recorded: &[Exchange]) {
+    cluster.servers.iter().for_each(|server| assert_answers(server, recorded));
 }
 
 /// Checks the answers at each step: as the cluster opens, when it has replayed a tail that crosses
 /// the migration and the finalization, and from its own snapshots.
 fn assert_whole(mut cluster: Cluster, recorded: &[Exchange]) {
-    assert_answers(&cluster, recorded);
+    assert_all_answer(&cluster, recorded);
     let administrator = &recorded[0].headers;
     let (first, finalize) =
         (&cluster.servers[0], format!(r#"{{"level":{LEVEL},"finalize":true}}"#));
@@ -99,7 +28,7 @@ fn assert_whole(mut cluster: Cluster, recorded: &[Exchange]) {
     cluster.servers.iter_mut().for_each(Server::kill);
     cluster.servers.iter_mut().for_each(Server::start);
     cluster.wait_until_ready();
-    assert_answers(&cluster, recorded);
+    assert_all_answer(&cluster, recorded);
     for server in &cluster.servers {
         for request in ["PUT /v1/kv/new", "DELETE /v1/kv/new", "POST /v1/snapshots"] {
             let answer = send(server, request, administrator, "");
@@ -109,7 +38,7 @@ fn assert_whole(mut cluster: Cluster, recorded: &[Exchange]) {
     cluster.servers.iter_mut().for_each(Server::kill);
     cluster.servers.iter_mut().for_each(Server::start);
     cluster.wait_until_ready();
-    assert_answers(&cluster, recorded);
+    assert_all_answer(&cluster, recorded);
 }
 
 fn directories_and_backups_open(release: &str, has_pieces: bool) {

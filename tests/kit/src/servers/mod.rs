@@ -3,15 +3,18 @@
 
 mod calls;
 mod cluster;
+pub mod insistent;
 mod launch;
 mod process;
 mod shape;
+mod threads;
 
 pub use calls::{ask, get, is_ready, json, peek, put};
 pub use cluster::{Cluster, Server};
 pub use launch::{bootstrap, server_arguments, server_line};
 pub use process::{Process, Said, binary, copycat};
 pub use shape::Shape;
+pub use threads::executor_threads;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -1,6 +1,6 @@
 //! Programs that run, and what they print.
 
-use super::{Directory, PATIENCE, is_ready, wait_for};
+use super::{Directory, PATIENCE, executor_threads, is_ready, wait_for};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -40,6 +40,7 @@ impl Process {
         let child = Command::new(command[0])
             .args(&command[1..])
             .args(arguments)
+            .envs(executor_threads())
             .stdin(Stdio::null())
             .stdout(output.try_clone().unwrap())
             .stderr(output)
@@ -139,6 +140,7 @@ impl Drop for Process {
             let output = self.output();
             let lines: Vec<&str> = output.lines().collect();
             println!("--- the end of {}", self.log.display());
+            executor_threads().inspect(|(name, count)| println!("(with {name}={count})"));
             lines[lines.len().saturating_sub(30)..].iter().for_each(|line| println!("{line}"));
         }
     }
@@ -157,6 +159,7 @@ pub fn copycat<S: AsRef<str>>(arguments: &[S]) -> Said {
     let (out, err) = (directory.join("out"), directory.join("err"));
     let mut child = Command::new(binary())
         .env("XDG_CACHE_HOME", "/dev/null")
+        .envs(executor_threads())
         .args(arguments.iter().map(AsRef::as_ref))
         .stdin(Stdio::null())
         .stdout(File::create(&out).unwrap())

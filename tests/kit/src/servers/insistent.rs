@@ -1,7 +1,7 @@
 //! A client that repeats each request, at one server after the other, until it is answered.
 
-use crate::harness::{json, peek, wait_for};
-use copycat_testkit::http::{Answer, Client};
+use super::{json, peek, wait_for};
+use crate::http::{Answer, Client};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,0 +1,77 @@
+//! A backup, and a new cluster from it.
+
+use copycat_testkit::servers::insistent::Insistent;
+use copycat_testkit::servers::{Cluster, Directory, copycat};
+use copycat_testkit::turn::turn;
+use serde_json::Value;
+use std::cell::RefCell;
+
+#[test]
+fn restored_cluster_has_the_keys_of_its_backup_and_higher_indexes() {
+    let _turn = turn();
+    let directory = Directory::new();
+    let backup = directory.join("backup").display().to_string();
+    let large = "x".repeat(100_000);
+
+    let original = Cluster::start_some(1, &[], |_, _, _| {});
+    let mut client = Insistent::new(&original.addresses(), 0);
+    client.ok("PUT /v1/kv/small", "1");
+    client.ok("PUT /v1/kv/large", &large);
+    let endpoint = format!("--endpoint={}", original.servers[0].http);
+    let saved = copycat(&["snapshot", "save", &backup, &endpoint]);
+    assert!(saved.status.success(), "{}", saved.err);
+    let last_index = client.index("PUT /v1/kv/later", "2");
+    drop(original);
+
+    let restored = Cluster::start_on(|id, data, members| {
+        let id = format!("--id={id}");
+        let data = format!("--data={}", data.display());
+        let said = copycat(&["snapshot", "restore", &backup, &id, &data, "--bootstrap", members]);
+        assert!(said.status.success(), "{}", said.err);
+    });
+    let mut client = Insistent::new(&restored.addresses(), 0);
+    assert_eq!(client.ask("GET /v1/kv/small", "").text(), "1");
+    assert_eq!(client.ask("GET /v1/kv/large", "").text(), large);
+    assert_eq!(client.ask("GET /v1/kv/later", "").status, 404);
+    assert!(client.index("PUT /v1/kv/new", "3") > last_index);
+}
+
+#[test]
+fn copy_with_new_tokens_accepts_only_those_that_its_restores_have_printed() {
+    let _turn = turn();
+    let directory = Directory::new();
+    let backup = directory.join("backup").display().to_string();
+    let run = |words: &[&str]| {
+        let said = copycat(&[words, &["--output=json"]].concat());
+        assert!(said.status.success(), "{}", said.err);
+        serde_json::from_str::<Value>(&said.out).unwrap()
+    };
+    let secret_in = |output: Value| output["token"].as_str().unwrap().to_owned();
+
+    let original = Cluster::start_some(1, &[], |_, _, _| {});
+    Insistent::new(&original.addresses(), 0).ok("PUT /v1/kv/k", "1");
+    let endpoint = format!("--endpoint={}", original.servers[0].http);
+    let old_secret = secret_in(run(&["auth", "enable", &endpoint]));
+    run(&["snapshot", "save", &backup, &endpoint, "--token", &old_secret]);
+    drop(original);
+
+    for servers in [1, 3] {
+        let new_secrets = RefCell::new(Vec::new());
+        let copy = Cluster::start_some(servers, &[], |id, data, members| {
+            let id = format!("--id={id}");
+            let data = format!("--data={}", data.display());
+            let members = format!("--bootstrap={members}");
+            let output =
+                run(&["snapshot", "restore", &backup, "--new-tokens", &id, &data, &members]);
+            new_secrets.borrow_mut().push(secret_in(output));
+        });
+        let status_with = |secret: &str| {
+            let headers = [("Authorization", &*format!("Bearer {secret}"))];
+            Insistent::new(&copy.addresses(), 0).send("GET /v1/kv/k", &headers, "").status
+        };
+        for secret in new_secrets.take() {
+            assert_eq!(status_with(&secret), 200);
+        }
+        assert_eq!(status_with(&old_secret), 401);
+    }
+}
