@@ -1,5 +1,6 @@
 mod bounds;
 mod identities;
+mod proofs;
 
 use super::AccessChange::{CreateToken, DeleteRole, Disable, Enable, PutRole, Revoke};
 use super::*;

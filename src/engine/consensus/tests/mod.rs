@@ -2,6 +2,7 @@
 
 mod deadlines;
 mod majorities;
+mod repairs;
 
 use crate::machine::{
     Bincode, Commit, Context, MachineType, Persistence, StateMachine, encode_operation,
@@ -10,7 +11,7 @@ use crate::sessions::Submit;
 use crate::*;
 use copycat_protocol::{Ask, CompactionMode};
 use copycat_storage::{MemDisk, Seed, Storage};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,6 +76,10 @@ struct Rig {
 impl Rig {
     /// Starts the first of members with these types, and lets its election timeout pass.
     fn candidate(types: &[MemberType], options: Options) -> Self {
+        Self::candidate_with(types, options, MachineType::new(|| Timers))
+    }
+
+    fn candidate_with(types: &[MemberType], options: Options, machine: MachineType) -> Self {
         let ids = ME..=types.len() as u64;
         let mut all = Configuration::bootstrap(ids.clone().map(|id| (id, format!("s{id}:1"))));
         for ((&id, member), &member_type) in all.members.iter_mut().zip(types) {
@@ -83,7 +88,6 @@ impl Rig {
         let seed = Seed { identity: ME, salt: 1, now_ms: 1 };
         let small = copycat_storage::Options { segment_size: 64 * 1024 };
         let storage = Storage::open(Arc::new(MemDisk::new()), small, seed).unwrap();
-        let machine = MachineType::new(|| Timers);
         let mut rig = Self {
             engine: Engine::new(ME, options, 1, at(0), storage, machine, all).unwrap(),
             time: 0,
@@ -110,13 +114,16 @@ impl Rig {
 
     /// Returns a leader whose whole log is committed.
     fn leader(types: &[MemberType], options: Options) -> Self {
-        let mut rig = Self::candidate(types, options);
-        let others = rig.others.clone();
-        rig.receive(&others, &Message::PollReply { term: 1, granted: true });
-        rig.receive(&others, &Message::VoteReply { term: 1, granted: true });
-        rig.beat(2, &others);
-        assert!(rig.engine.serves_reads());
-        rig
+        Self::candidate(types, options).elected()
+    }
+
+    fn elected(mut self) -> Self {
+        let others = self.others.clone();
+        self.receive(&others, &Message::PollReply { term: 1, granted: true });
+        self.receive(&others, &Message::VoteReply { term: 1, granted: true });
+        self.beat(2, &others);
+        assert!(self.engine.serves_reads());
+        self
     }
 
     fn step(&mut self, input: Input) {

@@ -1,3 +1,6 @@
+mod cache;
+mod matching;
+
 use super::keys::of_set;
 use super::refresh::Schedule;
 use serde_json::{Value, json};

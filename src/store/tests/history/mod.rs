@@ -5,6 +5,8 @@ mod archive;
 mod cases;
 mod etcd;
 mod forecast;
+mod horizons;
+mod import_plans;
 mod imports;
 mod index;
 mod keys;
