@@ -102,7 +102,7 @@ pub(crate) struct Frame {
     pub(crate) span_ms: u64,
     /// The time of the frame to whose state `patch` applies; 0 if `patch` is the whole state.
     pub(crate) previous_ms: u64,
-    /// A JSON merge patch (RFC 7396). `docs/dashboard.md` describes the state.
+    /// A JSON merge patch (RFC 7396). `http/src/recorder/mod.rs` describes the state.
     #[schema(value_type = Object)]
     pub(crate) patch: Value,
     /// The HTTP requests of all members that answered: summed counts, and the highest latencies.

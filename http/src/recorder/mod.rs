@@ -2,7 +2,21 @@
 //!
 //! At each full second, a server publishes a sample of itself. A moment later it asks the members
 //! for their reports, which contain their samples, and records one frame. So each server knows the
-//! past of the others, also of one that is gone. `docs/dashboard.md` describes a frame's state.
+//! past of the others, also of one that is gone.
+//!
+//! A frame is a JSON merge patch of a state with these fields:
+//!
+//! - `id`: the server that records.
+//! - `cluster`: `/v1/cluster`, with `members` by id.
+//! - `source`: the server whose view `cluster` is. That is the leader, if it has answered.
+//! - `servers`: by id, either `error`, or `/v1/server` with `started_ms`, `flush_us` (the mean),
+//!   `disk_free_mib`, `round_trip_us`, `certificate`, `expiring_token`, `compacting`, `machine`
+//!   (once it has caught up), `checks` and `limits` (usage and bound by name).
+//! - `limits`: the description of each limit, as in `/v1/server/limits`.
+//! - `segments`: the last 256 segments of `/v1/log`, by first index.
+//! - `troubles`: `deadlocks`, `resyncs` and `lost`, with the ids and names of up to 16 of each.
+//! - `time_lags`: the last 64 lags of log time, which give wall-clock times.
+//! - `election_timeout_ms`: that setting.
 
 mod file;
 mod lags;
