@@ -1,6 +1,6 @@
 //! Suites that run the shipped engine, storage and state machine on simulated networks, disks and
 //! clocks. They are a single program, because they share most of their code.
-//! `cargo test -p copycat-sim scripts::` runs one of them.
+//! `make simulate ONLY=scripts::` runs one of them.
 
 mod admission;
 mod costly;
