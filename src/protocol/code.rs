@@ -83,7 +83,7 @@ impl Code {
             Self::BadConsistency => (
                 400,
                 "bad_consistency",
-                "`consistency` is none of linearizable, lease, sequential.",
+                "`consistency` is none of linearizable, lease, sequential, stale.",
             ),
             Self::BadDuration => (400, "bad_duration", "No duration, or not in its range."),
             Self::Unauthenticated => {

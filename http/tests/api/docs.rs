@@ -13,13 +13,31 @@ const START: &str = "\
 This page is generated from `/openapi.json`, which every server serves. To update it, run
 `COPYCAT_UPDATE=1 cargo test -p copycat-http --test api docs`.
 
+Most programs need only the [common operations](#common-operations), of which
+[Common requests](requests.md) has examples. The [advanced ones](#advanced-operations) follow.
 [Shared parameters](#shared-parameters), [response headers](#response-headers) and
-[errors](#errors) are described once. The [operations](#operations) refer to them by name.
+[errors](#errors) are described once, and the operations refer to them by name.
 Bodies are `application/json` unless another type is named, and link to their [schemas](#schemas).
 A parameter is part of the query, unless it is marked as a header or stands in the `{path}`.
 A *flag* is `true`, `false` or empty, as in `?meta`.
 
 ";
+
+/// The ids of the operations that come first.
+const COMMON: [&str; 12] = [
+    "put_key",
+    "get_key",
+    "delete_key",
+    "change_key",
+    "list_keys",
+    "delete_keys",
+    "poll_changes",
+    "transact",
+    "acquire",
+    "keep_alive",
+    "release",
+    "undo",
+];
 
 fn text<'a>(value: &'a Value, name: &str) -> &'a str {
     value[name].as_str().unwrap_or("")
@@ -280,12 +298,34 @@ fn schema(
     writeln!(page)
 }
 
+/// Writes the common operations, and then all others.
+fn all_operations(page: &mut String, document: &Value, shared: &Shared<'_>) -> std::fmt::Result {
+    let mut sections = Vec::new();
+    for (path, methods) in object(&document["paths"]) {
+        for (method, of) in object(methods) {
+            let mut section = format!("### `{} {path}`\n\n", method.to_ascii_uppercase());
+            operation(&mut section, of, shared)?;
+            sections.push((text(of, "operationId"), section));
+        }
+    }
+    writeln!(page, "## Common operations\n")?;
+    for common in COMMON {
+        let position = sections.iter().position(|&(id, _)| id == common).expect(common);
+        page.push_str(&sections.remove(position).1);
+    }
+    writeln!(page, "## Advanced operations\n")?;
+    page.extend(sections.into_iter().map(|(_, section)| section));
+    Ok(())
+}
+
 fn render(document: &Value) -> Result<String, std::fmt::Error> {
     let operations: Vec<&Value> =
         object(&document["paths"]).flat_map(|(_, of)| object(of)).map(|(_, of)| of).collect();
     let shared = Shared::of(&operations);
     let mut page = START.to_string();
-    writeln!(page, "{}\n\n## Shared parameters\n", text(&document["info"], "description"))?;
+    writeln!(page, "{}\n", text(&document["info"], "description"))?;
+    all_operations(&mut page, document, &shared)?;
+    writeln!(page, "## Shared parameters\n")?;
     writeln!(page, "An operation that gives one of these names another meaning describes it.\n")?;
     for one in shared.parameters.values() {
         writeln!(page, "{}", parameter(one))?;
@@ -306,14 +346,7 @@ fn render(document: &Value) -> Result<String, std::fmt::Error> {
         quoted(shared.errors.iter().copied())
     )?;
     error_table(&mut page, &operations)?;
-    writeln!(page, "\n## Operations\n")?;
-    for (path, methods) in object(&document["paths"]) {
-        for (method, of) in object(methods) {
-            writeln!(page, "### `{} {path}`\n", method.to_ascii_uppercase())?;
-            operation(&mut page, of, &shared)?;
-        }
-    }
-    writeln!(page, "## Schemas\n")?;
+    writeln!(page, "\n## Schemas\n")?;
     writeln!(page, "A `?` after a field marks it as optional. After a type, it allows `null`.\n")?;
     let schemas = &document["components"]["schemas"];
     let all = object(schemas).flat_map(|(_, of)| fields(of));

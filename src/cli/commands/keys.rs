@@ -57,8 +57,9 @@ pub(in crate::cli) struct Get {
 #[command(
     after_help = "Examples:\n  copycat put greeting hello\n  copycat put config < config.json\n  \
 copycat put greeting hi --if-version 17\n  copycat put services/web 10.0.0.7:80 --session 42 \
---ephemeral\n\nA queue: each item gets a key of its own, which is printed, and is taken once:\n  \
-copycat put --prefix jobs/ 'the work'\n  copycat delete --prefix jobs/ --limit 1 --return\n\n\
+--ephemeral\n\nEach item gets a key of its own, which is printed. The delete takes the oldest, \
+which is lost if its taker then dies:\n  copycat put --prefix jobs/ 'the work'\n  \
+copycat delete --prefix jobs/ --limit 1 --return\n\n\
 In a job of `copycat lock NAME`, which must not write once it has lost the lock:\n  \
 copycat put state done --lock NAME --lock-token $COPYCAT_LOCK_TOKEN"
 )]

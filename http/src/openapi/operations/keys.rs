@@ -25,10 +25,10 @@ const CHANGE: &str = "With `add`, adds to a key whose value is a decimal integer
 const CREATE: &str = "The key is the prefix and the index of this command in 20 digits, so that \
                       such keys are listed in the order of their creation. Behind imported items \
                       with higher numbers, the last of those and a dot come before the index. The \
-                      body is the value, \
-                      as of a PUT. Together with `DELETE /v1/kv?prefix=…&limit=1&return`, this is \
-                      a queue: each item is taken once, the oldest first. With `key`, the \
-                      parameters and answers are those of `/v1/kv/{key}`.";
+                      body is the value, as of a PUT. `DELETE /v1/kv?prefix=…&limit=1&return` \
+                      takes the oldest item, which is lost if its taker then dies. The recipe for \
+                      a work queue keeps it. With `key`, the parameters and answers are those of \
+                      `/v1/kv/{key}`.";
 const GET: &str = "The value's bytes with their type, or, with `meta`, JSON. With `wait`, held \
                    until the key changes: 404 is a deletion, with `Copycat-Index` to go on from as \
                    `after`; 304 is the end of the wait, with the `ETag` of the key if it exists. A \

@@ -32,8 +32,9 @@ use std::path::{Path, PathBuf};
                   the remaining time). The last line also has the field end, by which `copycat \
                   import --prune` knows that the export is complete. \
                   Ephemeral keys are left out, since they are deleted with \
-                  their sessions. All keys are of one state; to save locks and sessions as well, \
-                  use `copycat snapshot save`.\n\nThe keys are written to FILE.part, which is \
+                  their sessions. All keys are of one state. To save tokens, roles and settings \
+                  as well, use `copycat snapshot save`. Neither brings back sessions or locks.\n\n\
+                  The keys are written to FILE.part, which is \
                   renamed at the end. If the export is interrupted, --resume continues after the \
                   last key in it, or starts over if its state has left the history.\n\n\
                   With --format, or a name that ends in .json, .yaml or .env, the keys become a \
