@@ -22,6 +22,7 @@ STEPS ?= 4200
 # The length of a run of `workloads`, which outlasts the idempotency window.
 WORKLOAD_SECONDS ?= 720
 WORKLOADS ?= apps zones kubernetes discovery years full shapes storm
+AREAS ?= $(basename $(notdir $(wildcard .ci/mutants/*.toml)))
 # Tests run the code that ships. Only the simulator gets `planted-bugs`, which also shrinks tree
 # nodes and snapshot pieces.
 TEST = $(CARGO) test
@@ -161,9 +162,14 @@ seeds: ## searches a seed for each planted bug, and writes them into tests/sim/s
 	trap 'cp {target/planted/tree/,}tests/sim/simulation/planted.txt' EXIT
 	COPYCAT_UPDATE=1 $(PATCHED) --ignored simulation::planted::search
 
-mutants: ## one-line slips that unit tests and scripts miss; hours, needs cargo-mutants (MUTANTS="--shard 0/50" for a look)
-	@mkdir -p target
-	PROPTEST_CASES=8 $(CARGO) mutants --workspace --config .ci/mutants.toml --output target $(MUTANTS)
+mutants: ## one-line slips that the tests miss; hours, needs cargo-mutants (AREAS=jwts for one file of .ci/mutants)
+	@mkdir -p target/mutants
+	status=0
+	for area in $(AREAS); do
+		PROPTEST_CASES=8 $(CARGO) mutants --workspace --config .ci/mutants/$$area.toml \
+			--output target/mutants/$$area $(MUTANTS) || status=1
+	done
+	exit $$status
 
 campaign: ## the long versions, some six hours: the targets from here to `idle`
 	@.ci/stages campaign

@@ -202,3 +202,81 @@ impl SavedKeys {
         self.state.set_access(self.state.access().with_only(hash, at));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backup::encoded::backup_of;
+    use crate::engine::machine::Executor;
+    use crate::engine::{Configuration, FeatureLevel, LEVEL};
+    use crate::store::Store;
+    use copycat_protocol::access::{AccessChange, MEMBER, NewIssuer, NewToken};
+
+    /// The index and the log time of the saved state.
+    const SAVED: (u64, u64) = (10, 1000);
+
+    /// Returns a table with an issuer, and tokens whose hashes have the bytes 1 and 2.
+    fn table() -> Access {
+        let issuer = NewIssuer { url: "url".into(), audience: "us".into(), keys: None };
+        let changes = [
+            AccessChange::Enable([1; 32]),
+            AccessChange::CreateToken(NewToken::admin([2; 32])),
+            AccessChange::PutIssuer("ci".into(), issuer),
+        ];
+        (1..).zip(changes).fold(Access::default(), |table, (index, change)| {
+            table.changed(change, MEMBER, (index, 0)).unwrap()
+        })
+    }
+
+    fn load(mut backup: impl Read) -> SavedKeys {
+        SavedKeys::load(&mut backup, None, std::env::temp_dir()).unwrap()
+    }
+
+    fn saved() -> SavedKeys {
+        let mut state = Executor::of_log(Store::default());
+        state.raise_level(LEVEL);
+        state.set_access(table());
+        state.skip_to(SAVED.0, SAVED.1);
+        let feature_level = FeatureLevel { allowed: LEVEL, used: LEVEL, held: false };
+        let configuration = Configuration { feature_level, ..Configuration::default() };
+        load(backup_of(state, (1, configuration), |_| unreachable!("it holds no entry")).unwrap())
+    }
+
+    /// Returns the bytes of the hashes that a state accepts.
+    fn accepted(saved: &SavedKeys) -> Vec<u8> {
+        let (access, time) = (saved.state.access(), saved.state.time());
+        let is_live = |byte: &u8| access.find(&[*byte; 32]).is_some_and(|it| it.is_live(time));
+        (1..10).filter(is_live).collect()
+    }
+
+    #[test]
+    fn copy_with_new_tokens_accepts_no_earlier_token_and_no_issuer() {
+        let mut copy = saved();
+        copy.replace_tokens([7; 32]);
+        let copy = load(copy.into_backup().unwrap());
+        assert_eq!(accepted(&copy), [7]);
+        assert_eq!(copy.state.access().issuers().len(), 0);
+        // Sessions and the history know tokens by their ids.
+        assert_eq!(copy.state.access().find(&[7; 32]).unwrap().id, SAVED.0 + 1);
+        assert_eq!(copy.index(), SAVED.0 + 1);
+    }
+
+    #[test]
+    fn earlier_state_accepts_only_the_tokens_that_are_valid_later() {
+        let expiring = |byte, ttl_ms| NewToken { ttl_ms, ..NewToken::admin([byte; 32]) };
+        let changes = [
+            AccessChange::Revoke(2),
+            AccessChange::CreateToken(expiring(3, 3000)),
+            AccessChange::CreateToken(expiring(4, 3001)),
+        ];
+        let access = (20..).zip(changes).fold(table(), |table, (index, change)| {
+            table.changed(change, MEMBER, (index, 2000)).unwrap()
+        });
+        let mut earlier = saved();
+        assert!(!earlier.take_tokens(&Table { access: table(), time: 5000, level: LEVEL }));
+        assert!(earlier.take_tokens(&Table { access, time: 5000, level: LEVEL }));
+        let earlier = load(earlier.into_backup().unwrap());
+        assert_eq!(accepted(&earlier), [1, 4]);
+        assert_eq!(earlier.index(), 22, "no id is given out twice");
+    }
+}
