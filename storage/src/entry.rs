@@ -20,10 +20,12 @@
 //! 64 bytes per step, whatever length a client's value claims. It covers the checksum of the data.
 //! The salt is random and secret, so no client value can pass as an entry.
 
-use crate::bytes::{align8, at, narrow, put, u32_at, u64_at};
+use crate::bytes::{align8, at, is_zero, narrow, put, u32_at, u64_at};
 
 /// Size of an entry's header in bytes.
 pub(crate) const HEADER: usize = 64;
+/// The number of bytes that a disk writes all or not at all.
+const SECTOR: usize = 512;
 
 /// An entry of the log. This crate does not interpret `kind`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -281,6 +283,25 @@ pub(crate) fn read_unchecked(
         data: &raw[HEADER..],
     };
     Ok((header, entry))
+}
+
+/// Returns whether an interrupted write can explain that there is no valid entry at `offset`.
+///
+/// Entries are written over zeros, the header before the data, and a sector is either old or new.
+/// So the part of the header or of the data in some sector is still all zeros. Data with such a
+/// part of its own cannot be told from that. `bytes` must have room for a header at `offset`.
+pub(crate) fn may_be_torn(bytes: &[u8], offset: u32, salt: u32) -> bool {
+    let has_blank_sector = |start: usize, end: usize| {
+        let boundary = start.next_multiple_of(SECTOR).min(end);
+        let mut parts =
+            [&bytes[start..boundary]].into_iter().chain(bytes[boundary..end].chunks(SECTOR));
+        parts.any(|part| !part.is_empty() && is_zero(part))
+    };
+    let start = at(offset);
+    match header(bytes, offset, salt) {
+        Ok(head) => has_blank_sector(start + HEADER, start + head.length),
+        Err(_) => has_blank_sector(start, start + HEADER),
+    }
 }
 
 /// Returns the highest mark of all valid entry headers at 8-byte steps from `from` on.

@@ -120,11 +120,11 @@ fn outcome(image: &[(String, Vec<u8>)], log: &[Entry], what: &str) -> Outcome {
 }
 
 /// Flips each byte of every file in turn and counts the outcomes.
-fn flip_every_byte(marked: bool, segment: u32, mask: impl Fn(usize) -> u8) -> [usize; 4] {
+fn flip_every_byte(marked: bool, segment: u32, mask: impl Fn(usize) -> u8) -> [usize; 3] {
     let (disk, log) = build(marked, segment);
     let whole = image(&disk);
     assert_eq!(outcome(&whole, &log, "whole"), Outcome::Harmless);
-    let mut counts = [0; 4];
+    let mut counts = [0; 3];
     for file in 0..whole.len() {
         for offset in 0..whole[file].1.len() {
             let mut damaged = whole.clone();
@@ -134,35 +134,30 @@ fn flip_every_byte(marked: bool, segment: u32, mask: impl Fn(usize) -> u8) -> [u
                 Outcome::Harmless => counts[0] += 1,
                 Outcome::Reported => counts[1] += 1,
                 Outcome::Refused => counts[2] += 1,
-                Outcome::Cut(lost) => {
-                    // An entry that nothing records as flushed looks like a tail. Only the last one
-                    // is.
-                    assert!(!marked && lost == 1, "{what}: {lost} lost silently");
-                    counts[3] += 1;
-                }
+                Outcome::Cut(lost) => panic!("{what}: {lost} lost silently"),
             }
         }
     }
-    println!("harmless, reported, refused, cut: {counts:?}");
+    println!("harmless, reported, refused: {counts:?}");
     counts
 }
 
 #[test]
 fn a_flipped_bit_anywhere_loses_nothing_silently() {
-    let [harmless, reported, refused, cut] = flip_every_byte(true, 4096, |i| 1 << (i % 8));
-    assert!(harmless > 1_000 && reported > 3_000 && refused > 1_500 && cut == 0);
+    let [harmless, reported, refused] = flip_every_byte(true, 4096, |i| 1 << (i % 8));
+    assert!(harmless > 1_000 && reported > 3_000 && refused > 1_500);
 }
 
 #[test]
 fn a_flipped_byte_in_segments_of_16_kib_loses_nothing_silently() {
-    let [harmless, reported, refused, cut] = flip_every_byte(true, 16 * 1024, |_| 0xFF);
-    assert!(harmless > 1_000 && reported > 30_000 && refused > 5_000 && cut == 0);
+    let [harmless, reported, refused] = flip_every_byte(true, 16 * 1024, |_| 0xFF);
+    assert!(harmless > 1_000 && reported > 30_000 && refused > 5_000);
 }
 
 #[test]
-fn an_unrecorded_last_entry_is_a_tail() {
-    let [_, _, _, cut] = flip_every_byte(false, 4096, |_| 0xFF);
-    assert_eq!(cut, 64 + 8, "exactly the bytes of the last entry");
+fn flipped_bit_is_no_torn_write_although_nothing_records_the_last_flush() {
+    let [_, _, refused] = flip_every_byte(false, 4096, |i| 1 << (i % 8));
+    assert!(refused > 1_500);
 }
 
 #[test]
@@ -244,6 +239,14 @@ fn opening_does_not_read_sealed_entries() {
     assert_eq!(report.problems.len(), sealed.len());
 }
 
+/// Zeroes bytes of the first segment, as if a power cut had kept them from the disk.
+fn leave_unwritten(disk: &MemDisk, range: std::ops::Range<usize>) {
+    let name = "0000000001-0001.log";
+    let mut bytes = disk.get(name).unwrap();
+    bytes[range].fill(0);
+    disk.put(name, &bytes);
+}
+
 #[test]
 fn a_value_cannot_pass_as_an_entry() {
     // The value holds the bytes of another log, including entries with high marks.
@@ -258,7 +261,7 @@ fn a_value_cannot_pass_as_an_entry() {
     append(&mut storage, &mut log, 1, b"third");
     drop(storage);
     // The header of the second entry is torn. The bytes behind it must not be taken for entries.
-    disk.corrupt("0000000001-0001.log", 64 + 72 + 8, 0xFF).unwrap();
+    leave_unwritten(&disk, 64 + 72..64 + 72 + 64);
     let mut storage = try_open(&disk, 16_384, 5).unwrap();
     log.truncate(1);
     assert_log(&storage, &log);
@@ -279,7 +282,8 @@ fn a_cut_tail_does_not_come_back() {
         append(&mut storage, &mut log, 1, &[i; 64]);
     }
     drop(storage);
-    disk.corrupt("0000000001-0001.log", 64 + 128 * 3 + 70, 1).unwrap();
+    // The data of the fourth entry begins in a sector of its own.
+    leave_unwritten(&disk, 512..512 + 64);
     let mut storage = open(&disk, 4096);
     log.truncate(3);
     assert_log(&storage, &log);

@@ -22,13 +22,16 @@
 //!
 //! # Tail or damage
 //! At a bad position, where index i is expected, the log is cut if nothing records that i was
-//! flushed. Otherwise it is damaged. The records are the marks in the headers and in every valid
-//! entry header behind that position, in the same file and in all files with a higher id. A mark
-//! describes the log at the time when it was written. The file with the bad position was part of
-//! that log too (it is part of the present one, and what leaves the log never returns), with at
-//! least those of its entries that count now (only a truncation *into* the file changes what
-//! follows it, and it leaves fewer entries). So a mark at or above i, even in a segment that has
-//! been replaced since, means that this very entry was flushed.
+//! flushed, and the bytes there [may be a torn write](entry::may_be_torn). Otherwise it is damaged:
+//! the last batch is acknowledged before anything records its flush.
+//!
+//! The records are the marks in the headers and in every valid entry header behind that position,
+//! in the same file and in all files with a higher id. A mark describes the log at the time when it
+//! was written. The file with the bad position was part of that log too (it is part of the present
+//! one, and what leaves the log never returns), with at least those of its entries that count now
+//! (only a truncation *into* the file changes what follows it, and it leaves fewer entries). So a
+//! mark at or above i, even in a segment that has been replaced since, means that this very entry
+//! was flushed.
 
 use crate::bytes::{at, is_zero, narrow, u32_at};
 use crate::disk::{Disk, DiskFile};
@@ -36,7 +39,7 @@ use crate::entry::{self, Bad};
 use crate::error::{Corrupt, MISSING, OpenError};
 use crate::log::header::{self, SegmentHeader};
 use crate::log::sparse::{self, Sparse};
-use crate::log::table::{FOOTER, Table};
+use crate::log::table::{self, FOOTER, Table};
 use crate::names::stem_of_set_aside;
 
 /// A segment file with a valid header.
@@ -394,7 +397,7 @@ fn read_chain(
         let (bad, end) = (walk.bad.unwrap_or(Bad::Nothing), walk.end);
         if !reached && !clean {
             let marks = marks_above(&used, unused, file, end, floor);
-            if last < marks {
+            if last < marks || !may_be_tail(file, walk) {
                 return Err(file.corrupt(end, last + 1, bad.text()));
             }
             plan.torn |= bound.is_some() || !is_zero(rest);
@@ -419,6 +422,14 @@ fn read_chain(
     }
     plan.parts.reverse();
     Ok(())
+}
+
+/// Returns whether an interrupted write can explain the bytes at which `walk` ended.
+fn may_be_tail(file: &File, walk: &Walk) -> bool {
+    // Where no entry has room, they are part of the table of an interrupted seal.
+    let table = table::footprint(walk.offsets.len(), walk.runs.len());
+    let is_full = at(walk.end) + entry::HEADER + table > at(file.header.size);
+    is_full || entry::may_be_torn(file.file.bytes(), walk.end, file.header.salt)
 }
 
 fn find(used: &[File], id: u32) -> &File {
