@@ -108,7 +108,7 @@ pub struct Meta {
     /// An index through which the entries are known to be committed, and durable here unless `lost`
     /// is set. It may be behind.
     pub committed: u64,
-    /// The wall time in milliseconds at which the server learned of a raised feature level, or 0.
+    /// The log time in milliseconds at which the server learned of a raised feature level, or 0.
     pub raised_at: u64,
     /// The end of the log while that is `lost` to damage.
     pub former: Option<Former>,

@@ -21,7 +21,8 @@ use copycat_sim::{Node, bootstrap};
 use copycat_storage::MemDisk;
 use std::time::Duration;
 
-const DAY: u64 = 24 * 3_600_000;
+const MINUTE: u64 = 60_000;
+const DAY: u64 = 24 * 60 * MINUTE;
 /// A time at which the wall clock counts as set.
 const TODAY: u64 = 20_000 * DAY;
 const OLD: u32 = OLDEST_LEVEL;
@@ -110,9 +111,10 @@ impl Server {
         server
     }
 
-    /// Lets the wall clock jump by so many milliseconds, and then runs for a second.
+    /// Lets both clocks jump by so many milliseconds, and then runs for a second.
     fn wait(&mut self, ms: u64) {
         self.wall += ms;
+        self.now += Duration::from_millis(ms);
         for _ in 0..50 {
             self.now += Duration::from_millis(20);
             self.act(Input::Drained);
@@ -149,6 +151,10 @@ impl Server {
     fn change(&mut self, level: LevelChange) -> Result<(), Unserved> {
         self.act(Input::Change { id: 1, change: Change::Level(level) });
         self.answer.take().expect("an answer").map(drop)
+    }
+
+    fn finalizes_in(&self) -> Option<u64> {
+        self.node.engine().finalizes_in(Now { monotonic: self.now, wall: self.wall })
     }
 
     /// Returns the level, the highest one in use, and whether the level is held.
@@ -217,19 +223,16 @@ fn level_is_finalized_only_if_all_members_support_it() {
 }
 
 #[test]
-fn leader_finalizes_a_day_after_the_last_upgrade_even_across_a_restart() {
+fn leader_finalizes_a_day_after_the_last_upgrade_and_downtime_does_not_count() {
     let disk = MemDisk::new();
     let mut server = upgraded(&disk);
-    assert_eq!(server.node.engine().finalizes_at(), Some(TODAY + DAY));
-    server.wait(DAY - 1);
+    assert!((DAY - MINUTE..=DAY).contains(&server.finalizes_in().unwrap()));
+    server.wait(DAY - MINUTE);
     drop(server);
-    let mut server = Server::start_at(&disk, (OLD, OLD, false), TODAY + DAY - 1);
+    let mut server = Server::start_at(&disk, (OLD, OLD, false), TODAY + 3 * DAY);
     assert_eq!(server.level(), (LEVEL, OLD, false));
-    server.wait(1);
-    assert_eq!(
-        (server.level(), server.node.engine().finalizes_at()),
-        ((LEVEL, LEVEL, false), None)
-    );
+    server.wait(MINUTE);
+    assert_eq!((server.level(), server.finalizes_in()), ((LEVEL, LEVEL, false), None));
 }
 
 #[test]
@@ -241,9 +244,9 @@ fn lowered_level_stays_and_its_day_begins_anew() {
     assert_eq!(server.set(LEVEL + 1), refused(ConfigurationError::LevelUnsupported(1)));
     assert_eq!(server.set(LEVEL), Ok(()));
     server.wait(0);
-    server.wait(DAY - 1);
+    server.wait(DAY - MINUTE);
     assert_eq!(server.level(), (LEVEL, OLD, false));
-    server.wait(1);
+    server.wait(MINUTE);
     assert_eq!(server.level(), (LEVEL, LEVEL, false));
 }
 
@@ -253,7 +256,7 @@ fn hold_of_any_member_keeps_the_way_back_open() {
     let mut server = upgraded(&disk);
     server.node.engine_mut().set_report(2, Report { holds_level: true, ..Report::default() });
     server.wait(2 * DAY);
-    assert_eq!((server.level(), server.node.engine().finalizes_at()), ((LEVEL, OLD, false), None));
+    assert_eq!((server.level(), server.finalizes_in()), ((LEVEL, OLD, false), None));
     drop(server);
     let server = Server::start_with(&disk, &bootstrap([1, 2]), OLD, TODAY + 2 * DAY);
     assert_eq!(server.level(), (LEVEL, OLD, false));
@@ -261,8 +264,11 @@ fn hold_of_any_member_keeps_the_way_back_open() {
 }
 
 #[test]
-fn clock_that_was_not_set_does_not_begin_the_day() {
+fn step_of_the_wall_clock_does_not_end_the_day() {
     let mut server = Server::start_at(&MemDisk::new(), (LEVEL, OLD, false), 1000);
-    server.wait(TODAY);
+    server.wall = TODAY;
+    server.wait(0);
+    server.wall += 2 * DAY;
+    server.wait(0);
     assert_eq!(server.level(), (LEVEL, OLD, false));
 }

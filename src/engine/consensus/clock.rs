@@ -34,6 +34,13 @@ impl LogClock {
         (self.micros / 1000, self.at)
     }
 
+    /// Returns the log time at a monotonic time, as far as this server can tell. Returns 0 if it
+    /// knows none yet.
+    pub(super) fn estimate(&self, monotonic: Duration) -> u64 {
+        let (last, at) = self.last();
+        if last == 0 { 0 } else { last.saturating_add(micros(monotonic.saturating_sub(at)) / 1000) }
+    }
+
     /// Returns the time of the entry that was appended last, in milliseconds.
     pub(super) fn logged(&self) -> u64 {
         self.logged
@@ -84,11 +91,11 @@ impl Engine {
         }
         // The state ignores entries whose time goes back, and so must the clock.
         self.clock.raise(self.state().time(), now);
-        let (last, at) = self.clock.last();
-        let time = last.saturating_add(micros(now.monotonic.saturating_sub(at)) / 1000);
+        let time = self.clock.estimate(now.monotonic);
         let kept = self.storage.idle_time().unwrap_or(self.clock.logged());
+        let ends_at = || self.next_end().or(self.state().sessions().keys.next_sweep());
         if Duration::from_millis(time.saturating_sub(kept)) >= self.record_interval()
-            && self.next_end().or(self.state().sessions().keys.next_sweep()).is_some()
+            && ends_at().or(self.finalizes_at()).is_some()
         {
             self.storage.set_idle_time(time);
         }

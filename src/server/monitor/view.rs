@@ -76,6 +76,13 @@ pub(crate) struct StateFigures {
     pub(crate) machine: Vec<(&'static str, u64)>,
 }
 
+/// Returns the Unix time in milliseconds at which a raised level is finalized, if the cluster runs
+/// until then. It is a whole minute, so that it does not differ from one view to the next.
+fn finalizes_at(engine: &Engine) -> Option<u64> {
+    let now = crate::clock::now();
+    Some((now.wall + engine.finalizes_in(now)?).next_multiple_of(60_000))
+}
+
 impl View {
     /// Returns the current view of an engine.
     pub(crate) fn of(engine: &Engine) -> Self {
@@ -101,7 +108,7 @@ impl View {
             log_bytes: segments.iter().map(|segment| u64::from(segment.bytes)).sum(),
             log_space: segments.iter().map(|segment| u64::from(segment.size)).sum(),
             least_memory: engine.least_memory(),
-            finalizes_at: engine.finalizes_at(),
+            finalizes_at: finalizes_at(engine),
             disk_free: engine.free_space(),
             reserve: engine.storage().reserve(),
             queues: Vec::new(),

@@ -7,14 +7,14 @@
 //! applied. A new cluster has no release to go back to, and uses its level from the start.
 
 use super::change::Known;
-use crate::consensus::clock::CLOCK_SET;
 use crate::consensus::{Configuration, Engine, FeatureLevel, Member};
 use crate::machine::Traits;
 use copycat_protocol::LevelChange;
 use copycat_protocol::{ConfigurationError, LEVEL, Now, OLDEST_LEVEL, Refusal, ServerId};
 use copycat_storage::Meta;
 
-/// The time for which the way back from an upgrade stays open.
+/// The log time for which the way back from an upgrade stays open. That stands still while the
+/// servers are stopped, as they are after an upgrade that went wrong.
 const FINALIZE_AFTER_MS: u64 = 24 * 3_600_000;
 
 impl Configuration {
@@ -70,9 +70,7 @@ impl Engine {
             (level.allowed + 1..=most).rev().find(|&l| current.lacks(l, known).is_none());
         let has_reported =
             |id| id == self.id || !current.is_available(id) || self.room.reports.contains_key(&id);
-        if self.finalizes_at().is_some_and(|at| now.wall >= at)
-            && current.voters().all(has_reported)
-        {
+        if self.finalizes_in(now) == Some(0) && current.voters().all(has_reported) {
             level.used = level.allowed;
         }
         level.allowed = supported.unwrap_or(level.allowed);
@@ -82,9 +80,14 @@ impl Engine {
         level
     }
 
-    /// Returns the wall time in milliseconds at which this server, if it leads then, finalizes the
-    /// raised level. Returns `None` if there is none, or if a member holds the level.
-    pub fn finalizes_at(&self) -> Option<u64> {
+    /// Returns the milliseconds after which this server, if it leads then, finalizes the raised
+    /// level. Returns `None` if there is none, or if a member holds the level.
+    pub fn finalizes_in(&self, now: Now) -> Option<u64> {
+        Some(self.finalizes_at()?.saturating_sub(self.clock.estimate(now.monotonic)))
+    }
+
+    /// Returns the log time of that.
+    pub(in crate::consensus) fn finalizes_at(&self) -> Option<u64> {
         let (configuration, raised_at) = (self.configuration(), self.storage.meta().raised_at);
         let FeatureLevel { allowed, used, held } = configuration.feature_level;
         let holds = |id| self.room.reports.get(id).is_some_and(|it| it.holds_level);
@@ -101,9 +104,10 @@ impl Engine {
     pub(in crate::consensus) fn time_raised_level(&mut self, now: Now) {
         let FeatureLevel { allowed, used, .. } = self.committed_configuration().feature_level;
         let raised_at = self.storage.meta().raised_at;
-        // A time in the future is from a clock that has since been corrected.
-        if used < allowed && now.wall >= CLOCK_SET && !(1..=now.wall).contains(&raised_at) {
-            self.set_raised_at(now.wall);
+        let time = self.clock.estimate(now.monotonic);
+        // A time in the future is the wall time that 0.6.0 recorded, or log time has been lost.
+        if used < allowed && time > 0 && !(1..=time).contains(&raised_at) {
+            self.set_raised_at(time);
         }
     }
 
