@@ -10,6 +10,7 @@ mod json;
 mod nested;
 mod properties;
 mod scalar;
+mod sections;
 #[cfg(test)]
 mod tests;
 mod toml;
@@ -17,6 +18,7 @@ mod tree;
 mod yaml;
 
 pub use nested::{to_json, to_yaml};
+pub use sections::is_folder;
 use std::borrow::Cow;
 use std::num::NonZeroUsize;
 

@@ -2,7 +2,7 @@
 
 use crate::scalar::{self, Meaning};
 use crate::tree::{self, Node, Room, UNQUOTED, Value, is_hidden, is_literal, quote};
-use crate::{Entry, Format, JSON, TOML, YAML, json};
+use crate::{Entry, Format, JSON, TOML, YAML, json, sections};
 use std::rc::Rc;
 
 /// The number of levels below which names keep their slashes. Lists in values may add as many.
@@ -39,9 +39,7 @@ fn nest<'a>(mut entries: &[&'a Entry], skip: usize, level: usize) -> Vec<(&'a st
 }
 
 fn nested(entries: &[Entry]) -> Vec<(&str, Field<'_>)> {
-    let mut sorted = Vec::from_iter(entries);
-    sorted.sort_by_key(|entry| &entry.name);
-    nest(&sorted, 0, 1)
+    nest(&sections::settings(entries), 0, 1)
 }
 
 /// A value as its media type has it.
@@ -97,9 +95,10 @@ fn write_json(fields: &[(&str, Field<'_>)], indent: &str, to: &mut String) {
 /// Writes keys as a JSON object.
 #[must_use]
 pub fn to_json(entries: &[Entry]) -> String {
+    let fields = nested(entries);
     let mut text = String::new();
-    write_json(&nested(entries), "", &mut text);
-    if entries.is_empty() { "{}\n".into() } else { text + "\n" }
+    write_json(&fields, "", &mut text);
+    if fields.is_empty() { "{}\n".into() } else { text + "\n" }
 }
 
 /// Writes a string, without quotes if no version of YAML takes it for anything else.
@@ -197,7 +196,8 @@ fn write_yaml(fields: &[(&str, Field<'_>)], indent: &str, to: &mut String) {
 /// Writes keys as a YAML document.
 #[must_use]
 pub fn to_yaml(entries: &[Entry]) -> String {
-    let mut text = String::from(if entries.is_empty() { "{}\n" } else { "" });
-    write_yaml(&nested(entries), "", &mut text);
+    let fields = nested(entries);
+    let mut text = String::from(if fields.is_empty() { "{}\n" } else { "" });
+    write_yaml(&fields, "", &mut text);
     text
 }

@@ -53,6 +53,60 @@ fn env_files_expand_nothing() {
 }
 
 #[test]
+fn env_files_have_no_continued_lines_and_comments_are_no_keys() {
+    assert_eq!(keys(Env, ";OLD=1\n ; A=2\nB=C:\\logs\\\n\nC=x\\"), ["B=C:\\logs\\", "C=x\\"]);
+    for (text, cause) in [
+        ("OPTIONS=-Xmx1g \\\n  -Dmode=fast\n", "continue"),
+        ("A=1\\\r\nB=2\r\n", "continue"),
+        ("//OLD=1\n", "NAME=VALUE"),
+    ] {
+        let error = parse(Env, text, Options::default()).unwrap_err();
+        assert!(error.line == 1 && error.message.contains(cause), "{text:?}: {error:?}");
+    }
+}
+
+#[test]
+fn env_values_are_quoted_for_all_readers_or_come_with_a_warning() {
+    for (value, quoted) in
+        [("$HOME \\d", r"'$HOME \d'"), ("it's 5$", r#""it's 5$""#), (r"it's \d", r#""it's \d""#)]
+    {
+        assert_eq!(env::write(&[entry("A", value)]).unwrap(), format!("A={quoted}\n"));
+        assert_eq!(env::misread(&[entry("A", value)]).count(), 0);
+    }
+    for value in [r"\\nas\conf", r"C:\logs\", "it's$ecret", r#"["O'Brien"]"#, "${HOME}", "a\r\nb"] {
+        let entries = [entry("a/b", value)];
+        let text = env::write(&entries).unwrap();
+        assert!(text.starts_with("# warning") && env::misread(&entries).eq(["a/b"]), "{text}");
+        assert_eq!(keys(Env, &text), [format!("a_b={value}")]);
+    }
+}
+
+#[test]
+fn keys_below_an_empty_section_are_nested_and_folders_are_no_settings() {
+    let mut entries = read(Yaml, "flags: {}\nlimits:\nnone: null\nstays: {}\nname: x\n");
+    let later = ["flags/new", "flags-x", "limits/a", "none/b", "name/c"];
+    entries.extend(later.map(|name| entry(name, "1")));
+    entries.extend(["", "db/", "flags/"].map(|folder| entry(folder, "")));
+    let document: serde_json::Value = serde_json::from_str(&to_json(&entries)).unwrap();
+    let expected = serde_json::json!({
+        "flags": { "new": "1" }, "flags-x": "1", "limits": { "a": "1" }, "none": { "b": "1" },
+        "stays": {}, "name": "x", "name/c": "1",
+    });
+    assert_eq!(document, expected);
+    let variables = env::variables(&entries).unwrap().into_keys();
+    assert!(variables.eq([
+        "flags_new",
+        "flags_x",
+        "limits_a",
+        "name",
+        "name_c",
+        "none_b",
+        "stays"
+    ]));
+    assert_eq!(to_yaml(&[entry("db/", "")]), "{}\n");
+}
+
+#[test]
 fn properties_have_separators_escapes_and_continued_lines() {
     let text =
         "! c\\\na.b = 1.10 \r\nc\\ d:\\u00e9\\ud83d\\ude00\nlist x, \\\n   y\\\\\nflag\nend=\\";
@@ -145,7 +199,8 @@ fn files_are_read_as_their_own_programs_read_them() {
 #[test]
 fn no_key_becomes_shell_code() {
     let text = env::write(&[entry("1 $(x);/é", "'$(x)'\n"), entry("UID", "1000")]).unwrap();
-    assert_eq!(text, "UID=1000\n_1___x____=\"'\\$(x)'\n\"\n");
+    let warning = "# warning: dotenv libraries may misread the value of _1___x____";
+    assert_eq!(text, format!("UID=1000\n{warning}\n_1___x____=\"'\\$(x)'\n\"\n"));
     for (entries, cause) in [
         (vec![entry("RANDOM", "a[$(x)]")], "can run code"),
         (vec![entry("PROMPT/COMMAND", "x")], "can run code"),
@@ -203,12 +258,14 @@ proptest! {
     ) {
         let long =
             [("n".repeat(2000), ("x".into(), false)), ("z/".repeat(99), ("[[1]]".into(), true))];
-        let given = std::collections::BTreeMap::from_iter(given.into_iter().chain(long));
+        let mut given = std::collections::BTreeMap::from_iter(given.into_iter().chain(long));
+        given.retain(|name, (value, _)| !is_folder(name, value));
         let entries = Vec::from_iter(given.iter().map(|(name, (value, is_json))| Entry {
             content_type: if *is_json { JSON } else { TEXT }.into(),
             ..entry(name, value)
         }));
-        let wanted = Vec::from_iter(entries.iter().map(|Entry { name, value, content_type, .. }| {
+        let settings = sections::settings(&entries).into_iter();
+        let wanted = Vec::from_iter(settings.map(|Entry { name, value, content_type, .. }| {
             // JSON that is exported without quotes loses its spaces.
             match content_type == JSON && !value.contains('"') && json::read(value).is_ok() {
                 true => format!("{name}={}", String::from_iter(value.split_whitespace())),

@@ -76,8 +76,18 @@ fn document(kind: Kind, items: &[Value], skip: usize) -> Result<String, Failure>
     let entries = items.iter().map(entry).collect::<Result<Vec<_>, Failure>>()?;
     match kind {
         Kind::Yaml => Ok(copycat_document::to_yaml(&entries)),
-        Kind::Env => copycat_document::env::write(&entries)
-            .map_err(|why| Failure::new(format!("{why}; nothing was exported"))),
+        Kind::Env => {
+            let text = copycat_document::env::write(&entries)
+                .map_err(|why| Failure::new(format!("{why}; nothing was exported")))?;
+            for key in copycat_document::env::misread(&entries) {
+                out::note(format_args!(
+                    "warning: the value of {} is quoted for shells and systemd, and dotenv \
+                     libraries may misread it: give those --format json",
+                    shown(&key.into())
+                ));
+            }
+            Ok(text)
+        }
         _ => Ok(copycat_document::to_json(&entries)),
     }
 }
