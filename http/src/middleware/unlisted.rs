@@ -24,6 +24,9 @@ const OURS: [&str; 7] = [
     "Last-Event-ID",
 ];
 
+/// The paths of probes and scrapers, which add the parameters of other servers, such as `verbose`.
+const PROBED: [&str; 3] = ["/livez", "/metrics", "/openapi.json"];
+
 /// The parts that an operation takes.
 struct Takes {
     method: &'static str,
@@ -71,7 +74,7 @@ impl Listed {
         let Some(takes) = found else { return Ok(()) };
         // The query of the dashboard's address is the browser's own.
         let is_page = path == "/" && page::wants_page(request.headers());
-        if !takes.has_query && !is_page {
+        if !takes.has_query && !is_page && !PROBED.contains(&path) {
             Params::parse(visit.uri.query(), &[])?;
         }
         request.headers().keys().try_for_each(|name| takes.check_header(visit, name))?;
@@ -101,7 +104,7 @@ impl Takes {
             None | Some("Copycat-Client" | "Copycat-Token-Id") => Ok(()),
             // A command follows all that its caller has seen, and a read changes nothing.
             Some("Copycat-Index") if visit.is_command() => Ok(()),
-            Some("Idempotency-Key") if !visit.is_command() => Ok(()),
+            Some("Idempotency-Key" | "Copycat-Session") if !visit.is_command() => Ok(()),
             Some(field) => refused(field, "it has no effect on this request: leave it out"),
         }
     }

@@ -299,3 +299,13 @@ fn leader_is_asked_for_its_view() {
     let problem = server.get("/v1/cluster/view?timeout=100ms").problem(503, "no_leader");
     assert!(problem["detail"].as_str().is_some_and(|d| d.contains("server 1 leads, but")));
 }
+
+#[test]
+fn harmless_extras_of_probes_scrapers_and_clients_are_accepted() {
+    let server = server();
+    for path in ["/livez?verbose", "/metrics?name%5B%5D=x", "/openapi.json?v=2"] {
+        assert_eq!(server.call("GET", path, &[], b"").status, 200, "{path}");
+    }
+    let with_session = server.call("GET", "/v1/kv?prefix=a", &[("Copycat-Session", "1")], b"");
+    assert_eq!(with_session.status, 200);
+}

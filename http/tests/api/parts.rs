@@ -255,10 +255,11 @@ impl Trial {
         let is_read = self.method == "GET" || matches!(self.id(), "query" | "parse_document");
         let is_wait = self.id().starts_with("poll_") && self.id() != "poll_feed";
         let is_page = self.id() == "get_home" && request["header"]["Accept"] == "text/html";
+        let is_probed = ["/livez", "/metrics", "/openapi.json"].contains(&&*self.path);
         let (headers, query): (Vec<&Value>, Vec<_>) =
             all.iter().filter(|it| is_foreign(it)).partition(|it| it["in"] == "header");
         for name in [text(&sampler.pick(&query)["name"]), "nonsense".into()] {
-            if !is_page {
+            if !is_page && !is_probed {
                 self.must_refuse(request, &format!("/query/{name}"), json!(1), &name);
             }
         }
@@ -266,7 +267,7 @@ impl Trial {
             let is_satisfied = match &*name {
                 "Copycat-Client" => true,
                 "Copycat-Index" => !is_read,
-                "Idempotency-Key" => is_read,
+                "Idempotency-Key" | "Copycat-Session" => is_read,
                 "If-None-Match" => is_read && !is_wait && request["query"].get("wait").is_none(),
                 _ => false,
             };

@@ -182,7 +182,7 @@ fn session_is_named_in_query_or_header() {
         server.put(&format!("/v1/kv/a?session={}", bad.replace('+', "%2B")), b"x").bad("session");
     }
     server.call("PUT", "/v1/kv/a", &[(SESSION, &id), (SESSION, &id)], b"x").bad(SESSION);
-    server.call("GET", "/v1/kv/a", &[(SESSION, "99")], b"").bad(SESSION);
+    assert_eq!(server.call("GET", "/v1/kv/a", &[(SESSION, "99")], b"").status, 200);
     assert_eq!(server.call("GET", "/v1/kv/a", &[(KEY, "k")], b"").status, 200);
     server.get("/v1/kv/a?session=1").bad("session");
 }
