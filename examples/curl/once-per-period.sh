@@ -1,10 +1,11 @@
 #!/bin/sh
 # Runs a command on the first host that gets here in each period. The others exit with 0.
 #   0 * * * * once-per-period.sh report 3600 /usr/local/bin/send-report
-# README.md explains COPYCAT, COPYCAT_TOKEN and COPYCAT_CA.
+# README.md explains COPYCAT, COPYCAT_TOKEN, COPYCAT_CA and KEY_PREFIX.
 usage() { echo "usage: $0 NAME SECONDS COMMAND [ARGUMENT...]" >&2 && exit 2; }
 [ $# -ge 3 ] || usage
-case $1 in '' | *[!A-Za-z0-9/._:@%~=-]*) usage ;; esac
+case $1 in '') usage ;; esac
+case $KEY_PREFIX$1 in *[!A-Za-z0-9/._:@%~=-]*) usage ;; esac
 : "${COPYCAT:=$(echo "${COPYCAT_ENDPOINT:-http://127.0.0.1:8700}" | tr , ' ')}"
 name=$1 period=$2 tries=30 reply=$(mktemp) || exit
 
@@ -26,7 +27,7 @@ trap 'rm -f "$reply"' EXIT
 case $period in '' | 0* | *[!0-9]*) usage ;; *) shift 2 ;; esac
 
 now=$(date '+%s %z') || exit
-zone=${now#* } now=${now% *} key=cron/$name/
+zone=${now#* } now=${now% *} key=${KEY_PREFIX}cron/$name/
 # Cron follows the local clock, on which a day may have 23 or 25 hours, so long periods do too.
 # Short ones follow UTC, because an hourly job runs in both of the hours that have the same name.
 if [ "$period" -gt 3600 ]; then

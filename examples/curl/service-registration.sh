@@ -1,11 +1,11 @@
 #!/bin/sh
 # Keeps ADDRESS at the key services/SERVICE/INSTANCE for as long as this script runs.
-# README.md explains COPYCAT, COPYCAT_TOKEN, COPYCAT_CA and TTL.
+# README.md explains COPYCAT, COPYCAT_TOKEN, COPYCAT_CA, KEY_PREFIX and TTL.
 usage() { echo "usage: $0 SERVICE INSTANCE ADDRESS" >&2 && exit 2; }
 [ $# -eq 3 ] && [ "$1" ] && [ "$2" ] && [ "$3" ] || usage
-case $1$2 in *[!A-Za-z0-9/._:@%~=-]*) usage ;; esac
+case $KEY_PREFIX$1$2 in *[!A-Za-z0-9/._:@%~=-]*) usage ;; esac
 : "${COPYCAT:=$(echo "${COPYCAT_ENDPOINT:-http://127.0.0.1:8700}" | tr , ' ')}" "${TTL:=15}"
-key=services/$1/$2 session='' tries=30 fifth=$((TTL / 5)).$((TTL % 5 * 2)) reply=$(mktemp) || exit
+key=${KEY_PREFIX}services/$1/$2 session='' tries=30 fifth=$((TTL / 5)).$((TTL % 5 * 2)) reply=$(mktemp) || exit
 
 # ask SECONDS METHOD PATH [CURL-OPTION...]: sets $status, or fails and turns to the next server.
 ask() {

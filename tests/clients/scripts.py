@@ -169,6 +169,13 @@ class Scripts(unittest.TestCase):
         tokens = subprocess.check_output(["sh", "-c", script], env=variables, timeout=PATIENCE)
         self.assertEqual(len(set(tokens.split())), 4)
 
+    def test_cron_and_registry_keys_take_a_prefix(self):
+        cluster = self.use(Cluster(PROGRAM))
+        self.start("service-registration", "web", "1", "@here", KEY_PREFIX="team/")
+        self.start("once-per-period", "report", "999999999", "echo", "reported", KEY_PREFIX="team/")
+        self.said("team/services/web/1 is registered", "reported")
+        self.assertEqual(len(cluster.values("team/")), 2)
+
     def test_bare_address_gets_no_token_in_clear_and_empty_names_are_refused(self) -> None:
         self.use(Cluster(PROGRAM))
         # This curl sends nothing, and its refusal ends each script.
