@@ -20,6 +20,10 @@ use copycat_store::Store;
 use std::path::PathBuf;
 use std::time::Duration;
 
+/// The heading of the options that few servers need. Clap gives an option without a heading that of
+/// the group before it.
+const ADVANCED: &str = "Advanced";
+
 #[derive(Args)]
 #[command(after_help = "Example, the first of three servers:\n  copycat server --id 1 --data \
                         /var/lib/copycat \\\n    --http 127.0.0.1:8700 --peer 127.0.0.1:9700 \
@@ -109,34 +113,17 @@ pub(in crate::cli) struct Server {
         value_parser = addresses::reachable)]
     advertise_peer: Option<String>,
     #[command(flatten)]
-    tuning: Tuning,
-    #[command(flatten)]
     ports: Box<Ports>,
     #[command(flatten)]
     logs: Logs,
+    #[command(flatten)]
+    tuning: Tuning,
 }
 
 /// The options that `server` and `dev` share.
 #[derive(Args)]
+#[command(next_help_heading = None)]
 pub(in crate::cli) struct Tuning {
-    /// Flushing of writes to disk: always (before they are acknowledged), interval=100ms, never
-    #[arg(long, env = "COPYCAT_DURABILITY", default_value = "always", value_parser = durability)]
-    durability: Durability,
-    #[command(flatten)]
-    cluster: OfCluster,
-    #[command(flatten)]
-    pub(in crate::cli) tokens: Tokens,
-    /// Size of a log file in bytes; larger if the largest entry would not fit
-    #[arg(long, env = "COPYCAT_SEGMENT_SIZE",
-        default_value_t = copycat_storage::Options::default().segment_size,
-          value_parser = size_in::<u32>(2 * 1024 * 1024..=1024 * 1024 * 1024))]
-    segment_size: u32,
-    /// Size of the history in bytes, which serves past reads, undo and watches. The leader's value
-    /// applies to all servers, unless `cluster settings --history-bytes` sets one [default: it
-    /// follows the data and the traffic, within the voters' memory and disks]
-    #[arg(long, env = "COPYCAT_CHANGES", value_name = "BYTES",
-        value_parser = size_in::<u64>(64 * 1024..))]
-    changes: Option<u64>,
     /// Memory that this process may use, such as 2GiB; keys and small values may take a quarter of
     /// the smallest voter's [default: the lowest of the cgroup's limit, the resource limits and the
     /// RAM]
@@ -152,32 +139,58 @@ pub(in crate::cli) struct Tuning {
     /// URL at which a proxy offers the cluster, such as `https://example.com/copycat`
     #[arg(long, value_name = "URL")]
     public_url: Option<PublicUrl>,
-    /// Longest time that a client may wait for a change; longer waits are shortened to this
-    #[arg(long, env = "COPYCAT_LONGEST_WAIT", default_value = "5m", value_parser = longest_wait)]
-    longest_wait: Duration,
+    #[command(flatten)]
+    pub(in crate::cli) tokens: Tokens,
+    #[command(flatten)]
+    backups: Backups,
+    #[command(flatten)]
+    cluster: OfCluster,
     #[command(flatten)]
     requests: limits::Requests,
+    /// Flushing of writes to disk: always (before they are acknowledged), interval=100ms, never
+    #[arg(long, help_heading = ADVANCED,
+        env = "COPYCAT_DURABILITY", default_value = "always", value_parser = durability)]
+    durability: Durability,
+    /// Size of a log file in bytes; larger if the largest entry would not fit
+    #[arg(long, help_heading = ADVANCED,
+        env = "COPYCAT_SEGMENT_SIZE",
+        default_value_t = copycat_storage::Options::default().segment_size,
+          value_parser = size_in::<u32>(2 * 1024 * 1024..=1024 * 1024 * 1024))]
+    segment_size: u32,
+    /// Size of the history in bytes, which serves past reads, undo and watches. The leader's value
+    /// applies to all servers, unless `cluster settings --history-bytes` sets one [default: it
+    /// follows the data and the traffic, within the voters' memory and disks]
+    #[arg(long, help_heading = ADVANCED,
+        env = "COPYCAT_CHANGES", value_name = "BYTES",
+        value_parser = size_in::<u64>(64 * 1024..))]
+    changes: Option<u64>,
+    /// Longest time that a client may wait for a change; longer waits are shortened to this
+    #[arg(long, help_heading = ADVANCED,
+        env = "COPYCAT_LONGEST_WAIT", default_value = "5m", value_parser = longest_wait)]
+    longest_wait: Duration,
     /// Bytes of log entries after which a snapshot is taken and the log that it covers is compacted
     /// [default: half a segment]; after a snapshot of 16 MiB or more, at least its size, or an
     /// eighth of that while the server is quiet. Above 16 MiB a second, it may be a second late
-    #[arg(long, env = "COPYCAT_SNAPSHOT_BYTES",
+    #[arg(long, help_heading = ADVANCED,
+        env = "COPYCAT_SNAPSHOT_BYTES",
         value_parser = size_in::<u64>(64 * 1024..))]
     snapshot_bytes: Option<u64>,
     /// While this server leads, replace members that are silent for 60 election timeouts with
     /// available passive and reserve ones, until they return
-    #[arg(long, env = "COPYCAT_AUTO_REPLACE")]
+    #[arg(long, help_heading = ADVANCED,
+        env = "COPYCAT_AUTO_REPLACE")]
     auto_replace: bool,
     /// Feature level at which the cluster stays after an upgrade, so that it can go back [default:
     /// the newest, finalized a day after the last member was upgraded]
-    #[arg(long, env = "COPYCAT_HOLD_LEVEL", value_name = "N",
+    #[arg(long, help_heading = ADVANCED,
+        env = "COPYCAT_HOLD_LEVEL", value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..))]
     hold_level: Option<u32>,
     /// Vote at once although the data directory is a copy; this can lose acknowledged writes if the
     /// original has run since the copy was made
-    #[arg(long, env = "COPYCAT_TRUST_COPY")]
+    #[arg(long, help_heading = ADVANCED,
+        env = "COPYCAT_TRUST_COPY")]
     trust_copy: bool,
-    #[command(flatten)]
-    backups: Backups,
 }
 
 /// The settings that all members share. They are given for a cluster's first start only, on all of

@@ -16,6 +16,7 @@ const FILE_BYTES: u64 = 4 * BEARER_BYTES as u64;
 
 /// The options of a server for tokens and the audit log.
 #[derive(Args)]
+#[command(next_help_heading = "Tokens and the audit log")]
 pub(in crate::cli) struct Tokens {
     /// Refuse clients without a token; if there is none yet, one server prints the first
     #[arg(long, env = "COPYCAT_AUTH")]

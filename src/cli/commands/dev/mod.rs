@@ -54,11 +54,11 @@ pub(in crate::cli) struct Dev {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["servers", "reset", "tls", "etcd"])]
     replay: Option<PathBuf>,
     #[command(flatten)]
-    tuning: Tuning,
-    #[command(flatten)]
     ports: Ports,
     #[command(flatten)]
     logs: Logs,
+    #[command(flatten)]
+    tuning: Tuning,
 }
 
 /// The number and the addresses of one of the servers.
