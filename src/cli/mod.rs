@@ -18,6 +18,7 @@ mod signals;
 
 use clap::error::ErrorKind;
 use clap::{Args, FromArgMatches, Parser, Subcommand, ValueEnum};
+use commands::lock::Exit;
 use config::values::{duration, size, size_in};
 use copycat_server::{ServerError, ServerErrorKind};
 use http::client;
@@ -377,11 +378,11 @@ fn carry_out(command: Command) -> ExitCode {
         Command::Export(c) => c.run(),
         Command::Import(c) => c.run(),
         Command::Watch(c) => c.run(),
-        // These return the exit code of another command.
-        Command::Run(c) => return c.run().map_or_else(report, ExitCode::from),
-        Command::Lock(c) => return c.run().map_or_else(report, ExitCode::from),
-        Command::Elect(c) => return c.run().map_or_else(report, ExitCode::from),
-        Command::Semaphore(c) => return c.run().map_or_else(report, ExitCode::from),
+        // These end as another command has.
+        Command::Run(c) => return c.run().map_or_else(report, Exit::imitate),
+        Command::Lock(c) => return c.run().map_or_else(report, Exit::imitate),
+        Command::Elect(c) => return c.run().map_or_else(report, Exit::imitate),
+        Command::Semaphore(c) => return c.run().map_or_else(report, Exit::imitate),
         Command::Guarded(c) => return report(c.run()),
         Command::LockSupervise(c) => c.run(),
         Command::Locks(c) => c.run(),

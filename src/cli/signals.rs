@@ -3,7 +3,8 @@
 use super::output::out;
 use super::{Failure, platform, service};
 use copycat_server::Stopper;
-pub(super) use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
+use signal_hook::consts::{SIGALRM, SIGCONT, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1, SIGUSR2};
+pub(super) use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGWINCH};
 use signal_hook::flag::register_conditional_shutdown;
 use signal_hook::iterator::Signals;
 use std::sync::Arc;
@@ -73,6 +74,16 @@ pub(super) fn on_each(
     let mut signals = Signals::new(which).map_err(Failure::new)?;
     std::thread::spawn(move || signals.forever().for_each(&mut tell));
     Ok(())
+}
+
+/// Returns the signals that a wrapper takes on behalf of its command. Those of job control belong
+/// to a terminal, if there is one.
+pub(super) fn for_a_command() -> Vec<i32> {
+    let mut all = vec![SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM, SIGWINCH];
+    if std::fs::File::open("/dev/tty").is_err() {
+        all.extend([SIGTSTP, SIGCONT, SIGTTIN, SIGTTOU]);
+    }
+    heeded(&all)
 }
 
 /// Returns those of the signals that this process does not ignore, as it does SIGHUP under `nohup`.

@@ -1,9 +1,10 @@
 //! `copycat run`
 
 use crate::commands::Alone;
-use crate::harness::{beside, binary, wait_for};
+use crate::harness::{Directory, beside, binary, wait_for};
 use crate::program::Program;
 use rustix::process::Signal;
+use std::os::unix::process::ExitStatusExt;
 
 fn run(server: &Alone, flags: &[&str], script: &str) -> Program {
     let endpoint = server.0.servers[0].http.to_string();
@@ -62,4 +63,119 @@ fn only_a_usable_change_restarts_and_signals_are_passed_on() {
     sees(&program, "1\nterm\n2\nhup\nterm\n3\n");
     program.signal(Signal::TERM);
     assert_eq!(program.said().status.code(), Some(9));
+}
+
+/// A server that outlives SIGTERM until its job ends. The job waits for a file, and reports.
+fn draining(file: &str) -> String {
+    format!(
+        "trap 'echo term' TERM; (until [ -e {file} ]; do sleep 0.05; done; echo finished) & \
+         echo started; until wait; do :; done"
+    )
+}
+
+#[test]
+fn command_drains_its_children_at_a_stop_and_at_a_restart() {
+    let (_turn, server) = (beside(), Alone::start());
+    for restarts in [false, true] {
+        server.fine(&["put", "app/v", "1"]);
+        let directory = Directory::new();
+        let file = directory.join("go").display().to_string();
+        let flags = ["--env", "app", "--restart", "--grace", "1h"];
+        let program = run(&server, &flags, &draining(&file));
+        sees(&program, "started\n");
+        match restarts {
+            true => drop(server.fine(&["put", "app/v", "2"])),
+            false => program.signal(Signal::TERM),
+        }
+        sees(&program, "started\nterm\n");
+        std::fs::write(file, "").unwrap();
+        let finished = || program.out().starts_with("started\nterm\nfinished\n").then_some(());
+        wait_for("the job to finish", finished);
+    }
+}
+
+#[test]
+fn command_drains_its_children_under_a_lock_too() {
+    let (_turn, server) = (beside(), Alone::start());
+    let directory = Directory::new();
+    let file = directory.join("go").display().to_string();
+    let endpoint = server.0.servers[0].http.to_string();
+    let words = ["lock", "l", "--ttl", "1m", "--endpoint", &endpoint, "--", "sh", "-c"];
+    let program = Program::start(binary(), &[&words[..], &[&draining(&file)]].concat(), &[]);
+    sees(&program, "started\n");
+    program.signal(Signal::TERM);
+    sees(&program, "started\nterm\n");
+    std::fs::write(file, "").unwrap();
+    assert_eq!(program.said().out, "started\nterm\nfinished\n");
+}
+
+#[test]
+fn command_is_killed_after_its_grace_and_children_that_outlive_it_are_stopped() {
+    let (_turn, server) = (beside(), Alone::start());
+    server.fine(&["put", "app/v", "1"]);
+    let script = "(trap 'echo child; exit' TERM; echo $v; while :; do sleep 0.05; done) & \
+                  if [ $v = 1 ]; then trap '' TERM; else trap 'exit 0' TERM; fi; wait";
+    let program = run(&server, &["--env", "app", "--restart", "--grace", "1s"], script);
+    sees(&program, "1\n");
+    server.fine(&["put", "app/v", "2"]);
+    sees(&program, "1\n2\n");
+    program.signal(Signal::TERM);
+    assert_eq!(program.said().out, "1\n2\nchild\n");
+}
+
+#[test]
+fn signals_arrive_without_a_terminal_and_spare_the_supervisor() {
+    let (_turn, server) = (beside(), Alone::start());
+    server.fine(&["put", "app/v", "1"]);
+    let names = ["QUIT", "USR1", "USR2", "ALRM", "WINCH", "TTIN", "TTOU", "TSTP"];
+    let traps = names.map(|name| format!("trap 'echo {name}' {name};")).concat();
+    // The command's parent is the supervisor, and that one's is the wrapper.
+    let script = format!(
+        "{traps} read -r _ _ _ wrapper _ </proc/$PPID/stat; for name in {}; do \
+         kill -$name $PPID; kill -$name $wrapper; sleep 30 & wait $!; kill $!; done",
+        names.join(" ")
+    );
+    let endpoint = server.0.servers[0].http.to_string();
+    for wrapper in [&["run", "--env", "app"][..], &["lock", "l"]] {
+        let start = ["--wait", "env", "--default-signal", binary()];
+        let rest = ["--endpoint", &endpoint, "--", "sh", "-c", &script];
+        let said = Program::start("setsid", &[&start, wrapper, &rest].concat(), &[]).said();
+        assert!(said.status.success() && said.out.lines().eq(names), "{}{}", said.out, said.err);
+    }
+}
+
+#[test]
+fn wrapper_dies_of_sigint_if_its_command_has() {
+    let (_turn, server) = (beside(), Alone::start());
+    server.fine(&["put", "app/v", "1"]);
+    let endpoint = server.0.servers[0].http.to_string();
+    for wrapper in [&["run", "--env", "app"][..], &["lock", "l"]] {
+        let status = |script| {
+            let rest = ["--endpoint", &endpoint, "--", "sh", "-c", script];
+            let words = [&["--default-signal", binary()], wrapper, &rest].concat();
+            Program::start("env", &words, &[]).said().status
+        };
+        assert_eq!(status("kill -INT $$").signal(), Some(Signal::INT.as_raw()));
+        assert_eq!(status("exit 130").code(), Some(130), "and the lock was released");
+    }
+}
+
+#[test]
+fn emptied_layer_keeps_its_values_unless_it_may_be_empty() {
+    let (_turn, server) = (beside(), Alone::start());
+    for (flag, mode) in [("--splay=300ms", "incident"), ("--allow-empty", "normal")] {
+        for (key, value) in [("base/mode", "normal"), ("base/key", "old"), ("app/mode", "incident")]
+        {
+            server.fine(&["put", key, value]);
+        }
+        let flags = ["--env", "base", "app", "--restart", flag];
+        let program = run(&server, &flags, "echo $mode $key; exec sleep 600");
+        sees(&program, "incident old\n");
+        server.fine(&["delete", "app/mode"]);
+        server.fine(&["put", "base/key", "new"]);
+        let expected = format!("{mode} new\n");
+        wait_for(&expected, || program.out().ends_with(&expected).then_some(()));
+    }
+    let said = run(&server, &["--env", "base", "app", "--allow-empty"], "echo $mode").said();
+    assert_eq!(said.out, "normal\n", "{}", said.err);
 }

@@ -147,3 +147,21 @@ fn nginx_keeps_a_valid_file_and_reloads_seldom() {
     client.ok("DELETE /v1/kv/w/web/1", "");
     wait_for("the repair", || (servers() == 50).then_some(()));
 }
+
+#[test]
+fn draft_has_the_extension_of_its_file_and_folders_are_no_keys() {
+    let _turn = beside();
+    let (cluster, files) = (cluster(), Directory::new());
+    let mut client = Insistent::new(&cluster.addresses(), 0);
+    for (key, value) in [("app/", ""), ("app/db/", ""), ("app/db/host", "a")] {
+        client.ok(&format!("PUT /v1/kv/{key}"), value);
+    }
+    let [template, file] = ["in", "app.conf.yaml"].map(|it| files.join(it).display().to_string());
+    fs::write(&template, "{{ keys|list|join(',') }}").unwrap();
+    let check = r#"case $COPYCAT_DRAFT in *.conf.yaml) ;; *) false ;; esac"#;
+    let endpoint = cluster.servers[0].http.to_string();
+    let words = ["watch", "--prefix", "app/", "--template", &template, "--to", &file];
+    let more = ["--check", check, "--endpoint", &endpoint];
+    let _watching = Program::start(binary(), &[&words[..], &more].concat(), &[]);
+    assert_eq!(wait_for("the file", || fs::read_to_string(&file).ok()), "db/host");
+}

@@ -1,6 +1,6 @@
 //! `copycat elect`
 
-use super::lock::{Patience, Task, Terms, Work, host};
+use super::lock::{Exit, Patience, Task, Terms, Work, host};
 use crate::cli::{Failure, duration};
 use clap::Args;
 use copycat_protocol::locks::LOCK_VALUE_BYTES;
@@ -34,7 +34,7 @@ pub(in crate::cli) struct Elect {
 }
 
 impl Elect {
-    pub(in crate::cli) fn run(self) -> Result<u8, Failure> {
+    pub(in crate::cli) fn run(self) -> Result<Exit, Failure> {
         let value = self.value.map_or_else(|| host().into_bytes(), OsString::into_vec);
         if value == b"-" {
             let text = "--value cannot read standard input, which belongs to CMD: give the value";

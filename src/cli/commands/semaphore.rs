@@ -1,6 +1,6 @@
 //! `copycat semaphore`
 
-use super::lock::{Patience, Task, Terms, Work};
+use super::lock::{Exit, Patience, Task, Terms, Work};
 use crate::cli::{Failure, duration};
 use clap::Args;
 use copycat_protocol::locks::LOCK_PERMITS;
@@ -35,7 +35,7 @@ pub(in crate::cli) struct Semaphore {
 }
 
 impl Semaphore {
-    pub(in crate::cli) fn run(self) -> Result<u8, Failure> {
+    pub(in crate::cli) fn run(self) -> Result<Exit, Failure> {
         let (limit, permits) = (self.limit, self.permits);
         if permits > limit {
             let text = format!("--permits {permits}: the semaphore has only {limit}");

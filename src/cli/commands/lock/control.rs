@@ -1,6 +1,7 @@
 //! The messages between `copycat lock` and the supervisor of its job: lines over a pair of sockets.
 //! If one of the two processes is gone, the other reads an end of file.
 
+use super::exit::Exit;
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
@@ -16,7 +17,9 @@ use std::time::Duration;
 pub(super) enum Told {
     /// The session lives until this time.
     Alive(Duration),
-    /// The job must stop.
+    /// The command is to stop, and may let its children finish their work.
+    Drain,
+    /// All processes of the job must stop.
     Stop,
     /// The job is to get this signal.
     Signal(i32),
@@ -29,8 +32,8 @@ pub(super) enum Told {
 pub(super) enum Said {
     /// The job was asked to stop, because the session may soon be over.
     Stopping,
-    /// The job has ended with this exit code, and nothing that it started is left.
-    Ended(u8),
+    /// The job has ended in this way, and nothing that it started is left.
+    Ended(Exit),
     /// The supervisor is gone.
     Gone,
 }
@@ -45,6 +48,7 @@ impl Told {
     pub(super) fn write(&self, control: &UnixStream) {
         match self {
             Self::Alive(until) => write(control, &format!("alive {}\n", until.as_millis())),
+            Self::Drain => write(control, "drain\n"),
             Self::Stop => write(control, "stop\n"),
             Self::Signal(number) => write(control, &format!("signal {number}\n")),
             Self::Gone => {}
@@ -57,6 +61,7 @@ impl Told {
                 until.parse().ok().map(|ms| Self::Alive(Duration::from_millis(ms)))
             }
             Some(("signal", number)) => number.parse().ok().map(Self::Signal),
+            None if line == "drain" => Some(Self::Drain),
             None if line == "stop" => Some(Self::Stop),
             _ => None,
         }
@@ -71,14 +76,16 @@ impl Said {
     pub(super) fn write(&self, control: &UnixStream) {
         match self {
             Self::Stopping => write(control, "stopping\n"),
-            Self::Ended(code) => write(control, &format!("ended {code}\n")),
+            Self::Ended(Exit::Code(code)) => write(control, &format!("ended {code}\n")),
+            Self::Ended(Exit::Interrupted) => write(control, "interrupted\n"),
             Self::Gone => {}
         }
     }
 
     fn parse(line: &str) -> Option<Self> {
         match line.split_once(' ') {
-            Some(("ended", code)) => code.parse().ok().map(Self::Ended),
+            Some(("ended", code)) => code.parse().ok().map(Exit::Code).map(Self::Ended),
+            None if line == "interrupted" => Some(Self::Ended(Exit::Interrupted)),
             None if line == "stopping" => Some(Self::Stopping),
             _ => None,
         }
@@ -141,13 +148,13 @@ mod tests {
     #[test]
     fn control_messages_arrive_before_end_of_stream() {
         let (a, b) = UnixStream::pair().expect("a pair");
-        let said = [Said::Stopping, Said::Ended(143)];
+        let said = [Said::Stopping, Said::Ended(Exit::Code(143))];
         said.iter().for_each(|said| said.write(&a));
         write(&a, "nonsense\nended 256\n");
         drop(a);
         let mut heard = Vec::new();
         Said::listen(b, |said| heard.push(said));
-        assert_eq!(heard, [Said::Stopping, Said::Ended(143), Said::Gone]);
+        assert_eq!(heard, [Said::Stopping, Said::Ended(Exit::Code(143)), Said::Gone]);
 
         let (a, b) = UnixStream::pair().expect("a pair");
         let told = [Told::Alive(Duration::from_millis(1_234_567)), Told::Stop];

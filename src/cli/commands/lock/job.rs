@@ -12,8 +12,8 @@ use rustix::process::getpgrp;
 use std::fs::File;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::process::{Child, ExitStatus};
+use std::os::unix::process::CommandExt;
+use std::process::Child;
 use std::sync::mpsc::Sender;
 use std::thread;
 use std::time::Duration;
@@ -41,18 +41,21 @@ impl Job {
     /// is certain to live.
     pub(super) fn start(
         invocation: &Invocation<'_>,
-        times: (Duration, Duration),
+        ttl: Duration,
+        until: Duration,
         teller: Sender<Happening>,
     ) -> Result<Self, Failure> {
         // If the supervisor is killed, its children become children of this process.
         adopt_orphans().map_err(Failure::new)?;
-        Self::spawn(invocation, times, &[], std::io::stdin(), teller)
+        let session =
+            [format!("--ttl={}", ttl.as_millis()), format!("--until={}", until.as_millis())];
+        Self::spawn(invocation, Timing::of(ttl).grace, &session, std::io::stdin(), teller)
     }
 
     pub(super) fn spawn(
         invocation: &Invocation<'_>,
-        (ttl, until): (Duration, Duration),
-        flags: &[&str],
+        grace: Duration,
+        flags: &[String],
         stdin: impl AsFd,
         teller: Sender<Happening>,
     ) -> Result<Self, Failure> {
@@ -61,8 +64,7 @@ impl Job {
         control.set_write_timeout(Some(TELLING)).map_err(Failure::new)?;
         send_stdin(&control, stdin.as_fd()).map_err(Failure::new)?;
         let mut supervisor = own_program().map_err(Failure::new)?;
-        supervisor.args(["lock-supervise", "--ttl", &ttl.as_millis().to_string()]);
-        supervisor.args(["--until", &until.as_millis().to_string()]);
+        supervisor.args(["lock-supervise", "--grace", &grace.as_millis().to_string()]);
         if !leads {
             supervisor.args(["--group", &getpgrp().as_raw_nonzero().to_string()]);
         }
@@ -85,22 +87,28 @@ impl Job {
         Told::Alive(until).write(&self.control);
     }
 
-    /// Stops the job with SIGTERM, and with SIGKILL after a grace period.
+    /// Stops the command with SIGTERM, and its children once it has ended. After a grace period,
+    /// all get SIGKILL.
+    pub(super) fn drain(&self) {
+        Told::Drain.write(&self.control);
+    }
+
+    /// Stops all processes with SIGTERM at once, and with SIGKILL after a grace period.
     pub(super) fn stop(&self) {
         Told::Stop.write(&self.control);
     }
 
-    /// Handles a signal by stopping the job. The exception is Ctrl-C at a terminal, which reaches
-    /// the command directly: the command decides what to do.
-    pub(super) fn pass_on(&self, signal: i32) {
+    /// Stops the job because of a signal. The exception is Ctrl-C at a terminal, which reaches the
+    /// command directly: the command decides what to do.
+    pub(super) fn drain_for(&self, signal: i32) {
         if signal != signals::SIGINT || self.leads || !in_foreground() {
-            self.stop();
+            self.drain();
         }
     }
 
     /// Passes a signal on to the command, unless a terminal has sent it there too.
     pub(super) fn signal(&self, signal: i32) {
-        let is_typed = [signals::SIGINT, signals::SIGQUIT].contains(&signal);
+        let is_typed = [signals::SIGINT, signals::SIGQUIT, signals::SIGWINCH].contains(&signal);
         if !is_typed || self.leads || !in_foreground() {
             Told::Signal(signal).write(&self.control);
         }
@@ -121,27 +129,4 @@ impl Job {
 /// Returns whether the supervisor should have killed the job by now.
 pub(super) fn is_overdue(timing: Timing, left: Duration) -> bool {
     left <= timing.margin / 2
-}
-
-pub(super) fn signal_code(signal: i32) -> u8 {
-    u8::try_from(128 + signal).unwrap_or(u8::MAX)
-}
-
-pub(super) fn code(status: ExitStatus) -> u8 {
-    match (status.code(), status.signal()) {
-        (Some(code), _) => u8::try_from(code).unwrap_or(1),
-        (None, Some(signal)) => signal_code(signal),
-        (None, None) => 1,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn exit_codes_are_those_of_a_shell() {
-        assert_eq!(code(ExitStatus::from_raw(7 << 8)), 7);
-        assert_eq!(code(ExitStatus::from_raw(15)), 143);
-    }
 }

@@ -8,6 +8,7 @@
 mod ask;
 mod control;
 mod environment;
+mod exit;
 mod job;
 mod processes;
 mod service;
@@ -23,6 +24,7 @@ pub(in crate::cli) use ask::{Patience, Terms, host};
 use clap::Args;
 use control::Said;
 pub(in crate::cli) use environment::{Invocation, connect};
+pub(in crate::cli) use exit::Exit;
 use job::Job;
 pub(in crate::cli) use service::{Service, run_supervised};
 use std::ffi::OsString;
@@ -41,6 +43,9 @@ const UNAVAILABLE: u8 = 69;
 /// Exit code: others have the lock.
 const NOT_OBTAINED: u8 = 75;
 
+/// The signals that end the job. The others are passed on to the command.
+const ENDING: [i32; 3] = [signals::SIGTERM, signals::SIGINT, signals::SIGHUP];
+
 /// The time limit for telling each server that the session has ended.
 const FAREWELL: Duration = Duration::from_secs(5);
 /// The interval at which the time is checked if nothing happens.
@@ -53,11 +58,13 @@ const LOOK: Duration = Duration::from_millis(100);
                   signals. The fencing token is higher than all before it: send it with \
                   CMD's writes, so that others can refuse the writes of an earlier \
                   holder.\n\nCMD, and all that it started, is dead before others can get the \
-                  lock. If no server acknowledges a keep-alive in time, CMD gets SIGTERM, and \
-                  SIGKILL before the ttl is over: the grace between them is a quarter of the \
-                  ttl, at most 5 s. SIGTERM, SIGINT and SIGHUP end it in the same way, and so \
-                  does the end of this process, also by kill -9; Ctrl-C at a terminal is left to \
-                  CMD. Processes that CMD leaves behind are terminated before the lock is \
+                  lock. If no server acknowledges a keep-alive in time, they all get SIGTERM, \
+                  and SIGKILL before the ttl is over: the grace between them is a quarter of the \
+                  ttl, at most 5 s. The same happens if this process dies, also by kill -9. At \
+                  SIGTERM, SIGINT or SIGHUP, CMD alone gets SIGTERM first, so that its children \
+                  can finish in three quarters of the grace. Ctrl-C at a terminal is left to CMD, \
+                  and other signals are passed on as by `copycat run`. \
+                  Processes that CMD leaves behind are terminated before the lock is \
                   released. A revoked lock may be granted to another client at once.\n\nExit \
                   codes: CMD's own (128 + N if signal N ended it), 69 no server could be asked, \
                   70 the lock was lost, 75 the lock was not obtained, 126 CMD cannot be run, 127 \
@@ -113,7 +120,7 @@ enum Happening {
 }
 
 impl Lock {
-    pub(in crate::cli) fn run(self) -> Result<u8, Failure> {
+    pub(in crate::cli) fn run(self) -> Result<Exit, Failure> {
         let terms = Terms { what: "lock", shared: self.shared, permits: None, value: None };
         let patience = Patience::of(self.wait);
         Task { name: self.name, terms, patience, work: self.work }.run()
@@ -121,8 +128,8 @@ impl Lock {
 }
 
 impl Task {
-    /// Runs the command. Returns its exit code.
-    pub(in crate::cli) fn run(self) -> Result<u8, Failure> {
+    /// Runs the command. Returns how it has ended.
+    pub(in crate::cli) fn run(self) -> Result<Exit, Failure> {
         if !(1..=255).contains(&self.name.len()) {
             return Err(Failure::with_code(
                 format!("a lock's name has 1 to 255 bytes, not {}", self.name.len()),
@@ -131,8 +138,7 @@ impl Task {
         }
         let (teller, happenings) = channel();
         let to_main = teller.clone();
-        let heeded = signals::heeded(&[signals::SIGTERM, signals::SIGINT, signals::SIGHUP]);
-        signals::on_each(&heeded, move |signal| {
+        signals::on_each(&signals::for_a_command(), move |signal| {
             let _ = to_main.send(Happening::Signal(signal));
         })?;
         let session = Arc::new(Mutex::new(None));
@@ -151,7 +157,7 @@ impl Task {
         });
         let result = Self::obtained(&happenings).and_then(|got| match got {
             Ok(held) => self.hold(&held, to_main, &happenings),
-            Err(signal) => Ok(job::signal_code(signal)),
+            Err(signal) => Ok(Exit::by_signal(signal)),
         });
         // A request that opens a session may be on its way.
         let end = Instant::now() + LOOK * 10;
@@ -181,20 +187,26 @@ impl Task {
             match happenings.recv().map_err(Failure::new)? {
                 Happening::Asked(Ok(held)) => return Ok(Ok(held)),
                 Happening::Asked(Err(failure)) => return Err(failure),
-                Happening::Signal(signal) => return Ok(Err(signal)),
+                Happening::Signal(signal)
+                    if ENDING.contains(&signal) || signal == signals::SIGQUIT =>
+                {
+                    return Ok(Err(signal));
+                }
+                // The other signals are meant for a command that runs.
+                Happening::Signal(_) => {}
                 // The thread that asks for the lock learns this from its own answers.
                 Happening::Lost(..) | Happening::Alive | Happening::Job(_) => {}
             }
         }
     }
 
-    /// Runs the command. Returns its exit code.
+    /// Runs the command. Returns how it has ended.
     fn hold(
         &self,
         held: &Held,
         teller: Sender<Happening>,
         happenings: &Receiver<Happening>,
-    ) -> Result<u8, Failure> {
+    ) -> Result<Exit, Failure> {
         let (lease, timing) = (&held.lease, Timing::of(self.work.ttl));
         let environment = [
             ("COPYCAT_LOCK_NAME", self.name.clone()),
@@ -204,11 +216,12 @@ impl Task {
         crate::cli::output::progress::end();
         let Work { command, cluster, ttl } = &self.work;
         let invocation = Invocation { command, cluster: Some(cluster), variables: &environment };
-        let mut job = Job::start(&invocation, (*ttl, lease.alive_until()), teller)?;
+        let mut job = Job::start(&invocation, *ttl, lease.alive_until(), teller)?;
         let mut lost = None;
         let ended = loop {
             match happenings.recv_timeout(LOOK) {
-                Ok(Happening::Signal(signal)) => job.pass_on(signal),
+                Ok(Happening::Signal(signal)) if ENDING.contains(&signal) => job.drain_for(signal),
+                Ok(Happening::Signal(signal)) => job.signal(signal),
                 Ok(Happening::Lost(session, why)) if session == lease.session => {
                     lost.get_or_insert(why);
                     job.stop();
@@ -217,7 +230,7 @@ impl Task {
                 Ok(Happening::Job(Said::Stopping)) => {
                     lost.get_or_insert_with(|| self.unheard());
                 }
-                Ok(Happening::Job(Said::Ended(code))) => break Some(code),
+                Ok(Happening::Job(Said::Ended(exit))) => break Some(exit),
                 Ok(Happening::Job(Said::Gone)) => break None,
                 Ok(Happening::Lost(..) | Happening::Asked(_)) | Err(_) => {}
             }
@@ -228,9 +241,9 @@ impl Task {
             }
         };
         match (ended, lost) {
-            (Some(code), None) => {
+            (Some(exit), None) => {
                 job.end();
-                self.release(held).map(|()| code)
+                self.release(held).map(|()| exit)
             }
             (Some(_), Some(why)) => Err(self.lost(&why, "the command was stopped")),
             (None, why) => {

@@ -2,6 +2,7 @@
 
 use super::control::Said;
 use super::environment::Invocation;
+use super::exit::Exit;
 use super::job::Job;
 use super::{Happening, LOOK};
 use crate::cli::Failure;
@@ -18,34 +19,30 @@ pub(in crate::cli) struct Service {
 }
 
 impl Service {
-    /// Starts a command. `grace` is its time between SIGTERM and SIGKILL, up to 5 s.
+    /// Starts a command. `grace` is its time between SIGTERM and SIGKILL.
     pub(in crate::cli) fn start(
         invocation: &Invocation<'_>,
         stdin: impl AsFd,
         grace: Duration,
     ) -> Result<Self, Failure> {
-        // The grace period is a quarter of the ttl, and the deadline is never reached.
-        let (times, (teller, happenings)) =
-            ((grace * 4, Duration::from_millis(u64::MAX)), channel());
-        Ok(Self {
-            job: Job::spawn(invocation, times, &["--spare-daemons"], stdin, teller)?,
-            happenings,
-        })
+        let (teller, happenings) = channel();
+        Ok(Self { job: Job::spawn(invocation, grace, &[], stdin, teller)?, happenings })
     }
 
-    pub(in crate::cli) fn stop(&self) {
-        self.job.stop();
+    /// See [`Job::drain`].
+    pub(in crate::cli) fn drain(&self) {
+        self.job.drain();
     }
 
     pub(in crate::cli) fn signal(&self, signal: i32) {
         self.job.signal(signal);
     }
 
-    /// Returns the exit code. Until then, it calls `look` every moment.
-    pub(in crate::cli) fn wait(self, mut look: impl FnMut(&Self)) -> Result<u8, Failure> {
+    /// Waits for the end. Until then, it calls `look` every moment.
+    pub(in crate::cli) fn wait(self, mut look: impl FnMut(&Self)) -> Result<Exit, Failure> {
         let ended = loop {
             match self.happenings.recv_timeout(LOOK) {
-                Ok(Happening::Job(Said::Ended(code))) => break Ok(code),
+                Ok(Happening::Job(Said::Ended(exit))) => break Ok(exit),
                 Err(RecvTimeoutError::Timeout) => look(&self),
                 _ => break Err(Failure::new("its supervisor was killed")),
             }
@@ -62,9 +59,10 @@ pub(in crate::cli) fn run_supervised(
     mut must_stop: impl FnMut() -> bool,
 ) -> Result<u8, Failure> {
     let stdin = File::open("/dev/null").map_err(Failure::new)?;
-    Service::start(invocation, stdin, Duration::from_secs(3))?.wait(|service| {
+    let exit = Service::start(invocation, stdin, Duration::from_secs(3))?.wait(|service| {
         if must_stop() {
-            service.stop();
+            service.job.stop();
         }
-    })
+    });
+    exit.map(Exit::code)
 }

@@ -1,12 +1,14 @@
-//! `copycat lock-supervise`, the process between `copycat lock` and its job. It survives what ends
-//! `copycat lock`, and ends the job when that process is gone or the session may be over.
+//! `copycat lock-supervise`, the process between `copycat lock` or `copycat run` and its job. It
+//! survives what ends that process, and then ends the job. It also does when the session of the
+//! job's lock may be over.
 //!
 //! It leads its own process group, so that no signal from a terminal reaches it, and adopts what
 //! the job leaves behind. Invariant: it reports the end of the job, or ends itself, only when
-//! nothing that the job has started is left. The exception is `--spare-daemons`.
+//! nothing that the job has started is left. The exception is a job without a lock that ends by
+//! itself, which may leave a daemon behind.
 
 use super::control::{Said, Told, receive_stdin};
-use super::job::code;
+use super::exit::Exit;
 use super::processes::{reap, signal_all};
 use super::timing::Timing;
 use crate::cli::commands::guarded;
@@ -15,7 +17,7 @@ use crate::cli::output::out;
 use crate::cli::platform::{TRACKS_ORPHANS, adopt_orphans};
 use crate::cli::{Failure, signals};
 use clap::Args;
-use rustix::process::{Pid, Signal, WaitStatus, kill_process};
+use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsString;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
@@ -31,22 +33,22 @@ const LOOK: Duration = Duration::from_millis(100);
 /// The first pause before processes that are left are killed again.
 const AGAIN: Duration = Duration::from_millis(2);
 
-/// Runs a job as long as its lock is held.
+/// Runs a job, and ends it in time.
 #[derive(Args)]
 pub(in crate::cli) struct Supervise {
-    /// Timeout of the session in milliseconds
+    /// Time between SIGTERM and SIGKILL in milliseconds
     #[arg(long)]
-    ttl: u64,
-    /// Time until which the session lives, in milliseconds of a clock that also runs while the
+    grace: u64,
+    /// Timeout of the lock's session in milliseconds
+    #[arg(long, requires = "until")]
+    ttl: Option<u64>,
+    /// Time until which that session lives, in milliseconds of a clock that also runs while the
     /// machine sleeps
-    #[arg(long)]
-    until: u64,
+    #[arg(long, requires = "ttl")]
+    until: Option<u64>,
     /// Process group that the job joins; without it, the job leads its own
     #[arg(long)]
     group: Option<i32>,
-    /// Leave the processes of a job that ends by itself running
-    #[arg(long)]
-    spare_daemons: bool,
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }
@@ -57,28 +59,43 @@ enum Heard {
     Told(Told),
 }
 
-/// The progress of ending the job.
+/// The progress of ending the job. Each `kill_at` is the latest time for SIGKILL.
+#[derive(Clone, Copy)]
 enum Phase {
     Running,
-    /// The job was asked to stop, and is killed at this time at the latest.
-    Asked(Duration),
-    /// The job was killed, and is killed again after this pause.
+    /// The command alone was asked to stop, so that its children can finish their work.
+    Draining {
+        kill_at: Duration,
+    },
+    /// All processes were asked to stop.
+    Stopping {
+        kill_at: Duration,
+    },
+    /// They were killed, and are killed again after this pause.
     Killed(Duration),
+}
+
+/// The session that holds the job's lock.
+struct Session {
+    timing: Timing,
+    /// The time until which it is certain to live.
+    until: Duration,
+    /// True if nobody keeps it alive any more, or not in time.
+    is_lost: bool,
 }
 
 struct Supervisor {
     control: UnixStream,
-    timing: Timing,
-    job: Pid,
-    /// True if the job leads a process group.
+    grace: Duration,
+    session: Option<Session>,
+    command: Pid,
+    /// True if the command leads a process group.
     leads: bool,
-    spares_daemons: bool,
-    until: Duration,
-    /// True if nobody keeps the session alive any more, or not in time.
-    lost: bool,
     phase: Phase,
-    /// The exit code of the job itself, once it has ended.
-    ended: Option<u8>,
+    /// True if the command was passed a signal that asks it to end.
+    was_signalled: bool,
+    /// The end of the command itself.
+    exit: Option<Exit>,
 }
 
 impl Supervise {
@@ -93,30 +110,33 @@ impl Supervise {
         let stdin = receive_stdin(&control).map_err(Failure::new)?;
         let (teller, heard) = channel();
         let to_main = teller.clone();
-        // These signals are meant for `copycat lock`, which decides what to do, but may be sent to
-        // all of its processes. They have no effect here.
-        let meant_for_it = signals::heeded(&[signals::SIGTERM, signals::SIGINT, signals::SIGHUP]);
-        signals::on_each(&[&meant_for_it[..], &[signals::SIGCHLD]].concat(), move |signal| {
+        // The others are meant for the parent, which decides what to do, but may be sent to all
+        // processes of a unit. They have no effect here.
+        let handled = [signals::for_a_command(), vec![signals::SIGCHLD]].concat();
+        signals::on_each(&handled, move |signal| {
             if signal == signals::SIGCHLD {
                 let _ = to_main.send(Heard::Child);
             }
         })?;
         adopt_orphans().map_err(Failure::new)?;
-        let (timing, until) =
-            (Timing::of(Duration::from_millis(self.ttl)), Duration::from_millis(self.until));
-        if lease::now() >= timing.asked_at(until) {
+        let session = self.ttl.zip(self.until).map(|(ttl, until)| Session {
+            timing: Timing::of(Duration::from_millis(ttl)),
+            until: Duration::from_millis(until),
+            is_lost: false,
+        });
+        if session.as_ref().is_some_and(|it| lease::now() >= it.timing.asked_at(it.until)) {
             Said::Stopping.write(&control);
-            Said::Ended(0).write(&control);
+            Said::Ended(Exit::Code(0)).write(&control);
             return Ok(());
         }
         let mut command = guarded::command(&self.command);
         command.stdin(stdin).process_group(self.group.unwrap_or(0));
-        let job = match command.spawn() {
+        let started = match command.spawn() {
             Ok(child) => Pid::from_child(&child),
             Err(e) => {
                 let Failure { text, code } = guarded::cannot_run(&self.command, &e);
                 out::note(format_args!("error: {text}"));
-                Said::Ended(code).write(&control);
+                Said::Ended(Exit::Code(code)).write(&control);
                 return Ok(());
             }
         };
@@ -124,17 +144,15 @@ impl Supervise {
         drop(command);
         let listening = control.try_clone().map_err(Failure::new)?;
         thread::spawn(move || Told::listen(listening, |told| drop(teller.send(Heard::Told(told)))));
-        let (leads, phase) = (self.group.is_none(), Phase::Running);
         let supervisor = Supervisor {
             control,
-            timing,
-            job,
-            leads,
-            spares_daemons: self.spare_daemons,
-            until,
-            lost: false,
-            phase,
-            ended: None,
+            grace: Duration::from_millis(self.grace),
+            session,
+            command: started,
+            leads: self.group.is_none(),
+            phase: Phase::Running,
+            was_signalled: false,
+            exit: None,
         };
         supervisor.supervise(&heard);
         Ok(())
@@ -145,97 +163,149 @@ impl Supervisor {
     fn supervise(mut self, heard: &Receiver<Heard>) {
         while !self.look() {
             match heard.recv_timeout(self.next_look()) {
-                Ok(Heard::Told(Told::Alive(until))) if !self.lost => {
-                    self.until = self.until.max(until);
-                }
-                Ok(Heard::Told(Told::Stop)) => self.ask(),
-                Ok(Heard::Told(Told::Signal(number))) => self.pass_on(number),
-                Ok(Heard::Told(Told::Gone)) => {
-                    self.lost = true;
-                    self.ask();
-                }
-                Ok(Heard::Child | Heard::Told(Told::Alive(_))) | Err(RecvTimeoutError::Timeout) => {
-                }
+                Ok(Heard::Told(told)) => self.obey(&told),
+                Ok(Heard::Child) | Err(RecvTimeoutError::Timeout) => {}
                 // Does not happen: the sending threads run as long as this process.
                 Err(RecvTimeoutError::Disconnected) => thread::sleep(LOOK),
             }
         }
-        Said::Ended(self.ended.unwrap_or(0)).write(&self.control);
+        Said::Ended(self.exit.unwrap_or(Exit::Code(0))).write(&self.control);
+    }
+
+    fn obey(&mut self, told: &Told) {
+        match (told, &mut self.session) {
+            (&Told::Alive(until), Some(session)) if !session.is_lost => {
+                session.until = session.until.max(until);
+            }
+            (Told::Alive(_), _) => {}
+            (Told::Drain, _) | (Told::Gone, None) => self.drain(),
+            (Told::Stop, _) => self.stop_all(),
+            (&Told::Signal(number), _) => self.pass_on(number),
+            (Told::Gone, Some(session)) => {
+                session.is_lost = true;
+                self.stop_all();
+            }
+        }
+    }
+
+    /// Returns the time at which all processes must be asked to stop, for the sake of a lock.
+    fn session_stops_at(&self) -> Duration {
+        self.session.as_ref().map_or(Duration::MAX, |it| it.timing.asked_at(it.until))
+    }
+
+    /// Returns the time at which the next phase begins, unless the job ends first.
+    fn phase_ends_at(&self) -> Duration {
+        match (self.phase, &self.session) {
+            (Phase::Running, _) => self.session_stops_at(),
+            // The grace period of a lock is short, and a shell runs its trap only when its child
+            // has ended. So the children get the last quarter.
+            (Phase::Draining { kill_at }, Some(_)) => {
+                kill_at.saturating_sub(self.grace / 4).min(self.session_stops_at())
+            }
+            (Phase::Stopping { kill_at }, Some(it)) => kill_at.min(it.timing.killed_at(it.until)),
+            (Phase::Draining { kill_at } | Phase::Stopping { kill_at }, None) => kill_at,
+            (Phase::Killed(_), _) => Duration::ZERO,
+        }
     }
 
     fn next_look(&self) -> Duration {
-        let next = match self.phase {
-            Phase::Running => self.timing.asked_at(self.until),
-            Phase::Asked(kill_at) => kill_at.min(self.timing.killed_at(self.until)),
-            Phase::Killed(again) => return again,
-        };
-        next.saturating_sub(lease::now()).min(LOOK)
+        match self.phase {
+            Phase::Killed(again) => again,
+            _ => self.phase_ends_at().saturating_sub(lease::now()).min(LOOK),
+        }
     }
 
     /// Does everything that is due. Returns whether nothing is left of the job.
     fn look(&mut self) -> bool {
-        let (job, mut ended) = (self.job, None);
         let none_left = reap(|pid, status| {
-            if pid == job {
-                ended = Some(of(status));
+            if pid == self.command {
+                self.exit.get_or_insert(Exit::of(ExitStatus::from_raw(status.as_raw())));
             }
         });
-        self.ended = self.ended.or(ended);
-        // Higher codes stand for signals, such as a terminal's Ctrl-C.
-        let has_finished =
-            matches!(self.phase, Phase::Running) && self.ended.is_some_and(|code| code < 128);
-        if none_left && !self.has_group() || self.spares_daemons && has_finished {
+        if none_left && !self.has_group() || self.may_leave_daemons() {
             return true;
         }
         // The processes that the job leaves behind are no longer protected by the lock, and would
         // still run when others have it.
-        if self.ended.is_some() {
-            self.ask();
+        if self.exit.is_some() {
+            self.stop_all();
         }
-        let now = lease::now();
-        match self.phase {
-            Phase::Running if now >= self.timing.asked_at(self.until) => {
-                self.lost = true;
-                Said::Stopping.write(&self.control);
-                self.ask();
-            }
-            Phase::Asked(kill_at) if now >= kill_at.min(self.timing.killed_at(self.until)) => {
-                self.signal(Signal::KILL);
-                self.phase = Phase::Killed(AGAIN);
-            }
-            // Finds processes that were started while the others were being killed.
-            Phase::Killed(again) => {
-                self.signal(Signal::KILL);
-                self.phase = Phase::Killed((again * 2).min(LOOK));
-            }
-            Phase::Running | Phase::Asked(_) => {}
+        if lease::now() >= self.phase_ends_at() {
+            self.begin_next_phase();
         }
         false
     }
 
-    /// Asks the job to stop, unless it was asked before.
-    fn ask(&mut self) {
-        if matches!(self.phase, Phase::Running) {
-            self.phase = Phase::Asked(lease::now() + self.timing.grace);
-            self.signal(Signal::TERM);
-            // Stopped processes only handle the signal once they continue.
-            self.signal(Signal::CONT);
+    /// Returns whether a command without a lock has ended by itself.
+    fn may_leave_daemons(&self) -> bool {
+        // Higher codes stand for signals, such as a terminal's Ctrl-C.
+        let has_finished = self.exit.is_some_and(|exit| exit.code() < 128);
+        let was_asked = self.was_signalled || !matches!(self.phase, Phase::Running);
+        self.session.is_none() && has_finished && !was_asked
+    }
+
+    fn begin_next_phase(&mut self) {
+        match (self.phase, &mut self.session) {
+            (Phase::Running, Some(session)) => {
+                session.is_lost = true;
+                Said::Stopping.write(&self.control);
+                self.stop_all();
+            }
+            (Phase::Draining { .. }, Some(_)) => self.stop_all(),
+            // Finds processes that were started while the others were being killed.
+            (Phase::Killed(again), _) => self.kill_all((again * 2).min(LOOK)),
+            _ => self.kill_all(AGAIN),
         }
     }
 
-    /// Sends a signal to the job. Only one that ends it also goes to its children: a server passes
-    /// on a reload itself.
-    fn pass_on(&self, number: i32) {
-        match Signal::from_named_raw(number) {
-            Some(signal @ (Signal::TERM | Signal::INT)) => self.signal(signal),
-            Some(signal) if self.ended.is_none() => _ = kill_process(self.job, signal),
-            _ => {}
+    /// Asks the command to stop, unless it was asked before.
+    fn drain(&mut self) {
+        if matches!(self.phase, Phase::Running) {
+            self.phase = Phase::Draining { kill_at: lease::now().saturating_add(self.grace) };
+            // A second signal tells many servers to drop their work.
+            if !self.was_signalled {
+                self.signal_command(Signal::TERM);
+            }
+            // Stopped processes only handle the signal once they continue.
+            self.signal_command(Signal::CONT);
+        }
+    }
+
+    /// Asks all processes to stop, unless they were asked before.
+    fn stop_all(&mut self) {
+        let kill_at = match self.phase {
+            Phase::Running => lease::now().saturating_add(self.grace),
+            Phase::Draining { kill_at } => kill_at,
+            Phase::Stopping { .. } | Phase::Killed(_) => return,
+        };
+        self.phase = Phase::Stopping { kill_at };
+        signal_all(self.group(), Signal::TERM);
+        signal_all(self.group(), Signal::CONT);
+    }
+
+    fn kill_all(&mut self, again: Duration) {
+        signal_all(self.group(), Signal::KILL);
+        self.phase = Phase::Killed(again);
+    }
+
+    /// Sends a signal to the command alone. A server tells its children itself.
+    fn pass_on(&mut self, number: i32) {
+        self.was_signalled |= [signals::SIGTERM, signals::SIGINT].contains(&number);
+        if let Some(signal) = Signal::from_named_raw(number) {
+            self.signal_command(signal);
+        }
+    }
+
+    fn signal_command(&self, signal: Signal) {
+        // Its number may be reused once it has been reaped.
+        if self.exit.is_none() {
+            let _ = kill_process(self.command, signal);
         }
     }
 
     /// Returns the job's group, as long as its number cannot have been reused.
     fn group(&self) -> Option<Pid> {
-        (self.leads && (self.ended.is_none() || !TRACKS_ORPHANS)).then_some(self.job)
+        (self.leads && (self.exit.is_none() || !TRACKS_ORPHANS)).then_some(self.command)
     }
 
     /// Returns whether the job's group still exists, on systems that cannot adopt orphans. There,
@@ -244,13 +314,4 @@ impl Supervisor {
         let group = self.group().filter(|_| !TRACKS_ORPHANS);
         group.is_some_and(|group| rustix::process::test_kill_process_group(group).is_ok())
     }
-
-    fn signal(&self, signal: Signal) {
-        signal_all(self.group(), signal);
-    }
-}
-
-/// Returns the exit code of a process that has ended.
-fn of(status: WaitStatus) -> u8 {
-    code(ExitStatus::from_raw(status.as_raw()))
 }

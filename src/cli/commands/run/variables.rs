@@ -38,46 +38,95 @@ fn add(all: &mut Variables, mut entries: Vec<Entry>, upcase: bool) -> Result<(),
     }
 }
 
-#[derive(Clone)]
-pub(super) struct Source {
-    /// The prefixes, of which the later ones win.
+/// The keys of several prefixes, of which the later ones win.
+pub(super) struct Layers {
     pub(super) prefixes: Vec<Vec<u8>>,
-    pub(super) upcase: bool,
+    upcase: bool,
+    allow_empty: bool,
+    /// The keys that each prefix had when the variables were last usable.
+    last: Option<Vec<Vec<Entry>>>,
 }
 
-impl Source {
-    /// Reads all prefixes from one state. Returns its index, and the variables or the reason why
-    /// these keys give none.
-    pub(super) fn read(
-        &self,
-        client: &Client,
-    ) -> Result<(u64, Result<Variables, Failure>), Failure> {
-        let (mut at, mut all) = (None, Variables::new());
+/// The result of a read.
+pub(super) struct Reading {
+    /// The index of the state.
+    pub(super) index: u64,
+    /// The variables, or the reason why these keys give none.
+    pub(super) variables: Result<Variables, Failure>,
+    /// The prefixes that have lost their keys, and keep their last values.
+    pub(super) emptied: Vec<String>,
+}
+
+fn flag_of(prefix: &[u8]) -> String {
+    format!("--env {}", shown(&String::from_utf8_lossy(prefix).as_ref().into()))
+}
+
+fn unusable(prefix: &[u8], why: &str, code: u8) -> Failure {
+    Failure::with_code(format!("{}: {}", flag_of(prefix), shown(&why.into())), code)
+}
+
+/// Returns the keys of a list that are settings, or the name of one that is not text.
+fn entries_of(
+    mut listing: Listing<'_>,
+    prefix: &[u8],
+) -> Result<Result<Vec<Entry>, String>, Failure> {
+    let mut entries = Vec::new();
+    while let Some(item) = listing.next()? {
+        match entry(&item, prefix.len()) {
+            _ if !item["session"].is_null() => {}
+            Some(entry) if copycat_document::is_folder(&entry.name, &entry.value) => {}
+            Some(entry) => entries.push(entry),
+            None => return Ok(Err(name(&item))),
+        }
+    }
+    Ok(Ok(entries))
+}
+
+impl Layers {
+    pub(super) fn new(prefixes: Vec<Vec<u8>>, upcase: bool, allow_empty: bool) -> Self {
+        Self { prefixes, upcase, allow_empty, last: None }
+    }
+
+    /// Reads all prefixes from one state.
+    pub(super) fn read(&mut self, client: &Client) -> Result<Reading, Failure> {
+        let mut at = None;
+        let mut layers = Vec::new();
         for prefix in &self.prefixes {
             let bounds = vec![("prefix", prefix.clone())];
             let wanted = Wanted { bounds, values: true, at, ..Wanted::default() };
             let answer = wanted.insist(client, PATIENCE)?;
-            let (mut listing, mut entries) = (Listing::new(client, wanted, answer)?, Vec::new());
-            let (index, place) = (*at.insert(listing.index), String::from_utf8_lossy(prefix));
-            let unusable = |why: &str, code| {
-                let text =
-                    format!("--env {}: {}", shown(&place.as_ref().into()), shown(&why.into()));
-                Ok((index, Err(Failure::with_code(text, code))))
-            };
-            while let Some(item) = listing.next()? {
-                match entry(&item, prefix.len()) {
-                    _ if !item["session"].is_null() => {}
-                    Some(entry) => entries.push(entry),
-                    None => return unusable(&format!("the key {} is not text", name(&item)), 1),
+            let listing = Listing::new(client, wanted, answer)?;
+            let index = *at.insert(listing.index);
+            match entries_of(listing, prefix)? {
+                Ok(entries) => layers.push(entries),
+                Err(key) => {
+                    let failure = unusable(prefix, &format!("the key {key} is not text"), 1);
+                    return Ok(Reading { index, variables: Err(failure), emptied: Vec::new() });
                 }
             }
-            if entries.is_empty() {
-                return unusable("there are no keys with this prefix", 3);
-            }
-            if let Err(why) = add(&mut all, entries, self.upcase) {
-                return unusable(&why, 1);
-            }
         }
-        Ok((at.unwrap_or(0), Ok(all)))
+        let mut emptied = Vec::new();
+        let variables = self.merge(layers, &mut emptied);
+        Ok(Reading { index: at.unwrap_or(0), variables, emptied })
+    }
+
+    /// A layer that has lost all its keys keeps its last ones, since that may be a wrong delete.
+    fn merge(
+        &mut self,
+        mut layers: Vec<Vec<Entry>>,
+        emptied: &mut Vec<String>,
+    ) -> Result<Variables, Failure> {
+        let mut all = Variables::new();
+        for (position, (prefix, entries)) in self.prefixes.iter().zip(&mut layers).enumerate() {
+            if entries.is_empty() && !self.allow_empty {
+                let why = "there are no keys with this prefix: if that is right, add --allow-empty";
+                let last = self.last.as_ref().ok_or_else(|| unusable(prefix, why, 3))?;
+                entries.clone_from(&last[position]);
+                emptied.push(flag_of(prefix));
+            }
+            add(&mut all, entries.clone(), self.upcase).map_err(|why| unusable(prefix, &why, 1))?;
+        }
+        self.last = Some(layers);
+        Ok(all)
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::cli::output::{destination, out};
 use crate::cli::{Failure, platform};
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
@@ -13,6 +14,8 @@ const LINKS: usize = 40;
 
 pub(in crate::cli) struct Rendered {
     path: PathBuf,
+    /// The given name from its first dot on. A draft has it too, since a check may go by it.
+    extension: OsString,
     /// The permissions that the user has chosen.
     mode: Option<u32>,
     /// An empty file that exists from before a change until the command has succeeded, so that a
@@ -64,7 +67,9 @@ impl Rendered {
         // The name itself might match a pattern by which a server includes files.
         let hash = crc32c::crc32c(path.file_name().unwrap_or_default().as_bytes());
         let marker = reloads.then(|| path.with_file_name(format!(".copycat-{hash:08x}.pending")));
-        Ok(Self { path, mode, marker })
+        let name = to.file_name().unwrap_or_default().as_bytes();
+        let dot = name.iter().position(|&byte| byte == b'.').unwrap_or(name.len());
+        Ok(Self { path, extension: OsStr::from_bytes(&name[dot..]).into(), mode, marker })
     }
 
     /// Returns true if the command has not succeeded since the file changed.
@@ -86,7 +91,9 @@ impl Rendered {
             return Ok(None);
         }
         let random = getrandom::u32().map_err(Failure::new)?;
-        let path = self.path.with_file_name(format!(".copycat-{random:08x}"));
+        let mut name = OsString::from(format!(".copycat-{random:08x}"));
+        name.push(&self.extension);
+        let path = self.path.with_file_name(name);
         // A check may change its directory.
         let draft = Draft { path: std::path::absolute(&path).unwrap_or(path), of: self };
         self.fill(&draft.path, text).map(|()| Some(draft)).map_err(|e| self.unwritten(&e))

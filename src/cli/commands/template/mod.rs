@@ -69,12 +69,14 @@ impl Template {
         items.iter().for_each(|item| self.apply(item));
     }
 
-    /// Applies a change, or an item of a list. Keys and values that are not text count as missing.
+    /// Applies a change, or an item of a list. Keys and values that are not text count as missing,
+    /// and so do folders.
     pub(in crate::cli) fn apply(&mut self, change: &Value) {
         let key = change["key"].as_str().filter(|_| change["key_encoding"] != "base64");
         let Some(key) = key.and_then(|key| key.strip_prefix(&self.prefix)) else { return };
         let keys = Arc::make_mut(&mut self.keys);
-        match change["value"].as_str().filter(|_| change["encoding"] != "base64") {
+        let value = change["value"].as_str().filter(|_| change["encoding"] != "base64");
+        match value.filter(|value| !copycat_document::is_folder(key, value)) {
             Some(value) => keys.insert(key.into(), value.into()),
             None => keys.remove(key),
         };
