@@ -171,8 +171,9 @@ class Scripts(unittest.TestCase):
 
     def test_cron_and_registry_keys_take_a_prefix(self):
         cluster = self.use(Cluster(PROGRAM))
-        self.start("service-registration", "web", "1", "@here", KEY_PREFIX="team/")
-        self.start("once-per-period", "report", "999999999", "echo", "reported", KEY_PREFIX="team/")
+        self.variables |= {"COPYCAT": cluster.urls[0], "KEY_PREFIX": "team/"}
+        self.start("service-registration", "web", "1", "@here")
+        self.start("once-per-period", "report", "999999999", "echo", "reported")
         self.said("team/services/web/1 is registered", "reported")
         self.assertEqual(len(cluster.values("team/")), 2)
 

@@ -254,10 +254,7 @@ fn a_job_has_its_standard_input_and_may_be_told_to_ignore_hangups() {
     child.stdin.take().unwrap().write_all(b"one\ntwo\n").unwrap();
     let output = child.wait_with_output().unwrap();
     assert_eq!((output.status.code(), output.stdout), (Some(0), b"one\ntwo\n".to_vec()));
-    assert_eq!(
-        copycat(&["lock-supervise", "--ttl", "1", "--until", "1", "--", "true"]).status.code(),
-        Some(1)
-    );
+    assert_eq!(copycat(&["lock-supervise", "--grace", "1", "--", "true"]).status.code(), Some(1));
 
     if cfg!(target_os = "linux") {
         let directory = Directory::new();

@@ -128,11 +128,11 @@ fn signals_arrive_without_a_terminal_and_spare_the_supervisor() {
     let (_turn, server) = (beside(), Alone::start());
     server.fine(&["put", "app/v", "1"]);
     let names = ["QUIT", "USR1", "USR2", "ALRM", "WINCH", "TTIN", "TTOU", "TSTP"];
-    let traps = names.map(|name| format!("trap 'echo {name}' {name};")).concat();
+    let traps = names.map(|name| format!("trap 'echo {name}; got={name}' {name};")).concat();
     // The command's parent is the supervisor, and that one's is the wrapper.
     let script = format!(
         "{traps} read -r _ _ _ wrapper _ </proc/$PPID/stat; for name in {}; do \
-         kill -$name $PPID; kill -$name $wrapper; sleep 30 & wait $!; kill $!; done",
+         kill -$name $PPID; kill -$name $wrapper; until [ x$got = x$name ]; do sleep 0.02; done; done",
         names.join(" ")
     );
     let endpoint = server.0.servers[0].http.to_string();

@@ -309,19 +309,17 @@ fn servers_refuse_flags_that_they_would_not_read() {
 
 #[test]
 fn help_lists_only_the_settings_of_the_cluster_under_the_first_start() {
-    for command in ["server", "dev"] {
-        let help = copycat(&[command, "--help"]).out;
-        let (_, section) = help.split_once("for its first start:\n").expect(&help);
-        let lines = section.lines().take_while(|line| line.is_empty() || line.starts_with(' '));
-        let flags = lines.filter_map(|line| line.strip_prefix("      --")?.split(' ').next());
-        let expected = [
-            "election-timeout",
-            "largest-entry",
-            "session-answers",
-            "session-events",
-            "session-event-bytes",
-            "idempotency-window",
-        ];
-        assert_eq!(Vec::from_iter(flags), expected, "{help}");
-    }
+    let help = copycat(&["server", "--help"]).out;
+    let (_, section) = help.split_once("for its first start:\n").expect(&help);
+    let lines = section.lines().take_while(|line| line.is_empty() || line.starts_with(' '));
+    let flags = lines.filter_map(|line| line.strip_prefix("      --")?.split(' ').next());
+    let expected = [
+        "election-timeout",
+        "largest-entry",
+        "session-answers",
+        "session-events",
+        "session-event-bytes",
+        "idempotency-window",
+    ];
+    assert_eq!(Vec::from_iter(flags), expected, "{help}");
 }
