@@ -145,7 +145,7 @@ impl Remnants {
         let top = &self.files[at];
         let flushed = self.files[at..].iter().map(|file| file.mark).fold(least, u64::max);
         let mut last = flushed.max(top.first().saturating_sub(1));
-        while top.entry(last + 1).is_some() {
+        while top.was_written(last + 1) {
             last += 1;
         }
         let term = match last < top.first() {

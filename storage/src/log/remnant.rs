@@ -161,6 +161,16 @@ impl Remnant {
         (entry.index == index).then_some(entry)
     }
 
+    /// Returns whether the entry at an index was written whole, even if its data is damaged now.
+    pub(crate) fn was_written(&self, index: u64) -> bool {
+        let is_damaged = |(offset, bytes): (u32, &[u8])| {
+            let head = entry::header_in(bytes, offset, self.salt);
+            head.is_ok_and(|it| it.index == index && it.length <= bytes.len())
+                && !entry::may_be_torn(self.file.bytes(), offset, self.salt)
+        };
+        self.entry(index).is_some() || self.place(index).is_some_and(is_damaged)
+    }
+
     /// Returns the bytes in the place of an entry's data, whatever they are. Returns `None` if the
     /// file never had that entry, or has lost its part.
     pub(crate) fn data(&self, index: u64, term: u64) -> Option<&[u8]> {
