@@ -34,6 +34,7 @@ pub enum News<C, X> {
     Failed(ServerId, Fatal),
 }
 
+#[expect(clippy::large_enum_variant, reason = "nearly all events are those of servers")]
 enum Event<X> {
     /// An event for a server in one of its lives.
     Server(ServerId, u64, Step),

@@ -40,8 +40,8 @@ fn jwt_ends_when_its_issuer_would_no_longer_accept_it() {
     let ended = Err(AccessError::BadJwt(JwtFault::Signature));
     for (change, expected) in [
         (put_issuer("url", "us", &["signer", "new"]), Ok(Some(JWT_END))),
-        (put_issuer("url", "us", &["old", "new"]), ended.clone()),
-        (put_issuer("another", "us", &["old", "signer"]), ended.clone()),
+        (put_issuer("url", "us", &["old", "new"]), ended),
+        (put_issuer("another", "us", &["old", "signer"]), ended),
         (put_issuer("url", "them", &["old", "signer"]), ended),
     ] {
         let table = with_issuer([change.clone()]);

@@ -26,9 +26,9 @@ struct Run {
     erased: BTreeMap<&'static str, u64>,
 }
 
-fn create_reader(m: &mut Logged, role: Role) -> u64 {
+fn create_reader(m: &mut Logged, role: &Role) -> u64 {
     let rule = |prefix: &str, right| Rule { prefix: prefix.into(), keys: Some(right), locks: None };
-    let role = Role { rules: vec![rule("k/", Right::Read), rule(KEYS[0], Right::Write)], ..role };
+    let role = Role { rules: vec![rule("k/", Right::Read), rule(KEYS[0], Right::Write)], ..*role };
     let token = NewToken { roles: vec!["reader".into()], ..NewToken::admin([3; 32]) };
     for change in [AccessChange::PutRole("reader".into(), role), AccessChange::CreateToken(token)] {
         m.entry(Kind::Access, &copycat_engine::encode(&change));
@@ -43,7 +43,7 @@ impl Run {
         let first = m.index();
         let mut run = Self { m, lives: Vec::new(), first, reader: 0, erased: BTreeMap::new() };
         (0..rng.below(12)).for_each(|_| run.step(&mut rng));
-        run.reader = create_reader(&mut run.m, Role::default());
+        run.reader = create_reader(&mut run.m, &Role::default());
         (0..rng.below(8)).for_each(|_| run.step(&mut rng));
         run
     }
@@ -185,7 +185,7 @@ fn reader_sees_the_past_before_its_token_only_with_a_right_to_the_cluster_or_its
         let mut m = Logged::new();
         let leaked = m.write(&put(KEYS[1], 1));
         m.write(&delete(KEYS[1]));
-        m.token = create_reader(&mut m, role.clone());
+        m.token = create_reader(&mut m, &role);
         assert_eq!(m.get(KEYS[1], leaked).is_ok(), sees, "{role:?}");
     }
 }

@@ -128,6 +128,7 @@ impl Receiving {
 }
 
 /// The snapshot transfers under way.
+#[derive(Default)]
 pub(in crate::consensus) struct Installing {
     outgoing: BTreeMap<ServerId, Outgoing>,
     /// The members for which a job reads entries.
@@ -150,24 +151,6 @@ pub(in crate::consensus) struct Installing {
     /// The write with which the log was last given up for a snapshot's sake, or 0.
     cleared: u64,
     wish: Option<skipping::Wish>,
-}
-
-impl Default for Installing {
-    fn default() -> Self {
-        Self {
-            outgoing: BTreeMap::new(),
-            reading: BTreeSet::new(),
-            receiving: None,
-            staging: false,
-            staged: None,
-            load: None,
-            stalls: 0,
-            offered_in: 0,
-            cramped: None,
-            cleared: 0,
-            wish: None,
-        }
-    }
 }
 
 impl Installing {
