@@ -132,7 +132,8 @@ fn signals_arrive_without_a_terminal_and_spare_the_supervisor() {
     // The command's parent is the supervisor, and that one's is the wrapper.
     let script = format!(
         "{traps} read -r _ _ _ wrapper _ </proc/$PPID/stat; for name in {}; do \
-         kill -$name $PPID; kill -$name $wrapper; until [ x$got = x$name ]; do sleep 0.02; done; done",
+         kill -$name $PPID; kill -$name $wrapper; \
+         until [ x$got = x$name ]; do sleep 0.02; done; done",
         names.join(" ")
     );
     let endpoint = server.0.servers[0].http.to_string();

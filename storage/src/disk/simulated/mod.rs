@@ -116,7 +116,7 @@ impl Inner {
 /// the two until a flush. [`MemDisk::crash`] simulates a power cut, [`MemDisk::restart`] a killed
 /// process.
 ///
-/// A mapped [`MemFile`] holds its own copy of the bytes. So a file may have only one mapping at a
+/// A mapped file holds its own copy of the bytes. So a file may have only one mapping at a
 /// time for writing.
 #[derive(Clone, Debug, Default)]
 pub struct MemDisk {
