@@ -108,11 +108,12 @@ impl Engine {
     }
 
     /// Returns the members that have not answered since this start.
-    fn silent(&self) -> Vec<ServerId> {
+    pub(in crate::consensus) fn silent(&self) -> Vec<ServerId> {
         self.holders().filter(|it| !self.repairs.search.holdings.contains_key(it)).collect()
     }
 
-    fn all_voters_allow(&self, end: (Term, Index)) -> bool {
+    /// Returns whether all voters have answered, and a log with this end is [enough](is_enough).
+    pub(in crate::consensus) fn all_voters_allow(&self, end: (Term, Index)) -> bool {
         let (own, others) = (self.holdings(), &self.repairs.search.holdings);
         let of = |id| if id == self.id { Some(&own) } else { Some(&others.get(&id)?.0) };
         let voters: Option<Vec<_>> = self.configuration().voters().map(of).collect();

@@ -3,7 +3,7 @@
 use super::*;
 use crate::machine::hooks::Hooks;
 use crate::machine::{Held, decode_operation};
-use crate::message::Holdings;
+use crate::message::{Holdings, SnapshotId};
 use MemberType::{Active, Passive, Reserve};
 use copycat_storage::Disk;
 
@@ -55,6 +55,11 @@ impl Hooks<Keeper> for Keeper {
     }
 }
 
+/// Returns a command that stands for one that reads the value.
+fn reading() -> Vec<u8> {
+    encode_operation(&Command::Keep("another".into()))
+}
+
 /// A leader, and an entry that its state holds.
 struct Case {
     rig: Rig,
@@ -66,6 +71,7 @@ impl Case {
         let mut rig = Rig::candidate_with(&TYPES, options(), MachineType::new(|| Keeper)).elected();
         let keep = encode_operation(&Command::Keep(VALUE.into()));
         let index = rig.commit(Submit::command(keep, CompactionMode::Default));
+        rig.commit(Submit::command(reading(), CompactionMode::Default));
         assert!(rig.engine.can_lose_values());
         let entry = rig.engine.storage().get(index).unwrap().unwrap().to_owned().into();
         Self { rig, entry }
@@ -100,6 +106,42 @@ impl Case {
 
     fn lack(&mut self, members: &[ServerId]) {
         self.answer(members, self.rig.engine.start, None);
+    }
+
+    /// Says that server 2 lacks the entry, and has a snapshot through an index.
+    fn lack_with_snapshot(&mut self, index: Index) {
+        let snapshot = Some(SnapshotId { index, term: self.entry.term, checksum: 0 });
+        let holdings = Box::new(Holdings { snapshot, ..Holdings::default() });
+        let (start, lacking) = (self.rig.engine.start, vec![(self.id(), None)]);
+        self.rig.receive(&[2], &Message::Found { start, entries: Vec::new(), lacking, holdings });
+    }
+
+    /// Says that the logs of some members have this end.
+    fn end_at(&mut self, members: &[ServerId], end: (Term, Index)) {
+        let holdings = Box::new(Holdings { end: Some(end), ..Holdings::default() });
+        let (start, entries, lacking) = (self.rig.engine.start, Vec::new(), Vec::new());
+        self.rig.receive(members, &Message::Found { start, entries, lacking, holdings });
+    }
+
+    /// Commits a command, whether or not the leader can apply it.
+    fn commit_at_request(&mut self, command: Vec<u8>) {
+        let configuration = self.rig.engine.configurations.committed().0;
+        self.rig.receive(&[2], &Message::Forfeit { configuration, commands: vec![command] });
+        self.rig.acknowledge(&[2, 3]);
+    }
+
+    /// Commits an entry that waits for a damaged one. Returns its index.
+    fn stall_for(&mut self, damaged: Index) -> Index {
+        let reader = self.rig.engine.applied() + 1;
+        self.rig.engine.repairs.stalled = Some((reader, damaged));
+        self.commit_at_request(reading());
+        reader
+    }
+
+    /// Returns whether an entry may now be applied without the value.
+    fn goes_without(&mut self, reader: Index) -> bool {
+        self.wait();
+        self.rig.engine.goes_without(reader, self.entry.index)
     }
 
     /// Lets more time pass than a copy is expected to take. All members acknowledge the log.
@@ -147,6 +189,47 @@ fn value_stays_while_any_member_that_holds_data_has_not_answered() {
         case.wait();
         assert!(case.is_given_up());
     }
+}
+
+#[test]
+fn entry_that_needs_the_value_waits_until_all_members_lack_it() {
+    let mut case = Case::damaged();
+    let reader = case.stall_for(case.entry.index);
+    case.lack(&[2, 3]);
+    assert!(!case.goes_without(reader) && case.rig.engine.applied() < reader);
+    case.lack(&[4]);
+    case.wait();
+    assert!(case.rig.engine.applied() >= reader);
+}
+
+#[test]
+fn entry_does_not_wait_for_the_value_if_a_member_without_it_has_applied_that_entry() {
+    let mut case = Case::damaged();
+    let reader = case.stall_for(case.entry.index);
+    case.lack_with_snapshot(reader - 1);
+    assert!(!case.goes_without(reader));
+    case.lack_with_snapshot(reader);
+    assert!(case.goes_without(reader));
+    assert!(!case.goes_without(case.entry.index), "no entry is applied without its own bytes");
+}
+
+#[test]
+fn snapshot_says_nothing_of_a_value_that_no_entry_waits_for() {
+    let mut case = Case::damaged();
+    let reader = case.stall_for(case.entry.index + 1);
+    case.lack_with_snapshot(reader);
+    assert!(!case.goes_without(reader));
+}
+
+#[test]
+fn entry_does_not_wait_for_a_value_that_a_later_one_gives_up() {
+    let mut case = Case::damaged();
+    let reader = case.stall_for(case.entry.index);
+    case.commit_at_request(encode_operation(&Command::GiveUp(reader)));
+    assert!(!case.goes_without(reader), "that gives up another value");
+    case.commit_at_request(encode_operation(&Command::GiveUp(case.entry.index)));
+    case.wait();
+    assert!(case.rig.engine.applied() > reader && case.is_given_up());
 }
 
 #[test]
@@ -228,4 +311,26 @@ fn leader_gives_a_value_up_only_if_the_members_that_were_asked_are_todays() {
     assert!(!logs_forfeit(&mut case, asked), "the change is logged");
     case.rig.acknowledge(&[2, 3]);
     assert!(!logs_forfeit(&mut case, asked), "the change is committed");
+}
+
+#[test]
+fn members_that_hold_data_are_silent_until_they_answer() {
+    let mut case = Case::intact();
+    assert_eq!(case.rig.engine.silent(), HOLDERS);
+    case.end_at(&[3], (1, 1));
+    assert_eq!(case.rig.engine.silent(), [2, 4]);
+}
+
+#[test]
+fn end_of_a_log_is_given_up_only_if_all_voters_show_that_it_is_not_committed() {
+    let mut case = Case::intact();
+    let storage = case.rig.engine.storage();
+    let end @ (term, last) = (storage.last_term(), storage.last_index());
+    case.end_at(&[2, 4], end);
+    assert!(!case.rig.engine.all_voters_allow(end), "server 3 may have more");
+    case.end_at(&[3], (term, last + 1));
+    assert!(case.rig.engine.all_voters_allow(end), "a minority commits nothing");
+    assert!(!case.rig.engine.all_voters_allow((term, last - 1)));
+    case.end_at(&[2], (term, last + 1));
+    assert!(!case.rig.engine.all_voters_allow(end));
 }

@@ -42,6 +42,15 @@ fn no_old_secret_outlasts_a_later_grace_or_the_end_that_it_had() {
 }
 
 #[test]
+fn token_keeps_exactly_its_share_of_old_secrets_and_ended_ones_do_not_count() {
+    let most = u8::try_from(OLD_SECRETS).unwrap();
+    let rotations = |count: u8, grace_ms| (2..2 + count).map(move |it| rotate(1, it, grace_ms, 0));
+    assert!(table(rotations(most, 1)).is_ok());
+    assert_eq!(table(rotations(most + 1, 1)).err(), Some(AccessError::TooManySecrets));
+    assert!(table(rotations(most + 1, 0)).is_ok());
+}
+
+#[test]
 fn changes_that_would_lock_somebody_out_are_refused() {
     let many = (2..20).map(|byte| rotate(1, byte, 1, 0)).collect();
     for (changes, error) in [

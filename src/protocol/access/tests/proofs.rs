@@ -28,6 +28,17 @@ fn jwt_of_signer() -> Proof {
 }
 
 #[test]
+fn only_a_caller_with_a_jwt_has_a_subject() {
+    let table = with_issuer([]);
+    let issuer = table.issuer("ci").unwrap().clone();
+    let jwt = Jwt { subject: Some("job".into()), end_ms: JWT_END, issuer, key: 1 };
+    let token = table.find(&[1; 32]).unwrap();
+    let bearer = |proof| Bearer { token: token.clone(), proof };
+    assert_eq!(bearer(Proof::Jwt(jwt.into())).subject(), Some("job"));
+    assert_eq!(bearer(Proof::Secret(0)).subject(), None);
+}
+
+#[test]
 fn jwt_ends_at_its_time() {
     let table = with_issuer([]);
     let left = |wall_ms| jwt_of_signer().left_ms((&table, BOUND), 0, || wall_ms);

@@ -35,6 +35,18 @@ fn only_what_needs_an_erased_value_is_refused() {
 }
 
 #[test]
+fn emptied_value_is_not_looked_for_in_its_released_entry() {
+    let mut m = Logged::new();
+    let secret = m.write(&put("k", crate::INLINE + 1));
+    let current = m.write(&put("k", 1));
+    m.run(compact("k", current));
+    m.run(Command::Blank { changes: (1..=2).rev().collect(), key_bytes: 1 });
+    assert!(!m.held.contains_key(&secret));
+    m.reload();
+    assert_eq!(m.get("k", current).unwrap().unwrap().value.len(), 1);
+}
+
+#[test]
 fn server_that_has_shed_changes_empties_them_like_the_others() {
     let [full, small] = [u64::MAX, 13_000].map(|bytes| {
         let store = Store { own_memory: Local(OwnMemory(bytes)), ..Store::default() };
