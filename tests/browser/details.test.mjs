@@ -152,6 +152,28 @@ describe("details of the pages", { timeout: 600_000 }, () => {
     assert.deepEqual(faults, []);
   });
 
+  test("a list goes on although its end came into sight while it was read again", async () => {
+    const commands = [...Array(700).keys()].map((i) => ({
+      command: { put: { key: `busy/${String(i).padStart(4, "0")}`, value: "v" } },
+    }));
+    await cluster.call(1, "POST", "/v1/commands", JSON.stringify(commands));
+    const { page, faults } = await look(1, "#/keys?prefix=busy%252F");
+    await page.getByText("500 names, more below").waitFor();
+    const held = Promise.withResolvers();
+    await page.route(/limit=500/, (route) => held.resolve(route), { times: 1 });
+    await cluster.put("elsewhere", "x");
+    const refresh = await held.promise;
+    await page.getByRole("grid", { name: "Keys" }).evaluate((g) => {
+      g.scrollTop = g.scrollHeight;
+    });
+    await row(page, "Keys", "0499").waitFor();
+    // The table asks for more after it is painted.
+    await page.evaluate(() => new Promise((done) => requestAnimationFrame(() => setTimeout(done))));
+    await refresh.continue();
+    await page.getByText("700 names").waitFor();
+    assert.deepEqual(faults, []);
+  });
+
   test("a name of 4 KiB pushes nothing away", async () => {
     const name = "n".repeat(4096);
     await cluster.put(name, "x");

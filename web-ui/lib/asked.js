@@ -31,7 +31,10 @@ export function useAsked(load, about, { every = Infinity, quiet = false } = {}) 
   useEffect(() => {
     let state = nothing;
     let last = { stop: new AbortController(), epoch: "", commit: 0, isMore: false, ended: 0 };
+    // A table asks for more only once, and a read from the start may be under way or come between.
+    let wantsMore = false;
     const read = async (/** @type {boolean} */ isMore) => {
+      wantsMore ||= isMore;
       if (isMore && state.busy) return;
       last.stop.abort();
       const [stop, commit] = [new AbortController(), live.state?.server.commit_index];
@@ -46,6 +49,8 @@ export function useAsked(load, about, { every = Infinity, quiet = false } = {}) 
       last.ended = performance.now();
       state = { ...state, ...result, busy: false };
       setState(state);
+      if (isMore) wantsMore = false;
+      else if (wantsMore && !state.problem) void read(true);
     };
     const unsubscribe = subscribe(() => {
       if (document.hidden || !isFresh()) return;

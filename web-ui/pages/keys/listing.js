@@ -29,6 +29,7 @@ export function useListing(path, prefix) {
   /** @type {(signal: AbortSignal, before: List | undefined, isMore: boolean) => Promise<List>} */
   const load = async (signal, before = NOTHING, isMore = false) => {
     if (!path) return NOTHING;
+    if (isMore && !before.next) return before;
     if (!maySome("read", "keys", prefix)) throw forbidden("read keys with this prefix");
     const fresh = { ...NOTHING, commit: live.state.server.commit_index, at: Date.now() };
     const list = { ...(isMore ? before : fresh), rows: isMore ? [...before.rows] : [] };
