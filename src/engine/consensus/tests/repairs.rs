@@ -5,7 +5,7 @@ use crate::machine::hooks::Hooks;
 use crate::machine::{Held, decode_operation};
 use crate::message::{Holdings, SnapshotId};
 use MemberType::{Active, Passive, Reserve};
-use copycat_storage::Disk;
+use copycat_storage::{Disk, Former, Meta};
 
 const TYPES: [MemberType; 5] = [Active, Active, Active, Passive, Reserve];
 /// The other members that hold data.
@@ -311,6 +311,98 @@ fn leader_gives_a_value_up_only_if_the_members_that_were_asked_are_todays() {
     assert!(!logs_forfeit(&mut case, asked), "the change is logged");
     case.rig.acknowledge(&[2, 3]);
     assert!(!logs_forfeit(&mut case, asked), "the change is committed");
+}
+
+#[test]
+fn new_leader_gives_no_value_up_before_it_has_applied_the_earlier_terms() {
+    let mut case = Case::intact();
+    let asked = case.rig.engine.configurations.committed().0;
+    let rig = &mut case.rig;
+    rig.engine.become_follower(at(rig.time), "a test");
+    while rig.engine.role() == Role::Follower {
+        rig.time += HEARTBEAT;
+        rig.settle();
+    }
+    rig.receive(&[2, 3], &Message::PollReply { term: 2, granted: true });
+    rig.receive(&[2, 3], &Message::VoteReply { term: 2, granted: true });
+    assert_eq!(rig.engine.role(), Role::Leader);
+    assert!(!logs_forfeit(&mut case, asked));
+}
+
+#[test]
+fn leader_logs_all_commands_that_give_a_value_up() {
+    let mut rig = Case::intact().rig;
+    let (configuration, last) =
+        (rig.engine.configurations.committed().0, rig.engine.storage().last_index());
+    rig.receive(&[2], &Message::Forfeit { configuration, commands: vec![reading(), reading()] });
+    assert_eq!(rig.engine.storage().last_index(), last + 2);
+}
+
+#[test]
+fn follower_asks_its_leader_to_give_a_value_up() {
+    let mut case = Case::damaged();
+    case.rig.engine.become_follower(at(case.rig.time), "a test");
+    case.rig.engine.leader = Some(3);
+    case.lack(&HOLDERS);
+    assert!(case.rig.sent.iter().any(|it| matches!(it, (3, Message::Forfeit { .. }))));
+}
+
+/// Runs an engine's background jobs.
+fn work(rig: &mut Rig) {
+    rig.settle();
+    while let Some(job) = rig.engine.work() {
+        rig.step(Input::Worked(job.run(usize::MAX, || true).unwrap()));
+        rig.settle();
+    }
+}
+
+/// Removes all that an engine has sent, and returns the last part of a snapshot's transfer.
+fn take_transfer(rig: &mut Rig) -> Message {
+    let mut sent = rig.sent.drain(..).map(|(_, message)| message);
+    sent.rfind(|it| {
+        matches!(it, Message::Fetch { .. } | Message::Piece { .. } | Message::Pieces { .. })
+    })
+    .unwrap()
+}
+
+#[test]
+fn member_does_not_lack_an_entry_that_has_come_with_a_snapshot() {
+    let mut sender = Case::intact();
+    sender.rig.engine.request_snapshot();
+    work(&mut sender.rig);
+    let snapshot = sender.rig.engine.storage().snapshot().unwrap().into();
+    let mut receiver = Rig::candidate_with(&TYPES, options(), MachineType::new(|| Keeper));
+    let mut next = Message::Offer { snapshot };
+    while !matches!(next, Message::Pieces { .. }) {
+        receiver.receive(&[2], &next);
+        sender.rig.receive(&[2], &take_transfer(&mut receiver));
+        work(&mut sender.rig);
+        next = take_transfer(&mut sender.rig);
+    }
+    let says_it_lacks = |rig: &mut Rig| {
+        rig.receive(&[3], &Message::Seek { start: 7, wanted: vec![sender.id()] });
+        let mut sent = rig.sent.drain(..);
+        sent.any(|it| matches!(it, (3, Message::Found { lacking, .. }) if !lacking.is_empty()))
+    };
+    assert!(says_it_lacks(&mut receiver));
+    receiver.deliver(2, next);
+    assert!(!says_it_lacks(&mut receiver));
+}
+
+#[test]
+fn rebuilt_log_counts_again_once_all_members_have_answered() {
+    let mut case = Case::intact();
+    let engine = &mut case.rig.engine;
+    engine.become_follower(at(case.rig.time), "a test");
+    let end @ (term, index) = (engine.storage.last_term(), engine.storage.last_index());
+    let former = Some(Former { index, term: Some(term) });
+    let meta = Meta { lost: true, promised: index, former, ..engine.storage.meta().clone() };
+    engine.storage.set_meta(meta);
+    case.end_at(&[2], end);
+    assert!(case.rig.engine.storage.meta().lost, "another member may have a longer log");
+    case.end_at(&[3, 4], end);
+    let meta = case.rig.engine.storage.meta();
+    assert_eq!((meta.lost, meta.promised), (false, 0));
 }
 
 #[test]

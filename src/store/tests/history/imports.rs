@@ -169,6 +169,11 @@ fn removal_is_a_change_even_after_many_others() {
         let changed = Obstacle::Changed { key: "a/1".into(), index };
         assert_eq!(obstacle == changed, is_proven, "{obstacle:?}");
         assert_eq!(m.import(import(Vec::new(), false, Some(index))).is_ok(), is_proven);
+        if is_proven {
+            // The removal is now the first change in the history.
+            m.run(Command::Compact(since));
+            assert_eq!(m.import(import(Vec::new(), false, Some(since))), Err(changed));
+        }
     }
 }
 
