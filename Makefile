@@ -67,7 +67,7 @@ test: ## everything: `cargo test`, then lints, compatibility, simulator, real cl
 ## The stages of `make test`
 
 prepare: ## installs the tools that the tests use, where it can
-	@.ci/install age curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone nginx chromium terraform cargo-deny shellcheck ruff mypy biome tsc go
+	@.ci/install age curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone nginx chromium-headless-shell terraform cargo-deny shellcheck ruff mypy biome tsc go
 
 style: ## rustfmt and Clippy
 	@$(CARGO) fmt --all -- --check
@@ -223,7 +223,7 @@ long-soak: build ## the memory of idle servers, and of 11 minutes of puts with i
 long-fuzz: TEST += --profile quick
 long-fuzz: build ## an hour of changed frames for each protocol, the codec, and more calls over HTTP
 	@COPYCAT_TEST_LONG=1 $(TEST) --lib --test cluster -- --nocapture --test-threads 2 fuzz
-	.ci/fuzz $(PROGRAM) 500
+	.ci/fuzz $(PROGRAM) 500 examples,coverage,fuzzing
 
 long-browser: build ## the dashboard with axe at all sizes, 200,000 keys, its memory over 30 minutes, and Firefox
 	@COPYCAT_TEST_LONG=1 .ci/browser $(PROGRAM) test

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { NARROW, WIDE } from "./axe.mjs";
-import { browser, Cluster, close, dashboard, until, watched } from "./harness.mjs";
+import { browser, Cluster, close, dashboard, LONG, until, watched } from "./harness.mjs";
 import { assertQuiet, user } from "./user.mjs";
 
 const FAILURE = { code: "disk_full", detail: "the disk is full", outcome: "not_applied" };
@@ -127,7 +127,7 @@ async function holding(page) {
   };
 }
 
-for (const viewport of [WIDE, NARROW]) {
+for (const viewport of LONG ? [WIDE, NARROW] : [NARROW]) {
   test(`each action tells the truth at ${viewport.width} px`, { timeout: 900_000 }, async (t) => {
     const cluster = await Cluster.start(["--election-timeout", "3s"]);
     const chrome = await browser();

@@ -11,7 +11,7 @@ export { PATIENCE, sleep, until };
 /** True in the campaign, which runs the long versions on a quiet machine. */
 export const LONG = process.env.COPYCAT_TEST_LONG === "1";
 
-const CHROMIUM = process.env.COPYCAT_CHROMIUM || "/usr/bin/chromium";
+const CHROMIUM = process.env.COPYCAT_CHROMIUM || "/usr/bin/chromium-headless-shell";
 
 export class Cluster extends Servers {
   /** A server that joins the others; it is none of those that are looked after. */

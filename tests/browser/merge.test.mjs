@@ -9,7 +9,7 @@ import { test } from "node:test";
 import { merge } from "../../web-ui/lib/diff.js";
 import { namesTwice } from "../../web-ui/pages/keys/twice.js";
 
-const SEEDS = Number(process.env.COPYCAT_MERGE_SEEDS ?? 1500);
+const SEEDS = process.env.COPYCAT_TEST_LONG === "1" ? 4000 : 200;
 
 /** Returns a text with repeated lines, and two edits of it. */
 function texts(seed) {

@@ -6,9 +6,9 @@ import { execFileSync } from "node:child_process";
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { browser, Cluster, dashboard, furnish, visit } from "./harness.mjs";
+import { browser, Cluster, dashboard, furnish, LONG, visit } from "./harness.mjs";
 
-const WIDTHS = [1440, 1024, 768, 360];
+const WIDTHS = LONG ? [1440, 1024, 768, 360] : [1440, 360];
 
 async function restore(cluster) {
   const [file, data] = ["backup", "server-1"].map((name) => join(cluster.directory, name));
