@@ -358,7 +358,7 @@ pub(crate) fn run() -> ExitCode {
 
 fn carry_out(command: Command) -> ExitCode {
     if matches!(command, Command::Dev(_) | Command::Server(_) | Command::Bench(_)) {
-        copycat_runtime::start();
+        copycat_runtime::start(copycat_server::process_memory());
     }
     let result = match command {
         Command::Dev(c) => logging::end(c.run()),

@@ -10,22 +10,31 @@ use std::{env, thread};
 
 /// The maximum number of threads that [`start`] chooses. A server's driver uses only one.
 const THREADS: usize = 4;
+/// The memory for each of them. The allocator keeps half-empty pages for each thread, and a small
+/// server has no room for several sets of those.
+const BYTES_A_THREAD: u64 = 256 << 20;
 
 /// Returns the name that async-std gives the threads of its executor.
 fn thread_name() -> String {
     env::var("ASYNC_STD_THREAD_NAME").unwrap_or_else(|_| "async-std/runtime".into())
 }
 
-/// Starts async-std with one thread for every two processors, up to four, unless
-/// `ASYNC_STD_THREAD_COUNT` says otherwise. That leaves processors for the disk and the kernel.
+/// Returns the number of executor threads. It leaves processors for the disk and the kernel.
+fn threads(processors: usize, memory: Option<u64>) -> usize {
+    let affordable = memory.and_then(|bytes| usize::try_from(bytes / BYTES_A_THREAD).ok());
+    (processors / 2).min(affordable.unwrap_or(THREADS)).clamp(1, THREADS)
+}
+
+/// Starts async-std with one thread for every two processors and 256 MiB of `memory`, up to four,
+/// unless `ASYNC_STD_THREAD_COUNT` says otherwise.
 ///
 /// The setting applies to the whole process, so only a binary may call this. It has no effect once
 /// async-std has started.
-pub fn start() {
-    let threads = thread::available_parallelism().map_or(1, |n| (n.get() / 2).clamp(1, THREADS));
+pub fn start(memory: Option<u64>) {
+    let processors = thread::available_parallelism().map_or(1, usize::from);
     let config = GlobalExecutorConfig::default()
         .with_env_var("ASYNC_STD_THREAD_COUNT")
-        .with_min_threads(threads)
+        .with_min_threads(threads(processors, memory))
         .with_thread_name_fn(thread_name);
     async_global_executor::init_with_config(config);
 }
@@ -95,4 +104,15 @@ async fn in_turn<T: Send + 'static>(
 /// counts in full towards `RLIMIT_DATA`.
 pub fn small_thread() -> thread::Builder {
     thread::Builder::new().stack_size(256 * 1024)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::threads;
+
+    #[test]
+    fn small_server_has_few_threads_on_any_machine() {
+        assert_eq!([1, 2, 4, 8, 64].map(|processors| threads(processors, None)), [1, 1, 2, 4, 4]);
+        assert_eq!([128, 256, 512, 4096].map(|mib| threads(64, Some(mib << 20))), [1, 1, 2, 4]);
+    }
 }

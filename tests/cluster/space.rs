@@ -75,7 +75,8 @@ fn server_with_less_memory_starts_or_says_what_it_needs() {
         }
         server.kill();
         let arguments = server.arguments().iter().map(|it| it.replace("8GiB", "256MiB"));
-        let limited = ["prlimit", "--data=268435456"];
+        // A server of this size takes one thread on any machine.
+        let limited = ["env", "ASYNC_STD_THREAD_COUNT=1", "prlimit", "--data=268435456"];
         let mut small =
             Process::start_within(&limited, directory.join("log"), &Vec::from_iter(arguments));
         if fits {

@@ -37,7 +37,9 @@ class Server(Cluster):
         self.trust.check_hostname, self.trust.verify_mode = False, ssl.CERT_NONE
 
     def line(self, n):
-        return ["prlimit", f"--data={self.mib << 20}", "--core=0", *super().line(n)]
+        # As many threads as this server would take on the largest machine.
+        threads = ["env", f"ASYNC_STD_THREAD_COUNT={min(4, max(1, self.mib // 256))}"]
+        return [*threads, "prlimit", f"--data={self.mib << 20}", "--core=0", *super().line(n)]
 
     def kib(self, name):
         status = Path(f"/proc/{self.processes[0].pid}/status").read_text()
