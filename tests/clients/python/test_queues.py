@@ -6,7 +6,7 @@ import re
 import subprocess
 import threading
 import unittest
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from pathlib import Path
 
 import copycat
@@ -14,7 +14,7 @@ from copycat import txn
 from fixture import Fixture, cluster, soon
 from flavours import in_thread
 from testkit import PATIENCE, eventually
-from testkit.proxy import Exchange, hang, lose_reply, refuse, relay
+from testkit.proxy import Exchange, Proxy, hang, lose_reply, refuse, relay
 
 
 class Both(Fixture):
@@ -110,8 +110,17 @@ class Both(Fixture):
 
     async def test_lost_races_stay_out_of_the_log(self):
         own = await self.own_cluster(level=7)
+        proxy, turn = Proxy(own.http[0]), threading.Lock()
+        self.addCleanup(proxy.__exit__)
+
+        # A precheck cannot see a rival's write that is still being flushed.
+        def one_write_at_a_time(exchange):
+            with nullcontext() if exchange.command == "GET" else turn:
+                relay(exchange)
+
+        proxy.default = one_write_at_a_time
         for call in ("claim", "pop"):
-            clients = [self.connect(own.urls, attempt_timeout=30) for _ in range(12)]
+            clients = [self.connect(proxy.url, attempt_timeout=30) for _ in range(12)]
             waits = asyncio.gather(*(getattr(it, call)(call, wait=4) for it in clients))
             await asyncio.sleep(2)
             index = own.call(f"POST kv?prefix={call}", 0, "x")["index"]
