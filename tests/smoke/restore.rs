@@ -1,10 +1,27 @@
 //! A backup, and a new cluster from it.
 
 use copycat_testkit::servers::insistent::Insistent;
-use copycat_testkit::servers::{Cluster, Directory, copycat};
+use copycat_testkit::servers::{Cluster, Directory, copycat, wait_for};
 use copycat_testkit::turn::turn;
 use serde_json::Value;
 use std::cell::RefCell;
+
+/// Runs a command that must succeed, and returns its output.
+fn run(words: &[&str]) -> Value {
+    let said = copycat(&[words, &["--output=json"]].concat());
+    assert!(said.status.success(), "{}", said.err);
+    serde_json::from_str(&said.out).unwrap()
+}
+
+fn secret_in(output: &Value) -> String {
+    output["token"].as_str().unwrap().to_owned()
+}
+
+/// Reads the key `k` with a token, and returns the status.
+fn status_with(cluster: &Cluster, secret: &str) -> u16 {
+    let headers = [("Authorization", &*format!("Bearer {secret}"))];
+    Insistent::new(&cluster.addresses(), 0).send("GET /v1/kv/k", &headers, "").status
+}
 
 #[test]
 fn restored_cluster_has_the_keys_of_its_backup_and_higher_indexes() {
@@ -41,17 +58,11 @@ fn copy_with_new_tokens_accepts_only_those_that_its_restores_have_printed() {
     let _turn = turn();
     let directory = Directory::new();
     let backup = directory.join("backup").display().to_string();
-    let run = |words: &[&str]| {
-        let said = copycat(&[words, &["--output=json"]].concat());
-        assert!(said.status.success(), "{}", said.err);
-        serde_json::from_str::<Value>(&said.out).unwrap()
-    };
-    let secret_in = |output: Value| output["token"].as_str().unwrap().to_owned();
 
     let original = Cluster::start_some(1, &[], |_, _, _| {});
     Insistent::new(&original.addresses(), 0).ok("PUT /v1/kv/k", "1");
     let endpoint = format!("--endpoint={}", original.servers[0].http);
-    let old_secret = secret_in(run(&["auth", "enable", &endpoint]));
+    let old_secret = secret_in(&run(&["auth", "enable", &endpoint]));
     run(&["snapshot", "save", &backup, &endpoint, "--token", &old_secret]);
     drop(original);
 
@@ -63,15 +74,47 @@ fn copy_with_new_tokens_accepts_only_those_that_its_restores_have_printed() {
             let members = format!("--bootstrap={members}");
             let output =
                 run(&["snapshot", "restore", &backup, "--new-tokens", &id, &data, &members]);
-            new_secrets.borrow_mut().push(secret_in(output));
+            new_secrets.borrow_mut().push(secret_in(&output));
         });
-        let status_with = |secret: &str| {
-            let headers = [("Authorization", &*format!("Bearer {secret}"))];
-            Insistent::new(&copy.addresses(), 0).send("GET /v1/kv/k", &headers, "").status
-        };
         for secret in new_secrets.take() {
-            assert_eq!(status_with(&secret), 200);
+            assert_eq!(status_with(&copy, &secret), 200);
         }
-        assert_eq!(status_with(&old_secret), 401);
+        assert_eq!(status_with(&copy, &old_secret), 401);
+    }
+}
+
+#[test]
+fn each_moment_of_a_target_has_its_own_keys_and_the_newest_tokens() {
+    let _turn = turn();
+    let directory = Directory::new();
+    let target = directory.join("target").display().to_string();
+    let saved_index = || {
+        let said = copycat(&["snapshot", "verify", &target, "--output=json"]);
+        serde_json::from_str::<Value>(&said.out).ok()?["index"].as_u64()
+    };
+    let original = Cluster::start_some(1, &["--backup-to", &target], |_, _, _| {});
+    let backup = wait_for("a backup", saved_index);
+
+    let endpoint = format!("--endpoint={}", original.servers[0].http);
+    let admin = secret_in(&run(&["auth", "enable", &endpoint]));
+    let as_admin = |words: &[&str]| run(&[words, &[&endpoint, "--token", &admin]].concat());
+    let save = |key: &str| {
+        let version = as_admin(&["put", key, "1"])["version"].as_u64();
+        wait_for("a piece", || saved_index().filter(|&index| Some(index) >= version))
+    };
+    let leaked = as_admin(&["auth", "token", "create", "leaked", "--role=admin"]);
+    let before_revocation = save("k");
+    as_admin(&["auth", "token", "revoke", &leaked["id"].to_string()]);
+    let newest = save("later");
+    drop(original);
+
+    for (index, status) in [(backup, 404), (before_revocation, 200), (newest, 200)] {
+        let restored = Cluster::start_some(1, &[], |id, data, members| {
+            let (id, at) = (format!("--id={id}"), format!("--at={index}"));
+            let data = format!("--data={}", data.display());
+            run(&["snapshot", "restore", &target, &at, &id, &data, "--bootstrap", members]);
+        });
+        assert_eq!(status_with(&restored, &admin), status, "at {index}");
+        assert_eq!(status_with(&restored, &secret_in(&leaked)), 401, "at {index}");
     }
 }

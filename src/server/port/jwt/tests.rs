@@ -45,3 +45,19 @@ fn only_strong_public_keys_for_signatures_are_kept() {
     let many = Vec::from_iter((0..100).map(|id| with("kid", id.to_string().into())));
     assert!(kept(&many).unwrap_err().contains("more than"));
 }
+
+#[test]
+fn keys_of_only_three_curves_are_kept_and_only_if_they_can_be_read() {
+    let point = "A".repeat(43);
+    for (kty, crv, x, is_kept) in [
+        ("EC", "P-256", &*point, true),
+        ("EC", "P-384", &point, true),
+        ("OKP", "Ed25519", &point, true),
+        ("EC", "P-521", &point, false),
+        ("OKP", "P-256", &point, false),
+        ("EC", "P-256", "no base64", false),
+    ] {
+        let key = json!({ "kty": kty, "crv": crv, "x": x, "y": point });
+        assert_eq!(of_set(&json!({ "keys": [key] })).is_ok(), is_kept, "{kty} {crv} {x}");
+    }
+}
