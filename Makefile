@@ -37,7 +37,7 @@ CLUSTER = COPYCAT_TEST_PROGRAM=$(PROGRAM) $(TEST) --test cluster -- --nocapture 
 DIST = "$(CURDIR)/target/tuned/copycat"
 # A server takes one executor thread on two cores, and up to four on larger machines. Half of the
 # Rust tests choose four by themselves (tests/kit/src/servers/threads.rs). So do these stages.
-clients fuzz full-server: export ASYNC_STD_THREAD_COUNT ?= 4
+clients fuzz: export ASYNC_STD_THREAD_COUNT ?= 4
 PROGRAM = "$$(realpath "$${CARGO_TARGET_DIR:-target}/quick/copycat")"
 
 .PHONY: $(shell sed -nE 's/^([a-z-]+):.*/\1/p' Makefile)
@@ -207,18 +207,15 @@ long-seeds: ## SEEDS=50000 simulated runs, SEEDS_OF_TWO=10000 with two voters, 1
 long-explorer: ## an hour of the explorer
 	@COPYCAT_TEST_LONG=1 $(SIMULATE) explorer::no_order
 
-long-cluster: build ## real processes: more rounds, more clients, every damaged directory
+long-cluster: build ## real processes: more rounds, more clients, every damaged directory, and the tests that `cluster` ignores
 	@.ci/install age curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone nginx
-	COPYCAT_TEST_LONG=1 $(CLUSTER) --skip upgrade:: --skip fuzz::
+	COPYCAT_TEST_LONG=1 $(CLUSTER) --include-ignored --skip upgrade:: --skip fuzz::
 
 dist-cluster: PROGRAM = $(DIST)
 dist-cluster: packaged ## `cluster` with the program of the packages, and with more threads
 	@.ci/install age curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone nginx
 	COPYCAT_TEST_PROGRAM=$(PROGRAM) $(TEST) --test smoke
 	ASYNC_STD_THREAD_COUNT=3 $(CLUSTER)
-
-long-soak: build ## the memory of idle servers, and of 11 minutes of puts with idempotency keys
-	@$(CLUSTER) --ignored --skip upgrade::
 
 long-fuzz: TEST += --profile quick
 long-fuzz: build ## an hour of changed frames for each protocol, the codec, and more calls over HTTP

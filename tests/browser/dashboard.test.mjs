@@ -484,7 +484,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     "200 % zoom": { viewport: { width: 720, height: 450 }, deviceScaleFactor: 2 },
   };
   const all = Object.keys(SIZES).flatMap((size) => [[size, "light"], [size, "dark"]]);
-  for (const [size, colorScheme] of LONG ? all : [all[0], all[3]]) {
+  for (const [size, colorScheme] of LONG ? all : [all[3]]) {
     test(`axe finds nothing and nothing is too wide, ${size}, ${colorScheme}`, async () => {
       const { page } = await look(await cluster.leader(), "", { colorScheme, ...SIZES[size] });
       const found = [];

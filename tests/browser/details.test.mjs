@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { after, afterEach, before, describe, test } from "node:test";
 import { Cluster, PATIENCE, browser, dashboard, until, visit } from "./harness.mjs";
+import { longTest } from "./tiers.mjs";
 
 describe("details of the pages", { timeout: 600_000 }, () => {
   let cluster, chrome, look, row;
@@ -174,7 +175,7 @@ describe("details of the pages", { timeout: 600_000 }, () => {
     assert.deepEqual(faults, []);
   });
 
-  test("a name of 4 KiB pushes nothing away", async () => {
+  longTest("a name of 4 KiB pushes nothing away", async () => {
     const name = "n".repeat(4096);
     await cluster.put(name, "x");
     for (const viewport of [

@@ -7,9 +7,7 @@ import { Cluster as Servers } from "../kit/node/cluster.mjs";
 import { PATIENCE, sleep, until } from "../kit/node/wait.mjs";
 
 export { PATIENCE, sleep, until };
-
-/** True in the campaign, which runs the long versions on a quiet machine. */
-export const LONG = process.env.COPYCAT_TEST_LONG === "1";
+export { LONG } from "./tiers.mjs";
 
 const CHROMIUM = process.env.COPYCAT_CHROMIUM || "/usr/bin/chromium-headless-shell";
 

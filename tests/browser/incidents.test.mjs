@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { after, afterEach, before, describe, test } from "node:test";
 import { Cluster, LONG, alarm, browser, dashboard, until, visit } from "./harness.mjs";
+import { longTest } from "./tiers.mjs";
 
 const MIB = 1024 * 1024;
 
@@ -40,7 +41,7 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
     return `${dialog.type()}: ${dialog.message()}`;
   };
 
-  test("ten tabs of one browser share a stream, whichever closes or is frozen", async () => {
+  longTest("ten tabs of one browser share a stream, whichever closes or is frozen", async () => {
     const id = await cluster.leader();
     // From the first on: the context comes from another server, whose tabs are none of these.
     const { page, faults, context } = await look(await follower(), "", {}, [cluster.url(id)]);
@@ -255,7 +256,7 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
     assert.deepEqual(faults, []);
   });
 
-  test("a server that is held is left by all tabs, after one unanswered question", async () => {
+  longTest("a server that is held is left by all tabs, after one unanswered question", async () => {
     const id = await follower();
     const others = cluster.ids.filter((i) => i !== id).map((i) => cluster.url(i));
     const { page, context } = await look(id, "#/keys?prefix=held%252F", {}, others);
@@ -327,7 +328,7 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
     }
   });
 
-  test("deadlocks, and sessions ended for their events, are alarms at every server", async () => {
+  longTest("deadlocks, and sessions ended for their events, are alarms everywhere", async () => {
     const [a, b] = [await cluster.session("a"), await cluster.session("b")];
     for (const [name, session] of [
       ["left", a],
@@ -387,7 +388,7 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
     assert.equal(await page.evaluate(() => document.activeElement?.textContent), "View");
   });
 
-  test("a transfer is told by every server", async () => {
+  longTest("a transfer is told by every server", async () => {
     const next = await follower();
     const { page, faults } = await look(next, "#/members");
     await choose(page, `Change server ${next}`, "Transfer leadership");

@@ -8,8 +8,9 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { merge } from "../../web-ui/lib/diff.js";
 import { namesTwice } from "../../web-ui/pages/keys/twice.js";
+import { LONG } from "./tiers.mjs";
 
-const SEEDS = process.env.COPYCAT_TEST_LONG === "1" ? 4000 : 200;
+const SEEDS = LONG ? 4000 : 200;
 
 /** Returns a text with repeated lines, and two edits of it. */
 function texts(seed) {

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { after, afterEach, before, describe, test } from "node:test";
 import { NARROW, WIDE } from "./axe.mjs";
 import { browser, Cluster, dashboard, sleep, until } from "./harness.mjs";
+import { longTest } from "./tiers.mjs";
 import { assertQuiet, user } from "./user.mjs";
 
 describe("beside others", { timeout: 900_000 }, () => {
@@ -97,7 +98,7 @@ describe("beside others", { timeout: 900_000 }, () => {
     }
   });
 
-  test("a large folder action is one write, and the rest of it can be undone", async () => {
+  longTest("a large folder action is one write, and the rest of it can be undone", async () => {
     await fill("big/", numbers(10000));
     for (const verb of ["Rename", "Delete"]) {
       await open("keys?prefix=big/", "big");

@@ -5,6 +5,7 @@ import { renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, afterEach, before, test } from "node:test";
 import { alarm, browser, Cluster, dashboard, sleep, until, visit } from "./harness.mjs";
+import { longTest } from "./tiers.mjs";
 
 /** The error that a displayed time may have, and an outage that is longer, in milliseconds. */
 const SLACK = 2200;
@@ -136,7 +137,7 @@ test("without a quorum, expiry is paused, and each server shows the outage later
   }
 });
 
-test("times and ages follow the wall clock although log time stood still", async () => {
+longTest("times and ages follow the wall clock although log time stood still", async () => {
   const early = await act("early");
   await recorded();
   await kill(cluster.ids);

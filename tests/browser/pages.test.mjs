@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { alarm, browser, dashboard, furnish, until, visit } from "./harness.mjs";
+import { longTest } from "./tiers.mjs";
 import { Delayed } from "./scenes.mjs";
 
 describe("the pages", { timeout: 600_000 }, () => {
@@ -129,7 +130,7 @@ describe("the pages", { timeout: 600_000 }, () => {
     await page.keyboard.press("Escape");
   });
 
-  test("every action is done without a pointer", async () => {
+  longTest("every action is done without a pointer", async () => {
     const { keyboard } = page;
     const keys = async (...all) => {
       for (const key of all) await keyboard.press(key);

@@ -9,6 +9,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { forward, serve } from "../kit/node/relay.mjs";
 import { alarm, browser, Cluster, close, dashboard, fromDisk, sleep, until } from "./harness.mjs";
+import { longTest } from "./tiers.mjs";
 import { Delayed } from "./scenes.mjs";
 import { user } from "./user.mjs";
 
@@ -40,7 +41,7 @@ async function mark(cluster, name) {
   await cluster.lock(name, await cluster.session(name));
 }
 
-test("all views outlast failed reads, an outage and a restore", LIMIT, async (t) => {
+longTest("all views outlast failed reads, an outage and a restore", LIMIT, async (t) => {
   const { cluster, ui } = await start(t, Cluster, [], 1);
   await mark(cluster, "mark-first");
   const { context, page: first } = await ui.look(1);
@@ -138,7 +139,7 @@ test("a page reaches members that join after it has loaded", LIMIT, async (t) =>
   await me.says(".detail pre", "unsaved");
 });
 
-test("both sides of a partition tell the truth, and heal", LIMIT, async (t) => {
+longTest("both sides of a partition tell the truth, and heal", LIMIT, async (t) => {
   const { cluster, ui } = await start(t, Delayed, ["--election-timeout", "1500ms"]);
   await cluster.put("split", "before");
   const [leader, all] = [await cluster.leader(), cluster.ids.map((id) => cluster.url(id))];

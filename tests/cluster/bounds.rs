@@ -162,7 +162,7 @@ fn a_caller_that_fills_the_table_of_keys_is_the_one_refused() {
 
 /// With the documented settings for this load, no put is refused and memory stays bounded.
 #[test]
-#[ignore = "takes 12 minutes and 4 GB: make long-soak"]
+#[ignore = "takes 12 minutes and 4 GB: make long-cluster"]
 fn five_thousand_keyed_puts_a_second_go_on_beyond_the_window() {
     const CLIENTS: u32 = 100;
     const WINDOW: Duration = Duration::from_secs(600);

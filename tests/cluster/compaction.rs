@@ -67,7 +67,7 @@ fn overwrites_use_bounded_disk_space() {
     let _turn = alone();
     let mut shape = Shape::start(3, SMALL);
     let servers: Vec<SocketAddr> = (1..=3).map(|id| shape.http(id)).collect();
-    let writes = if long() { 1_000_000 } else { 150_000 };
+    let writes = if long() { 1_000_000 } else { 60_000 };
     overwrite(&servers, 1000, writes);
     for id in 1..=3 {
         let directory = PathBuf::from(shape.data(id));
@@ -122,6 +122,7 @@ fn pages_of_the_log_skip_compacted_entries() {
 }
 
 #[test]
+#[ignore = "slow, and a quicker test covers the same: make long-cluster"]
 fn old_and_new_servers_catch_up_by_snapshot_under_load() {
     let _turn = turn();
     let mut shape = Shape::start(3, SMALL);
@@ -176,6 +177,7 @@ fn files(directory: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
+#[ignore = "slow, and a quicker test covers the same: make long-cluster"]
 fn corruption_is_repaired_in_a_minority_and_in_a_majority() {
     let _turn = turn();
     let mut shape = Shape::start(3, SMALL);

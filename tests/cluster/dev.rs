@@ -220,7 +220,7 @@ fn dev_refuses_the_directory_of_a_server() {
 }
 
 #[test]
-#[ignore = "a slow leak needs time to show: make long-soak"]
+#[ignore = "a slow leak needs time to show: make long-cluster"]
 fn idle_dev_leaks_no_memory() {
     let _turn = alone();
     let directory = Directory::new();

@@ -250,6 +250,7 @@ fn silence_ends(cluster: &mut Cluster) {
 }
 
 #[test]
+#[ignore = "slow, and a quicker test covers the same: make long-cluster"]
 fn servers_and_data_survive_malicious_frames() {
     let _turn = turn();
     let mut cluster = Cluster::start();

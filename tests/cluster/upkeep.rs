@@ -32,6 +32,7 @@ fn thin_out_values(servers: &[SocketAddr], batches: u64, bytes: usize) {
 }
 
 #[test]
+#[ignore = "slow, and a quicker test covers the same: make long-cluster"]
 fn disk_follows_deletes_out_of_batches() {
     follows_deletes(1000, |_| {});
 }

@@ -106,26 +106,31 @@ fn data_of_version_0_1_0_opens_whole() {
 }
 
 #[test]
+#[ignore = "tests/smoke opens its directories: make upgrade"]
 fn data_of_level_3_opens_whole() {
     directories_and_backups_open("4f97801", false);
 }
 
 #[test]
+#[ignore = "tests/smoke opens its directories: make upgrade"]
 fn data_of_level_4_opens_whole() {
     directories_and_backups_open("6d7125e", false);
 }
 
 #[test]
+#[ignore = "tests/smoke opens its directories: make upgrade"]
 fn data_of_level_5_opens_whole() {
     directories_and_backups_open("3d017a3", false);
 }
 
 #[test]
+#[ignore = "tests/smoke opens its directories: make upgrade"]
 fn data_of_level_6_opens_whole() {
     directories_and_backups_open("a062f6e", false);
 }
 
 #[test]
+#[ignore = "tests/smoke opens its directories: make upgrade"]
 fn data_of_level_7_opens_whole() {
     directories_and_backups_open("c180bbf", false);
 }

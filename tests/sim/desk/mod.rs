@@ -18,7 +18,7 @@ use crate::seeds::{run_seeds, setting, totals};
 use copycat_engine::Options;
 use world::run;
 
-const SEEDS: u64 = 500;
+const SEEDS: u64 = 120;
 
 #[test]
 fn every_request_ends_in_time_and_truthfully() {

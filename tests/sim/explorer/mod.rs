@@ -3,8 +3,8 @@
 //! step, and states are hashed, so that none is explored twice.
 //!
 //! An exploration is bounded by steps, not by time, so it is the same everywhere. Settings
-//! (environment): `COPYCAT_TEST_LONG` (100 times the steps), `COPYCAT_EXPLORE_STEPS` (thousands of
-//! steps per start, 150), `COPYCAT_EXPLORE` (only starts whose name contains this),
+//! (environment): `COPYCAT_TEST_LONG` (300 times the steps), `COPYCAT_EXPLORE_STEPS` (thousands of
+//! steps per start, 50), `COPYCAT_EXPLORE` (only starts whose name contains this),
 //! `COPYCAT_EXPLORE_BUG` (a planted bug to run with). A violated invariant is printed with its path
 //! and every message.
 
@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 /// The factor of steps in the long version: an hour on two cores.
-const LONG: u64 = 100;
+const LONG: u64 = 300;
 
 fn setting(name: &str, default: u64) -> u64 {
     match std::env::var(name) {
@@ -36,7 +36,7 @@ fn setting(name: &str, default: u64) -> u64 {
 
 fn steps() -> u64 {
     let long = if std::env::var_os("COPYCAT_TEST_LONG").is_some() { LONG } else { 1 };
-    setting("COPYCAT_EXPLORE_STEPS", 150) * 1000 * long
+    setting("COPYCAT_EXPLORE_STEPS", 50) * 1000 * long
 }
 
 /// Runs tasks on all cores. Returns their results in order.

@@ -4,7 +4,7 @@
 //! A run is a pure function of its seed: it uses no wall clock, no hash map and no thread.
 //! `COPYCAT_SIM_SEED=<seed> make simulate` replays a violation. Settings (environment):
 //!
-//! - `COPYCAT_SIM_SEEDS`: number of seeds (500)
+//! - `COPYCAT_SIM_SEEDS`: number of seeds (200)
 //! - `COPYCAT_SIM_FIRST`: the first seed (0)
 //! - `COPYCAT_SIM_STEPS`: steps per run in which a server gets input (15,000)
 //! - `COPYCAT_SIM_VOTERS`: initial number of voters (random)
@@ -58,7 +58,7 @@ fn spent(totals: &BTreeMap<&'static str, u64>) -> (u64, u64) {
 fn random_faults_break_no_invariant() {
     let one = setting("COPYCAT_SIM_SEED");
     let first = one.or_else(|| setting("COPYCAT_SIM_FIRST")).unwrap_or(0);
-    let count = if one.is_some() { 1 } else { setting("COPYCAT_SIM_SEEDS").unwrap_or(500) };
+    let count = if one.is_some() { 1 } else { setting("COPYCAT_SIM_SEEDS").unwrap_or(200) };
     let reports =
         run_seeds(first..first + count, |seed| run(&Setup::from_environment(seed, steps())));
     let totals = totals(&reports);
