@@ -131,3 +131,29 @@ fn preview_ends_at_the_size_of_a_page_and_names_the_next_key() {
     large(eighth).iter().for_each(|put| _ = m.write(put));
     assert_eq!(m.preview(import(large(eighth + 1), false, None)).next, Some("a/4".into()));
 }
+
+#[test]
+fn fence_from_before_the_history_holds_only_for_keys_without_a_ttl() {
+    for (ttl_ms, is_proven) in [(0, true), (9000, false)] {
+        let mut m = Logged::new();
+        let since = m.write(&typed("x", "text/plain", ttl_ms));
+        let oldest = m.write(&put("b", 1));
+        m.run(Command::Compact(oldest));
+        // A touch may have left the history.
+        let expected = is_proven.then(Imported::default).ok_or(Obstacle::Unproven { oldest });
+        assert_eq!(m.import(import(Vec::new(), false, Some(since))), expected);
+    }
+}
+
+#[test]
+fn each_large_value_is_located_at_its_own_bytes_in_the_entry() {
+    let mut m = Logged::new();
+    let values = [("a/1", vec![1; 2000]), ("a/2", vec![2; 2000])];
+    let puts = values.iter().map(|(key, value)| put_with(key, value.clone(), 0, false)).collect();
+    let command = KeyCommand::Import(import(puts, false, None));
+    m.extended(&command);
+    for (key, value) in values {
+        let at = m.executor.machine().keys.get(key.as_bytes()).unwrap().location().unwrap();
+        assert_eq!(encode_operation(&command)[at.offset as usize..][..value.len()], value);
+    }
+}
