@@ -1,6 +1,6 @@
 //! The state that the middleware and the handlers share.
 
-use crate::backend::{Backend, Command, ConfigurationError, KeyRange, Keys, Refusal};
+use crate::backend::{Backend, Command, KeyRange, Keys};
 use crate::budget::Budgets;
 use crate::config::HttpConfig;
 use crate::extract::params;
@@ -52,12 +52,6 @@ impl App {
     /// Returns whether the cluster uses the level of a feature.
     pub(crate) fn uses(&self, feature: Feature) -> bool {
         feature.is_in(self.backend.used_level())
-    }
-
-    /// Refuses a request for a feature whose level the cluster does not use yet.
-    pub(crate) fn require(&self, feature: Feature) -> Result<(), Problem> {
-        let too_low = Refusal::Configuration(ConfigurationError::LevelTooLow(feature.level()));
-        if self.uses(feature) { Ok(()) } else { Err(Problem::of_query(too_low)) }
     }
 
     /// Creates the state for callers without a token.

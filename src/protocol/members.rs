@@ -13,11 +13,11 @@ pub const MEMBERS: usize = 64;
 /// entries, commands, and their parts. Nothing of a level is logged before all members support it.
 /// The first release that adds something raises this number, and the version of the peer protocol
 /// with it. [`Feature`](crate::format::Feature) lists what each level changes.
-pub const LEVEL: u32 = 8;
+pub const LEVEL: u32 = 9;
 
 /// The lowest feature level at which a cluster serves. Entries of lower levels are only replayed,
 /// and a leader brings such a cluster to this level first.
-pub const OLDEST_LEVEL: u32 = 7;
+pub const OLDEST_LEVEL: u32 = 8;
 
 /// The highest priority of a member. 0 is the lowest.
 pub const HIGHEST_PRIORITY: u8 = 9;

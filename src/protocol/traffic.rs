@@ -1,6 +1,5 @@
 //! The figures of `top`: the traffic of one server, and the sizes of folders.
 
-use crate::format::Feature;
 use bincode::{Decode, Encode};
 
 /// The kinds of things whose requests are counted.
@@ -10,8 +9,8 @@ pub enum Used {
     Key,
     /// The prefix of a range of keys.
     Range,
-    /// The name of a caller's token, as a member reports it below feature level 8.
-    Token,
+    /// No server sends this. It keeps the numbers of the next variants.
+    Retired,
     /// A caller's IP address.
     Address,
     /// A key that stands for those of a large request that were not taken.
@@ -20,18 +19,6 @@ pub enum Used {
     Lock,
     /// The name of the caller's token that has this id.
     Caller(u64),
-}
-
-impl Used {
-    /// Returns the kind that the members know at a feature level, if any.
-    #[must_use]
-    pub const fn at(self, level: u32) -> Option<Self> {
-        match self {
-            Self::Lock if !Feature::Interventions.is_in(level) => None,
-            Self::Caller(_) if !Feature::Interventions.is_in(level) => Some(Self::Token),
-            used => Some(used),
-        }
-    }
 }
 
 /// A part of the traffic of one thing. The parts with the same name add up.

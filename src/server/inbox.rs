@@ -89,14 +89,6 @@ pub(crate) enum Event {
     Applied,
     /// A read of the log has finished, or has panicked.
     Read(std::thread::Result<ReadDone>),
-    /// Another member has sent its copy of a damaged entry.
-    Mend(Entry),
-    /// The answer to such a member's question is ready.
-    Copied {
-        to: ServerId,
-        id: RequestId,
-        answer: Vec<u8>,
-    },
     Request {
         request: Request,
         timeout: Duration,

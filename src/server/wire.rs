@@ -19,8 +19,6 @@ use copycat_runtime::budget::{Budget, Share};
 /// The version of the protocol between clients and servers. A server replies to a client of an
 /// unknown version with its own version.
 pub(crate) const VERSION: u16 = 2;
-/// The version of release 0.5.0, which lacks [`Refusal::Quota`] and [`Refusal::ValueLost`].
-pub(crate) const PREVIOUS: u16 = 1;
 /// The magic number at the start of a client's greeting.
 pub(crate) const MAGIC: u32 = u32::from_le_bytes(*b"CCLI");
 /// The maximum length of a greeting in bytes. The longest JWT fits.
@@ -65,18 +63,9 @@ impl Hello {
         Self { magic: MAGIC, version: VERSION, token: None }
     }
 
-    /// Returns whether the greeting is from a client of a known version.
+    /// Returns whether the greeting is from a client of this version.
     pub(crate) fn is_ours(&self) -> bool {
-        self.magic == MAGIC && (PREVIOUS..=VERSION).contains(&self.version)
-    }
-
-    /// Returns a refusal as this client can read it.
-    pub(crate) fn readable(&self, refusal: Refusal) -> Refusal {
-        match refusal {
-            Refusal::Quota(_) if self.version == PREVIOUS => Refusal::StorageFull,
-            Refusal::ValueLost { .. } if self.version == PREVIOUS => Refusal::Internal,
-            other => other,
-        }
+        self.magic == MAGIC && self.version == VERSION
     }
 }
 

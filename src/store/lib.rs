@@ -55,6 +55,7 @@ use copycat_engine::machine::{
     encode_operation,
 };
 use copycat_protocol::access::Rights;
+use copycat_protocol::format::Feature;
 use history::removed::{Local, Removed};
 use imbl::{OrdMap, OrdSet};
 use keys::batches::Batches;
@@ -266,7 +267,7 @@ impl StateMachine for Store {
     }
 
     fn upkeep(&self, upkeep: &Upkeep<'_>) -> Vec<Command> {
-        if upkeep.level < copycat_protocol::OLDEST_LEVEL {
+        if !Feature::OldVersions.is_in(upkeep.level) {
             return Vec::from_iter(self.history.pinned_budget().map(Command::History));
         }
         let history = self.wanted_history(upkeep).into_iter().chain(self.history.upkeep(upkeep));

@@ -158,24 +158,6 @@ fn deploy_is_compared_and_undone_after_it_has_left_the_history() {
 }
 
 #[test]
-fn command_line_imports_before_the_level_is_finalized() {
-    let _turn = beside();
-    let server = Alone(Cluster::start_some(1, &["--hold-level", "7"], |_, _, _| {}));
-    let (files, since) =
-        (Directory::new(), json(&call(&server, "PUT kv/app/old", "x"))["index"].to_string());
-    let path = files.join("a.yaml").display().to_string();
-    fs::write(&path, "a: 1").unwrap();
-    assert_refused(&call(&server, IMPORT, "a: 1"), 409, "level_too_low");
-    let line = ["import", &path, "--prefix", "app", "--prune", "--unchanged-since", &since];
-    server.fails(4, &[&line[..], &["--dry-run", "--exit-code"]].concat());
-    server.fails(4, &[&line[..], &["--lock", "l", "--lock-token", "1"]].concat());
-    server.fine(&line);
-    assert_eq!(document(&server), json!({ "a": 1 }));
-    server.fails(4, &line);
-    server.fine(&["import", &path, "--prefix", "app", "--dry-run", "--exit-code"]);
-}
-
-#[test]
 fn erasure_reaches_the_values_that_an_import_has_only_compared() {
     let (_turn, server) = (beside(), Alone::start());
     for (n, secret) in ["hunter2-".repeat(10), "hunter2-".repeat(500)].iter().enumerate() {

@@ -1,4 +1,4 @@
-//! The feature level, what level 8 brings, and the priorities of members.
+//! The feature level, whole ranges, and the priorities of members.
 
 use crate::harness::Shape;
 use crate::harness::{ask, copycat, get, json, turn, wait_for};
@@ -27,12 +27,12 @@ fn transact(at: SocketAddr, operations: &Value) -> (u16, Value) {
 #[test]
 fn upgraded_cluster_keeps_the_way_back_until_it_is_finalized() {
     let _turn = turn();
-    let mut shape = Shape::start(1, &["--hold-level", "7"]);
+    let mut shape = Shape::start(1, &["--hold-level", "8"]);
     let (at, list) = (shape.http(1), shape.bootstrap(1));
     let level = || json(&get(at, "/v1/cluster/level"));
-    assert_eq!(level(), json!({ "level": 7, "held": false, "used": 7 }));
-    shape.change(1, &["level", "8"]);
-    assert_eq!(level(), json!({ "level": 8, "held": false, "used": 7 }), "the flag holds it");
+    assert_eq!(level(), json!({ "level": 8, "held": false, "used": 8 }));
+    shape.change(1, &["level", "9"]);
+    assert_eq!(level(), json!({ "level": 9, "held": false, "used": 8 }), "the flag holds it");
     shape.stop(1);
     shape.extra.clear();
     shape.run(1, &["--bootstrap", &list]);
@@ -43,18 +43,19 @@ fn upgraded_cluster_keeps_the_way_back_until_it_is_finalized() {
         assert!(said.contains("not finalized") && said.contains(&time), "{said}");
     }
 
-    // All that 0.5.0 accepted works as it did there.
-    fill(at, 11);
-    assert_eq!(json(&ask(at, "DELETE", "/v1/kv?prefix=a/", &[], b""))["more"], true);
-    assert_eq!(ask(at, "PUT", "/v1/kv/k?keep", &[], b"1").status, 201);
-    let keeping = json!([{ "put": { "key": "k", "value": "2", "keep": true } }]);
-    assert_eq!(transact(at, &keeping).1["code"], "level_too_low");
+    // All that 0.6.0 accepted works as it did there.
+    let json_type = [("Content-Type", "application/json")];
+    let mistyped_put = || {
+        assert!(ask(at, "PUT", "/v1/kv/flag", &json_type, b"true").status < 300);
+        ask(at, "PUT", "/v1/kv/flag", &[], b"off").status
+    };
+    assert_eq!(mistyped_put(), 200);
 
-    assert_eq!(shape.change(1, &["level", "7"]).trim(), "feature level 7 (held)");
+    assert_eq!(shape.change(1, &["level", "8"]).trim(), "feature level 8 (held)");
     assert_eq!(shape.change(1, &["level", "--finalize"]).trim(), format!("feature level {LEVEL}"));
     assert!(!doctor().contains("finalize"));
-    assert!(shape.cli(1, &["level", "7"]).err.contains("are in use"));
-    assert_eq!(transact(at, &keeping).0, 200);
+    assert!(shape.cli(1, &["level", "8"]).err.contains("are in use"));
+    assert_eq!(mistyped_put(), 422);
 }
 
 #[test]

@@ -16,12 +16,12 @@ fn says(shape: &Shape, at: u64, code: i32, parts: &[&str]) -> String {
 #[test]
 fn status_is_true_at_each_member_while_voters_fail() {
     let _turn = turn();
-    let mut shape = Shape::start(3, &["--hold-level", "7"]);
+    let mut shape = Shape::start(3, &["--hold-level", "8"]);
     shape.join(4, &[1], "reserve");
     shape.wait_until_ready(4);
     let healthy = "3 of 3 voters available, can lose 1\n";
     for at in 1..=4 {
-        says(&shape, at, 0, &[healthy, "which leads", "reserve", "feature level 7 (held"]);
+        says(&shape, at, 0, &[healthy, "which leads", "reserve", "feature level 8 (held"]);
     }
     let leader = shape.leader();
     let (first, second) = (leader % 3 + 1, (leader + 1) % 3 + 1);

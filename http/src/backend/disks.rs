@@ -39,9 +39,7 @@ pub struct DiskUsage {
     #[serde(default)]
     pub lost_keys: Vec<DamagedKey>,
     /// The member's files have nothing that a `POST /v1/compact` up to this index has removed.
-    /// `null` for a member of release 0.5.0.
-    #[schema(required)]
-    pub erased_index: Option<u64>,
+    pub erased_index: u64,
 }
 
 /// Damage in a member's files.
@@ -96,7 +94,7 @@ impl DiskUsage {
             repairs: report.repairs,
             lost_values: report.lost_values,
             lost_keys: named(&report.lost_keys),
-            erased_index: report.erased,
+            erased_index: report.erased.unwrap_or(0),
         }
     }
 

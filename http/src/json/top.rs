@@ -77,7 +77,8 @@ impl Top {
                 Used::Range if folders(name).last() == Some(name) => None,
                 Used::Range => Some(&mut prefixes),
                 Used::Lock => Some(&mut locks),
-                Used::Token | Used::Caller(_) => Some(&mut tokens),
+                Used::Caller(_) => Some(&mut tokens),
+                Used::Retired => None,
                 Used::Address => Some(&mut addresses),
             };
             let id = if let Used::Caller(id) = it.used { Some(id) } else { None };

@@ -14,7 +14,6 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, Method, header};
 use axum::response::Response;
 use copycat_protocol::access::{AccessError, Bearer, ClusterRight};
-use copycat_protocol::format::Feature;
 use copycat_protocol::limits::Limit;
 use std::sync::Arc;
 
@@ -23,9 +22,9 @@ use std::sync::Arc;
 /// of the same token.
 const TOKEN_ID: HeaderName = HeaderName::from_static("copycat-token-id");
 
-/// Names the caller's token, once all members know the header in requests.
+/// Names the caller's token.
 pub(super) fn name_token(visit: &Visit<'_>, response: &mut Response) {
-    if let Some(token) = visit.token.get().filter(|_| visit.api.app.uses(Feature::Identities)) {
+    if let Some(token) = visit.token.get() {
         response.headers_mut().insert(TOKEN_ID, crate::values::number(token.id));
     }
 }

@@ -15,7 +15,6 @@ use axum::response::Response;
 use copycat_protocol::access::{Access, AccessChange, AccessError, Binding, Role, Rule, TokenId};
 use copycat_protocol::audit::Subjects;
 use copycat_protocol::code::Code;
-use copycat_protocol::format::Feature;
 use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -171,10 +170,7 @@ pub(super) async fn create_token(Acting(app): Acting, request: Request) -> Answe
         }
     });
     let (asked, token) = match binding {
-        Some(binding) => {
-            app.require(Feature::Identities)?;
-            (AccessChange::CreateBound(new, binding), String::new())
-        }
+        Some(binding) => (AccessChange::CreateBound(new, binding), String::new()),
         None => (AccessChange::CreateToken(new), secret),
     };
     let reply = change(&app, asked, timeout).await?;
@@ -194,7 +190,6 @@ pub(super) async fn rotate(Acting(app): Acting, request: Request) -> Answered {
     };
     let (token, hash) = app.backend.auth().new_secret().map_err(Problem::of_query)?;
     let (id, rotation) = (number_in_path(&parts.uri, 4, "id")?, asked.checked(hash)?);
-    app.require(Feature::Identities)?;
     app.note(|subjects| subjects.add("grace_ms", rotation.grace_ms.to_string().as_bytes()));
     let reply = change(&app, AccessChange::Rotate(id, rotation), timeout).await?;
     let body = tokens::RotatedToken { id, token, index: reply.index };

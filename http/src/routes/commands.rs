@@ -16,7 +16,6 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use copycat_protocol::Code;
-use copycat_protocol::format::Feature;
 use copycat_protocol::payload::LARGE;
 use serde::de::DeserializeOwned;
 use std::time::{Duration, Instant};
@@ -158,7 +157,7 @@ async fn lock(
 
 fn bounds<'a>(app: &'a App, caller: &Caller) -> Bounds<'a> {
     let (session, read_bytes) = (caller.session.is_some(), read_bytes(caller));
-    Bounds { config: &app.config, session, read_bytes, takes_whole: app.uses(Feature::WholeRanges) }
+    Bounds { config: &app.config, session, read_bytes }
 }
 
 async fn several(app: &Shared, body: Vec<u8>, asked: Asked) -> Result<Response, Problem> {

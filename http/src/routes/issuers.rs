@@ -8,7 +8,6 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use copycat_protocol::access::{AccessChange, AccessError, Issuer};
-use copycat_protocol::format::Feature;
 
 fn shown(app: &App, name: &str, issuer: &Issuer) -> shapes::Issuer {
     shapes::Issuer::new(name, issuer, app.backend.auth().failure_of_issuer(name))
@@ -32,7 +31,6 @@ pub(super) async fn put(Acting(app): Acting, request: Request) -> Answered {
     let (name, auth) = (name_in_path("issuer", &uri)?, app.backend.auth());
     let keys = new.jwks.as_ref().map(|set| auth.public_keys(set)).transpose();
     let new = new.checked(keys.map_err(|why| Problem::bad_request("jwks", why))?)?;
-    app.require(Feature::Identities)?;
     app.note(|subjects| {
         subjects.add("url", new.url.as_bytes());
         subjects.add("audience", new.audience.as_bytes());
@@ -47,6 +45,5 @@ pub(super) async fn put(Acting(app): Acting, request: Request) -> Answered {
 
 pub(super) async fn remove(Acting(app): Acting, uri: Uri) -> Answered {
     let name = name_in_path("issuer", &uri)?;
-    app.require(Feature::Identities)?;
     delete(&app, &uri, AccessChange::DeleteIssuer(name)).await
 }

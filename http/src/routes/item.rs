@@ -10,22 +10,16 @@ use crate::problem::Problem;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use copycat_protocol::Code;
-use copycat_protocol::format::Feature;
 
 /// Returns the query for a key, which asks for its last change too if that is wanted as `meta`.
-pub(super) fn query(app: &App, key: Vec<u8>, meta: bool) -> Query {
-    match meta {
-        true if app.uses(Feature::DatedKeys) => Query::Details { key, value: true },
-        true if app.token.is_some() => Query::Meta { key },
-        _ => Query::Get { key },
-    }
+pub(super) fn query(key: Vec<u8>, meta: bool) -> Query {
+    if meta { Query::Details { key, value: true } } else { Query::Get { key } }
 }
 
 /// Takes apart the answer to that query.
 pub(super) fn parts(answer: Answer) -> Result<(Option<Item>, LastChange), Problem> {
     let (item, by, at_ms) = match answer {
         Answer::Value { item, .. } => (item, None, None),
-        Answer::Meta { item, changed_by } => (item, changed_by, None),
         Answer::Details { item, changed_by, changed_at_ms } => (item, changed_by, changed_at_ms),
         _ => return Err(Problem::internal()),
     };
@@ -34,9 +28,7 @@ pub(super) fn parts(answer: Answer) -> Result<(Option<Item>, LastChange), Proble
 
 /// Returns the last change of a key that a wait has found, unless it has changed again.
 pub(super) async fn last_change(app: &App, found: &Item, read: Read) -> Option<LastChange> {
-    let query = app
-        .uses(Feature::DatedKeys)
-        .then(|| Query::Details { key: found.key.clone(), value: false })?;
+    let query = Query::Details { key: found.key.clone(), value: false };
     let (item, change) = parts(app.keys().ok()?.query(query, read).await.ok()?.output).ok()?;
     (item?.version == found.version).then_some(change)
 }

@@ -265,7 +265,7 @@ async fn get(
         return Err(Problem::bad_request("after", "needs wait"));
     }
     let conditions = ReadConditions::parse(headers)?;
-    let answer = past::query(app, item::query(app, key, meta), index, read).await?;
+    let answer = past::query(app, item::query(key, meta), index, read).await?;
     let (output, from) = answer.split();
     let (item, change) = item::parts(output)?;
     let Some(item) = item else { return Ok(item::missing(&from)) };

@@ -12,7 +12,6 @@ use crate::json::{self, decode};
 use crate::problem::Problem;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
-use copycat_protocol::format::Feature;
 
 pub(super) async fn remove(
     app: &App,
@@ -25,8 +24,7 @@ pub(super) async fn remove(
     let needs = Vec::from_iter(params.flag("precheck")?.then(|| (range.clone(), true)));
     decode::confirm(&range, params.bytes("prefix").is_some(), params.flag("all")?)?;
     let (returns, max_bytes) = (params.flag("return")?, decode::read_bytes(&caller));
-    let may_be_whole = !returns && app.uses(Feature::WholeRanges);
-    let command = decode::delete_range(range, params.number("limit")?, may_be_whole)?;
+    let command = decode::delete_range(range, params.number("limit")?, !returns)?;
     let command = decode::returning(command, returns, max_bytes);
     let turn = precheck::check(app, needs).await?;
     let answer = submit(app, Fence::around(fence, command)?, caller, params.timeout()?).await?;

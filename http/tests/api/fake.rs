@@ -14,7 +14,7 @@ use copycat_http::{
 };
 use copycat_protocol::layout::Layout;
 use copycat_protocol::limits::Limit;
-use copycat_protocol::{LEVEL, OLDEST_LEVEL};
+use copycat_protocol::OLDEST_LEVEL;
 use copycat_runtime::meter::{Meter, Slots};
 use futures_lite::{StreamExt, stream};
 use serde_json::{Value, json};
@@ -144,7 +144,7 @@ impl Backend for Fake {
     }
 
     fn used_level(&self) -> u32 {
-        if self.state().calls.is_some() { LEVEL } else { OLDEST_LEVEL }
+        OLDEST_LEVEL
     }
 
     fn finalizes_at(&self) -> Option<u64> {

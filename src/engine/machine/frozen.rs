@@ -22,6 +22,7 @@ use crate::threads::{ONE_THREAD, Threads};
 use bincode::{Decode, Encode};
 use copycat_protocol::access::Access;
 use copycat_protocol::codec::{Decoder, Encoder, encode};
+use copycat_protocol::format::Feature;
 use copycat_protocol::format::legacy::RESTORED_TERM;
 use copycat_protocol::{Index, Settings, Term};
 use copycat_storage::Layout;
@@ -128,7 +129,7 @@ impl FrozenExecutor {
     /// Writes everything before the bytes that the machine writes itself.
     fn write_front(&self, to: &mut Encoder) {
         assert!(
-            self.level >= crate::OLDEST_LEVEL,
+            Feature::NumberedFields.is_in(self.level),
             "a state of level {} is not written",
             self.level
         );

@@ -9,8 +9,6 @@ pub struct Upkeep<'a> {
     pub level: u32,
     /// The maximum size of a command in bytes.
     pub largest_command: u64,
-    /// The same for one that logs a value again.
-    pub largest_move: u64,
     /// The size in bytes up to which dead parts of held entries are not worth a command. There is
     /// no limit while a disk is full.
     pub dead_bytes: u64,

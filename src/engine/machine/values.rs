@@ -332,14 +332,14 @@ pub fn waiting<T>(work: impl FnOnce() -> T) -> Result<T, Unread> {
     }
 }
 
-/// Works like [`waiting`] for the application of an entry. If it `withholds`, an output with a
-/// damaged value is no error.
+/// Works like [`waiting`] for the application of an entry, where an output with a damaged value is
+/// no error.
 ///
 /// # Errors
 /// If an effect depends on a value that cannot be read.
-pub fn applying<T>(withholds: bool, work: impl FnOnce() -> T) -> Result<T, Unread> {
+pub fn applying<T>(work: impl FnOnce() -> T) -> Result<T, Unread> {
     waiting(|| {
-        ATTEMPT.with_borrow_mut(|it| it.iter_mut().for_each(|it| it.withholds = withholds));
+        ATTEMPT.with_borrow_mut(|it| it.iter_mut().for_each(|it| it.withholds = true));
         work()
     })
 }

@@ -39,8 +39,8 @@ pub(super) fn check(settings: &Settings, own_address: &str) -> Result<(), Server
         return Ok(());
     }
     let text = format!(
-        "{}: its cluster runs 0.5.0 below feature level {OLDEST_LEVEL}; nothing was changed: start \
-         this server with 0.5.0 again, run `copycat cluster level --finalize`, and upgrade then",
+        "{}: its cluster runs 0.6.0 below feature level {OLDEST_LEVEL}; nothing was changed: start \
+         this server with 0.6.0 again, run `copycat cluster level --finalize`, and upgrade then",
         place(settings)
     );
     Err(ServerError::of_kind(ServerErrorKind::Parameters, text))

@@ -183,21 +183,18 @@ impl Search {
     }
 
     async fn reach(&self, address: &str) -> io::Result<(Link, Cluster)> {
-        let (mut address, mut ours) = (address.to_string(), wire::VERSION);
+        let mut address = address.to_string();
         for _ in 0..=REDIRECTIONS {
             self.transport.resolve(&address).await?;
-            match io_timeout(DIAL_TIMEOUT, self.greet(&address, ours)).await? {
+            match io_timeout(DIAL_TIMEOUT, self.greet(&address)).await? {
                 (Welcome::Accepted { server, cluster }, reader, writer) => {
                     return Ok((Link::start(server, reader, writer), cluster));
                 }
                 (Welcome::Elsewhere(there), ..) => address = elsewhere(&address, &there),
-                (Welcome::Version(wire::PREVIOUS), ..) if ours != wire::PREVIOUS => {
-                    ours = wire::PREVIOUS;
-                }
                 (Welcome::Version(version), ..) => {
                     let text = format!(
                         "it speaks version {version} of the client protocol, this client version \
-                         {ours}"
+                         {}", wire::VERSION
                     );
                     return Err(io::Error::other(text));
                 }
@@ -212,7 +209,7 @@ impl Search {
         Err(io::Error::other("too many redirections"))
     }
 
-    async fn greet(&self, address: &str, version: u16) -> io::Result<(Welcome, Reader, Writer)> {
+    async fn greet(&self, address: &str) -> io::Result<(Welcome, Reader, Writer)> {
         let Connection { reader, mut writer, remote } = self.transport.dial(address).await?;
         if self.keeps_token_local && remote.is_some_and(|it| !it.to_canonical().is_loopback()) {
             let why = "a token is not sent to another machine in clear text: give the builder \
@@ -224,7 +221,7 @@ impl Search {
             None => None,
         };
         let mut bytes = Vec::new();
-        put(&mut bytes, &Hello { token, version, ..Hello::new() }, wire::HELLO_LIMIT);
+        put(&mut bytes, &Hello { token, ..Hello::new() }, wire::HELLO_LIMIT);
         writer.write_all(&bytes).await?;
         let mut reader = BufReader::with_capacity(READ_BUFFER, reader);
         let welcome =

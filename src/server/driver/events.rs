@@ -6,7 +6,6 @@ use crate::engine::Input;
 use crate::engine::node::Origin;
 use crate::inbox::Event;
 use crate::monitor::votes::Ballot;
-use crate::peer::frame::Frame;
 use crate::requests::Reply;
 use std::panic::resume_unwind;
 use std::time::Duration;
@@ -38,14 +37,6 @@ impl Driver {
             Event::Worked(Err(panic)) | Event::Read(Err(panic)) => resume_unwind(panic),
             Event::Read(Ok(done)) => {
                 self.engine.has_read(now, done);
-                return Ok(());
-            }
-            Event::Mend(copy) => {
-                self.engine.mend(copy.borrow());
-                return Ok(());
-            }
-            Event::Copied { to, id, answer } => {
-                self.links.send(to, Frame::Answer { id, answer });
                 return Ok(());
             }
             Event::Applied => {

@@ -358,7 +358,7 @@ impl Driver {
         self.maintenance.look(&self.engine);
         self.route(now)?;
         more |= self.serve(now)?;
-        self.start_reads(now);
+        self.start_reads();
         self.publish(now)?;
         if self.has_left_office(now) {
             return Ok(Turn::End);

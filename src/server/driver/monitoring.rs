@@ -9,7 +9,6 @@ use crate::monitor::END_REASONS;
 use crate::monitor::timeline::{Progress, Step};
 use crate::peer::frame::{Frame, Question};
 use async_channel::Sender;
-use copycat_protocol::traffic::Traffic;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -196,15 +195,10 @@ impl Driver {
         let monitor = &self.door.monitor;
         let answer = match question {
             Question::Report => monitor.report(),
-            Question::Traffic => {
-                let level = self.engine.configuration().feature_level.used;
-                let all = monitor.meter.samples.traffic().into_iter();
-                let known = all.filter_map(|it| Some(Traffic { used: it.used.at(level)?, ..it }));
-                encode(&Vec::from_iter(known))
-            }
+            Question::Traffic => encode(&monitor.meter.samples.traffic()),
             Question::TokenUses => encode(&self.gate.uses(crate::clock::wall_ms())),
             Question::Followers(index) => encode(&monitor.timeline.followers(index)),
-            Question::Entry(index) => return self.send_copy(from, id, index),
+            Question::Retired => return,
             Question::Traced { trace, index, is_asked } => {
                 let trace_id = format!("{trace:032x}");
                 let line = format_args!("server {}: served a request of server {from}", self.id);

@@ -1,26 +1,12 @@
-//! Reads of the log on other threads, and the exchange of entries for repairs.
+//! Reads of the log on other threads.
 
 use super::Driver;
-use crate::engine::{Index, Now, RequestId, ServerId, decode, encode};
+use crate::engine::Index;
 use crate::inbox::Event;
-use crate::peer::frame::Question;
 use async_channel::Sender;
 use copycat_runtime as runtime;
 use copycat_storage::{Entry, Unread};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::Duration;
-
-/// The time for which a member's copy of an entry is awaited.
-const PATIENCE: Duration = Duration::from_secs(10);
-
-fn encode_copy(Entry { index, term, time, session, sequence, kind, mode, data }: Entry) -> Vec<u8> {
-    encode(&(index, term, time, session, sequence, kind, mode, data))
-}
-
-fn decode_copy(bytes: &[u8]) -> Option<Entry> {
-    let (index, term, time, session, sequence, kind, mode, data) = decode(bytes).ok()?;
-    Some(Entry { index, term, time, session, sequence, kind, mode, data })
-}
 
 /// Takes entries up to `bytes` in total, but at least one.
 fn gather(
@@ -40,33 +26,12 @@ fn gather(
 }
 
 impl Driver {
-    /// Starts the engine's reads, whose number it limits, and asks for its damaged entries.
-    pub(super) fn start_reads(&mut self, now: Now) {
+    /// Starts the engine's reads, whose number it limits.
+    pub(super) fn start_reads(&mut self) {
         while let Some(job) = self.engine.read_job() {
             let (inbox, run) = (self.inbox.clone(), AssertUnwindSafe(|| job.run()));
             runtime::spawn_blocking(move || inbox.deliver(Event::Read(catch_unwind(run))));
         }
-        for (member, index) in self.engine.damaged(now) {
-            let (inbox, (reply, answer)) = (self.inbox.clone(), async_channel::bounded(1));
-            self.ask(member, Question::Entry(index), reply);
-            runtime::spawn(runtime::timeout(PATIENCE, async move {
-                if let Some(copy) =
-                    answer.recv().await.ok().flatten().as_deref().and_then(decode_copy)
-                {
-                    inbox.bring(Event::Mend(copy)).await;
-                }
-            }));
-        }
-    }
-
-    /// Answers a [`Question::Entry`].
-    pub(super) fn send_copy(&mut self, to: ServerId, id: RequestId, index: Index) {
-        let (log, inbox) = (self.engine.committed_entries(), self.inbox.clone());
-        runtime::spawn(async move {
-            let entry = runtime::read_disk(false, move || log?.entry(index, true).ok()).await;
-            let answer = entry.map(encode_copy).unwrap_or_default();
-            inbox.bring(Event::Copied { to, id, answer }).await;
-        });
     }
 
     /// Replies with up to `limit` entries from `from` on, without those that compaction has

@@ -125,8 +125,6 @@ impl StoreKeys {
         match self.port.look(&Query::OwnLock { session }, read).await {
             Ok((_, Answer::OwnLock(lock))) => Ok(lock),
             Ok(_) => Err(Refusal::Internal),
-            // A reserve member has asked one of the release before.
-            Err(Refusal::Malformed) => Ok(None),
             Err(refusal) => Err(refusal),
         }
     }

@@ -14,7 +14,6 @@ use copycat_http::{
     BackupStatus, BudgetUse, Distribution, Figures, FollowerStages, Report, ServerView, Stages,
 };
 use copycat_protocol::access::{Right, Space, TokenId};
-use copycat_protocol::format::Feature;
 use copycat_protocol::traffic::Traffic;
 use copycat_protocol::traffic::Used;
 use copycat_runtime as runtime;
@@ -179,7 +178,7 @@ impl ServerBackend {
                 Used::Lock => {
                     rights.is_ok_and(|may| may.check(Space::Locks, &it.name, Right::Read).is_ok())
                 }
-                Used::Token | Used::Caller(_) | Used::Address => true,
+                Used::Retired | Used::Caller(_) | Used::Address => true,
             });
         }
         all
@@ -187,10 +186,7 @@ impl ServerBackend {
 
     /// Returns the last use of each token at the members that answer soon.
     pub(super) async fn token_uses(&self) -> BTreeMap<TokenId, u64> {
-        let configuration = self.port.view().configuration;
-        let asks = Feature::Identities.is_in(configuration.feature_level.used);
-        let members = configuration.members.keys().copied();
-        let members = Vec::from_iter(members.filter(|&id| asks || id == self.port.id()));
+        let members = Vec::from_iter(self.port.view().configuration.members.keys().copied());
         let own = || Ok(self.port.gate.uses(clock::wall_ms()));
         let read = |bytes: &[u8]| decode(bytes).map_err(|e| e.to_string());
         let all = self.ask_all((&members, USES_PATIENCE), Question::TokenUses, own, read).await;

@@ -140,9 +140,9 @@ const LOST: &str = "this server lost its log, or counts as one that did (a power
 const DISPUTED: &str = "the log of a voter lacks entries that are committed here: see the warning \
                         in this server's output";
 const UNAPPLIED: &str = "some committed entries are not yet applied on this server";
-const UNMIGRATED: &str = "the cluster is below feature level 7: start a majority of its servers \
+const UNMIGRATED: &str = "the cluster is below feature level 8: start a majority of its servers \
                           with this release, or run `copycat cluster level --finalize` at one of \
-                          0.5.0";
+                          0.6.0";
 
 pub(super) fn checks(view: &View, monitor: &Monitor) -> Checks {
     let s = &view.status;

@@ -165,7 +165,7 @@ impl Clients {
                 {
                     return Err(io::Error::other(error));
                 }
-                let result = self.port.refuse_declined(result).map_err(|it| hello.readable(it));
+                let result = self.port.refuse_declined(result);
                 let _ = admitted.try_send((number, unsent.admit(number, result)));
             }
             Ok(())

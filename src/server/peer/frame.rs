@@ -81,9 +81,9 @@ pub(crate) enum Question {
     Traced { trace: u128, index: Index, is_asked: bool },
     /// Requests the server's recent [`Traffic`](copycat_protocol::traffic::Traffic).
     Traffic,
-    /// Requests a committed entry, to repair the sender's damaged copy.
-    Entry(Index),
-    /// Requests the last use of each token at the server. It needs feature level 8.
+    /// No server sends this. It keeps the number of the next variant.
+    Retired,
+    /// Requests the last use of each token at the server.
     TokenUses,
 }
 

@@ -19,7 +19,7 @@ use copycat_runtime::budget::Budget;
 /// and is greeted again in that version ([`greet`]). So the layouts of [`Hello`] and of
 /// [`Rejection::Version`] never change. Frames only get new variants, and no server gets a variant
 /// that is newer than its version.
-pub(crate) const WIRE_VERSION: u16 = 12;
+pub(crate) const WIRE_VERSION: u16 = 13;
 /// The oldest version that this release speaks: that of the release before it.
 const OLDEST: u16 = WIRE_VERSION - 1;
 

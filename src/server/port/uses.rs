@@ -4,7 +4,6 @@ use super::Port;
 use crate::clock;
 use async_channel::Receiver;
 use copycat_protocol::access::{Access, AccessChange, TokenId};
-use copycat_protocol::format::Feature;
 use copycat_runtime as runtime;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,8 +36,7 @@ impl Port {
             }
             #[cfg(feature = "http")]
             self.keep_keys_fresh();
-            let level = || self.views.read(|view, _| view.configuration.feature_level.used);
-            if tick == TICKS && Feature::Identities.is_in(level()) {
+            if tick == TICKS {
                 let uses = worth_logging(self.gate.uses(clock::wall_ms()), &self.gate.table().0);
                 if !uses.is_empty() {
                     // After a failure, they are still worth it a minute later.

@@ -142,7 +142,6 @@ impl Member {
             move_bytes: 1 << 20,
             level: copycat_engine::LEVEL,
             largest_command: 1 << 20,
-            largest_move: 1 << 20,
             dead_bytes: 0,
             event_bytes: u64::MAX,
             memory: None,

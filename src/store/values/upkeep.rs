@@ -72,10 +72,8 @@ impl Store {
             true => Urge::Sparse,
             false => Urge::Doomed,
         };
-        let fitting = batches
-            .survivors(least)
-            .filter(|at| u64::from(at.length) + FRAMING <= upkeep.largest_move);
-        let moves = fitting.take_while(|at| room.take(at.length as usize)).filter_map(|at| {
+        let survivors = batches.survivors(least);
+        let moves = survivors.take_while(|at| room.take(at.length as usize)).filter_map(|at| {
             let value = match log {
                 Some(log) => log.read(&at)?,
                 None => {

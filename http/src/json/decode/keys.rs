@@ -17,8 +17,6 @@ use copycat_protocol::store::limits::{WHOLE_ITEMS, WHOLE_RANGES};
 
 /// Maximum number of items in all lists of a transaction or a batch together.
 pub(super) const LISTED_KEYS: u64 = 10_000;
-/// The number of keys that an operation without a limit deletes until level 8 is finalized.
-const DELETED_BY_OP: u64 = 1000;
 /// The longest name that a command gives a key below a prefix, in bytes: 20 digits, and 7 bytes for
 /// a further key in the same batch.
 const OWN_NAME: usize = 27;
@@ -87,7 +85,7 @@ pub(crate) fn delete_range(
         return Ok(backend::Command::DeleteAll { range });
     }
     let limit = deleted(limit.unwrap_or(DELETED_KEYS))?;
-    // A retry is recognised by its bytes, also at a server of 0.5.0.
+    // A retry is recognised by its bytes, also at a server of the previous release.
     if range.is_prefix() {
         return Ok(backend::Command::DeletePrefix { prefix: range.prefix, limit });
     }
@@ -96,16 +94,15 @@ pub(crate) fn delete_range(
 
 pub(super) fn delete_prefix(
     mut shape: DeletePrefix,
-    bounds: Bounds<'_>,
     max_bytes: u64,
 ) -> Result<backend::Command, Fault> {
     let (has_prefix, range) = (shape.prefix.is_some(), range(shape.take_range())?);
     confirm(&range, has_prefix, shape.all)?;
-    let command = delete_range(range, shape.limit, bounds.takes_whole && !shape.returns)?;
+    let command = delete_range(range, shape.limit, !shape.returns)?;
     Ok(returning(command, shape.returns, max_bytes))
 }
 
-pub(super) fn delete_op(mut shape: DeleteOp, bounds: Bounds<'_>) -> Result<Operation, Fault> {
+pub(super) fn delete_op(mut shape: DeleteOp) -> Result<Operation, Fault> {
     let (name, encoding) = (shape.key.take(), shape.key_encoding.take());
     if let Some(name) = name {
         if shape != DeleteOp::default() {
@@ -119,15 +116,14 @@ pub(super) fn delete_op(mut shape: DeleteOp, bounds: Bounds<'_>) -> Result<Opera
     unencoded("key", encoding)?;
     let (has_prefix, range) = (shape.prefix.is_some(), range(shape.take_range())?);
     confirm(&range, has_prefix, shape.all)?;
-    if shape.limit.is_none() && bounds.takes_whole {
-        return Ok(Operation::DeleteAll { range });
-    }
-    let limit = deleted(shape.limit.unwrap_or(DELETED_BY_OP))?;
-    Ok(Operation::DeleteRange { range, limit })
+    Ok(match shape.limit {
+        None => Operation::DeleteAll { range },
+        Some(limit) => Operation::DeleteRange { range, limit: deleted(limit)? },
+    })
 }
 
-pub(super) fn list_op(query: ListQuery, bounds: Bounds<'_>) -> Result<Operation, Fault> {
-    let is_whole = bounds.takes_whole && query.bounds() == (false, false);
+pub(super) fn list_op(query: ListQuery) -> Result<Operation, Fault> {
+    let is_whole = query.bounds() == (false, false);
     let scan = list(query)?;
     Ok(match is_whole {
         true => Operation::ListAll(Scan { limit: WHOLE_ITEMS, max_bytes: READ_BYTES, ..scan }),

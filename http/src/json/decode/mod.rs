@@ -133,8 +133,6 @@ pub(crate) struct Bounds<'a> {
     pub(crate) session: bool,
     /// Maximum size in bytes of the values in the result.
     pub(crate) read_bytes: u64,
-    /// True if the cluster takes a range without a limit whole.
-    pub(crate) takes_whole: bool,
 }
 
 /// Returns the maximum size in bytes of the values that a request of this caller may read.
@@ -269,7 +267,7 @@ fn one(shape: Command, bounds: Bounds<'_>, read_bytes: u64) -> Result<backend::C
             Ok(returning(command, delete.returns, read_bytes))
         }
         Command::DeletePrefix(delete) => {
-            keys::delete_prefix(delete, bounds, read_bytes).map_err(within("delete_prefix"))
+            keys::delete_prefix(delete, read_bytes).map_err(within("delete_prefix"))
         }
         Command::Add(shape) => keys::add(shape).map_err(within("add")),
         Command::Create(shape) => keys::create(shape, bounds).map_err(within("create")),
@@ -329,7 +327,7 @@ const NO_SESSION: &str = "needs a session";
 /// Validates the fields of a put as a server with these limits would, outside a session.
 pub fn check_put(fields: &serde_json::Value, config: &HttpConfig) -> Result<(), String> {
     let shape = serde_path_to_error::deserialize(fields).map_err(|e| e.to_string())?;
-    let checked = put(shape, Bounds { config, session: false, read_bytes: 0, takes_whole: false });
+    let checked = put(shape, Bounds { config, session: false, read_bytes: 0 });
     checked.map(drop).map_err(|fault| format!("{}: {}", fault.field, fault.detail))
 }
 
@@ -338,7 +336,7 @@ pub(crate) fn imported(shape: PutCommand, config: &HttpConfig) -> Result<backend
     if shape.returns {
         return Err(Fault::bad("return", "an import returns nothing"));
     }
-    put(shape, Bounds { config, session: false, read_bytes: 0, takes_whole: false })
+    put(shape, Bounds { config, session: false, read_bytes: 0 })
 }
 
 fn put(shape: PutCommand, bounds: Bounds<'_>) -> Result<backend::Command, Fault> {
@@ -494,9 +492,9 @@ fn operation(shape: Op, bounds: Bounds<'_>) -> Result<Operation, Fault> {
     let within = |outer: &'static str| move |fault: Fault| fault.within(outer);
     match shape {
         Op::Put(put) => keys::put_op(put, bounds).map_err(within("put")),
-        Op::Delete(delete) => keys::delete_op(delete, bounds).map_err(within("delete")),
+        Op::Delete(delete) => keys::delete_op(delete).map_err(within("delete")),
         Op::Get(name) => Ok(Operation::Get { key: key_of(name).map_err(within("get"))? }),
-        Op::List(query) => keys::list_op(query, bounds).map_err(within("list")),
+        Op::List(query) => keys::list_op(query).map_err(within("list")),
         Op::Add(add) => keys::add_op(add).map_err(within("add")),
     }
 }

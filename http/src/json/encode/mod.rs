@@ -453,7 +453,7 @@ mod tests {
         let read = crate::json::parse(&text, 32).expect("the same shapes");
         let (config, read_bytes) = (HttpConfig::default(), decode::READ_BYTES);
         let bounds =
-            decode::Bounds { config: &config, session: true, read_bytes, takes_whole: true };
+            decode::Bounds { config: &config, session: true, read_bytes };
         assert_eq!(decode::batch(read, bounds).expect("within the limits"), command);
     }
 

@@ -9,7 +9,6 @@ use crate::json::undo::UndoResult;
 use crate::problem::Problem;
 use crate::routes::submit::{at, internal, submit};
 use copycat_protocol::Code;
-use copycat_protocol::format::Feature;
 use copycat_protocol::store::history::{Answer, Error, Query, Reversal, Scope, Step, Undo, Undone};
 
 fn operation(Reversal { key, step, item, .. }: &Reversal) -> Option<Operation> {
@@ -35,9 +34,6 @@ pub(super) async fn undo(
     (preview, caller): (Option<u64>, &Caller),
     read: Read,
 ) -> Result<Option<Reply<UndoResult>>, Problem> {
-    if !app.uses(Feature::Imports) {
-        return Ok(None);
-    }
     let reply = ask(app, Query::Reversal(undo.clone()), read, "index").await?;
     let (Answer::Reversal(Some(plan)), from) = reply.split() else { return Ok(None) };
     let count = |step| plan.iter().filter(|it| it.step == step).count() as u64;

@@ -12,7 +12,6 @@ use crate::routes::stream::{self, Part};
 use crate::routes::{paging, stamped};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
-use copycat_protocol::format::Feature;
 use copycat_protocol::store::history::{Answer, Diff, Difference, Query, Version, Versions};
 
 pub(crate) const HISTORY: &[&str] = &[
@@ -150,7 +149,6 @@ async fn versions(
     let (cursor, read) = (params.number("cursor")?, params.read(headers)?);
     let query = Versions { range, cursor, limit, values, only_deleted };
     let author = params.bytes("author").map(|name| {
-        app.require(Feature::DatedKeys)?;
         json::auth::token_name("author", String::from_utf8_lossy(name).into())
     });
     let author = author.transpose()?;

@@ -14,7 +14,6 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use copycat_protocol::access::{Need, Right};
-use copycat_protocol::format::Feature;
 use copycat_protocol::store::history::{Answer, Command, Query, Scope};
 use copycat_protocol::store::{self, Output};
 use std::time::Duration;
@@ -58,9 +57,6 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
         Scope::Indexes(_) | Scope::Unchanged(_) => ("indexes", "undo"),
         Scope::To { .. } => ("to", "undo_to"),
     };
-    if matches!(undo.scope, Scope::Unchanged(_)) {
-        app.require(Feature::Interventions)?;
-    }
     app.note(|subjects| {
         undo.scope.indexes().iter().for_each(|it| subjects.add(subject, it.to_string().as_bytes()));
         subjects.add_need(Need::Range(&undo.range, Right::Write));
@@ -98,10 +94,7 @@ pub(crate) async fn compact(Acting(app): Acting, request: Request) -> Result<Res
         key.iter().for_each(|key| subjects.add("key", key));
     });
     let command = match key {
-        Some(key) => {
-            app.require(Feature::GuardedPast)?;
-            Command::CompactKey { key, oldest: index }
-        }
+        Some(key) => Command::CompactKey { key, oldest: index },
         None => Command::Compact(index),
     };
     let reply = execute(&app, command, Caller::default(), timeout, "index").await?;

@@ -70,7 +70,7 @@ fn await_erasure(client: &Client, index: u64) -> Result<(), Failure> {
         let all = disks::of(&client.call(&Call::new("GET", "/v1/server"))?.expect(&[200])?.json()?);
         let open = Vec::from_iter(running.iter().filter_map(|member| {
             let disk = all.iter().find(|it| member["id"] == it.server);
-            let is_open = disk.is_none_or(|it| it.erased_index.is_some_and(|done| done < index));
+            let is_open = disk.is_none_or(|it| it.erased_index < index);
             is_open.then_some((&member["id"], disk))
         }));
         let Some((waiting, _)) = open.first() else {

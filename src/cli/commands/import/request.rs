@@ -90,15 +90,13 @@ impl Request {
         body(&self.puts).is_some()
     }
 
-    /// Carries it out as one entry. Returns `None` if it is too large for that, or the cluster's
-    /// feature level has no such entry.
+    /// Carries it out as one entry. Returns `None` if it is too large for that.
     pub(super) fn apply(&self, client: &Client) -> Result<Option<Report>, Failure> {
         let Some(body) = body(&self.puts) else { return Ok(None) };
         let call = Call { query: self.query.clone(), body: Some(body), ..Call::new("PUT", PATH) };
         let call = client.with_key(call)?;
         let answer = client.insist(&call, ATTEMPT * 6, Instant::now() + BATCH_PATIENCE)?;
-        let takes_steps = is_too_large(&answer) || answer.code() == "level_too_low";
-        (!takes_steps).then(|| Report::of(answer)).transpose()
+        (!is_too_large(&answer)).then(|| Report::of(answer)).transpose()
     }
 
     /// Returns the differences, from as many dry runs as its size takes.

@@ -240,14 +240,7 @@ impl Save {
         let recipients = Recipients::of(&self.recipient, "--recipient")?;
         let mut client = self.target.client();
         let least = if self.latest { 0 } else { Self::take_current(&mut client)? };
-        let body = match client.download("/v1/snapshots/latest?stored", least) {
-            // In a rolling upgrade, a server of the previous release sends its stored one unasked.
-            Err(refused) if refused.text.contains("stored: no such parameter") => {
-                client.download("/v1/snapshots/latest", least)
-            }
-            body => body,
-        };
-        let body = body?;
+        let body = client.download("/v1/snapshots/latest?stored", least)?;
         let Some(recipients) = recipients else { return copy(body, to, name) };
         let mut to = recipients.wrap(to).map_err(|e| unwritten(name, &e))?;
         let saved = copy(body, &mut to, name)?;

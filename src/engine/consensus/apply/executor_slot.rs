@@ -88,7 +88,6 @@ pub struct ApplyJob {
     entries: Vec<WireEntry>,
     /// The lowest entry that is not applied if it may need a damaged value.
     careful_from: Index,
-    withholds: bool,
 }
 
 /// An [`ApplyJob`] that has run.
@@ -124,16 +123,15 @@ pub(super) fn read_ahead(executor: &dyn Replica, entry: &copycat_storage::EntryR
 }
 
 /// Applies an entry, unless this server has too little memory for it. After an error, the state may
-/// be wrong. For `withholds`, see [`values::applying`].
+/// be wrong.
 pub(super) fn apply(
     executor: &mut dyn Replica,
     entry: copycat_storage::EntryRef<'_>,
     shared: Option<&Payload>,
-    withholds: bool,
 ) -> Result<Applied, Fatal> {
     match executor.shortage(&entry) {
         Some(why) => Err(Fatal::Snapshot(entry.index, why)),
-        None => Ok(values::applying(withholds, || executor.apply(entry, shared))??),
+        None => Ok(values::applying(|| executor.apply(entry, shared))??),
     }
 }
 
@@ -155,7 +153,7 @@ impl ApplyJob {
                 stalled = Some((entry.index, damage.index));
                 break;
             }
-            match apply(&mut *self.executor, entry.borrow(), shared(entry), self.withholds) {
+            match apply(&mut *self.executor, entry.borrow(), shared(entry)) {
                 Ok(one) => applied.push((weight(entry.data.len()), one)),
                 Err(e) => {
                     error = Some(e);
@@ -329,8 +327,8 @@ impl Engine {
         let has_waited = stalled.is_some_and(|(_, damaged)| self.goes_without(next, damaged));
         let careful_from =
             self.cold.elsewhere().map_or(Index::MAX, |_| next + u64::from(has_waited));
-        let (withholds, executor) = (self.can_lose_values(), self.take_out());
-        Ok(Some(ApplyJob { executor, loader: None, entries, careful_from, withholds }))
+        let executor = self.take_out();
+        Ok(Some(ApplyJob { executor, loader: None, entries, careful_from }))
     }
 
     /// Lends out the executor, which must be here, to have its state replaced.
@@ -342,7 +340,7 @@ impl Engine {
         // The entries that it held went with the old log, and their set is freed with the job.
         self.executor_slot = ExecutorSlot::Out(self.seen(), Live::default());
         let loader: Option<Loader> = Some(Box::new(load));
-        ApplyJob { executor, loader, entries: Vec::new(), careful_from: 0, withholds: false }
+        ApplyJob { executor, loader, entries: Vec::new(), careful_from: 0 }
     }
 
     /// Drops a state that has failed to apply an entry, so that nobody reads it before the server

@@ -30,7 +30,8 @@ impl Engine {
             return Ok(false);
         }
         let until = self.commit.min(self.applied() + self.options.apply_batch);
-        let (first, mut left, withholds) = (self.applied() + 1, BYTES, self.can_lose_values());
+        let first = self.applied() + 1;
+        let mut left = BYTES;
         while self.applied() < until && left > 0 {
             let index = self.applied() + 1;
             if self.cold.lent == index || self.is_stalled() {
@@ -62,7 +63,7 @@ impl Engine {
                 return Ok(false);
             }
             let applied =
-                match executor_slot::apply(executor, entry, recent.and_then(shared), withholds) {
+                match executor_slot::apply(executor, entry, recent.and_then(shared)) {
                     Ok(applied) => applied,
                     Err(error) => return Err(self.distrust(error)),
                 };

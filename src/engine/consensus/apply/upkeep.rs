@@ -35,12 +35,6 @@ impl Engine {
         if self.state().access().is_enabled() { MEMBER } else { ANONYMOUS }
     }
 
-    /// Returns the size of the largest of those commands. A value that was logged under a higher
-    /// limit must still be moved, and from level 8 on, members enlarge their files for it.
-    pub(in crate::consensus) fn largest_own_entry(&self) -> u64 {
-        if self.can_lose_values() { u32::MAX.into() } else { self.largest_entry() }
-    }
-
     /// Logs the commands that the state machine asks for. Heartbeats make sure that an idle leader
     /// gets here, too.
     pub(in crate::consensus) fn keep_up(&mut self, now: Now) -> Result<(), Fatal> {
@@ -86,7 +80,6 @@ impl Engine {
             move_bytes,
             level: self.configuration().feature_level.used,
             largest_command: self.largest_entry(),
-            largest_move: self.largest_own_entry(),
             dead_bytes: if is_full { u64::MAX } else { self.options.snapshot_bytes / DEAD_SHARE },
             event_bytes: self.within_memory(self.options.event_bytes),
             memory: self.least_memory(),

@@ -158,8 +158,7 @@ impl From<Unread> for Fatal {
 
 impl Engine {
     /// Leaves the reads that wait for the disk to [`read_job`](Self::read_job), and checks the held
-    /// entries in the background. The driver must also run the jobs of [`lend`](Self::lend), and
-    /// should ask members of the previous release for the [`damaged`](Self::damaged) entries.
+    /// entries in the background. The driver must also run the jobs of [`lend`](Self::lend).
     pub fn read_elsewhere(&mut self) {
         self.cold.is_on = true;
     }

@@ -98,8 +98,8 @@ impl Configurations {
         }
     }
 
-    /// Replaces the committed configuration by the one in its entry. The messages of 0.5.0 lack the
-    /// zones and stand-ins.
+    /// Replaces the committed configuration by the one in its entry. A directory of 0.5.0 may have
+    /// one from a message, which lacked the zones and stand-ins.
     pub(in crate::consensus) fn complete(&mut self, index: Index, whole: &Configuration) {
         let (at, committed) = &mut self.stack[0];
         if (*at, committed.cluster, committed.index) == (index, whole.cluster, whole.index)

@@ -12,16 +12,13 @@ use crate::consensus::submit::Draft;
 use crate::consensus::{Engine, Fatal, Kind};
 use crate::machine::{CompactionMode, operation_in};
 use crate::message::Message;
-use copycat_protocol::format::Feature;
 use copycat_protocol::report::Damage;
-use copycat_protocol::{Index, Now, ServerId, Term};
+use copycat_protocol::{Index, Now, Term};
 use copycat_storage::{Corrupt, EntryRef, LogReader};
 use std::time::Duration;
 
 /// The number of election timeouts for which requests wait for a repair.
 const PATIENCE: u32 = 3;
-/// The number of election timeouts after which a step without a result is taken again.
-const AGAIN: u32 = 10;
 /// The maximum number of entries under repair. Further ones are found again.
 const ENTRIES: usize = 64;
 
@@ -31,9 +28,7 @@ pub(super) struct Repair {
     term: Term,
     /// The time until which a copy is expected.
     expected: Duration,
-    /// The times of the next request to the members of the previous release, and of the next step
-    /// without a copy.
-    ask_at: Duration,
+    /// The time of the next step without a copy.
     step_at: Duration,
     /// The first keys with values in it, once its failure is reported.
     keys: Option<Vec<Vec<u8>>>,
@@ -79,9 +74,8 @@ impl Engine {
                 return;
             }
         }
-        let (ask_at, step_at, keys, is_given_up, searched) = (now, now, None, false, 0);
-        let repair =
-            Repair { damage, term, expected, ask_at, step_at, keys, is_given_up, searched };
+        let repair = Repair {
+            damage, term, expected, step_at: now, keys: None, is_given_up: false, searched: 0 };
         entries.entry(index).or_insert(repair);
     }
 
@@ -109,21 +103,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Returns the entries for which members of the previous release are to be asked now. Their
-    /// copies belong to [`mend`](Self::mend).
-    pub fn damaged(&mut self, now: Now) -> Vec<(ServerId, Index)> {
-        let (now, timeout) = (now.monotonic, self.election_timeout());
-        let due = self.repairs.entries.iter_mut().filter(|(_, it)| now >= it.ask_at);
-        let due = Vec::from_iter(due.map(|(&index, it)| {
-            it.ask_at = now + timeout * if now < it.expected { 1 } else { AGAIN };
-            index
-        }));
-        let older = || self.holders().filter(|&member| !self.can_seek_at(member));
-        due.into_iter().flat_map(|index| older().map(move |member| (member, index))).collect()
-    }
-
-    /// Repairs a damaged entry with a good copy. Call [`poll`](Self::poll) afterwards.
-    pub fn mend(&mut self, copy: EntryRef<'_>) {
+    /// Repairs a damaged entry with a good copy.
+    pub(in crate::consensus) fn mend(&mut self, copy: EntryRef<'_>) {
         let Some(repair) = self.repairs.entries.get(&copy.index).filter(|it| it.term == copy.term)
         else {
             return;
@@ -178,7 +159,7 @@ impl Engine {
         if let Some(keys) = &keys {
             self.complain("no good copy of a damaged entry", format!("{damage}{}", naming(keys)));
         }
-        let proposes = is_held && is_hopeless && self.can_lose_values() && self.leader.is_some();
+        let proposes = is_held && is_hopeless && self.serving_leader().is_some();
         let step_at = if proposes { now.monotonic + self.election_timeout() } else { step_at };
         self.repairs.entries.entry(index).and_modify(|it| {
             (it.step_at, it.keys) = (step_at, keys.or(it.keys.take()));
@@ -208,10 +189,6 @@ impl Engine {
         is_decided
     }
 
-    pub(in crate::consensus) fn can_lose_values(&self) -> bool {
-        Feature::LostValues.is_in(self.configuration().feature_level.used)
-    }
-
     /// Asks the leader to give up an entry, and to keep all values that are intact on any member.
     fn propose_forfeit(&mut self, now: Now, id @ (index, _): EntryId) -> Result<(), Fatal> {
         let own = self.storage.damaged_data(index);
@@ -237,8 +214,9 @@ impl Engine {
     ) -> Result<(), Fatal> {
         let (index, committed) = self.configurations.committed();
         let is_same = index == configuration && committed == self.configuration();
+        let is_migrating = committed.needs_migration();
         let leads = self.leading().is_some_and(|it| it.successor().is_none());
-        if !leads || !is_same || !self.can_lose_values() || !self.is_state_current() {
+        if !leads || !is_same || is_migrating || !self.is_state_current() {
             return Ok(());
         }
         for data in commands {
@@ -264,13 +242,7 @@ impl Engine {
 
     /// Returns whether an entry is applied although it may need a damaged one.
     pub(in crate::consensus) fn goes_without(&self, entry: Index, damaged: Index) -> bool {
-        let is_given_up = || self.repairs.entries.get(&damaged).is_some_and(|it| it.is_given_up);
-        damaged != entry
-            && match self.can_lose_values() {
-                true => is_given_up(),
-                // It may not need the value after all.
-                false => self.repairs.has_failed(damaged, self.background.now),
-            }
+        damaged != entry && self.repairs.entries.get(&damaged).is_some_and(|it| it.is_given_up)
     }
 
     /// Lets the next entry wait, because it is damaged itself.
@@ -285,9 +257,6 @@ impl Engine {
             let awaited = Vec::from_iter(self.awaited((index, it.term)).iter().map(u64::to_string));
             let next = match awaited.is_empty() {
                 false => format!("server {} may have a good copy", awaited.join(" or ")),
-                true if !self.can_lose_values() => {
-                    "no member has a good copy, and it is given up only at feature level 8".into()
-                }
                 true => "no member has a good copy".into(),
             };
             let keys = it.keys.clone().unwrap_or_default();

@@ -2,7 +2,6 @@
 
 use crate::consensus::{Engine, MemberType};
 use crate::message::{Holdings, Message, WireEntry};
-use copycat_protocol::format::Feature;
 use copycat_protocol::{Index, Payload, ServerId, Term};
 use copycat_storage::{Outline, Remnants};
 use std::collections::BTreeMap;
@@ -94,12 +93,6 @@ impl Engine {
         self.holders().filter(|at| lacking.is_none_or(|it| !it.lacking.contains_key(at))).collect()
     }
 
-    /// Returns whether a member's release knows [`Message::Seek`].
-    pub(super) fn can_seek_at(&self, member: ServerId) -> bool {
-        let level = self.met.get(&member).map_or(0, |met| met.level);
-        Feature::LostValues.is_in(level.max(self.configuration().feature_level.used))
-    }
-
     /// Asks the members for the entries that are due. One that has lacked an entry is asked again,
     /// since its files may have been put back.
     pub(super) fn send_seeks(&mut self, now: Duration) {
@@ -115,7 +108,7 @@ impl Engine {
             return;
         }
         search.survey_at = search.survey_at.map(|_| now + timeout / 2);
-        for member in Vec::from_iter(self.holders().filter(|&it| self.can_seek_at(it))) {
+        for member in Vec::from_iter(self.holders()) {
             // Its answer has a limited size, which the same damaged data must not always fill.
             let (mut wanted, sought) = (wanted.clone(), &self.repairs.search.sought);
             wanted.sort_by_key(|id| sought[id].lacking.contains_key(&member));

@@ -9,6 +9,7 @@
 use super::work::Streamed;
 use crate::consensus::{Engine, Fatal, RoleState, Work, Worked, encode};
 use crate::consensus::{MemberStatus, MemberType};
+use copycat_protocol::format::Feature;
 use copycat_protocol::{Index, ServerId};
 use copycat_storage::{AppendError, Snapshot, WorkError};
 use std::io::ErrorKind::InvalidInput;
@@ -217,7 +218,7 @@ impl Engine {
         let (entry, configuration) = self.configurations.committed();
         let applied = self.applied();
         let news = self.improves_snapshot(applied)
-            && configuration.feature_level.used >= crate::OLDEST_LEVEL;
+            && Feature::NumberedFields.is_in(configuration.feature_level.used);
         if !due || !news || entry > applied || !self.is_stateful() || self.is_receiving() {
             self.background.wanted &= news;
             return None;

@@ -25,7 +25,6 @@ use crate::message::WireEntry;
 use crate::sessions::{
     Answer, KeepAlive, Keyed, Outcome, Register, SessionError, Submit, hash, hash_of,
 };
-use copycat_protocol::format::Feature;
 use copycat_protocol::format::legacy;
 use copycat_protocol::limits::Limit;
 use copycat_protocol::{Index, Now, Payload, RequestId, SessionId, Setting};
@@ -238,8 +237,7 @@ impl Engine {
                 self.numbered(now, id, Submit::Command { operation, mode, session, sequence, key })
             }
             Submit::Access(change) => {
-                let is_dated = self.require_level(Feature::Identities.level()).is_ok();
-                let wall_ms = Some(now.wall).filter(|&wall| is_dated && wall >= CLOCK_SET);
+                let wall_ms = Some(now.wall).filter(|&wall| wall >= CLOCK_SET);
                 let draft = Draft {
                     kind: Kind::Access,
                     mode,
@@ -331,8 +329,9 @@ impl Engine {
         self.end_what_is_over(now);
         let (index, term) = (self.storage.last_index() + 1, self.term());
         let time = self.leader_time(now);
-        let most =
-            if requests.is_empty() { self.largest_own_entry() } else { self.largest_entry() };
+        // A value that was logged under a higher limit must still be moved. Members enlarge their
+        // files for it.
+        let most = if requests.is_empty() { u32::MAX.into() } else { self.largest_entry() };
         let (bytes, most) = (data.len(), usize::try_from(most).unwrap_or(usize::MAX));
         let entry =
             WireEntry { index, term, time, session, sequence, kind: kind as u8, mode, data };

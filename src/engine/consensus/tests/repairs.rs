@@ -72,7 +72,6 @@ impl Case {
         let keep = encode_operation(&Command::Keep(VALUE.into()));
         let index = rig.commit(Submit::command(keep, CompactionMode::Default));
         rig.commit(Submit::command(reading(), CompactionMode::Default));
-        assert!(rig.engine.can_lose_values());
         let entry = rig.engine.storage().get(index).unwrap().unwrap().to_owned().into();
         Self { rig, entry }
     }

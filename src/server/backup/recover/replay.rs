@@ -89,7 +89,7 @@ impl Replay {
         self.state.shortage(&entry).map_or(Ok(()), Err)?;
         self.state.resume_at(entry.index);
         let mut applied = None;
-        if values::applying(true, || applied = Some(self.state.apply(entry))).is_err() {
+        if values::applying(|| applied = Some(self.state.apply(entry))).is_err() {
             self.doubtful.get_or_insert(entry.index);
         }
         let applied = applied.transpose().map_err(|e| e.to_string())?;

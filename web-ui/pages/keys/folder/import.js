@@ -11,7 +11,7 @@ import { contentsOf, refusal } from "./plan.js";
 /** Size in bytes from which the puts of a folder take several dry runs. */
 const PART = 3 * 1024 * 1024;
 /** The refusals after which the changes can still be made key by key. */
-const NOT_WHOLE = ["version_mismatch", "changes_trimmed", "level_too_low", "value_too_large"];
+const NOT_WHOLE = ["version_mismatch", "changes_trimmed", "value_too_large"];
 
 /** Returns a text that sorts like the bytes of a key. @param {string} id */
 const orderOf = (id) => String.fromCharCode(...unpercent(id));
