@@ -44,6 +44,7 @@ pub enum Code {
     SequenceMismatch,
     IdempotencyMismatch,
     NotANumber,
+    TypeMismatch,
     LimitMismatch,
     TooManyRequests,
     HeadersTooLarge,
@@ -187,6 +188,11 @@ impl Code {
                 422,
                 "not_a_number",
                 "A value to add to, or the sum, is not a decimal integer of 64 bits.",
+            ),
+            Self::TypeMismatch => (
+                422,
+                "type_mismatch",
+                "The key is a boolean or a number, the value is not, and no type was named.",
             ),
             Self::LimitMismatch => (
                 422,

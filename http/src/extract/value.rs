@@ -10,7 +10,7 @@ use copycat_protocol::locks::LOCK_VALUE_BYTES;
 use http_body_util::BodyExt;
 use std::error::Error;
 
-pub(crate) use copycat_protocol::store::limits::{CONTENT_TYPE_BYTES, is_content_type};
+pub(crate) use copycat_protocol::store::limits::{CONTENT_TYPE_BYTES, default_type, is_content_type};
 
 /// Reads a value, which is the whole body of a request.
 pub(crate) async fn read_value(
@@ -150,9 +150,14 @@ fn broken(e: &axum::Error) -> Problem {
     Problem::bad_request("body", "it is truncated, or its chunked encoding is invalid").closing()
 }
 
-/// Returns the media type to store. The type that curl sends for forms says nothing about the
-/// value, and is ignored.
+/// Returns the media type to store.
 pub(crate) fn content_type(headers: &HeaderMap, value: &[u8]) -> Result<String, Problem> {
+    Ok(named_type(headers)?.unwrap_or_else(|| default_type(value)).into())
+}
+
+/// Returns the media type that a request names. The type that curl sends for forms says nothing
+/// about the value, and counts as none.
+pub(crate) fn named_type(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
     const FIELD: &str = "Content-Type";
     let mut given = headers.get_all(header::CONTENT_TYPE).iter();
     let (first, second) = (given.next(), given.next());
@@ -167,18 +172,8 @@ pub(crate) fn content_type(headers: &HeaderMap, value: &[u8]) -> Result<String, 
         return Err(Problem::bad_request(FIELD, format!("longer than {CONTENT_TYPE_BYTES} bytes")));
     }
     let bare = given.split(';').next().unwrap_or_default().trim();
-    if !bare.is_empty() && !bare.eq_ignore_ascii_case("application/x-www-form-urlencoded") {
-        return Ok(given.to_string());
-    }
-    Ok(default_type(value).into())
-}
-
-/// Returns the media type of a value that was sent without one.
-pub(crate) fn default_type(value: &[u8]) -> &'static str {
-    match std::str::from_utf8(value) {
-        Ok(_) => "text/plain; charset=utf-8",
-        Err(_) => "application/octet-stream",
-    }
+    let is_form = bare.eq_ignore_ascii_case("application/x-www-form-urlencoded");
+    Ok((!bare.is_empty() && !is_form).then_some(given))
 }
 
 #[cfg(test)]

@@ -403,6 +403,7 @@ impl<'a> CommandOutput<'a> {
             backend::Output::NotANumber | backend::Output::OutOfRange => {
                 not_done(Code::NotANumber, None)
             }
+            backend::Output::TypeMismatch(_) => not_done(Code::TypeMismatch, None),
             backend::Output::SessionNotOpen { .. } => not_done(Code::SessionExpired, None),
             backend::Output::ConditionFailed { version } => {
                 not_done(Code::VersionMismatch, *version)

@@ -68,6 +68,7 @@ pub(super) const MISSING: &[Code] = &[Code::KeyNotFound];
 pub(super) const CONDITIONAL: &[Code] = &[Code::VersionMismatch];
 /// Errors of commands whose result may be too large.
 pub(super) const RETURNS: &[Code] = &[Code::BodyTooLarge];
+pub(super) const TYPED: &[Code] = &[Code::TypeMismatch];
 pub(super) const NUMBERS: &[Code] = &[Code::NotANumber];
 pub(super) const RAW_BODY: &[Code] = &[Code::BodyTimeout, Code::ValueTooLarge];
 /// Errors of requests that must not have a body.

@@ -9,12 +9,13 @@ use crate::extract::conditions::{self, Found, ReadConditions, etag};
 use crate::extract::fence::Fence;
 use crate::extract::key;
 use crate::extract::params::Params;
-use crate::extract::value::{content_type, read_value};
+use crate::extract::value::{default_type, named_type, read_value};
 use crate::json;
 use crate::json::decode::{read_bytes, returning};
 use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use copycat_protocol::format::Feature;
 use axum::response::{IntoResponse, Response};
 
 /// The parameters of `/v1/kv/{key}`.
@@ -206,7 +207,12 @@ async fn put(
     let (parts, body) = request.into_parts();
     let headers = &parts.headers;
     let value = read_value(&app.config, headers, body).await?;
-    let content_type = content_type(headers, &value)?;
+    let content_type = String::from(match named_type(headers)? {
+        Some(named) => named,
+        // The store chooses it, by the value that the key has then.
+        None if app.uses(Feature::KeptTypes) => "",
+        None => default_type(&value),
+    });
     let command =
         Command::Put { key: key.clone(), value, content_type, ttl_ms, ephemeral, keep, condition };
     let command = returning(command, params.flag("return")?, read_bytes(&caller));

@@ -13,6 +13,7 @@ use crate::problem::Problem;
 use axum::http::header;
 use copycat_protocol::Code;
 use copycat_protocol::limits::Limit;
+use copycat_protocol::store::ScalarKind;
 use copycat_protocol::store::limits::{WHOLE_ITEMS, WHOLE_KEYS};
 use copycat_runtime::budget::{REPLY_COPIES, UNKNOWN_REPLY};
 use std::time::Duration;
@@ -152,6 +153,7 @@ fn refused(output: &Output) -> Option<Problem> {
             Code::NotANumber,
             "the sum would not fit into 64 bits; nothing was done",
         )),
+        Output::TypeMismatch(kind) => Some(type_mismatch(*kind)),
         Output::SessionNotOpen { session } => {
             let detail = format!("session {session}, which a put names, is not open");
             Some(Problem::new(Code::SessionExpired, detail).with("reason", "unknown"))
@@ -159,6 +161,18 @@ fn refused(output: &Output) -> Option<Problem> {
         Output::TooManyWatches => Some(Problem::of_limit(Limit::SessionWatches)),
         _ => None,
     }
+}
+
+fn type_mismatch(kind: ScalarKind) -> Problem {
+    let kind = match kind {
+        ScalarKind::Boolean => "a boolean, true or false",
+        ScalarKind::Number => "a number",
+    };
+    let detail = format!(
+        "the key is {kind}, and this value is not; nothing was done. To change its type, name \
+         one: Content-Type: text/plain, or `copycat put --content-type text/plain` or `--json`"
+    );
+    Problem::new(Code::TypeMismatch, detail)
 }
 
 /// Returns a 412 with the current version of the key.

@@ -72,9 +72,12 @@ pub(in crate::cli) struct Put {
     /// Generate a unique key under this prefix; give only the value
     #[arg(long, conflicts_with_all = ["if_version", "create", "returns", "value"])]
     prefix: Option<OsString>,
-    /// Media type of the value
+    /// Media type of the value. Without one, a boolean or a number must stay one
     #[arg(long)]
     content_type: Option<String>,
+    /// Check that the value is JSON, such as false, 10 or [1,2], and store it with that type
+    #[arg(long, conflicts_with = "content_type")]
+    json: bool,
     /// Time after which the key is deleted unless it is set again, such as 30s
     #[arg(long, value_parser = duration)]
     ttl: Option<Duration>,
@@ -260,6 +263,11 @@ impl Put {
             headers.push(("If-None-Match", "*".into()));
         }
         headers.extend(self.content_type.map(|t| ("Content-Type", t)));
+        if self.json {
+            serde_json::from_slice::<serde::de::IgnoredAny>(&body)
+                .map_err(|e| Failure::new(format!("--json: the value is not JSON: {e}")))?;
+            headers.push(("Content-Type", copycat_document::JSON.into()));
+        }
         let mut query = self.writer.parameters();
         let (creates, flag) = (name.0 == "prefix", |name| (name, b"true".to_vec()));
         query.push(name);

@@ -83,6 +83,10 @@ rules! {
         /// A leader's first entry has its wall clock, from which fencing tokens go on.
         TimedFences,
     }
+    9 {
+        /// A put without a media type keeps a boolean or a number what it is.
+        KeptTypes,
+    }
 }
 
 impl Feature {

@@ -109,6 +109,7 @@ spellings! {
         31 => RangeTooLarge,
         32 => Imported(result),
         33 => WaiterRemoved,
+        34 => TypeMismatch(kind),
         EXTENDED 0 => Done,
         EXTENDED 1 => TooManyQuotas,
         EXTENDED 2 => Undone(undone),

@@ -20,3 +20,12 @@ pub const WHOLE_KEYS: u64 = 1_000_000;
 pub const WHOLE_ITEMS: u64 = 100_000;
 /// Maximum number of ranges that one entry takes whole.
 pub const WHOLE_RANGES: u64 = 128;
+
+/// Returns the media type of a value that has no other.
+#[must_use]
+pub fn default_type(value: &[u8]) -> &'static str {
+    match str::from_utf8(value) {
+        Ok(_) => "text/plain; charset=utf-8",
+        Err(_) => "application/octet-stream",
+    }
+}

@@ -17,7 +17,7 @@ pub mod waits;
 pub use command::{ACKNOWLEDGED_KEYS, Command, Condition, Target, import};
 pub use event::Event;
 pub use item::{Item, Listed};
-pub use output::{Locked, Output};
+pub use output::{Locked, Output, ScalarKind};
 pub use put::Put;
 pub use queries::{Answer, Listing, Query, history};
 pub use transactions::{Operation, OperationOutput, Predicate};

@@ -177,6 +177,17 @@ pub enum Output {
     RangeTooLarge,
     /// The result of an import.
     Imported(Result<Imported, Obstacle>),
+    /// Nothing was changed, since the put names no media type, and its value is not of the kind
+    /// that the key has.
+    TypeMismatch(ScalarKind),
+}
+
+/// A kind of value that a put without a media type does not turn into a string.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[allow(missing_docs)]
+pub enum ScalarKind {
+    Boolean,
+    Number,
 }
 
 /// The result of a request for a lock in a new session.

@@ -33,14 +33,18 @@ impl Store {
         turn: &Turn,
         context: &mut Context<Event>,
     ) -> Output {
-        match self.unmet(put.key, condition) {
-            Some(output) => output,
-            None if put.ephemeral && turn.session == 0 => Output::NoSession,
-            None => {
-                let value = self.value_to_put(put, turn.session, turn.place);
-                Output::Put { created: self.put(put.key, value, context) }
-            }
+        if let Some(output) = self.unmet(put.key, condition) {
+            return output;
         }
+        if put.ephemeral && turn.session == 0 {
+            return Output::NoSession;
+        }
+        let content_type = match self.type_to_put(put, context.level()) {
+            Ok(content_type) => content_type,
+            Err(kind) => return Output::TypeMismatch(kind),
+        };
+        let value = self.value_to_put(Put { content_type, ..put }, turn.session, turn.place);
+        Output::Put { created: self.put(put.key, value, context) }
     }
 
     pub(super) fn execute(

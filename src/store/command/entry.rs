@@ -54,7 +54,7 @@ impl<'a> Entry<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Option<Self> {
         Self::borrowed(bytes).or_else(|| {
             let command: Command = limited::whole_within(bytes, DECODED_BYTES).ok()?;
-            // Members of level 7 know these commands only by their shortest tags.
+            // Members of earlier releases know these commands only by their shortest tags.
             let is_readable = command.is_composable() || bytes[0] == EXTENDED;
             (is_readable && !command.is_rewrite()).then_some(Self::Other(command))
         })
@@ -68,7 +68,7 @@ impl<'a> Entry<'a> {
         memory: Option<u64>,
         level: u32,
     ) -> Result<(), Exceeded> {
-        let plan = self.plan(store, index);
+        let plan = self.plan(store, index, level);
         plan.check(memory).or_else(|why| {
             match Feature::LeaseReserve.is_in(level) && plan.fits_reserve(&why) {
                 true => Ok(()),
@@ -77,9 +77,9 @@ impl<'a> Entry<'a> {
         })
     }
 
-    fn plan<'s>(&'s self, store: &'s Store, index: Option<u64>) -> Plan<'s> {
+    fn plan<'s>(&'s self, store: &'s Store, index: Option<u64>, level: u32) -> Plan<'s> {
         let puts = if let Self::Other(command) = self { puts::puts(command) } else { 0 };
-        let mut plan = Plan::new(store, index, puts);
+        let mut plan = Plan::new(store, index, puts, level);
         match self {
             Self::Put(BorrowedPut { guard, put, condition }) => {
                 if guard.is_none_or(|(lock, token)| store.token_holds(lock, token)) {
@@ -247,7 +247,7 @@ impl Store {
         entry.each_value(&mut |it| growth += if it.len() >= LOGGED { it.len() as u64 } else { 0 });
         // A costly operation of the etcd API has no plan.
         if command[0] != EXTENDED || entry.cost(self) <= GREAT_EFFORT {
-            growth = growth.min(entry.plan(self, None).grown_bytes());
+            growth = growth.min(entry.plan(self, None, copycat_engine::LEVEL).grown_bytes());
         }
         match growth > 0 && used + growth > most {
             true => Err(Exceeded { limit: Limit::Disk, most, used }),

@@ -6,11 +6,19 @@ use crate::quotas::Weight;
 use crate::quotas::growth::{Execution, Plan};
 use crate::{Command, Condition, KeyRange, Operation};
 use copycat_protocol::store::import::Import;
+use copycat_protocol::store::limits::default_type;
 
 impl<'a> Plan<'a> {
     pub(super) fn add_put(&mut self, put: Put<'a>, condition: &Condition, execution: Execution) {
-        let weight = Weight::new(put.key, put.value.len(), put.content_type);
-        let is_certain = execution >= Execution::Certain && !put.ephemeral;
+        let content_type = match self.store.type_to_put(put, self.level) {
+            Ok(content_type) => content_type,
+            Err(_) if execution == Execution::OnlyCommand => return,
+            // An earlier part may replace the scalar.
+            Err(_) => default_type(put.value),
+        };
+        let weight = Weight::new(put.key, put.value.len(), content_type);
+        let may_mismatch = content_type != put.content_type && execution != Execution::OnlyCommand;
+        let is_certain = execution >= Execution::Certain && !put.ephemeral && !may_mismatch;
         self.write_if(put.key, condition, weight, is_certain);
     }
 

@@ -15,6 +15,7 @@ pub(super) mod returning;
 pub(super) mod sizes;
 pub(super) mod transaction;
 pub(super) mod tree;
+mod types;
 pub(super) mod updates;
 pub(crate) mod whole;
 pub(super) mod writes;

@@ -125,6 +125,7 @@ pub(crate) struct Plan<'a> {
     pub(crate) store: &'a Store,
     /// The index of the entry, or `None` before it is logged.
     pub(crate) index: Option<u64>,
+    pub(crate) level: u32,
     writes: BTreeMap<Cow<'a, [u8]>, Weight>,
     /// The number of the next created key. In a batch it is above 0, which gives the longer name.
     created: u32,
@@ -134,8 +135,8 @@ pub(crate) struct Plan<'a> {
 
 impl<'a> Plan<'a> {
     /// Begins the plan of a command that has this many puts.
-    pub(crate) fn new(store: &'a Store, index: Option<u64>, puts: u32) -> Self {
-        Self { store, index, writes: BTreeMap::new(), created: u32::from(puts > 1), claims: 0 }
+    pub(crate) fn new(store: &'a Store, index: Option<u64>, puts: u32, level: u32) -> Self {
+        Self { store, index, level, writes: BTreeMap::new(), created: u32::from(puts > 1), claims: 0 }
     }
 
     pub(crate) fn write(&mut self, key: Cow<'a, [u8]>, mut weight: Weight, is_certain: bool) {
@@ -272,7 +273,7 @@ mod tests {
     #[test]
     fn sum_weighs_its_digits_unless_an_earlier_part_may_change_it() {
         let store = Store::default();
-        let mut plan = Plan::new(&store, Some(1), 2);
+        let mut plan = Plan::new(&store, Some(1), 2, copycat_engine::LEVEL);
         plan.write(b"b".into(), Weight::default(), true);
         assert_eq!([b"a", b"b"].map(|key| plan.of_sum(key, -50).bytes), [1 + 3, 1 + 20]);
         (0..2).for_each(|_| plan.create(b"q/", 1, ""));
@@ -284,7 +285,7 @@ mod tests {
         let mut store = Store::default();
         store.sizes.weight.memory = u64::from(u32::MAX);
         let fits =
-            |claims| Plan { claims, ..Plan::new(&store, None, 0) }.check(Some(20_480)).is_ok();
+            |claims| Plan { claims, ..Plan::new(&store, None, 0, copycat_engine::LEVEL) }.check(Some(20_480)).is_ok();
         assert_eq!([10, 11].map(fits), [true, false]);
     }
 }

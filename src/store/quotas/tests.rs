@@ -90,7 +90,7 @@ fn data_above_a_limit_can_be_replaced_and_moved() {
 #[test]
 fn empty_keys_count_towards_memory() {
     let mut machine = Machine::new();
-    machine.entry(&encode_operation(&Command::SetMemory { bytes: 4 * 300 }));
+    machine.entry(&encode_operation(&Command::SetMemory { bytes: 4 * 350 }));
     let limits = ["a", "b", "c"].map(|key| machine.apply(&put(key, 0)));
     assert_eq!(limits, [None, None, Some(Limit::Memory)]);
 }

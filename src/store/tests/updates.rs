@@ -242,3 +242,36 @@ fn one_item_of_an_entry_may_exceed_a_generous_limit_at_the_fifth_level() {
         assert!(m.0.machine().is_empty());
     }
 }
+
+fn put_typed(key: &str, value: &str, content_type: &str) -> Command {
+    Command::Put {
+        key: key.into(),
+        value: value.into(),
+        content_type: content_type.into(),
+        ttl_ms: 0,
+        ephemeral: false,
+        keep: false,
+        condition: Condition::Always,
+    }
+}
+
+#[test]
+fn put_without_a_type_keeps_a_boolean_from_level_9() {
+    use copycat_protocol::store::ScalarKind;
+    let type_of = |m: &Machine| m.get("flag").map(|item| item.content_type);
+    let mut m = Machine::at_level(9);
+    m.apply(&put_typed("flag", "true", "application/json"));
+    assert_eq!(m.apply(&put_typed("flag", "false", "")), Output::Put { created: false });
+    assert_eq!(type_of(&m).as_deref(), Some("application/json"));
+    let mistyped = returning(put_typed("flag", "off", ""), 1000);
+    assert_eq!(m.apply(&mistyped), Output::TypeMismatch(ScalarKind::Boolean));
+    assert_eq!(m.get("flag").map(|item| item.value), Some(b"false".to_vec()));
+    m.apply(&put_typed("flag", "off", "text/plain"));
+    m.apply(&put_typed("flag", "true", ""));
+    assert_eq!(type_of(&m).as_deref(), Some("text/plain; charset=utf-8"));
+
+    let mut m = Machine::at_level(8);
+    m.apply(&put_typed("flag", "true", "application/json"));
+    assert_eq!(m.apply(&put_typed("flag", "off", "")), Output::Put { created: false });
+    assert_eq!(type_of(&m).as_deref(), Some(""));
+}

@@ -46,7 +46,9 @@ export function writeOf(params: Params, options: PutOptions, body?: Data): Call 
     headers["content-type"] = contentType;
   }
   const ttl = duration(options.ttlMs);
-  return { params: { ...params, ttl }, body, headers, signal, write: true };
+  // `fetch` would name a type for a string, and so turn a boolean or a number into one.
+  const bytes = typeof body === "string" ? new TextEncoder().encode(body) : body;
+  return { params: { ...params, ttl }, body: bytes, headers, signal, write: true };
 }
 
 export function transactionOf(

@@ -59,7 +59,14 @@ const SUSPICIOUS_MS = 200;
 // The files with credentials are read again at this age, and when they are refused.
 const REFRESH_MS = 1000;
 // These refusals are saved under the idempotency key, so they also answer for earlier attempts.
-const SAVED = "version_mismatch lock_token_stale not_a_number key_not_found lock_held".split(" ");
+const SAVED = [
+  "version_mismatch",
+  "lock_token_stale",
+  "not_a_number",
+  "type_mismatch",
+  "key_not_found",
+  "lock_held",
+];
 
 export class Transport {
   /** The sessions and claims to end when the client closes. */

@@ -2,7 +2,7 @@
 
 use super::super::errors::{
     BACKEND, BY_PATH, CONDITIONAL, DOCUMENTS, FENCED, IMPORTS, MISSING, NO_BODY, NUMBERED, NUMBERS,
-    PAST, RAW_BODY, READ, RETURNS, TIMED,
+    PAST, RAW_BODY, READ, RETURNS, TIMED, TYPED,
 };
 use super::{ANY, JSON, LINES, OF_COMMAND, Operation, TEXT, bytes, shape, text};
 use crate::routes::{kv, post};
@@ -12,8 +12,10 @@ const WRITE: &[&str] =
     &["If-Match", "If-None-Match", "Copycat-Session", "Copycat-Sequence", "Idempotency-Key"];
 
 const PUT: &str = "The body is the value, at most 1 MiB, and its `Content-Type` is kept. The type \
-                   that curl sends for forms counts as none: `text/plain; charset=utf-8` if the \
-                   value is UTF-8, else `application/octet-stream`.";
+                   that curl sends for forms counts as none. Without a type, a key that is a \
+                   boolean or a number stays one, and another value is refused. Any other key \
+                   becomes `text/plain; charset=utf-8` if the value is UTF-8, else \
+                   `application/octet-stream`.";
 const IMPORT: &str = "With `format`, it atomically gives each key of the body its value and media \
                       type, and no TTL. Keys that are so already are not written. The body may \
                       have 4 MiB, 100,000 keys and 64 levels of nesting. With `key`, the \
@@ -46,7 +48,7 @@ fn put(path: &'static str, id: &'static str, result: Value) -> Operation {
         .answers(200, "The key was changed, or the import is done.", vec![(JSON, result)])
         .answers(201, "The key was created.", vec![(JSON, shape("Written"))])
         .stamped(&["Copycat-Event-Index", "ETag", "Location"])
-        .fails(&[BACKEND, TIMED, NUMBERED, FENCED, CONDITIONAL, RAW_BODY, RETURNS])
+        .fails(&[BACKEND, TIMED, NUMBERED, FENCED, CONDITIONAL, RAW_BODY, RETURNS, TYPED])
 }
 
 /// Returns what the result of an addition or of a new lifetime can be.

@@ -13,6 +13,14 @@ fn typed(value: &str, content_type: &str, ttl_ms: u64) -> KeyCommand {
     command
 }
 
+/// Returns a put with a media type, as each import over HTTP has.
+fn put(key: &str, bytes: usize) -> KeyCommand {
+    let mut command = super::put(key, bytes);
+    let KeyCommand::Put { content_type, .. } = &mut command else { unreachable!() };
+    *content_type = "text/plain".into();
+    command
+}
+
 impl Logged {
     fn put_ephemeral(&mut self, key: &str) {
         self.entry(Kind::Register, &registration(Limits { events: 9, event_bytes: 999 }, 0));

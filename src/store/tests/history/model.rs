@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::{Listed, Scan};
+use copycat_protocol::store::limits::default_type;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -53,7 +54,7 @@ impl Model {
         };
         let kind = if old.is_some() { ChangeKind::Replaced } else { ChangeKind::Created };
         let (version, created_index) = (index, old.map_or(index, |old| old.created_index));
-        let (key, content_type) = (key.to_vec(), String::new());
+        let (key, content_type) = (key.to_vec(), default_type(&value).into());
         let item = Item { key, value, content_type, version, created_index, ttl_ms: 0, session: 0 };
         state.insert(item.key.clone(), item.clone());
         self.changes.push((index, kind, item));

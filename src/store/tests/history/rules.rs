@@ -120,7 +120,8 @@ fn history_that_meets_a_bound_exactly_stays() {
         (memory(5796), 4),
         (memory(5795), 3),
     ] {
-        let mut m = Logged::new();
+        // At this level, its puts get no media type.
+        let mut m = Logged::at_level(8);
         m.extended(&bound);
         m.overwrite(9);
         assert_eq!(m.summary().changes, changes, "{bound:?}");

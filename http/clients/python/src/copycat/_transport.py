@@ -30,7 +30,10 @@ _LONGEST_WAIT = 5.0
 # httpx lets some TLS errors through unwrapped.
 FAILURES = (httpx.RequestError, ssl.SSLError)
 # These refusals are saved under the idempotency key, so they also answer for earlier attempts.
-_SAVED = {"version_mismatch", "lock_token_stale", "not_a_number", "key_not_found", "lock_held"}
+_SAVED = {
+    "version_mismatch", "lock_token_stale", "not_a_number", "type_mismatch", "key_not_found",
+    "lock_held",
+}
 
 
 class Reply(NamedTuple):
