@@ -10,7 +10,9 @@ use copycat_protocol::locks::LOCK_VALUE_BYTES;
 use http_body_util::BodyExt;
 use std::error::Error;
 
-pub(crate) use copycat_protocol::store::limits::{CONTENT_TYPE_BYTES, default_type, is_content_type};
+pub(crate) use copycat_protocol::store::limits::{
+    CONTENT_TYPE_BYTES, default_type, is_content_type,
+};
 
 /// Reads a value, which is the whole body of a request.
 pub(crate) async fn read_value(

@@ -53,6 +53,10 @@ pub(crate) struct AddDone {
     key_encoding: Option<Encoding>,
     /// The sum, which is the key's value now.
     value: i64,
+    /// The time until the key expires, if it has a TTL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    expires_in_ms: Option<u64>,
     /// The index of the key's last change: this one.
     version: u64,
 }
@@ -329,7 +333,7 @@ fn delete<'a>(key: &[u8], version: Option<u64>, before: Option<&'a [Item]>) -> D
 
 fn add(key: &[u8], value: i64, version: u64) -> AddDone {
     let (key, key_encoding) = owned(key);
-    AddDone { key, key_encoding, value, version }
+    AddDone { key, key_encoding, value, expires_in_ms: None, version }
 }
 
 /// Returns the results of a transaction's operations.
@@ -394,6 +398,10 @@ impl<'a> CommandOutput<'a> {
                 Self::Delete(delete(names.key(), *version, before))
             }
             backend::Output::Added { value } => Self::Add(add(names.key(), *value, index)),
+            &backend::Output::AddedExpiring { value, expires_in_ms } => Self::Add(AddDone {
+                expires_in_ms: Some(expires_in_ms),
+                ..add(names.key(), value, index)
+            }),
             backend::Output::Created { key } => Self::Create(put(key, true, None, index)),
             backend::Output::Touched { version } => {
                 let (key, key_encoding) = owned(names.key());

@@ -86,15 +86,19 @@ pub(crate) struct Added<'a> {
     key_encoding: Option<Encoding>,
     /// The sum, which is the key's value now.
     value: i64,
+    /// The time until the key expires, if it has a TTL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    expires_in_ms: Option<u64>,
     /// The index of the key's last change: this one.
     version: u64,
     index: u64,
 }
 
 impl<'a> Added<'a> {
-    pub(crate) fn new(bytes: &'a [u8], value: i64, index: u64) -> Self {
+    pub(crate) fn new(bytes: &'a [u8], value: i64, expires_in_ms: Option<u64>, index: u64) -> Self {
         let (key, key_encoding) = text::key(bytes);
-        Self { key, key_encoding, value, version: index, index }
+        Self { key, key_encoding, value, expires_in_ms, version: index, index }
     }
 }
 

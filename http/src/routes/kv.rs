@@ -15,8 +15,8 @@ use crate::json::decode::{read_bytes, returning};
 use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
-use copycat_protocol::format::Feature;
 use axum::response::{IntoResponse, Response};
+use copycat_protocol::format::Feature;
 
 /// The parameters of `/v1/kv/{key}`.
 pub(crate) const PUT: &[&str] =

@@ -64,7 +64,11 @@ pub(super) async fn change(
     let answer = answer.map_err(|problem| conditions::explained(problem, &parts.headers))?;
     let (version, mut response) = match answer.output {
         Output::Added { value } => {
-            let body = json::Added::new(&key, value, answer.index);
+            let body = json::Added::new(&key, value, None, answer.index);
+            (answer.index, json::response(StatusCode::OK, &body))
+        }
+        Output::AddedExpiring { value, expires_in_ms } => {
+            let body = json::Added::new(&key, value, Some(expires_in_ms), answer.index);
             (answer.index, json::response(StatusCode::OK, &body))
         }
         Output::Touched { version } => {

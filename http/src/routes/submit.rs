@@ -12,6 +12,7 @@ use crate::json::decode::{KEYED_READ_BYTES, READ_BYTES};
 use crate::problem::Problem;
 use axum::http::header;
 use copycat_protocol::Code;
+use copycat_protocol::format::Feature;
 use copycat_protocol::limits::Limit;
 use copycat_protocol::store::ScalarKind;
 use copycat_protocol::store::limits::{WHOLE_ITEMS, WHOLE_KEYS};
@@ -21,11 +22,12 @@ use std::time::Duration;
 /// Carries out a command. A reply that says that nothing was changed becomes an error.
 pub(super) async fn submit(
     app: &App,
-    command: Command,
+    mut command: Command,
     caller: Caller,
     timeout: Duration,
 ) -> Result<Reply<Output>, Problem> {
     app.note_command(&command);
+    ask_for_expiries(app, &mut command);
     app.meter.samples.count_keys(|need| command.needs(need));
     // The response cannot be made again, so its space is reserved first.
     let mut reserved = app.budget.answers.share();
@@ -69,6 +71,18 @@ pub(super) async fn submit(
     }
 }
 
+/// Lets each addition return the time until its key expires.
+fn ask_for_expiries(app: &App, command: &mut Command) {
+    match command {
+        Command::Add { .. } if app.uses(Feature::CounterTtls) => {
+            *command = Command::Returning { command: Box::new(command.clone()), max_bytes: 0 };
+        }
+        Command::Batch(parts) => parts.iter_mut().for_each(|part| ask_for_expiries(app, part)),
+        Command::Guarded { command, .. } => ask_for_expiries(app, command),
+        _ => {}
+    }
+}
+
 /// Returns the output of a command, and what the keys were before if the caller asked for that.
 pub(super) fn returned(output: &Output) -> (&Output, Option<&[Item]>) {
     match output {
@@ -83,7 +97,7 @@ fn reads(command: &Command) -> bool {
         Command::Transaction { then, otherwise, .. } => {
             then.iter().chain(otherwise).any(Operation::reads)
         }
-        Command::Returning { .. } => true,
+        Command::Returning { max_bytes, .. } => *max_bytes > 0,
         Command::Batch(commands) => commands.iter().any(reads),
         Command::Guarded { command, .. } => reads(command),
         _ => false,

@@ -12,9 +12,9 @@ use copycat_http::{
     Reply, Report, SegmentView, ServerView, SessionPage, SessionView, Setting, SettingsView,
     SnapshotTaken, SnapshotView, Stages, Unanswered, serve,
 };
+use copycat_protocol::OLDEST_LEVEL;
 use copycat_protocol::layout::Layout;
 use copycat_protocol::limits::Limit;
-use copycat_protocol::OLDEST_LEVEL;
 use copycat_runtime::meter::{Meter, Slots};
 use futures_lite::{StreamExt, stream};
 use serde_json::{Value, json};

@@ -20,7 +20,7 @@ pub(in crate::cli) struct Add {
     /// Number to add
     #[arg(allow_negative_numbers = true)]
     by: i64,
-    /// Time after which the key is deleted if this creates it; an existing key keeps its own
+    /// Time after which the key is deleted, unless it has a TTL or a session already
     #[arg(long, value_parser = duration)]
     ttl: Option<Duration>,
     #[command(flatten)]

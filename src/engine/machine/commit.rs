@@ -1,6 +1,7 @@
 //! The input of a state machine's callbacks, and the operations that they may use.
 
 use super::principals::{Principal, Principals};
+use super::timers::Timers;
 use crate::sessions::{CommandName, Published, Sessions};
 use copycat_protocol::access::{ANONYMOUS, AccessError, Right, Space, TokenId};
 use copycat_protocol::{Index, Payload, SessionId, Settings};
@@ -115,6 +116,8 @@ pub struct Context<E> {
     pub(super) let_go: Vec<Index>,
     /// See [`command_start`](Self::command_start).
     pub(super) command_start: u32,
+    /// The timers, without what the entry being applied has scheduled or cancelled.
+    pub(super) timers: Timers,
     pub(super) scheduled: Vec<Timer>,
     pub(super) cancelled: Vec<TimerId>,
     /// The events of the entry being applied, by session.
@@ -158,6 +161,7 @@ impl<E> Context<E> {
             retained: Vec::new(),
             let_go: Vec::new(),
             command_start: 0,
+            timers: Timers::default(),
             scheduled: Vec::new(),
             cancelled: Vec::new(),
             published: BTreeMap::new(),
@@ -302,6 +306,14 @@ impl<E> Context<E> {
         data.splice(..0, interval.to_le_bytes());
         self.scheduled.push(Timer { id, due: first, data });
         id
+    }
+
+    /// Returns the log time at which a timer fires next, unless it has fired or was cancelled.
+    #[must_use]
+    pub fn due(&self, timer: TimerId) -> Option<u64> {
+        let scheduled = || self.scheduled.iter().rev().find(|new| new.id == timer);
+        let due = self.timers.due_of(timer).or_else(|| Some(scheduled()?.due))?;
+        (!self.cancelled.contains(&timer)).then_some(due)
     }
 
     /// Cancels a timer. Does nothing if it has fired or never existed.

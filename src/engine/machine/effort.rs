@@ -31,7 +31,7 @@ impl<M: StateMachine> Executor<M> {
         if self.next_due().is_none_or(|due| due > entry.time) {
             return own.min(GREAT_EFFORT);
         }
-        let timers = self.timers.iter().take_while(|timer| timer.due <= entry.time);
+        let timers = self.context.timers.iter().take_while(|timer| timer.due <= entry.time);
         total_effort(timers.map(|timer| self.machine.effort(Task::Timer(&timer))).chain([own]))
     }
 }

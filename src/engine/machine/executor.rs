@@ -13,7 +13,6 @@ use super::Notice;
 use super::commit::{Commit, Context, Later, TimerId, Topic};
 use super::live::{Live, Origin};
 use super::principals::{Principal, changed_access};
-use super::timers::Timers;
 use super::values::ValueReader;
 use super::{Codec, CompactionMode, StateMachine};
 use crate::consensus::membership::configuration::Configuration;
@@ -103,7 +102,6 @@ pub struct Executor<M: StateMachine> {
     pub(super) origins: OrdMap<Index, Origin>,
     /// True if the machine is frozen for snapshots, and not rebuilt from held entries.
     pub(super) freezes: bool,
-    pub(super) timers: Timers,
     /// See [`rules_changed`](Self::rules_changed).
     pub(super) rules_changed: Index,
     pub(super) digest: u32,
@@ -143,7 +141,6 @@ impl<M: StateMachine> Executor<M> {
             released: SmallVec::new(),
             unheld: Vec::new(),
             origins: OrdMap::new(),
-            timers: Timers::default(),
             rules_changed: 0,
             digest: 0,
             digests: VecDeque::new(),
@@ -230,12 +227,12 @@ impl<M: StateMachine> Executor<M> {
 
     /// Returns the log time at which a timer fires, unless it has fired or was cancelled.
     pub fn due(&self, timer: TimerId) -> Option<u64> {
-        self.timers.due_of(timer)
+        self.context.timers.due_of(timer)
     }
 
     /// Returns a function that tells how many milliseconds a timer has left in the present state.
     pub fn times_left(&self) -> impl Fn(TimerId) -> u64 + Send + use<M> {
-        let (timers, time) = (self.timers.clone(), self.time());
+        let (timers, time) = (self.context.timers.clone(), self.time());
         move |timer| timers.due_of(timer).map_or(0, |due| due.saturating_sub(time))
     }
 
@@ -265,12 +262,12 @@ impl<M: StateMachine> Executor<M> {
 
     /// Returns the log time at which the next timer is due.
     pub fn next_due(&self) -> Option<u64> {
-        self.timers.next_due()
+        self.context.timers.next_due()
     }
 
     /// Returns whether a timer is due later than `after`, and no later than `through`, in log time.
     pub fn is_due(&self, after: u64, through: u64) -> bool {
-        self.timers.is_due(after, through)
+        self.context.timers.is_due(after, through)
     }
 
     /// Applies the next entry.
@@ -500,7 +497,7 @@ impl<M: StateMachine> Executor<M> {
     /// Fires the timers that are due. A timer that is scheduled by one of them for now or earlier
     /// fires as well, so their number is bounded only by the machine.
     fn fire(&mut self) {
-        while let Some(timer) = self.timers.take_due(self.time) {
+        while let Some(timer) = self.context.timers.take_due(self.time) {
             self.machine.timer(timer, &mut self.context);
             self.settle();
         }
@@ -510,6 +507,7 @@ impl<M: StateMachine> Executor<M> {
     pub(super) fn settle(&mut self) {
         let at = self.context.index();
         let Context {
+            timers,
             held,
             released,
             retained,
@@ -549,11 +547,11 @@ impl<M: StateMachine> Executor<M> {
         }
         for timer in scheduled.drain(..) {
             note(b's', timer.due);
-            self.timers.insert(timer.id, timer.due, &timer.data);
+            timers.insert(timer.id, timer.due, &timer.data);
         }
         for id in cancelled.drain(..) {
             note(b'c', id);
-            self.timers.cancel(id);
+            timers.cancel(id);
         }
         for (Later { session, index, name }, output) in answers.drain(..) {
             digest = crc32c::crc32c_append(digest, &output);

@@ -286,7 +286,7 @@ impl<M: StateMachine> Executor<M> {
             digests: self.digests.clone(),
             live: self.live.clone(),
             checks_references: !planted_here!(self.context, ValueOutlivesSegment),
-            timers: if planted { Timers::default() } else { self.timers.clone() },
+            timers: if planted { Timers::default() } else { self.context.timers.clone() },
             sessions: self.context.sessions.freeze(),
             writers: self.context.sessions.keys.writers.clone(),
             session_offset: self.context.sessions.offset,
@@ -364,7 +364,7 @@ impl<M: StateMachine> Executor<M> {
         self.context.turn_to(applied, time);
         self.context.next_timer = next_timer;
         self.context.settings = settings;
-        (self.live, self.timers, self.digests) = (live, timers, digests);
+        (self.live, self.context.timers, self.digests) = (live, timers, digests);
         Ok(())
     }
 

@@ -186,7 +186,7 @@ impl<M: StateMachine> Driven<M> {
 
     /// Returns the scheduled timers in the order in which they fire.
     pub fn timers(&self) -> Vec<Timer> {
-        self.executor.timers.iter().collect()
+        self.executor.context.timers.iter().collect()
     }
 
     /// Returns the indexes of the entries that the machine holds, in order.

@@ -86,6 +86,8 @@ rules! {
     9 {
         /// A put without a media type keeps a boolean or a number what it is.
         KeptTypes,
+        /// An addition gives its TTL to a counter that has none, and can return the time left.
+        CounterTtls,
     }
 }
 

@@ -110,6 +110,7 @@ spellings! {
         32 => Imported(result),
         33 => WaiterRemoved,
         34 => TypeMismatch(kind),
+        35 => AddedExpiring { value, expires_in_ms },
         EXTENDED 0 => Done,
         EXTENDED 1 => TooManyQuotas,
         EXTENDED 2 => Undone(undone),

@@ -180,6 +180,13 @@ pub enum Output {
     /// Nothing was changed, since the put names no media type, and its value is not of the kind
     /// that the key has.
     TypeMismatch(ScalarKind),
+    /// The sum was stored in a key with a TTL, by an addition within `Returning`.
+    AddedExpiring {
+        /// The new value.
+        value: i64,
+        /// The time until the key expires.
+        expires_in_ms: u64,
+    },
 }
 
 /// A kind of value that a put without a media type does not turn into a string.

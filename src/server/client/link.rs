@@ -194,7 +194,8 @@ impl Search {
                 (Welcome::Version(version), ..) => {
                     let text = format!(
                         "it speaks version {version} of the client protocol, this client version \
-                         {}", wire::VERSION
+                         {}",
+                        wire::VERSION
                     );
                     return Err(io::Error::other(text));
                 }

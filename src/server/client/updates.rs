@@ -180,8 +180,7 @@ pub struct Add<'a> {
 }
 
 impl Add<'_> {
-    /// Deletes the key after this time if the request creates it. An existing key keeps its
-    /// lifetime.
+    /// Deletes the key after this time, unless it has a TTL or a session already.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl_ms = milliseconds(ttl);
         self

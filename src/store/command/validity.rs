@@ -112,6 +112,7 @@ impl Sums {
                 matches!(
                     **command,
                     C::Put { .. }
+                        | C::Add { .. }
                         | C::Delete { .. }
                         | C::DeletePrefix { .. }
                         | C::DeleteRange { .. }

@@ -150,7 +150,18 @@ impl Store {
                 output: Box::new(output),
                 items: before.iter().map(|it| self.item(it)).collect(),
             },
+            Output::Added { value }
+                if let Command::Add { key, .. } = command
+                    && let Some(expires_in_ms) = self.expires_in(key, context) =>
+            {
+                Output::AddedExpiring { value, expires_in_ms }
+            }
             output => output,
         }
+    }
+
+    fn expires_in(&self, key: &[u8], context: &Context<Event>) -> Option<u64> {
+        let timer = self.keys.get(key)?.meta().expiry?.timer;
+        Some(context.due(timer)?.saturating_sub(context.time()))
     }
 }

@@ -141,7 +141,11 @@ mod tests {
             ("2020-01-01", YAML, "soon", Ok(TEXT)),
             ("a: 1", YAML, "b", Ok(TEXT)),
         ] {
-            assert_eq!(replacing(old.as_bytes(), old_type, new.as_bytes()), expected, "{old} {new}");
+            assert_eq!(
+                replacing(old.as_bytes(), old_type, new.as_bytes()),
+                expected,
+                "{old} {new}"
+            );
         }
         assert_eq!(replacing(b"1", JSON, b"\xff"), Err(Number));
         assert_eq!(replacing(b"1", TEXT, b"\xff"), Ok("application/octet-stream"));

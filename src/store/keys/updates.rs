@@ -2,6 +2,7 @@
 
 use super::puts;
 use crate::{Context, Event, Keys, Life, Meta, Output, Store, Value, expiry};
+use copycat_protocol::format::Feature;
 
 /// The media type of a number that a command creates.
 pub(crate) const NUMBER: &str = "text/plain; charset=utf-8";
@@ -36,7 +37,7 @@ pub(crate) fn sum(keys: &Keys, key: &[u8], by: i64) -> Result<i64, Output> {
 
 impl Store {
     /// Stores a number. A key that exists keeps everything but its value; a new one gets this
-    /// lifetime.
+    /// lifetime, and so does one that would otherwise stay for ever.
     pub(crate) fn put_number(
         &mut self,
         key: &[u8],
@@ -45,7 +46,13 @@ impl Store {
         context: &mut Context<Event>,
     ) {
         let (content_type, life, session) = match self.keys.get(key) {
-            Some(there) => (there.content_type().to_string(), Life::Kept, there.meta().session),
+            Some(there) => {
+                let Meta { expiry, session, .. } = there.meta();
+                let is_permanent = expiry.is_none() && session == 0;
+                let gets_ttl = is_permanent && Feature::CounterTtls.is_in(context.level());
+                let life = if gets_ttl { Life::New(ttl_ms) } else { Life::Kept };
+                (there.content_type().to_string(), life, session)
+            }
             None => (NUMBER.to_string(), Life::New(ttl_ms), 0),
         };
         // The value is small, so a snapshot never looks for it in the log.

@@ -136,7 +136,14 @@ pub(crate) struct Plan<'a> {
 impl<'a> Plan<'a> {
     /// Begins the plan of a command that has this many puts.
     pub(crate) fn new(store: &'a Store, index: Option<u64>, puts: u32, level: u32) -> Self {
-        Self { store, index, level, writes: BTreeMap::new(), created: u32::from(puts > 1), claims: 0 }
+        Self {
+            store,
+            index,
+            level,
+            writes: BTreeMap::new(),
+            created: u32::from(puts > 1),
+            claims: 0,
+        }
     }
 
     pub(crate) fn write(&mut self, key: Cow<'a, [u8]>, mut weight: Weight, is_certain: bool) {
@@ -284,8 +291,11 @@ mod tests {
     fn full_store_still_takes_claims_up_to_their_share() {
         let mut store = Store::default();
         store.sizes.weight.memory = u64::from(u32::MAX);
-        let fits =
-            |claims| Plan { claims, ..Plan::new(&store, None, 0, copycat_engine::LEVEL) }.check(Some(20_480)).is_ok();
+        let fits = |claims| {
+            Plan { claims, ..Plan::new(&store, None, 0, copycat_engine::LEVEL) }
+                .check(Some(20_480))
+                .is_ok()
+        };
         assert_eq!([10, 11].map(fits), [true, false]);
     }
 }

@@ -275,3 +275,34 @@ fn put_without_a_type_keeps_a_boolean_from_level_9() {
     assert_eq!(m.apply(&put_typed("flag", "off", "")), Output::Put { created: false });
     assert_eq!(type_of(&m).as_deref(), Some(""));
 }
+
+#[test]
+fn sum_gives_its_ttl_to_a_permanent_counter_from_level_9() {
+    let add = |key: &str| Command::Add {
+        key: key.into(),
+        by: 1,
+        ttl_ms: 500,
+        condition: Condition::Always,
+    };
+    let mut m = Machine::at_level(8);
+    m.put("n", "0", Condition::Always);
+    m.apply(&add("n"));
+    assert_eq!(m.get("n").map(|item| item.ttl_ms), Some(0));
+
+    let mut m = Machine::at_level(9);
+    m.put("n", "0", Condition::Always);
+    let counted = returning(add("n"), 0);
+    assert_eq!(m.apply(&counted), Output::AddedExpiring { value: 1, expires_in_ms: 500 });
+    m.pass(400);
+    assert_eq!(m.apply(&counted), Output::AddedExpiring { value: 2, expires_in_ms: 100 });
+    m.pass(100);
+    assert_eq!(m.get("n"), None);
+
+    let session = m.session();
+    let mut ephemeral = put_typed("mine", "0", "");
+    if let Command::Put { ephemeral, .. } = &mut ephemeral {
+        *ephemeral = true;
+    }
+    m.apply_of(session, &ephemeral);
+    assert_eq!(m.apply(&returning(add("mine"), 0)), Output::Added { value: 1 });
+}

@@ -452,8 +452,7 @@ mod tests {
         let text = serde_json::to_vec(&sent).expect("JSON");
         let read = crate::json::parse(&text, 32).expect("the same shapes");
         let (config, read_bytes) = (HttpConfig::default(), decode::READ_BYTES);
-        let bounds =
-            decode::Bounds { config: &config, session: true, read_bytes };
+        let bounds = decode::Bounds { config: &config, session: true, read_bytes };
         assert_eq!(decode::batch(read, bounds).expect("within the limits"), command);
     }
 

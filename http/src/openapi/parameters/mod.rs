@@ -164,7 +164,7 @@ fn of_keys(name: &str, operation: &str) -> Option<Meaning> {
         ("touch", _) => ("Sets the key to expire `ttl` from now, and keeps its value.", flag()),
         ("ttl", "change_key") => (
             "With `touch`, how long the key lives from now on, at least 1ms. With `add`, how long \
-             it lives if this creates it.",
+             it lives if it is new, or has neither a TTL nor a session.",
             duration(),
         ),
         ("prefix", _) => (

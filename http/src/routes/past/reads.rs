@@ -148,9 +148,9 @@ async fn versions(
     let (limit, values) = (paging::limit(params)?, scan::wants_values(params)?);
     let (cursor, read) = (params.number("cursor")?, params.read(headers)?);
     let query = Versions { range, cursor, limit, values, only_deleted };
-    let author = params.bytes("author").map(|name| {
-        json::auth::token_name("author", String::from_utf8_lossy(name).into())
-    });
+    let author = params
+        .bytes("author")
+        .map(|name| json::auth::token_name("author", String::from_utf8_lossy(name).into()));
     let author = author.transpose()?;
     let first = read_versions(app, (query.clone(), author.clone()), read).await?;
     let ((versions, next, oldest), from) = first.split();

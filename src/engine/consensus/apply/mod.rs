@@ -62,11 +62,10 @@ impl Engine {
                 self.cold.lent = index;
                 return Ok(false);
             }
-            let applied =
-                match executor_slot::apply(executor, entry, recent.and_then(shared)) {
-                    Ok(applied) => applied,
-                    Err(error) => return Err(self.distrust(error)),
-                };
+            let applied = match executor_slot::apply(executor, entry, recent.and_then(shared)) {
+                Ok(applied) => applied,
+                Err(error) => return Err(self.distrust(error)),
+            };
             if let RoleState::Leader(leader) = &mut self.role {
                 leader.expiry.note_applied(&entry, executor.sessions(), self.clock.last().0);
             }

@@ -75,7 +75,14 @@ impl Engine {
             }
         }
         let repair = Repair {
-            damage, term, expected, step_at: now, keys: None, is_given_up: false, searched: 0 };
+            damage,
+            term,
+            expected,
+            step_at: now,
+            keys: None,
+            is_given_up: false,
+            searched: 0,
+        };
         entries.entry(index).or_insert(repair);
     }
 

@@ -128,7 +128,7 @@ impl Engine {
                 Ok(mode as u8)
             }
             Submit::Access(change) if change.is_valid() => {
-                self.require_level(change.level())?;
+                self.require_level(crate::OLDEST_LEVEL)?;
                 Ok(MODE)
             }
             Submit::Access(_) | Submit::By(..) => Err(Refusal::Malformed.into()),

@@ -182,6 +182,7 @@ pub enum Command {
         limit: u64,
     },
     /// Executes a put or a removal of one or several keys, and returns what the keys were before.
+    /// For an addition, it returns the time until the key expires.
     Returning {
         /// The command to execute.
         command: Box<Command>,
