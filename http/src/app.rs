@@ -12,6 +12,7 @@ use axum::extract::FromRequestParts;
 use axum::http::HeaderValue;
 use axum::http::request::Parts;
 use copycat_protocol::Code;
+use copycat_protocol::access::Right;
 use copycat_protocol::access::{Bearer, Need};
 use copycat_protocol::audit::Subjects;
 use copycat_protocol::format::Feature;
@@ -52,6 +53,13 @@ impl App {
     /// Returns whether the cluster uses the level of a feature.
     pub(crate) fn uses(&self, feature: Feature) -> bool {
         feature.is_in(self.backend.used_level())
+    }
+
+    /// Returns whether the caller may read all keys that a range can have.
+    pub(crate) fn may_read_all(&self, range: &KeyRange) -> bool {
+        let Some(token) = &self.token else { return true };
+        let (access, time) = self.backend.auth().table();
+        access.rights(token.id, time).is_ok_and(|may| may.check_range(range, Right::Read).is_ok())
     }
 
     /// Creates the state for callers without a token.

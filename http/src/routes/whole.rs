@@ -29,6 +29,8 @@ pub(super) struct Pages {
     listing: Listing,
     view: Option<Box<dyn KeyView>>,
     read: Read,
+    /// True if the caller's rights hid a part of the range when the list began.
+    was_partial: bool,
     /// The reply of the first page.
     pub(super) from: Reply<()>,
 }
@@ -52,7 +54,8 @@ impl Pages {
         from.index = view.as_ref().map_or(from.index, |view| view.index());
         listing.1 = At::Index(from.index);
         let first = first.filter(|first| first.from.index == from.index);
-        Ok((Arc::new(Self { app, listing, view, read, from }), first))
+        let was_partial = !app.may_read_all(&listing.0.range);
+        Ok((Arc::new(Self { app, listing, view, read, was_partial, from }), first))
     }
 
     pub(super) fn start(&self) -> Position {
@@ -94,7 +97,11 @@ impl Pages {
             text.push(b'\n');
         }
         if next.is_none() {
-            text.extend(json::line(&json!({ "end": true, "index": from.index })));
+            let mut end = json!({ "end": true, "index": from.index });
+            if self.was_partial || !self.app.may_read_all(&self.listing.0.range) {
+                end["partial"] = true.into();
+            }
+            text.extend(json::line(&end));
         }
         Part { text, next: next.map(|key| (Some(key), from.index)) }
     }

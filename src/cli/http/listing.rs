@@ -7,7 +7,6 @@ use super::range;
 use crate::cli::Failure;
 use crate::cli::http::range::PATH;
 use crate::cli::output::items::shown;
-use crate::cli::output::out;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
@@ -104,6 +103,8 @@ pub(in crate::cli) struct Listing<'a> {
     lines: Lines,
     /// The index of the state.
     pub(in crate::cli) index: u64,
+    /// True once the end has said that the caller may not read all of the range.
+    pub(in crate::cli) is_partial: bool,
 }
 
 fn stream(answer: Answer, at: Option<u64>) -> Result<(u64, Lines), Failure> {
@@ -120,7 +121,13 @@ impl<'a> Listing<'a> {
         answer: Answer,
     ) -> Result<Self, Failure> {
         let (index, lines) = stream(answer, wanted.at)?;
-        Ok(Self { client, rest: Wanted { at: Some(index), ..wanted }, lines, index })
+        Ok(Self {
+            client,
+            rest: Wanted { at: Some(index), ..wanted },
+            lines,
+            index,
+            is_partial: false,
+        })
     }
 
     /// Returns an item or the end marker, or else the reason why the stream broke.
@@ -141,9 +148,7 @@ impl<'a> Listing<'a> {
         while self.rest.limit != Some(0) {
             match self.line() {
                 Ok(line) if line["end"] == true => {
-                    if line["index"] != self.index {
-                        out::note("warning: the keys may be of several states: finish the upgrade");
-                    }
+                    self.is_partial = line["partial"] == true;
                     self.rest.limit = Some(0);
                 }
                 Ok(item) => {

@@ -1,5 +1,6 @@
 //! Exports as a configuration file, or as a folder of files.
 
+use super::lines::{Items, warn_if_partial};
 use super::{Export, create};
 use crate::cli::Failure;
 use crate::cli::commands::import::files::Kind as Imported;
@@ -184,10 +185,10 @@ impl Export {
         &self,
         kind: Kind,
         index: u64,
-        mut next: impl FnMut() -> Result<Option<Value>, Failure>,
+        mut source: impl Items,
     ) -> Result<(), Failure> {
         let (mut keys, mut left_out, skip) = (0, 0, self.prefix.len());
-        let items = std::iter::from_fn(|| next().transpose()).filter(|item| {
+        let items = std::iter::from_fn(|| source.next().transpose()).filter(|item| {
             let stays = !item.as_ref().is_ok_and(|it| !it["session"].is_null());
             *if stays { &mut keys } else { &mut left_out } += 1;
             stays
@@ -196,9 +197,11 @@ impl Export {
         self.check_keys(u64::from(items.peek().is_some()))?;
         if kind == Kind::Dir {
             write_folder(&self.file, items, skip)?;
+            warn_if_partial(&source);
             return self.report(index, keys, left_out);
         }
         let text = document(kind, &items.collect::<Result<Vec<_>, _>>()?, skip)?;
+        warn_if_partial(&source);
         if self.file == Path::new("-") {
             out::raw(text.as_bytes())?;
         } else {

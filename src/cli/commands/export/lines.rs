@@ -1,9 +1,10 @@
 //! The lines of an export: one for each key, the last of which says that the export is complete.
 
 use crate::cli::Failure;
-use crate::cli::http::listing;
+use crate::cli::http::listing::{self, Listing};
 use crate::cli::input::JSON_BYTES;
 use crate::cli::output::ahead::Sink;
+use crate::cli::output::out;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -62,6 +63,38 @@ fn end(keys: u64, prefix: &[u8]) -> Value {
     }
 }
 
+/// The keys of an export, in order.
+pub(super) trait Items {
+    fn next(&mut self) -> Result<Option<Value>, Failure>;
+
+    /// Returns, after the last key, whether the caller's rights may have hidden others.
+    fn is_partial(&self) -> bool {
+        false
+    }
+}
+
+impl<F: FnMut() -> Result<Option<Value>, Failure>> Items for F {
+    fn next(&mut self) -> Result<Option<Value>, Failure> {
+        self()
+    }
+}
+
+impl Items for Listing<'_> {
+    fn next(&mut self) -> Result<Option<Value>, Failure> {
+        Listing::next(self)
+    }
+
+    fn is_partial(&self) -> bool {
+        self.is_partial
+    }
+}
+
+pub(super) fn warn_if_partial(items: &impl Items) {
+    if items.is_partial() {
+        out::note("warning: this export lacks the keys that your token may not read");
+    }
+}
+
 /// The progress of an export.
 #[derive(Default)]
 pub(super) struct Lines {
@@ -100,7 +133,7 @@ impl Lines {
     pub(super) fn write(
         mut self,
         prefix: &[u8],
-        mut next: impl FnMut() -> Result<Option<Value>, Failure>,
+        mut items: impl Items,
         to: Sink<'_>,
     ) -> Result<(u64, u64), Failure> {
         let style = ProgressStyle::with_template("{spinner} {pos} keys, {per_sec}");
@@ -108,7 +141,7 @@ impl Lines {
             .with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
         let mut pass = |put: Option<Value>| put.map_or(Ok(()), |put| to(line(put).as_bytes()));
         let mut left_out = 0;
-        while let Some(item) = next().inspect_err(|_| drop(pass(self.held.take())))? {
+        while let Some(item) = items.next().inspect_err(|_| drop(pass(self.held.take())))? {
             let Some(put) = put(&item) else {
                 left_out += 1;
                 continue;
@@ -120,7 +153,11 @@ impl Lines {
         bar.finish_and_clear();
         if let Some(last) = &mut self.held {
             last["end"] = end(self.keys, prefix);
+            if items.is_partial() {
+                last["end"]["partial"] = true.into();
+            }
         }
+        warn_if_partial(&items);
         pass(self.held).map(|()| (self.keys, left_out))
     }
 }

@@ -233,18 +233,18 @@ impl Export {
         }
         let (client, prefix) = (self.target.client(), self.prefix.as_bytes());
         if let Some(kind) = self.format {
-            let mut listing = self.start(&client, self.at.index(&client)?)?;
-            return self.write_as(kind, listing.index, || listing.next());
+            let listing = self.start(&client, self.at.index(&client)?)?;
+            return self.write_as(kind, listing.index, listing);
         }
         if self.file == Path::new("-") {
             if self.resume {
                 return Err(Failure::with_code("--resume needs a file that it can continue", 2));
             }
-            let mut listing = self.start(&client, self.at.index(&client)?)?;
-            let (keys, left_out) =
-                ahead::write(|to| Lines::default().write(prefix, || listing.next(), to))?;
+            let listing = self.start(&client, self.at.index(&client)?)?;
+            let index = listing.index;
+            let (keys, left_out) = ahead::write(|to| Lines::default().write(prefix, listing, to))?;
             self.check_keys(keys)?;
-            return self.report(listing.index, keys, left_out);
+            return self.report(index, keys, left_out);
         }
         let place = self.file.display();
         let failed = |e: std::io::Error| Failure::new(format!("{place}: {e}"));
@@ -274,10 +274,9 @@ impl Export {
             return Err(Failure::with_code(text, 2));
         }
         let state = part.with_added_extension("state");
-        let written = self.rest(&client, &mut file, &mut done, &state).and_then(|mut listing| {
+        let written = self.rest(&client, &mut file, &mut done, &state).and_then(|listing| {
             let (index, mut to) = (listing.index, BufWriter::new(&file));
-            let next = || listing.next();
-            let counts = done.write(prefix, next, &mut |it| to.write_all(it).map_err(failed))?;
+            let counts = done.write(prefix, listing, &mut |it| to.write_all(it).map_err(failed))?;
             self.check_keys(counts.0)?;
             to.flush().map(|()| (index, counts)).map_err(failed)
         });

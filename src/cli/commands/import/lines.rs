@@ -19,6 +19,7 @@ pub(super) fn read(mut from: impl BufRead, skip: u64, sink: Sink<'_>) -> Result<
     }
     // The lines of a list have versions. Unlike an export, a cut one is not even imported.
     let mut is_cut = false;
+    let mut is_partial = false;
     // The number of keys, and the first field `end` with the number of keys up to it.
     let (mut keys, mut end) = (0, None);
     loop {
@@ -50,12 +51,14 @@ pub(super) fn read(mut from: impl BufRead, skip: u64, sink: Sink<'_>) -> Result<
         }
         is_cut = put.remove("version").is_some();
         if put.get("end") == Some(&true.into()) && !put.contains_key("key") {
+            is_partial |= put.get("partial") == Some(&true.into());
             end.get_or_insert((Value::Bool(put.get("more") != Some(&true.into())), keys));
             continue;
         }
         keys += 1;
         if let Some(mark) = put.get("end").filter(|mark| mark.is_object()).cloned() {
             put.remove("end");
+            is_partial |= mark["partial"] == true;
             end.get_or_insert((mark, keys));
         }
         if put.remove("session").is_some_and(|session| !session.is_null()) {
@@ -72,7 +75,11 @@ pub(super) fn read(mut from: impl BufRead, skip: u64, sink: Sink<'_>) -> Result<
     if is_cut {
         return Err(Failure::new(r#"the list is incomplete: it lacks {"end":true}"#));
     }
-    Ok(Summary { extent: extent(end, keys), ..summary })
+    let extent = match is_partial {
+        true => Extent::Partial("it was exported with a token that may not read them all".into()),
+        false => extent(end, keys),
+    };
+    Ok(Summary { extent, ..summary })
 }
 
 /// Returns the extent of lines with this many keys, from their first end and its position.

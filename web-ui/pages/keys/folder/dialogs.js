@@ -7,6 +7,7 @@ import { useAsked } from "../../../lib/asked.js";
 import { html, useEffect, useMemo, useState } from "../../../lib/html.js";
 import { saveFile } from "../../../lib/incident.js";
 import { Field, Trouble } from "../../../lib/parts.js";
+import { mayAll } from "../../../lib/rights.js";
 import { Changes } from "./changes.js";
 import { sourceOf } from "./files.js";
 import { applyWhole, compared } from "./import.js";
@@ -190,6 +191,9 @@ export function Export({ prefix, onClose }) {
           ${!data && !problem && "Loading the preview…"}
         </p>
         ${data?.note && html`<p class="caution">${data.note}</p>`}
+        ${!mayAll("read", "keys", prefix) && html`
+          <p class="caution">It lacks the keys that your token may not read.</p>
+        `}
         <p class="note">
           It has a line of JSON for each key, with its type and TTL. For nested JSON, YAML,
           variables or files, run <code>copycat export --format</code>.

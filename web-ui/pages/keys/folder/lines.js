@@ -2,14 +2,16 @@
 // missing.
 
 import { fields, named } from "../../../lib/api.js";
+import { mayAll } from "../../../lib/rights.js";
 import { contentsOf, refusal } from "./plan.js";
 
 /** Returns the lines of a folder's export. @param {any[]} items @param {string} prefix */
 export function exported(items, prefix) {
+  const partial = mayAll("read", "keys", prefix) ? undefined : true;
   return items.map((item, at) => {
     const put = { key: item.key, key_encoding: item.key_encoding, ...contentsOf(item) };
     const isLast = at === items.length - 1;
-    const end = isLast ? { keys: items.length, ...fields("prefix", prefix) } : undefined;
+    const end = isLast ? { keys: items.length, ...fields("prefix", prefix), partial } : undefined;
     return `${JSON.stringify({ ...put, end })}\n`;
   });
 }
@@ -29,6 +31,7 @@ function idOf(line) {
 function isComplete(lines, keys, prefix) {
   const last = lines.at(-1);
   if (!last || lines.find((line) => line.end !== undefined) !== last) return false;
+  if (last.partial || last.end.partial) return false;
   if (last.key === undefined) return last.more !== true && keys === lines.length - 1;
   if (keys !== lines.length || last.end?.keys !== keys) return false;
   return typeof last.end.prefix === "string" && prefix.startsWith(named(last.end, "prefix").id);
