@@ -191,6 +191,9 @@ describe("configuration", { timeout: 900_000 }, () => {
     await page.getByLabel("Delete the keys").check();
     await page.getByLabel("Or a folder").setInputFiles(join(file("big/a.json", "{"), ".."));
     await says("dialog", /creates 6 keys.*deletes 1.*a.json is stored as plain.*not atomic/s);
+    const button = page.getByRole("dialog").getByRole("button", { name: "Import", exact: true });
+    assert.ok(await button.isDisabled());
+    await page.getByLabel("Write it in steps").check();
     await confirm("Import");
     const { items } = await cluster.get(1, "/v1/kv?prefix=big/&values=none");
     assert.equal(items.map((it) => it.key.slice(4)).join(), "0,1,2,3,4,a.json");

@@ -86,7 +86,12 @@ fn import_writes_only_the_difference_in_one_entry_and_is_undone() {
 
     desk.file("a.env", format!("{many}changed=2\nnew=\x1b\n"));
     let line = ["import", &file, "--prefix", "app", "--prune"];
-    let preview = desk.0.fine(&[&line[..], &["--dry-run"]].concat());
+    let hidden = desk.0.fine(&[&line[..], &["--dry-run"]].concat());
+    assert!(hidden.starts_with("- app/changed\n+ app/changed\t2\n"), "{hidden}");
+    let hidden = desk.0.parsed(&[&line[..], &["--dry-run"]].concat());
+    let stored = &hidden["differences"][0]["from"];
+    assert!(stored["key"] == "app/changed" && stored["value"].is_null(), "{stored}");
+    let preview = desk.0.fine(&[&line[..], &["--dry-run", "--values"]].concat());
     let (differences, rest) = preview.split_once("to import only").unwrap();
     assert_eq!(
         differences,
@@ -115,14 +120,16 @@ fn import_writes_only_the_difference_in_one_entry_and_is_undone() {
 }
 
 #[test]
-fn import_that_needs_several_entries_says_so_first() {
+fn import_that_needs_several_entries_is_refused_unless_they_are_allowed() {
     let (_turn, desk) = (beside(), Desk::new(&["--json-bytes", "1500000"]));
     (0..5).for_each(|n| _ = desk.file(&format!("large/{n}"), vec![b'x'; 1_000_000]));
     let lines = (0..5).map(|n| format!("k{n}={}\n", "x".repeat(500_000)));
     let small = desk.file("small.env", String::from_iter(lines));
     for (path, prefix) in [(desk.path("large"), "l/"), (small, "s/")] {
-        let said = desk.0.run(&["import", &path, "--prefix", prefix]);
-        assert!(said.err.starts_with("warning: this import is not atomic"), "{}", said.err);
+        let line = ["import", &path, "--prefix", prefix];
+        assert!(desk.0.fails(1, &line).contains("--in-steps"));
+        assert_eq!(desk.0.fine(&["list", prefix, "--count"]), "0\n");
+        desk.0.fine(&[&line[..], &["--in-steps"]].concat());
         assert_eq!(desk.0.fine(&["list", prefix, "--count"]), "5\n");
     }
 }

@@ -22,7 +22,7 @@ fn hunks(from: &Value, to: &Value) -> Option<String> {
     Some(hunks.split_terminator('\n').map(|it| format!("  {}\n", escaped(it))).collect())
 }
 
-/// Formats the change from one item to another. Either may be null.
+/// Formats the change from one item to another. Either may be null, or lack its value.
 pub(in crate::cli) fn lines(from: &Value, to: &Value) -> String {
     let is_retyped = !from.is_null() && !to.is_null() && from["content_type"] != to["content_type"];
     let kind = |item: &Value| {
@@ -35,5 +35,6 @@ pub(in crate::cli) fn lines(from: &Value, to: &Value) -> String {
         return format!("~ {}{}{}\n{hunks}", name(to), kind(from), kind(to));
     }
     let sides = [('-', from), ('+', to)].into_iter().filter(|(_, item)| !item.is_null());
-    sides.map(|(sign, item)| format!("{sign} {}{}\n", line(item), kind(item))).collect()
+    let text = |item: &Value| if item["value"].is_null() { name(item) } else { line(item) };
+    sides.map(|(sign, item)| format!("{sign} {}{}\n", text(item), kind(item))).collect()
 }

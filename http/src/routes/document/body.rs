@@ -32,7 +32,7 @@ pub(super) struct Reading {
 }
 
 fn too_large(why: &str) -> Problem {
-    let detail = format!("{why}; nothing was imported: `copycat import` takes it in steps");
+    let detail = format!("{why}; nothing was imported: `copycat import` takes larger ones");
     Problem::new(Code::BodyTooLarge, detail)
 }
 

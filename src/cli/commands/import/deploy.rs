@@ -8,36 +8,53 @@ use crate::cli::http::answer::UNKNOWN;
 use crate::cli::http::client::Client;
 use crate::cli::output::{difference, out};
 use crate::cli::{Failure, Format};
-use serde_json::json;
+use serde_json::{Value, json};
+use std::io::{IsTerminal, stdout};
 
 /// The number of comparisons after which `--create` gives way to other writers.
 const ROUNDS: usize = 5;
 
-fn warn_of(steps: usize) {
-    if steps > 1 {
-        steps::warn(format_args!("it is too large for one entry, and takes {steps} steps"));
+/// Removes the value that a key has now, which may be a secret that no file has.
+fn hide_stored_value(difference: &mut Value) {
+    if let Some(stored) = difference["from"].as_object_mut() {
+        stored.retain(|field, _| field != "value" && field != "encoding");
     }
 }
 
 impl Import {
+    fn print_differences(&self, report: &Report) -> Result<(), Failure> {
+        let shows_values = self.values || stdout().is_terminal();
+        let differences = report.differences.iter().map(|difference| {
+            let mut tree = difference.tree();
+            if !shows_values {
+                hide_stored_value(&mut tree);
+            }
+            tree
+        });
+        if self.target.output == Format::Json {
+            let totals = json!(report).to_string();
+            let all = Vec::from_iter(differences.map(|tree| tree.to_string())).join(",");
+            let fields = totals.trim_end_matches('}');
+            return out::line(format_args!(r#"{fields},"dry_run":true,"differences":[{all}]}}"#));
+        }
+        let lines = differences.map(|tree| difference::lines(&tree["from"], &tree["to"]));
+        out::raw(lines.collect::<String>().as_bytes())?;
+        let Report { created, changed, deleted, unchanged, index, .. } = report;
+        out::line(format_args!(
+            "to import only while the keys are as they are now: --unchanged-since {index}\n\
+             would create keys: {created}, change: {changed}, delete: {deleted}, leave \
+             unchanged: {unchanged}"
+        ))
+    }
+
     fn preview(&self, client: &Client, request: &Request) -> Result<(), Failure> {
         let report = request.compare(client)?;
-        if !request.fits_one_entry() {
-            warn_of(steps::split(&report.differences).len());
-        }
-        let Report { created, changed, deleted, unchanged, index, differences } = &report;
-        if self.target.output == Format::Json {
-            let mut told = json!(report);
-            (told["dry_run"], told["differences"]) = (true.into(), json!(differences));
-            out::line(told)?;
-        } else {
-            let lines = differences.iter().map(|it| difference::lines(&it["from"], &it["to"]));
-            out::raw(lines.collect::<String>().as_bytes())?;
-            out::line(format_args!(
-                "to import only while the keys are as they are now: --unchanged-since {index}\n\
-                 would create keys: {created}, change: {changed}, delete: {deleted}, leave \
-                 unchanged: {unchanged}"
-            ))?;
+        self.print_differences(&report)?;
+        let needs_steps =
+            || !request.fits_one_entry() && steps::split(&report.differences).len() > 1;
+        if !self.in_steps && needs_steps() {
+            let text = format!("the import would be refused: {}", steps::NEEDS_STEPS);
+            return Err(Failure::new(text));
         }
         match self.exit_code && report.changes() > 0 {
             true => Err(Failure::with_code("", 4)),
@@ -45,15 +62,20 @@ impl Import {
         }
     }
 
-    fn in_steps(&self, request: &Request, steps: &mut Steps<'_>) -> Result<Report, Failure> {
+    fn write_differences(
+        &self,
+        request: &Request,
+        steps: &mut Steps<'_>,
+    ) -> Result<Report, Failure> {
         // With --create, a key that another writer has made is as good as any.
         let rounds = if self.create && self.unchanged_since.is_none() { ROUNDS } else { 1 };
         for _ in 0..rounds {
             let earlier: u64 = steps.done.iter().map(|(_, keys)| keys).sum();
             let mut report = request.compare(steps.client)?;
             let all = steps::split(&report.differences);
-            steps.is_atomic &= all.len() < 2;
-            warn_of(all.len());
+            if all.len() > 1 {
+                steps.check_allowed()?;
+            }
             if all
                 .iter()
                 .try_fold(true, |is_whole, it| Ok::<_, Failure>(is_whole && steps.send(it)?))?
@@ -77,13 +99,13 @@ impl Import {
             return self.preview(client, request);
         }
         let (fence, done) = (self.fence.parameters(), Vec::new());
-        let mut steps = Steps { client, fence, is_atomic: true, done };
+        let mut steps = Steps { client, fence, are_allowed: self.in_steps, done };
         let result = match request.apply(client)? {
             Some(it) => {
                 steps.done.extend((it.changes() > 0).then(|| (it.index, it.changes())));
                 Ok(it)
             }
-            None => self.in_steps(request, &mut steps),
+            None => self.write_differences(request, &mut steps),
         };
         let done =
             Deletion { bounds: vec![("prefix", prefix)], steps: steps.done, is_in_doubt: false };

@@ -1,5 +1,6 @@
 //! `copycat import`
 
+mod batches;
 mod compared;
 mod deploy;
 mod ephemeral;
@@ -15,24 +16,25 @@ mod steps;
 use super::keys::Fence;
 use crate::cli::http::answer::UNKNOWN;
 use crate::cli::http::client::{Call, Client};
-use crate::cli::http::lease::{ATTEMPT, PATIENCE};
+use crate::cli::http::lease::PATIENCE;
 use crate::cli::http::listing;
 use crate::cli::output::out;
 use crate::cli::{Failure, Target, input};
+use batches::{Done, Importer};
 use clap::{ArgGroup, Args};
 use copycat_etcd::snapshot::{RECOGNISED, is_snapshot};
 use copycat_http::{HttpConfig, check_put};
 use ephemeral::Span;
 use indicatif::{ProgressBar, ProgressStyle};
-use record::{Record, Sink, Summary};
-use serde_json::{Value, json};
+use record::{Sink, Summary};
+use serde_json::json;
 use source::{Rewindable, Source};
 use std::cell::LazyCell;
 use std::ffi::OsString;
 use std::io::Read;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The maximum number of keys in a request, and the size in bytes from which one is sent.
 const BATCH: (usize, usize) = (500, 1024 * 1024);
@@ -46,7 +48,7 @@ const BATCH_PATIENCE: Duration = Duration::from_secs(30);
 #[command(
     after_help = "With --prefix, it reads a configuration file or a folder. Nested names join with \
                   /, and a list is stored as JSON. Only keys that differ are written, \
-                  atomically if they fit into one entry.\n\nOtherwise, the file is that of \
+                  as one atomic write.\n\nOtherwise, the file is that of \
                   `copycat export`: one JSON object per line, with the fields \
                   of the `put` of POST /v1/commands. A list that was fetched with `Accept: \
                   application/x-ndjson` is taken too. All input is validated before the first \
@@ -75,6 +77,12 @@ pub(in crate::cli) struct Import {
     /// Only print the difference, and the index for --unchanged-since
     #[arg(long, conflicts_with = "skip")]
     dry_run: bool,
+    /// Show the stored values in a dry run, although the output is no terminal
+    #[arg(long, requires = "dry_run", conflicts_with = "skip")]
+    values: bool,
+    /// Allow several writes if the changes exceed about 4 MiB; readers may then see a mix
+    #[arg(long, conflicts_with = "skip")]
+    in_steps: bool,
     /// End a dry run with exit code 4 if there is a difference
     #[arg(long, requires = "dry_run", conflicts_with = "skip")]
     exit_code: bool,
@@ -106,88 +114,6 @@ pub(in crate::cli) struct Import {
     fence: Fence,
     #[command(flatten)]
     target: Target,
-}
-
-/// The progress of an import.
-#[derive(Default)]
-struct Done {
-    /// The number of lines whose keys are imported.
-    lines: u64,
-    keys: u64,
-    /// The number of keys that existed and were to stay.
-    existing: u64,
-}
-
-struct Importer {
-    client: Client,
-    unit: &'static str,
-    patience: Duration,
-    done: Done,
-}
-
-impl Importer {
-    fn send_large(&mut self, record: &Record) -> Result<(), Failure> {
-        let (call, place) =
-            (self.client.keyed("/v1/import", &record.put)?, record.place(self.unit));
-        let answer = self.client.insist(&call, ATTEMPT * 6, Instant::now() + self.patience)?;
-        let answer = answer
-            .expect(&[200, 412])
-            .map_err(|failure| Failure { text: format!("{place}: {}", failure.text), ..failure })?;
-        if answer.status == 200 {
-            out::note(format_args!("{place}: imported, but it is too large for a put over HTTP"));
-            self.done.keys += 1;
-        } else {
-            self.done.existing += 1;
-        }
-        (self.done.lines, self.patience) = (record.number, BATCH_PATIENCE);
-        Ok(())
-    }
-
-    /// Carries out a batch. If it is too large for the servers, sends it in parts.
-    fn send(&mut self, batch: &[Record]) -> Result<(), Failure> {
-        let Some(last) = batch.last() else { return Ok(()) };
-        // A large value fills its batch, so it is the last.
-        if last.is_large() {
-            self.send(&batch[..batch.len() - 1])?;
-            return self.send_large(last);
-        }
-        let commands: Value =
-            batch.iter().map(|it| json!({ "command": { "put": it.put } })).collect();
-        // A second application would undo what others have written since the first.
-        let call = self.client.keyed("/v1/commands", &commands)?;
-        let answer = self.client.insist(&call, ATTEMPT * 6, Instant::now() + self.patience)?;
-        if answer.status == 413 && batch.len() > 1 {
-            let (first, second) = batch.split_at(batch.len() / 2);
-            self.send(first)?;
-            return self.send(second);
-        }
-        let answer = answer.expect(&[200]).map_err(|failure| Failure {
-            text: located(batch, self.unit, &failure.text),
-            ..failure
-        })?;
-        self.patience = BATCH_PATIENCE;
-        let answers = answer.json()?;
-        let existing = answers.as_array().into_iter().flatten();
-        let existing = existing.filter(|one| !one["output"]["error"].is_null()).count() as u64;
-        self.done.existing += existing;
-        self.done.keys += batch.len() as u64 - existing;
-        self.done.lines = last.number;
-        Ok(())
-    }
-}
-
-/// Adds the key to a server's error. That names a position in the batch, which is none in the file:
-/// `[3].command.put.value: …`.
-fn located(batch: &[Record], unit: &str, error: &str) -> String {
-    let named = error.split_once('[').and_then(|(status, rest)| {
-        let (position, why) = rest.split_once("].command.put.")?;
-        Some((batch.get(position.parse::<usize>().ok()?)?, status, why))
-    });
-    match (named, batch) {
-        (Some((record, status, why)), _) => format!("{}: {status}{why}", record.place(unit)),
-        (None, [record]) => format!("{}: {error}", record.place(unit)),
-        (None, _) => error.into(),
-    }
 }
 
 /// Returns the limits of a large value, as far as the cluster tells them to this caller.

@@ -8,7 +8,7 @@ use crate::cli::http::range::PATH;
 use crate::cli::{Failure, input};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The number of keys from which an import is not tried as one request.
 const KEYS: usize = 100_000;
@@ -25,7 +25,24 @@ pub(super) struct Report {
     pub(super) unchanged: u64,
     pub(super) index: u64,
     #[serde(default, skip_serializing)]
-    pub(super) differences: Vec<Value>,
+    pub(super) differences: Vec<Difference>,
+}
+
+/// A difference as JSON text. As a tree, it would take twenty times the memory.
+#[derive(Deserialize)]
+#[serde(from = "Value")]
+pub(super) struct Difference(Box<str>);
+
+impl From<Value> for Difference {
+    fn from(tree: Value) -> Self {
+        Self(tree.to_string().into())
+    }
+}
+
+impl Difference {
+    pub(super) fn tree(&self) -> Value {
+        serde_json::from_str(&self.0).expect("it was written as JSON")
+    }
 }
 
 impl Report {
@@ -90,13 +107,21 @@ impl Request {
         body(&self.puts).is_some()
     }
 
-    /// Carries it out as one entry. Returns `None` if it is too large for that.
-    pub(super) fn apply(&self, client: &Client) -> Result<Option<Report>, Failure> {
+    /// Sends it as one entry, unless no server takes one of its size.
+    pub(super) fn send(
+        &self,
+        client: &Client,
+        patience: Duration,
+    ) -> Result<Option<Answer>, Failure> {
         let Some(body) = body(&self.puts) else { return Ok(None) };
         let call = Call { query: self.query.clone(), body: Some(body), ..Call::new("PUT", PATH) };
-        let call = client.with_key(call)?;
-        let answer = client.insist(&call, ATTEMPT * 6, Instant::now() + BATCH_PATIENCE)?;
-        (!is_too_large(&answer)).then(|| Report::of(answer)).transpose()
+        client.insist(&client.with_key(call)?, ATTEMPT * 6, Instant::now() + patience).map(Some)
+    }
+
+    /// Carries it out as one entry. Returns `None` if it is too large for that.
+    pub(super) fn apply(&self, client: &Client) -> Result<Option<Report>, Failure> {
+        let answer = self.send(client, BATCH_PATIENCE)?;
+        answer.filter(|answer| !is_too_large(answer)).map(Report::of).transpose()
     }
 
     /// Returns the differences, from as many dry runs as its size takes.

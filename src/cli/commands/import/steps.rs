@@ -2,13 +2,13 @@
 //! that still have the versions that the server has compared.
 
 use super::BATCH_PATIENCE;
+use super::request::Difference;
 use crate::cli::http::answer::UNKNOWN;
 use crate::cli::http::client::{Call, Client, Query};
 use crate::cli::http::lease::ATTEMPT;
-use crate::cli::output::out;
 use crate::cli::{Failure, input};
 use copycat_http::HttpConfig;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::time::Instant;
 
 /// The number of keys in a transaction, whose condition has one part more.
@@ -16,14 +16,15 @@ const KEYS: usize = 100;
 /// The bytes of JSON around all transactions of a request, at most.
 const RESERVED: u64 = 128 * 1024;
 
-/// The change of one key.
+/// The change of one key, as JSON text.
 pub(super) struct Change {
-    condition: Value,
-    operation: Value,
+    condition: String,
+    operation: String,
 }
 
 impl Change {
-    fn of(difference: &Value) -> Self {
+    fn of(difference: &Difference) -> Self {
+        let difference = difference.tree();
         let (from, to) = (&difference["from"], &difference["to"]);
         let mut key = json!({ "key": difference["key"] });
         if let Some(encoding) = difference.get("key_encoding") {
@@ -31,8 +32,9 @@ impl Change {
         }
         let mut condition = key.clone();
         condition["version"] = from["version"].as_u64().unwrap_or(0).into();
+        let condition = condition.to_string();
         if to.is_null() {
-            return Self { condition, operation: json!({ "delete": key }) };
+            return Self { condition, operation: json!({ "delete": key }).to_string() };
         }
         for field in ["value", "encoding", "content_type"] {
             key[field] = to[field].clone();
@@ -40,29 +42,37 @@ impl Change {
         if let Some(ms) = to["ttl_ms"].as_u64() {
             key["ttl"] = format!("{ms}ms").into();
         }
-        Self { condition, operation: json!({ "put": key }) }
+        Self { condition, operation: json!({ "put": key }).to_string() }
     }
 }
 
 /// Splits the differences into requests, each of which is one entry of the log.
-pub(super) fn split(differences: &[Value]) -> Vec<Vec<Change>> {
+pub(super) fn split(differences: &[Difference]) -> Vec<Vec<Change>> {
     let (mut steps, mut room) = (Vec::<Vec<Change>>::new(), 0);
     for change in differences.iter().map(Change::of) {
-        let bytes =
-            (change.condition.to_string().len() + change.operation.to_string().len()) as u64;
+        let bytes = (change.condition.len() + change.operation.len()) as u64;
         match steps.last_mut() {
             Some(step) if bytes <= room && step.len() < HttpConfig::default().commands * KEYS => {
                 step.push(change);
             }
-            _ => (room, ()) = (input::JSON_BYTES - RESERVED, steps.push(vec![change])),
+            _ => {
+                room = input::JSON_BYTES - RESERVED;
+                steps.push(vec![change]);
+            }
         }
         room = room.saturating_sub(bytes + 2);
     }
     steps
 }
 
-pub(super) fn warn(why: impl std::fmt::Display) {
-    out::note(format_args!("warning: this import is not atomic: {why}"));
+/// The refusal of an import that takes several writes, unless the user has allowed that.
+pub(super) const NEEDS_STEPS: &str = "its changes are too large for one write; --in-steps makes \
+    several, between which readers see a mix of old and new keys";
+
+fn transaction(changes: &[Change]) -> String {
+    let all = Vec::from_iter(changes.iter().map(|change| change.condition.as_str())).join(",");
+    let then = Vec::from_iter(changes.iter().map(|change| change.operation.as_str())).join(",");
+    format!(r#"{{"command":{{"transaction":{{"if":{{"all":[{all}]}},"then":[{then}]}}}}}}"#)
 }
 
 /// The writer of steps.
@@ -70,29 +80,31 @@ pub(super) struct Steps<'a> {
     pub(super) client: &'a Client,
     /// The parameters of the lock.
     pub(super) fence: Query,
-    /// True until the user is told of several steps.
-    pub(super) is_atomic: bool,
+    /// True if there may be several steps.
+    pub(super) are_allowed: bool,
     /// The index of each step, and the number of its keys.
     pub(super) done: Vec<(u64, u64)>,
 }
 
 impl Steps<'_> {
+    /// Fails unless there may be several steps.
+    pub(super) fn check_allowed(&self) -> Result<(), Failure> {
+        match self.are_allowed {
+            true => Ok(()),
+            false => Err(Failure::new(format!("nothing was imported: {NEEDS_STEPS}"))),
+        }
+    }
+
     /// Writes one entry, or several if the servers' limits are lower than usual. Returns false if
     /// it has left out keys, because one of them has changed.
     pub(super) fn send(&mut self, changes: &[Change]) -> Result<bool, Failure> {
-        let transaction = |part: &[Change]| {
-            let (all, then): (Vec<_>, Vec<_>) =
-                part.iter().map(|it| (&it.condition, &it.operation)).unzip();
-            json!({ "command": { "transaction": { "if": { "all": all }, "then": then } } })
-        };
-        let call =
-            self.client.keyed("/v1/commands", &changes.chunks(KEYS).map(transaction).collect())?;
-        let call = Call { query: self.fence.clone(), ..call };
+        let commands = Vec::from_iter(changes.chunks(KEYS).map(transaction)).join(",");
+        let body = Some(format!("[{commands}]").into());
+        let call = Call { query: self.fence.clone(), body, ..Call::new("POST", "/v1/commands") };
+        let call = self.client.with_key(call)?;
         let answer = self.client.insist(&call, ATTEMPT * 6, Instant::now() + BATCH_PATIENCE)?;
         if answer.status == 413 && changes.len() > 1 {
-            if std::mem::take(&mut self.is_atomic) {
-                warn("it exceeds this cluster's limits for one request");
-            }
+            self.check_allowed()?;
             let (first, rest) = changes.split_at(changes.len() / 2);
             return Ok(self.send(first)? && self.send(rest)?);
         }

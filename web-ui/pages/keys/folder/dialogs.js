@@ -12,7 +12,7 @@ import { Changes } from "./changes.js";
 import { sourceOf } from "./files.js";
 import { applyWhole, compared } from "./import.js";
 import { exported } from "./lines.js";
-import { apply, areAlike, copies, deletes, read, stepsOf } from "./plan.js";
+import { apply, areAlike, copies, deletes, read, refusal, stepsOf } from "./plan.js";
 
 /** @typedef {import("./plan.js").Change} Change */
 /** @typedef {Awaited<ReturnType<typeof apply>> & {first: string, target?: string}} Done */
@@ -51,10 +51,15 @@ async function undoNote(prefix) {
  *   plan: () => Promise<Plan | null>,
  *   about: any[],
  *   isReady?: boolean,
+ *   asksToSplit?: boolean,
  *   children?: any,
  * }} props `plan` is called again when a value in `about` changes
  */
-function Preview({ title, verb, plan, about, isReady = true, children, onClose, onDone }) {
+function Preview(props) {
+  const { title, verb, plan, about, isReady = true, asksToSplit } = props;
+  const { children, onClose, onDone } = props;
+  const [maySplit, setMaySplit] = useState(!asksToSplit);
+  const [refusedWhole, setRefusedWhole] = useState(/** @type {Plan["whole"]} */ (undefined));
   const asked = useAsked(plan, about);
   // A write in doubt must be repeated as it was, although the keys may have changed by it.
   const [doubted, setDoubted] = useState(/** @type {Plan | null} */ (null));
@@ -67,6 +72,10 @@ function Preview({ title, verb, plan, about, isReady = true, children, onClose, 
     const again = done === null && (await plan());
     if (done === null && !(again && areAlike(again.changes, changes)))
       throw new Problem(412, { code: "version_mismatch", detail: OUTDATED });
+    if (done === null && steps.length > 1 && !maySplit) {
+      setRefusedWhole(whole);
+      throw refusal("it cannot be done in one write, so nothing was done");
+    }
     return { ...(done ?? (await apply(steps, write))), first: changes[0].id, target };
   };
   const send = (/** @type {any} */ write) =>
@@ -74,7 +83,7 @@ function Preview({ title, verb, plan, about, isReady = true, children, onClose, 
       setDoubted(/unknown|earlier/.test(problem.body?.outcome) ? (current ?? null) : null);
       throw problem;
     });
-  const isSplit = steps.length > 1 && !current?.whole;
+  const isSplit = steps.length > 1 && (!current?.whole || current.whole === refusedWhole);
   const notes = [
     ...(current?.notes ?? []),
     isSplit && `It is not atomic: it takes ${steps.length} writes.`,
@@ -85,13 +94,19 @@ function Preview({ title, verb, plan, about, isReady = true, children, onClose, 
       call=${isSplit ? undefined : (steps[0] && (current?.whole ?? steps[0].call))}
       brief
       danger=${current?.changes.some((it) => it.from)}
-      disabled=${steps.length === 0}
+      disabled=${steps.length === 0 || (isSplit && !maySplit)}
       problem=${asked.problem}
     >
       ${!doubted && children}
       ${current && html`<${Changes} changes=${current.changes} />`}
       ${current === undefined && !asked.problem && html`<p>Loading the preview…</p>`}
       ${notes.map((note) => html`<p class="caution">${note}</p>`)}
+      ${isSplit && asksToSplit && html`
+        <label class="check">
+          <input type="checkbox" checked=${maySplit} onChange=${() => setMaySplit(!maySplit)} />
+          Write it in steps, although readers may see a mix of old and new keys
+        </label>
+      `}
     <//>
   `;
 }
@@ -154,7 +169,7 @@ export function Import({ prefix, ...rest }) {
   };
   const title = prefix ? `Import into ${shown(prefix)}` : "Import";
   return html`
-    <${Preview} ...${{ title, plan, ...rest }} verb="Import" about=${[files, prunes]}>
+    <${Preview} ...${{ title, plan, ...rest }} verb="Import" about=${[files, prunes]} asksToSplit>
       <${Field}
         label="A file"
         hint="JSON, YAML, TOML, .env, .properties or an export. Any other file becomes one key."
