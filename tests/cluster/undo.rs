@@ -132,7 +132,7 @@ fn hint_undoes_a_delete_of_several_steps_and_one_that_failed() {
         let commands: Vec<_> = batch.iter().map(|n| json!({ "command": put(n) })).collect();
         server.post("POST", "/v1/commands", &json!(commands).to_string());
     }
-    let delete = format!("delete --prefix={PREFIX}");
+    let delete = format!("delete --prefix={PREFIX} --limit 20000");
     let said = server.run(&words(&delete));
     server.fine(&["put", &format!("--prefix={PREFIX}"), "of another client"]);
     assert!(follow(&said, "to undo: ").starts_with("restored keys: 10001, deleted: 0"));
@@ -148,7 +148,7 @@ fn hint_undoes_a_delete_of_several_steps_and_one_that_failed() {
     assert!(server.out(&format!("undo {newest}")).starts_with("restored keys: 2,"));
 }
 
-/// Puts 15,000 keys, which take two steps to delete and 4.7 MB of history.
+/// Puts 15,000 keys, whose delete takes 4.7 MB of history.
 fn fill(server: &Alone) {
     for batch in Vec::from_iter(0..15_000).chunks(1000) {
         let put = |n| json!({ "put": { "key": format!("a/{n:05}"), "value": "x".repeat(30) } });
@@ -164,9 +164,11 @@ fn delete_is_undone_whole_or_warns_first() {
     fill(&server);
     let said = server.run(&words("delete --prefix a/"));
     assert!(!said.err.contains("warning"), "{}", said.err);
+    let undo = said.err.split_once("copycat undo ").unwrap().1;
+    assert_eq!(undo.split_whitespace().take_while(|it| !it.starts_with('-')).count(), 1, "{undo}");
     assert!(follow(&said, "to undo: ").starts_with("restored keys: 15000,"));
     server.out("cluster settings --history-bytes 1MiB");
-    for line in ["delete --prefix a/ --dry-run", "delete --prefix a/"] {
+    for line in ["delete --prefix a/ --limit 15000 --dry-run", "delete --prefix a/ --limit 15000"] {
         let said = server.run(&words(line));
         assert!(said.status.success(), "{}", said.err);
         assert!(said.err.starts_with("warning: this delete is too large to undo"), "{}", said.err);

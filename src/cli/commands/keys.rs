@@ -108,8 +108,9 @@ pub(in crate::cli) struct Put {
 #[command(
     after_help = "Examples:\n  copycat delete greeting\n  copycat delete greeting --if-version \
                   17\n  copycat delete --prefix config/\n  copycat delete --prefix jobs/ --limit 1 \
-                  --return\n\nMany keys are deleted in steps of up to 10,000, each of which is \
-                  atomic. The command that undoes them is printed on standard error, except when \
+                  --return\n\nA range of up to a million keys is deleted in one atomic write. \
+                  With --limit or --return, it takes one for each 10,000 keys. The command that \
+                  undoes them is printed on standard error, except when \
                   --limit and --return take items from a queue."
 )]
 pub(in crate::cli) struct Delete {
@@ -338,9 +339,10 @@ impl Delete {
         query.extend(self.all.then(|| ("all", b"true".to_vec())));
         query.extend(self.returns.then(|| ("return", b"true".to_vec())));
         let client = self.target.client();
+        let takes_steps = self.limit.is_some() || self.returns;
         let step = |left: u64| {
             let mut query = query.clone();
-            query.push(("limit", left.min(STEP).to_string().into_bytes()));
+            query.extend(takes_steps.then(|| number("limit", left.min(STEP))));
             client.call(&Call { query, ..Call::new("DELETE", PATH) })?.expect(&[200])?.json()
         };
         let (mut deleted, mut items) = (0, Vec::new());

@@ -16,14 +16,15 @@ fn is_within(bytes: u64, most: u64) -> bool {
 }
 
 impl Store {
-    /// Counts the keys of a range whose delete, in steps of the greatest size, could be undone.
+    /// Counts the keys of a range whose delete could be undone. With a limit below the maximum,
+    /// that takes steps of the greatest size, and otherwise one write.
     pub(super) fn undoable(&self, range: &KeyRange, limit: u64, level: u32) -> Answer {
         let (budget, mut freed) = (self.history.budget(), Weight::default());
         let (mut keys, mut bytes, mut spared, mut later_steps) = (0, 0, 0, 0);
         let is_whole = (0..limit).zip(list::within(&self.keys, range)).all(|(number, record)| {
             let size = OVERHEAD + record.bytes() + record.content_type().len() as u64;
             bytes += size;
-            later_steps += if number < DELETED_KEYS { 0 } else { size };
+            later_steps += if number < DELETED_KEYS || limit == u64::MAX { 0 } else { size };
             freed += Weight::of(record);
             spared += if self.values.is_on { record.large_len() } else { 0 };
             let room = self.history_room(freed, level);

@@ -101,7 +101,8 @@ pub(super) fn keys() -> Vec<Operation> {
                  `Link` has its URL. Each page is one consistent read; with `at`, all are of one \
                  state.\n\nWith `Accept: application/x-ndjson`, it returns all items, one a line; \
                  the last line is `{\"end\": true, \"index\": N}`, or `{\"error\": …}` with a \
-                 problem. A server keeps the state of 32 streamed lists, for 15 minutes each. \
+                 problem. The end has `\"partial\": true` if the caller may not read the whole \
+                 range. A server keeps the state of 32 streamed lists, for 15 minutes each. \
                  Beyond that, and at a reserve or lagging member, a list reads the history and \
                  fails if that is trimmed.\n\nWith `count`, it returns only the number of keys, \
                  which above a million is of one state only while the history has it. With `key`, \

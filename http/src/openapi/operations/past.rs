@@ -42,7 +42,8 @@ pub(super) fn all() -> Vec<Operation> {
             .fails(&[PAST]),
         read("/v1/undoable", "check_undoable", "Whether a delete could be undone", reads::UNDOABLE)
             .about(
-                "Ask before you delete a range. The answer assumes steps of 10,000 keys. Later \
+                "Ask before you delete a range. With `limit`, the answer assumes steps of 10,000 \
+                 keys. Later \
                  writes push any delete out of the history in the end.",
             )
             .answers(200, "The forecast.", vec![(JSON, shape("Undoable"))]),

@@ -10,7 +10,7 @@ fn fill(m: &mut Logged, keys: u64, bytes: usize) {
 /// Deletes all keys in steps, with another client's write after each. Returns the forecast, and
 /// the number of keys that the undo restores.
 fn delete_and_undo(m: &mut Logged, steps: usize) -> (bool, u64) {
-    let forecast = m.ask(Query::Undoable(KeyRange::of_prefix("a".into()), u64::MAX));
+    let forecast = m.ask(Query::Undoable(KeyRange::of_prefix("a".into()), 1_000_000));
     let Ok(Answer::Undoable { is_whole, .. }) = forecast else { panic!("{forecast:?}") };
     let indexes = (0..steps).map(|_| [delete("a"), put("other", 1)].map(|it| m.write(&it))[0]);
     let undo = undo("", Scope::Indexes(indexes.collect()));
@@ -26,6 +26,20 @@ fn delete_of_several_steps_comes_back_whole_exactly_if_the_forecast_says_so() {
         fill(&mut m, 11_000, 1);
         assert_eq!(delete_and_undo(&mut m, 2), due, "{budget}");
     }
+}
+
+#[test]
+fn delete_in_one_write_may_exceed_the_budget() {
+    let mut m = Logged::new();
+    m.run(Command::SetBudget(Some(500_000)));
+    fill(&mut m, 11_000, 1);
+    let range = KeyRange::of_prefix("a".into());
+    let forecast = m.ask(Query::Undoable(range.clone(), u64::MAX));
+    assert_eq!(forecast, Ok(Answer::Undoable { keys: 11_000, is_whole: true }));
+    let index = m.write(&KeyCommand::DeleteAll { range });
+    m.write(&put("other", 1));
+    m.run(Command::Undo(undo("", Scope::Index(index))));
+    assert_eq!(m.executor.machine().len(), 11_001);
 }
 
 #[test]
