@@ -333,7 +333,7 @@ pub(crate) fn run() -> ExitCode {
     if line.print && matches.as_ref().err().is_none_or(is_missing) {
         return config::print(&line.settings).map_or_else(report, |()| ExitCode::SUCCESS);
     }
-    let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
+    let mut cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(e) => {
             let code = usage(&e);
@@ -347,6 +347,9 @@ pub(crate) fn run() -> ExitCode {
     let paths = config::Paths::of(&line.settings);
     if let Err(failure) = paths.require_apart(&paths.data(matches!(cli.command, Command::Dev(_)))) {
         return report(failure);
+    }
+    if let Command::Server(server) = &mut cli.command {
+        server.note_sources(&line.settings);
     }
     if let Some(text) = cli.command.activity().filter(|_| out::is_in_foreground()) {
         progress::begin(text);

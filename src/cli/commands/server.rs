@@ -6,6 +6,7 @@ use crate::cli::config::backups::Backups;
 use crate::cli::config::pods::Pod;
 use crate::cli::config::ports::{self, Ports};
 use crate::cli::config::tokens::Tokens;
+use crate::cli::config::{self, first_start};
 use crate::cli::config::{limits, stored};
 use crate::cli::output::logging::Logs;
 use crate::cli::output::out;
@@ -59,8 +60,12 @@ pub(in crate::cli) struct Server {
     #[arg(long, env = "COPYCAT_BOOTSTRAP", value_name = "1=ADDR,2=ADDR,…", value_parser = bootstrap,
           required_unless_present_any = ["join", "replicas"], conflicts_with = "join")]
     bootstrap: Option<Members>,
-    /// Start nothing, but let the data directory found a cluster although there are signs of an
-    /// earlier one, such as backups. Run this once on each initial server
+    /// The configuration file that has that list, if it comes from one.
+    #[arg(skip)]
+    bootstrap_file: Option<PathBuf>,
+    /// Start nothing, but prepare the data directory for a new cluster. A `bootstrap` in a file
+    /// needs that, and so do signs of an earlier cluster, such as backups. Run it once on each
+    /// initial server
     #[arg(long)]
     new_cluster: bool,
     /// Join a running cluster: peer addresses of members, tried in turn
@@ -348,6 +353,19 @@ impl Server {
         own.map(String::as_str).ok_or_else(|| Failure::with_code("--pod-zones lacks this pod", 2))
     }
 
+    /// Returns whether a start may create a cluster.
+    fn is_founder(&self) -> bool {
+        self.bootstrap.is_some() && first_start::is_unused(&self.data)
+    }
+
+    /// Takes note of where the options come from.
+    pub(in crate::cli) fn note_sources(&mut self, settings: &[config::Setting]) {
+        let bootstrap = settings.iter().find(|setting| setting.key == "bootstrap");
+        if let Some(config::Source::File(file, _)) = bootstrap.map(|setting| &setting.source) {
+            self.bootstrap_file = Some(file.clone());
+        }
+    }
+
     /// Returns the options of the log.
     pub(in crate::cli) fn logs(&self) -> &Logs {
         &self.logs
@@ -358,8 +376,7 @@ impl Server {
         self.check()?;
         let given = self.tuning.cluster.given();
         let in_force = stored::check(&self.data, self.id()?, &given)?;
-        let is_empty = std::fs::read_dir(&self.data).map(|mut files| files.next().is_none());
-        let is_founder = self.bootstrap.is_some() && is_empty.unwrap_or(!self.data.exists());
+        let is_founder = self.is_founder();
         // Only a start can tell whether an existing cluster has tokens.
         let (client, etcd) = (self.client.as_deref(), self.etcd.as_deref());
         if is_founder
@@ -430,6 +447,9 @@ impl Server {
         self.logs.start()?;
         limits::raise_open_files();
         let (advertised, tls) = self.check()?;
+        if let Some(file) = &self.bootstrap_file {
+            first_start::require_prepared(&self.data, file)?;
+        }
         let id = self.id()?;
         // Made first, so that signals are handled as soon as a server runs.
         let reload = Reload::new(tls.clone());
@@ -472,7 +492,7 @@ impl Server {
         let server = match (self.bootstrap, self.replicas) {
             (Some(Members(members)), _) => server.bootstrap(members)?,
             (None, Some(replicas)) => {
-                let (others, data) = (Pod::at(&advertised)?.others(replicas), self.data);
+                let (others, data) = (Pod::at(&advertised)?.others(replicas), self.data.clone());
                 let restorer = self.restore_from.map(|from| {
                     let to = self.tuning.backups.backup_to.clone();
                     let room = super::from_etcd::Room {
@@ -488,6 +508,7 @@ impl Server {
             }
             (None, None) => server.join(self.join)?,
         };
+        first_start::unmark(&self.data);
         allocator::purge_now_and_then();
         signals::serve(hangups, vec![server.stopper()], reload.on_hangup())?;
         self.ports.warn(&self.http, &self.peer, self.client.as_deref(), self.etcd.as_deref());

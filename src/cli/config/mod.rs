@@ -8,6 +8,7 @@ pub(super) mod addresses;
 pub(super) mod backups;
 pub(super) mod environment;
 mod file;
+pub(super) mod first_start;
 mod layers;
 pub(super) mod limits;
 mod paths;
@@ -30,9 +31,7 @@ use clap::{
 use file::File;
 use std::path::PathBuf;
 
-#[cfg(test)]
-pub(super) use layers::Source;
-pub(super) use layers::{Setting, complete, file_of};
+pub(super) use layers::{Setting, Source, complete, file_of};
 pub(super) use paths::Paths;
 pub(super) use print::print;
 

@@ -9,7 +9,7 @@ use crate::error::ServerError;
 use copycat_protocol::access::{Hash, Token};
 use copycat_protocol::ids::{HIGHEST_BY_TIME as HIGHEST, number_by_time};
 use copycat_storage::{
-    Disk, FileDisk, InstallError, Meta, NEW_ADMIN, Seed, Storage, clear_directory,
+    Disk, FIRST_START, FileDisk, InstallError, Meta, NEW_ADMIN, Seed, Storage, clear_directory,
 };
 use std::fs::File;
 use std::io::{BufReader, Read, Write};
@@ -242,8 +242,9 @@ impl Restore {
         };
         // `lost+found` may exist in the root of a file system, and `LOCK` may be left by a failed
         // start. The files of an incomplete restore are of no use.
-        let is_free = names.iter().all(|name| name == "lost+found" || name == "LOCK")
-            || names.iter().any(|name| name == "restore.part");
+        let is_free =
+            names.iter().all(|name| name == "lost+found" || name == "LOCK" || name == FIRST_START)
+                || names.iter().any(|name| name == "restore.part");
         if !is_free {
             return Err(ServerError::new(format!(
                 "{place} is not empty: a backup is restored into an empty directory"

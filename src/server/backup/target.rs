@@ -28,8 +28,10 @@ pub(super) struct Target {
 /// directory may be a volume.
 fn is_empty(path: &Path, members: &[PathBuf]) -> bool {
     fs::read_dir(path).into_iter().flatten().flatten().all(|entry| {
-        matches!(entry.file_name().to_str(), Some("lost+found" | "LOCK"))
-            || members.contains(&entry.path()) && is_empty(&entry.path(), &[])
+        matches!(
+            entry.file_name().to_str(),
+            Some("lost+found" | "LOCK" | copycat_storage::FIRST_START)
+        ) || members.contains(&entry.path()) && is_empty(&entry.path(), &[])
     })
 }
 

@@ -42,6 +42,15 @@ fn moved_folders_form_a_secure_cluster() {
     assert!(anonymous.err.contains("401"), "{}", anonymous.err);
     assert!(directory.join("3/data").is_dir());
     assert!(servers.iter().all(|server| !server.output().contains("ct_")));
+
+    // The machine boots without its disk.
+    drop(servers);
+    assert!(!directory.join("3/data/first-start").exists());
+    fs::rename(directory.join("3/data"), directory.join("disk")).unwrap();
+    fs::create_dir(directory.join("3/data")).unwrap();
+    let said = copycat(&["server", &format!("--config={}", directory.join("3.toml").display())]);
+    assert!(said.status.code() == Some(2) && said.err.contains("--new-cluster"), "{}", said.err);
+    assert_eq!(fs::read_dir(directory.join("3/data")).unwrap().count(), 0);
 }
 
 #[test]

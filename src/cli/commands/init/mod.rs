@@ -41,11 +41,14 @@ fn create(path: &Path, text: &str) -> Result<(), Failure> {
     write().map_err(|e| Failure::new(format!("{}: {e}", path.display())))
 }
 
+fn make_directory(path: &Path) -> std::io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
 /// Takes an empty directory by writing the token. Of two concurrent runs, only one succeeds.
 fn claim(dir: &Path, token: &str) -> Result<(), Failure> {
     let place = dir.display();
-    let made = DirBuilder::new().recursive(true).mode(0o700).create(dir);
-    match made.and_then(|()| dir.read_dir()).map(|mut entries| entries.next()) {
+    match make_directory(dir).and_then(|()| dir.read_dir()).map(|mut entries| entries.next()) {
         Ok(None) => create(&dir.join(TOKEN), token),
         Ok(Some(_)) => Err(Failure::new(format!("{place} is not empty: name a new directory"))),
         Err(e) => Err(Failure::new(format!("{place}: {e}"))),
@@ -61,6 +64,11 @@ fn fill(dir: &str, plan: &Plan, token: &str) -> Result<(), Failure> {
         authority.issue(&holder, cert::after(plan.options.days), &folder).map_err(Failure::new)?;
         create(&folder.join(TOKEN), token)?;
         create(&folder.join("copycat.toml"), &plan.config(member))?;
+        if plan.has_data_inside() {
+            let data = folder.join(Path::new(&plan.data).iter().skip(1).collect::<PathBuf>());
+            make_directory(&data).map_err(|e| Failure::new(format!("{}: {e}", data.display())))?;
+            create(&data.join(copycat_storage::FIRST_START), "")?;
+        }
     }
     create(&root.join(steps::VARIABLES), &steps::variables(plan, dir))
 }

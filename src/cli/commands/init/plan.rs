@@ -118,6 +118,11 @@ impl Plan {
         Ok(Self { options, members, data, backups })
     }
 
+    /// Returns whether each server's data directory is inside its folder.
+    pub(super) fn has_data_inside(&self) -> bool {
+        self.data.starts_with(CONFIG_DIR) && !Path::new(&self.data).iter().any(|part| part == "..")
+    }
+
     /// Fails if a server whose folder is in `dir` would have other files in its data directory.
     pub(super) fn check_places(&self, dir: &str) -> Result<(), String> {
         for member in &self.members {

@@ -28,17 +28,18 @@ pub(super) fn next(plan: &Plan, dir: &str) -> String {
         "Wrote a CA, the first admin token and a folder for each server to {dir}.\nKeep it \
          private, and keep ca.key off the servers.\n"
     )];
-    if Path::new(&plan.data).is_absolute() {
+    if !plan.has_data_inside() {
         lines.push(format!("Copy each folder to its machine, whose data goes to {}:", plan.data));
         lines.extend(plan.members.iter().map(|Member { id, host, .. }| {
             let host = if host.contains(':') { &format!("'[{host}]'") } else { host };
             format!("  scp -rp {dir}/servers/{id} {host}:copycat-server")
         }));
         lines.push(
-            "Start it there with `copycat server --config copycat-server/copycat.toml`, or with \
-             the .deb:\n  sudo mv -T copycat-server /etc/copycat && sudo chown -R copycat: \
-             /etc/copycat\n  sudo ln -sb copycat/copycat.toml /etc/copycat.toml\n  sudo systemctl \
-             enable --now copycat"
+            "There, run `copycat server --config copycat-server/copycat.toml` once with \
+             --new-cluster, and then without it. With the .deb:\n  sudo mv -T copycat-server \
+             /etc/copycat && sudo chown -R copycat: /etc/copycat\n  sudo ln -sb \
+             copycat/copycat.toml /etc/copycat.toml\n  sudo runuser -u copycat -- copycat server \
+             --config /etc/copycat.toml --new-cluster\n  sudo systemctl enable --now copycat"
                 .into(),
         );
         let written = [&plan.data].into_iter().chain(&plan.backups);

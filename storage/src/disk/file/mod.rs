@@ -28,11 +28,14 @@ const LOCK: &str = "LOCK";
 /// releases refuse a directory with an unknown name. They take these two for leftovers and delete
 /// them, so a server can go back. No segment has version 0.
 pub const HISTORY: [&str; 2] = ["0000000001-0000.tmp", "0000000002-0000.tmp"];
-/// Names that may exist next to a server's files: its lock, the marker of a restore, its history,
-/// and a directory that some file systems have in their root.
-const BESIDE: [&str; 6] = [LOCK, "lost+found", RESTORING, NEW_ADMIN, HISTORY[0], HISTORY[1]];
+/// Names that may exist next to a server's files: its lock, the markers of a restore and of
+/// a first start, its history, and a directory that some file systems have in their root.
+const BESIDE: [&str; 7] =
+    [LOCK, "lost+found", RESTORING, NEW_ADMIN, FIRST_START, HISTORY[0], HISTORY[1]];
 /// The file with the hash of a token that a restore has printed, until the cluster has that token.
 pub const NEW_ADMIN: &str = "admin.hash";
+/// The empty file by which `copycat init` lets a new directory take part in a bootstrap.
+pub const FIRST_START: &str = "first-start";
 /// Number of bytes that an open reads at once.
 const PIECE: usize = 1 << 20;
 /// Number of bytes ahead of small appends that are written with the next flush. The first write to
