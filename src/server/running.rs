@@ -167,6 +167,17 @@ impl<M: StateMachine> Server<M> {
         async move { Ok(port.enable_tokens(hash).await?) }
     }
 
+    /// Returns, once there is a leader, whether [`enable_tokens_with`](Self::enable_tokens_with)
+    /// would return a new secret now.
+    #[doc(hidden)]
+    pub fn needs_new_token(
+        &self,
+        is_supplied: bool,
+    ) -> impl Future<Output = Result<bool, Error>> + use<M> {
+        let port = self.parts.port.clone();
+        async move { Ok(port.needs_new_token(is_supplied).await?) }
+    }
+
     /// Returns whether the cluster needs tokens and has none, as after a move from etcd.
     #[must_use]
     pub fn lacks_first_token(&self) -> bool {

@@ -333,10 +333,11 @@ fn tour_works_with_certificates_and_a_token() {
     let mut tour = shells(blocks(&text).unwrap()).remove(0);
     let start = [
         "copycat cert init certs --host 127.0.0.1,localhost;",
-        "for i in 0 1 2; do copycat server --id $((i + 1)) --data s$i --tls certs --auth",
+        "COPYCAT_TOKEN=ct_$(openssl rand -hex 24); echo $COPYCAT_TOKEN >token;",
+        "for i in 0 1 2; do copycat server --id $((i + 1)) --data s$i --tls certs",
+        "--admin-token-file token",
         "--http 127.0.0.1:870$i --peer 127.0.0.1:970$i",
-        "--bootstrap 1=127.0.0.1:9700,2=127.0.0.1:9701,3=127.0.0.1:9702 >>told & done;",
-        "until COPYCAT_TOKEN=$(grep -o 'ct_.*' told); do sleep 0.2; done;",
+        "--bootstrap 1=127.0.0.1:9700,2=127.0.0.1:9701,3=127.0.0.1:9702 & done;",
         "export COPYCAT_TOKEN COPYCAT_CA=certs/ca.crt;",
         r#"curl() { command curl --cacert certs/ca.crt --oauth2-bearer $COPYCAT_TOKEN "$@"; };"#,
         "for i in 0 1 2; do until curl -sf https://localhost:870$i/readyz; do sleep 1; done; done",

@@ -85,11 +85,11 @@ fn start_on_full_pipe(directory: &Directory, port: u16, output: &str) -> (Progra
 #[test]
 fn server_starts_reloads_and_stops_while_nobody_reads_its_output() {
     let _turn = beside();
-    for output in ["--auth >$PIPE 2>&1", "--log-file $PIPE --audit $PIPE"] {
+    for output in [">$PIPE 2>&1", "--log-file $PIPE --audit $PIPE"] {
         let (directory, port) = (Directory::new(), free_ports(1));
         let (server, _pipe) = start_on_full_pipe(&directory, port, output);
         let status = || ask(local(port), "PUT", "/v1/kv/a", &[], b"").status;
-        wait_for("an answer", || matches!(status(), 200 | 401).then_some(()));
+        wait_for("an answer", || matches!(status(), 200).then_some(()));
         server.signal(Signal::HUP);
         server.signal(Signal::TERM);
         assert!(server.said().status.success(), "{output}");

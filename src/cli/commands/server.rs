@@ -18,6 +18,7 @@ use copycat_engine::{MEMBERS, MemberType, NamedSettings, Setting, Settings};
 use copycat_http::{HttpConfig, PublicUrl};
 use copycat_server::{Builder, Durability, Storage};
 use copycat_store::Store;
+use std::io::{IsTerminal, stdout};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -450,6 +451,9 @@ impl Server {
         if let Some(file) = &self.bootstrap_file {
             first_start::require_prepared(&self.data, file)?;
         }
+        if self.is_founder() {
+            self.tuning.tokens.check_first_token()?;
+        }
         let id = self.id()?;
         // Made first, so that signals are handled as soon as a server runs.
         let reload = Reload::new(tls.clone());
@@ -515,9 +519,10 @@ impl Server {
         if let Some(warning) = crate::cli::build::warning() {
             tracing::warn!("{warning}");
         }
-        self.tuning.tokens.enable(&server);
+        self.tuning.tokens.enable(&server, stdout().is_terminal());
         service::attend(&server);
-        Ok(server.wait()?)
+        server.wait()?;
+        self.tuning.tokens.check_end()
     }
 }
 

@@ -4,21 +4,36 @@ use crate::cli::Failure;
 use crate::cli::output::out;
 use clap::Args;
 use copycat_protocol::access::{BEARER_BYTES, SECRET_DIGITS, SECRET_PREFIX, without_secrets};
+use copycat_runtime::block_on;
 use copycat_server::{Builder, Server};
 use copycat_store::Store;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::io::{IsTerminal, stdout};
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 /// The maximum size of a file with a token in bytes.
 const FILE_BYTES: u64 = 4 * BEARER_BYTES as u64;
+
+/// The time in which another server, which has a token or a terminal, may turn tokens on.
+const OTHERS_TURN: Duration = Duration::from_secs(5);
+
+fn no_place() -> Failure {
+    let text = "this server would have to make an admin token, and without a terminal it would end \
+        up in a log. If the cluster has never had tokens, give --admin-token-file FILE, made with \
+        `echo ct_$(openssl rand -hex 24)`. Otherwise, start the server once at a terminal";
+    Failure::with_code(text, 2)
+}
 
 /// The options of a server for tokens and the audit log.
 #[derive(Args)]
 #[command(next_help_heading = "Tokens and the audit log")]
 pub(in crate::cli) struct Tokens {
-    /// Refuse clients without a token; if there is none yet, one server prints the first
+    /// Refuse clients without a token; if there is none yet, one server prints the first, and
+    /// needs a terminal for that
     #[arg(long, env = "COPYCAT_AUTH")]
     auth: bool,
     /// File with the first admin token, as `echo ct_$(openssl rand -hex 24)` prints it. It implies
@@ -28,6 +43,9 @@ pub(in crate::cli) struct Tokens {
     /// The secret in that file, once it is checked.
     #[arg(skip)]
     supplied: OnceLock<String>,
+    /// True once the server was stopped, because it may not print a token.
+    #[arg(skip)]
+    has_stopped: Arc<AtomicBool>,
     /// File to which a line of JSON is appended for each mutation and refusal
     #[arg(long, env = "COPYCAT_AUDIT", value_name = "FILE")]
     audit: Option<PathBuf>,
@@ -61,20 +79,45 @@ impl Tokens {
         self.audit.iter().fold(server, Builder::audit)
     }
 
+    /// Fails if a new cluster would get a token that this server may not print.
+    pub(in crate::cli) fn check_first_token(&self) -> Result<(), Failure> {
+        let is_made = self.auth && self.admin_token_file.is_none();
+        if is_made && !stdout().is_terminal() { Err(no_place()) } else { Ok(()) }
+    }
+
+    /// Fails if [`enable`](Self::enable) has stopped the server.
+    pub(in crate::cli) fn check_end(&self) -> Result<(), Failure> {
+        if self.has_stopped.load(Ordering::Relaxed) { Err(no_place()) } else { Ok(()) }
+    }
+
     /// With `--auth`, turns tokens on as soon as there is a leader, and prints the first one unless
-    /// it was supplied. It goes to standard output, which is not the log.
-    pub(in crate::cli) fn enable(&self, server: &Server<Store>) {
+    /// it was supplied. Unless it `may_print`, it stops the server instead.
+    pub(in crate::cli) fn enable(&self, server: &Server<Store>, may_print: bool) {
         if !self.are_required() && !server.lacks_first_token() {
             return;
         }
-        let enabling = server.enable_tokens_with(self.supplied.get().map(String::as_str));
+        let supplied = self.supplied.get().map(String::as_str);
+        let enabling = server.enable_tokens_with(supplied);
+        let [now, later] = [(); 2].map(|()| server.needs_new_token(supplied.is_some()));
+        let (stopper, has_stopped) = (server.stopper(), self.has_stopped.clone());
         // The token is never dropped, so this may wait long for a reader.
-        std::thread::spawn(|| {
+        std::thread::spawn(move || {
+            if !may_print && block_on(now) != Ok(false) {
+                std::thread::sleep(OTHERS_TURN);
+                match block_on(later) {
+                    Ok(false) => {}
+                    Ok(true) => {
+                        has_stopped.store(true, Ordering::Relaxed);
+                        return stopper.stop();
+                    }
+                    Err(_) => return,
+                }
+            }
             let tell = |secret| {
                 let line = format!("The admin token, shown only once: {secret}\n");
                 out::write_stdout(line.as_bytes())
             };
-            match copycat_runtime::block_on(enabling).map(|secret| secret.map(tell)) {
+            match block_on(enabling).map(|secret| secret.map(tell)) {
                 Ok(None | Some(Ok(()))) | Err(copycat::Error::Closed) => {}
                 Ok(Some(Err(_))) => tracing::error!(
                     "the admin token is lost, since standard output cannot be written: make \

@@ -110,8 +110,8 @@ impl Doors {
 /// Returns the error of a server that has TLS, but would let every client in.
 pub fn exposed() -> ServerError {
     let text = "other machines can reach this server, and TLS alone lets every client in: require \
-                tokens with --auth, or client certificates with --tls-require-client, or pass \
-                --insecure";
+                tokens with --auth and --admin-token-file, or client certificates with \
+                --tls-require-client, or pass --insecure";
     ServerError::of_kind(ServerErrorKind::Parameters, text)
 }
 

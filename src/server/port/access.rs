@@ -391,7 +391,7 @@ impl Port {
         loop {
             let mut step = self.refresh(PATIENCE).await;
             let (access, _) = self.gate.table();
-            let first = supplied.filter(|_| access.index() == 0 || access.is_unclaimed());
+            let first = supplied.filter(|_| takes_supplied(&access));
             if step.is_ok() && access.is_enabled() && !access.is_unclaimed() {
                 if supplied.is_some_and(|hash| access.find(&hash).is_none()) {
                     tracing::info!(
@@ -413,4 +413,26 @@ impl Port {
             }
         }
     }
+
+    /// Returns, once there is a leader, whether tokens could be turned on only with a new secret.
+    pub(crate) async fn needs_new_token(
+        self: &Arc<Self>,
+        is_supplied: bool,
+    ) -> Result<bool, Refusal> {
+        loop {
+            match self.refresh(PATIENCE).await {
+                Ok(()) => break,
+                Err(Refusal::ShuttingDown) => return Err(Refusal::ShuttingDown),
+                Err(_) => runtime::sleep(Duration::from_millis(100)).await,
+            }
+        }
+        let (access, _) = self.gate.table();
+        let is_on = access.is_enabled() && !access.is_unclaimed();
+        Ok(!is_on && !(is_supplied && takes_supplied(&access)))
+    }
+}
+
+/// Returns whether a supplied secret may become the first token. A later one may have been revoked.
+fn takes_supplied(access: &Access) -> bool {
+    access.index() == 0 || access.is_unclaimed()
 }

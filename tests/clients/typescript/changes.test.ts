@@ -11,7 +11,7 @@ import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
 import { Client } from "copycat-client";
-import { cli, cluster, forward, script, serve, textOf, until } from "./harness.js";
+import { cli, cluster, firstToken, forward, script, serve, textOf, until } from "./harness.js";
 
 const server = await cluster();
 const direct = new Client(server.url);
@@ -98,11 +98,10 @@ test("sequential reads and watches need no leader", async () => {
 });
 
 test("a new token is used, but not for open sessions or writes in doubt", async () => {
-  await using secure = await cluster("--auth");
-  const admin = () => /\b(ct_\S+)\s/.exec(secure.log())?.[1];
-  await until(admin);
+  const admin = firstToken();
+  await using secure = await cluster(admin.flag);
   const auth = (line: string) =>
-    cli("auth", ...line.split(" "), `--endpoint=${secure.url}`, `--token=${admin()}`);
+    cli("auth", ...line.split(" "), `--endpoint=${secure.url}`, `--token=${admin.token}`);
   const revoke = async (name: string) =>
     auth(`token revoke ${(await auth("token list")).match(`(\\d+)\\s+${name}`)?.[1]}`);
   const rotate = async (name: string, role = "admin") =>
@@ -111,7 +110,7 @@ test("a new token is used, but not for open sessions or writes in doubt", async 
   using proxy = await serve((request, response) =>
     forward(secure.url, [request, response], () => drops && response.destroy()),
   );
-  await using observer = new Client(secure.url, { token: admin() });
+  await using observer = new Client(secure.url, { token: admin.token });
   await using client = clientWith({ COPYCAT_TOKEN_FILE: "token" }, proxy.url);
   await assert.rejects(client.get("n"), /COPYCAT_TOKEN_FILE/);
   await rotate("first");

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { after, test } from "node:test";
 import { Client, LockHeld } from "copycat-client";
-import { aborted, cluster, forward, script, serve, textOf, until } from "./harness.js";
+import { aborted, cluster, firstToken, forward, script, serve, textOf, until } from "./harness.js";
 
 const server = await cluster();
 const direct = new Client(server.url);
@@ -143,10 +143,9 @@ test("an unusable COPYCAT_TOKEN_FILE is an error, unless a token is given", asyn
 });
 
 test("COPYCAT_CA and COPYCAT_TOKEN open a secured cluster", async () => {
-  await using secure = await cluster("--auth", "--tls");
-  const printed = () => /\b(ct_\S+)\s/.exec(secure.log())?.[1] ?? "";
-  await until(printed);
-  const [token, { ca, url }] = [printed(), secure];
+  const { token, flag } = firstToken();
+  await using secure = await cluster(flag, "--tls");
+  const { ca, url } = secure;
   const variables = { COPYCAT_ENDPOINT: new URL(url).host, COPYCAT_CA: ca, COPYCAT_TOKEN: token };
   assert.equal(await script('console.log(String(await client.add("n")))', variables), "1");
   for (const [options, code] of [

@@ -2,8 +2,9 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { mkdtempSync } from "node:fs";
+import { mkdtempSync, writeFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -38,6 +39,14 @@ export function script(code: string, variables: Record<string, string>) {
 
 export async function cli(...args: string[]) {
   return (await promisify(execFile)(BINARY, args)).stdout.trim();
+}
+
+/** Returns a first admin token, and the flag that gives it to a server. */
+export function firstToken() {
+  const token = `ct_${randomBytes(24).toString("hex")}`;
+  const file = resolve(mkdtempSync("token-"), "admin.token");
+  writeFileSync(file, token);
+  return { token, flag: `--admin-token-file=${file}` };
 }
 
 /** Starts a cluster of one. A last flag of `--tls` gets new certificates. */

@@ -138,7 +138,12 @@ fn flag_tells_one_token_and_leaves_no_open_moment() {
         let mut flags =
             server_arguments(u64::from(at) + 1, &data, http, local(first + 2 + at), &list);
         flags.push("--auth".into());
-        let process = Process::start(directory.join(&format!("{at}.log")), &flags);
+        let log = directory.join(&format!("{at}.log"));
+        if !data.exists() {
+            let said = copycat(&Vec::from_iter(flags.iter().map(String::as_str)));
+            assert!(said.status.code() == Some(2) && said.err.contains("--admin-token-file"));
+        }
+        let process = Process::start_at_terminal(log, &flags);
         wait_for("its port", || TcpStream::connect(http).ok());
         assert_eq!(Caller::anonymous(http).once("GET /v1/server", &[]).status, 401);
         let stolen = Caller::anonymous(http).once(r#"POST /v1/auth {"enabled":true}"#, &[]);

@@ -46,11 +46,12 @@ fn supplied_token_is_never_printed_or_revived() {
     Caller::anonymous(at).done("POST /v1/snapshots");
     process.kill();
 
-    let process = start();
-    wait_for("a new token", || process.output().contains("shown only once").then_some(()));
-    wait_for("the server", || is_ready(at).then_some(()));
+    // The supplied token stays revoked, and a new one would end up in the log.
+    let mut process = start();
     assert_eq!(first.send("GET /v1/auth/self").status, 401);
-    assert!(!process.output().contains(&first.secret));
+    assert_eq!(wait_for("its end", || process.has_ended()).code(), Some(2));
+    assert!(process.output().contains("at a terminal"), "{}", process.output());
+    assert!(!process.output().contains("shown only once"));
 }
 
 #[test]

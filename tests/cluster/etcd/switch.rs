@@ -208,12 +208,13 @@ fn cluster_from_an_etcd_with_users_is_closed_and_gets_their_rights_back() {
     done(save_as(old.address, "pw"));
     let advice = done(restore(&file, (1, &files.join("data"), "1=127.0.0.1:1"), &[]));
 
-    let cluster = copycat_from(&file, 3);
-    cluster.addresses().into_iter().for_each(|at| assert_eq!(get(at, "/v1/kv/app/k").status, 401));
-    let admin = wait_for("the admin token", || {
-        let all: String = cluster.servers.iter().map(|it| it.process().output()).collect();
-        Some(all.split_once("shown only once: ")?.1.lines().next()?.to_owned())
+    let (admin, _) = copycat_server::secret::generate().unwrap();
+    std::fs::write(files.join("token"), &admin).unwrap();
+    let supplied = format!("--admin-token-file={}", files.join("token").display());
+    let cluster = Cluster::start_some(3, &[&FLAGS[..], &[&supplied]].concat(), |id, data, all| {
+        done(restore(&file, (id, data, all), &[]));
     });
+    cluster.addresses().into_iter().for_each(|at| assert_eq!(get(at, "/v1/kv/app/k").status, 401));
     let (endpoint, at) = (format!("http://{}", cluster.servers[0].http), cluster.servers[0].etcd());
     let lines: Vec<&str> = advice.lines().filter_map(|line| line.strip_prefix("  ")).collect();
     let program = binary();

@@ -218,7 +218,7 @@ impl Dev {
             let _ =
                 out::line(format_args!("      etcdctl{ca} --endpoints {scheme}://{at} get hello"));
         }
-        servers.iter().take(1).for_each(|server| self.tuning.tokens.enable(server));
+        servers.iter().take(1).for_each(|server| self.tuning.tokens.enable(server, true));
         let mut result = Ok(());
         for server in servers {
             result = result.and(server.wait().map_err(Failure::from));

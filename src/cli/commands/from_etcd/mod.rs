@@ -68,8 +68,8 @@ fn note_losses(Report { summary, orphans, .. }: &Report) {
     }
     if summary.has_auth {
         out::note(
-            "etcd had authentication on, so the new cluster needs tokens. One server prints the \
-             admin token at the first start, unless they have --admin-token-file.",
+            "etcd had authentication on, so the new cluster needs tokens. Give the servers \
+             --admin-token-file, or start one at a terminal, where it prints the admin token.",
         );
     }
     if !(summary.users.is_empty() && summary.roles.is_empty()) {

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import secrets
 import shlex
 import subprocess
 import tempfile
@@ -64,6 +65,8 @@ class Cluster:
     def prepare(self) -> None:
         if self.secure:
             self.command(f"cert init certs --host {HOST}")
+            self.token = f"ct_{secrets.token_hex(24)}"
+            (self.path / "admin.token").write_text(self.token)
 
     def identity(self, n: int) -> str:
         """Returns the flags that `server` and `snapshot restore` share."""
@@ -72,7 +75,7 @@ class Cluster:
     def line(self, n: int) -> list[str]:
         line = f"server {self.identity(n)} --http {self.http[n]} --peer {self.peers[n]}"
         line += f" --etcd {self.etcd[n]}" if self.etcd else ""
-        line += " --tls certs --auth" if self.secure else ""
+        line += " --tls certs --admin-token-file admin.token" if self.secure else ""
         return [self.binary, *line.split(), *self.flags.split()]
 
     def spawn(self, n: int, *more: str) -> None:
@@ -97,8 +100,6 @@ class Cluster:
     def start(self) -> None:
         for n in self.servers:
             self.spawn(n)
-        if self.secure and not self.token:
-            self.token = eventually(lambda: re.search(r"(ct_\S+)\n", self.log()), "a token")[1]
         self.await_ready()
 
     def restart(self, n: int, *more: str) -> None:

@@ -1,7 +1,9 @@
 //! Programs that run, and what they print.
 
 use super::{Directory, PATIENCE, executor_threads, is_ready, wait_for};
+use rustix::fs::{Mode, OFlags};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use rustix::pty;
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -17,6 +19,10 @@ pub fn binary() -> &'static str {
         let given = env::var("COPYCAT_TEST_PROGRAM").or_else(|_| env::var("CARGO_BIN_EXE_copycat"));
         given.expect("run this with `cargo test`, or set COPYCAT_TEST_PROGRAM")
     })
+}
+
+fn appending(log: &Path) -> File {
+    File::options().create(true).append(true).open(log).unwrap()
 }
 
 /// A running program whose output goes to a file. It is killed when dropped.
@@ -36,14 +42,29 @@ impl Process {
     }
 
     pub fn start_as(command: &[&str], log: PathBuf, arguments: &[String]) -> Self {
-        let output = File::options().create(true).append(true).open(&log).unwrap();
+        Self::spawn(command, appending(&log).into(), log, arguments)
+    }
+
+    /// Starts the program with a terminal as its standard output, which is copied into the log.
+    pub fn start_at_terminal(log: PathBuf, arguments: &[String]) -> Self {
+        let master = pty::openpt(pty::OpenptFlags::RDWR | pty::OpenptFlags::NOCTTY).unwrap();
+        pty::grantpt(&master).and_then(|()| pty::unlockpt(&master)).unwrap();
+        let name = pty::ptsname(&master, Vec::new()).unwrap();
+        let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
+        let terminal = rustix::fs::open(name, flags, Mode::empty()).unwrap();
+        let mut output = appending(&log);
+        thread::spawn(move || std::io::copy(&mut File::from(master), &mut output));
+        Self::spawn(&[binary()], terminal.into(), log, arguments)
+    }
+
+    fn spawn(command: &[&str], stdout: Stdio, log: PathBuf, arguments: &[String]) -> Self {
         let child = Command::new(command[0])
             .args(&command[1..])
             .args(arguments)
             .envs(executor_threads())
             .stdin(Stdio::null())
-            .stdout(output.try_clone().unwrap())
-            .stderr(output)
+            .stdout(stdout)
+            .stderr(appending(&log))
             .spawn()
             .unwrap();
         Self { child, log }
