@@ -17,12 +17,19 @@ const STEP: u64 = 256 << 10;
 const FILE_BYTES: u64 = 1 << 20;
 
 /// A public key of either kind.
-pub(in crate::cli) type Recipient = Arc<dyn age::Recipient + Send + Sync>;
+#[derive(Clone)]
+pub(in crate::cli) struct Recipient {
+    pub(in crate::cli) text: String,
+    key: Arc<dyn age::Recipient + Send + Sync>,
+}
 
 #[expect(deprecated, reason = "`age-keygen` makes classic keys, unless it is given -pq")]
 fn recipient(text: &str) -> Option<Recipient> {
-    let classic = text.parse::<age::x25519::Recipient>().map(|it| Arc::new(it) as Recipient);
-    classic.or_else(|_| text.parse::<age::pq::Recipient>().map(|it| Arc::new(it) as _)).ok()
+    let key: Arc<dyn age::Recipient + Send + Sync> = match text.parse::<age::x25519::Recipient>() {
+        Ok(classic) => Arc::new(classic),
+        Err(_) => Arc::new(text.parse::<age::pq::Recipient>().ok()?),
+    };
+    Some(Recipient { text: text.to_owned(), key })
 }
 
 /// The parser of a public key. Its error does not repeat the text, which may be a secret key.
@@ -66,7 +73,7 @@ impl Recipients {
 
     /// Returns a writer that encrypts. It must be finished.
     pub(in crate::cli) fn wrap<W: Write>(&self, to: W) -> io::Result<age::stream::StreamWriter<W>> {
-        let all = self.0.iter().map(|it| &**it as &dyn age::Recipient);
+        let all = self.0.iter().map(|it| &*it.key as &dyn age::Recipient);
         Encryptor::with_recipients(all).map_err(Error::other)?.wrap_output(to)
     }
 }

@@ -229,13 +229,14 @@ impl std::fmt::Display for ConfigurationError {
                      of the cluster",
             ),
             Self::NumberTaken => f.write_str(
-                "a member with this number has another data directory: remove it first, or join \
-                 under another number",
+                "a member with this number has another data directory: run `copycat cluster \
+                 remove` first, or join with another --id",
             ),
             Self::AddressTaken(id) => {
                 write!(
                     f,
-                    "server {id} has this peer address: remove it first, or use another address"
+                    "server {id} has this peer address: run `copycat cluster remove {id}` first, \
+                     or use another --peer"
                 )
             }
             Self::Removed => f.write_str(

@@ -62,7 +62,7 @@ fn a_dead_server_is_replaced_at_its_address_by_an_empty_directory() {
     shape.wipe(3);
     shape.join(3, &[1, 2], "active");
     let (fine, output) = shape.ended(3);
-    assert!(!fine && output.contains("remove it first"), "{output}");
+    assert!(!fine && output.contains("cluster remove"), "{output}");
     // It must be removed before it can join again.
     shape.change(1, &["remove", "3"]);
     shape.join(3, &[1, 2], "active");

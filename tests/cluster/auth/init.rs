@@ -2,6 +2,7 @@
 
 use crate::harness::{Directory, Process, Said, binary, copycat, free_ports, turn, wait_for};
 use crate::program::{Program, text};
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::Path;
@@ -99,4 +100,92 @@ fn wrong_options_write_nothing() {
         assert!(said.status.code() == Some(2) && said.err.contains(hint), "{flags}: {}", said.err);
         assert!(!directory.join("new").exists());
     }
+}
+
+#[test]
+fn cluster_grows_replaces_its_first_servers_and_is_restored() {
+    let (_turn, directory, port) = (turn(), Directory::new(), free_ports(10));
+    let (dir, target) = (directory.join("cluster"), directory.join("backups"));
+    let ports = format!("--http-port {port} --peer-port {}", port + 5);
+    let more =
+        format!("--audit audit.log --allow-origin https://a.test --backup-to {}", target.display());
+    assert!(init(&dir, &format!("{ports} {more}")).status.success());
+    let config = |id: u64| format!("--config={}/servers/{id}/copycat.toml", dir.display());
+    let start =
+        |id| Process::start(directory.join(&format!("{id}.log")), &["server".into(), config(id)]);
+    let admin = |line: &str| {
+        let script = format!(". {}/admin.env; \"$0\" {line}", dir.display());
+        Program::start("sh", &["-c", &script, binary()], &[]).said()
+    };
+    let await_all = |all: &str| wait_for(all, || admin("status").out.contains(all).then_some(()));
+    let mut servers = BTreeMap::from_iter((1..=3).map(|id| (id, start(id))));
+    await_all("3 of 3");
+
+    let said = init(&dir, "--add 127.0.0.1,127.0.0.1");
+    assert!(said.out.contains("servers/5/copycat.toml &"), "{}", said.err);
+    assert!(text(&dir.join("servers/5/copycat.toml")).contains("https://a.test"));
+    assert!(!dir.join("servers/5/admin.token").exists());
+    servers.extend((4..=5).map(|id| (id, start(id))));
+    await_all("5 of 5");
+    for id in 1..=3 {
+        servers.remove(&id);
+        let said = init(&dir, &format!("--replace {id}=127.0.0.1"));
+        assert!(said.out.contains(&format!("cluster remove {id}")), "{}", said.err);
+        let remove = || admin(&format!("cluster remove {id}")).status.success();
+        wait_for("the removal", || remove().then_some(()));
+        servers.insert(id, start(id));
+        await_all("5 of 5");
+    }
+    assert!(admin("put k saved").status.success());
+    let export = || copycat(&["export", "--from-backup", target.to_str().unwrap()]);
+    wait_for("the key in the backups", || export().out.contains("saved").then_some(()));
+
+    servers.clear();
+    for id in 1..=5 {
+        let data = dir.join(format!("servers/{id}/{}", if id > 3 { "data" } else { "data-2" }));
+        assert!(copycat(&["snapshot", "restore", &config(id)]).err.contains("not empty"));
+        fs::remove_dir_all(data).unwrap();
+        let said = copycat(&["snapshot", "restore", &config(id)]);
+        assert!(said.status.success(), "{}", said.err);
+    }
+    servers.extend((1..=5).map(|id| (id, start(id))));
+    await_all("5 of 5");
+    assert_eq!(admin("get k").out.trim(), "saved");
+}
+
+#[test]
+fn new_server_gets_the_edited_settings_of_the_others() {
+    let directory = Directory::new();
+    let dir = directory.join("cluster");
+    let flags = "--host 192.0.2.1,192.0.2.2,192.0.2.3 --zone a,b,c --allow-host kv.test";
+    assert!(init(&dir, flags).out.contains("--new-cluster"));
+    let file = |id: u64| dir.join(format!("servers/{id}/copycat.toml"));
+    fs::write(file(1), text(&file(1)) + "allow-origin = [\n  'https://a.test',\n]\n").unwrap();
+    for (flags, hint) in [
+        ("--add d.test", "--zone"),
+        ("--add 127.0.0.1 --zone d", "loopback"),
+        ("--add 192.0.2.1 --zone d --http-port 8700", "used twice"),
+        ("--add d.test --backup-to b", "cannot be used with"),
+        ("--replace 7=d.test", "no servers/7"),
+        ("--replace d.test", "id and its new host"),
+    ] {
+        let said = init(&dir, flags);
+        assert!(said.status.code() == Some(2) && said.err.contains(hint), "{flags}: {}", said.err);
+    }
+    assert!(init(&directory.join("typo"), "--add d.test").err.contains("typo"));
+
+    assert!(!init(&dir, "--add d.test --zone d").out.contains("--new-cluster"));
+    assert!(init(&dir, "--replace 2=e.test").status.success());
+    for (id, part) in [
+        (4, "https://a.test"),
+        (4, r#"advertise-http = "d.test:8700""#),
+        (2, r#"zone = "b""#),
+        (2, r#"join = ["192.0.2.1:9700","192.0.2.3:9700","d.test:9700"]"#),
+        (3, r#"bootstrap = ["1=192.0.2.1:9700","3=192.0.2.3:9700"]"#),
+    ] {
+        assert!(text(&file(id)).contains(part), "{id}: {part}");
+        let checked = copycat(&["config", "check", file(id).to_str().unwrap()]);
+        assert!(checked.status.success(), "{}", checked.err);
+    }
+    assert!(text(&dir.join("admin.env")).contains("https://e.test:8700"));
 }

@@ -1,4 +1,4 @@
-//! The addresses and the configuration files of a new cluster. Nothing here writes to the disk.
+//! The addresses and the configuration files of a cluster. Nothing here writes to the disk.
 
 use super::options::Options;
 use crate::cli::config::addresses::are_same;
@@ -13,23 +13,70 @@ pub(super) const TOKEN: &str = "admin.token";
 /// The only directory to which the systemd unit lets a server write.
 pub(super) const STATE: &str = "/var/lib/copycat";
 
-/// One server of the new cluster.
+/// The name of a server's configuration file.
+pub(super) const CONFIG: &str = "copycat.toml";
+
+/// One server of the cluster.
+#[derive(Clone)]
 pub(super) struct Member {
     pub(super) id: u64,
     pub(super) host: String,
-    zone: Option<String>,
-    http: u16,
-    peer: u16,
-    etcd: Option<u16>,
+    pub(super) zone: Option<String>,
+    pub(super) http: u16,
+    pub(super) peer: u16,
+    pub(super) etcd: Option<u16>,
 }
 
-fn is_loopback(host: &str) -> bool {
+pub(super) fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+/// Fails if only some of these hosts are on loopback.
+pub(super) fn check_reachable<'a>(hosts: impl Iterator<Item = &'a String>) -> Result<(), String> {
+    let (local, others): (Vec<_>, Vec<_>) = hosts.partition(|host| is_loopback(host));
+    match others.first().filter(|_| !local.is_empty()) {
+        Some(other) => Err(format!("{other} cannot reach a server on loopback")),
+        None => Ok(()),
+    }
 }
 
 /// Puts an IPv6 address into brackets.
 fn bracketed(host: &str) -> String {
     if host.contains(':') { format!("[{host}]") } else { host.into() }
+}
+
+pub(super) fn address(host: &str, port: u16) -> String {
+    format!("{}:{port}", bracketed(host))
+}
+
+pub(super) fn used_twice(address: &str) -> String {
+    format!("{address} would be used twice: change --http-port, --peer-port or --etcd-port")
+}
+
+/// Returns a line of a configuration file. The strings and lists of JSON are also those of TOML.
+pub(super) fn line(key: &str, value: &Value) -> String {
+    format!("{key} = {value}\n")
+}
+
+pub(super) fn bootstrap_line<'a>(members: impl Iterator<Item = &'a Member>) -> String {
+    let peers = members.map(|member| format!("{}={}", member.id, member.peer_address()));
+    line("bootstrap", &peers.collect())
+}
+
+/// Returns a path as a server's file names it. `is_shared` is true if others run on its machine.
+pub(super) fn in_folder(flag: &str, path: &Path, is_shared: bool) -> Result<String, String> {
+    let path = path.strip_prefix(CONFIG_DIR).unwrap_or(path);
+    let whole = text(&Path::new(CONFIG_DIR).join(path))?;
+    if is_shared && inside(&whole).is_none() {
+        return Err(format!("{flag}: servers on one machine need a path inside their folders"));
+    }
+    Ok(whole)
+}
+
+/// Returns the way from a server's folder to a path of its file, if that is inside.
+pub(super) fn inside(path: &str) -> Option<&Path> {
+    let way = Path::new(path).strip_prefix(CONFIG_DIR).ok()?;
+    way.iter().all(|part| part != "..").then_some(way)
 }
 
 impl Member {
@@ -51,18 +98,52 @@ impl Member {
         Ok(Self { id: at as u64 + 1, host, zone, http, peer, etcd: etcd.transpose()? })
     }
 
-    fn address(&self, port: u16) -> String {
-        format!("{}:{port}", bracketed(&self.host))
-    }
-
     /// Returns the ports, each with its key in the file.
     fn ports(&self) -> impl Iterator<Item = (&'static str, u16)> {
         let etcd = self.etcd.map(|port| ("etcd", port));
         [("http", self.http), ("peer", self.peer)].into_iter().chain(etcd)
     }
 
+    pub(super) fn addresses(&self) -> impl Iterator<Item = String> {
+        self.ports().map(|(_, port)| address(&self.host, port))
+    }
+
+    pub(super) fn peer_address(&self) -> String {
+        address(&self.host, self.peer)
+    }
+
     pub(super) fn url(&self) -> String {
-        format!("https://{}", self.address(self.http))
+        format!("https://{}", address(&self.host, self.http))
+    }
+
+    /// Returns the names in its certificate.
+    pub(super) fn names(&self, allowed_hosts: &[String]) -> Vec<String> {
+        let mut names = vec![self.host.clone(), "localhost".into(), "127.0.0.1".into()];
+        names.extend_from_slice(allowed_hosts);
+        names.sort();
+        names.dedup();
+        names
+    }
+
+    /// Returns the beginning of its file, with the settings that differ between servers.
+    pub(super) fn own_lines(&self, data: &str) -> String {
+        let mut text = format!(
+            "# The keys are the flags of `copycat server`. {CONFIG_DIR} is this file's folder.\n"
+        );
+        text += &line("id", &json!(self.id));
+        text.extend(self.zone.as_ref().map(|zone| line("zone", &json!(zone))));
+        text += &line("data", &json!(data));
+        for (key, port) in self.ports() {
+            let address = json!(address(&self.host, port));
+            if is_loopback(&self.host) || self.host.parse::<IpAddr>().is_ok() {
+                text += &line(key, &address);
+            } else {
+                // Many machines resolve their own name to loopback, which no other can reach.
+                text += &line(key, &json!(format!("0.0.0.0:{port}")));
+                text += &line(&format!("advertise-{key}"), &address);
+            }
+        }
+        text
     }
 }
 
@@ -70,8 +151,9 @@ impl Member {
 pub(super) struct Plan {
     pub(super) options: Options,
     pub(super) members: Vec<Member>,
-    /// The data directory, as the files name it.
+    /// The data directory and the audit log, as the files name them.
     pub(super) data: String,
+    pub(super) audit: Option<String>,
     /// The absolute path of the backups, unless they go to S3.
     pub(super) backups: Option<String>,
 }
@@ -92,45 +174,38 @@ pub(super) fn absolute(path: &Path) -> Result<String, String> {
 impl Plan {
     pub(super) fn new(options: Options) -> Result<Self, String> {
         let hosts = &options.host;
-        let is_local = hosts.iter().any(|host| is_loopback(host));
-        if let Some(other) = hosts.iter().find(|host| is_local && !is_loopback(host)) {
-            return Err(format!("--host: {other} cannot reach a server on loopback"));
-        }
+        check_reachable(hosts.iter()).map_err(|why| format!("--host: {why}"))?;
         let members = (0..hosts.len()).map(|at| Member::new(&options, at));
         let members = members.collect::<Result<Vec<_>, _>>()?;
         let mut used: Vec<String> = Vec::new();
-        for address in members.iter().flat_map(|it| it.ports().map(|(_, port)| it.address(port))) {
+        for address in members.iter().flat_map(Member::addresses) {
             if used.iter().any(|other| are_same(other, &address)) {
-                let flags = "--http-port, --peer-port or --etcd-port";
-                return Err(format!("{address} would be used twice: change {flags}"));
+                return Err(used_twice(&address));
             }
             used.push(address);
         }
+        let is_local = hosts.iter().any(|host| is_loopback(host));
         let is_shared = (1..hosts.len()).any(|at| is_local || hosts[..at].contains(&hosts[at]));
         let usual = Path::new(if is_shared || is_local { "data" } else { STATE });
-        let data = options.data.as_deref().unwrap_or(usual);
-        if is_shared && (data.is_absolute() || data.iter().any(|part| part == "..")) {
-            return Err("--data: servers on one machine need a path inside their folders".into());
-        }
-        let data = text(&Path::new(CONFIG_DIR).join(data))?;
+        let data = in_folder("--data", options.data.as_deref().unwrap_or(usual), is_shared)?;
+        let audit = options.audit.as_deref().map(|file| in_folder("--audit", file, is_shared));
+        let audit = audit.transpose()?;
         let backups = options.backup_to.as_ref().filter(|target| !target.contains("://"));
         let backups = backups.map(|target| absolute(&expanded(target.into()))).transpose()?;
-        Ok(Self { options, members, data, backups })
-    }
-
-    /// Returns whether each server's data directory is inside its folder.
-    pub(super) fn has_data_inside(&self) -> bool {
-        self.data.starts_with(CONFIG_DIR) && !Path::new(&self.data).iter().any(|part| part == "..")
+        Ok(Self { options, members, data, audit, backups })
     }
 
     /// Fails if a server whose folder is in `dir` would have other files in its data directory.
     pub(super) fn check_places(&self, dir: &str) -> Result<(), String> {
         for member in &self.members {
             let folder = format!("{dir}/servers/{}", member.id);
-            let data = self.data.replacen(CONFIG_DIR, &folder, 1);
-            let is_inside = |path: &String| is_in_data(path.as_ref(), data.as_ref());
-            if self.backups.iter().any(is_inside) {
-                return Err(format!("--backup-to: give a place outside the data directory {data}"));
+            let located = |path: &String| path.replacen(CONFIG_DIR, &folder, 1);
+            let data = located(&self.data);
+            let is_inside = |path: &String| is_in_data(located(path).as_ref(), data.as_ref());
+            for (flag, path) in [("--backup-to", &self.backups), ("--audit", &self.audit)] {
+                if path.iter().any(is_inside) {
+                    return Err(format!("{flag}: give a place outside the data directory {data}"));
+                }
             }
             if is_inside(&folder) {
                 return Err(format!("--data: {data} would hold other files: name another place"));
@@ -139,51 +214,28 @@ impl Plan {
         Ok(())
     }
 
-    /// Returns the names in a member's certificate.
-    pub(super) fn names(&self, member: &Member) -> Vec<String> {
-        let mut names = vec![member.host.clone(), "localhost".into(), "127.0.0.1".into()];
-        names.extend_from_slice(&self.options.allow_host);
-        names.sort();
-        names.dedup();
-        names
-    }
-
     /// Returns the configuration file of a member.
     pub(super) fn config(&self, member: &Member) -> String {
-        // The strings and lists of JSON are also those of TOML.
-        let line = |key: &str, value: Value| format!("{key} = {value}\n");
-        let mut text = format!(
-            "# The keys are the flags of `copycat server`. {CONFIG_DIR} is this file's folder.\n"
-        );
-        text += &line("id", json!(member.id));
-        text.extend(member.zone.as_ref().map(|zone| line("zone", json!(zone))));
-        text += &line("data", json!(self.data));
-        for (key, port) in member.ports() {
-            let address = json!(member.address(port));
-            if is_loopback(&member.host) || member.host.parse::<IpAddr>().is_ok() {
-                text += &line(key, address);
-            } else {
-                // Many machines resolve their own name to loopback, which no other can reach.
-                text += &line(key, json!(format!("0.0.0.0:{port}")));
-                text += &line(&format!("advertise-{key}"), address);
+        let options = &self.options;
+        let mut text = member.own_lines(&self.data) + &bootstrap_line(self.members.iter());
+        let hosts = options.allow_host.iter().map(|host| bracketed(host));
+        let recipients = options.backup_recipient.iter().map(|it| it.text.clone());
+        for (key, value) in [
+            ("allow-host", hosts.collect()),
+            ("allow-origin", json!(options.allow_origin)),
+            ("audit", json!(self.audit)),
+            ("backup-to", json!(self.backups.as_ref().or(options.backup_to.as_ref()))),
+            ("backup-every", json!(options.backup_every)),
+            ("backup-keep", json!(options.backup_keep)),
+            ("backup-recipient", recipients.collect()),
+            ("tls", json!(CONFIG_DIR)),
+            ("auth", json!(true)),
+        ] {
+            if !value.is_null() && value != json!([]) {
+                text += &line(key, &value);
             }
         }
-        let Options { allow_host, backup_to, backup_every, backup_keep, .. } = &self.options;
-        if !allow_host.is_empty() {
-            text += &line("allow-host", allow_host.iter().map(|host| bracketed(host)).collect());
-        }
-        let peers = self.members.iter().map(|it| format!("{}={}", it.id, it.address(it.peer)));
-        text += &line("bootstrap", peers.collect());
-        for (key, value) in [
-            ("backup-to", self.backups.as_ref().or(backup_to.as_ref())),
-            ("backup-every", backup_every.as_ref()),
-            ("backup-keep", backup_keep.as_ref()),
-        ] {
-            text.extend(value.map(|value| line(key, json!(value))));
-        }
-        text += &line("tls", json!(CONFIG_DIR));
-        text += &line("auth", json!(true));
         text += "\n# Once the cluster has run, you can delete this setting and then its file.\n";
-        text + &line("admin-token-file", json!(format!("{CONFIG_DIR}/{TOKEN}")))
+        text + &line("admin-token-file", &json!(format!("{CONFIG_DIR}/{TOKEN}")))
     }
 }

@@ -3,7 +3,7 @@
 use super::{STANDARD, counted};
 use crate::cli::commands::backup_source::{Identity, Source, Tokens, time_text};
 use crate::cli::commands::from_etcd::{self, Room};
-use crate::cli::config::{self, Setting, addresses, values};
+use crate::cli::config::{self, Setting, addresses, first_start, values};
 use crate::cli::http::moment::Moment;
 use crate::cli::output::out;
 use crate::cli::{Failure, Format};
@@ -74,8 +74,7 @@ fn settings_of(file: &Path) -> Result<Vec<Setting>, Failure> {
 
 impl Restore {
     /// Completes the flags from the server's configuration.
-    fn job(&self) -> Result<(Job, Room), Failure> {
-        let settings = self.config.as_deref().map(settings_of).transpose()?.unwrap_or_default();
+    fn job(&self, settings: &[Setting]) -> Result<(Job, Room), Failure> {
         let value = |key: &str| settings.iter().find(|it| it.key == key)?.value.as_deref();
         let path = |key| value(key).map(|path| values::expanded(path.into()));
         let lacks = |what: &str| Failure::with_code(format!("the config file has no {what}"), 2);
@@ -84,7 +83,7 @@ impl Restore {
         let id = self.id.or_else(|| value("id")?.parse().ok());
         let members =
             self.bootstrap.clone().or_else(|| addresses::bootstrap(value("bootstrap")?).ok());
-        let no_members = "bootstrap: list all new members in each server's file, in place of join";
+        let no_members = "bootstrap: pass --bootstrap";
         let size = |key| values::size(value(key)?).ok();
         let room = Room {
             available_memory: self.room.available_memory.or_else(|| size("available-memory")),
@@ -113,8 +112,31 @@ impl Restore {
         Ok((Tokens::New(if job.admin.is_some() { AWAITED } else { hash }), Some(secret)))
     }
 
+    /// Checks the directory of a server that gets its data by joining the restored ones.
+    fn leave_to_join(&self, settings: &[Setting]) -> Result<(), Failure> {
+        let named = settings.iter().find(|it| it.key == "data").and_then(|it| it.value.as_ref());
+        let data = self.data.clone().or(named.map(|path| values::expanded(path.into())));
+        let data = data.ok_or_else(|| Failure::with_code("the config file has no data", 2))?;
+        let place = data.display();
+        if !first_start::is_unused(&data) {
+            return Err(Failure::new(format!("{place} is not empty: move it aside")));
+        }
+        out::line(match self.output {
+            Format::Json => json!({ "data": data.to_string_lossy(), "joins": true }).to_string(),
+            _ => format!(
+                "{place} stays empty, since this server has `join`. It gets the data from the \
+                 servers that have `bootstrap`: restore those, and start all"
+            ),
+        })
+    }
+
     pub(super) fn run(self) -> Result<(), Failure> {
-        let (mut job, room) = self.job()?;
+        let settings = self.config.as_deref().map(settings_of).transpose()?.unwrap_or_default();
+        let joins = settings.iter().any(|it| it.key == "join" && it.value.is_some());
+        if joins && self.bootstrap.is_none() {
+            return self.leave_to_join(&settings);
+        }
+        let (mut job, room) = self.job(&settings)?;
         let (tokens, secret) = self.tokens(&mut job)?;
         let mut source =
             Source::open(&job.backup, self.at.as_ref(), self.identity.read()?)?.beside(&job.data);
