@@ -1,6 +1,7 @@
 //! The store's side of the engine's [`Hooks`].
 
 use crate::command::entry::Entry;
+use crate::history::archive::gaps::Gaps;
 use crate::{Answer, Context, Event, Output, Query, Store, access};
 use copycat_engine::machine::values::ValueReader;
 use copycat_engine::machine::{
@@ -123,6 +124,10 @@ impl Hooks<Store> for StoreHooks {
         }
         store.values.is_on = Feature::LoggedValues.is_in(context.level());
         store.history.is_guarded = Feature::GuardedPast.is_in(context.level());
+        if Feature::ArchiveGaps.is_in(context.level()) && !store.history.stores_gaps {
+            store.history.stores_gaps = true;
+            store.history.archive.gaps = Gaps::through(store.history.floor());
+        }
         if Feature::LongHistory.is_in(context.level()) {
             store.history.upgrade();
         }

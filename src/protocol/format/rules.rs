@@ -88,6 +88,8 @@ rules! {
         KeptTypes,
         /// An addition gives its TTL to a counter that has none, and can return the time left.
         CounterTtls,
+        /// Snapshots say in which ranges the old versions lack a removal.
+        ArchiveGaps,
     }
 }
 

@@ -168,6 +168,8 @@ pub(crate) struct History {
     is_replicated: bool,
     /// True from feature level 8 on: see [`hidden`].
     pub(crate) is_guarded: bool,
+    /// True from level 9 on, when the gaps of the archive count, and snapshots have them.
+    pub(crate) stores_gaps: bool,
     pub(crate) erasures: erasure::KeyErasures,
     extent: Extent,
     pub(crate) archive: archive::Archive,
@@ -218,6 +220,7 @@ impl History {
         Self {
             is_replicated: false,
             is_guarded: false,
+            stores_gaps: false,
             erasures: erasure::KeyErasures::default(),
             extent: Extent { floor, default_budget: CHANGES_BYTES, ..Extent::default() },
             archive: archive::Archive::default(),

@@ -1,4 +1,4 @@
-//! States from before the history, as far as the old versions of keys and the remembered removals
+//! States from before the history, as far as the old versions of keys and the known removals
 //! prove them. Where they leave a doubt about one key, there is no answer.
 
 use super::hidden::Horizons;
@@ -21,8 +21,20 @@ struct Past<'a> {
     store: &'a Store,
     range: &'a KeyRange,
     since: Index,
-    /// The indexes of each key's removals, if all are remembered.
-    removals: Option<BTreeMap<&'a [u8], Vec<Index>>>,
+    /// `None` if some that matter are not known.
+    removals: Option<Removals<'a>>,
+}
+
+/// The indexes of each key's removals, in order.
+type Removals<'a> = BTreeMap<&'a [u8], Vec<Index>>;
+
+/// The removals that must be known.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Needed {
+    /// All, to show a whole state.
+    All,
+    /// Those that an undo of their index reverts.
+    Deletes,
 }
 
 impl<'a> Past<'a> {
@@ -42,6 +54,14 @@ impl<'a> Past<'a> {
             removed.next_if_eq(&next);
             Some(next)
         }))
+    }
+
+    /// Returns the index of a key's last removal, or an upper bound.
+    fn last_removal(&self, key: &[u8]) -> Index {
+        match &self.removals {
+            Some(all) => all.get(key).and_then(|indexes| indexes.last()).copied().unwrap_or(0),
+            None => self.store.removed.last(key),
+        }
     }
 
     /// Returns whether the version with which a record's key was created is still kept.
@@ -89,21 +109,56 @@ impl<'a> Past<'a> {
 
 impl Store {
     /// Returns `None` if a restore or an erasure has come after the index, or no versions are kept.
-    fn past_since<'a>(&'a self, range: &'a KeyRange, since: Index, level: u32) -> Option<Past<'a>> {
+    fn past_since<'a>(
+        &'a self,
+        range: &'a KeyRange,
+        since: Index,
+        needed: Needed,
+        level: u32,
+    ) -> Option<Past<'a>> {
         let history = &self.history;
         let first =
             history.began.max(history.extent.erased).max(history.extent.erasing.unwrap_or(0));
         if since < first || !Feature::Imports.is_in(level) || history.archive_budget(level) == 0 {
             return None;
         }
-        let removals = self.removed.after_index(since).map(|all| {
-            let mut by_key = BTreeMap::<_, Vec<_>>::new();
-            for (key, index) in all.filter(|(key, _)| range.contains(key)) {
-                by_key.entry(key).or_default().push(index);
-            }
-            by_key
-        });
+        let missing = history.archive.gaps.within(&range.span());
+        let missing = if needed == Needed::All { missing.removal } else { missing.delete };
+        let removals = match history.stores_gaps && missing <= since {
+            true => Some(self.kept_removals(range, since)),
+            false => self.remembered_removals(range, since),
+        };
         Some(Past { store: self, range, since, removals })
+    }
+
+    /// Returns the removals after an index that the archive and the history have. It also lists the
+    /// other keys with old versions, since they may have expired.
+    fn kept_removals(&self, range: &KeyRange, since: Index) -> Removals<'_> {
+        let (history, mut removals) = (&self.history, Removals::new());
+        for old in history.archive.all() {
+            if old.index > since && range.contains(old.record.key()) {
+                let indexes = removals.entry(old.record.key()).or_default();
+                indexes.extend((old.kind != ChangeKind::Replaced).then_some(old.index));
+            }
+        }
+        let (span, positions) =
+            (range.span(), history.kept.position_after(since)..history.kept.len());
+        for change in history.kept.candidates(&span, positions, false).map(|at| &history.kept[at]) {
+            if change.after.is_none() && range.contains(change.key()) {
+                removals.entry(change.key()).or_default().push(change.index);
+            }
+        }
+        removals
+    }
+
+    /// Returns the removals after an index, if they are among the latest of all keys.
+    fn remembered_removals(&self, range: &KeyRange, since: Index) -> Option<Removals<'_>> {
+        let mut removals = Removals::new();
+        for (key, index) in self.removed.after_index(since)?.filter(|(key, _)| range.contains(key))
+        {
+            removals.entry(key).or_default().push(index);
+        }
+        Some(removals)
     }
 
     /// Compares two states, of which one is older than the history.
@@ -113,7 +168,7 @@ impl Store {
         (to, level): (Index, u32),
         (visible, horizons): (&Visible<'_>, Horizons<'_>),
     ) -> Option<Answer> {
-        let past = self.past_since(&query.range, query.from.min(to), level)?;
+        let past = self.past_since(&query.range, query.from.min(to), Needed::All, level)?;
         let mut comparer = Comparer::new(self.values.reader(), u64::MAX);
         let values = query.values.then_some(self.values.reader());
         let (mut differences, mut bytes) = (Vec::new(), 0);
@@ -141,12 +196,14 @@ impl Store {
     /// Plans an undo of one index, or to one, that is older than the history.
     pub(super) fn reversals(&self, undo: &Undo, level: u32) -> Option<Vec<Reversal>> {
         let base = Some(base(&undo.scope)).filter(|&it| it < self.history.floor())?;
-        let past = self.past_since(&undo.range, base, level)?;
+        let needed =
+            if matches!(undo.scope, Scope::Index(_)) { Needed::Deletes } else { Needed::All };
+        let past = self.past_since(&undo.range, base, needed, level)?;
         let mut comparer = Comparer::new(self.values.reader(), u64::MAX);
         let (mut all, mut bytes, horizons) = (Vec::new(), 0, self.history.horizons(Rights::ALL));
         for key in past.changed()? {
             let (old, current) = (past.shown(key, base, horizons).ok()?, self.keys.get(key));
-            let changed = current.map_or_else(|| self.removed.last(key), Record::version);
+            let changed = current.map_or_else(|| past.last_removal(key), Record::version);
             let (expected, seen) = match undo.scope {
                 Scope::Index(index) | Scope::Revive(index) => {
                     let after = past.shown(key, index, horizons).ok()?;

@@ -68,7 +68,7 @@ impl Store {
             }
             Query::Preview(undo, _) => self.effort_of_undo(&undo),
             Query::Reversal(undo) if base(&undo.scope) >= self.history.floor() => 1,
-            Query::Reversal(_) => search(0) + self.keys.len() as u64,
+            Query::Reversal(_) => search(0) + self.keys.len() as u64 + self.history.archive.len(),
             Query::Undoable(range, _) => self.query_cost(KeyQuery::Count { range, from: None }),
         }
     }

@@ -15,7 +15,7 @@ use super::Target;
 use super::locks::{Lock, More, Wait, nesting::Nesting, sessions::LockSession};
 use super::{Keys, Part, Record, Store};
 use crate::etcd::{Alarms, Leases};
-use crate::history::archive::{Archive, stored::Locations};
+use crate::history::archive::{Archive, gaps::Gaps, stored::Locations};
 use crate::history::erasure::KeyErasures;
 use crate::history::removed::{FrozenRemoved, Local, Removed};
 use crate::history::shed::Shed;
@@ -56,6 +56,8 @@ copycat_protocol::numbered_fields! {
         10 => is_guarded: bool,
         11 => erasures: KeyErasures,
         12 => last_touch: u64,
+        /// From feature level 9 on.
+        13 => gaps: Option<Gaps>,
     }
 }
 
@@ -98,6 +100,7 @@ impl FrozenStore {
                 is_guarded: store.history.is_guarded,
                 erasures: store.history.erasures.clone(),
                 last_touch: store.unversioned.last_touch,
+                gaps: store.history.stores_gaps.then(|| store.history.archive.gaps.clone()),
                 ..StoreFields::default()
             },
             history: store.history.freeze(),
@@ -212,7 +215,9 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>, empty: Store) -> Result<Stor
         let fields: StoreFields = reader.read()?;
         let StoreFields { alarms, shed, lock_sessions, values, lost, removals, .. } = fields;
         let parts = (fields.archived, fields.archived_times);
-        let archive = fields.archive.completed(parts, reader, store.values.keeps_copies())?;
+        let mut archive = fields.archive.completed(parts, reader, store.values.keeps_copies())?;
+        store.history.stores_gaps = fields.gaps.is_some();
+        archive.gaps = fields.gaps.unwrap_or_default();
         (store.history.is_guarded, store.history.erasures) = (fields.is_guarded, fields.erasures);
         let last_touch = fields.is_guarded.then_some(fields.last_touch);
         store.unversioned = Unversioned::at(reader.index(), last_touch);
@@ -226,6 +231,7 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>, empty: Store) -> Result<Stor
         store.values.thaw(values, lost, keys.chain(store.history.uses()));
         if reader.is_restored() {
             store.history.archive.erase(u64::MAX);
+            store.history.archive.gaps = Gaps::through(reader.index());
         }
     }
     store.freed = Local(Removed::after(reader.index()));

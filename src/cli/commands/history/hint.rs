@@ -118,10 +118,13 @@ impl Deletion {
             && cluster.bearer().is_some()
             && cluster.token != env::var("COPYCAT_TOKEN").ok();
         let (token, flags) = (if has_flag { ", with your --token" } else { "" }, flags(cluster));
-        out::note(format_args!("to undo{token}: copycat undo{indexes}{flags}"));
+        let prefix = self.bounds.iter().find(|(name, _)| *name == "prefix");
+        // Once the write has left the history, the changes of other prefixes must not matter.
+        let scope = prefix.filter(|(_, key)| !key.is_empty()).map(|(name, key)| flag(name, key));
+        let scope = scope.unwrap_or_default();
+        out::note(format_args!("to undo{token}: copycat undo{indexes}{scope}{flags}"));
         if self.is_in_doubt {
-            let prefix = self.bounds.iter().filter(|(name, _)| *name == "prefix");
-            let prefix: String = prefix.map(|(name, key)| flag(name, key)).collect();
+            let prefix = prefix.map(|(name, key)| flag(name, key)).unwrap_or_default();
             out::note(format_args!(
                 "a step after index {last} may have deleted more; to find it: copycat history \
                  --deleted{prefix}{flags}"

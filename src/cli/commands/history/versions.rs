@@ -2,6 +2,7 @@
 
 use super::{items, join_pages};
 use crate::cli::commands::cluster::{cell, columns};
+use crate::cli::http::client::{Client, Query};
 use crate::cli::http::moment::HISTORY;
 use crate::cli::output::items::{name, shown, value};
 use crate::cli::output::out;
@@ -11,6 +12,7 @@ use serde_json::Value;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 
+const DELETED: &str = "/v1/deleted";
 /// The number of characters of a value that the table shows.
 const EXCERPT: usize = 40;
 
@@ -62,6 +64,27 @@ fn table(versions: &[Value], title: &str, last: fn(&Value) -> String) -> String 
     columns(&std::iter::once(head).chain(rows).collect::<Vec<_>>()).trim_end().into()
 }
 
+/// Continues the changes of a range with its removals from before the history.
+fn add_old_removals(
+    client: &Client,
+    query: Query,
+    answer: &mut Value,
+    limit: u64,
+) -> Result<(), Failure> {
+    let oldest = answer["oldest"].as_u64().unwrap_or(0);
+    let listed = items(&answer["versions"]).len() as u64;
+    if oldest == 0 || listed >= limit {
+        return Ok(());
+    }
+    let deleted = join_pages(client, (DELETED, query), "versions", limit)?;
+    let is_old = |version: &&Value| version["index"].as_u64().is_some_and(|index| index <= oldest);
+    let old = (listed..limit).zip(items(&deleted["versions"]).iter().filter(is_old));
+    if let Some(versions) = answer["versions"].as_array_mut() {
+        versions.extend(old.map(|(_, version)| version.clone()));
+    }
+    Ok(())
+}
+
 impl History {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
         let is_range = self.key.is_none();
@@ -69,13 +92,17 @@ impl History {
         let (path, mut query) = if is_range {
             let mut query = vec![("prefix", key)];
             query.extend((self.target.output == Format::Text).then(|| ("values", "none".into())));
-            (if self.deleted { "/v1/deleted" } else { HISTORY }, query)
+            (if self.deleted { DELETED } else { HISTORY }, query)
         } else {
             (HISTORY, vec![("key", key)])
         };
         query.extend(self.author.clone().map(|name| ("author", name.into_bytes())));
         let limit = self.limit.unwrap_or(u64::MAX);
-        let answer = join_pages(&self.target.client(), (path, query), "versions", limit)?;
+        let client = self.target.client();
+        let mut answer = join_pages(&client, (path, query.clone()), "versions", limit)?;
+        if is_range && !self.deleted {
+            add_old_removals(&client, query, &mut answer, limit)?;
+        }
         let (versions, oldest) = (items(&answer["versions"]), &answer["oldest"]);
         if versions.is_empty() && !is_range && self.author.is_none() {
             let text = format!("no such key in the history, which begins at index {oldest}");

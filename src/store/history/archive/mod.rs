@@ -3,6 +3,7 @@
 //! Only queries read it. So it may differ on a server that has shed changes, which passes them on
 //! earlier than the others.
 
+pub(crate) mod gaps;
 pub(crate) mod stored;
 mod trie;
 
@@ -13,6 +14,7 @@ use crate::{ChangeKind, Meta, Record, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::values::Location;
 use copycat_protocol::format::Feature;
+use gaps::Gaps;
 use trie::Trie;
 
 /// The number of versions of one key.
@@ -51,6 +53,15 @@ pub(crate) struct Archive {
     trie: Trie,
     /// The changes of its uses and of those of the history. Each trim empties it.
     pub(super) ledger: Ledger,
+    pub(crate) gaps: Gaps,
+}
+
+/// Returns the function that accounts for a version which leaves the archive.
+fn leaving<'a>(ledger: &'a mut Ledger, gaps: &'a mut Gaps) -> impl FnMut(Old) + 'a {
+    |old| {
+        ledger.ended.extend(old.record.location());
+        gaps.note(&old.record, old.kind, old.index);
+    }
 }
 
 impl Archive {
@@ -78,11 +89,12 @@ impl Archive {
     }
 
     fn add(&mut self, old: Old, budget: u64) {
-        if old.bytes() <= budget {
-            self.ledger.begun.extend(old.record.location());
-            self.trie.insert(old, VERSIONS, &mut self.ledger.ended);
-            self.shrink(budget);
+        if old.bytes() > budget {
+            return self.gaps.note(&old.record, old.kind, old.index);
         }
+        self.ledger.begun.extend(old.record.location());
+        self.trie.insert(old, VERSIONS, &mut leaving(&mut self.ledger, &mut self.gaps));
+        self.shrink(budget);
     }
 
     fn shrink(&mut self, budget: u64) {
@@ -90,7 +102,7 @@ impl Archive {
             self.retain(&|_| false);
         }
         while self.bytes() > budget {
-            self.trie.evict(&mut self.ledger.ended);
+            self.trie.evict(&mut leaving(&mut self.ledger, &mut self.gaps));
         }
     }
 
@@ -123,7 +135,7 @@ impl Archive {
     }
 
     fn retain(&mut self, stays: &impl Fn(&Old) -> bool) {
-        self.trie.retain(stays, &mut self.ledger.ended);
+        self.trie.retain(stays, &mut leaving(&mut self.ledger, &mut self.gaps));
     }
 
     /// Copies `count` versions after the first `passed` to other memory. Returns the number of
@@ -161,10 +173,12 @@ impl History {
     pub(super) fn archive_change(&mut self, change: Kept, number: u64, budget: u64) {
         let wall_time = self.time_of(&change);
         let Kept { index, time, kind, remover, before, .. } = change;
-        if let Some(record) = before.filter(|_| budget > 0 && index > self.began)
-            && self.outlives(&record, index)
-            && record.version() < index
-        {
+        let Some(record) = before.filter(|record| record.version() < index) else { return };
+        if budget == 0 || index <= self.began {
+            self.archive.gaps.raise_floor(index);
+        } else if !self.outlives(&record, index) {
+            self.archive.gaps.note(&record, kind, index);
+        } else {
             // The original would pin a page whose other records are leaving.
             let record = record.with(record.meta());
             self.archive.add(Old { record, index, number, kind, remover, time, wall_time }, budget);
@@ -176,6 +190,7 @@ impl History {
     /// it leaves out those with large values, and evicts none before the next trim.
     pub(crate) fn prepend_archive(&mut self, older: Archive, stubs: u64) {
         let later = std::mem::replace(&mut self.archive, older);
+        self.archive.gaps.raise_floor(self.shed.last.0);
         for old in later.all().filter(|old| old.record.location().is_none()) {
             if !self.outlives(&old.record, old.index) {
                 continue;
@@ -184,7 +199,7 @@ impl History {
             let has_uses =
                 self.archive.of(old.record.key()).any(|it| it.record.location().is_some());
             let most = if has_uses { usize::MAX } else { VERSIONS };
-            self.archive.trie.insert(old, most, &mut Vec::new());
+            self.archive.trie.insert(old, most, &mut drop);
         }
     }
 }

@@ -88,7 +88,7 @@ impl<'de> Deserialize<'de> for Archive {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let (mut archive, mut authors) = (Self::default(), Authors::default());
         for stored in Vec::<Stored<'de>>::deserialize(from)? {
-            archive.trie.insert(stored.restore(&mut authors), usize::MAX, &mut Vec::new());
+            archive.trie.insert(stored.restore(&mut authors), usize::MAX, &mut drop);
         }
         Ok(archive)
     }
@@ -130,7 +130,7 @@ impl Archive {
             if let Some((_, at)) = locations.next_if(|it| it.0 == position) {
                 old.record = old.record.with_value(logged(at, reader, copy)?, old.record.meta());
             }
-            archive.trie.insert(old, usize::MAX, &mut Vec::new());
+            archive.trie.insert(old, usize::MAX, &mut drop);
         }
         Ok(archive)
     }

@@ -6,7 +6,6 @@
 //! Invariant: only the root can be empty.
 
 use super::Old;
-use copycat_engine::machine::values::Location;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -108,8 +107,8 @@ impl Trie {
     }
 
     /// Adds the newest version of a key, and keeps at `most` so many. Here and below, `gone` gets
-    /// the uses of values that end.
-    pub(super) fn insert(&mut self, old: Old, most: usize, gone: &mut Vec<Location>) {
+    /// the versions that leave.
+    pub(super) fn insert(&mut self, old: Old, most: usize, gone: &mut impl FnMut(Old)) {
         let (path, near) = (Path::of(old.record.key()), self.near(old.record.key()).first());
         let shared = near.map_or(BITS, |near| path.shared(&Path::of(near.record.key())));
         self.insert_at((&path, shared), old, most, gone);
@@ -120,15 +119,14 @@ impl Trie {
         place @ (path, shared): (&Path, usize),
         old: Old,
         most: usize,
-        gone: &mut Vec<Location>,
+        gone: &mut impl FnMut(Old),
     ) {
         match Arc::make_mut(&mut self.node) {
             Node::Fork(bit, sides) if *bit < shared => {
                 sides[path.side(*bit)].insert_at(place, old, most, gone);
             }
             Node::Leaf(all) if shared == BITS => {
-                let excess = all.drain(..(all.len() + 1).saturating_sub(most));
-                gone.extend(excess.filter_map(|old| old.record.location()));
+                all.drain(..(all.len() + 1).saturating_sub(most)).for_each(gone);
                 all.push(old);
             }
             _ => {
@@ -141,10 +139,10 @@ impl Trie {
     }
 
     /// Removes the oldest version of a key in the largest part.
-    pub(super) fn evict(&mut self, gone: &mut Vec<Location>) {
+    pub(super) fn evict(&mut self, gone: &mut impl FnMut(Old)) {
         match Arc::make_mut(&mut self.node) {
             Node::Leaf(all) => {
-                gone.extend(all.remove(0).record.location());
+                gone(all.remove(0));
                 all.shrink_to(2 * all.len());
             }
             Node::Fork(_, sides) => sides[usize::from(sides[1].bytes > sides[0].bytes)].evict(gone),
@@ -171,10 +169,9 @@ impl Trie {
         self.node = Arc::new(node);
     }
 
-    pub(super) fn retain(&mut self, stays: &impl Fn(&Old) -> bool, gone: &mut Vec<Location>) {
+    pub(super) fn retain(&mut self, stays: &impl Fn(&Old) -> bool, gone: &mut impl FnMut(Old)) {
         match Arc::make_mut(&mut self.node) {
-            Node::Leaf(all) => gone
-                .extend(all.extract_if(.., |it| !stays(it)).filter_map(|it| it.record.location())),
+            Node::Leaf(all) => all.extract_if(.., |it| !stays(it)).for_each(gone),
             Node::Fork(_, sides) => sides.iter_mut().for_each(|side| side.retain(stays, gone)),
         }
         self.settle();

@@ -181,3 +181,44 @@ fn lower_budget_shrinks_the_old_versions_to_its_share() {
     m.run(Command::SetBudget(Some(BUDGET / 4)));
     assert!((BUDGET / 64..=BUDGET / 32).contains(&m.archive().bytes()));
 }
+
+/// Returns the number of keys that an undo from before the history would write, if it is possible.
+fn reverted(m: &Logged, prefix: &str, scope: Scope) -> Option<usize> {
+    match m.ask(Query::Reversal(undo(prefix, scope))) {
+        Ok(Answer::Reversal(plan)) => plan
+            .inspect(|all| assert!(all.iter().all(|it| it.conflict.is_none())))
+            .map(|all| all.len()),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn expiries_elsewhere_do_not_end_an_undo_but_a_lost_version_does() {
+    let mut m = Logged::of(Store::default(), copycat_engine::LEVEL);
+    m.run(Command::SetBudget(Some(BUDGET)));
+    for name in ["pay/a", "pay/b", "mixed/lasting"] {
+        m.write(&put(name, 1));
+    }
+    m.write(&put_with("mixed/brief", vec![1], 50, false));
+    let deleted = m.write(&delete("pay/"));
+    for round in 0..20 {
+        let counter = |n| put_with(&format!("shop/{round}/{n}"), vec![1], 100, false);
+        m.write(&KeyCommand::Batch((0..1000).map(counter).collect()));
+        m.time += 1000;
+    }
+    m.write(&delete("mixed/"));
+    m.count_on();
+    m.reload();
+    let before = || Scope::To { index: deleted - 1, unchanged_since: None };
+    assert_eq!(reverted(&m, "pay/", before()), Some(2));
+    assert_eq!(reverted(&m, "pay/", Scope::Index(deleted)), Some(2));
+    assert_eq!(reverted(&m, "", Scope::Index(deleted)), Some(2));
+    assert_eq!(reverted(&m, "mixed/", before()), None, "the key with a TTL is not kept");
+
+    // The archive cannot hold all of this delete.
+    m.write(&KeyCommand::Batch((0..500).map(|n| put(&format!("many/{n}"), 1)).collect()));
+    let evicted = m.write(&delete("many/"));
+    m.count_on();
+    assert_eq!(reverted(&m, "many/", Scope::Index(evicted)), None);
+    assert_eq!(reverted(&m, "pay/", Scope::Index(deleted)), Some(2));
+}
