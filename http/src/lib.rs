@@ -52,6 +52,7 @@ mod app;
 mod backend;
 mod budget;
 mod config;
+mod denial;
 mod expiring;
 mod extract;
 mod json;

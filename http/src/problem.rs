@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use copycat_protocol::access::AccessError;
+use copycat_protocol::access::{AccessError, Right, Space};
 use copycat_protocol::limits;
 use copycat_protocol::sessions::SessionError;
 use copycat_protocol::store::quotas::{Exceeded, Limit};
@@ -30,6 +30,8 @@ struct Parts {
     outcome: Outcome,
     /// True if the detail is yet to say which disk is full.
     lacks_disk: bool,
+    /// The right that is lacking, while the detail is yet to say to which name.
+    denial: Option<(Space, Right)>,
     fields: Map<String, Value>,
     headers: HeaderMap,
 }
@@ -41,6 +43,7 @@ impl Problem {
             detail: detail.into(),
             retryable: false,
             lacks_disk: false,
+            denial: None,
             outcome: Outcome::NotApplied,
             fields: Map::new(),
             headers: HeaderMap::new(),
@@ -60,6 +63,7 @@ impl Problem {
     /// Replaces the detail.
     pub(crate) fn about(mut self, detail: impl Into<String>) -> Self {
         self.0.detail = detail.into();
+        self.0.denial = None;
         self
     }
 
@@ -235,8 +239,13 @@ impl Problem {
         }
     }
 
-    fn of_access(self, error: AccessError) -> Self {
+    fn of_access(mut self, error: AccessError) -> Self {
         let (challenge, text) = (header::WWW_AUTHENTICATE, HeaderValue::from_static);
+        self.0.denial = match error {
+            AccessError::Keys(right) => Some((Space::Keys, right)),
+            AccessError::Locks(right) => Some((Space::Locks, right)),
+            _ => None,
+        };
         match error {
             AccessError::NoToken => self
                 .about(format!("{error}: send the header Authorization: Bearer ct_..."))
@@ -252,6 +261,10 @@ impl Problem {
 
     pub(crate) fn code(&self) -> Code {
         self.0.code
+    }
+
+    pub(crate) fn denial(&self) -> Option<(Space, Right)> {
+        self.0.denial
     }
 
     pub(crate) fn detail(&self) -> &str {
@@ -296,6 +309,10 @@ impl Problem {
 #[derive(Clone)]
 pub(crate) struct FullDisk(pub(crate) Problem);
 
+/// The problem of a response about a lacking right, until it says to which name.
+#[derive(Clone)]
+pub(crate) struct Denied(pub(crate) Problem, pub(crate) Space);
+
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let mut response = Response::new(Body::from(self.body()));
@@ -303,6 +320,9 @@ impl IntoResponse for Problem {
         response.extensions_mut().insert(Failure { code: self.0.code, outcome: self.0.outcome });
         if self.0.lacks_disk {
             response.extensions_mut().insert(FullDisk(self.clone()));
+        }
+        if let Some((space, _)) = self.0.denial {
+            response.extensions_mut().insert(Denied(self.clone(), space));
         }
         *response.headers_mut() = self.0.headers;
         let kind = HeaderValue::from_static("application/problem+json");

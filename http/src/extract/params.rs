@@ -46,6 +46,11 @@ pub(crate) fn timeout_of(uri: &Uri) -> Duration {
 #[derive(Debug)]
 pub(crate) struct Params(Vec<(&'static str, Vec<u8>)>);
 
+/// Returns the value of one parameter, whatever the others are.
+pub(crate) fn one(query: Option<&str>, name: &str) -> Option<Vec<u8>> {
+    decode(name, pairs(query).find(|(given, _)| *given == name)?.1).ok()
+}
+
 impl Params {
     /// Parses a query string in which only these names are allowed.
     pub(crate) fn parse(query: Option<&str>, allowed: &[&'static str]) -> Result<Self, Problem> {

@@ -89,6 +89,7 @@ async fn respond(visitor: &Visitor, mut request: Box<Request>) -> Response {
         }
         auth::name_token(&visit, &mut response);
         restarted::explain(&visit, &mut response);
+        crate::denial::explain(&visit.uri, &mut response);
         app.account(&visit, &mut response).await;
         // The errors of streams become events after they have been counted.
         if let Some(position) = stream {

@@ -3,6 +3,7 @@
 use super::listing::Listing;
 use super::{Acting, count, machine, past, stamped, whole};
 use crate::backend::{Answer, Query};
+use crate::denial::Named;
 use crate::extract::params::Params;
 use crate::extract::value::read_json;
 use crate::json::decode;
@@ -32,8 +33,8 @@ pub(super) async fn queries(Acting(app): Acting, request: Request) -> Result<Res
             let key = decode::key_of(name).map_err(|fault| fault.within("query.get"))?;
             app.note(|subjects| subjects.add("key", &key));
             app.meter.samples.count_keys(|need| need(Need::Key(&key, Right::Read)));
-            let answer =
-                past::query(&app, Query::Get { key: key.clone() }, at.index(), read).await?;
+            let answer = past::query(&app, Query::Get { key: key.clone() }, at.index(), read).await;
+            let answer = answer.map_err(|it| it.naming(Some(Named::Key(key.clone()))))?;
             let Answer::Value { item, .. } = &answer.output else {
                 return Err(Problem::internal());
             };
@@ -48,7 +49,8 @@ pub(super) async fn queries(Acting(app): Acting, request: Request) -> Result<Res
             app.meter.samples.count_keys(|need| need(Need::Part(&scan.range)));
             let mut listing = Listing(scan, at);
             let is_whole = listing.widen(has_limit, has_max_bytes);
-            let found = listing.read(&app, read).await?;
+            let prefix = || Some(Named::Prefix(listing.0.range.prefix.clone()));
+            let found = listing.read(&app, read).await.map_err(|it| it.naming(prefix()))?;
             if is_whole && found.next.is_some() {
                 let empty = |index| QueryAnswer::listed(Vec::new(), None, index);
                 return Box::pin(whole::document(app, listing, (read, found), empty)).await;
@@ -59,7 +61,9 @@ pub(super) async fn queries(Acting(app): Acting, request: Request) -> Result<Res
         }
         json::Query::Count(mut shape) => {
             let range = decode::range(shape.take_range()).map_err(|f| f.within("query.count"))?;
-            let answer = count::count(&app, range, at.index(), read).await?;
+            let prefix = Some(Named::Prefix(range.prefix.clone()));
+            let answer = count::count(&app, range, at.index(), read).await;
+            let answer = answer.map_err(|it| it.naming(prefix))?;
             let body = QueryAnswer::counted(answer.output, answer.index);
             Ok(stamped(json::response(StatusCode::OK, &body), &answer))
         }

@@ -45,10 +45,11 @@ pub(super) async fn submit(
         Command::Batch(commands) => commands.iter().map(saved::lock_of).collect(),
         command => saved::lock_of(command).into_iter().map(Some).collect(),
     };
+    let denied = app.first_denied(&command);
     let answer = app.keys()?.command(command, caller, timeout).await;
     let mut answer = answer.map_err(|refusal| match known {
-        true => Problem::of_known_command(refusal),
-        false => Problem::of_command(refusal, harmless),
+        true => Problem::of_known_command(refusal).naming(denied),
+        false => Problem::of_command(refusal, harmless).naming(denied),
     })?;
     if granting.iter().any(Option::is_some) {
         let outputs = match &mut answer.output {

@@ -106,3 +106,30 @@ fn a_stream_loses_rights_between_its_pages() {
     assert_eq!(brief(&narrowed.skip(UNBUFFERED).collect::<Value>(), &["end"]), "true;");
     assert_eq!(revoked.last().unwrap()["error"]["status"], 401);
 }
+
+#[test]
+fn refusal_names_what_the_request_has_given_and_no_hidden_key() {
+    let (_turn, (_cluster, admin)) = (beside(), closed(1, &[]));
+    let user = admin.grant("team", &json!({ "rules": [{ "prefix": "team/", "keys": "write" }] }));
+    let index = admin.done("PUT /v1/kv/other/hidden v")["index"].clone();
+    let batch = json!([
+        { "command": { "put": { "key": "team/a", "value": "" } } },
+        { "command": { "delete": { "key": "cron/b" } } },
+    ]);
+    for (request, named) in [
+        ("PUT /v1/kv/cron/a v".to_owned(), r#"keys:write to the key "cron/a""#),
+        ("GET /v1/kv?key=cron/a".into(), r#"keys:read to the key "cron/a""#),
+        ("GET /v1/kv?prefix=other/".into(), r#"prefix "other/""#),
+        ("DELETE /v1/kv?prefix=other/".into(), r#"prefix "other/""#),
+        ("PUT /v1/locks/deploy?ttl=5s".into(), "the token lacks the right"),
+        ("GET /v1/locks/deploy".into(), r#"the lock "deploy""#),
+        (format!("POST /v1/commands {batch}"), r#"the key "cron/b""#),
+        (r#"POST /v1/queries {"query":{"get":{"key":"cron/c"}}}"#.into(), r#"the key "cron/c""#),
+        (format!(r#"POST /v1/undo {{"index":{index}}}"#), "the token lacks the right"),
+    ] {
+        let answer = user.send(&request);
+        let detail = crate::harness::json(&answer)["detail"].as_str().unwrap().to_owned();
+        assert!(answer.status == 403 && detail.contains(named), "{request}: {detail}");
+        assert!(!detail.contains("hidden"), "{detail}");
+    }
+}
