@@ -153,6 +153,15 @@ pub struct Answer {
     pub outcome: Outcome,
 }
 
+/// The saved answers and queued events that have some data.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Copies {
+    /// The time until the last such answer to an idempotency key expires, if there is one.
+    pub expire_in_ms: Option<u64>,
+    /// The sessions that have not acknowledged such an answer or event.
+    pub sessions: Vec<SessionId>,
+}
+
 /// All events of a session at one index.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Batch<E = Vec<u8>> {

@@ -41,6 +41,7 @@ pub use copycat_protocol::store::{
 };
 pub use etcd::EtcdView;
 pub use history::changes::{ANY_KEY, CHANGES_BYTES};
+pub use history::copies::OldValues;
 pub use history::past::RangeView;
 pub use history::window::{Journal, Window};
 pub use locks::wait_topic;

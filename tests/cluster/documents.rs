@@ -186,3 +186,25 @@ fn dry_run_of_many_pages_counts_its_deletes_against_a_quota() {
     let adding = call(&server, "PUT kv?prefix=app&format=yaml&dry_run", "b: 1");
     assert_refused(&adding, 507, "quota of 20000 keys");
 }
+
+#[test]
+fn erasure_of_a_key_fails_while_a_saved_response_or_an_event_has_its_value() {
+    let (_turn, server) = (beside(), Alone::start());
+    server.fine(&["cluster", "settings", "--idempotency-window", "3s"]);
+    let session = server.fine(&["session", "create"]).trim().to_owned();
+    let watch = json!({ "command": { "watch": { "key": "secret", "values": true } } });
+    let watching = call(&server, &format!("POST commands?session={session}"), &watch.to_string());
+    assert_eq!(watching.status, 200, "{}", watching.text());
+    call(&server, "PUT kv/secret", "hunter2");
+    let (at, once) = (server.0.servers[0].http, [("Idempotency-Key", "once")]);
+    let replaced = crate::harness::ask(at, "PUT", "/v1/kv/secret?return", &once, b"redacted");
+    let line = ["compact", &json(&replaced)["index"].to_string(), "--key", "secret"];
+    let said = server.fails(1, &line);
+    assert!(said.contains("Idempotency-Key") && said.contains(&format!(": {session}")), "{said}");
+
+    assert_eq!(call(&server, &format!("DELETE sessions/{session}"), "").status, 200);
+    crate::harness::wait_for("the erasure", || server.run(&line).status.success().then_some(()));
+    let mut grep = std::process::Command::new("grep");
+    let found = grep.args(["-rl", "hunter2"]).arg(&server.0.servers[0].data).output().unwrap();
+    assert_eq!(String::from_utf8(found.stdout).unwrap(), "");
+}

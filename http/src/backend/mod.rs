@@ -16,7 +16,7 @@ pub use copycat_protocol::locks::{
     Permits, WaiterState,
 };
 pub use copycat_protocol::ranges::{KeyRange, Scan};
-pub use copycat_protocol::sessions::{Batch, EndReason, SessionError, SessionInfo};
+pub use copycat_protocol::sessions::{Batch, Copies, EndReason, SessionError, SessionInfo};
 pub use copycat_protocol::store::{
     Answer, Command, Condition, Event, Item, Listed, Listing, Operation, OperationOutput, Output,
     Predicate, Query, Target,
@@ -397,6 +397,15 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the log time at which this version of a key expires, from this server's own state.
     /// A touch changes the time, and not the version.
     async fn expiry(&self, key: Vec<u8>, version: u64, read: Read) -> Result<Option<u64>, Refusal>;
+
+    /// Returns the saved responses and queued events with a value that a key had before an index,
+    /// from this server's own state. Returns `None` if it has none.
+    async fn copies(
+        &self,
+        key: Vec<u8>,
+        before: u64,
+        read: Read,
+    ) -> Result<Option<Copies>, Refusal>;
 
     /// Returns the feature level in use, below which the cluster cannot go back.
     fn used_level(&self) -> u32;

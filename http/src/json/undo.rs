@@ -216,4 +216,20 @@ pub(crate) struct CompactResult {
     pub(crate) index: u64,
     /// No state before this index is readable. With a key, that holds only for the key.
     pub(crate) oldest: u64,
+    /// With a key, the copies of its erased values that stay. Null without a key, and at a reserve
+    /// member.
+    #[schema(required)]
+    pub(crate) copies: Option<RemainingCopies>,
+}
+
+/// The copies of erased values that must stay, so that no write is applied twice and no event is
+/// lost. Compact again when they are gone.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct RemainingCopies {
+    /// The time until the last one in a response to an `Idempotency-Key` expires; null if there is
+    /// none.
+    #[schema(required)]
+    pub(crate) expire_in_ms: Option<u64>,
+    /// The sessions that have one in a response or an event which they have not acknowledged.
+    pub(crate) sessions: Vec<u64>,
 }

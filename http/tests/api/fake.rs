@@ -114,6 +114,15 @@ impl Backend for Fake {
         Ok(Vec::new())
     }
 
+    async fn copies(
+        &self,
+        _: Vec<u8>,
+        _: u64,
+        _: Read,
+    ) -> Result<Option<copycat_protocol::sessions::Copies>, Refusal> {
+        Ok(None)
+    }
+
     async fn expiry(
         &self,
         _key: Vec<u8>,

@@ -46,6 +46,11 @@ impl Events {
         self.acknowledged
     }
 
+    /// Returns the events that are not acknowledged.
+    pub(super) fn all(&self) -> impl Iterator<Item = Vec<u8>> {
+        self.queue.iter().flat_map(|link| link.events.copies())
+    }
+
     /// Writes the queue into a snapshot.
     pub(super) fn save(&self, to: &mut Encoder) {
         to.put(&(self.last, self.acknowledged));

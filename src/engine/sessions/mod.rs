@@ -16,6 +16,7 @@
 //!   before it is acknowledged, except in a session that is about to be ended for its full queue,
 //!   or if the state machine withdraws its events.
 
+mod copies;
 mod depths;
 mod ended;
 mod events;

@@ -105,6 +105,10 @@ impl Session {
         (self.answers.len(), self.answer_bytes)
     }
 
+    pub(super) fn answers(&self) -> impl Iterator<Item = &Answer> {
+        self.answers.iter().map(|kept| &kept.answer)
+    }
+
     /// Decides on the command with this sequence number.
     pub(crate) fn admit(&self, sequence: u64, hash: u64) -> Admission {
         if sequence <= self.acknowledged {

@@ -39,6 +39,7 @@ use copycat_http::{
 use copycat_protocol::access::{Right, Space};
 use copycat_protocol::layout::Layout;
 use copycat_protocol::limits::Usage;
+use copycat_protocol::sessions::Copies;
 use copycat_protocol::traffic::Traffic;
 use copycat_runtime::meter::Meter;
 use keys::StoreKeys;
@@ -265,6 +266,22 @@ impl Backend for ServerBackend {
         let end = self
             .in_own_store(read, move |store| store.due(store.machine().timer_of(&key, version)?));
         Ok(end.await?.flatten())
+    }
+
+    async fn copies(
+        &self,
+        key: Vec<u8>,
+        before: u64,
+        read: Read,
+    ) -> Result<Option<Copies>, Refusal> {
+        let search = self.in_own_store(read, move |store| {
+            let values = store.machine().old_values(&key, before);
+            let also = values.clone();
+            let in_output = move |output: &[u8]| values.are_in_output(output);
+            store.sessions().copies(store.time(), in_output, move |event| also.are_in_event(event))
+        });
+        let Some(search) = search.await? else { return Ok(None) };
+        Ok(Some(copycat_runtime::spawn_blocking(search).await))
     }
 
     async fn segments(&self) -> Result<Vec<SegmentView>, Refusal> {

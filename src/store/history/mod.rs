@@ -12,6 +12,7 @@ pub(crate) mod archive;
 pub(crate) mod changes;
 mod chunks;
 pub(crate) mod command;
+pub(crate) mod copies;
 mod defaults;
 pub(crate) mod erasure;
 mod forecast;

@@ -2,7 +2,7 @@
 
 use super::{ask, problem, summary};
 use crate::app::{Acting, App};
-use crate::backend::{Caller, Consistency, Read, Reply};
+use crate::backend::{Caller, Consistency, Copies, Read, Reply};
 use crate::extract::caller::{Claims, is_known};
 use crate::extract::params::Params;
 use crate::extract::value::read_json;
@@ -93,13 +93,24 @@ pub(crate) async fn compact(Acting(app): Acting, request: Request) -> Result<Res
         subjects.add("compact", index.to_string().as_bytes());
         key.iter().for_each(|key| subjects.add("key", key));
     });
+    // One that goes later may be in the snapshot that the erasure takes.
+    let copies = match key.clone() {
+        Some(key) => {
+            app.backend.copies(key, index, fresh(timeout)).await.map_err(Problem::of_query)?
+        }
+        None => None,
+    };
+    let copies = copies.map(|Copies { expire_in_ms, sessions }| shapes::RemainingCopies {
+        expire_in_ms,
+        sessions,
+    });
     let command = match key {
         Some(key) => Command::CompactKey { key, oldest: index },
         None => Command::Compact(index),
     };
     let reply = execute(&app, command, Caller::default(), timeout, "index").await?;
     let oldest = summary(&app, reply.index).await.map_or(0, |summary| summary.oldest).max(index);
-    let body = shapes::CompactResult { index: reply.index, oldest };
+    let body = shapes::CompactResult { index: reply.index, oldest, copies };
     Ok(stamped(json::response(StatusCode::OK, &body), &reply))
 }
 

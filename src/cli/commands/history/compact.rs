@@ -7,7 +7,7 @@ use crate::cli::output::out;
 use crate::cli::{Failure, Target};
 use base64::prelude::{BASE64_STANDARD as STANDARD, Engine};
 use clap::Args;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::time::{Duration, Instant};
@@ -19,7 +19,8 @@ const PATIENCE: [Duration; 2] = [Duration::from_secs(15), Duration::from_secs(15
 #[command(after_help = "Without --key, this applies to all keys. It cannot be undone. Current \
     values stay. To remove a secret, delete or replace it, and give the index of that change, \
     which `copycat history KEY` shows. The command ends when its bytes have left the files of all \
-    running members, and fails if one cannot erase them. They stay in earlier \
+    running members, and fails if one cannot erase them. With --key, it also fails while saved \
+    responses or queued events have them, and says when to run it again. They stay in earlier \
     backups.\n\nExample:\n  copycat compact 1234 --key app/password")]
 pub(in crate::cli) struct Compact {
     /// Oldest index that stays readable
@@ -43,7 +44,11 @@ impl Compact {
         let call = Call { body, ..Call::new("POST", "/v1/compact") };
         let answer = client.call(&call)?.expect(&[200])?.json()?;
         await_erasure(&client, answer["index"].as_u64().unwrap_or(0))?;
+        if self.key.is_some() {
+            check_copies(&answer["copies"])?;
+        }
         let of = if self.key.is_some() { " of this key" } else { "" };
+        out::note("backups and exports from before now still have the erased values");
         self.target.print_done(&answer, |it| format!("oldest readable index{of}: {}", it["oldest"]))
     }
 }
@@ -56,6 +61,32 @@ fn warn_if_unknown(client: &Client, key: &[u8]) {
     if answer.is_ok_and(|it| it["versions"] == json!([])) {
         out::note("warning: the history has no version of this key: check its name");
     }
+}
+
+/// Fails if saved responses or queued events may have an erased value.
+fn check_copies(copies: &Value) -> Result<(), Failure> {
+    let Some(sessions) = copies["sessions"].as_array() else {
+        return Err(Failure::new(
+            "the history is compacted, but this server cannot tell whether saved responses have \
+             the value: run this again at an upgraded member that holds the data",
+        ));
+    };
+    let expiry = copies["expire_in_ms"].as_u64().map(|ms| {
+        let time = humantime::format_duration(Duration::from_secs(ms / 1000 + 2));
+        format!("in {time}, when the saved responses to an Idempotency-Key have expired")
+    });
+    let holders = (!sessions.is_empty()).then(|| {
+        let ids = Vec::from_iter(sessions.iter().map(Value::to_string)).join(", ");
+        format!("once these sessions have acknowledged their responses and events, or ended: {ids}")
+    });
+    let when = Vec::from_iter(expiry.into_iter().chain(holders)).join(", and ");
+    if when.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "the history is compacted, but the servers' files and new backups still have copies of the \
+         value: run this again {when}"
+    )))
 }
 
 /// Waits until the running members have erased what the compact at an index has removed.

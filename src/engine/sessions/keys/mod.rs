@@ -248,6 +248,11 @@ impl Keys {
 pub(super) struct FrozenKeys(OrdMap<Arc<str>, Arc<Kept>>);
 
 impl FrozenKeys {
+    /// Returns the answers, each with the log time at which it expires.
+    pub(super) fn answers(&self) -> impl Iterator<Item = (&Answer, u64)> {
+        self.0.values().map(|kept| (&kept.answer, kept.end))
+    }
+
     pub(super) fn save(&self, to: &mut Encoder) {
         to.put_all(self.0.iter().map(|(key, kept)| (&**key, &**kept)));
     }
