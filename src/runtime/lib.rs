@@ -21,7 +21,9 @@ pub use async_std::io::timeout as io_timeout;
 pub use async_std::task::{JoinHandle, block_on, sleep, yield_now};
 pub use fairness::in_line;
 pub use socket::{Listener, Socket};
-pub use task::{compute, read_disk, small_thread, spawn, spawn_blocking, start, wait_for};
+pub use task::{
+    compute, compute_for_stranger, read_disk, small_thread, spawn, spawn_blocking, start, wait_for,
+};
 
 /// The number of lines of the log and the audit log that this process could not write.
 pub static DROPPED_LINES: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);

@@ -76,6 +76,21 @@ pub async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stati
     in_turn(TURN.lock().await, work).await
 }
 
+/// Works like [`compute`] for callers that have shown no credential yet. They have a queue of their
+/// own, so they hold up nobody else. Those with the same `tag` take one place in it together.
+///
+/// # Panics
+/// Panics if the computation does.
+pub async fn compute_for_stranger<T: Send + 'static>(
+    tag: u8,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    static PLACES: [Mutex<()>; 256] = [const { Mutex::new(()) }; 256];
+    static TURN: Mutex<()> = Mutex::new(());
+    let _place = PLACES[usize::from(tag)].lock().await;
+    in_turn(TURN.lock().await, work).await
+}
+
 /// Works like [`compute`] for reads that may wait for the disk. Those that take it many reads have
 /// their own two threads, so they hold up no others, and leave most of the disk to flushes.
 ///
@@ -108,11 +123,23 @@ pub fn small_thread() -> thread::Builder {
 
 #[cfg(test)]
 mod tests {
-    use super::threads;
+    use super::*;
 
     #[test]
     fn small_server_has_few_threads_on_any_machine() {
         assert_eq!([1, 2, 4, 8, 64].map(|processors| threads(processors, None)), [1, 1, 2, 4, 4]);
         assert_eq!([128, 256, 512, 4096].map(|mib| threads(64, Some(mib << 20))), [1, 1, 2, 4]);
+    }
+
+    #[test]
+    fn stranger_holds_up_no_other_computation() {
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let (begin, begun) = std::sync::mpsc::channel();
+        let stranger =
+            spawn(compute_for_stranger(0, move || begin.send(()).map(|()| released.recv())));
+        begun.recv().expect("it begins");
+        assert_eq!(task::block_on(compute(|| 1)), 1);
+        drop(release);
+        assert!(task::block_on(stranger).is_ok());
     }
 }

@@ -47,7 +47,9 @@ impl Port {
         let ((access, time), text) = (self.gate.table(), jwt.to_owned());
         let table = access.index();
         let verify = move || verify::verify(&text, &access, (time, clock::wall_ms()));
-        let bearer = runtime::compute(verify).await.map_err(|refused| (refused, table))?;
+        let [tag, ..] = crc32c::crc32c(jwt.as_bytes()).to_le_bytes();
+        let verified = runtime::compute_for_stranger(tag, verify).await;
+        let bearer = verified.map_err(|refused| (refused, table))?;
         self.jwts.cache().insert(jwt, table, bearer.clone());
         Ok(bearer)
     }
