@@ -15,6 +15,7 @@ use axum::http::{HeaderMap, header};
 use copycat_document::{Entry, Format, Options};
 use copycat_protocol::Code;
 use copycat_protocol::limits::Limit;
+use copycat_runtime::budget::Share;
 use std::num::NonZeroUsize;
 
 /// The maximum size of all keys and values in bytes. No entry of the log is larger by default.
@@ -40,8 +41,13 @@ fn at_line(code: Code, line: usize, why: impl std::fmt::Display) -> Problem {
     Problem::new(code, format!("line {line}: {why}")).with("field", "body").with("line", line)
 }
 
-fn key_of(put: &Command) -> &[u8] {
+pub(super) fn key_of(put: &Command) -> &[u8] {
     if let Command::Put { key, .. } = put { key } else { &[] }
+}
+
+fn memory_of(put: &Command) -> usize {
+    let Command::Put { key, value, content_type, .. } = put else { return 0 };
+    size_of::<Command>() + key.len() + value.len() + content_type.len()
 }
 
 /// Refuses a file that `curl -d @FILE` has sent as one line, where the first value or comment would
@@ -84,13 +90,13 @@ impl Reading {
         Ok(Self { format, document, condition, range })
     }
 
-    /// Reads and parses a body. Returns its puts in order.
+    /// Reads and parses a body. Returns its puts in order, and their part of the requests' memory.
     pub(super) async fn puts(
         self,
         app: &App,
         headers: &HeaderMap,
         body: Body,
-    ) -> Result<Vec<Command>, Problem> {
+    ) -> Result<(Vec<Command>, Share), Problem> {
         let body = read_document(&app.config, headers, body).await?;
         self.format.map_or(Ok(()), |format| check_lines(format, headers, &body))?;
         let (turn, config) = (PARSER.lock().await, app.config.clone());
@@ -111,10 +117,12 @@ impl Reading {
                 Some(format) => self.of_file(format, &body, &config)?,
                 None => self.of_array(&body, &config)?,
             };
-            match puts.len() {
-                0..=KEYS => Ok(puts),
-                _ => Err(too_large(&format!("it has more than {KEYS} keys"))),
+            if puts.len() > KEYS {
+                return Err(too_large(&format!("it has more than {KEYS} keys")));
             }
+            share.give_back(usize::MAX);
+            share.add(puts.iter().map(memory_of).sum());
+            Ok((puts, share))
         })
         .await
     }

@@ -1,11 +1,14 @@
 //! `PUT /v1/kv?prefix=…&format=…`: an import, or its dry run.
 
-use super::body::Reading;
+use super::body::{Reading, key_of};
 use crate::app::{App, Shared};
-use crate::backend::{Answer, Caller, Command, Consistency, Output, Query, Read, Reply, Scan};
+use crate::backend::{
+    Answer, Caller, Command, Consistency, KeyRange, Output, Query, Read, Reply, Scan,
+};
 use crate::extract::caller::Claims;
 use crate::extract::fence::Fence;
 use crate::extract::params::Params;
+use crate::extract::scan::{LARGEST_PAGE, PAGE_BYTES};
 use crate::extract::{conditions, scan};
 use crate::json::documents::ImportResult;
 use crate::json::{self, past::KeyDifference};
@@ -19,8 +22,12 @@ use axum::response::Response;
 use copycat_protocol::Code;
 use copycat_protocol::store::import::{Import, Obstacle, Preview};
 use copycat_protocol::store::limits::WHOLE_KEYS;
+use copycat_runtime::budget::Share;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The number of puts that a later page of a dry run compares.
+const PAGE_PUTS: usize = 1000;
 
 fn problem(obstacle: Obstacle) -> Problem {
     let named = |code, key: &[u8], why: &str| {
@@ -70,14 +77,14 @@ pub(in crate::routes) async fn import(
     let (timeout, is_dry) = (params.timeout()?, params.flag("dry_run")?);
     let reading = Reading::new(params, range.clone())?;
     app.note(|subjects| subjects.add("prefix", &range.prefix));
-    let puts = reading.puts(app, &parts.headers, body).await?;
+    let (puts, memory) = reading.puts(app, &parts.headers, body).await?;
     if puts.is_empty() && prune && !allow_empty {
         let detail = "the body has no keys; to delete all with this prefix, give allow_empty";
         return Err(Problem::bad_request("allow_empty", detail));
     }
     let import = Import { range, puts, prune, unchanged_since };
     if is_dry {
-        return dry_run(app, import, (fence, caller), timeout).await;
+        return dry_run(app, import, memory, (fence, caller), timeout).await;
     }
     let command = Fence::around(fence, Command::Import(import))?;
     let reply = submit(app, command, caller, timeout).await?;
@@ -87,20 +94,8 @@ pub(in crate::routes) async fn import(
     Ok(stamped(json::response(StatusCode::OK, &body), &reply))
 }
 
-/// Compares the keys of an import from `start` on.
-async fn preview(
-    app: &App,
-    import: &Import,
-    start: Option<Vec<u8>>,
-    read: Read,
-) -> Result<Reply<Preview>, Problem> {
-    let mut rest = Import { puts: Vec::new(), range: import.range.clone(), ..*import };
-    if let Some(start) = start {
-        (rest.range.start, rest.unchanged_since) = (start, None);
-    }
-    let before = import.each_put().take_while(|(put, _)| !rest.range.contains(put.key)).count();
-    rest.puts = import.puts[before..].to_vec();
-    let reply = app.keys()?.query(Query::Import(rest), read).await.map_err(Problem::of_query)?;
+async fn preview(app: &App, import: Import, read: Read) -> Result<Reply<Preview>, Problem> {
+    let reply = app.keys()?.query(Query::Import(import), read).await.map_err(Problem::of_query)?;
     match reply.split() {
         (Answer::Import(Ok(preview)), from) => Ok(from.with(preview)),
         (Answer::Import(Err(obstacle)), from) => Err(at(problem(obstacle), &from)),
@@ -108,9 +103,41 @@ async fn preview(
     }
 }
 
+/// Returns a list of the first keys in a range, without their values.
+fn first_keys(range: KeyRange, limit: u64) -> Query {
+    let (from, separator, max_bytes) = (None, None, PAGE_BYTES);
+    Query::Scan(Scan { range, from, descending: false, limit, max_bytes, separator, values: false })
+}
+
+/// Compares the keys of an import from `start` on, but no more than a page of its puts and of the
+/// stored keys. So all pages together cost no more than the first one, which compares them all.
+async fn later_page(
+    app: &App,
+    import: &Import,
+    start: Vec<u8>,
+    read: Read,
+) -> Result<Preview, Problem> {
+    let rest = &import.puts[import.puts.partition_point(|put| key_of(put) < &start[..])..];
+    let mut range = KeyRange { start, ..import.range.clone() };
+    let mut end = rest.get(PAGE_PUTS).map(|put| key_of(put).to_vec());
+    if import.prune {
+        let stored = app.keys()?.query(first_keys(range.clone(), LARGEST_PAGE), read).await;
+        let Answer::Page { next, .. } = stored.map_err(Problem::of_query)?.output else {
+            return Err(Problem::internal());
+        };
+        end = end.into_iter().chain(next).min();
+    }
+    range.end = end.clone().or(range.end);
+    let puts = rest.iter().take_while(|put| range.contains(key_of(put))).cloned().collect();
+    let part = Import { range, puts, prune: import.prune, unchanged_since: None };
+    let page = preview(app, part, read).await?.output;
+    Ok(Preview { next: page.next.or(end), ..page })
+}
+
 async fn dry_run(
     app: &Shared,
     import: Import,
+    memory: Share,
     (fence, caller): (Option<Fence>, Caller),
     timeout: Duration,
 ) -> Result<Response, Problem> {
@@ -123,24 +150,26 @@ async fn dry_run(
         locks::holder(app, fence.lock(), fence.token, read).await?;
     }
     // Only this read goes to the leader, so that the body stays here.
-    let (range, from, descending, separator) = (import.range.clone(), None, false, None);
-    let scan = Scan { range, from, descending, limit: 1, max_bytes: 0, separator, values: false };
-    let fresh = app.keys()?.query(Query::Scan(scan), read).await.map_err(Problem::of_query)?;
+    let fresh = app.keys()?.query(first_keys(import.range.clone(), 1), read).await;
+    let fresh = fresh.map_err(Problem::of_query)?;
     app.await_room(timeout).await?;
     let (first, reply) =
-        preview(app, &import, None, paging::after(read, fresh.index)).await?.split();
+        preview(app, import.clone(), paging::after(read, fresh.index)).await?.split();
     // Later pages lack the deletes before them, so only this one knows about quotas.
     if let Some(exceeded) = &first.exceeded {
         return Err(at(Problem::of_quota(exceeded), &reply));
     }
     let empty = ImportResult::new(first.imported, reply.index, true);
+    let start = import.range.start.clone();
     let part = |Preview { differences, next, .. }| {
-        Part::of(differences.iter().filter_map(|it| KeyDifference::new(it, true)), next.map(Some))
+        Part::of(differences.iter().filter_map(|it| KeyDifference::new(it, true)), next)
     };
-    let (shared, import, read) = (app.clone(), Arc::new(import), paging::after(read, reply.index));
-    let response = stream::document(app, &empty, (None, Some(part(first))), move |start| {
-        let (app, import) = (shared.clone(), import.clone());
-        async move { Ok(part(preview(&app, &import, start, read).await?.output)) }
+    let (shared, read) = (app.clone(), paging::after(read, reply.index));
+    // The puts count as a request for as long as the client reads.
+    let kept = Arc::new((import, memory));
+    let response = stream::document(app, &empty, (start, Some(part(first))), move |start| {
+        let (app, kept) = (shared.clone(), kept.clone());
+        async move { Ok(part(later_page(&app, &kept.0, start, read).await?)) }
     });
     Ok(stamped(response, &reply))
 }
