@@ -152,6 +152,9 @@ short-workloads: build ## one minute of the `apps` workload
 full-server: build ## a server with 256 MiB, filled to each of its limits
 	@tests/workloads/run $(PROGRAM) full 256
 
+memory: build ## the costliest requests of each operation, by many callers, at a full server with 256 MiB
+	@PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=tests/kit/python python3 -u tests/memory/main.py $(PROGRAM) $(ONLY)
+
 chart: build ## the Helm chart in a kube-apiserver, and its pods as local processes; needs root
 	@tests/system/chart/run $(PROGRAM)
 

@@ -17,7 +17,7 @@ mod toml;
 mod tree;
 mod yaml;
 
-pub use nested::{to_json, to_yaml};
+pub use nested::{Flush, to_json, to_yaml, write_json, write_yaml};
 pub use sections::is_folder;
 use std::borrow::Cow;
 use std::num::NonZeroUsize;

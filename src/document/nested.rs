@@ -3,6 +3,7 @@
 use crate::scalar::{self, Meaning};
 use crate::tree::{self, Node, Room, UNQUOTED, Value, is_hidden, is_literal, quote};
 use crate::{Entry, Format, JSON, TOML, YAML, json, sections};
+use std::ops::ControlFlow;
 use std::rc::Rc;
 
 /// The number of levels below which names keep their slashes. Lists in values may add as many.
@@ -10,36 +11,58 @@ const LEVELS: usize = tree::DEPTH / 2;
 /// The size in bytes from which YAML needs a `?` before a name.
 const LONG_NAME: usize = 1000;
 
+/// The keys of one map, in order. Their names begin with the same `skip` bytes.
+#[derive(Clone, Copy)]
+struct Map<'a> {
+    entries: &'a [&'a Entry],
+    skip: usize,
+    level: usize,
+}
+
 enum Field<'a> {
     Value(&'a Entry),
-    Map(Vec<(&'a str, Field<'a>)>),
+    Map(Map<'a>),
 }
 
-/// Groups sorted keys by the part of their names after `skip` bytes. The keys below one that has a
-/// value of its own keep their slash.
-fn nest<'a>(mut entries: &[&'a Entry], skip: usize, level: usize) -> Vec<(&'a str, Field<'a>)> {
-    let (all, mut fields) = (entries, Vec::new());
-    while let Some(&first) = entries.first() {
-        let has_value =
-            |&end: &usize| all.binary_search_by_key(&&first.name[..end], |it| &it.name).is_ok();
-        let slashes = first.name[skip..].match_indices('/').map(|(at, _)| skip + at);
-        let Some(end) = slashes.filter(|_| level < LEVELS).find(|end| !has_value(end)) else {
-            fields.push((&first.name[skip..], Field::Value(first)));
-            entries = &entries[1..];
-            continue;
-        };
-        let count = entries.partition_point(|it| it.name.starts_with(&first.name[..=end]));
-        fields.push((
-            &first.name[skip..end],
-            Field::Map(nest(&entries[..count], end + 1, level + 1)),
-        ));
-        entries = &entries[count..];
+impl<'a> Map<'a> {
+    fn root(entries: &'a [&'a Entry]) -> Self {
+        Self { entries, skip: 0, level: 1 }
     }
-    fields
+
+    /// Groups the keys by the next part of their names. The keys below one that has a value of its
+    /// own keep their slash.
+    fn fields(self) -> impl Iterator<Item = (&'a str, Field<'a>)> {
+        let Self { entries: all, skip, level } = self;
+        let mut rest = all;
+        std::iter::from_fn(move || {
+            let first = *rest.first()?;
+            let has_value = |&end: &usize| {
+                all.binary_search_by_key(&&first.name[..end], |entry| &entry.name).is_ok()
+            };
+            let slashes = first.name[skip..].match_indices('/').map(|(at, _)| skip + at);
+            let Some(end) = slashes.filter(|_| level < LEVELS).find(|end| !has_value(end)) else {
+                rest = &rest[1..];
+                return Some((&first.name[skip..], Field::Value(first)));
+            };
+            let count = rest.partition_point(|entry| entry.name.starts_with(&first.name[..=end]));
+            let inner = Self { entries: &rest[..count], skip: end + 1, level: level + 1 };
+            rest = &rest[count..];
+            Some((&first.name[skip..end], Field::Map(inner)))
+        })
+    }
 }
 
-fn nested(entries: &[Entry]) -> Vec<(&str, Field<'_>)> {
-    nest(&sections::settings(entries), 0, 1)
+/// The receiver of a document. It is called after each value with the text so far, which it may
+/// take away. Returning `Break` ends the document there.
+pub type Flush<'a> = &'a mut dyn FnMut(&mut String) -> ControlFlow<()>;
+
+fn whole(
+    write: fn(&[Entry], &mut String, Flush<'_>) -> ControlFlow<()>,
+    entries: &[Entry],
+) -> String {
+    let mut text = String::new();
+    let _ = write(entries, &mut text, &mut |_| ControlFlow::Continue(()));
+    text
 }
 
 /// A value as its media type has it.
@@ -74,31 +97,44 @@ fn typed(Entry { value, content_type, .. }: &Entry) -> Typed<'_> {
     }
 }
 
-fn write_json(fields: &[(&str, Field<'_>)], indent: &str, to: &mut String) {
+fn write_object(map: Map<'_>, indent: &str, to: &mut String, flush: Flush<'_>) -> ControlFlow<()> {
     to.push('{');
-    for (at, (name, field)) in fields.iter().enumerate() {
+    for (at, (name, field)) in map.fields().enumerate() {
         to.extend([if at > 0 { ",\n  " } else { "\n  " }, indent]);
         quote(name, to);
         to.push_str(": ");
         match field {
-            Field::Map(inner) => write_json(inner, &format!("{indent}  "), to),
-            Field::Value(entry) => match typed(entry) {
-                Typed::Literal | Typed::List(..) => to.push_str(entry.value.trim_ascii()),
-                Typed::Yaml(Meaning::Json(it)) | Typed::Toml(Meaning::Json(it)) => to.push_str(&it),
-                _ => quote(&entry.value, to),
-            },
+            Field::Map(inner) => write_object(inner, &format!("{indent}  "), to, flush)?,
+            Field::Value(entry) => {
+                match typed(entry) {
+                    Typed::Literal | Typed::List(..) => to.push_str(entry.value.trim_ascii()),
+                    Typed::Yaml(Meaning::Json(json)) | Typed::Toml(Meaning::Json(json)) => {
+                        to.push_str(&json);
+                    }
+                    _ => quote(&entry.value, to),
+                }
+                flush(to)?;
+            }
         }
     }
     to.extend(["\n", indent, "}"]);
+    ControlFlow::Continue(())
 }
 
-/// Writes keys as a JSON object.
+/// Appends keys as a JSON object.
+pub fn write_json(entries: &[Entry], to: &mut String, flush: Flush<'_>) -> ControlFlow<()> {
+    match &sections::settings(entries)[..] {
+        [] => to.push_str("{}"),
+        settings => write_object(Map::root(settings), "", to, flush)?,
+    }
+    to.push('\n');
+    ControlFlow::Continue(())
+}
+
+/// Returns keys as a JSON object.
 #[must_use]
 pub fn to_json(entries: &[Entry]) -> String {
-    let fields = nested(entries);
-    let mut text = String::new();
-    write_json(&fields, "", &mut text);
-    if fields.is_empty() { "{}\n".into() } else { text + "\n" }
+    whole(write_json, entries)
 }
 
 /// Writes a string, without quotes if no version of YAML takes it for anything else.
@@ -171,8 +207,8 @@ fn write_value(entry @ Entry { value, .. }: &Entry, indent: &str, to: &mut Strin
     }
 }
 
-fn write_yaml(fields: &[(&str, Field<'_>)], indent: &str, to: &mut String) {
-    for (name, field) in fields {
+fn write_block(map: Map<'_>, indent: &str, to: &mut String, flush: Flush<'_>) -> ControlFlow<()> {
+    for (name, field) in map.fields() {
         let mut word = String::new();
         write_word(name, &mut word);
         match word.len() < LONG_NAME {
@@ -182,22 +218,30 @@ fn write_yaml(fields: &[(&str, Field<'_>)], indent: &str, to: &mut String) {
         match field {
             Field::Map(inner) => {
                 to.push('\n');
-                write_yaml(inner, &format!("{indent}  "), to);
+                write_block(inner, &format!("{indent}  "), to, flush)?;
             }
             Field::Value(entry) => {
                 to.extend((!entry.value.is_empty() || entry.content_type != YAML).then_some(' '));
                 write_value(entry, indent, to);
                 to.push('\n');
+                flush(to)?;
             }
         }
     }
+    ControlFlow::Continue(())
 }
 
-/// Writes keys as a YAML document.
+/// Appends keys as a YAML document.
+pub fn write_yaml(entries: &[Entry], to: &mut String, flush: Flush<'_>) -> ControlFlow<()> {
+    let settings = sections::settings(entries);
+    if settings.is_empty() {
+        to.push_str("{}\n");
+    }
+    write_block(Map::root(&settings), "", to, flush)
+}
+
+/// Returns keys as a YAML document.
 #[must_use]
 pub fn to_yaml(entries: &[Entry]) -> String {
-    let fields = nested(entries);
-    let mut text = String::from(if fields.is_empty() { "{}\n" } else { "" });
-    write_yaml(&fields, "", &mut text);
-    text
+    whole(write_yaml, entries)
 }

@@ -7,8 +7,8 @@ use copycat_protocol::store::etcd;
 
 /// The number of keys after which an estimate assumes the worst for the others.
 const EXAMINED: u64 = 1024;
-/// The bytes of a returned key beside its name and value.
-const FRAMING: u64 = 64;
+/// The bytes of a returned key beside its name and value, as a structure or as text.
+const FRAMING: u64 = 256;
 /// The most that an etcd write returns.
 const MOST: u64 = 16 << 20;
 

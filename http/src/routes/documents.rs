@@ -22,11 +22,21 @@ const TEXT_BYTES: usize = 128 * 1024;
 /// The same for a check of YAML, which builds nothing.
 const CHECKED_BYTES: usize = 1024 * 1024;
 
-fn read(Document { format, text, check }: Document) -> Result<ParsedDocument, Problem> {
+/// The memory that every server has for a parser, in bytes. Larger ones have their `bytes_in`.
+const PARSER_BYTES: usize = 48 << 20;
+
+fn read(
+    Document { format, text, check }: Document,
+    memory: usize,
+) -> Result<ParsedDocument, Problem> {
     let format = format.into();
     let most = if check && format == Format::Yaml { CHECKED_BYTES } else { TEXT_BYTES };
     if text.len() > most {
         let detail = format!("a text has at most {most} bytes here: use `copycat import`");
+        return Err(Problem::new(Code::BodyTooLarge, detail));
+    }
+    if copycat_document::parser_memory(format, text.as_bytes()) > memory {
+        let detail = "it has too many parts for this server's memory: use `copycat import`";
         return Err(Problem::new(Code::BodyTooLarge, detail));
     }
     let parsed = match check {
@@ -41,9 +51,10 @@ pub(super) async fn parse(Acting(app): Acting, request: Request) -> Result<Respo
     Params::parse(parts.uri.query(), cluster::READ)?.timeout()?;
     let body = read_json(&app.config, &parts.headers, body).await?;
     let (turn, depth) = (PARSER.lock().await, app.config.json_depth);
+    let memory = PARSER_BYTES.max(app.config.bytes_in);
     let respond = move || {
         let (_turn, Object(document)) = (turn, json::parse(&body, depth)?);
-        Ok::<_, Problem>(json::response(StatusCode::OK, &read(document)?))
+        Ok::<_, Problem>(json::response(StatusCode::OK, &read(document, memory)?))
     };
     Ok(of_server(copycat_runtime::spawn_blocking(respond).await?, &app.backend.server()))
 }

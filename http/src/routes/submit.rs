@@ -19,6 +19,9 @@ use copycat_protocol::store::limits::{WHOLE_ITEMS, WHOLE_KEYS};
 use copycat_runtime::budget::{REPLY_COPIES, UNKNOWN_REPLY};
 use std::time::Duration;
 
+/// The bytes of JSON around a listed key and its value.
+const ITEM_TEXT: u64 = 128;
+
 /// Carries out a command. A reply that says that nothing was changed becomes an error.
 pub(super) async fn submit(
     app: &App,
@@ -32,7 +35,9 @@ pub(super) async fn submit(
     // The response cannot be made again, so its space is reserved first.
     let mut reserved = app.budget.answers.share();
     if reads(&command) {
-        let bytes = app.keys()?.reply_bytes(&command).unwrap_or(UNKNOWN_REPLY).min(READ_BYTES);
+        let unknown = if returns_range(&command) { READ_BYTES } else { UNKNOWN_REPLY };
+        let bytes = app.keys()?.reply_bytes(&command).unwrap_or(unknown);
+        let bytes = bytes.min(READ_BYTES + WHOLE_ITEMS * ITEM_TEXT);
         let bytes = usize::try_from(bytes * REPLY_COPIES).unwrap_or(usize::MAX);
         if !reserved.reserve(bytes, timeout).await {
             return Err(Problem::of_limit(Limit::HttpBytesOut));
@@ -102,6 +107,22 @@ fn reads(command: &Command) -> bool {
         Command::Batch(commands) => commands.iter().any(reads),
         Command::Guarded { command, .. } => reads(command),
         _ => false,
+    }
+}
+
+/// Returns true if the reply may have many keys.
+fn returns_range(command: &Command) -> bool {
+    let is_long = |operation: &Operation| match operation {
+        Operation::List(scan) | Operation::ListAll(scan) => scan.limit > 1,
+        _ => false,
+    };
+    match command {
+        Command::Transaction { then, otherwise, .. } => then.iter().chain(otherwise).any(is_long),
+        Command::Returning { command, .. } => matches!(
+            **command,
+            Command::DeletePrefix { limit: 2.., .. } | Command::DeleteRange { limit: 2.., .. }
+        ),
+        _ => command.parts().iter().any(returns_range),
     }
 }
 

@@ -23,7 +23,8 @@ use state::{Batch, State};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The window takes at most this fraction of the memory, and so many bytes.
+/// The window takes at most this fraction of the memory, and so many bytes unless single writes are
+/// huge.
 const WINDOW: (u64, u64) = (32, 32 << 20);
 /// The bytes of memory that do not count for it, up to half of all.
 const FIXED: u64 = 128 << 20;
@@ -53,6 +54,7 @@ impl ChangeFeed {
         let mut shared = Shared::default();
         let share = |all: u64| all.saturating_sub(FIXED).max(all / 2) / WINDOW.0;
         shared.state.limit = memory.map_or(WINDOW.1, |bytes| WINDOW.1.min(share(bytes)));
+        shared.state.most_memory = memory.map_or(u64::MAX, share);
         Self { shared: Arc::new(shared.into()), asks: async_channel::bounded(1) }
     }
 
@@ -68,7 +70,8 @@ impl ChangeFeed {
     pub(super) fn take_from(&self, store: &mut Store, applied: Index) {
         let Shared { state, taken, .. } = &mut *self.lock();
         // The relay may have been ahead of this server.
-        let journal = store.take_journal(state.is_in_use()).filter(|_| *taken == state.reach());
+        let most_memory = state.is_in_use().then_some(state.most_memory);
+        let journal = store.take_journal(most_memory).filter(|_| *taken == state.reach());
         *taken = applied;
         if applied > state.reach() {
             let revision = store.revision();

@@ -30,6 +30,20 @@ pub(super) struct Batch {
     pub(super) revision: i64,
 }
 
+/// A batch in the window.
+struct Size {
+    through: Index,
+    /// The sum of all sizes before it.
+    before: u64,
+    memory: u64,
+}
+
+impl Batch {
+    fn memory(&self) -> u64 {
+        self.journal.as_ref().map_or(0, Journal::memory)
+    }
+}
+
 #[derive(Default)]
 struct Subscriber {
     spans: BTreeMap<u64, Arc<Span>>,
@@ -42,11 +56,15 @@ pub(super) struct State {
     revision: i64,
     /// The size of the window in bytes.
     pub(super) limit: u64,
+    /// The memory in bytes that the changes may really take: in the store, in the backlog, and in
+    /// the window. Subscribers read larger writes from the history.
+    pub(super) most_memory: u64,
     window: Window,
     floor: Index,
-    /// The last index of each batch in the window, with the sum of all sizes before it.
-    sizes: VecDeque<(Index, u64)>,
+    sizes: VecDeque<Size>,
     passed: u64,
+    /// The memory of the batches in the window.
+    memory: u64,
     /// The value of `passed` when the last subscriber left. A stream has none between two pages.
     left_at: Option<u64>,
     backlog: VecDeque<Batch>,
@@ -130,7 +148,10 @@ impl State {
 
     /// Adds a batch. If matching has fallen far behind, subscribers read the history instead.
     pub(super) fn push(&mut self, mut batch: Batch) {
-        if self.backlog.iter().map(|it| self.size(it)).sum::<u64>() > self.limit {
+        let memory: u64 = self.backlog.iter().chain([&batch]).map(Batch::memory).sum();
+        if self.backlog.iter().map(|it| self.size(it)).sum::<u64>() > self.limit
+            || memory > self.most_memory
+        {
             self.backlog.clear();
             batch.journal = None;
         }
@@ -164,13 +185,20 @@ impl State {
             self.matched.extend(self.ranges.take_all().map(|name| (name, position)));
         }
         if batch.journal.is_none() || !batch.is_readable {
-            (self.floor, self.sizes) = (batch.through, VecDeque::new());
+            self.floor = batch.through;
+            self.sizes.clear();
+            self.memory = 0;
         } else if let size @ 1.. = self.size(batch) {
-            self.sizes.push_back((batch.through, self.passed));
+            let memory = batch.memory();
+            self.sizes.push_back(Size { through: batch.through, before: self.passed, memory });
+            self.memory += memory;
             self.passed += size;
         }
-        while let Some((index, _)) = self.sizes.pop_front_if(|it| self.passed - it.1 > self.limit) {
-            self.floor = index;
+        while let Some(oldest) = self.sizes.pop_front_if(|oldest| {
+            self.passed - oldest.before > self.limit || self.memory > self.most_memory
+        }) {
+            self.floor = oldest.through;
+            self.memory -= oldest.memory;
         }
         (self.position, self.is_amid) = (batch.through, false);
         self.revision = self.revision.max(batch.revision);

@@ -51,6 +51,7 @@ proptest! {
     fn no_change_is_missed(steps in vec((0..20_usize, vec(key(), 0..6), range()), 60)) {
         let (mut state, mut log, mut followed) = (State::default(), Vec::new(), Vec::new());
         state.limit = 4000;
+        state.most_memory = 6000;
         state.join(1);
         for (index, (step, keys, range)) in (1..).zip(steps) {
             let kind = ChangeKind::Deleted;

@@ -26,7 +26,7 @@ impl Driver {
         if is_trusted {
             self.changes.take_from(store, applied);
         } else {
-            store.take_journal(false);
+            store.take_journal(None);
         }
         if std::mem::replace(&mut pace.applied, applied) < applied && is_trusted {
             pace.ask_at = now + STUCK;

@@ -377,6 +377,7 @@ impl Store {
         if let Some(journal) = &mut self.journal.0 {
             journal.push(change.clone());
         }
+        self.journal.0.take_if(|journal| journal.has_overflowed());
         history.push(change);
         self.trim_history(context);
     }

@@ -17,6 +17,9 @@ use std::collections::VecDeque;
 pub struct Journal {
     changes: VecDeque<Kept>,
     bytes: u64,
+    /// The part of those that is memory, and the most that it may be.
+    memory: u64,
+    most_memory: u64,
     /// The reader from before its first change, and whether a change needs it.
     reader: Reader,
     lacks_values: bool,
@@ -38,8 +41,21 @@ impl Journal {
     pub(super) fn push(&mut self, change: Kept) {
         let records = change.before.iter().chain(&change.after);
         self.lacks_values |= records.clone().any(|record| record.resident().is_none());
-        self.bytes += OVERHEAD + records.map(Record::bytes).sum::<u64>();
+        self.bytes += OVERHEAD + records.clone().map(Record::bytes).sum::<u64>();
+        let resident = |record: &Record| record.bytes() - record.large_len();
+        self.memory += OVERHEAD + records.map(resident).sum::<u64>();
         self.changes.push_back(change);
+    }
+
+    /// Returns whether it has more changes than its owner has memory for.
+    pub(super) fn has_overflowed(&self) -> bool {
+        self.memory > self.most_memory
+    }
+
+    /// Returns the most memory that all of its changes have kept alive, in bytes.
+    #[must_use]
+    pub fn memory(&self) -> u64 {
+        self.memory
     }
 
     /// Returns the most memory and disk that all of its changes have kept alive, in bytes.
@@ -56,13 +72,16 @@ impl Journal {
 }
 
 impl Store {
-    /// Returns the changes since the last call, and records further ones if `is_wanted`. Returns
-    /// `None` if they were not recorded, or a snapshot has replaced the state.
-    pub fn take_journal(&mut self, is_wanted: bool) -> Option<Journal> {
+    /// Returns the changes since the last call, and records further ones if there is a bound for
+    /// their memory. Returns `None` if they were not recorded or have exceeded that, or if a
+    /// snapshot has replaced the state.
+    pub fn take_journal(&mut self, most_memory: Option<u64>) -> Option<Journal> {
         let reader = self.values.reader();
-        let next = is_wanted.then(|| Journal {
+        let next = most_memory.map(|most_memory| Journal {
             changes: VecDeque::new(),
             bytes: 0,
+            memory: 0,
+            most_memory,
             reader: reader.pinned(),
             lacks_values: false,
         });

@@ -3,6 +3,7 @@
 mod body;
 pub(super) mod import;
 pub(super) mod read;
+mod text;
 
 use crate::extract::params::Params;
 use crate::problem::Problem;

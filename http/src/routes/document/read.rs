@@ -1,23 +1,29 @@
 //! `GET /v1/kv?prefix=…&format=…`: a document of one state, at once or after a change.
 
-use super::KEYS;
+use super::{KEYS, text};
 use crate::app::Shared;
 use crate::backend::{Consistency, Item, KeyRange, Listed, Read, Refusal, Scan};
+use crate::budget;
 use crate::extract::at::At;
 use crate::extract::conditions;
 use crate::extract::params::Params;
 use crate::extract::scan::{LARGEST_PAGE, PAGE_BYTES};
 use crate::problem::{Problem, with_key};
 use crate::rendered::{Latest, Text, Wanted};
-use crate::routes::listing::Listing;
+use crate::routes::listing::{Found, Listing};
 use crate::routes::submit::at;
 use crate::routes::whole::Pages;
 use crate::routes::{item, list, stamped, wait};
+use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use copycat_document::{Entry, Format};
 use copycat_protocol::Code;
+use copycat_protocol::limits::Limit;
+use copycat_runtime::budget::Share;
+use futures_lite::stream;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -26,7 +32,14 @@ const BYTES: usize = 16 << 20;
 /// The size of those up to which it is rendered without another thread.
 const SHORT: usize = 16 << 10;
 
-/// The body of a response, which keeps its document for the polls that wait for memory.
+/// The size of a text that every server sends. Larger servers send twice their `bytes_out`.
+const TEXT_BYTES: usize = 24 << 20;
+
+/// Held while the keys of a document with several pages are in memory.
+static LONG: async_lock::Mutex<()> = async_lock::Mutex::new(());
+type Turn = async_lock::MutexGuard<'static, ()>;
+
+/// The body of a response, which keeps its document for the polls that are woken later.
 struct Sent {
     text: Bytes,
     _latest: Arc<Latest>,
@@ -54,57 +67,78 @@ impl Wanted {
         Ok(Entry { name, value, content_type: content_type.into(), line: 0 })
     }
 
-    fn text(&self, items: Vec<Item>) -> Result<Bytes, Problem> {
-        let entries = items.into_iter().map(|it| self.entry(it)).collect::<Result<Vec<_>, _>>()?;
-        Ok(match self.format {
-            Format::Yaml => copycat_document::to_yaml(&entries),
-            Format::Env => copycat_document::env::write(&entries)
-                .map_err(|why| Problem::new(Code::NotADocument, why))?,
-            _ => copycat_document::to_json(&entries),
+    /// Returns the first page, and the memory for it and its text. No page is kept while it waits.
+    async fn first_page(
+        &self,
+        app: &Shared,
+        listing: &Listing,
+        read: Read,
+    ) -> Result<(Found, Share, Option<Turn>), Problem> {
+        let (mut share, mut turn) = (app.budget.answers.share(), None);
+        let overloaded = || Problem::of_limit(Limit::HttpBytesOut);
+        loop {
+            let first = listing.read(app, read).await?;
+            if first.next.is_some() && turn.is_none() {
+                turn = LONG.try_lock();
+            }
+            let (lacks_turn, bytes) = (first.next.is_some() && turn.is_none(), 2 * first.bytes());
+            if !lacks_turn && share.fit(bytes, false) {
+                return Ok((first, share, turn));
+            }
+            drop(first);
+            if lacks_turn {
+                share.give_back(usize::MAX);
+                let waited = copycat_runtime::timeout(read.timeout, LONG.lock()).await;
+                turn = Some(waited.map_err(|_| overloaded())?);
+            }
+            if !share.reserve(bytes, read.timeout).await {
+                return Err(overloaded());
+            }
         }
-        .into())
     }
 
     /// Reads all keys but the ephemeral ones from one state, and renders them.
     async fn render(&self, app: &Shared, state: At, read: Read) -> Result<Text, Problem> {
         let listing = Listing(self.scan(), state);
-        let first = listing.read(app, read).await?;
+        let (first, mut share, turn) = self.first_page(app, &listing, read).await?;
         let (pages, mut first) = Pages::open(app.clone(), listing, read, first).await?;
-        let (mut position, mut items, mut bytes) = (Some(pages.start()), Vec::new(), 0);
-        let mut share = app.budget.answers.share();
+        let (mut position, mut entries, mut bytes) = (Some(pages.start()), Vec::new(), 0);
         while let Some(next) = position {
             let found = match first.take() {
                 Some(first) => first,
-                None => pages.page(next).await?,
+                None => pages.page(next).await.inspect(|found| share.add(2 * found.bytes()))?,
             };
             position = found.next.map(|key| (Some(key), found.from.index));
             for listed in found.items {
                 if let Listed::Key(item @ Item { session: 0, .. }) = listed {
                     bytes += item.key.len() + item.value.len();
-                    items.push(item);
+                    entries.push(self.entry(item).map_err(|problem| at(problem, &pages.from))?);
                 }
             }
-            if items.len() > KEYS || bytes > BYTES {
+            if entries.len() > KEYS || bytes > BYTES {
                 let detail = format!(
                     "a document has at most {KEYS} keys and {BYTES} bytes: use `copycat export`"
                 );
                 return Err(at(Problem::new(Code::BodyTooLarge, detail), &pages.from));
             }
-            // The keys, and the text that is made of them.
-            if !share.reserve(2 * (bytes + size_of_val(&*items)), read.timeout).await {
-                return Err(Problem::of_limit(copycat_protocol::limits::Limit::HttpBytesOut));
-            }
         }
-        let (wanted, is_long) = (self.clone(), bytes > SHORT);
-        let text = move || (!items.is_empty()).then(|| wanted.text(items)).transpose();
-        let text = if is_long { copycat_runtime::compute(text).await } else { text() };
+        let (format, most) = (self.format, TEXT_BYTES.max(2 * app.config.bytes_out));
+        // The work goes on if the client leaves, and so does its claim on the memory.
+        let text = move || {
+            let _turn = turn;
+            let text = (!entries.is_empty()).then(|| text::render(format, &entries, most));
+            text.transpose().map(|text| text.map(|text| budget::piece(text.into(), share)))
+        };
+        let text = if bytes > SHORT { copycat_runtime::compute(text).await } else { text() };
         Ok(pages.from.clone().with(text.map_err(|problem| at(problem, &pages.from))?))
     }
 
     /// Returns a text of the state at `read.index` or a later one.
     async fn shared(&self, app: &Shared, latest: &Latest, read: Read) -> Result<Text, Problem> {
         let mut latest = latest.lock().await;
-        match latest.as_ref().filter(|it| it.index >= read.index) {
+        // The newer text may need the memory of the old one.
+        latest.take_if(|text| text.index < read.index);
+        match &*latest {
             Some(text) => Ok(text.clone()),
             None => Ok(latest.insert(self.render(app, At::Now, read).await?).clone()),
         }
@@ -112,7 +146,8 @@ impl Wanted {
 
     fn respond(&self, text: Text, allow_empty: bool, latest: Option<Arc<Latest>>) -> Response {
         let (text, from) = text.split();
-        let Some(text) = text.or_else(|| self.text(Vec::new()).ok().filter(|_| allow_empty)) else {
+        let empty = || text::render(self.format, &[], 0).ok().filter(|_| allow_empty);
+        let Some(text) = text.or_else(|| empty().map(Bytes::from)) else {
             let prefix = String::from_utf8_lossy(&self.prefix);
             let detail = format!("there are no keys with the prefix {prefix:?}");
             return at(Problem::new(Code::KeyNotFound, detail), &from).into_response();
@@ -126,7 +161,10 @@ impl Wanted {
             Format::Env => copycat_document::TEXT,
             _ => copycat_document::JSON,
         });
-        stamped(([(header::CONTENT_TYPE, kind)], body).into_response(), &from)
+        let headers = [(header::CONTENT_TYPE, kind), (header::CONTENT_LENGTH, body.len().into())];
+        // The text is counted already, once for all who share it. A stream is not counted again.
+        let body = Body::from_stream(stream::once(Ok::<_, Infallible>(body)));
+        stamped((headers, body).into_response(), &from)
     }
 }
 

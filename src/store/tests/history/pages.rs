@@ -63,7 +63,7 @@ fn index_that_fits_no_page_is_never_delivered_in_part() {
 #[test]
 fn window_gets_each_change_of_the_journal() {
     let (mut store, mut window) = (Store::default(), Window::default());
-    assert!(store.take_journal(true).is_none());
+    assert!(store.take_journal(Some(u64::MAX)).is_none());
     let mut m = Logged::of(store, 7);
     let [a, b] = ["a", "b"].map(|key| m.write(&put(key, 9)));
     let mut journal = m.executor.machine().journal.0.clone().unwrap();
@@ -72,4 +72,15 @@ fn window_gets_each_change_of_the_journal() {
     assert_eq!([a - 1, a, a].map(|it| window.drop_through(it)), [false, true, false]);
     let all = m.executor.machine().changes(&follow(a), &Visible::ALL);
     assert_eq!(window.changes(&follow(0), b, &Visible::ALL), all);
+}
+
+#[test]
+fn journal_is_given_up_when_it_outgrows_its_memory() {
+    for (keys, is_kept) in [(3, true), (30, false)] {
+        let mut store = Store::default();
+        store.take_journal(Some(4000));
+        let mut m = Logged::of(store, 9);
+        m.write(&KeyCommand::Batch((0..keys).map(|n| put(&format!("{n}"), 1)).collect()));
+        assert_eq!(m.executor.machine().journal.0.is_some(), is_kept);
+    }
 }
