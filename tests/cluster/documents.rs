@@ -208,3 +208,16 @@ fn erasure_of_a_key_fails_while_a_saved_response_or_an_event_has_its_value() {
     let found = grep.args(["-rl", "hunter2"]).arg(&server.0.servers[0].data).output().unwrap();
     assert_eq!(String::from_utf8(found.stdout).unwrap(), "");
 }
+
+#[test]
+fn put_without_a_type_switches_a_flag_off() {
+    let (_turn, server) = (beside(), Alone::start());
+    call(&server, IMPORT, "enabled: true\nworkers: 4");
+    call(&server, "PUT kv/app/enabled", "false\n");
+    server.fine(&["put", "app/workers", "8"]);
+    assert_refused(&call(&server, "PUT kv/app/enabled", "off"), 422, "type_mismatch");
+    assert_eq!(document(&server), json!({ "enabled": false, "workers": 8 }));
+    server.fine(&["put", "app/enabled", "off", "--content-type", "text/plain"]);
+    server.fine(&["put", "app/new", "true", "--json"]);
+    assert_eq!(document(&server), json!({ "enabled": "off", "new": true, "workers": 8 }));
+}
