@@ -221,3 +221,25 @@ fn put_without_a_type_switches_a_flag_off() {
     server.fine(&["put", "app/new", "true", "--json"]);
     assert_eq!(document(&server), json!({ "enabled": "off", "new": true, "workers": 8 }));
 }
+
+#[test]
+fn dry_run_of_many_pages_lists_each_difference_once() {
+    let (_turn, server) = (beside(), Alone::start());
+    let file = |step, value| {
+        String::from_iter((0..30_000).step_by(step).map(|n| format!("k{n:05}: {value}\n")))
+    };
+    call(&server, IMPORT, &file(2, "old"));
+    let dry = json(&call(&server, &format!("{IMPORT}&dry_run"), &file(3, "new")));
+    let differences = dry["differences"].as_array().unwrap().iter();
+    let listed = Vec::from_iter(differences.map(|it| json!([it["key"], it["kind"]])));
+    let expected = (0..30_000).filter_map(|n| {
+        let kind = match (n % 2 == 0, n % 3 == 0) {
+            (true, true) => "replaced",
+            (true, false) => "deleted",
+            (false, true) => "created",
+            (false, false) => return None,
+        };
+        Some(json!([format!("app/k{n:05}"), kind]))
+    });
+    assert!(listed.iter().cloned().eq(expected), "{} differences", listed.len());
+}
