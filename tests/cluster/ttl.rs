@@ -1,6 +1,7 @@
 //! Keys with a time to live.
 
-use crate::harness::{Cluster, ask, get, json, turn, wait_for};
+use crate::commands::Alone;
+use crate::harness::{Cluster, ask, beside, get, json, turn, wait_for};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -55,4 +56,16 @@ fn key_with_a_ttl_expires() {
             refused.text()
         );
     }
+}
+
+#[test]
+fn counter_that_was_reset_gets_its_window_again() {
+    let (_turn, server) = (beside(), Alone::start());
+    let http = server.0.servers[0].http;
+    let add = |query: &str| json(&ask(http, "POST", &format!("/v1/kv/n?add=1{query}"), &[], b""));
+    ask(http, "PUT", "/v1/kv/n", &[], b"0");
+    assert_eq!(add("").get("expires_in_ms"), None);
+    assert_eq!(add("&ttl=1h")["expires_in_ms"], 3_600_000);
+    assert!(add("&ttl=2h")["expires_in_ms"].as_u64().unwrap() <= 3_600_000);
+    assert_eq!(json(&get(http, "/v1/kv/n?meta"))["ttl_ms"], 3_600_000);
 }

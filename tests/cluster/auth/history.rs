@@ -142,11 +142,16 @@ fn export_that_lacks_hidden_keys_cannot_prune_them() {
     admin.done("PUT /v1/kv/app/secret v");
     let run = |caller: &super::Caller, line: &str| {
         let (file, at, secret) = (directory.join("keys.ndjson"), caller.at, &caller.secret);
-        let line = format!("{line} {} --prefix app/ --endpoint {at} --token {secret}", file.display());
+        let line =
+            format!("{line} {} --prefix app/ --endpoint {at} --token {secret}", file.display());
         copycat(&Vec::from_iter(line.split(' ')))
     };
     let exported = run(&user, "export");
-    assert!(exported.status.success() && exported.err.contains("lacks the keys"), "{}", exported.err);
+    assert!(
+        exported.status.success() && exported.err.contains("lacks the keys"),
+        "{}",
+        exported.err
+    );
     let pruned = run(&admin, "import --prune");
     assert!(!pruned.status.success() && pruned.err.contains("may not read"), "{}", pruned.err);
     assert_eq!(admin.send("GET /v1/kv/app/secret").status, 200);
