@@ -9,6 +9,7 @@ use copycat_http::{
     LockRequest, Operation, OperationOutput, Output, Predicate, Query, Read, Refusal, Reply, Scan,
     Watched, WatchedLock,
 };
+use copycat_protocol::store::limits::WHOLE_KEYS;
 use copycat_protocol::store::{history, import::Imported};
 use copycat_protocol::{locks::NewSession, store::Locked};
 use std::time::{Duration, Instant};
@@ -270,6 +271,7 @@ impl State {
                 (self.within(&KeyRange::of_prefix(prefix.clone())), *limit)
             }
             Command::DeleteRange { range, limit } => (self.within(range), *limit),
+            Command::DeleteAll { range } => (self.within(range), WHOLE_KEYS),
             other => panic!("{other:?} returns nothing"),
         };
         let before = keys.iter().filter_map(|key| self.item(key));
@@ -289,6 +291,9 @@ impl State {
             Command::DeleteRange { range, limit } => {
                 let (deleted, more) = self.delete_range(&range, limit);
                 Output::DeletedMany { deleted, more }
+            }
+            Command::DeleteAll { range } => {
+                self.special(Command::DeleteRange { range, limit: WHOLE_KEYS }, session)
             }
             Command::Returning { command, max_bytes } => {
                 self.returning(*command, max_bytes, session)
@@ -355,7 +360,10 @@ impl State {
                 let (deleted, more) = self.delete_range(&range, limit);
                 OperationOutput::DeletedMany { deleted, more }
             }
-            Operation::List(scan) => {
+            Operation::DeleteAll { range } => {
+                self.special_operation(Operation::DeleteRange { range, limit: WHOLE_KEYS })
+            }
+            Operation::List(scan) | Operation::ListAll(scan) => {
                 let Answer::Page { items, next } = self.scan(&scan) else { panic!("it is a page") };
                 OperationOutput::Page { items, next }
             }

@@ -109,7 +109,7 @@ fn commands_name_their_own_locks() {
     let nameless = json!({"command": {"guarded": {"lock": "", "token": a, "command": put}}});
     server.post("/v1/commands", &nameless).bad("command.guarded.lock");
     let large = json!({"command": {"guarded": {"lock": "a", "token": a,
-        "command": {"delete_prefix": {"prefix": "x"}}}}});
+        "command": {"delete_prefix": {"prefix": "x", "limit": 10_000}}}}});
     let many = server.post("/v1/commands", &json!([large, large]));
     assert_eq!(
         many.problem(413, "too_many_operations")["field"],

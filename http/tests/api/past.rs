@@ -85,6 +85,7 @@ fn answers_have_their_documented_shapes() {
         Answer::Summary(Summary { oldest_time: u64::MAX, ..Summary::default() }),
         Answer::Versions { versions, next: Some(1), oldest: 0 },
         Answer::Diff { differences, next: None },
+        Answer::Reversal(None),
         Answer::Preview(
             Undone { deleted: 1, ..Undone::default() },
             vec![(vec![255], Step::Delete)],

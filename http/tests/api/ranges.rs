@@ -136,7 +136,7 @@ fn errors_in_ranges_name_the_wrong_field() {
             400,
             "then[0].put.ephemeral",
         ),
-        (json!({"then": vec![json!({"delete": {"prefix": "a"}}); 11]}), 413, "then"),
+        (json!({"then": vec![json!({"delete": {"prefix": "a", "limit": 1000}}); 11]}), 413, "then"),
         (json!({"if": {"key": "a", "version": {}}}), 400, "if"),
         (json!({"if": {"key": "a", "version": {"gt": -1}}}), 400, "if.version"),
         (json!({"if": {"key": "a", "version": [1, 2]}}), 400, "if.version"),

@@ -132,12 +132,12 @@ fn the_feature_level_is_shown_and_set() {
     let answer = server.get("/v1/cluster/level");
     assert_eq!(
         (answer.status, answer.json()),
-        (200, json!({ "level": 2, "held": false, "used": 7 }))
+        (200, json!({ "level": 2, "held": false, "used": 8 }))
     );
     let answer = put(&json!({ "level": 1 }));
     assert_eq!(
         (answer.status, answer.json()),
-        (200, json!({ "level": 1, "held": true, "used": 7 }))
+        (200, json!({ "level": 1, "held": true, "used": 8 }))
     );
     put(&json!({ "level": 3 })).problem(409, "configuration_conflict");
     put(&json!({ "level": u64::MAX })).problem(409, "configuration_conflict");

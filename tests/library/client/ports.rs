@@ -52,7 +52,7 @@ fn invalid_clients_are_refused_without_harm_to_others() {
         assert_eq!(answer, [2, 0, 0, 0, 2, 2]);
         // This client is accepted, and then announces a frame of 4 GiB.
         let mut raw = TcpStream::connect(&peer).await.unwrap();
-        raw.write_all(&[6, 0, 0, 0, 252, b'C', b'C', b'L', b'I', 1, 0xff, 0xff, 0xff, 0xff])
+        raw.write_all(&[6, 0, 0, 0, 252, b'C', b'C', b'L', b'I', 2, 0xff, 0xff, 0xff, 0xff])
             .await
             .unwrap();
         raw.read_to_end(&mut answer).await.unwrap();
