@@ -241,6 +241,10 @@ etcd-recent: build ## the differential test and the tests of etcd's snapshots, w
 etcd-programs: build ## kube-apiserver, its move from etcd and back, Patroni, Traefik, CoreDNS and npm's etcd3; needs root
 	@tests/system/etcd/run $(PROGRAM)
 
+minio: build ## the backups in a versioned bucket of MinIO, through an outage, an undo and a restore
+	@.ci/install curl minio
+	PYTHONDONTWRITEBYTECODE=1 tests/system/minio $(PROGRAM)
+
 stranger: ## the .deb in a fresh Debian: the tour, systemd, Prometheus, an alert; needs root
 proxies: ## the snippets of docs/proxies.md, with servers that are killed behind them; needs root
 idle: ## idle servers flush nothing; needs root

@@ -174,11 +174,11 @@ groups:
           runbook_url: "docs/operations.md#copycatbackupsfail"
 
       - alert: CopycatChangesUnsaved
-        expr: max by (job) (copycat_backup_unsaved_seconds) > 30
+        expr: max by (job) (copycat_backup_behind) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "A loss of all servers would lose {{ $value | humanizeDuration }} of changes"
+          summary: "A loss of all servers would lose over a minute of changes"
           runbook_url: "docs/operations.md#copycatchangesunsaved"
 
       - alert: CopycatCertificateEnds

@@ -396,12 +396,12 @@ impl Scrape {
         self.gauge("copycat_backup_overdue", help, u64::from(status.overdue));
         let failures = status.failure.as_ref().map_or(0, |failure| u64::from(failure.count));
         self.gauge("copycat_backup_failures", "Failures since the last verified backup.", failures);
-        let help = "Age of the oldest change that no backup target has.";
-        self.gauge(
-            "copycat_backup_unsaved_seconds",
-            help,
-            Duration::from_millis(status.unsaved_ms),
-        );
+        let help = "1 if a change has certainly not been saved for 30 seconds, else 0.";
+        self.gauge("copycat_backup_behind", help, u64::from(status.behind));
+        if let Some(ms) = status.unsaved_ms {
+            let help = "Age of the oldest change that no backup target has.";
+            self.gauge("copycat_backup_unsaved_seconds", help, Duration::from_millis(ms));
+        }
     }
 
     fn limits(&mut self, meter: &Meter, all: &[Usage]) {

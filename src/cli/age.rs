@@ -6,6 +6,7 @@ use copycat_server::backup::Chunks;
 use copycat_server::backup::archive::{Cipher, is_encrypted};
 use std::cell::RefCell;
 use std::fmt;
+use std::io::ErrorKind::{InvalidData, InvalidInput};
 use std::io::{self, Error, ErrorKind, Read, Write};
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -136,6 +137,10 @@ impl Identities {
         Ok(Self(all, flag))
     }
 
+    pub(in crate::cli) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Returns whether a stream is encrypted, and a reader of its plain bytes.
     pub(in crate::cli) fn open<'a>(
         &self,
@@ -147,18 +152,19 @@ impl Identities {
         }
         let (Self(keys, flag), from) = (self, io::BufReader::with_capacity(1 << 18, from));
         let all = keys.iter().map(|it| &**it as &dyn Identity);
-        let why = match Decryptor::new_buffered(from).and_then(|it| it.decrypt(all)) {
+        let (kind, why) = match Decryptor::new_buffered(from).and_then(|it| it.decrypt(all)) {
             Ok(plain) => return Ok((true, Box::new(Plain(plain)))),
             Err(DecryptError::NoMatchingKeys) if keys.is_empty() => {
-                format!("it is encrypted with age: give its key with {flag} FILE")
+                (InvalidInput, format!("it is encrypted with age: give its key with {flag} FILE"))
             }
-            Err(DecryptError::NoMatchingKeys) => {
-                format!("the key is wrong: it is encrypted for no identity of {flag}")
-            }
+            Err(DecryptError::NoMatchingKeys) => (
+                InvalidInput,
+                format!("the key is wrong: it is encrypted for no identity of {flag}"),
+            ),
             Err(DecryptError::Io(e)) => return Err(damaged(e)),
-            Err(_) => "it is damaged: its encrypted header is invalid".into(),
+            Err(_) => (InvalidData, "it is damaged: its encrypted header is invalid".into()),
         };
-        Err(Error::new(ErrorKind::InvalidData, why))
+        Err(Error::new(kind, why))
     }
 }
 
@@ -170,7 +176,7 @@ impl Cipher for Identities {
 
 fn damaged(error: Error) -> Error {
     match error.kind() {
-        kind @ (ErrorKind::InvalidData | ErrorKind::UnexpectedEof) => {
+        kind @ (InvalidData | ErrorKind::UnexpectedEof) => {
             Error::new(kind, format!("it is damaged: {error}"))
         }
         _ => error,

@@ -43,10 +43,19 @@ numbered_fields! {
         17 => lost_keys: Vec<Vec<u8>>,
         /// The index of the last `copycat compact` whose values have left its files.
         18 => erased: Option<Index>,
-        /// The index of the newest state that its backup target can restore.
+        /// The index of the newest state that its backup target can restore. It is absent while
+        /// that is not verified, or another member writes the pieces.
         19 => shipped: Option<Index>,
         /// The reason why newer changes do not reach that target.
         20 => shipping_error: Option<String>,
+        /// True if it encrypts its backups, and its target says so.
+        21 => encrypts: bool,
+        /// True if it writes nothing, since its target is encrypted and it has no recipient.
+        22 => lacks_recipient: bool,
+        /// True if its target is a bucket that keeps the files which it deletes.
+        23 => is_versioned: bool,
+        /// The cluster and the index from which its own cluster was restored, as a file names them.
+        24 => restored_from: Option<String>,
     }
 }
 

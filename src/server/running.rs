@@ -71,13 +71,18 @@ impl Stopper {
 
 /// Carries out the stop of a server once it has begun. The driver goes on until the `listeners` of
 /// the HTTP and etcd ports have finished their requests, which they do within a bound.
-pub(super) async fn stop_in_order(inbox: Inbox, listeners: Vec<JoinHandle<()>>) {
+pub(super) async fn stop_in_order(
+    inbox: Inbox,
+    listeners: Vec<JoinHandle<()>>,
+    last_work: impl Future<Output = ()>,
+) {
     inbox.stop.begun().await;
     inbox.bring(Event::HandOver).await;
     for listener in listeners {
         listener.await;
     }
     inbox.attendance.withdrawn().await;
+    last_work.await;
     inbox.bring(Event::Shutdown).await;
 }
 
@@ -439,7 +444,7 @@ mod tests {
     fn busy_server_is_stopped() {
         let (inbox, arriving) = Inbox::new();
         while inbox.offer(Event::Applied) {}
-        runtime::spawn(stop_in_order(inbox.clone(), Vec::new()));
+        runtime::spawn(stop_in_order(inbox.clone(), Vec::new(), async {}));
         Stopper(inbox).stop();
         let asked = async {
             while let Some(event) = arriving.next().await {

@@ -108,7 +108,7 @@ impl Hooks<Store> for StoreHooks {
                 store.end_waits_of_absent(members, context);
                 // A restored cluster begins with a configuration, and without its history.
                 store.trim_history(context);
-                store.history.date_import(context.time());
+                store.history.date_restore(context.time());
             }
             (Notice::Access(tables), true) => store.resync_widened(tables, context),
             (Notice::Registered(session, within), _) => {
@@ -119,7 +119,10 @@ impl Hooks<Store> for StoreHooks {
         match notice {
             // A new cluster's log time begins at the wall clock.
             Notice::Upgraded => store.raise_fences(context.time(), context.level()),
-            Notice::Clock(wall_ms) => store.raise_fences(wall_ms, context.level()),
+            Notice::Clock(wall_ms) => {
+                store.raise_fences(wall_ms, context.level());
+                store.unversioned.note_clock(wall_ms, context);
+            }
             _ => {}
         }
         store.values.is_on = Feature::LoggedValues.is_in(context.level());

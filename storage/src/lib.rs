@@ -36,7 +36,8 @@ pub use archive::Archive;
 pub use check::{Report, SegmentReport, check};
 pub use crc::stand_in;
 pub use disk::file::{
-    DirectoryError, FIRST_START, FileDisk, HISTORY, NEW_ADMIN, clear_directory, create_directory,
+    DirectoryError, FIRST_START, FileDisk, HISTORY, NEW_ADMIN, RESTORED_FROM, clear_directory,
+    create_directory,
 };
 pub use disk::ram::RamDisk;
 pub use disk::simulated::MemDisk;

@@ -60,6 +60,7 @@ def call(server, shape, is_slow, links):
 def alone(server, shape):
     """Returns the status of the request when it has the server to itself."""
     def answered():
+        server.resident()  # This fails if it has exited.
         with server.send(shape.line, shape.body, shape.header, shape.is_etcd) as link:
             (response := HTTPResponse(link)).begin()
             response.close()

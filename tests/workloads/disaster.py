@@ -15,8 +15,9 @@ import checks
 from backup import Backup
 from journal import Call
 from report import say
+from testkit import eventually
 
-TARGET, PREFIX = "saved", "last/"
+TARGET, PREFIX, TEAM = "saved", "last/", "team/"
 # The seconds of writes before the kill. The workload's own must reach the target in that time.
 SECONDS = 8
 
@@ -30,6 +31,32 @@ def cut_at(index, records):
 
 
 class Disaster(Backup):
+    def save(self):
+        super().save()
+        self.take_back()
+
+    def take_back(self):
+        """Returns one team's keys to a moment of the backups, while the workload goes on."""
+        cluster, good = self.cluster, {f"{TEAM}{n}": f"good {n}" for n in range(500)}
+        cluster.load(good)
+        index = max(it["version"] for it in cluster.page(f"prefix={TEAM}&limit=1000")["items"])
+
+        def is_saved():
+            files = (cluster.path / TARGET).glob("*.piece")
+            return any(int(it.name.split("-")[2]) >= index for it in files)
+
+        eventually(is_saved, "the team's keys to be saved")
+        # A state is dated when it is saved, and to a second.
+        time.sleep(1)
+        moment = datetime.now(timezone.utc).isoformat()
+        time.sleep(1)
+        cluster.load({f"{TEAM}{n}": "bad" for n in range(250, 750)})
+        begin = time.time()
+        cluster.command(f"undo --prefix {TEAM} --to {moment} --from-backup {TARGET}")
+        say(f"took {TEAM} back from the backups in {time.time() - begin:.1f} s")
+        assert cluster.values(TEAM) == good, f"{TEAM} is not as it was"
+        cluster.command(f"delete --prefix {TEAM}")
+
     def delays(self, records):
         """Returns the seconds from each put's reply until the target had it."""
         files = (self.cluster.path / TARGET).glob("*.piece")

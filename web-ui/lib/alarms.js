@@ -3,7 +3,7 @@
 import { quoted } from "./api.js";
 import { wallTime } from "./dating.js";
 import { count, duration, located, micros, number, servers, time } from "./format.js";
-import { visible, who } from "./format.js";
+import { loss, visible, who } from "./format.js";
 import { usages } from "./limits.js";
 import { momentOf } from "./moment.js";
 import { quorum } from "./quorum.js";
@@ -116,7 +116,7 @@ function* ofBackups({ server }) {
 function* ofChanges({ server }) {
   const { unsaved_ms, behind, shipping_failures: [failure] = [] } = server.backup ?? {};
   if (!behind && !failure) return;
-  const lost = `A loss of all servers would lose the last ${duration(unsaved_ms)} of changes.`;
+  const lost = `A loss of all servers would lose ${loss(unsaved_ms)}.`;
   yield {
     id: "unsaved",
     kind: behind ? "bad" : "warn",

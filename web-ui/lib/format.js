@@ -119,3 +119,9 @@ export function visible(text) {
       (c) => `⟨U+${c.charCodeAt(0).toString(16).toUpperCase().padStart(4, "0")}⟩`,
     );
 }
+
+/** Says what a loss of all servers would cost. @param {number | null | undefined} unsavedMs */
+export function loss(unsavedMs) {
+  if (typeof unsavedMs !== "number") return "an unknown amount";
+  return unsavedMs > 0 ? `the last ${duration(unsavedMs)} of changes` : "nothing";
+}

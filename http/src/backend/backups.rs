@@ -20,12 +20,18 @@ pub struct BackupStatus {
     #[schema(required)]
     pub failure: Option<BackupFailure>,
     /// The age of the oldest change that no target has, which a loss of all servers would cost; 0
-    /// if there is none.
-    #[serde(default)]
-    pub unsaved_ms: u64,
-    /// True if that is above 30 seconds.
+    /// if there is none, and `null` if this member does not know.
+    #[schema(required)]
+    pub unsaved_ms: Option<u64>,
+    /// True if that is certainly above 30 seconds.
     #[serde(default)]
     pub behind: bool,
+    /// True if a target is a versioned bucket whose lifecycle keeps the pruned files.
+    #[serde(default)]
+    pub versioned: bool,
+    /// The id of the cluster from whose state this one was restored.
+    #[schema(required)]
+    pub restored_from: Option<String>,
     /// The members that cannot write changes to their targets.
     #[serde(default)]
     pub shipping_failures: Vec<ShippingFailure>,
@@ -38,6 +44,9 @@ pub struct ShippingFailure {
     pub server: u64,
     /// The cause.
     pub error: String,
+    /// True if its target is encrypted, and it has no `--backup-recipient`.
+    #[serde(default)]
+    pub lacks_recipient: bool,
 }
 
 /// The last verified backup.

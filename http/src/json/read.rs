@@ -1,13 +1,35 @@
-//! Strict parsing of JSON bodies: every field is known and given once, and the nesting depth is
-//! limited.
+//! Strict parsing of JSON bodies: every field is known and given once, and the nesting depth and
+//! the number of parts are limited.
 
 use super::object::Object;
+use crate::HttpConfig;
 use crate::problem::Problem;
+use copycat_protocol::Code;
 use serde::de::DeserializeOwned;
 use serde_json::error::Category;
 
+/// The memory for a parsed body that every server has, in bytes. Larger ones have twice their
+/// `bytes_in`.
+const LEAST_MEMORY: usize = 40 << 20;
+/// The most bytes that an object or an array takes once it is parsed, and any other value.
+const CONTAINER: usize = 256;
+const VALUE: usize = 48;
+
+/// The limits of a body beside its size.
+#[derive(Clone, Copy)]
+pub(crate) struct JsonBounds {
+    depth: usize,
+    memory: usize,
+}
+
+impl HttpConfig {
+    pub(crate) fn json_bounds(&self) -> JsonBounds {
+        JsonBounds { depth: self.json_depth, memory: LEAST_MEMORY.max(2 * self.bytes_in) }
+    }
+}
+
 /// Parses a body, regardless of its `Content-Type`.
-pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], depth: usize) -> Result<T, Problem> {
+pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], bounds: JsonBounds) -> Result<T, Problem> {
     let text = copycat_text::decode(body).map_err(|e| {
         let problem = Problem::bad_request("body", &e);
         match e.downcast::<copycat_text::Damage>() {
@@ -19,8 +41,13 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], depth: usize) -> Result<T,
     if body.trim_ascii().is_empty() {
         return Err(Problem::bad_request("body", "empty: send JSON"));
     }
-    if is_deeper(body, depth) {
-        return Err(Problem::bad_request("body", format!("nested deeper than {depth}")));
+    let (depth, memory) = measure(body);
+    if depth > bounds.depth {
+        return Err(Problem::bad_request("body", format!("nested deeper than {}", bounds.depth)));
+    }
+    if memory > bounds.memory {
+        let detail = "it has too many parts for this server's memory: send fewer at a time";
+        return Err(Problem::new(Code::BodyTooLarge, detail));
     }
     let mut json = serde_json::Deserializer::from_slice(body);
     let shape = serde_path_to_error::deserialize(&mut json).map_err(|e| {
@@ -37,12 +64,12 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], depth: usize) -> Result<T,
 /// Parses a body that may be left out.
 pub(crate) fn parse_or_default<T: DeserializeOwned + Default>(
     body: &[u8],
-    depth: usize,
+    bounds: JsonBounds,
 ) -> Result<T, Problem> {
     if body.trim_ascii().is_empty() {
         Ok(T::default())
     } else {
-        parse(body, depth).map(|Object(shape)| shape)
+        parse(body, bounds).map(|Object(shape)| shape)
     }
 }
 
@@ -76,21 +103,23 @@ pub(crate) fn is_array(body: &[u8]) -> bool {
     body.iter().find(|byte| byte.is_ascii_graphic()) == Some(&b'[')
 }
 
-/// Returns true if the body is nested deeper than `bound`. This is checked before anything is
-/// built, so that a client's nesting cannot exhaust the parser's stack.
-fn is_deeper(body: &[u8], bound: usize) -> bool {
-    let (mut depth, mut rest) = (0_usize, body);
+/// Returns the deepest nesting of a text, and the memory that it takes once it is parsed.
+fn measure(body: &[u8]) -> (usize, usize) {
+    let (mut depth, mut deepest, mut memory, mut rest) = (0_usize, 0, 0, body);
     while let [byte, after @ ..] = rest {
         rest = after;
         match byte {
             b'"' => rest = after_string(rest),
-            b'[' | b'{' if depth == bound => return true,
-            b'[' | b'{' => depth += 1,
+            b'[' | b'{' => {
+                depth += 1;
+                (deepest, memory) = (deepest.max(depth), memory + CONTAINER);
+            }
             b']' | b'}' => depth = depth.saturating_sub(1),
+            b',' => memory += VALUE,
             _ => {}
         }
     }
-    false
+    (deepest, memory)
 }
 
 /// Returns the bytes after the closing quote of a string that has begun.
@@ -106,7 +135,21 @@ fn after_string(mut rest: &[u8]) -> &[u8] {
 
 #[cfg(test)]
 mod tests {
-    use super::is_deeper;
+    use super::*;
+
+    fn is_deeper(body: &[u8], bound: usize) -> bool {
+        measure(body).0 > bound
+    }
+
+    #[test]
+    fn small_server_refuses_a_body_of_many_parts_unparsed() {
+        let body = format!("[{}[]]", "[],".repeat(200_000));
+        let parse_with = |bytes_in| {
+            let bounds = HttpConfig { bytes_in, ..HttpConfig::default() }.json_bounds();
+            parse::<Vec<Vec<u8>>>(body.as_bytes(), bounds).map(drop).map_err(|it| it.code())
+        };
+        assert_eq!([12 << 20, 128 << 20].map(parse_with), [Err(Code::BodyTooLarge), Ok(())]);
+    }
 
     #[test]
     fn nesting_depth_ignores_brackets_in_strings() {

@@ -186,7 +186,7 @@ pub(super) async fn rotate(Acting(app): Acting, request: Request) -> Answered {
     let body = read_json(&app.config, &parts.headers, body).await?;
     let asked = match body.is_empty() {
         true => tokens::Rotation::default(),
-        false => json::parse::<Object<_>>(&body, app.config.json_depth)?.0,
+        false => json::parse::<Object<_>>(&body, app.config.json_bounds())?.0,
     };
     let (token, hash) = app.backend.auth().new_secret().map_err(Problem::of_query)?;
     let (id, rotation) = (number_in_path(&parts.uri, 4, "id")?, asked.checked(hash)?);

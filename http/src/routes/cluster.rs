@@ -28,7 +28,7 @@ pub(super) async fn read<T: DeserializeOwned>(
     let (parts, body) = request.into_parts();
     let timeout = Params::parse(parts.uri.query(), CHANGE)?.timeout()?;
     let body = read_json(&app.config, &parts.headers, body).await?;
-    Ok((timeout, json::parse(&body, app.config.json_depth)?))
+    Ok((timeout, json::parse(&body, app.config.json_bounds())?))
 }
 
 /// Changes a member. The change is based on one configuration, so a repeat is refused.

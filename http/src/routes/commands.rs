@@ -4,7 +4,7 @@ use super::holders::{named, stale};
 use super::precheck;
 use super::submit::{at, internal, submit};
 use super::{Acting, App, Shared, acquire, machine, stamped};
-use crate::backend::{Caller, Command, LockRequest, Output, Refusal, Reply};
+use crate::backend::{Caller, Command, LockRequest, Operation, Output, Predicate, Refusal, Reply};
 use crate::extract::caller::{Claims, is_known};
 use crate::extract::fence::Fence;
 use crate::extract::params::Params;
@@ -20,7 +20,7 @@ use copycat_protocol::payload::LARGE;
 use serde::de::DeserializeOwned;
 use std::time::{Duration, Instant};
 
-pub(crate) const PARAMS: &[&str] = &["session", "lock", "token", "timeout"];
+pub(crate) const PARAMS: &[&str] = &["session", "lock", "token", "atomic", "timeout"];
 pub(crate) const TRANSACTION: &[&str] = &["session", "lock", "token", "precheck", "timeout"];
 
 /// Does the work for a request of this many bytes. That for a long one would hold up the driver,
@@ -53,8 +53,8 @@ async fn parse<T: DeserializeOwned + Send + 'static>(
     body: Vec<u8>,
     timeout: &mut Duration,
 ) -> Result<T, Problem> {
-    let depth = app.config.json_depth;
-    prepare(body.len(), timeout, move || json::parse(&body, depth)).await
+    let bounds = app.config.json_bounds();
+    prepare(body.len(), timeout, move || json::parse(&body, bounds)).await
 }
 
 /// The parts of a request other than its JSON.
@@ -63,6 +63,7 @@ struct Asked {
     claims: Claims,
     fence: Option<Fence>,
     prechecks: bool,
+    is_atomic: bool,
 }
 
 /// Reads a request and its JSON.
@@ -75,7 +76,8 @@ async fn read(
     let params = Params::parse(parts.uri.query(), allowed)?;
     let (timeout, claims) = (params.timeout()?, Claims::parse(&params, &parts.headers)?);
     let fence = Fence::parse(&params)?;
-    let asked = Asked { timeout, claims, fence, prechecks: params.flag("precheck")? };
+    let (prechecks, is_atomic) = (params.flag("precheck")?, params.flag("atomic")?);
+    let asked = Asked { timeout, claims, fence, prechecks, is_atomic };
     Ok((asked, read_json(&app.config, &parts.headers, body).await?))
 }
 
@@ -91,7 +93,7 @@ pub(super) async fn transactions(
     Acting(app): Acting,
     request: Request,
 ) -> Result<Response, Problem> {
-    let (Asked { mut timeout, claims, fence, prechecks }, body) =
+    let (Asked { mut timeout, claims, fence, prechecks, .. }, body) =
         read(&app, request, TRANSACTION).await?;
     let caller = claims.caller()?;
     let Object(shape) = parse(&app, body, &mut timeout).await?;
@@ -119,6 +121,9 @@ pub(super) async fn commands(Acting(app): Acting, request: Request) -> Result<Re
     let (mut asked, body) = read(&app, request, PARAMS).await?;
     if json::is_array(&body) {
         return several(&app, body, asked).await;
+    }
+    if asked.is_atomic {
+        return Err(Problem::bad_request("atomic", "needs an array of transactions"));
     }
     let Object(CommandRequest { command, session, sequence }) =
         parse(&app, body, &mut asked.timeout).await?;
@@ -160,15 +165,45 @@ fn bounds<'a>(app: &'a App, caller: &Caller) -> Bounds<'a> {
     Bounds { config: &app.config, session, read_bytes }
 }
 
+/// Turns a batch of transactions into a batch of one, which has all their conditions.
+fn merged(batch: Command) -> Result<Command, Problem> {
+    let unfit = || {
+        let detail = "needs transactions without else, which only put and delete single keys";
+        Problem::bad_request("atomic", detail)
+    };
+    let is_plain = |it: &Operation| matches!(it, Operation::Put { .. } | Operation::Delete { .. });
+    let Command::Batch(commands) = batch else { return Err(unfit()) };
+    let (mut conditions, mut operations) = (Vec::new(), Vec::new());
+    for command in commands {
+        match command {
+            Command::Transaction { condition, then, otherwise, .. }
+                if otherwise.is_empty() && then.iter().all(is_plain) =>
+            {
+                conditions.push(condition);
+                operations.extend(then);
+            }
+            _ => return Err(unfit()),
+        }
+    }
+    let (condition, otherwise) = (Predicate::All(conditions), Vec::new());
+    Ok(Command::Batch(vec![Command::Transaction {
+        condition,
+        then: operations,
+        otherwise,
+        max_bytes: 0,
+    }]))
+}
+
 async fn several(app: &Shared, body: Vec<u8>, asked: Asked) -> Result<Response, Problem> {
-    let Asked { mut timeout, claims, fence, .. } = asked;
+    let Asked { mut timeout, claims, fence, is_atomic, .. } = asked;
     let (bytes, shared) = (body.len(), app.clone());
     let decode = move || {
-        let requests: Vec<_> = json::parse(&body, shared.config.json_depth)?;
+        let requests: Vec<_> = json::parse(&body, shared.config.json_bounds())?;
         let [session, sequence] = decode::claims(&requests)?;
         let caller =
             claims.in_body((&session.0, session.1), (&sequence.0, sequence.1))?.caller()?;
         let command = decode::batch(requests, bounds(&shared, &caller))?;
+        let command = if is_atomic { merged(command)? } else { command };
         let names: Vec<_> = match &command {
             Command::Batch(commands) => commands.iter().map(Names::of).collect(),
             _ => Vec::new(),

@@ -22,7 +22,7 @@ pub(super) async fn import(Acting(app): Acting, request: Request) -> Result<Resp
     let config = app.config.for_import();
     let body = read_json(&config, &parts.headers, body).await?;
     let command = copycat_runtime::compute(move || {
-        let Object(shape) = json::parse(&body, config.json_depth)?;
+        let Object(shape) = json::parse(&body, config.json_bounds())?;
         Ok::<_, Problem>(decode::imported(shape, &config)?)
     });
     let command = command.await?;

@@ -32,7 +32,7 @@ pub(super) async fn command(app: &App, request: Request) -> Result<Response, Pro
     let (timeout, claims) = (params.timeout()?, Claims::parse(&params, &parts.headers)?);
     let body = read_json(&app.config, &parts.headers, body).await?;
     let Object(MachineCommand { command, session, sequence }) =
-        json::parse(&body, app.config.json_depth)?;
+        json::parse(&body, app.config.json_bounds())?;
     let caller = claims.in_body(("session", session), ("sequence", sequence))?.caller()?;
     let known = is_known(&caller);
     let answer = app.backend.command(command, caller, timeout).await;
@@ -51,7 +51,7 @@ pub(super) async fn query(app: &App, request: Request) -> Result<Response, Probl
     let params = Params::parse(parts.uri.query(), QUERY)?;
     let body = read_json(&app.config, &parts.headers, body).await?;
     let Object(MachineQuery { query, consistency, index }) =
-        json::parse(&body, app.config.json_depth)?;
+        json::parse(&body, app.config.json_bounds())?;
     let read = params.read_as(consistency.as_deref(), index, &parts.headers)?;
     let app = std::sync::Arc::new(app.clone()).reading(consistency.as_deref());
     let answer =

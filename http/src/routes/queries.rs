@@ -25,7 +25,7 @@ pub(super) async fn queries(Acting(app): Acting, request: Request) -> Result<Res
     let params = Params::parse(parts.uri.query(), PARAMS)?;
     let body = read_json(&app.config, &parts.headers, body).await?;
     let Object(QueryRequest { query, consistency, index, at }) =
-        json::parse(&body, app.config.json_depth)?;
+        json::parse(&body, app.config.json_bounds())?;
     let read = params.read_as(consistency.as_deref(), index, &parts.headers)?;
     let app = app.reading(consistency.as_deref());
     match query {

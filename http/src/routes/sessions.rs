@@ -54,7 +54,7 @@ pub(super) async fn register(Acting(app): Acting, request: Request) -> Result<Re
     let timeout = params.timeout()?;
     let key = Claims::parse(&params, &parts.headers)?.key();
     let body = read_json(&app.config, &parts.headers, body).await?;
-    let new: json::NewSession = json::parse_or_default(&body, app.config.json_depth)?;
+    let new: json::NewSession = json::parse_or_default(&body, app.config.json_bounds())?;
     if new.timeout.is_none() && params.bytes("timeout").is_some() {
         let detail = "in the URL, it limits this request: give the session's timeout in the body, \
                       as {\"timeout\":\"60s\"}";
@@ -225,7 +225,7 @@ pub(super) async fn keep_alive(Acting(app): Acting, request: Request) -> Result<
     let (parts, body) = request.into_parts();
     let (session, timeout) = unnumbered(&parts.uri, &parts.headers)?;
     let body = read_json(&app.config, &parts.headers, body).await?;
-    let seen: json::Acknowledged = json::parse_or_default(&body, app.config.json_depth)?;
+    let seen: json::Acknowledged = json::parse_or_default(&body, app.config.json_bounds())?;
     let answer = app.backend.keep_alive(session, seen.sequence, seen.event_index, timeout).await;
     let answer = answer.map_err(|failure| Problem::of_command(failure, true))?;
     Ok(stamped(json::response(StatusCode::OK, &json::Alive::from(answer.output)), &answer))

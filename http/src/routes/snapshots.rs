@@ -26,7 +26,7 @@ pub(super) async fn compact(Acting(app): Acting, request: Request) -> Result<Res
     let (parts, body) = request.into_parts();
     let timeout = Params::parse(parts.uri.query(), PARAMS)?.maintenance_timeout()?;
     let body = read_json(&app.config, &parts.headers, body).await?;
-    let json::NewCompaction { kind } = json::parse(&body, app.config.json_depth)?;
+    let json::NewCompaction { kind } = json::parse(&body, app.config.json_bounds())?;
     let done = app
         .backend
         .compact(kind == json::CompactionKind::Major, timeout)

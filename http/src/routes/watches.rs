@@ -21,7 +21,7 @@ pub(super) async fn watch(Acting(app): Acting, request: Request) -> Result<Respo
     let session = sessions::in_path(&parts.uri)?;
     let caller = Claims::parse(&params, &parts.headers)?.in_path(session)?.caller()?;
     let body = read_json(&app.config, &parts.headers, body).await?;
-    let Object(shape) = json::parse::<Object<json::Watch>>(&body, app.config.json_depth)?;
+    let Object(shape) = json::parse::<Object<json::Watch>>(&body, app.config.json_bounds())?;
     let answer = submit(&app, decode::watch(shape)?, caller, params.timeout()?).await?;
     let Output::Watching { watch, created } = answer.output else { return Err(internal()) };
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };

@@ -86,7 +86,7 @@ fn check(source: &str, is_chosen: bool, given: &Given, target: &Location) -> Res
         format!("restore the newest with --restore-from {}", target.of(latest))
     } else {
         let all = target.describe(&newer);
-        format!("the newest of each cluster, latest first, are {all}; name one with --restore-from")
+        format!("the newest of each line, latest first, are {all}; name one with --restore-from")
     };
     Err(Failure::new(format!(
         "there are newer backups than {source}: {advice}, or give --backup-to an empty place to \
@@ -127,6 +127,7 @@ pub(super) fn restore(
     if let Some((state, target)) = state.zip(target) {
         check(&name, is_chosen, &Given::of(state), target)?;
     }
+    let descent = source.descent(Tokens::Newest);
     let restored = source.read(Tokens::Newest, |mut bytes| {
         let mut head = Vec::new();
         if let Some(target) = target.filter(|_| state.is_none()) {
@@ -135,7 +136,7 @@ pub(super) fn restore(
             check(&name, is_chosen, &given, target)?;
         }
         tracing::info!("server {id}: restoring {name}");
-        Ok(job.stream(Box::new(Cursor::new(head).chain(bytes)))?)
+        Ok(job.stream(Box::new(Cursor::new(head).chain(bytes)), descent)?)
     })?;
     let time = state.map(|it| format!(" of {}", time_text(it.time_ms))).unwrap_or_default();
     let tokens = super::snapshot::valid_tokens(&restored);

@@ -68,7 +68,7 @@ impl TypedValueParser for Keep {
     }
 }
 
-fn location(text: &str) -> Result<Location, String> {
+pub(in crate::cli) fn location(text: &str) -> Result<Location, String> {
     Ok(match text.parse()? {
         Location::Directory(path) => Location::Directory(expanded(path)),
         bucket => bucket,

@@ -38,6 +38,11 @@ pub(in crate::cli) fn key(item: &Value) -> Vec<u8> {
     decoded(&item["key"], &item["key_encoding"])
 }
 
+/// Returns the key that a problem names, if it is that of a lost value.
+pub(in crate::cli) fn lost_key(problem: &Value) -> Option<Vec<u8>> {
+    (problem["code"] == "value_lost" && problem["key"].is_string()).then(|| key(problem))
+}
+
 /// Returns the bytes of the value of an item.
 pub(in crate::cli) fn value(item: &Value) -> Vec<u8> {
     decoded(&item["value"], &item["encoding"])
@@ -105,6 +110,8 @@ pub(in crate::cli) struct Listing<'a> {
     pub(in crate::cli) index: u64,
     /// True once the end has said that the caller may not read all of the range.
     pub(in crate::cli) is_partial: bool,
+    /// The key at which it has failed, since its value is lost.
+    pub(in crate::cli) lost_key: Option<Vec<u8>>,
 }
 
 fn stream(answer: Answer, at: Option<u64>) -> Result<(u64, Lines), Failure> {
@@ -127,6 +134,7 @@ impl<'a> Listing<'a> {
             lines,
             index,
             is_partial: false,
+            lost_key: None,
         })
     }
 
@@ -137,7 +145,10 @@ impl<'a> Listing<'a> {
         read.map_err(|e| e.to_string())?;
         match serde_json::from_slice::<Value>(&line) {
             Ok(line) if line["key"].is_string() || line["end"] == true => Ok(line),
-            Ok(line) if line["error"].is_object() => Err(shown(&line["error"]["code"])),
+            Ok(line) if line["error"].is_object() => {
+                self.lost_key = lost_key(&line["error"]);
+                Err(shown(&line["error"]["code"]))
+            }
             _ => Err("the answer ended early".into()),
         }
     }

@@ -3,6 +3,7 @@
 use super::client::{Call, Client};
 use crate::cli::Failure;
 use clap::Args;
+use copycat_server::backup::archive::Until;
 use std::str::FromStr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -36,14 +37,13 @@ impl FromStr for Moment {
 }
 
 impl Moment {
-    /// Returns the last index and the last Unix time in milliseconds that it allows, by this
-    /// machine's clock.
-    pub(in crate::cli) fn bounds(&self) -> Result<(u64, u64), Failure> {
+    /// Returns it as a moment of the backups, by this machine's clock.
+    pub(in crate::cli) fn until(&self) -> Result<Until, Failure> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let wrong = |text, why| Failure::with_code(format!("{text}: {why}"), 2);
         let time = match self {
-            Self::Index(index) => return Ok((*index, u64::MAX)),
+            Self::Index(index) => return Ok(Until::Index(*index)),
             Self::Age(age) => {
                 ms(now.saturating_sub(copycat_http::parse_duration(age).unwrap_or(now)))
             }
@@ -58,18 +58,30 @@ impl Moment {
                 }
             },
         };
-        Ok((u64::MAX, time))
+        Ok(Until::Time { ms: time, now_ms: ms(now) })
     }
 
     /// Returns the index of the state.
     pub(in crate::cli) fn index(&self, client: &Client) -> Result<u64, Failure> {
+        self.index_or(client, |failure| failure)
+    }
+
+    /// Does the same. `trimmed` gets the failure if the history does not reach that far.
+    pub(in crate::cli) fn index_or(
+        &self,
+        client: &Client,
+        trimmed: fn(Failure) -> Failure,
+    ) -> Result<u64, Failure> {
         let query = match self {
             Self::Index(index) => return Ok(*index),
             Self::Time(time) => vec![("time", time.clone().into_bytes())],
             Self::Age(age) => vec![("age", age.clone().into_bytes())],
         };
-        let answer = client.call(&Call { query, ..Call::new("GET", HISTORY) })?.expect(&[200])?;
-        let index = answer.json()?["index"].as_u64();
+        let answer = client.call(&Call { query, ..Call::new("GET", HISTORY) })?;
+        if answer.code() == "changes_trimmed" {
+            return Err(trimmed(answer.failure()));
+        }
+        let index = answer.expect(&[200])?.json()?["index"].as_u64();
         index.ok_or_else(|| Failure::new("the server's answer has no index"))
     }
 }

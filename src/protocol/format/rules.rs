@@ -90,6 +90,8 @@ rules! {
         CounterTtls,
         /// Snapshots say in which ranges the old versions lack a removal.
         ArchiveGaps,
+        /// The pieces of backups have lock delays and lost values.
+        CompletePieces,
     }
 }
 

@@ -1,20 +1,21 @@
 //! The state of a backup after its pieces.
 
-use super::archive::{Archive, Chain, Cipher, Link, Piece, Route};
+use super::archive::{Archive, Chain, Choice, Cipher, Link, Piece, Route};
+use super::contents::{configuration_in, state};
 use super::encoded::adoption;
+use super::lean::Lean;
 use super::piece::{Head, Pages, damaged};
-use super::{SavedKeys, ahead};
-use crate::engine::machine::SnapshotReader;
-use crate::store::shipping::Effect;
+use super::{Reader, SavedKeys, ahead};
+use crate::engine::machine::{SnapshotReader, access_and_time};
+use crate::store::shipping::{Delays, Effect};
 use copycat_protocol::access::{Access, Hash};
-use std::io::{self, Cursor, Error, Read};
-use std::path::Path;
+use std::io::{self, BufReader, Cursor, Error, Read};
 
 /// The size in bytes below which a piece is read ahead.
 const SMALL: u64 = 1 << 20;
 
 /// A table of tokens, with the log time and the feature level of its state.
-pub struct Table {
+struct Table {
     access: Access,
     time: u64,
     level: u32,
@@ -65,13 +66,14 @@ impl Files<'_> {
     /// use. The error comes with the last file that was applied.
     pub fn follow(&self, saved: &mut SavedKeys, route: &Route) -> Result<(), (String, Link)> {
         let (mut done, mut time, mut rules) = (Link::Backup(route.base), 0, None);
+        let mut delays = Delays::default();
         ahead::in_order(&route.pieces, &|&piece| self.whole(piece), |&piece, whole| {
             let file = Link::Piece(piece);
             let from = whole.and_then(|whole| match whole {
                 Some(bytes) => Ok(Box::new(Cursor::new(bytes)) as _),
                 None => self.open(file),
             });
-            let head = from.and_then(|from| saved.apply(piece, from));
+            let head = from.and_then(|from| saved.apply(piece, from, &mut delays));
             let head = head.map_err(|e| (self.at(file, &e), done))?;
             (done, time) = (file, head.time);
             rules = Some(head).filter(|it| !it.access.is_empty()).or(rules.take());
@@ -80,16 +82,27 @@ impl Files<'_> {
         if route.pieces.is_empty() {
             return Ok(());
         }
-        let finished = saved.finish(done.end().index, time, rules.as_ref());
+        let finished = saved.finish((done.end().index, time), rules.as_ref(), delays);
         finished.map_err(|e| (self.at(done, &e), Link::Backup(route.base)))
     }
 
-    /// Returns the newest table after an index in which tokens are on. `unread` is told of each
-    /// file that may have a newer one, and cannot be read.
-    pub fn later_tokens(
+    /// Reads the table of a backup, and none of its keys.
+    fn table_of(&self, file: Link) -> io::Result<Table> {
+        let from = BufReader::with_capacity(1 << 20, self.open(file)?);
+        let mut reader = Reader::new(from).map_err(Error::other)?;
+        let lean = Lean::read(reader.header(), &mut || reader.next_part());
+        let file = lean.map_err(Error::other)?.load()?;
+        let read = state(&file).and_then(access_and_time).zip(configuration_in(&file));
+        let ((access, time), configuration) =
+            read.ok_or_else(|| Error::other("this version cannot read its tokens"))?;
+        Ok(Table { access: Access::clone(&access), time, level: configuration.feature_level.used })
+    }
+
+    /// Returns the newest wanted table after an index, from the last backup and the pieces.
+    fn newest_table(
         &self,
         index: u64,
-        scratch: &Path,
+        is_wanted: fn(&Access) -> bool,
         unread: &mut dyn FnMut(String),
     ) -> Option<Table> {
         let backup = self.chain.backups.last().copied().map(Link::Backup);
@@ -106,10 +119,8 @@ impl Files<'_> {
                     Ok((head.time, rules, piece.after))
                 }
                 Link::Backup(_) => {
-                    let SavedKeys { state, .. } =
-                        SavedKeys::load(&mut self.open(file)?, None, scratch.into())?;
-                    let rules = (Access::clone(state.access()), state.settings_and_level().1);
-                    Ok((state.time(), Some(rules), 0))
+                    let Table { access, time, level } = self.table_of(file)?;
+                    Ok((time, Some((access, level)), 0))
                 }
             };
             let (time, rules, after) = read().map_err(|e: Error| unread(self.at(file, &e))).ok()?;
@@ -117,16 +128,64 @@ impl Files<'_> {
                 self.missing_after(file.end().index).into_iter().for_each(&mut *unread);
             }
             latest = latest.max(time);
-            let (access, level) = rules.filter(|(access, _)| access.is_enabled())?;
+            let (access, level) = rules.filter(|(access, _)| is_wanted(access))?;
             Some(Table { access, time: latest, level })
         })
+    }
+
+    /// Gives a chosen state the newest tokens of its line, so that none comes back that has ended
+    /// since. Returns whether they differ. `unread` is told of each file that may have newer ones,
+    /// and cannot be read.
+    pub fn update_tokens(
+        &self,
+        saved: &mut SavedKeys,
+        choice: &Choice,
+        unread: &mut dyn FnMut(String),
+    ) -> io::Result<bool> {
+        let chosen = choice.file.end();
+        let after = |cluster| if cluster == chosen.cluster { chosen.index } else { 0 };
+        let tails = Vec::from_iter(
+            choice
+                .onward
+                .iter()
+                .rev()
+                .filter_map(|&cluster| Some((cluster, choice.timeline.tails.get(&cluster)?))),
+        );
+        let mut table = tails.iter().find_map(|&(cluster, chain)| {
+            Files { chain, ..*self }.newest_table(after(cluster), |_| true, unread)
+        });
+        // Tokens that were turned off later stay on, as they last were.
+        if table.take_if(|it| !it.access.is_enabled()).is_some()
+            && saved.state.access().is_enabled()
+        {
+            for (cluster, tail) in tails {
+                let pieces = self.archive.pieces(cluster, after(cluster)..u64::MAX)?;
+                let chain = &Chain { pieces, backups: tail.backups.clone() };
+                table = Files { chain, ..*self }.newest_table(
+                    after(cluster),
+                    Access::is_enabled,
+                    unread,
+                );
+                if table.is_some() {
+                    break;
+                }
+            }
+        }
+        Ok(table.is_some_and(|later| saved.take_tokens(&later)))
     }
 }
 
 impl SavedKeys {
-    /// Applies the keys and the idempotency keys of a piece, and returns its head.
-    fn apply(&mut self, piece: Piece, from: Box<dyn Read>) -> io::Result<Head> {
+    /// Applies the keys and the idempotency keys of a piece, and notes its delays. Returns its
+    /// head.
+    fn apply(
+        &mut self,
+        piece: Piece,
+        from: Box<dyn Read>,
+        delays: &mut Delays,
+    ) -> io::Result<Head> {
         let (head, mut pages) = Pages::open(piece, from)?;
+        delays.update(&head.delays).ok_or_else(|| damaged("its lock delays cannot be read"))?;
         let level = head.rules()?.map_or(0, |(it, _)| it.feature_level.used);
         self.raise_level(level);
         let mut previous: Option<Vec<u8>> = None;
@@ -135,16 +194,14 @@ impl SavedKeys {
             while !reader.rest().is_empty() {
                 let (key, effect): (&[u8], Effect<'_>) = reader.read().map_err(Error::other)?;
                 if head.names_all {
-                    let gone = (previous.as_deref(), Some(key));
-                    self.state.amend(|store, context| store.discard_between(gone, context));
+                    self.discard_between(previous.as_deref(), Some(key));
                     previous = Some(key.into());
                 }
                 self.amend(key, &effect)?;
             }
         }
         if head.names_all {
-            let gone = (previous.as_deref(), None);
-            self.state.amend(|store, context| store.discard_between(gone, context));
+            self.discard_between(previous.as_deref(), None);
         }
         while let Some(page) = pages.next()? {
             self.state.add_keys(page, head.time).map_err(Error::other)?;
@@ -152,9 +209,19 @@ impl SavedKeys {
         pages.end().map(|()| head)
     }
 
+    fn discard_between(&mut self, after: Option<&[u8]>, before: Option<&[u8]>) {
+        self.state.amend(|store, context| store.discard_between((after, before), context));
+        self.lost.retain(|key| Some(&key[..]) <= after || before.is_some_and(|it| **key >= *it));
+    }
+
     fn amend(&mut self, key: &[u8], effect: &Effect<'_>) -> io::Result<()> {
         let amended = self.state.amend(|store, context| store.amend(key, effect, context));
-        amended.ok_or_else(|| damaged("it keeps a key that the files before it lack"))?;
+        match (amended, effect) {
+            (Some(()), _) => _ = self.lost.remove(key),
+            (None, Effect::Lost(_)) => _ = self.lost.insert(key.into()),
+            (None, _) if self.lost.contains(key) => {}
+            (None, _) => return Err(damaged("it keeps a key that the files before it lack")),
+        }
         let Effect::Put(put) = effect else { return Ok(()) };
         let Some(entry) = adoption((self.state.applied() + 1, self.term), key, put.value) else {
             return Ok(());
@@ -168,9 +235,17 @@ impl SavedKeys {
     }
 
     /// Moves on to the end of the last piece, with the last rules.
-    fn finish(&mut self, index: u64, time: u64, last: Option<&Head>) -> io::Result<()> {
+    fn finish(
+        &mut self,
+        (index, time): (u64, u64),
+        last: Option<&Head>,
+        delays: Delays,
+    ) -> io::Result<()> {
         self.state.skip_to(index, time);
-        self.state.amend(|store, context| store.forget_removals(context));
+        self.state.amend(|store, context| {
+            store.forget_removals(context);
+            store.restore_delays(delays, context);
+        });
         let Some((head, (configuration, access))) =
             last.zip(last.map(Head::rules).transpose()?.flatten())
         else {
@@ -183,7 +258,7 @@ impl SavedKeys {
     }
 
     /// Takes over the tokens of a later state. Returns whether they differ.
-    pub fn take_tokens(&mut self, later: &Table) -> bool {
+    fn take_tokens(&mut self, later: &Table) -> bool {
         let access = later.access.earlier_by(later.time.saturating_sub(self.state.time()));
         let differs = !access.has_same_rules(self.state.access());
         if differs {

@@ -235,7 +235,7 @@ impl Converted {
             Ok(Part::Entry(entry.ok_or_else(|| std::io::Error::other("it has changed"))?))
         });
         let mut parts = [Ok(Part::Snapshot(file))].into_iter().chain(entries);
-        job.install(header, &mut || parts.next().transpose(), wall_ms())
+        job.install(header, &mut || parts.next().transpose(), super::Descent::Copy, wall_ms())
     }
 
     /// Returns the bytes of its large values.

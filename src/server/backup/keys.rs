@@ -9,6 +9,7 @@ use crate::engine::machine::values::{self, ValueReader};
 use crate::engine::machine::{Executor, StateMachine};
 use crate::engine::{Configuration, FeatureLevel, OLDEST_LEVEL, Term};
 use crate::store::{Answer, Item, Listed, Listing, Query, Store};
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, BufReader, Error, Read};
 use std::path::PathBuf;
@@ -20,6 +21,8 @@ pub struct SavedKeys {
     pub(super) entries: Entries,
     pub(super) term: Term,
     pub(super) configuration: Configuration,
+    /// The keys that it lacks, since their values were lost before any file had them.
+    pub(super) lost: BTreeSet<Vec<u8>>,
 }
 
 /// The entries of a state, which its reader of values shares.
@@ -61,7 +64,7 @@ impl SavedKeys {
             .install(bytes, &|index| entries.lock().operation(index))
             .map_err(|e| Error::other(format!("its keys cannot be read: {e}")))?;
         state.skip_to(header.index, 0);
-        Ok(Self { state, entries, term: header.term, configuration })
+        Ok(Self { state, entries, term: header.term, configuration, lost: BTreeSet::new() })
     }
 
     /// Puts a feature level in use, and at least one whose snapshots this release writes.
@@ -74,7 +77,7 @@ impl SavedKeys {
     /// Returns a backup of the state.
     pub fn into_backup(mut self) -> io::Result<impl Read> {
         self.raise_level(0);
-        let Self { state, entries, term, configuration } = self;
+        let Self { state, entries, term, configuration, .. } = self;
         let unread = || Error::other("a value cannot be read again");
         backup_of(state, (term, configuration), move |it| {
             entries.lock().entry(it).ok_or_else(unread)
@@ -85,6 +88,11 @@ impl SavedKeys {
     #[must_use]
     pub fn index(&self) -> u64 {
         self.state.applied()
+    }
+
+    /// Returns the keys with a prefix that it lacks, since their values were lost.
+    pub fn lost<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
+        self.lost.iter().map(Vec::as_slice).filter(move |key| key.starts_with(prefix))
     }
 
     /// Returns the keys with a prefix, in order.

@@ -38,13 +38,13 @@ mod target;
 mod thin;
 
 pub use contents::{Contents, has_state};
-pub use continued::{Files, Table};
+pub use continued::Files;
 pub use encoded::Chunks;
 pub use keys::SavedKeys;
 pub use piece::Draft;
 pub use reader::{Header, Part, Reader};
 pub use recover::{Losses, Recovered, Remains, Survivor};
-pub use restore::{Restore, Restored};
+pub use restore::{Descent, Restore, Restored, source_of};
 
 use copycat_storage::{EntryRef, SnapshotInfo};
 use thiserror::Error;

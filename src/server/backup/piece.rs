@@ -39,6 +39,8 @@ copycat_protocol::numbered_fields! {
         6 => access: Vec<u8>,
         /// See [`Store::limits`].
         7 => limits: Vec<u8>,
+        /// See [`Delta::delays`].
+        8 => delays: Vec<u8>,
     }
 }
 
@@ -47,7 +49,8 @@ pub(super) fn damaged(why: &str) -> Error {
 }
 
 fn too_new<E>(_: E) -> Error {
-    Error::other("this version cannot read the piece: use the version that wrote it")
+    let why = "this version cannot read the piece: use the version that wrote it";
+    Error::new(ErrorKind::Unsupported, why)
 }
 
 impl Head {
@@ -112,6 +115,7 @@ impl Draft {
             let mut access = Encoder::default();
             self.access.take().inspect(|it| it.save_whole(&mut access));
             (self.head.name, self.head.access) = (name.to_string(), access.finish());
+            self.head.delays = self.delta.as_ref().map(Delta::delays).unwrap_or_default();
             return Ok([&MAGIC[..], &self.frame(&encode_operation(&self.head))].concat());
         }
         let page = if let Some(delta) = &mut self.delta {
@@ -131,6 +135,15 @@ impl Draft {
 
 fn checksum(before: u32, length: [u8; 4], bytes: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(before, &length), bytes)
+}
+
+/// Checks all frames of a piece.
+pub(super) fn verify(name: Piece, from: Box<dyn Read + '_>) -> io::Result<()> {
+    let (_, mut pages) = Pages::open(name, from)?;
+    for _part in 0..2 {
+        while pages.next()?.is_some() {}
+    }
+    pages.end()
 }
 
 /// A reader that verifies a piece while it reads it.

@@ -1,5 +1,6 @@
 //! Restoring a backup as the beginning of a new cluster.
 
+use super::archive::Source;
 use super::contents::{configuration_in, renumbered, tokens_in};
 use super::lean::{Lean, Parts};
 use super::{BackupError, Contents, Header, Part, Reader};
@@ -9,11 +10,12 @@ use crate::error::ServerError;
 use copycat_protocol::access::{Hash, Token};
 use copycat_protocol::ids::{HIGHEST_BY_TIME as HIGHEST, number_by_time};
 use copycat_storage::{
-    Disk, FIRST_START, FileDisk, InstallError, Meta, NEW_ADMIN, Seed, Storage, clear_directory,
+    Disk, FIRST_START, FileDisk, InstallError, Meta, NEW_ADMIN, RESTORED_FROM, Seed, Storage,
+    clear_directory,
 };
 use std::fs::File;
 use std::io::{BufReader, Read, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Returns the index after which a new cluster begins, for a backup at `index`.
@@ -26,6 +28,23 @@ fn new_index(index: u64, skip: u64, now_ms: u64) -> Result<u64, ServerError> {
         _ if skip <= HIGHEST.saturating_sub(index) => Ok(index + skip),
         _ => Err(ServerError::new("--skip is too large: indexes must stay exact in JSON")),
     }
+}
+
+/// The place of a restored cluster in the line of its backup's cluster.
+#[derive(Clone, Copy, Debug)]
+pub enum Descent {
+    /// It continues the state of the backup.
+    Backup,
+    /// It continues the state at this index, from which the backup was made.
+    State(u64),
+    /// It is a copy, and continues nothing.
+    Copy,
+}
+
+/// Returns the state from which a data directory was restored, if it was.
+#[must_use]
+pub fn source_of(data: &Path) -> Option<Source> {
+    Source::parse(&std::fs::read_to_string(data.join(RESTORED_FROM)).ok()?)
 }
 
 /// A restore of a backup into the data directory of one server.
@@ -93,7 +112,7 @@ impl Restore {
     /// Restores as of a time. Servers that are restored as of the same one begin at the same index.
     pub(super) fn run_at(&self, now_ms: u64) -> Result<Restored, ServerError> {
         let backup = File::open(&self.backup).map_err(|e| self.unreadable(&BackupError::Io(e)))?;
-        self.read_at(Box::new(backup), now_ms)
+        self.read_at(Box::new(backup), Descent::Backup, now_ms)
     }
 
     /// Restores from an open file, such as a pipe. The path of the backup is used only in messages.
@@ -101,15 +120,20 @@ impl Restore {
     /// # Errors
     /// Returns the same errors as [`Restore::run`].
     pub fn read(&self, backup: File) -> Result<Restored, ServerError> {
-        self.stream(Box::new(backup))
+        self.stream(Box::new(backup), Descent::Backup)
     }
 
     /// Works like [`Restore::read`], for any stream.
-    pub fn stream(&self, backup: Box<dyn Read>) -> Result<Restored, ServerError> {
-        self.read_at(backup, wall_ms())
+    pub fn stream(&self, backup: Box<dyn Read>, descent: Descent) -> Result<Restored, ServerError> {
+        self.read_at(backup, descent, wall_ms())
     }
 
-    fn read_at(&self, backup: Box<dyn Read>, now_ms: u64) -> Result<Restored, ServerError> {
+    fn read_at(
+        &self,
+        backup: Box<dyn Read>,
+        descent: Descent,
+        now_ms: u64,
+    ) -> Result<Restored, ServerError> {
         self.configuration()?;
         let mut reader = Reader::new(BufReader::with_capacity(1 << 20, backup))
             .map_err(|e| self.unreadable(&e))?;
@@ -123,7 +147,12 @@ impl Restore {
                 part => return Ok(part),
             }
         };
-        self.install(Header { entries: lean.info.references, ..header }, &mut parts, now_ms)
+        self.install(
+            Header { entries: lean.info.references, ..header },
+            &mut parts,
+            descent,
+            now_ms,
+        )
     }
 
     /// Checks the members and the directory, ahead of long work on the backup.
@@ -147,6 +176,7 @@ impl Restore {
         &self,
         header: Header,
         parts: Parts<'_>,
+        descent: Descent,
         now_ms: u64,
     ) -> Result<Restored, ServerError> {
         let configuration = self.configuration()?;
@@ -154,7 +184,7 @@ impl Restore {
         let is_new = !self.data.exists();
         self.is_empty()?;
         let disk = FileDisk::restore(&self.data).map_err(ServerError::new)?;
-        let made = self.make(&disk, (header, parts), configuration, index);
+        let made = self.make(&disk, (header, parts), configuration, index, descent);
         // This also releases the lock on the directory.
         drop(disk);
         if made.is_err() {
@@ -172,6 +202,7 @@ impl Restore {
         (header, parts): (Header, Parts<'_>),
         mut configuration: Configuration,
         index: u64,
+        descent: Descent,
     ) -> Result<Restored, ServerError> {
         let failed =
             |e: &dyn std::fmt::Display| ServerError::new(format!("{}: {e}", self.data.display()));
@@ -210,11 +241,22 @@ impl Restore {
         if let Some(why) = storage.unsaved() {
             return Err(failed(&format!("the configuration cannot be written: {why}")));
         }
-        if let Some(hash) = self.admin {
-            let file = File::create(self.data.join(NEW_ADMIN));
-            file.and_then(|mut it| it.write_all(&hash).and_then(|()| it.sync_all()))
+        let write = |name: &str, bytes: &[u8]| {
+            let file = File::create(self.data.join(name));
+            file.and_then(|mut it| it.write_all(bytes).and_then(|()| it.sync_all()))
                 .and_then(|()| disk.sync_dir())
-                .map_err(|e| failed(&e))?;
+                .map_err(|e| failed(&e))
+        };
+        if let Some(hash) = self.admin {
+            write(NEW_ADMIN, &hash)?;
+        }
+        let continued = match descent {
+            Descent::Backup => Some(header.index),
+            Descent::State(index) => Some(index),
+            Descent::Copy => None,
+        };
+        if let Some(index) = continued.filter(|_| old.cluster != 0) {
+            write(RESTORED_FROM, Source { cluster: old.cluster, index }.to_string().as_bytes())?;
         }
         disk.complete().map_err(|e| failed(&e))?;
         Ok(Restored {
@@ -287,7 +329,6 @@ mod tests {
     use super::super::Encoder;
     use super::*;
     use copycat_storage::{Entry, MemDisk, Snapshot};
-    use std::path::Path;
 
     struct Directory(PathBuf);
 

@@ -1,7 +1,7 @@
 //! The directory that a recovery fills. It may be a mount point, so nothing is written beside it.
 
 use crate::error::ServerError;
-use copycat_storage::{Disk, FileDisk, clear_directory, create_directory};
+use copycat_storage::{Disk, FileDisk, RESTORED_FROM, clear_directory, create_directory};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -69,7 +69,8 @@ impl Target {
     pub(super) fn complete(mut self) -> io::Result<()> {
         if let Some(staging) = self.staging() {
             let names = FileDisk::open_read_only(&staging).map_err(io::Error::other)?.list()?;
-            for name in names {
+            let source = staging.join(RESTORED_FROM).exists().then(|| RESTORED_FROM.into());
+            for name in names.into_iter().chain(source) {
                 fs::rename(staging.join(&name), self.path.join(&name))?;
             }
         }

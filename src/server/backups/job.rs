@@ -4,8 +4,11 @@
 use super::note::{Attempt, Millis, Saved};
 use super::schedule::Schedule;
 use super::sharing::{Directories, Margin, Use};
+use super::shipping::Watched;
 use crate::backup::Chunks;
-use crate::backup::archive::{Archive, Cipher, Location, Name, Retention, Verdicts, is_full};
+use crate::backup::archive::{
+    Archive, Cipher, Location, Name, Retention, Source, Verdicts, is_full,
+};
 use crate::clock;
 use crate::http::ServerBackend;
 use crate::inbox::{Event, Inspector};
@@ -85,8 +88,9 @@ fn pause(bytes: u64) {
 pub(super) struct Target {
     plan: Plan,
     pub(super) port: Arc<Port>,
-    /// The Unix time of the server's start in milliseconds.
-    pub(super) started_ms: u64,
+    pub(super) unsaved: Watched,
+    /// The index of the last backup that this member has begun since its start.
+    taken: AtomicU64,
     schedule: Shared,
     verdicts: Verdicts,
     directories: Option<Directories>,
@@ -102,7 +106,7 @@ impl Target {
     pub(super) fn new(
         plan: Plan,
         port: Arc<Port>,
-        schedule: Shared,
+        (schedule, unsaved): (Shared, Watched),
         data: Option<PathBuf>,
     ) -> Self {
         let directories = match (&plan.to, data) {
@@ -120,7 +124,8 @@ impl Target {
             threads,
             directories,
             searched: 0.into(),
-            started_ms: clock::wall_ms(),
+            unsaved,
+            taken: 0.into(),
             pruning: Mutex::new((Weak::new(), Instant::now())),
         }
     }
@@ -128,6 +133,20 @@ impl Target {
     /// Returns the time between two inspections. The listing of a bucket costs money.
     pub(super) fn pace(&self) -> Millis {
         if matches!(self.plan.to, Location::S3 { .. }) { 60_000 } else { 5000 }
+    }
+
+    pub(super) fn encrypts(&self) -> bool {
+        self.plan.cipher.is_some()
+    }
+
+    pub(super) fn last_taken(&self) -> u64 {
+        self.taken.load(Relaxed)
+    }
+
+    /// Returns the state from which the cluster was restored, if any member knows it.
+    fn source(&self) -> Option<Source> {
+        let reports = self.port.monitor().reports();
+        reports.values().find_map(|report| Source::parse(report.restored_from.as_ref()?))
     }
 
     pub(super) fn warn(&self, text: &str) {
@@ -240,14 +259,13 @@ impl Target {
             && self.searched.swap(name.index, Relaxed) != name.index
             && self.call(move |archive| Ok(archive.is_empty(name))).await == Ok(true)
         {
-            self.port.monitor().backups.empty.store(name.index, Relaxed);
+            self.port.monitor().backups.update(|own| own.empty_backup = Some(name.index));
         }
     }
 
     /// Deletes old backups whenever the data grows into their space.
     pub(super) async fn guard_log(self: Arc<Self>) {
         let Some(directories) = &self.directories else { return };
-        let shared = &self.port.monitor().backups.shared_bytes;
         for turn in (0..GUARD.1).cycle() {
             let (margin, cluster) = (Margin::of(&self.port), self.port.views().cluster());
             let free = self.port.monitor().reports().get(&self.port.id()).map(|it| it.free);
@@ -257,7 +275,8 @@ impl Target {
                     let _ = directories.make_way(&archive, cluster, margin, Use::Backup);
                     directories.shared_bytes(&archive)
                 };
-                shared.store(self.call(measure).await.unwrap_or(0), Relaxed);
+                let bytes = self.call(measure).await.unwrap_or(0);
+                self.port.monitor().backups.update(|own| own.backups = bytes);
             }
             runtime::sleep(GUARD.0).await;
         }
@@ -306,14 +325,19 @@ impl Target {
         self.call(|archive| archive.require_no_leak()).await?;
         let backup = self.snapshot(attempt).await?;
         // A restore to a moment relies on a time at which the state existed already.
-        let name = Name { cluster, index: backup.index, time_ms: clock::wall_ms() };
+        let (time_ms, ()) =
+            self.unsaved.sample(&self.port, |_| ()).await.ok_or("it has no state")?;
+        let (name, source) = (Name { cluster, index: backup.index, time_ms }, self.source());
+        self.taken.store(name.index, Relaxed);
         let (sender, write) = self.writer(cluster, Use::Backup, move |archive, from| {
+            source.map_or(Ok(()), |source| archive.record_restore(name, source))?;
             archive.save(name, from).inspect(|&bytes| archive.vouch(name, bytes))
         });
-        let save = self.call(move |archive| write(&archive));
-        let (bytes, fed) =
+        let save = self.call(move |archive| Ok((write(&archive)?, archive.keeps_deleted_files())));
+        let (saved, fed) =
             futures_lite::future::zip(save, self.feed(attempt, backup, sender)).await;
-        let bytes = fed.and(bytes)?;
+        let (bytes, is_versioned) = fed.and(saved)?;
+        self.port.monitor().backups.update(|own| own.is_versioned = is_versioned);
         let saved = self.saved(name, bytes);
         tracing::info!(
             "server {}: saved and verified {} ({bytes} bytes)",
@@ -339,7 +363,9 @@ impl Target {
         let prune = self.call(move |archive| {
             let (archive, _running) = (archive.paced(pause), running);
             let backups = archive.retain(made, keep, &|_| ());
-            let pruned = backups.and(archive.retain_pieces(made, keep.newest));
+            let pruned = backups
+                .and(archive.retain_pieces(made, keep.newest))
+                .and_then(|()| archive.retain_clusters(made.cluster));
             if let (Err(error), 0) = (&pruned, waiter.strong_count()) {
                 tracing::warn!("server {id}: a backup is saved, but {failed}: {error}");
             }

@@ -4,6 +4,8 @@ use super::job::{Plan, Shared, Target, now};
 use super::note::{Attempt, Millis};
 use super::schedule::{Raft, Schedule};
 use super::shipping::{Watched, ship};
+use crate::backup::archive::Source;
+use crate::backup::source_of;
 use crate::engine::{Index, MemberType, Role, ServerId, decode, encode};
 use crate::inbox::{Event, Inbox};
 use crate::port::Port;
@@ -29,14 +31,22 @@ fn status(
     reports: BTreeMap<ServerId, Report>,
     now: Millis,
 ) -> Option<BackupStatus> {
-    let unsaved_ms =
-        unsaved.age_ms(reports.values().filter_map(|it| it.shipped).max().unwrap_or(0));
+    let saved = reports.values().filter_map(|it| it.shipped).max();
+    // A member that is cut off knows nothing of the others' last changes.
+    let unsaved_ms = saved.filter(|_| schedule.is_able()).and_then(|it| unsaved.loss_ms(it));
+    // Without any claim, a member may still be verifying a target that lacks nothing.
+    let is_failing = reports.values().any(|it| it.shipping_error.is_some());
+    let least_ms = saved.or(is_failing.then_some(0)).map(|it| unsaved.least_loss_ms(it));
+    let source = reports.values().find_map(|it| Source::parse(it.restored_from.as_ref()?));
     let failure = |(server, report): (u64, Report)| {
-        Some(ShippingFailure { server, error: report.shipping_error? })
+        let (error, lacks_recipient) = (report.shipping_error?, report.lacks_recipient);
+        Some(ShippingFailure { server, error, lacks_recipient })
     };
     Some(BackupStatus {
         unsaved_ms,
-        behind: unsaved_ms > BEHIND_MS,
+        behind: unsaved_ms.max(least_ms) > Some(BEHIND_MS),
+        versioned: reports.values().any(|it| it.is_versioned),
+        restored_from: source.map(|source| format!("{:032x}", source.cluster)),
         shipping_failures: reports.into_iter().filter_map(failure).collect(),
         every_ms: schedule.every(now)?.unsigned_abs(),
         overdue: schedule.is_overdue(now),
@@ -140,7 +150,7 @@ impl Runner {
             self.inbox.offer(Event::BackupNote(encode(&note)));
         }
         if self.shipping.is_empty() && raft.is_able && self.schedule.lock().every(now()).is_some() {
-            let ship = |target| ship(target, cluster, self.unsaved.clone(), self.at_start);
+            let ship = |target| ship(target, cluster, self.at_start);
             self.shipping.extend(self.target.clone().map(ship).map(runtime::spawn));
             self.shipping.push(runtime::spawn(self.unsaved.clone().watch(self.port.clone())));
         }
@@ -184,10 +194,13 @@ pub(crate) fn run(
 ) -> impl Future<Output = ()> {
     let every = plan.as_ref().map(|it| it.every.as_millis().try_into().unwrap_or(Millis::MAX));
     let schedule = Shared::new(Schedule::new(port.id(), every, now()));
-    let unsaved = Watched::new();
+    let unsaved = Watched::default();
+    let restored_from = data.as_deref().and_then(source_of).map(|source| source.to_string());
+    port.monitor().backups.update(|own| own.restored_from = restored_from);
     let shown = (schedule.clone(), unsaved.clone());
     port.monitor().show_backups(move |reports| status(&shown.0.lock(), &shown.1, reports, now()));
-    let target = plan.map(|plan| Arc::new(Target::new(plan, port.clone(), schedule.clone(), data)));
+    let shared = (schedule.clone(), unsaved.clone());
+    let target = plan.map(|plan| Arc::new(Target::new(plan, port.clone(), shared, data)));
     let mut runner = Runner {
         port,
         inbox,

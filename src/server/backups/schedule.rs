@@ -87,6 +87,7 @@ pub(super) struct Schedule {
     leads: bool,
     term_since: Millis,
     has_listed: bool,
+    is_able: bool,
     /// The latest note of each member, this one included, and the time of its arrival.
     notes: BTreeMap<ServerId, (Millis, Note)>,
     accepted: Attempt,
@@ -152,6 +153,11 @@ impl Schedule {
         // The only member with a target may have died before this one started.
         let recent = self.others().filter(|(at, _)| now - at < SILENCE);
         self.shortest().or_else(|| recent.filter_map(|(_, note)| note.shortest).min())
+    }
+
+    /// Returns whether this member had the current state at the last step.
+    pub(super) fn is_able(&self) -> bool {
+        self.is_able
     }
 
     /// Returns the last good backup.
@@ -302,6 +308,7 @@ impl Schedule {
     /// second.
     pub(super) fn step(&mut self, now: Millis, raft: &Raft) -> Actions {
         self.notes.retain(|id, _| *id == self.id || raft.members.contains(id));
+        self.is_able = raft.is_able;
         let mut actions = Actions::default();
         let Some(every) = self.every(now) else { return actions };
         if (self.term, self.leads) != (raft.term, raft.leads) {

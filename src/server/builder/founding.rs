@@ -98,7 +98,7 @@ impl Backups {
                 [] => format!("none passes verification, so check {target}"),
                 [one] => format!("restore the newest with {restore} {}", target.of(one.last)),
                 several => format!(
-                    "the newest of each cluster, latest first, are {}; name one with {restore}",
+                    "the newest of each line, latest first, are {}; name one with {restore}",
                     target.describe(several)
                 ),
             };

@@ -574,7 +574,9 @@ pub(crate) fn start(
         listeners.extend(serve(listener, doors.etcd_metrics, told, port.clone(), stop.signal()));
         at
     });
-    tasks.push(runtime::spawn(stop_in_order(inbox.clone(), listeners)));
+    let own = port.clone();
+    let last_piece = async move { own.monitor().backups.save_last_changes().await };
+    tasks.push(runtime::spawn(stop_in_order(inbox.clone(), listeners, last_piece)));
     let drive = async move {
         let _running = running;
         let result = driver::run(driver, events, watchdog).await;

@@ -47,7 +47,8 @@ impl Driver {
         last.made_at = now;
         self.worker.hurry(report.rate.is_some());
         monitor.reports().insert(self.id, report.clone());
-        let is_urgent = (report.rate, report.is_full) != (last.sent.rate, last.sent.is_full);
+        let urgent = |report: &Report| (report.rate, report.is_full, report.shipped);
+        let is_urgent = urgent(&report) != urgent(&last.sent);
         let pause = if report == last.sent { REPEAT } else { CALM };
         if is_urgent || now >= last.sent_at + pause {
             let members = &self.engine.configuration().members;

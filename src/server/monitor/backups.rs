@@ -1,41 +1,41 @@
 //! The way of peers' notes to the schedule of automatic backups, and of its status to readers.
 
-use crate::engine::{Index, ServerId};
+use crate::engine::ServerId;
 use async_channel::{Receiver, Sender};
 #[cfg(feature = "http")]
 use copycat_http::BackupStatus;
 use copycat_protocol::report::Report;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
+use copycat_runtime as runtime;
+use std::sync::{Mutex, OnceLock, PoisonError};
+use std::time::Duration;
 
 /// The maximum number of unread notes, and the maximum size of one in bytes. Others are dropped.
 const NOTES: usize = 256;
 const NOTE_BYTES: usize = 16 * 1024;
+/// The longest time for which a server that stops waits for its last piece.
+const LAST_PIECE: Duration = Duration::from_secs(10);
 
 pub(crate) struct Backups {
-    /// The bytes of the backups on the file system of the data.
-    pub(crate) shared_bytes: AtomicU64,
-    /// The index of this member's last backup without keys, or 0.
-    pub(crate) empty: AtomicU64,
-    /// The fields `shipped` and `shipping_error` of this member's report.
-    shipped: Mutex<(Option<Index>, Option<String>)>,
+    /// The fields of this member's report that are about its backups.
+    own: Mutex<Report>,
     sender: Sender<(ServerId, Vec<u8>)>,
     pub(crate) notes: Receiver<(ServerId, Vec<u8>)>,
+    /// The way to the task that writes pieces. It drops the sender that it gets after the last one.
+    stops: OnceLock<Sender<Sender<()>>>,
     #[cfg(feature = "http")]
-    status: std::sync::OnceLock<Box<dyn Fn() -> Option<BackupStatus> + Send + Sync>>,
+    status: OnceLock<Box<dyn Fn() -> Option<BackupStatus> + Send + Sync>>,
 }
 
 impl Default for Backups {
     fn default() -> Self {
         let (sender, notes) = async_channel::bounded(NOTES);
         Self {
-            shared_bytes: 0.into(),
-            empty: 0.into(),
-            shipped: Mutex::default(),
+            own: Mutex::default(),
             sender,
             notes,
+            stops: OnceLock::new(),
             #[cfg(feature = "http")]
-            status: std::sync::OnceLock::new(),
+            status: OnceLock::new(),
         }
     }
 }
@@ -43,15 +43,42 @@ impl Default for Backups {
 impl Backups {
     /// Adds the state of the backups to this member's report.
     pub(crate) fn complete(&self, report: Report) -> Report {
-        let (shipped, shipping_error) =
-            self.shipped.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let empty_backup = Some(self.empty.load(Relaxed)).filter(|&it| it > 0);
-        let backups = self.shared_bytes.load(Relaxed);
-        Report { backups, empty_backup, shipped, shipping_error, ..report }
+        let own = self.own.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        Report {
+            backups: own.backups,
+            empty_backup: own.empty_backup,
+            shipped: own.shipped,
+            shipping_error: own.shipping_error,
+            encrypts: own.encrypts,
+            lacks_recipient: own.lacks_recipient,
+            is_versioned: own.is_versioned,
+            restored_from: own.restored_from,
+            ..report
+        }
     }
 
-    pub(crate) fn set_shipped(&self, index: Option<Index>, error: Option<String>) {
-        *self.shipped.lock().unwrap_or_else(PoisonError::into_inner) = (index, error);
+    /// Changes those fields.
+    #[cfg(feature = "http")]
+    pub(crate) fn update(&self, change: impl FnOnce(&mut Report)) {
+        change(&mut self.own.lock().unwrap_or_else(PoisonError::into_inner));
+    }
+
+    /// Returns the requests for a last piece. Only the first caller gets any.
+    #[cfg(feature = "http")]
+    pub(crate) fn stops(&self) -> Receiver<Sender<()>> {
+        let (sender, stops) = async_channel::bounded(1);
+        let _ = self.stops.set(sender);
+        stops
+    }
+
+    /// Waits until this member's target has all that it has applied, if it has one.
+    pub(crate) async fn save_last_changes(&self) {
+        let (done, ended) = async_channel::bounded(1);
+        if self.stops.get().is_some_and(|stops| stops.try_send(done).is_ok())
+            && runtime::timeout(LAST_PIECE, ended.recv()).await.is_err()
+        {
+            tracing::warn!("the backup target has not taken the last changes in {LAST_PIECE:?}");
+        }
     }
 
     /// Queues a member's note, if necessary in place of the oldest one.

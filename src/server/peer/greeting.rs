@@ -199,8 +199,8 @@ impl std::fmt::Display for Rejection {
             ),
             Self::InitialList => f.write_str(
                 "it was started with another --bootstrap list, or is not restored from the \
-                 same backup: give all servers the same list and --skip, and restore all of them \
-                 or none",
+                 same state: give all servers the same list and --skip, and restore all or none. \
+                 If each has its own backup directory, restore all from the newest",
             ),
             Self::WrongServer(theirs) => {
                 write!(

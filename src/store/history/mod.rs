@@ -271,8 +271,9 @@ impl History {
         }
     }
 
-    /// Gives the state that came from etcd, which has no log time, that of its cluster's founding.
-    pub(crate) fn date_import(&mut self, time: u64) {
+    /// Gives a restored state the time of its new cluster's founding. At any earlier time, the old
+    /// cluster may have had another state.
+    pub(crate) fn date_restore(&mut self, time: u64) {
         if self.counts_once && self.began > 0 && self.extent.floor_time == 0 {
             self.extent.floor_time = time;
         }
@@ -309,6 +310,30 @@ impl History {
 
     fn lag(&self, index: Index) -> i64 {
         self.extent.lags.range(..=index).next_back().map_or(0, |(_, &lag)| lag)
+    }
+
+    /// Returns the index and the size of the latest lag.
+    pub(crate) fn last_lag(&self) -> (Index, i64) {
+        self.extent.lags.last_key_value().map_or((0, 0), |(&from, &lag)| (from, lag))
+    }
+
+    /// Returns whether it has all changes after an index.
+    pub(crate) fn reaches(&self, index: Index) -> bool {
+        self.is_replicated && self.floor() <= index
+    }
+
+    /// Returns the keys that were removed or given another TTL after an index.
+    pub(crate) fn unversioned_after(&self, index: Index) -> impl Iterator<Item = &[u8]> {
+        let removed = self.after(index).filter(|change| change.after.is_none()).map(Kept::key);
+        removed.chain(self.touches_after(index).map(|touch| &touch.key[..]))
+    }
+
+    /// Returns the wall-clock time of the first change after an index, if that is known.
+    pub(crate) fn time_after(&self, index: Index) -> Option<u64> {
+        let change = self.after(index).next().map(|change| (change.index, change.time));
+        let touch = self.touches_after(index).next().map(|touch| (touch.index, touch.time));
+        let (first, time) = change.into_iter().chain(touch).min()?;
+        self.reaches(index).then(|| time.saturating_add_signed(self.lag(first)))
     }
 
     /// Returns the wall-clock time of a change.

@@ -128,6 +128,11 @@ impl Removed {
         !onward.take_while(|(key, _)| span.contains(key)).any(|(_, index)| at.contains(index))
     }
 
+    /// Returns whether the removal of a key is remembered.
+    pub(crate) fn has(&self, key: &[u8]) -> bool {
+        self.index.contains_key(key)
+    }
+
     /// Forgets the removal of a key that exists again.
     pub(crate) fn forget(&mut self, key: &[u8]) {
         self.index.remove(key);

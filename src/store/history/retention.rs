@@ -130,9 +130,11 @@ impl History {
 
     pub(crate) fn summary(&self) -> Summary {
         let (oldest, since) = (self.floor(), self.extent.floor_time.max(self.shed.last.1));
+        // A restored state is dated by its new cluster, whose first lag spans the outage.
+        let dated_at = if oldest == self.began { oldest + 1 } else { oldest };
         Summary {
             oldest,
-            oldest_time: since.saturating_add_signed(self.lag(oldest.max(1))),
+            oldest_time: since.saturating_add_signed(self.lag(dated_at)),
             changes: self.count_after(oldest),
             bytes: self.totals.bytes,
             stored_bytes: self.totals.stored,

@@ -189,6 +189,7 @@ impl Store {
             self.history.began = reader.index();
             self.history.raise_floor(reader.index());
             self.history.restart_revisions();
+            self.history.extent.floor_time = 0;
         }
         Ok(())
     }

@@ -3,10 +3,14 @@
 
 use super::{Local, Lock, LockMode};
 use crate::coordination::claim_bytes;
-use crate::{DelayState, Event, Output, Store, TimerData};
+use crate::{DelayState, Event, Output, Part, Store, TimerData};
 use copycat_engine::SessionId;
-use copycat_engine::machine::{Context, TimerId, encode_operation};
+use copycat_engine::machine::{Context, TimerId, decode_operation, encode_operation};
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// What an expired session had of a lock. Part of the snapshot format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +30,120 @@ impl Delayed {
     }
 }
 
+/// The end of a delay in a restored cluster, in milliseconds.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+enum End {
+    /// The session was open, so its whole delay follows the restore.
+    After(u64),
+    /// It had expired already. This is a log time.
+    At(u64),
+}
+
+/// What a restore keeps of a lock.
+#[derive(Default, Serialize, Deserialize)]
+struct Restored {
+    limit: u64,
+    /// The token, the session, the mode, the permits and the end of each delay.
+    delays: Vec<(u64, SessionId, LockMode, u64, End)>,
+}
+
+/// The delays that a restore gives to locks, by their names. Pieces contain this type.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Delays(BTreeMap<ByteBuf, Restored>);
+
+impl Delays {
+    /// Takes over the encoded delays of a later piece. Returns `None` if they are malformed.
+    pub fn update(&mut self, later: &[u8]) -> Option<()> {
+        if !later.is_empty() {
+            self.0.extend(decode_operation::<Self>(later)?.0);
+        }
+        Some(())
+    }
+}
+
+/// A copy of the locks, for a piece.
+pub(crate) struct ChangedLocks {
+    /// The locks whose delays have changed, or `None` if any may have.
+    names: Option<Vec<Arc<[u8]>>>,
+    locks: OrdMap<Vec<u8>, Lock>,
+    parts: OrdMap<SessionId, Part>,
+}
+
+impl ChangedLocks {
+    fn restored(&self, lock: &Lock) -> Restored {
+        let held = lock.holders.iter().filter_map(|(&token, holder)| {
+            let ms = self.parts.get(&holder.session)?.lock_delay_ms;
+            (ms > 0).then_some((
+                token,
+                holder.session,
+                holder.mode,
+                holder.claim.permits,
+                End::After(ms),
+            ))
+        });
+        let running = lock.delayed.iter().map(|(&token, delay)| {
+            (token, delay.session, delay.mode, delay.permits, End::At(delay.until))
+        });
+        Restored { limit: lock.limit, delays: held.chain(running).collect() }
+    }
+
+    /// Returns their encoded [`Delays`], or no bytes if there are none.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let of = |name: &[u8]| {
+            let restored = self.locks.get(name).map(|lock| self.restored(lock));
+            (ByteBuf::from(name), restored.unwrap_or_default())
+        };
+        let delays: BTreeMap<_, _> = match &self.names {
+            Some(names) => names.iter().map(|name| of(name)).collect(),
+            None => {
+                let all = self.locks.keys().map(|name| of(name));
+                all.filter(|(_, lock)| !lock.delays.is_empty()).collect()
+            }
+        };
+        if delays.is_empty() { Vec::new() } else { encode_operation(&Delays(delays)) }
+    }
+}
+
 impl Store {
+    pub(crate) fn changed_locks(&self, names: Option<Vec<Arc<[u8]>>>) -> ChangedLocks {
+        ChangedLocks { names, locks: self.locks.clone(), parts: self.parts.clone() }
+    }
+
+    /// Replaces locks in the state of a backup by the delays that they had later.
+    pub fn restore_delays(&mut self, delays: Delays, context: &mut Context<Event>) {
+        for (name, Restored { limit, delays }) in delays.0 {
+            self.vacate(&name, context);
+            for (token, session, mode, permits, end) in delays {
+                let until = match end {
+                    End::After(ms) => context.time().saturating_add(ms),
+                    End::At(until) => until,
+                };
+                let data = TimerData::EndDelay { lock: name.to_vec(), token };
+                let timer = context.schedule(until, encode_operation(&data));
+                let lock = self.locks.entry(name.to_vec()).or_default();
+                lock.limit = limit;
+                lock.delayed.insert(token, Delayed { session, mode, permits, until, timer });
+                self.claim_bytes += claim_bytes(&name, None);
+                self.last_token = self.last_token.max(token);
+            }
+        }
+    }
+
+    /// Removes a lock. Its waiters go first, so that none gets it.
+    fn vacate(&mut self, name: &[u8], context: &mut Context<Event>) {
+        let Some(lock) = self.locks.get(name) else { return };
+        let holders = lock.holders.values().map(|holder| holder.session);
+        let sessions = Vec::from_iter(lock.waiters().chain(holders));
+        let expired = Vec::from_iter(lock.delayed.values().map(|delay| delay.session));
+        for session in sessions {
+            self.leave(name, session, context);
+        }
+        for session in expired {
+            self.revoke_delay(name, session, context);
+        }
+        self.promote(name, context);
+    }
+
     /// Begins the lock delay of a session that expires. Its locks have one holder less, but nobody
     /// gets what it had.
     pub(crate) fn delay_locks(&mut self, session: SessionId, context: &mut Context<Event>) {

@@ -51,6 +51,9 @@ impl Store {
         lock.changed = Local(context.index());
         Self::touch_lock(name, context);
         self.part(session).locks.insert(name.into());
+        if self.part(session).lock_delay_ms > 0 {
+            self.unversioned.note_delay(name, context);
+        }
         self.start_ttl(name, (session, token, mode), context);
         token
     }
@@ -93,6 +96,7 @@ impl Store {
         if self.locks.get(name).is_some_and(Lock::is_free) {
             self.locks.remove(name);
             self.freed.0.note(name.into(), context.index());
+            self.unversioned.note_free_lock(name, context);
         }
         // A change of the queue ends the wait of no observer.
         if self.locks.get(name).is_none_or(|lock| lock.changed.0 == context.index()) {

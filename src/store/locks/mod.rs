@@ -20,7 +20,7 @@
 //!   that it waits for.
 
 mod circles;
-mod delays;
+pub(crate) mod delays;
 mod downgrade;
 mod grants;
 mod hosts;

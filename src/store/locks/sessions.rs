@@ -61,6 +61,9 @@ impl Store {
         };
         context.open_session(new.name.clone(), timeout_ms);
         self.part(session).lock_delay_ms = new.lock_delay_ms;
+        if new.lock_delay_ms > 0 {
+            self.unversioned.note_delay(name, context);
+        }
         self.nesting.register(session, &new.within, context);
         let (lock, ttl_ms, asked_at) = (name.to_vec(), new.ttl_ms, context.time());
         self.lock_sessions

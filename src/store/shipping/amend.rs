@@ -21,8 +21,8 @@ impl Store {
         self.uncount(record, Meta::default(), context);
     }
 
-    /// Gives a key its last state. Its value stays in memory. Returns `None` if it is to be kept,
-    /// and does not exist.
+    /// Gives a key its last state. Its value stays in memory. Returns `None` if it lacks the value:
+    /// it is to be kept and does not exist, or its value was lost before any file had it.
     pub fn amend(
         &mut self,
         key: &[u8],
@@ -31,6 +31,12 @@ impl Store {
     ) -> Option<()> {
         let replaced = match *effect {
             Effect::Delete => self.keys.remove(key),
+            Effect::Lost(version) => {
+                let older = self.keys.get(key)?.version() != version;
+                let Some(record) = older.then(|| self.keys.remove(key)) else { return Some(()) };
+                record.inspect(|record| self.discard(record, context));
+                return None;
+            }
             Effect::Keep(life) => {
                 let (record, meta) = self.keys.get(key).map(|it| (it, it.meta()))?;
                 if life.is_some() || meta.expiry.is_some() {

@@ -1,10 +1,13 @@
 //! The reading of changes from a copy of the store, on any thread.
 
 use super::{Effect, Version};
+use crate::history::History;
+use crate::locks::delays::ChangedLocks;
 use crate::values::reader::Reader;
 use crate::{Keys, Meta, Record, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::{Executor, SnapshotWriter, TimerId};
+use copycat_protocol::format::Feature;
 use copycat_protocol::ranges::Span;
 use serde_bytes::Bytes;
 use std::sync::Arc;
@@ -18,6 +21,12 @@ pub struct Delta {
     keys: Keys,
     /// The keys that were removed or touched. `None` if some of them are forgotten.
     unversioned: Option<Vec<Arc<[u8]>>>,
+    /// The source of those that the list still lacks.
+    history: Option<History>,
+    /// True if it lacks renewals too, which no history has. Any key with a TTL may have had one.
+    lacks_renewals: bool,
+    /// `None` below the feature level at which pieces have lock delays and lost values.
+    locks: Option<ChangedLocks>,
     values: Reader,
     time: u64,
     left_ms: Box<dyn Fn(TimerId) -> u64 + Send>,
@@ -30,12 +39,21 @@ impl Delta {
     #[must_use]
     pub fn of(state: &Executor<Store>, after: Index) -> Self {
         let store = state.machine();
-        let both =
-            store.removed.keys_after(after).zip(store.unversioned.touched.0.keys_after(after));
+        let [removed, touched, delayed] =
+            [&store.removed, &store.unversioned.touched.0, &store.unversioned.delayed.0]
+                .map(|remembered| remembered.keys_after(after).map(Vec::from_iter));
+        let (lacks_renewals, is_complete) =
+            (touched.is_none(), removed.is_some() && touched.is_some());
+        let history = (!is_complete && store.history.reaches(after)).then(|| store.history.clone());
+        let remembered = removed.into_iter().chain(touched).flatten();
+        let has_locks = Feature::CompletePieces.is_in(state.settings_and_level().1);
         Self {
             after,
             keys: store.keys.clone(),
-            unversioned: both.map(|(removed, touched)| removed.chain(touched).collect()),
+            unversioned: (is_complete || history.is_some()).then(|| remembered.collect()),
+            history,
+            lacks_renewals,
+            locks: has_locks.then(|| store.changed_locks(delayed)),
             values: store.values.reader().pinned(),
             time: state.time(),
             left_ms: Box::new(state.times_left()),
@@ -47,6 +65,26 @@ impl Delta {
     #[must_use]
     pub fn names_all(&self) -> bool {
         self.unversioned.is_none()
+    }
+
+    /// Returns the encoded [`Delays`](super::Delays) of the locks that have changed, or no bytes.
+    #[must_use]
+    pub fn delays(&self) -> Vec<u8> {
+        self.locks.as_ref().map(ChangedLocks::encode).unwrap_or_default()
+    }
+
+    /// Completes the keys that were removed or touched, and sorts them.
+    fn gather(&mut self) {
+        let Some(all) = &mut self.unversioned else { return };
+        if let Some(history) = self.history.take() {
+            all.extend(history.unversioned_after(self.after).map(Arc::from));
+        }
+        if self.lacks_renewals {
+            let expiring = self.keys.iter().filter(|record| record.meta().expiry.is_some());
+            all.extend(expiring.map(|record| Arc::from(record.key())));
+        }
+        all.sort_unstable();
+        all.dedup();
     }
 
     fn write(&self, key: &[u8], record: Option<&Record>, to: &mut SnapshotWriter) -> usize {
@@ -62,6 +100,10 @@ impl Delta {
             to.write(&(key, Effect::Keep(life)));
             return key.len() + 1;
         }
+        if self.locks.is_some() && self.values.is_lost(record) {
+            to.write(&(key, Effect::Lost(version)));
+            return key.len() + 1;
+        }
         let (value, content_type, author) =
             (&*self.values.value(record), record.content_type(), record.author());
         let put =
@@ -74,9 +116,8 @@ impl Delta {
     /// [attempt](copycat_engine::machine::values::attempt).
     pub fn page(&mut self) -> Vec<u8> {
         let Some(first) = self.next.take() else { return Vec::new() };
-        if let Some(all) = self.unversioned.as_mut().filter(|_| first.is_empty()) {
-            all.sort_unstable();
-            all.dedup();
+        if first.is_empty() {
+            self.gather();
         }
         let named = self.unversioned.as_deref().unwrap_or_default();
         let mut named = named[named.partition_point(|it| **it < *first)..].iter().peekable();

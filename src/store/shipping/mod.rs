@@ -2,13 +2,15 @@
 //!
 //! They follow from the present state alone, so any member can continue the work of another, and
 //! a write pays nothing for them. Puts are found by their versions. Deletes and touches are
-//! remembered up to a bound. Beyond that, the changes list the names of all keys instead.
+//! remembered up to a bound, and beyond that come from the history. If that is too short as well,
+//! the changes list the names of all keys instead.
 //!
 //! Invariant: the changes after an index turn every state from that index on into the present one.
 
 mod amend;
 mod delta;
 
+pub use crate::locks::delays::Delays;
 pub use delta::Delta;
 
 use crate::history::removed::{Local, Removed};
@@ -32,6 +34,8 @@ pub enum Effect<'a> {
     Keep(Life),
     /// It has a new version.
     Put(#[serde(borrow)] Version<'a>),
+    /// It has this new version, whose value is lost.
+    Lost(u64),
 }
 
 /// All of a lasting key but its name.
@@ -65,13 +69,36 @@ pub(crate) struct Unversioned {
     pub(crate) last_touch: Index,
     /// An index after which the [`Limits`] have not changed.
     limits: Local<Index>,
+    /// The locks that a session with a lock delay has got, or that have become free after that.
+    delayed: Local<Removed>,
+    /// The index of the last leader's first entry, and how far its clock was ahead of log time.
+    lead: Local<(Index, i64)>,
 }
 
 impl Unversioned {
     /// Creates the knowledge of a server that has loaded a snapshot.
     pub(crate) fn at(index: Index, last_touch: Option<Index>) -> Self {
         let touched = Local(Removed::after(last_touch.unwrap_or(index)));
-        Self { touched, last_touch: last_touch.unwrap_or(0), limits: Local(index) }
+        let (last_touch, delayed) = (last_touch.unwrap_or(0), Local(Removed::after(index)));
+        Self { touched, last_touch, limits: Local(index), delayed, lead: Local((0, 0)) }
+    }
+
+    pub(crate) fn note_clock(&mut self, wall_ms: u64, context: &Context<Event>) {
+        self.lead.0 = (context.index(), wall_ms.checked_signed_diff(context.time()).unwrap_or(0));
+    }
+
+    /// Notes that a session with a lock delay holds a lock.
+    pub(crate) fn note_delay(&mut self, lock: &[u8], context: &Context<Event>) {
+        if Feature::CompletePieces.is_in(context.level()) {
+            self.delayed.0.note(lock.into(), context.index());
+        }
+    }
+
+    pub(crate) fn note_free_lock(&mut self, lock: &[u8], context: &Context<Event>) {
+        if self.delayed.0.has(lock) {
+            self.note_delay(lock, context);
+            self.delayed.0.forget(lock);
+        }
     }
 
     pub(crate) fn note_touch(&mut self, key: &[u8], context: &Context<Event>) {
@@ -97,7 +124,22 @@ pub fn rules_changed(state: &Executor<Store>) -> Index {
 pub fn changed(state: &Executor<Store>) -> Index {
     let Store { keys, removed, unversioned, .. } = state.machine();
     let of_keys = keys.highest_version().max(removed.latest()).max(unversioned.touched.0.latest());
-    of_keys.max(rules_changed(state))
+    of_keys.max(rules_changed(state)).max(unversioned.delayed.0.latest())
+}
+
+/// Returns the Unix time in milliseconds of a state's last entry, by the leader's clock.
+#[must_use]
+pub fn leader_time(state: &Executor<Store>) -> u64 {
+    let Store { history, unversioned, .. } = state.machine();
+    let ((logged_from, logged), (led_from, lead)) = (history.last_lag(), unversioned.lead.0);
+    // A new leader logs its lag only after a moment, and only if it differs much.
+    state.time().saturating_add_signed(if logged_from < led_from { lead } else { logged })
+}
+
+/// Returns the same for the first change of a key after an index, if the history has that.
+#[must_use]
+pub fn time_after(state: &Executor<Store>, index: Index) -> Option<u64> {
+    state.machine().history.time_after(index)
 }
 
 impl Store {

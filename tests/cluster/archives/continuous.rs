@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::fs;
 use std::time::Duration;
 
-fn new_token(site: &Site, name: &str) -> (u64, String) {
+pub fn new_token(site: &Site, name: &str) -> (u64, String) {
     let made = site.json(&format!("auth token create {name} --role admin"));
     (made["id"].as_u64().unwrap(), made["token"].as_str().unwrap().into())
 }

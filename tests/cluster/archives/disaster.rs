@@ -73,7 +73,7 @@ fn secure_cluster_returns_from_its_last_automatic_backup() {
     let _servers = [1, 2, 3].map(start);
     assert!(insist(&["export", "-"]) == loaded);
     insist(&["put", "after", "restore"]);
-    wait_for("the new cluster's backups beside the old one's", || {
-        run(&["snapshot", "verify", &target]).err.contains("of 2 clusters").then_some(())
+    wait_for("the new cluster's backups after the old one's", || {
+        run(&["export", "--from-backup", &target]).out.contains("restore").then_some(())
     });
 }

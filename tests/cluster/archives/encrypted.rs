@@ -45,6 +45,8 @@ fn target_shows_nothing_without_an_identity() {
     decrypt(&site.path("saved"));
     assert!(site.must(&format!("export --from-backup {}", site.path("plain"))).contains(VALUE));
 
+    let list = |flag: &str| site.must(&format!("snapshot list {} {flag}", site.target));
+    assert!(list("").contains("unverified") && !list(&flag(&site, "one")).contains("unverified"));
     for source in [site.target.clone(), site.path("saved")] {
         for command in ["snapshot verify", "export --from-backup"] {
             let said = |flag: &str| site.run(&format!("{command} {source} {flag}"));
@@ -95,6 +97,12 @@ fn server_whose_recipient_was_forgotten_writes_no_clear_text() {
         let errors = [&status["failure"]["error"], &status["shipping_failures"][0]["error"]];
         errors.iter().all(|it| it.to_string().contains("--backup-recipient")).then_some(())
     });
+    let doctor = site.run("doctor");
+    assert!(
+        !doctor.status.success() && doctor.out.contains("same --backup-recipient"),
+        "{}",
+        doctor.out
+    );
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn play<T>(steps: &[(&str, u16, &str)], call: impl FnOnce(Archive) -> T) -> T {
 
 /// Runs a call. Each step has words of the expected request, and the response's status and body. A
 /// header may precede the body with `^`. The connection breaks at a `|`, or at once for status 0.
-fn play_with<T>(
+pub fn play_with<T>(
     variables: &[(&str, &str)],
     steps: &[(&str, u16, &str)],
     call: impl FnOnce(Archive) -> T,
@@ -67,7 +67,7 @@ fn play_with<T>(
     })
 }
 
-fn download(archive: &Archive) -> io::Result<String> {
+pub fn download(archive: &Archive) -> io::Result<String> {
     io::read_to_string(archive.read("file")?)
 }
 

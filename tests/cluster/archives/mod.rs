@@ -3,6 +3,7 @@
 mod bucket;
 mod commands;
 mod continuous;
+mod credentials;
 mod disaster;
 mod encrypted;
 mod faults;
@@ -11,3 +12,5 @@ mod pods;
 mod retention;
 mod site;
 mod targets;
+mod timeline;
+mod undo;

@@ -72,7 +72,7 @@ fn empty_pod_never_ignores_backups() {
     pod.kill();
     fs::remove_file(empty).unwrap();
     let said = refusal(Some(&old));
-    let latest = said.split_once("latest first, are ").unwrap().1.split(" (").next();
+    let latest = said.split_once("newest with --restore-from ").unwrap().1.split(", or").next();
     let pod = start(latest);
     has("new");
 

@@ -77,7 +77,9 @@ fn good_daily_backups_stay_unless_a_number_is_given() {
             path
         };
         let good = backup(0, 10);
-        let [too_old, earlier, daily] = [(9, 0), (6, 0), (6, 1)].map(|it| plant(it.0, it.1, &good));
+        let [too_old, earlier, daily] =
+            [(99, 0), (6, 0), (6, 1)].map(|it| plant(it.0, it.1, &good));
+        (10..15).for_each(|days_ago| drop(plant(days_ago, 0, &good)));
         plant(6, 2, &good[..100]);
         let recent: Vec<_> = (0..30).map(|ms| plant(1, ms, &good)).collect();
         cluster.servers[0].start();

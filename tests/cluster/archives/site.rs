@@ -66,7 +66,7 @@ impl Site {
         }
     }
 
-    fn start(&mut self) {
+    pub fn start(&mut self) {
         self.spawn();
         let are_ready = || (0..self.count).all(|n| is_ready(local(self.port + n)));
         wait_for("the servers", || are_ready().then_some(()));
@@ -151,9 +151,14 @@ impl Site {
 
     /// Replaces the cluster by a restored one with another target. Returns what was printed.
     pub fn restore(&mut self, how: &str) -> Vec<String> {
+        self.target += "+";
+        self.restore_in_place(how)
+    }
+
+    /// Does the same with the same target.
+    pub fn restore_in_place(&mut self, how: &str) -> Vec<String> {
         self.lose();
         let said = (1..=self.count).map(|id| output(self.restore_one(id, how))).collect();
-        self.target += "+";
         self.flags.clear();
         self.start();
         said

@@ -131,6 +131,10 @@ impl Bench {
             let (backup, data) = (path(&format!("{name}.backup")), path(name));
             server.fine(&["put", &format!("a/{name}"), "value", "--token", &token]);
             server.fine(&["snapshot", "save", &backup, "--token", &token]);
+            let automatic =
+                format!("copycat-{:032x}-20260101T000000.000Z-1.backup", name.as_bytes()[0]);
+            fs::create_dir(path(&format!("{name}.target"))).unwrap();
+            fs::copy(&backup, path(&format!("{name}.target/{automatic}"))).unwrap();
             let to = ["--data", &data, "--id", "1", "--bootstrap", "1=127.0.0.1:1"];
             assert!(
                 copycat(&[&["snapshot", "restore", &backup], &to[..]].concat()).status.success()

@@ -88,6 +88,8 @@ pub struct Cluster<D, C, X> {
     pub talkative: bool,
     /// The further time that each snapshot or compaction takes, for some servers.
     pub work_times: BTreeMap<ServerId, u64>,
+    /// The Unix time at the start, in milliseconds. A change is a step of all wall clocks.
+    pub epoch_ms: u64,
     initial: Configuration,
     hosts: BTreeMap<ServerId, Host<D, C>>,
     links: BTreeMap<(ServerId, ServerId), Link>,
@@ -104,6 +106,7 @@ impl<D: NodeDisk, C: Caller, X> Cluster<D, C, X> {
             rng: Rng::new(seed),
             talkative: false,
             work_times: BTreeMap::new(),
+            epoch_ms: 1_700_000_000_000,
             initial: bootstrap(nodes.iter().map(|node| node.id)),
             hosts: BTreeMap::new(),
             links: BTreeMap::new(),
@@ -206,7 +209,7 @@ impl<D: NodeDisk, C: Caller, X> Cluster<D, C, X> {
 
     /// Returns the clocks of the servers.
     pub fn now(&self) -> Now {
-        let wall = 1_700_000_000_000 + self.time / 1000;
+        let wall = self.epoch_ms + self.time / 1000;
         Now { monotonic: Duration::from_micros(self.time), wall }
     }
 

@@ -1,6 +1,6 @@
 // The state of the automatic backups.
 
-import { bytes, count, duration, visible } from "../../lib/format.js";
+import { bytes, count, duration, loss, visible } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { Badge, Facts, Panel } from "../../lib/parts.js";
 
@@ -13,7 +13,7 @@ export function Backups({ moment: { server, index } }) {
   const { unsaved_ms, behind } = server.backup;
   /** @type {{ server: number, error: string }[]} */
   const unshipped = server.backup.shipping_failures ?? [];
-  const atRisk = unsaved_ms ? `the last ${duration(unsaved_ms)} of changes` : "nothing";
+  const atRisk = loss(unsaved_ms);
   const risk = behind ? html`<${Badge} kind="bad">${atRisk}<//>` : atRisk;
   const kind = overdue ? "bad" : failure ? "warn" : last ? "ok" : "off";
   const age = last ? `${duration(last.age_ms)} ago` : "none yet";

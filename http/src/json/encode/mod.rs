@@ -450,7 +450,8 @@ mod tests {
         let Some(Said::Several(shown)) = said(&command) else { panic!("a batch is several") };
         let sent: Vec<_> = shown.iter().map(|c| serde_json::json!({ "command": c })).collect();
         let text = serde_json::to_vec(&sent).expect("JSON");
-        let read = crate::json::parse(&text, 32).expect("the same shapes");
+        let read = crate::json::parse(&text, crate::HttpConfig::default().json_bounds())
+            .expect("the same shapes");
         let (config, read_bytes) = (HttpConfig::default(), decode::READ_BYTES);
         let bounds = decode::Bounds { config: &config, session: true, read_bytes };
         assert_eq!(decode::batch(read, bounds).expect("within the limits"), command);

@@ -325,6 +325,11 @@ fn of_commands(name: &str, operation: &str) -> Option<Meaning> {
             "The key keeps its session and its TTL, which starts again. `ttl` replaces the TTL.",
             flag(),
         ),
+        ("atomic", _) => (
+            "Makes one transaction of an array of them, so that all their conditions must hold. \
+             They may only put and delete single keys. The response is an array of one result.",
+            flag(),
+        ),
         ("precheck", _) => (
             "For workers that compete for one job. Fails with 412, without a log entry, if this \
              server sees that the range to delete is empty, or that an `exists` condition at the \

@@ -162,7 +162,8 @@ impl Reading {
     }
 
     fn of_array(&self, body: &[u8], config: &HttpConfig) -> Result<Vec<Command>, Problem> {
-        let (shapes, mut puts): (Vec<_>, _) = (json::parse(body, config.json_depth)?, Vec::new());
+        let (shapes, mut puts): (Vec<_>, _) =
+            (json::parse(body, config.json_bounds())?, Vec::new());
         for (at, Object(shape)) in shapes.into_iter().enumerate() {
             let wrong = |why| Err(Problem::bad_request(&format!("[{at}]"), why));
             let mut put =

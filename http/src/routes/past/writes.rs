@@ -47,7 +47,7 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
     let params = Params::parse(parts.uri.query(), cluster::CHANGE)?;
     let (timeout, caller) = (params.timeout()?, Claims::parse(&params, &parts.headers)?.caller()?);
     let body = read_json(&app.config, &parts.headers, body).await?;
-    let Object::<shapes::UndoRequest>(request) = json::parse(&body, app.config.json_depth)?;
+    let Object::<shapes::UndoRequest>(request) = json::parse(&body, app.config.json_bounds())?;
     let (preview, mut undo) = (request.preview()?, request.checked()?);
     if let Scope::To { index, unchanged_since } = &mut undo.scope {
         unchanged_since.iter_mut().chain([index]).for_each(|it| *it = app.backend.index_of(*it));

@@ -1,15 +1,11 @@
-//! The choice among the automatic backups and pieces at a target.
-//!
-//! Every server of a restore must read the same files. So there is no fallback from a damaged one
-//! to an older one, and no guess between clusters: the newest may be an empty one that was started
-//! by mistake.
+//! A state among the automatic backups and pieces at a target, and the ways around its faults.
 
 use crate::cli::Failure;
 use crate::cli::age::Identities;
 use crate::cli::http::moment::Moment;
 use crate::cli::output::out;
 use copycat_server::backup::Files;
-use copycat_server::backup::archive::{Archive, Chain, Link, Location, Name, Route};
+use copycat_server::backup::archive::{Among, Archive, Chain, Choice, Link, Location, NoChoice};
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Returns a Unix time in milliseconds as `--at` takes it.
@@ -17,55 +13,53 @@ pub(in crate::cli) fn time_text(ms: u64) -> String {
     humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(ms)).to_string()
 }
 
-/// A backup at a target, and the pieces that lead from it to the chosen state.
+/// A chosen state, and its target.
 pub(super) struct Automatic {
     archive: Archive,
-    chain: Chain,
-    pub(super) route: Route,
+    pub(super) choice: Choice,
 }
 
-fn only_cluster(archive: &Archive) -> Result<u128, Failure> {
-    let (at, mut names) = (archive.location(), archive.list().map_err(Failure::new)?);
-    names.dedup_by_key(|it| it.cluster);
-    match names[..] {
-        [] => Err(Failure::new(format!("{at} is no .backup file, and has no automatic backup"))),
-        [one] => Ok(one.cluster),
-        _ => Err(Failure::new(format!(
-            "{at} has backups of {} clusters: name one file, the same for all servers; the newest \
-             good one of each, latest first: {}",
-            names.len(),
-            at.describe(&archive.newest_of_each().map_err(Failure::new)?)
-        ))),
-    }
+fn explain(archive: &Archive, among: Among, why: NoChoice) -> Failure {
+    let at = archive.location();
+    Failure::new(match (why, among) {
+        (NoChoice::Unlisted(e), _) => e.to_string(),
+        (NoChoice::NoBackup, Among::File(_)) => {
+            format!("{at} has no backup of this file's cluster")
+        }
+        (NoChoice::NoBackup, _) => format!("{at} is no .backup file, and has no automatic backup"),
+        (NoChoice::SeveralLines(count), _) => match archive.newest_of_each() {
+            Ok(newest) => format!(
+                "{at} has backups of {count} clusters, of which none continues another: name one \
+                 file, the same for all servers; the newest good one of each, latest first: {}",
+                at.describe(&newest)
+            ),
+            Err(e) => e.to_string(),
+        },
+        (NoChoice::OtherLine, _) => format!(
+            "{at} has the backups of another line of clusters; to take their keys anyway, use \
+             `copycat export --from-backup` and `copycat import`"
+        ),
+        (NoChoice::TooEarly(first), _) => {
+            let (index, time) = (first.index, time_text(first.time_ms));
+            format!("{at} has no state that old: its first is of {time}, index {index}")
+        }
+    })
 }
 
 impl Automatic {
     /// Chooses the last state up to a moment, or else that of the named file, or else the newest.
     pub(super) fn choose(
         location: &Location,
-        named: Option<Link>,
+        among: Among,
         at: Option<&Moment>,
         identities: &Identities,
     ) -> Result<Self, Failure> {
-        let (index, time_ms) = at.map_or(Ok((u64::MAX, u64::MAX)), Moment::bounds)?;
+        let until = at.map(Moment::until).transpose()?;
         let archive = location.open().map_err(Failure::new)?;
-        let cluster = named.map_or_else(|| only_cluster(&archive), |it| Ok(it.end().cluster))?;
-        let chain = archive.chain(cluster).map_err(Failure::new)?;
-        let first = *chain.backups.first().ok_or_else(|| {
-            Failure::new(format!("{location} has no backup that this piece could continue"))
-        })?;
-        let is_wanted =
-            |it: Name| (first.index..=index).contains(&it.index) && it.time_ms <= time_ms;
-        let to = named.filter(|_| at.is_none()).or_else(|| chain.newest(is_wanted));
-        let (to, route) = to.and_then(|to| Some((to, chain.route(to)?))).ok_or_else(|| {
-            let (index, time) = (first.index, time_text(first.time_ms));
-            Failure::new(format!(
-                "{location} has no state that old: its first is of {time}, index {index}"
-            ))
-        })?;
-        let chosen = Self { archive, chain, route };
-        let (files, reached) = (chosen.files(identities), chosen.route.last());
-        let missing = files.missing_after(reached.end().index);
+        let choice = archive.choose(among, until).map_err(|why| explain(&archive, among, why))?;
+        let chosen = Self { archive, choice };
+        let (to, reached) = (chosen.choice.file, chosen.choice.route.last());
+        let missing = chosen.files(identities).missing_after(reached.end().index);
         if reached.end().index < to.end().index {
             let missing = missing.unwrap_or_else(|| format!("{} is missing", location.of(to)));
             return Err(chosen.broken(&missing, reached));
@@ -76,11 +70,36 @@ impl Automatic {
                 "warning: {missing}; it may have a later state before that time"
             ));
         }
+        if chosen.choice.is_ambiguous {
+            out::note(
+                "warning: a clock has gone back, so later states are dated before that time too; \
+                 for one of those, give its index",
+            );
+        }
         Ok(chosen)
     }
 
     pub(super) fn files<'a>(&'a self, cipher: &'a Identities) -> Files<'a> {
-        Files { archive: &self.archive, chain: &self.chain, cipher }
+        Files { archive: &self.archive, chain: &self.choice.chain, cipher }
+    }
+
+    /// Returns whether its line has a later state.
+    pub(super) fn has_later(&self) -> bool {
+        let Choice { file, onward, timeline, .. } = &self.choice;
+        let tail = timeline.tails.get(&file.end().cluster);
+        onward.len() > 1
+            || tail.and_then(|it| it.newest(|end| end.index > file.end().index)).is_some()
+    }
+
+    /// Warns if the target has clusters whose tokens do not count for this state.
+    pub(super) fn warn_of_other_lines(&self) {
+        if self.choice.timeline.heads().len() > 1 {
+            out::note(format_args!(
+                "warning: {} also has clusters that do not continue this one; a token that only \
+                 they have revoked is valid",
+                self.archive.location()
+            ));
+        }
     }
 
     /// Returns the path or the URL of a file.
@@ -98,8 +117,12 @@ impl Automatic {
 
     /// Returns the advice for damage in its backup.
     pub(super) fn advice(&self) -> Option<String> {
-        let previous = self.chain.backups.iter().rfind(|&&it| it < self.route.base)?;
-        let last = self.chain.follow(*previous, self.route.last().end().index).last();
+        let Choice { chain, route, .. } = &self.choice;
+        let (previous, index) =
+            (chain.backups.iter().rfind(|&&it| it < route.base)?, route.last().end().index);
+        let pieces = self.archive.pieces(previous.cluster, previous.index..index + 1);
+        let chain = Chain { pieces: pieces.unwrap_or_default(), ..Chain::default() };
+        let last = chain.follow(*previous, index).last();
         let pieces = match last {
             Link::Piece(_) => format!(
                 "; without the damaged file, its pieces lead to {}",

@@ -12,11 +12,15 @@ use crate::cli::{Failure, input};
 use automatic::Automatic;
 use copycat_etcd::snapshot::{RECOGNISED, is_snapshot};
 use copycat_protocol::access::Hash;
-use copycat_server::backup::SavedKeys;
-use copycat_server::backup::archive::{Link, Location, Name};
+use copycat_server::backup::archive::{Among, Link, Location, Name};
+use copycat_server::backup::{Descent, SavedKeys};
+use copycat_text::escape;
 use std::fs::File;
 use std::io::{self, Cursor, ErrorKind, Read, Seek};
 use std::path::{Path, PathBuf};
+
+/// The maximum number of lost values that a warning names.
+const NAMED: usize = 50;
 
 /// The flag `--identity`.
 #[derive(clap::Args)]
@@ -93,7 +97,8 @@ impl Opened {
 
     /// Opens the backup with which a route begins.
     fn base(automatic: &Automatic, identities: &Identities) -> Result<Self, Failure> {
-        let (folder, base) = (automatic.files(identities).archive.location(), automatic.route.base);
+        let (folder, base) =
+            (automatic.files(identities).archive.location(), automatic.choice.route.base);
         let opened = Self::at(folder, &base.to_string(), identities);
         let gone = || Failure::new(format!("{} does not exist", folder.of(base)));
         opened.and_then(|it| it.ok_or_else(gone)).map_err(|it| advised(it, Some(automatic)))
@@ -113,6 +118,19 @@ fn advised(mut failure: Failure, automatic: Option<&Automatic>) -> Failure {
         failure.text += &format!("; {advice}");
     }
     failure
+}
+
+/// Names the keys with a prefix that a state lacks.
+pub(super) fn warn_of_lost_values(saved: &SavedKeys, prefix: &[u8]) {
+    let named =
+        saved.lost(prefix).take(NAMED).map(|key| escape::field(&String::from_utf8_lossy(key)));
+    if let count @ 1.. = saved.lost(prefix).count() {
+        out::note(format_args!(
+            "warning: the values of {count} keys were lost before they were saved, so this state \
+             lacks them: {}",
+            Vec::from_iter(named).join(", ")
+        ));
+    }
 }
 
 /// Returns the folder that a text names or is in, and the name of the file in the latter case.
@@ -174,7 +192,12 @@ impl Source {
                 None => folder = given.to_string_lossy().parse().map_err(Failure::new)?,
             }
         }
-        let automatic = match Automatic::choose(&folder, named, at, &identities) {
+        let automatic = match Automatic::choose(
+            &folder,
+            named.map_or(Among::All, Among::File),
+            at,
+            &identities,
+        ) {
             // The right to read a file does not include that to list its folder.
             Err(failure) if matches!(named, Some(Link::Backup(_))) && at.is_none() => {
                 let Some(backup) = single(&identities)? else { return Err(failure) };
@@ -183,9 +206,31 @@ impl Source {
             }
             automatic => automatic?,
         };
-        let (name, backup) =
-            (automatic.place(automatic.route.last()), Opened::base(&automatic, &identities)?);
-        Ok(Self { name, automatic: Some(automatic), ..plain(backup, identities) })
+        Self::of(automatic, identities)
+    }
+
+    /// Opens a state among some of the files at a target.
+    pub(super) fn at_target(
+        target: &Location,
+        among: Among,
+        at: &Moment,
+        identities: Identities,
+    ) -> Result<Self, Failure> {
+        Self::of(Automatic::choose(target, among, Some(at), &identities)?, identities)
+    }
+
+    fn of(automatic: Automatic, identities: Identities) -> Result<Self, Failure> {
+        let name = automatic.place(automatic.choice.route.last());
+        let (backup, scratch) = (Opened::base(&automatic, &identities)?, std::env::temp_dir());
+        Ok(Self { name, backup, automatic: Some(automatic), identities, scratch })
+    }
+
+    /// Returns the place in its line of a cluster that begins with this state and these tokens.
+    pub(super) fn descent(&self, tokens: Tokens) -> Descent {
+        match tokens {
+            Tokens::New(_) => Descent::Copy,
+            _ => self.state().map_or(Descent::Backup, |state| Descent::State(state.index)),
+        }
     }
 
     /// Puts temporary files on the file system of a data directory, which need not exist yet.
@@ -199,7 +244,7 @@ impl Source {
 
     /// Returns the chosen state, if it is that of an automatic backup or a piece.
     pub(super) fn state(&self) -> Option<Name> {
-        Some(self.automatic.as_ref()?.route.last().end())
+        Some(self.automatic.as_ref()?.choice.route.last().end())
     }
 
     /// Returns the file if it is a snapshot of etcd. That cannot be read from front to back, so a
@@ -230,7 +275,8 @@ impl Source {
         let mut saved =
             SavedKeys::load(&mut backup.counted(), file, self.scratch.clone()).map_err(failed)?;
         if let Some(automatic) = &self.automatic {
-            let followed = automatic.files(&self.identities).follow(&mut saved, &automatic.route);
+            let followed =
+                automatic.files(&self.identities).follow(&mut saved, &automatic.choice.route);
             followed.map_err(|(why, last)| automatic.broken(&why, last))?;
         }
         Ok(saved)
@@ -241,7 +287,9 @@ impl Source {
         let (mut rest, mut first) =
             (std::mem::replace(&mut self.backup.bytes, Box::new(io::empty())), Vec::new());
         let read = rest.by_ref().take(length).read_to_end(&mut first);
-        read.map_err(|e| Failure::new(format!("{}: the backup cannot be read: {e}", self.name)))?;
+        let failed =
+            |e| Failure::new(format!("{}: the backup cannot be read: {e}", self.backup.name));
+        read.map_err(|e| advised(failed(e), self.automatic.as_ref()))?;
         let passes = test(&first);
         self.backup.bytes = Box::new(Cursor::new(first).chain(rest));
         Ok(passes)
@@ -249,20 +297,26 @@ impl Source {
 
     /// Returns the chosen state with these tokens, unless that is its backup as it is.
     fn amended(&mut self, tokens: Tokens) -> Result<Option<SavedKeys>, Failure> {
-        let warn = &mut |why| {
-            out::note(format_args!("warning: {why}; a token that it revokes may be valid"));
-        };
-        let later = self.automatic.as_ref().filter(|_| matches!(tokens, Tokens::Newest));
-        let later = later.and_then(|it| {
-            let index = it.route.last().end().index;
-            it.files(&self.identities).later_tokens(index, &self.scratch, warn)
-        });
-        let has_pieces = self.automatic.as_ref().is_some_and(|it| !it.route.pieces.is_empty());
-        if !has_pieces && later.is_none() && !matches!(tokens, Tokens::New(_)) {
+        let for_tokens = self.automatic.as_ref().filter(|_| matches!(tokens, Tokens::Newest));
+        for_tokens.inspect(|automatic| automatic.warn_of_other_lines());
+        let has_later = for_tokens.is_some_and(Automatic::has_later);
+        let has_pieces =
+            self.automatic.as_ref().is_some_and(|it| !it.choice.route.pieces.is_empty());
+        if !has_pieces && !has_later && !matches!(tokens, Tokens::New(_)) {
             return Ok(None);
         }
         let mut saved = self.keys()?;
-        let differs = later.is_some_and(|later| saved.take_tokens(&later));
+        warn_of_lost_values(&saved, b"");
+        let warn = &mut |why| {
+            out::note(format_args!("warning: {why}; a token that it revokes may be valid"));
+        };
+        let differs = match self.automatic.as_ref().filter(|_| has_later) {
+            Some(it) => it
+                .files(&self.identities)
+                .update_tokens(&mut saved, &it.choice, warn)
+                .map_err(Failure::new)?,
+            None => false,
+        };
         match (tokens, &self.automatic) {
             (Tokens::New(hash), _) => saved.replace_tokens(hash),
             // Another server may be restored from a lone copy of the backup.
@@ -285,7 +339,15 @@ impl Source {
             let result = read(Box::new(self.backup.counted()));
             return result.map_err(|failure| advised(failure, self.automatic.as_ref()));
         };
-        let bytes = saved.into_backup().map_err(|e| Failure::new(format!("{}: {e}", self.name)))?;
-        read(Box::new(Counted::new(bytes, format!("reading {}", self.name), None)))
+        // The reader needs the memory that the encoded state takes until its last byte.
+        let spooled = saved.into_backup().and_then(|mut bytes| {
+            let mut file = tempfile::tempfile_in(&self.scratch)?;
+            io::copy(&mut bytes, &mut file)?;
+            file.rewind().map(|()| file)
+        });
+        let (name, scratch) = (&self.name, self.scratch.display());
+        let file = spooled
+            .map_err(|e| Failure::new(format!("{name}: cannot write it to {scratch}: {e}")))?;
+        read(Box::new(Counted::new(file, format!("reading {name}"), None)))
     }
 }

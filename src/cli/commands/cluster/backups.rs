@@ -26,14 +26,13 @@ pub(in crate::cli) fn summary(status: &BackupStatus) -> String {
         }
         None => "no good one is known".into(),
     });
-    parts.push(match (status.unsaved_ms, status.behind) {
-        (0, _) => "a loss of all servers would lose nothing".into(),
-        (ms, behind) => format!(
-            "{}a loss of all servers would lose the last {} of changes",
-            if behind { "BEHIND, " } else { "" },
-            age(ms.next_multiple_of(1000))
-        ),
-    });
+    let loss = match status.unsaved_ms {
+        None => "an unknown amount".into(),
+        Some(0) => "nothing".into(),
+        Some(ms) => format!("the last {} of changes", age(ms.next_multiple_of(1000))),
+    };
+    let behind = if status.behind { "BEHIND, " } else { "" };
+    parts.push(format!("{behind}a loss of all servers would lose {loss}"));
     parts.extend(status.running_on.map(|server| format!("server {server} is taking one")));
     parts.extend(status.failure.as_ref().map(|failure| {
         let (age, error) = (age(failure.age_ms), escape::field(&failure.error));

@@ -67,15 +67,23 @@ fn end(keys: u64, prefix: &[u8]) -> Value {
 pub(super) trait Items {
     fn next(&mut self) -> Result<Option<Value>, Failure>;
 
-    /// Returns, after the last key, whether the caller's rights may have hidden others.
-    fn is_partial(&self) -> bool {
-        false
-    }
+    /// Returns, after the last key, which others it may lack.
+    fn lacks(&self) -> Option<&'static str>;
 }
 
-impl<F: FnMut() -> Result<Option<Value>, Failure>> Items for F {
+/// The keys of a backup.
+pub(super) struct Saved<I> {
+    pub(super) items: I,
+    pub(super) has_lost_values: bool,
+}
+
+impl<I: Iterator<Item = Result<Value, Failure>>> Items for Saved<I> {
     fn next(&mut self) -> Result<Option<Value>, Failure> {
-        self()
+        self.items.next().transpose()
+    }
+
+    fn lacks(&self) -> Option<&'static str> {
+        self.has_lost_values.then_some("whose values are lost")
     }
 }
 
@@ -84,14 +92,14 @@ impl Items for Listing<'_> {
         Listing::next(self)
     }
 
-    fn is_partial(&self) -> bool {
-        self.is_partial
+    fn lacks(&self) -> Option<&'static str> {
+        self.is_partial.then_some("that your token may not read")
     }
 }
 
 pub(super) fn warn_if_partial(items: &impl Items) {
-    if items.is_partial() {
-        out::note("warning: this export lacks the keys that your token may not read");
+    if let Some(which) = items.lacks() {
+        out::note(format_args!("warning: this export lacks the keys {which}"));
     }
 }
 
@@ -153,7 +161,7 @@ impl Lines {
         bar.finish_and_clear();
         if let Some(last) = &mut self.held {
             last["end"] = end(self.keys, prefix);
-            if items.is_partial() {
+            if items.lacks().is_some() {
                 last["end"]["partial"] = true.into();
             }
         }
@@ -187,8 +195,9 @@ mod tests {
             fs::write(&part, text).expect("a file");
             let (mut file, done) = Lines::reopen(part.path()).expect("it opens");
             let last = done.last_key().unwrap_or_default();
-            let mut rest = ["a", "b", "c"].into_iter().filter(|key| key.as_bytes() > &last[..]);
-            let next = || Ok(rest.next().map(|key| json!({ "key": key })));
+            let rest = ["a", "b", "c"].into_iter().filter(|key| key.as_bytes() > &last[..]);
+            let next =
+                Saved { items: rest.map(|key| Ok(json!({ "key": key }))), has_lost_values: false };
             let counts = done.write(b"", next, &mut |it| file.write_all(it).map_err(Failure::new));
             assert_eq!(counts.expect("it is written"), (3, 0));
             fs::read_to_string(&part).expect("text")

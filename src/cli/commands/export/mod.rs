@@ -3,7 +3,7 @@
 mod formats;
 mod lines;
 
-use super::backup_source::{Identity, Source, time_text};
+use super::backup_source::{Identity, Source, time_text, warn_of_lost_values};
 use crate::cli::http::client::Client;
 use crate::cli::http::lease::PATIENCE;
 use crate::cli::http::listing::{self, Listing, Wanted};
@@ -87,7 +87,7 @@ struct State {
 }
 
 /// Returns the fields of a key that an export needs, as the HTTP API lists them.
-fn listed(item: Item) -> Value {
+pub(super) fn listed(item: Item) -> Value {
     let mut listed = listing::item(item.key, item.value);
     listed["content_type"] = item.content_type.into();
     listed["ttl_ms"] = (item.ttl_ms > 0).then_some(item.ttl_ms).into();
@@ -188,9 +188,10 @@ impl Export {
             out::note(format_args!("this is the state of {}", time_text(state.time_ms)));
         }
         let (prefix, lines) = (self.prefix.as_bytes(), Lines::default());
-        let mut items = saved.try_items(prefix);
+        warn_of_lost_values(&saved, prefix);
         let unread = |e| Failure::new(format!("{name}: {e}"));
-        let next = || Ok(items.next().transpose().map_err(unread)?.map(listed));
+        let items = saved.try_items(prefix).map(|item| item.map(listed).map_err(unread));
+        let next = lines::Saved { items, has_lost_values: saved.lost(prefix).next().is_some() };
         if let Some(kind) = self.format {
             return self.write_as(kind, index, next);
         }

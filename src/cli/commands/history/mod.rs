@@ -2,6 +2,7 @@
 
 mod compact;
 mod diff;
+mod from_backup;
 mod hint;
 mod restore;
 mod undo;

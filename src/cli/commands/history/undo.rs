@@ -1,7 +1,10 @@
 //! `copycat undo`
 
+use super::from_backup::FromBackup;
 use super::{PAGE, items, restore};
+use crate::cli::commands::backup_source::Identity;
 use crate::cli::commands::keys::key;
+use crate::cli::config::backups::location;
 use crate::cli::http::answer::{Answer, UNKNOWN};
 use crate::cli::http::client::Client;
 use crate::cli::http::lease::{ATTEMPT, PATIENCE};
@@ -15,6 +18,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{ArgGroup, Args};
 use copycat_protocol::store::history::UNDO_INDEXES;
+use copycat_server::backup::archive::Location;
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::time::Instant;
@@ -31,9 +35,11 @@ const COUNTS: [&str; 3] = ["restored", "deleted", "skipped"];
     after_help = "An undo is a new, atomic write, which can be undone in turn. If a key has \
     changed since INDEX, nothing is changed and the exit code is 4. --to overwrites all later \
     changes instead. Ephemeral and leased keys are neither revived nor deleted. With --key, \
-    --to takes any version that `copycat history KEY` lists.\
+    --to takes any version that `copycat history KEY` lists. With --from-backup, it takes any \
+    time that `copycat snapshot list` shows, and leaves keys with a TTL alone.\
     \n\nExamples:\n  copycat undo 1234\n  \
-    copycat undo --prefix config/ --to 10m --dry-run\n  copycat undo --key greeting --to 17"
+    copycat undo --prefix config/ --to 10m --dry-run\n  copycat undo --key greeting --to 17\n  \
+    copycat undo --prefix config/ --to 20h --from-backup s3://backups/kv"
 )]
 pub(in crate::cli) struct Undo {
     /// Index of the write to revert, as `copycat history` shows it; several are reverted as one
@@ -60,6 +66,19 @@ pub(in crate::cli) struct Undo {
     /// With --to, revert every key
     #[arg(long, conflicts_with_all = ["key", "prefix", "start", "end", "indexes"])]
     all: bool,
+    /// Take the state of --to from the automatic backups in this directory or s3://BUCKET/PREFIX
+    #[arg(long, value_name = "TARGET", value_parser = location, requires_all = ["prefix", "to"])]
+    #[arg(conflicts_with_all = ["key", "start", "end", "all", "indexes"])]
+    from_backup: Option<Location>,
+    #[command(flatten)]
+    identity: Identity,
+    /// With --from-backup, leave the keys with this prefix alone; repeat it for several
+    #[arg(long, value_name = "PREFIX", requires = "from_backup")]
+    exclude: Vec<OsString>,
+    /// With --from-backup, allow several writes if the changes exceed about 4 MiB; readers may then
+    /// see a mix
+    #[arg(long, requires = "from_backup")]
+    in_steps: bool,
     /// Only print the effect
     #[arg(long)]
     dry_run: bool,
@@ -95,7 +114,17 @@ fn send(client: &Client, body: &Value) -> Result<Answer, Failure> {
     client.insist(&call, ATTEMPT * 6, Instant::now() + PATIENCE)
 }
 
+/// Adds the way around a history that is too short to its failure.
+fn beyond_history(Failure { text, code }: Failure) -> Failure {
+    let way = "`copycat undo --prefix PREFIX --to TIME --from-backup TARGET` reaches further, if \
+               the cluster has automatic backups";
+    Failure::with_code(format!("{text}; {way}"), code)
+}
+
 fn effect(answer: Answer) -> Result<Value, Failure> {
+    if answer.code() == "changes_trimmed" {
+        return Err(beyond_history(answer.failure()));
+    }
     if answer.code() == "version_mismatch" {
         let problem = answer.problem();
         let (key, index) = (name(&problem), &problem["index"]);
@@ -155,9 +184,24 @@ impl Undo {
                 format!("give at most {UNDO_INDEXES} indexes, or use --to; nothing was sent");
             return Err(Failure::with_code(text, 2));
         }
+        if let (Some(backups), Some(prefix), Some(to)) = (&self.from_backup, &self.prefix, &self.to)
+        {
+            let undo = FromBackup {
+                prefix: prefix.as_encoded_bytes(),
+                excluded: self.exclude.iter().map(|it| it.as_encoded_bytes()).collect(),
+                unchanged_since: self.unchanged_since,
+                in_steps: self.in_steps,
+                is_dry: self.dry_run,
+                target: &self.target,
+            };
+            return undo.run(backups, to, self.identity.read()?).map_err(|e| self.failed(e));
+        }
+        if !self.identity.files.is_empty() {
+            return Err(Failure::with_code("--identity needs --from-backup", 2));
+        }
         let (client, mut body) = (self.target.client(), self.body());
         match (&self.to, &self.indexes[..]) {
-            (Some(to), _) => body["to"] = to.index(&client)?.into(),
+            (Some(to), _) => body["to"] = to.index_or(&client, beyond_history)?.into(),
             (None, &[index]) => body["index"] = index.into(),
             (None, indexes) => body["indexes"] = indexes.into(),
         }

@@ -50,8 +50,7 @@ impl Import {
     fn preview(&self, client: &Client, request: &Request) -> Result<(), Failure> {
         let report = request.compare(client)?;
         self.print_differences(&report)?;
-        let needs_steps =
-            || !request.fits_one_entry() && steps::split(&report.differences).len() > 1;
+        let needs_steps = || !request.fits_one_entry() && report.steps().len() > 1;
         if !self.in_steps && needs_steps() {
             let text = format!("the import would be refused: {}", steps::NEEDS_STEPS);
             return Err(Failure::new(text));
@@ -72,7 +71,7 @@ impl Import {
         for _ in 0..rounds {
             let earlier: u64 = steps.done.iter().map(|(_, keys)| keys).sum();
             let mut report = request.compare(steps.client)?;
-            let all = steps::split(&report.differences);
+            let all = report.steps();
             if all.len() > 1 {
                 steps.check_allowed()?;
             }

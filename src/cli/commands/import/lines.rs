@@ -76,7 +76,9 @@ pub(super) fn read(mut from: impl BufRead, skip: u64, sink: Sink<'_>) -> Result<
         return Err(Failure::new(r#"the list is incomplete: it lacks {"end":true}"#));
     }
     let extent = match is_partial {
-        true => Extent::Partial("it was exported with a token that may not read them all".into()),
+        true => Extent::Partial(
+            "it lacks those that its token may not read, or whose values were lost".into(),
+        ),
         false => extent(end, keys),
     };
     Ok(Summary { extent, ..summary })

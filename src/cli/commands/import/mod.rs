@@ -11,7 +11,7 @@ mod lines;
 mod record;
 mod request;
 mod source;
-mod steps;
+pub(super) mod steps;
 
 use super::keys::Fence;
 use crate::cli::http::answer::UNKNOWN;

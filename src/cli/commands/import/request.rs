@@ -1,6 +1,7 @@
 //! An import as requests to the server, which compares it with the keys.
 
 use super::BATCH_PATIENCE;
+use super::steps::{self, Change};
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client, Query, number};
 use crate::cli::http::lease::ATTEMPT;
@@ -57,6 +58,11 @@ impl Report {
 
     pub(super) fn changes(&self) -> u64 {
         self.created + self.changed + self.deleted
+    }
+
+    /// Returns the writes that its differences take.
+    pub(super) fn steps(&self) -> Vec<Vec<Change>> {
+        steps::split(self.differences.iter().map(|difference| Change::of(&difference.tree())))
     }
 
     /// Adds the report of the following keys. The earlier index holds for both.

@@ -1,14 +1,13 @@
-//! The differences of an import that cannot be one command, as transactions. Each changes only keys
-//! that still have the versions that the server has compared.
+//! Differences as transactions, for an import that cannot be one command, and for an undo from the
+//! backups. A step changes nothing unless all its keys still have the versions that were compared.
 
 use super::BATCH_PATIENCE;
-use super::request::Difference;
 use crate::cli::http::answer::UNKNOWN;
 use crate::cli::http::client::{Call, Client, Query};
 use crate::cli::http::lease::ATTEMPT;
 use crate::cli::{Failure, input};
 use copycat_http::HttpConfig;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::time::Instant;
 
 /// The number of keys in a transaction, whose condition has one part more.
@@ -17,14 +16,13 @@ const KEYS: usize = 100;
 const RESERVED: u64 = 128 * 1024;
 
 /// The change of one key, as JSON text.
-pub(super) struct Change {
+pub(in crate::cli) struct Change {
     condition: String,
     operation: String,
 }
 
 impl Change {
-    fn of(difference: &Difference) -> Self {
-        let difference = difference.tree();
+    pub(in crate::cli) fn of(difference: &Value) -> Self {
         let (from, to) = (&difference["from"], &difference["to"]);
         let mut key = json!({ "key": difference["key"] });
         if let Some(encoding) = difference.get("key_encoding") {
@@ -44,12 +42,17 @@ impl Change {
         }
         Self { condition, operation: json!({ "put": key }).to_string() }
     }
+
+    /// Lets it overwrite any version.
+    pub(in crate::cli) fn unconditional(self) -> Self {
+        Self { condition: String::new(), ..self }
+    }
 }
 
-/// Splits the differences into requests, each of which is one entry of the log.
-pub(super) fn split(differences: &[Difference]) -> Vec<Vec<Change>> {
+/// Splits the changes into requests, each of which is one entry of the log.
+pub(in crate::cli) fn split(changes: impl IntoIterator<Item = Change>) -> Vec<Vec<Change>> {
     let (mut steps, mut room) = (Vec::<Vec<Change>>::new(), 0);
-    for change in differences.iter().map(Change::of) {
+    for change in changes {
         let bytes = (change.condition.len() + change.operation.len()) as u64;
         match steps.last_mut() {
             Some(step) if bytes <= room && step.len() < HttpConfig::default().commands * KEYS => {
@@ -66,41 +69,43 @@ pub(super) fn split(differences: &[Difference]) -> Vec<Vec<Change>> {
 }
 
 /// The refusal of an import that takes several writes, unless the user has allowed that.
-pub(super) const NEEDS_STEPS: &str = "its changes are too large for one write; --in-steps makes \
-    several, between which readers see a mix of old and new keys";
+pub(in crate::cli) const NEEDS_STEPS: &str = "its changes are too large for one write; \
+    --in-steps makes several, between which readers see a mix of old and new keys";
 
 fn transaction(changes: &[Change]) -> String {
-    let all = Vec::from_iter(changes.iter().map(|change| change.condition.as_str())).join(",");
+    let conditions = changes.iter().map(|change| change.condition.as_str());
+    let all = Vec::from_iter(conditions.filter(|condition| !condition.is_empty())).join(",");
     let then = Vec::from_iter(changes.iter().map(|change| change.operation.as_str())).join(",");
     format!(r#"{{"command":{{"transaction":{{"if":{{"all":[{all}]}},"then":[{then}]}}}}}}"#)
 }
 
 /// The writer of steps.
-pub(super) struct Steps<'a> {
-    pub(super) client: &'a Client,
+pub(in crate::cli) struct Steps<'a> {
+    pub(in crate::cli) client: &'a Client,
     /// The parameters of the lock.
-    pub(super) fence: Query,
+    pub(in crate::cli) fence: Query,
     /// True if there may be several steps.
-    pub(super) are_allowed: bool,
+    pub(in crate::cli) are_allowed: bool,
     /// The index of each step, and the number of its keys.
-    pub(super) done: Vec<(u64, u64)>,
+    pub(in crate::cli) done: Vec<(u64, u64)>,
 }
 
 impl Steps<'_> {
     /// Fails unless there may be several steps.
-    pub(super) fn check_allowed(&self) -> Result<(), Failure> {
+    pub(in crate::cli) fn check_allowed(&self) -> Result<(), Failure> {
         match self.are_allowed {
             true => Ok(()),
-            false => Err(Failure::new(format!("nothing was imported: {NEEDS_STEPS}"))),
+            false => Err(Failure::new(format!("nothing was written: {NEEDS_STEPS}"))),
         }
     }
 
     /// Writes one entry, or several if the servers' limits are lower than usual. Returns false if
-    /// it has left out keys, because one of them has changed.
-    pub(super) fn send(&mut self, changes: &[Change]) -> Result<bool, Failure> {
+    /// one has done nothing, because a key has changed.
+    pub(in crate::cli) fn send(&mut self, changes: &[Change]) -> Result<bool, Failure> {
         let commands = Vec::from_iter(changes.chunks(KEYS).map(transaction)).join(",");
         let body = Some(format!("[{commands}]").into());
-        let call = Call { query: self.fence.clone(), body, ..Call::new("POST", "/v1/commands") };
+        let query = self.fence.iter().cloned().chain([("atomic", Vec::new())]).collect();
+        let call = Call { query, body, ..Call::new("POST", "/v1/commands") };
         let call = self.client.with_key(call)?;
         let answer = self.client.insist(&call, ATTEMPT * 6, Instant::now() + BATCH_PATIENCE)?;
         if answer.status == 413 && changes.len() > 1 {
@@ -114,10 +119,8 @@ impl Steps<'_> {
         }
         let index = results[0]["index"].as_u64();
         let index = index.ok_or_else(|| Failure::with_code("the answer has no index", UNKNOWN))?;
-        let has_succeeded = |at: usize| results[at]["output"]["transaction"]["succeeded"] == true;
-        let parts = changes.chunks(KEYS).enumerate().filter(|(at, _)| has_succeeded(*at));
-        let keys: usize = parts.map(|(_, part)| part.len()).sum();
-        self.done.extend((keys > 0).then_some((index, keys as u64)));
-        Ok(keys == changes.len())
+        let has_succeeded = results[0]["output"]["transaction"]["succeeded"] == true;
+        self.done.extend(has_succeeded.then_some((index, changes.len() as u64)));
+        Ok(has_succeeded)
     }
 }

@@ -1,5 +1,6 @@
 //! `copycat snapshot`
 
+mod list;
 mod restore;
 
 pub(in crate::cli) use restore::{note_clock, valid_tokens};
@@ -13,6 +14,7 @@ use crate::cli::output::{counted::Counted, destination, out};
 use crate::cli::{Failure, Format, Target};
 use clap::{Args, Subcommand};
 use copycat_server::backup::{BackupError, Contents, Header, Reader};
+use list::List;
 use restore::Restore;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
@@ -32,6 +34,8 @@ enum Command {
     Take(Take),
     /// Takes a snapshot at the endpoint and saves it to a file, complete and verified
     Save(Save),
+    /// Shows the times that the automatic backups can restore, without a cluster
+    List(List),
     /// Checks that a backup or a snapshot of etcd is complete and undamaged, without a cluster
     Verify(Verify),
     /// Makes the data directory for one server of a new cluster from a backup or a snapshot of etcd
@@ -43,6 +47,7 @@ impl Snapshot {
         match self.command {
             Command::Take(c) => c.run(),
             Command::Save(c) => c.run(),
+            Command::List(c) => c.run(),
             Command::Verify(c) => c.run(),
             Command::Restore(c) => c.run(),
         }

@@ -65,11 +65,11 @@ pub(super) struct Restore {
     output: Format,
 }
 
-/// Returns the settings with which a server would start from this file.
-fn settings_of(file: &Path) -> Result<Vec<Setting>, Failure> {
-    let mut flag = std::ffi::OsString::from("--config=");
-    flag.push(file);
-    Ok(config::complete(config::command(), vec!["copycat".into(), "server".into(), flag])?.settings)
+/// Returns the settings with which a server would start from this file, or else from the usual one.
+pub(super) fn settings_of(file: Option<&Path>) -> Result<Vec<Setting>, Failure> {
+    let mut line = vec!["copycat".into(), "server".into()];
+    line.extend(file.into_iter().flat_map(|file| ["--config".into(), file.as_os_str().into()]));
+    Ok(config::complete(config::command(), line)?.settings)
 }
 
 impl Restore {
@@ -131,7 +131,12 @@ impl Restore {
     }
 
     pub(super) fn run(self) -> Result<(), Failure> {
-        let settings = self.config.as_deref().map(settings_of).transpose()?.unwrap_or_default();
+        let settings = self
+            .config
+            .as_deref()
+            .map(|file| settings_of(Some(file)))
+            .transpose()?
+            .unwrap_or_default();
         let joins = settings.iter().any(|it| it.key == "join" && it.value.is_some());
         if joins && self.bootstrap.is_none() {
             return self.leave_to_join(&settings);
@@ -158,7 +163,8 @@ impl Restore {
             Some(file) => from_etcd::restore(from_etcd::convert(&source.name, file, room)?, &job)?,
             None => {
                 self.room.require_unused()?;
-                source.read(tokens, |bytes| Ok(job.stream(bytes)?))?
+                let descent = source.descent(tokens);
+                source.read(tokens, |bytes| Ok(job.stream(bytes, descent)?))?
             }
         };
         note_clock(&restored);

@@ -95,23 +95,28 @@ impl Chain {
         }
     }
 
+    /// Returns the backups from which the way to a file may begin, the better one first. A later
+    /// backup of a lower index may be of servers that have started on an old copy.
+    pub(super) fn bases(&self, to: Link) -> impl Iterator<Item = Name> + use<> {
+        let bases = match to {
+            Link::Backup(base) => [Some(base), None],
+            Link::Piece(Piece { end, .. }) => {
+                let mut before = self.backups.iter().copied().filter(|it| it.index <= end.index);
+                [before.clone().rfind(|it| it.time_ms <= end.time_ms), before.next_back()]
+            }
+        };
+        bases.into_iter().flatten()
+    }
+
     /// Returns the way to a file from the last backup before it. A gap ends it early.
     #[must_use]
     pub fn route(&self, to: Link) -> Option<Route> {
-        let Name { index, time_ms, .. } = match to {
-            Link::Backup(base) => return Some(Route { base, pieces: Vec::new() }),
-            Link::Piece(piece) => piece.end,
-        };
-        let from =
-            |is_fit: &dyn Fn(&Name) -> bool| {
-                Some(self.follow(
-                    *self.backups.iter().rfind(|it| it.index <= index && is_fit(it))?,
-                    index,
-                ))
-            };
-        // A later backup of a lower index may be of servers that have started on an old copy.
-        let earlier = from(&|it| it.time_ms <= time_ms).filter(|it| it.last().end().index == index);
-        earlier.or_else(|| from(&|_| true))
+        let index = to.end().index;
+        let mut routes = Vec::from_iter(self.bases(to).map(|base| self.follow(base, index)));
+        match routes.iter().position(|route| route.last().end().index == index) {
+            Some(whole) => Some(routes.swap_remove(whole)),
+            None => routes.pop(),
+        }
     }
 
     /// Returns the first piece beyond an index, if none applies to it.

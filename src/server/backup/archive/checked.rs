@@ -1,6 +1,7 @@
 //! Writes that are verified by a checksum of the stored bytes, since those may be encrypted.
 
-use super::Archive;
+use super::name::encryption_mark;
+use super::{Archive, Overview};
 use std::cell::Cell;
 use std::fmt::Debug;
 use std::io::{self, Read};
@@ -39,18 +40,49 @@ pub(super) fn checksum(from: impl Read) -> io::Result<u32> {
     Ok(sum.get())
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the target is encrypted, so nothing is written there in clear text: give this server \
+     --backup-recipient, or another target"
+)]
+struct Leak;
+
+/// Returns whether an error is the refusal to write clear text to an encrypted target.
+#[must_use]
+pub fn is_leak(error: &io::Error) -> bool {
+    matches!(error.get_ref(), Some(cause) if cause.is::<Leak>())
+}
+
 impl Archive {
-    /// Fails if it would write clear text beside encrypted backups, as a server does whose flag was
-    /// forgotten. A target that refuses to be listed still takes backups.
-    pub fn require_no_leak(&self) -> io::Result<()> {
-        match self.cipher.is_none().then(|| self.listing()) {
-            Some(Ok(all)) if all.values().any(|it| it.checksum.is_some()) => {}
-            Some(Err(e)) if super::is_outage(&e) => return Err(e),
-            _ => return Ok(()),
+    /// Marks the target as encrypted, if this member encrypts. Otherwise it fails at such a target,
+    /// since its flag was probably forgotten.
+    pub(super) fn agree_on_encryption(
+        &self,
+        overview: &Overview,
+        cluster: u128,
+        now_ms: u64,
+    ) -> io::Result<()> {
+        match (&self.cipher, overview.is_encrypted) {
+            (None, true) => Err(io::Error::new(io::ErrorKind::InvalidInput, Leak)),
+            // A target that refuses this takes no pieces either, and their failure is reported.
+            (Some(_), false) => self.write_empty(&encryption_mark(cluster, now_ms)).or(Ok(())),
+            _ => Ok(()),
         }
-        let why = "it has encrypted backups, so nothing is written there in clear text: give this \
-                   server --backup-recipient, or another target";
-        Err(super::at(&self.location, &io::Error::new(io::ErrorKind::InvalidInput, why)))
+    }
+
+    /// Fails if it would write clear text beside encrypted files. A target that refuses to be
+    /// listed still takes backups.
+    pub fn require_no_leak(&self) -> io::Result<()> {
+        match self.cipher.is_none().then(|| self.overview()) {
+            Some(Ok(overview)) => self.agree_on_encryption(&overview, 0, 0),
+            Some(Err(e)) if super::is_outage(&e) => Err(e),
+            _ => Ok(()),
+        }
+    }
+
+    /// Stores a file whose name says it all.
+    pub(super) fn write_empty(&self, file: &str) -> io::Result<()> {
+        self.write_checked(file, &mut io::empty(), &|_| Ok(())).map(drop)
     }
 
     /// Stores a file, encrypted if all are, and keeps it only if it reads back the same and

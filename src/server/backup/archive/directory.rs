@@ -1,6 +1,6 @@
 //! Backups in a directory. A file gets its name only after it is flushed and verified.
 
-use super::medium::{Files, Medium, Stamp, Verify};
+use super::medium::{Files, Medium, Stamp, Verify, Window};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufWriter, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
@@ -71,14 +71,14 @@ impl Medium for Directory {
         Ok(Box::new(File::open(self.0.join(file))?))
     }
 
-    fn list(&self, stem: &str, after: &str) -> io::Result<Files> {
+    fn list(&self, window: Window<'_>) -> io::Result<Files> {
         let entries = match fs::read_dir(&self.0) {
             Err(e) if e.kind() == ErrorKind::NotFound => return Ok(Files::new()),
             entries => entries?,
         };
         let name = |entry: fs::DirEntry| {
             let name = entry.file_name().into_string().ok();
-            let name = name.filter(|it| it.starts_with(stem) && **it > *after)?;
+            let name = name.filter(|it| window.has(it))?;
             let file = entry.path().metadata().ok().filter(fs::Metadata::is_file)?;
             let version = format!("{}.{}", file.ctime(), file.ctime_nsec());
             Some((name, Stamp { bytes: file.len(), version }))
@@ -91,7 +91,7 @@ impl Medium for Directory {
     }
 
     fn sweep(&self, stem: &str, is_stale: &dyn Fn(&str) -> bool) -> io::Result<()> {
-        let all = self.list(stem, "")?.into_keys();
+        let all = self.list(Window::of(stem))?.into_keys();
         let mut stale = all.filter(|file| file.strip_suffix(PARTIAL).is_some_and(is_stale));
         stale.try_for_each(|file| match self.delete(&file) {
             Err(e) if e.kind() == ErrorKind::NotFound => Ok(()),

@@ -1,7 +1,7 @@
 //! The syntax of a backup target.
 
 use super::chain::Link;
-use super::pieces::Newest;
+use super::clusters::Newest;
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;

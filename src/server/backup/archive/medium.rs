@@ -18,6 +18,28 @@ pub(super) fn is_outage(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::Other | ErrorKind::TimedOut | ErrorKind::OutOfMemory)
 }
 
+/// The names that begin with `stem`, and sort between two others.
+#[derive(Clone, Copy)]
+pub(super) struct Window<'a> {
+    pub(super) stem: &'a str,
+    pub(super) after: &'a str,
+    pub(super) before: Option<&'a str>,
+}
+
+impl<'a> Window<'a> {
+    pub(super) fn of(stem: &'a str) -> Self {
+        Self { stem, after: "", before: None }
+    }
+
+    pub(super) fn ends_at(&self, name: &str) -> bool {
+        self.before.is_some_and(|before| name >= before)
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        name.starts_with(self.stem) && name > self.after && !self.ends_at(name)
+    }
+}
+
 /// A check of the stored bytes.
 pub(super) type Verify<'a> = &'a dyn Fn(&mut dyn Read) -> io::Result<()>;
 
@@ -34,11 +56,15 @@ pub(super) trait Medium: Send + Sync {
 
     fn read(&self, file: &str) -> io::Result<Box<dyn Read>>;
 
-    /// Returns the files whose names begin with `stem`, and sort after `after`.
-    fn list(&self, stem: &str, after: &str) -> io::Result<Files>;
+    fn list(&self, window: Window<'_>) -> io::Result<Files>;
 
     fn delete(&self, file: &str) -> io::Result<()>;
 
     /// Deletes the unfinished writes of those files with a stem that are stale.
     fn sweep(&self, stem: &str, is_stale: &dyn Fn(&str) -> bool) -> io::Result<()>;
+
+    /// Returns whether the files that it has written would stay after their deletion.
+    fn keeps_deleted_files(&self) -> bool {
+        false
+    }
 }

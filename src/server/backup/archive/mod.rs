@@ -2,30 +2,43 @@
 
 mod chain;
 mod checked;
+mod choice;
+mod clusters;
 mod directory;
 mod location;
 mod medium;
+#[cfg(test)]
+mod memory;
 mod name;
 mod pieces;
 mod retention;
 #[cfg(feature = "remote-backups")]
 mod s3;
+mod spans;
+mod survey;
 #[cfg(test)]
 mod tests;
+mod timeline;
 mod verdicts;
 
 pub use chain::{Chain, Link, Route};
-pub use checked::{Cipher, is_encrypted};
+pub use checked::{Cipher, is_encrypted, is_leak};
+pub use choice::{Among, Choice, NoChoice, Until};
+pub use clusters::Newest;
 pub use location::Location;
-pub use name::{Name, Piece};
-pub use pieces::Newest;
+#[cfg(test)]
+pub(crate) use memory::MemoryTarget;
+pub use name::{Name, Piece, Restoration, Source};
 pub use retention::Retention;
+pub use spans::{Span, spans};
+pub use survey::{Health, Survey};
+pub use timeline::Timeline;
 pub use verdicts::Verdicts;
 
 use super::BackupError;
 use super::reader::{Header, Reader};
-use medium::{Medium, Stamp, is_outage};
-use name::STEM;
+use medium::{Medium, Stamp, Window, is_outage};
+use name::{ENCRYPTED, STEM};
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, ErrorKind, Read};
 use std::sync::Arc;
@@ -51,6 +64,14 @@ struct Listed {
     stamp: Stamp,
     /// The checksum of its bytes, which is known if they are encrypted.
     checksum: Option<u32>,
+}
+
+/// All files but the pieces.
+struct Overview {
+    backups: BTreeMap<Name, Listed>,
+    restorations: BTreeMap<u128, Restoration>,
+    /// True if a member encrypts what it writes here, or has done so.
+    is_encrypted: bool,
 }
 
 /// A reader that calls a function with the number of bytes of each read.
@@ -135,7 +156,7 @@ pub fn is_full(error: &io::Error) -> bool {
 pub enum Early {
     /// This backup.
     Backup(Name),
-    /// The pieces between two backups, or those after the last.
+    /// The pieces between two backups.
     Pieces,
 }
 
@@ -188,10 +209,9 @@ impl Archive {
         let file = name.to_string();
         // The name of an upload is fixed before its checksum is known, and nothing may follow the
         // bytes that `age` reads. So an empty file has the checksum in its name.
-        let note =
-            |sum| self.write_checked(&name.with_checksum(sum), &mut io::empty(), &|_| Ok(()));
+        let note = |sum| self.write_empty(&name.with_checksum(sum));
         let saved = match self.cipher {
-            Some(_) => self.write_checked(&file, from, &|sum| note(sum).map(drop)),
+            Some(_) => self.write_checked(&file, from, &note),
             None => self.medium.write(&file, from, self.at_most, &|stored| verify(name, stored)),
         };
         saved.map_err(|e| {
@@ -298,7 +318,7 @@ impl Archive {
         keep: Retention,
         progress: Progress<'_>,
     ) -> io::Result<Option<Early>> {
-        let Some((last, bytes)) = self.last_good(cluster, progress)? else { return Ok(None) };
+        let Some((last, _)) = self.last_good(cluster, progress)? else { return Ok(None) };
         if self.retain(last, keep, progress)? > 0 {
             return Ok(None);
         }
@@ -312,21 +332,20 @@ impl Archive {
             Some(&oldest) => {
                 self.delete(oldest, &all[&oldest]).map(|()| Some(Early::Backup(oldest)))
             }
-            None => Ok((self.give_up_new_pieces((last, bytes))? > 0).then_some(Early::Pieces)),
+            None => Ok(None),
         }
     }
 
-    /// Deletes the least valuable of the cluster's files, but never its last good backup. Returns
-    /// what went, and its size in bytes.
+    /// Deletes the least valuable of the cluster's files, but never its last good backup or the
+    /// pieces after it. Returns what went, and its size in bytes.
     pub fn give_up_one(&self, cluster: u128) -> io::Result<Option<(Early, u64)>> {
-        let Some((last, bytes)) = self.last_good(cluster, &|_| ())? else { return Ok(None) };
+        let Some((last, _)) = self.last_good(cluster, &|_| ())? else { return Ok(None) };
         if let freed @ 1.. = self.give_up_old_pieces(last)? {
             return Ok(Some((Early::Pieces, freed)));
         }
         let all = self.listing()?;
         let Some(name) = retention::least_valuable(all.keys().copied(), last) else {
-            let freed = self.give_up_new_pieces((last, bytes))?;
-            return Ok((freed > 0).then_some((Early::Pieces, freed)));
+            return Ok(None);
         };
         match self.delete(name, &all[&name]) {
             // Another member has deleted it.
@@ -348,7 +367,15 @@ impl Archive {
     }
 
     fn listing(&self) -> io::Result<BTreeMap<Name, Listed>> {
-        let files = self.medium.list(STEM, "").map_err(|e| at(&self.location, &e))?;
+        Ok(self.overview()?.backups)
+    }
+
+    fn overview(&self) -> io::Result<Overview> {
+        let files = self.medium.list(Window::of(STEM)).map_err(|e| at(&self.location, &e))?;
+        // Of several members' records of one restore, the first counts.
+        let restorations = files.keys().rev().filter_map(|file| Restoration::parse(file));
+        let restorations = restorations.map(|restored| (restored.cluster, restored)).collect();
+        let is_marked = files.keys().any(|file| file.ends_with(ENCRYPTED));
         let sums = BTreeMap::from_iter(files.keys().filter_map(|it| Name::parse_with_checksum(it)));
         let all = BTreeMap::from_iter(files.into_iter().filter_map(|(file, mut stamp)| {
             let name = Name::parse(&file)?;
@@ -358,7 +385,12 @@ impl Archive {
             Some((name, Listed { stamp, checksum }))
         }));
         self.verdicts.retain(|name| all.contains_key(name));
-        Ok(all)
+        Ok(Overview { backups: all, restorations, is_encrypted: is_marked || !sums.is_empty() })
+    }
+
+    /// Returns whether the files that it has written would stay after their deletion.
+    pub fn keeps_deleted_files(&self) -> bool {
+        self.medium.keeps_deleted_files()
     }
 
     /// Opens a file of any name.

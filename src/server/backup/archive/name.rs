@@ -1,10 +1,13 @@
-//! The names of automatic backups, and of the pieces that follow them.
+//! The names of automatic backups, of the pieces that follow them, and of the empty files beside
+//! them.
 
 use std::fmt;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// The beginning of every name of a backup.
 pub(super) const STEM: &str = "copycat-";
+/// The end of the name of the file that marks a target as encrypted.
+pub(super) const ENCRYPTED: &str = ".encrypted";
 /// The end of the year 9999, beyond which no time can be formatted.
 const LAST_MS: u64 = 253_402_300_799_999;
 
@@ -40,6 +43,10 @@ fn time_ms(written: &str) -> Option<u64> {
     }
     let time = humantime::parse_rfc3339(&time).ok()?.duration_since(UNIX_EPOCH).ok()?;
     time.as_millis().try_into().ok()
+}
+
+pub(super) fn encryption_mark(cluster: u128, time_ms: u64) -> String {
+    format!("{STEM}{cluster:032x}-{}{ENCRYPTED}", written(time_ms))
 }
 
 impl Name {
@@ -109,5 +116,74 @@ impl Piece {
         let end = Name { cluster, index: index.parse().ok()?, time_ms: time_ms(time)? };
         let piece = Self { end, after: after.parse().ok()?, server: server.parse().ok()? };
         (piece.after < end.index && piece.to_string() == file).then_some(piece)
+    }
+}
+
+/// The state from which a cluster was restored, written as `CLUSTER-INDEX`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Source {
+    /// The id of the cluster that had it.
+    pub cluster: u128,
+    /// Its index.
+    pub index: u64,
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:032x}-{}", self.cluster, self.index)
+    }
+}
+
+impl Source {
+    /// Reverses its `Display`.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (cluster, index) = text.split_once('-')?;
+        Some(Self { cluster: u128::from_str_radix(cluster, 16).ok()?, index: index.parse().ok()? })
+    }
+}
+
+/// The name `copycat-CLUSTER-TIME-from-CLUSTER-INDEX[-after-CLUSTER-INDEX-TIME].restore`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Restoration {
+    /// The id of the restored cluster.
+    pub cluster: u128,
+    /// The time of its first backup here, in milliseconds since the Unix epoch.
+    pub time_ms: u64,
+    /// The state with which it began.
+    pub source: Source,
+    /// The newest state of the source's line at that time.
+    pub predecessor: Option<Name>,
+}
+
+impl fmt::Display for Restoration {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{STEM}{:032x}-{}-from-{}", self.cluster, written(self.time_ms), self.source)?;
+        if let Some(Name { cluster, index, time_ms }) = self.predecessor {
+            write!(f, "-after-{}-{}", Source { cluster, index }, written(time_ms))?;
+        }
+        f.write_str(".restore")
+    }
+}
+
+impl Restoration {
+    /// Parses a file name, if it is exactly as this type writes it.
+    #[must_use]
+    pub fn parse(file: &str) -> Option<Self> {
+        let (own, rest) =
+            file.strip_prefix(STEM)?.strip_suffix(".restore")?.split_once("-from-")?;
+        let (cluster, time) = own.split_once('-')?;
+        let (source, after) = rest.split_once("-after-").unwrap_or((rest, ""));
+        let predecessor = after.rsplit_once('-').and_then(|(state, time)| {
+            let Source { cluster, index } = Source::parse(state)?;
+            Some(Name { cluster, index, time_ms: time_ms(time)? })
+        });
+        let restored = Self {
+            cluster: u128::from_str_radix(cluster, 16).ok()?,
+            time_ms: time_ms(time)?,
+            source: Source::parse(source)?,
+            predecessor,
+        };
+        (restored.to_string() == file).then_some(restored)
     }
 }

@@ -10,7 +10,8 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 pub struct Retention {
     /// The number of the newest ones.
     pub newest: usize,
-    /// The number of days before today, in UTC, whose last backup stays too.
+    /// The number of earlier days in UTC whose last backup stays too. Days without one do not
+    /// count, so a wrong date empties nothing.
     pub days: u64,
 }
 
@@ -26,15 +27,13 @@ impl Retention {
     ) -> Result<Vec<Name>, E> {
         names.retain(|&name| made.supersedes(name));
         names.sort_unstable();
-        let Some(&previous) = names.last().filter(|_| names.len() >= self.newest) else {
+        if names.len() < self.newest {
             return Ok(Vec::new());
-        };
+        }
         let day = |name: Name| name.time_ms / DAY_MS;
-        // One member whose clock is far ahead must not make all days look old.
-        let first_day = day(made).min(day(previous) + 1).saturating_sub(self.days);
         let (mut kept, mut days, mut obsolete) = (1, BTreeSet::from([day(made)]), Vec::new());
         for name in names.into_iter().rev() {
-            let is_daily = self.days > 0 && day(name) >= first_day && !days.contains(&day(name));
+            let is_daily = days.len() as u64 <= self.days && !days.contains(&day(name));
             if kept >= self.newest && !is_daily {
                 obsolete.push(name);
             } else if is_good(name)? {

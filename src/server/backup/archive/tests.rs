@@ -23,7 +23,7 @@ impl Medium for Failing {
         Ok(Box::new(Self(self.0)))
     }
 
-    fn list(&self, _: &str, _: &str) -> io::Result<Files> {
+    fn list(&self, _: Window<'_>) -> io::Result<Files> {
         let stamp = Stamp { bytes: 1, version: String::new() };
         Ok([1, 2, 3].map(|index| (name(index).to_string(), stamp.clone())).into())
     }

@@ -1,106 +1,107 @@
-//! The tasks that connect a member's shipper to its clock, its state and its target. As with a
-//! backup, only they hold parts of the server, and a thread that hangs at the target holds none.
+//! The tasks that connect a member's shipper to its clock, its state and its target. One writes the
+//! pieces, and another surveys the chain, which can take long. As with a backup, only they hold
+//! parts of the server, and a thread that hangs at the target holds none.
 
-use super::shipper::{Look, Shipper};
-use super::unsaved::Unsaved;
+use super::shipper::{Expected, Shipper};
+use super::watched::TICK;
 use crate::backup::Draft;
-use crate::backup::archive::{Archive, Link, Name, Piece};
+use crate::backup::archive::{Archive, Link, Name, Piece, Survey, is_full, is_leak};
 use crate::backups::job::{Target, now};
 use crate::backups::sharing::Use;
 use crate::clock;
-use crate::engine::machine::{Ask, Executor};
+use crate::engine::machine::Ask;
 use crate::engine::{Consistency, Index};
-use crate::inbox::{Event, Inspector};
-use crate::port::{Port, Read};
-use crate::store::{Store, shipping};
-use async_channel::Sender;
+use crate::port::Read;
+use async_channel::{Receiver, Sender};
 use copycat_runtime as runtime;
 use futures_lite::future::or;
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The interval between two samples, and between two steps.
-const TICK: Duration = Duration::from_millis(250);
 /// The time without progress after which a piece or a listing fails. It exceeds the retries of an
 /// S3 request.
 const STALL: Duration = Duration::from_secs(60);
+/// The same for reading all pieces since a backup.
+const VERIFICATION: Duration = Duration::from_secs(3600);
+/// The longest time for which a server that stops waits to learn that its last entries count.
+const LAST_COMMIT: Duration = Duration::from_millis(300);
 /// The maximum number of characters in an error.
 const ERROR_LENGTH: usize = 500;
 
-/// Reads the state, as soon as it is at rest.
-async fn read<T: Send + 'static>(
-    port: &Port,
-    take: impl FnOnce(&Executor<Store>) -> Option<T> + Send + Sync + 'static,
-) -> Option<T> {
-    let event = |reply: Sender<Option<T>>| {
-        Event::InspectState(Inspector(Box::new(move |engine| {
-            drop(reply.try_send(engine.executor::<Store>().and_then(take)));
-        })))
-    };
-    port.hear(STALL, event).await.ok()?
-}
-
-/// A member's unsaved changes, shared by its tasks.
-#[derive(Clone)]
-pub(in crate::backups) struct Watched(Arc<Mutex<Unsaved>>);
-
-impl Watched {
-    pub(in crate::backups) fn new() -> Self {
-        Self(Arc::default())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Unsaved> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns the age in milliseconds of the first change after an index, or 0.
-    pub(in crate::backups) fn age_ms(&self, after: Index) -> u64 {
-        self.lock().age(now(), after).map_or(0, i64::unsigned_abs)
-    }
-
-    /// Samples the changes of a member's state for good.
-    pub(in crate::backups) async fn watch(self, port: Arc<Port>) {
-        loop {
-            if let Some(changed) = read(&port, |state| Some(shipping::changed(state))).await {
-                let saved = port.monitor().reports().values().filter_map(|it| it.shipped).max();
-                self.lock().note(now(), changed, saved.unwrap_or(0));
-            }
-            runtime::sleep(TICK).await;
-        }
-    }
+/// The shipper, and what the tasks know beside it.
+struct State {
+    shipper: Shipper,
+    /// The open target, and the time at which its settings were read.
+    archive: Option<(Arc<Archive>, i64)>,
+    survey_error: Option<String>,
+    piece_error: Option<String>,
+    /// The number of members that said that they encrypt.
+    encrypting: usize,
 }
 
 struct Shipping {
     target: Arc<Target>,
     cluster: u128,
-    unsaved: Watched,
-    shipper: Shipper,
-    /// The open target, and the time at which its credentials were read.
-    archive: Option<(Arc<Archive>, i64)>,
-    /// The last index of the log at this server's start, until the target was compared with it.
-    unchecked: Option<Index>,
-    /// The requests for extra backups.
-    extras: Sender<()>,
+    state: Mutex<State>,
 }
 
 impl Shipping {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Runs blocking work on the target.
     async fn call<T: Send + 'static>(
         &self,
-        work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+        limit: Duration,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> Result<T, String> {
-        let call = runtime::timeout(STALL, self.target.on_thread(Use::Piece, work));
+        let call = runtime::timeout(limit, self.target.on_thread(Use::Piece, work));
         call.await.unwrap_or_else(|_| Err(self.target.hangs()))
     }
 
-    async fn archive(&mut self) -> Result<Arc<Archive>, String> {
-        match &self.archive {
-            Some((archive, at)) if now() - at < self.target.pace() => Ok(archive.clone()),
-            _ => {
-                let archive = Arc::new(self.call(self.target.opener()).await?);
-                Ok(self.archive.insert((archive, now())).0.clone())
-            }
+    async fn archive(&self) -> Result<Arc<Archive>, String> {
+        let open = self.state().archive.clone();
+        if let Some((archive, _)) = open.filter(|(_, at)| now() - at < self.target.pace()) {
+            return Ok(archive);
         }
+        let archive = Arc::new(self.call(STALL, self.target.opener()).await?);
+        self.state().archive = Some((archive.clone(), now()));
+        Ok(archive)
+    }
+
+    /// Takes the other members' reports, and completes that of this one.
+    fn exchange_reports(&self) {
+        let (monitor, id) = (self.target.port.monitor(), self.target.port.id());
+        let (claims, encrypting) = {
+            let reports = monitor.reports();
+            let others = reports.iter().filter(|(member, _)| **member != id);
+            let claims = others.clone().filter_map(|(&member, it)| Some((member, it.shipped?)));
+            (claims.collect(), others.filter(|(_, it)| it.encrypts).count())
+        };
+        let mut state = self.state();
+        state.shipper.hear(claims);
+        // Their target may be this one.
+        if std::mem::replace(&mut state.encrypting, encrypting) < encrypting
+            && !self.target.encrypts()
+        {
+            state.shipper.forget();
+        }
+        let error = state.piece_error.clone().or_else(|| state.survey_error.clone());
+        monitor
+            .backups
+            .update(|own| (own.shipped, own.shipping_error) = (state.shipper.saved(), error));
+    }
+
+    /// Returns an error to report, and logs it if there was none.
+    fn noted(&self, result: Result<(), String>) -> Option<String> {
+        let error = String::from_iter(result.err()?.chars().take(ERROR_LENGTH));
+        let state = self.state();
+        if state.survey_error.is_none() && state.piece_error.is_none() {
+            self.target.warn(&format!("changes do not reach the backups: {error}"));
+        }
+        Some(error)
     }
 
     /// Returns an index that no file of this cluster's history exceeds, if it is listed already.
@@ -113,51 +114,84 @@ impl Shipping {
         Some(port.own().await.query(Ask::Sessions { after: 0, limit: 1 }, read).await.ok()?.index)
     }
 
-    async fn look(&mut self, look: Look) -> Result<(), String> {
-        let (scheduled, cluster) = (self.target.scheduled(), self.cluster);
-        let archive = self.archive().await?;
-        let chain = self.call(move || look.at(&archive, cluster)).await?;
-        if let Some(at_start) = self.unchecked {
-            let mut earlier = chain.clone();
-            earlier.backups.retain(|it| it.time_ms < self.target.started_ms);
-            earlier.pieces.retain(|it| it.end.time_ms < self.target.started_ms);
-            let Some(bound) = self.bound(at_start).await else {
-                self.shipper.failed(now());
-                return Ok(());
-            };
-            self.shipper.check_history(&earlier, bound);
-            self.unchecked = None;
+    /// Lists the target, unless this member must not write there.
+    async fn list(&self, archive: Arc<Archive>) -> Result<Survey, String> {
+        let cluster = self.cluster;
+        let listed =
+            self.call(STALL, move || Ok(archive.survey(cluster, clock::wall_ms()))).await?;
+        let lacks_recipient = listed.as_ref().is_err_and(is_leak);
+        if lacks_recipient {
+            self.state().shipper.forget();
         }
-        self.shipper.looked(now(), look, chain);
-        let (applied, outdated_ms) =
-            (self.target.port.view().status.applied, self.target.outdated_ms());
-        if look == Look::Whole
-            && self.shipper.begins_extra(now(), (scheduled, applied), outdated_ms)
-        {
-            let _ = self.extras.try_send(());
-        }
-        self.shipper.foreign().map_or(Ok(()), |index| {
-            Err(format!(
-                "the target has this cluster's state of index {index}, which its servers have \
-                 lost: restore it, or move its files away"
-            ))
-        })
+        self.target.port.monitor().backups.update(|own| {
+            own.lacks_recipient = lacks_recipient;
+            own.encrypts |= listed.is_ok() && self.target.encrypts();
+        });
+        listed.map_err(|e| e.to_string())
     }
 
-    async fn write(&mut self, previous: Link) -> Result<(), String> {
-        let (archive, port) = (self.archive().await?, &self.target.port);
-        self.shipper.begin(now());
-        let Some(draft) = read(port, move |state| Draft::of(state, previous)).await else {
+    /// `unchecked` is the last index of the log at this server's start, until the target was
+    /// compared with it. Returns whether an extra backup is due.
+    async fn survey(
+        &self,
+        expected: Expected,
+        unchecked: &mut Option<Index>,
+    ) -> Result<bool, String> {
+        let (scheduled, archive) = (self.target.scheduled(), self.archive().await?);
+        let survey = self.list(archive.clone()).await?;
+        if let Some(at_start) = *unchecked {
+            let Some(bound) = self.bound(at_start).await else { return Ok(false) };
+            self.state().shipper.check_history(&survey.chain, bound.max(self.target.last_taken()));
+            *unchecked = None;
+        }
+        self.state().shipper.surveyed(now(), expected, &survey);
+        if !survey.is_verified() && self.state().shipper.verifies() {
+            let survey = self.call(VERIFICATION, move || archive.verify(survey)).await?;
+            self.state().shipper.surveyed(now(), expected, &survey);
+        }
+        let indexes = (scheduled, self.target.port.view().status.applied);
+        let outdated_ms = self.target.outdated_ms();
+        Ok(self.state().shipper.begins_extra(now(), indexes, outdated_ms))
+    }
+
+    async fn keep_surveying(&self, at_start: Index, extras: Sender<()>) {
+        let mut unchecked = Some(at_start);
+        loop {
+            let expected = self.state().shipper.begin_survey(now());
+            if let Some(expected) = expected {
+                let surveyed = self.survey(expected, &mut unchecked).await;
+                if surveyed == Ok(true) {
+                    let _ = extras.try_send(());
+                }
+                let foreign = self.state().shipper.foreign().map(|index| {
+                    format!(
+                        "the target has this cluster's state of index {index}, which its servers \
+                         have lost: restore it, or move its files away"
+                    )
+                });
+                let error = self.noted(surveyed.and(foreign.map_or(Ok(()), Err)));
+                self.state().survey_error = error;
+            }
+            runtime::sleep(TICK).await;
+        }
+    }
+
+    async fn write(&self, archive: Arc<Archive>, previous: Link) -> Result<(), String> {
+        self.state().shipper.begin(now());
+        let draft = move |state: &_| Draft::of(state, previous);
+        let Some((time_ms, Some(draft))) =
+            self.target.unsaved.sample(&self.target.port, draft).await
+        else {
             return Ok(());
         };
-        let end = Name { cluster: self.cluster, index: draft.index(), time_ms: clock::wall_ms() };
-        let piece = Piece { end, after: previous.end().index, server: port.id() };
+        let end = Name { cluster: self.cluster, index: draft.index(), time_ms };
+        let piece = self.state().shipper.name(end, previous);
         let (sender, write) = self
             .target
             .writer(self.cluster, Use::Piece, move |archive, from| archive.save_piece(piece, from));
         let (ended, has_ended) = async_channel::bounded::<()>(1);
         let written = async {
-            let written = self.target.on_thread(Use::Piece, move || write(&archive)).await;
+            let written = self.target.on_thread(Use::Piece, move || Ok(write(&archive))).await;
             drop(ended);
             written
         };
@@ -167,39 +201,65 @@ impl Shipping {
             let end = runtime::timeout(STALL + Duration::from_micros(bytes), has_ended.recv());
             end.await.map(drop).map_err(|_| self.target.hangs())
         };
-        futures_lite::future::try_zip(fed, written).await?;
-        self.shipper.wrote(piece);
-        Ok(())
+        let ((), written) = futures_lite::future::try_zip(fed, written).await?;
+        match &written {
+            Ok(_) => self.state().shipper.wrote(piece),
+            Err(e) => self.state().shipper.refused(is_full(e)),
+        }
+        written.map(drop).map_err(|e| e.to_string())
     }
 
-    /// Returns whether it has written a piece, or found that none is needed.
-    async fn step(&mut self) -> Result<bool, String> {
-        let Some(look) = self.shipper.next_look(now(), &self.unsaved.lock()) else {
-            return Ok(false);
-        };
-        self.look(look).await?;
-        let due = self.shipper.due(now(), &self.unsaved.lock());
-        match due {
-            Some(previous) => self.write(previous).await.map(|()| true),
-            None => Ok(self.shipper.saved().is_some()),
+    fn due(&self, is_stopping: bool) -> Option<Link> {
+        self.state().shipper.due(now(), &self.target.unsaved.lock(), is_stopping)
+    }
+
+    /// Writes a piece after a file, unless another member has done so.
+    async fn ship(&self, tip: Link, is_stopping: bool) -> Result<(), String> {
+        let (archive, cluster) = (self.archive().await?, self.cluster);
+        let (listed, ends) = (archive.clone(), tip.end().index..Index::MAX);
+        let pieces = self.call(STALL, move || listed.pieces(cluster, ends)).await?;
+        self.state().shipper.listed(tip, pieces);
+        match self.due(is_stopping) {
+            Some(previous) => self.write(archive, previous).await,
+            None => Ok(()),
         }
     }
 
-    async fn run(mut self) {
-        let mut failure = None;
-        loop {
-            match self.step().await {
-                Ok(is_well) => failure = failure.filter(|_| !is_well),
-                Err(error) => {
-                    self.shipper.failed(now());
-                    let error = String::from_iter(error.chars().take(ERROR_LENGTH));
-                    if failure.replace(error.clone()).is_none() {
-                        self.target.warn(&format!("changes do not reach the backups: {error}"));
-                    }
-                }
+    /// Saves all that this member has applied.
+    async fn ship_last(&self) -> Result<(), String> {
+        let port = &self.target.port;
+        let _ = runtime::timeout(LAST_COMMIT, async {
+            while port.views().read(|view, _| view.status.applied < view.status.last_index) {
+                runtime::sleep(LAST_COMMIT / 30).await;
             }
-            self.target.port.monitor().backups.set_shipped(self.shipper.saved(), failure.clone());
-            runtime::sleep(TICK).await;
+        })
+        .await;
+        self.target.unsaved.sample(port, |_| ()).await;
+        match self.due(true) {
+            Some(tip) => self.ship(tip, true).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn keep_shipping(&self, stops: Receiver<Sender<()>>) {
+        loop {
+            self.exchange_reports();
+            if let Some(tip) = self.due(false) {
+                let shipped = self.ship(tip, false).await;
+                if shipped.is_err() {
+                    self.state().shipper.failed(now());
+                }
+                let error = self.noted(shipped);
+                self.state().piece_error = error;
+                self.exchange_reports();
+            } else if self.state().shipper.is_complete(now(), &self.target.unsaved.lock()) {
+                self.state().piece_error = None;
+            }
+            if let Ok(Ok(_done)) = runtime::timeout(TICK, stops.recv()).await
+                && let Err(error) = self.ship_last().await
+            {
+                self.target.warn(&format!("its last changes are not in the backups: {error}"));
+            }
         }
     }
 }
@@ -227,12 +287,7 @@ async fn feed(
 }
 
 /// Keeps a member's target complete for good. `at_start` is the last index of its log at its start.
-pub(in crate::backups) async fn ship(
-    target: Arc<Target>,
-    cluster: u128,
-    unsaved: Watched,
-    at_start: Index,
-) {
+pub(in crate::backups) async fn ship(target: Arc<Target>, cluster: u128, at_start: Index) {
     let (extras, wanted) = async_channel::bounded(1);
     let take_extras = async {
         while wanted.recv().await.is_ok() {
@@ -241,7 +296,10 @@ pub(in crate::backups) async fn ship(
         }
     };
     let shipper = Shipper::new(target.port.id(), target.pace());
-    let (target, unchecked) = (target.clone(), Some(at_start));
-    let shipping = Shipping { target, cluster, unsaved, shipper, archive: None, unchecked, extras };
-    or(shipping.run(), take_extras).await;
+    let state =
+        State { shipper, archive: None, survey_error: None, piece_error: None, encrypting: 0 };
+    let shipping = Shipping { target: target.clone(), cluster, state: Mutex::new(state) };
+    let stops = target.port.monitor().backups.stops();
+    or(or(shipping.keep_shipping(stops), shipping.keep_surveying(at_start, extras)), take_extras)
+        .await;
 }

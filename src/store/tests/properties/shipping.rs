@@ -26,6 +26,7 @@ fn amended(mut state: State, mut delta: Delta) -> State {
         while !reader.rest().is_empty() {
             let (key, effect): (&[u8], Effect<'_>) = reader.read().unwrap();
             match effect {
+                Effect::Lost(_) => unreachable!("no value is damaged"),
                 Effect::Delete => drop(state.remove(key)),
                 Effect::Keep(life) => state.get_mut(key).expect("it is there already").2 = life,
                 Effect::Put(put) => {
@@ -65,27 +66,31 @@ fn changes_lead_from_any_later_state_to_the_present() {
             assert_eq!(amended(base, delta), now, "{at}");
         }
     }
-    assert!((cases(25)..cases(2500)).contains(&inventories), "{inventories}");
+    assert!((1..cases(2500)).contains(&inventories), "{inventories}");
 }
 
 #[test]
-fn more_deletes_than_are_remembered_give_the_names_of_all_keys() {
-    let mut world = World::new(LEVEL);
-    let mut run = |command| drop(world.apply(&Entry::command(0, encode_operation(&command))));
-    let add = |key: String| Command::Add {
-        key: key.into(),
-        by: 1,
-        ttl_ms: 0,
-        condition: Condition::Always,
-    };
-    (0..20_000).for_each(|n| run(add(format!("{}/{n}", if n < 5 { "stays" } else { "goes" }))));
-    let before = lasting(&world);
-    let delete = Command::DeletePrefix { prefix: "goes".into(), limit: 10_000 };
-    for names_all in [false, true] {
-        world.apply(&Entry::command(0, encode_operation(&delete)));
-        let delta = Delta::of(&world.executor, 20_000);
-        assert_eq!(delta.names_all(), names_all);
-        assert!(amended(before.clone(), delta) == lasting(&world));
+fn large_delete_names_all_keys_only_if_the_history_lacks_it() {
+    for has_history in [true, false] {
+        let mut world = World::new(LEVEL);
+        let mut run = |command| drop(world.apply(&Entry::command(0, encode_operation(&command))));
+        let add = |key: String| Command::Add {
+            key: key.into(),
+            by: 1,
+            ttl_ms: 0,
+            condition: Condition::Always,
+        };
+        let budget = if has_history { 1 << 30 } else { 0 };
+        run(Command::History(copycat_protocol::store::history::Command::SetBudget(Some(budget))));
+        (0..20_000).for_each(|n| run(add(format!("{}/{n}", if n < 5 { "stays" } else { "goes" }))));
+        let (before, after) = (lasting(&world), world.executor.applied());
+        let delete = Command::DeletePrefix { prefix: "goes".into(), limit: 10_000 };
+        for names_all in [false, !has_history] {
+            world.apply(&Entry::command(0, encode_operation(&delete)));
+            let delta = Delta::of(&world.executor, after);
+            assert_eq!(delta.names_all(), names_all);
+            assert!(amended(before.clone(), delta) == lasting(&world));
+        }
+        assert_eq!(lasting(&world).len(), 5);
     }
-    assert_eq!(lasting(&world).len(), 5);
 }

@@ -30,10 +30,12 @@ const LOCK: &str = "LOCK";
 pub const HISTORY: [&str; 2] = ["0000000001-0000.tmp", "0000000002-0000.tmp"];
 /// Names that may exist next to a server's files: its lock, the markers of a restore and of
 /// a first start, its history, and a directory that some file systems have in their root.
-const BESIDE: [&str; 7] =
-    [LOCK, "lost+found", RESTORING, NEW_ADMIN, FIRST_START, HISTORY[0], HISTORY[1]];
+const BESIDE: [&str; 8] =
+    [LOCK, "lost+found", RESTORING, RESTORED_FROM, NEW_ADMIN, FIRST_START, HISTORY[0], HISTORY[1]];
 /// The file with the hash of a token that a restore has printed, until the cluster has that token.
 pub const NEW_ADMIN: &str = "admin.hash";
+/// The file that names the state from which a restored cluster has begun.
+pub const RESTORED_FROM: &str = "restored-from";
 /// The empty file by which `copycat init` lets a new directory take part in a bootstrap.
 pub const FIRST_START: &str = "first-start";
 /// Number of bytes that an open reads at once.
@@ -283,7 +285,9 @@ pub fn clear_directory(dir: impl AsRef<Path>) -> Result<(), DirectoryError> {
 }
 
 fn delete_own(dir: &Path) -> io::Result<()> {
-    let is_own = |name: &str| [LOCK, RESTORING, NEW_ADMIN].contains(&name) || names::is_own(name);
+    let is_own = |name: &str| {
+        [LOCK, RESTORING, RESTORED_FROM, NEW_ADMIN].contains(&name) || names::is_own(name)
+    };
     let mut last = Vec::new();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;

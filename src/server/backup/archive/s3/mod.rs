@@ -6,7 +6,7 @@ mod keys;
 mod request;
 mod settings;
 
-use super::medium::{Files, Medium, Stamp, Verify};
+use super::medium::{Files, Medium, Stamp, Verify, Window};
 use download::Download;
 use endpoint::{child, lacks, parse};
 use request::Client;
@@ -24,7 +24,7 @@ const PART: u64 = 8 << 20;
 const SMALL: usize = 32 << 10;
 /// The maximum number of parts that S3 accepts.
 const PARTS: u32 = 10_000;
-/// The number of pages beyond which a listing fails.
+/// The number of pages without a new name beyond which a listing fails.
 const PAGES: u32 = 1000;
 
 pub(super) struct Folder {
@@ -118,6 +118,21 @@ impl Folder {
         self.client.call(Delete, key, &[("uploadId", id)], &[]).map(drop)
     }
 
+    /// Returns whether a lifecycle rule ends the noncurrent versions of all files here.
+    fn expires_old_versions(&self) -> io::Result<bool> {
+        let page = self.client.call(Get, "", &[("lifecycle", "")], &[])?;
+        let page = parse(page.body(), "LifecycleConfiguration")?;
+        Ok(page.root_element().children().any(|rule| {
+            let has = |name| rule.descendants().any(|node| node.tag_name().name() == name);
+            let prefix = rule.descendants().find_map(|node| child(node, "Prefix"));
+            child(rule, "Status") == Some("Enabled")
+                && has("NoncurrentDays")
+                && has("NoncurrentVersionExpiration")
+                && !has("Tag")
+                && self.prefix.starts_with(prefix.unwrap_or_default())
+        }))
+    }
+
     /// Aborts one page of stale uploads. The next backup continues with the rest.
     fn abort_stale(&self, stem: &str, is_stale: &dyn Fn(&str) -> bool) -> io::Result<()> {
         let prefix = self.key(stem);
@@ -153,10 +168,10 @@ impl Medium for Folder {
         Ok(Box::new(Download::begin(&self.client, self.key(file))?))
     }
 
-    fn list(&self, stem: &str, after: &str) -> io::Result<Files> {
-        let (mut names, mut token) = (Files::new(), None::<String>);
+    fn list(&self, window @ Window { stem, after, .. }: Window<'_>) -> io::Result<Files> {
+        let (mut names, mut token, mut fruitless) = (Files::new(), None::<String>, 0);
         let (prefix, start) = (self.key(stem), self.key(after));
-        for _ in 0..PAGES {
+        while fruitless < PAGES {
             let mut query = vec![("list-type", "2"), ("delimiter", "/"), ("prefix", &prefix)];
             query.extend(token.as_deref().map(|token| ("continuation-token", token)));
             query
@@ -164,15 +179,21 @@ impl Medium for Folder {
             let page = self.client.call(Get, "", &query, &[])?;
             let page = parse(page.body(), "ListBucketResult")?;
             let root = page.root_element();
-            let file = |item| Some((self.name(item).filter(|&it| it > after)?.into(), stamp(item)));
+            let file =
+                |item| Some((self.name(item).filter(|it| window.has(it))?.into(), stamp(item)));
+            let before = names.len();
             names.extend(root.children().filter_map(file));
-            if child(root, "IsTruncated") != Some("true") {
+            fruitless += u32::from(names.len() == before);
+            let last = root.children().rev().find_map(|item| self.name(item));
+            if child(root, "IsTruncated") != Some("true")
+                || last.is_some_and(|it| window.ends_at(it))
+            {
                 return Ok(names);
             }
             let next = child(root, "NextContinuationToken");
             token = Some(next.ok_or_else(|| lacks("NextContinuationToken"))?.into());
         }
-        Err(Error::other(format!("the listing has more than {PAGES} pages")))
+        Err(Error::other(format!("the listing has {PAGES} pages without a new name")))
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {
@@ -185,6 +206,10 @@ impl Medium for Folder {
             ErrorKind::PermissionDenied | ErrorKind::Unsupported | ErrorKind::NotFound => Ok(()),
             _ => Err(e),
         })
+    }
+
+    fn keeps_deleted_files(&self) -> bool {
+        self.client.is_versioned() && !self.expires_old_versions().unwrap_or(false)
     }
 }
 

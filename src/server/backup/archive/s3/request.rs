@@ -1,11 +1,12 @@
 //! Signed requests to a bucket, and their retries.
 
 use super::endpoint::{self, Refusal, lacks};
-use super::keys::Temporary;
+use super::keys;
 use super::settings::{Identity, Settings};
 use crate::backup::archive::medium::is_outage;
 use rusty_s3::{Bucket, Credentials, Method};
 use std::io::{self, Error, ErrorKind};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use ureq::Body;
@@ -25,7 +26,8 @@ pub(super) struct Client {
     silence: Duration,
     /// The bucket, in the region that the server has named last.
     bucket: Mutex<Bucket>,
-    issued: Mutex<Option<Temporary>>,
+    /// True once a response has named the version of an object.
+    is_versioned: AtomicBool,
 }
 
 /// The parameters of a request.
@@ -41,7 +43,7 @@ impl Client {
     pub(super) fn new(settings: Settings, silence: Duration) -> io::Result<Self> {
         let bucket = settings.bucket.clone();
         let agent = endpoint::agent(bucket.base_url().as_str(), settings.ca.clone(), silence)?;
-        Ok(Self { settings, agent, silence, bucket: bucket.into(), issued: None.into() })
+        Ok(Self { settings, agent, silence, bucket: bucket.into(), is_versioned: false.into() })
     }
 
     /// Retries failures of the network and of the server.
@@ -88,19 +90,15 @@ impl Client {
         }
     }
 
+    pub(super) fn is_versioned(&self) -> bool {
+        self.is_versioned.load(Relaxed)
+    }
+
     fn keys(&self) -> io::Result<Credentials> {
-        let role = match &self.settings.identity {
-            Identity::Keys(keys) => return Ok(keys.clone()),
-            Identity::Web(role) => role,
-        };
-        let mut issued = lock(&self.issued);
-        let current = match issued.take() {
-            Some(old) if old.is_fresh() => old,
-            old => endpoint::agent(&role.sts, self.settings.ca.clone(), self.silence)
-                .and_then(|agent| Temporary::request(role, &agent, self.silence))
-                .or_else(|e| old.filter(Temporary::is_valid).ok_or(e))?,
-        };
-        Ok(issued.insert(current).keys.clone())
+        match &self.settings.identity {
+            Identity::Keys(keys) => Ok(keys.clone()),
+            Identity::Issued(by) => keys::of(by, self.settings.ca.clone(), self.silence),
+        }
     }
 
     fn sign(
@@ -154,12 +152,15 @@ impl Client {
             return true;
         }
         matches!(&*refusal.code, "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired")
-            && lock(&self.issued).take().is_some()
+            && matches!(&self.settings.identity, Identity::Issued(by) if keys::forget(by))
     }
 
     /// Reads a response, and turns a refusal into an error.
     fn checked(&self, method: Method, response: Response<Body>) -> io::Result<Response<String>> {
         let response = endpoint::text(response).map_err(|e| self.failed(e))?;
+        if response.headers().get("x-amz-version-id").is_some_and(|version| version != "null") {
+            self.is_versioned.store(true, Relaxed);
+        }
         let Some(refusal) = Refusal::of(&response) else { return Ok(response) };
         let (status, code) = (refusal.status, &*refusal.code);
         let (kind, hint) = match (status, code) {

@@ -1,13 +1,17 @@
-//! The endpoint, region and keys, from the variables and files that AWS's tools use. No metadata
-//! service is asked, and no program is run.
+//! The endpoint, region and keys, from the variables and files that AWS's tools use. No address is
+//! asked for keys unless a setting names it.
 
 use rusty_s3::{Bucket, Credentials, UrlStyle};
 use std::collections::BTreeMap;
 use std::io::{self, Error, ErrorKind};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 /// The maximum size of a credentials or config file in bytes.
 const LARGEST: u64 = 1 << 20;
+const PROCESS: &str = "credential_process";
+/// The agents of ECS and of EKS. Only they and this machine get a container's token without TLS.
+const AGENTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "[fd00:ec2::23]"];
 
 pub(super) struct Settings {
     pub(super) bucket: Bucket,
@@ -19,10 +23,29 @@ pub(super) struct Settings {
 
 pub(super) enum Identity {
     Keys(Credentials),
+    Issued(Issuer),
+}
+
+/// A source of keys.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Issuer {
     Web(Role),
+    /// A program and its arguments.
+    Process(Vec<String>),
+    Container(Container),
+}
+
+/// The endpoint that gives a container its keys, as with EKS Pod Identity.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Container {
+    pub(super) url: String,
+    pub(super) token_file: Option<PathBuf>,
+    /// The token, if there is no file.
+    pub(super) token: Option<String>,
 }
 
 /// A role whose temporary keys STS gives in exchange for a token.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Role {
     pub(super) arn: String,
     pub(super) session: String,
@@ -46,8 +69,11 @@ fn section(text: &str, profile: &str) -> BTreeMap<String, String> {
             is_inside = title.as_deref() == Some(profile);
         } else if is_inside && let Some((key, value)) = line.split_once(['=', ':']) {
             let comment = [" #", " ;", "\t#", "\t;"].iter().filter_map(|it| value.find(it)).min();
-            let value = bare(&value[..comment.unwrap_or(value.len())]);
-            found.extend(value.map(|value| (key.trim().to_lowercase(), value)));
+            let (key, value) =
+                (key.trim().to_lowercase(), &value[..comment.unwrap_or(value.len())]);
+            // The quotes of a command belong to its words.
+            let value = if key == PROCESS { Some(value.into()) } else { bare(value) };
+            found.extend(value.map(|value| (key, value)));
         }
     }
     found
@@ -98,6 +124,30 @@ fn sts(given: Option<String>, s3: Option<&str>, region: &str) -> io::Result<Stri
     };
     let why = "for web identity, set AWS_ENDPOINT_URL_STS to https://HOST[:PORT]";
     url.filter(is_valid).ok_or_else(|| Error::other(why))
+}
+
+fn process(command: &str) -> io::Result<Issuer> {
+    let words = shlex::split(command).filter(|words| !words.is_empty());
+    words.map(Issuer::Process).ok_or_else(|| Error::other(format!("{PROCESS} is no command")))
+}
+
+fn container(url: String, variable: Lookup<'_>) -> io::Result<Issuer> {
+    let is_near = |host: &str| {
+        let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+        host == "localhost" || AGENTS.contains(&host) || address.is_ok_and(|it| it.is_loopback())
+    };
+    let is_allowed = url.parse::<ureq::http::Uri>().is_ok_and(|url| match url.scheme_str() {
+        Some("http") => url.host().is_some_and(is_near),
+        scheme => scheme == Some("https"),
+    });
+    if !is_allowed {
+        let why = "AWS_CONTAINER_CREDENTIALS_FULL_URI must be https, or name this machine or the \
+                   agent of ECS or EKS";
+        return Err(Error::other(why));
+    }
+    let token_file = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE").map(PathBuf::from);
+    let token = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN");
+    Ok(Issuer::Container(Container { url, token_file, token }))
 }
 
 fn bucket(name: &str, endpoint: Option<String>, region: String) -> io::Result<Bucket> {
@@ -163,18 +213,25 @@ impl Settings {
                 let arn = setting(&["AWS_ROLE_ARN"], "role_arn");
                 let session = setting(&["AWS_ROLE_SESSION_NAME"], "role_session_name");
                 let given = setting(&["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"], "endpoint_url");
-                Identity::Web(Role {
+                Identity::Issued(Issuer::Web(Role {
                     arn: arn.ok_or_else(|| Error::other("web identity needs AWS_ROLE_ARN"))?,
                     session: session.unwrap_or_else(|| "copycat".into()),
                     token_file: file.into(),
                     sts: sts(given, endpoint.as_deref(), bucket.region())?,
-                })
+                }))
+            }
+            (None, None) if let Some(command) = stored.get(PROCESS) => {
+                Identity::Issued(process(command)?)
+            }
+            (None, None) if let Some(url) = variable("AWS_CONTAINER_CREDENTIALS_FULL_URI") => {
+                Identity::Issued(container(url, &variable)?)
             }
             (None, None) => {
                 let why = format!(
                     "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
-                     AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN, or AWS_SHARED_CREDENTIALS_FILE \
-                     to a file with keys in [{profile}]"
+                     AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN, or \
+                     AWS_CONTAINER_CREDENTIALS_FULL_URI, or AWS_SHARED_CREDENTIALS_FILE to a file \
+                     with a {PROCESS} or keys in [{profile}]"
                 );
                 return Err(Error::new(ErrorKind::PermissionDenied, why));
             }
@@ -205,6 +262,17 @@ mod tests {
         let moved = settings.bucket_in("eu-west-1").unwrap();
         assert_eq!(moved.base_url().as_str(), "https://b.s3.eu-west-1.amazonaws.com/");
         assert_eq!(settings.bucket_in("other.example/"), None);
+    }
+
+    #[test]
+    fn token_of_a_container_goes_in_clear_text_only_to_its_agent() {
+        let is_allowed = |url: &str| container(url.into(), &|_| None).is_ok();
+        let near = AGENTS.into_iter().chain(["127.0.0.2:80", "[::1]", "localhost"]);
+        assert!(near.map(|host| format!("http://{host}/v1")).all(|url| is_allowed(&url)));
+        assert!(is_allowed("https://keys.example/v1"));
+        let far =
+            ["http://keys.example", "http://127.0.0.1@keys.example", "127.0.0.1", "file:///k"];
+        assert!(!far.into_iter().any(is_allowed));
     }
 
     #[test]

@@ -1,20 +1,22 @@
-//! The shipping of three simulated servers into real directories, through elections, crashes and a
-//! failing target.
+//! The backups of three simulated servers, through elections, crashes, clean stops, wrong clocks,
+//! restores, and targets that fail, are slow, fill up or are damaged.
+//!
+//! After each change of a target, its restore must give a state that has existed. That is no older
+//! than what a member claims, or than an earlier restore gave, and has no token that has ended.
 
+mod faults;
 mod member;
 mod states;
+mod writes;
 
-use crate::backup::archive::{Archive, Location, Name, Piece, Retention};
-use crate::engine::machine::{MachineType, StateMachine, encode_operation};
-use crate::engine::sessions::Submit;
-use crate::engine::{Index, Options, ServerId};
-use crate::store::{Command, Condition, Store};
-use copycat_protocol::access::{AccessChange, MEMBER, NewToken};
-use copycat_sim::{Cluster, News, Nobody, Node};
+use crate::backup::archive::{MemoryTarget, Name, Retention, Source, Until, is_full};
+use crate::engine::{Index, ServerId};
+use crate::store::Store;
+use copycat_sim::{Cluster, News, Nobody};
 use copycat_storage::MemDisk;
-use copycat_testkit::servers::Directory;
+use faults::Faults;
 use member::Member;
-use states::States;
+use states::{Promised, States};
 use std::collections::{BTreeMap, VecDeque};
 
 /// In microseconds, like all times here.
@@ -26,70 +28,102 @@ const SERVERS: [ServerId; 3] = [1, 2, 3];
 enum Event {
     Write,
     Backup,
+    /// A member takes a backup beside the schedule.
+    Extra(ServerId),
+    /// A member has tried to write to its target.
+    Written {
+        id: ServerId,
+        lacks_space: bool,
+    },
     Fault,
     Restart(ServerId),
+    /// The targets have space again.
+    Enlarge,
     /// The next step of a member in one of its lives.
     Step(ServerId, u64),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Faults {
-    None,
-    Servers,
-    All,
-}
-
 struct World {
     cluster: Cluster<MemDisk, Nobody, Event>,
-    files: Directory,
-    is_shared: bool,
+    /// The one target that all share, or one for each.
+    targets: Vec<(MemoryTarget, Promised)>,
+    pace_ms: i64,
     faults: Faults,
     is_writing: bool,
     members: BTreeMap<ServerId, Member>,
-    /// The end of the target's outage.
+    /// The members' last reports of what is saved.
+    claims: BTreeMap<ServerId, Index>,
+    /// The ends of the targets' outage, and of their slowness.
     fails_until: u64,
+    slow_until: u64,
     /// The index of the last scheduled backup.
     scheduled: Option<Index>,
+    /// The state from which the cluster was restored, and the number of restores so far.
+    source: Option<Source>,
+    restores: u64,
+    /// Wall-clock times, with the last index of any log then. A step of the clocks ends the list.
+    moments: Vec<(u64, Index)>,
+    has_stepped: bool,
     states: States,
-    /// The acknowledged writes that the target may lack, with their times.
+    /// The acknowledged writes that the targets may lack, with their times.
     acknowledged: VecDeque<(Index, u64)>,
-    /// The longest time that one of them has taken to reach it.
+    /// The longest time that one of them has taken to reach one.
     longest: u64,
+    /// The numbers of the pieces, and of the listings for them.
+    pieces: u64,
+    listings: u64,
 }
 
 impl World {
-    fn new(seed: u64, is_shared: bool, faults: Faults) -> Self {
-        let options = Options { snapshot_bytes: 20_000, ..Options::default() };
-        let node =
-            |id| Node::new(id, MemDisk::new(), options.clone(), MachineType::new(Store::default));
+    fn new(seed: u64, is_shared: bool, faults: Faults, pace_ms: i64) -> Self {
+        println!("seed {seed}");
         let mut world = Self {
-            cluster: Cluster::new(seed, SERVERS.map(node).into()),
-            files: Directory::new(),
-            is_shared,
+            cluster: Cluster::new(seed, SERVERS.map(states::node).into()),
+            targets: (0..if is_shared { 1 } else { 3 }).map(|_| Default::default()).collect(),
+            pace_ms,
             faults,
             is_writing: true,
             members: BTreeMap::new(),
+            claims: BTreeMap::new(),
             fails_until: 0,
+            slow_until: 0,
             scheduled: None,
-            states: States::new(seed),
+            source: None,
+            restores: 0,
+            moments: Vec::new(),
+            has_stepped: false,
+            states: States::default(),
             acknowledged: VecDeque::new(),
             longest: 0,
+            pieces: 0,
+            listings: 0,
         };
-        SERVERS.into_iter().for_each(|id| world.restart(id));
-        for (seconds, event) in [(3, Event::Backup), (4, Event::Write), (8, Event::Fault)] {
-            world.cluster.schedule(seconds * SECOND, event);
-        }
+        world.begin();
         world
     }
 
-    fn target(&self, id: ServerId) -> Archive {
-        let folder = if self.is_shared { "all".into() } else { id.to_string() };
-        Location::Directory(self.files.join(&folder)).open().unwrap()
+    fn begin(&mut self) {
+        SERVERS.into_iter().for_each(|id| self.restart(id));
+        for (seconds, event) in [(3, Event::Backup), (4, Event::Write), (8, Event::Fault)] {
+            self.cluster.schedule(seconds * SECOND, event);
+        }
+    }
+
+    fn place(&self, id: ServerId) -> usize {
+        usize::try_from(id).unwrap() % self.targets.len()
+    }
+
+    fn target(&self, id: ServerId) -> &MemoryTarget {
+        &self.targets[self.place(id)].0
+    }
+
+    fn is_failing(&self) -> bool {
+        self.cluster.time < self.fails_until
     }
 
     fn restart(&mut self, id: ServerId) {
         self.cluster.start(id);
-        self.members.insert(id, Member::new(id));
+        self.members.insert(id, Member::new(id, self.pace_ms));
         let (delay, life) = (self.cluster.rng.below(SECOND), self.cluster.node(id).life);
         self.cluster.schedule_at(delay, id, Event::Step(id, life));
     }
@@ -99,74 +133,57 @@ impl World {
         (self.cluster.node(id).is_up() && !self.cluster.is_paused(id)).then_some(id)
     }
 
-    fn command(&mut self) -> Command {
-        let rng = &mut self.cluster.rng;
-        let (number, condition) = (rng.next_u64(), Condition::Always);
-        let key = Vec::from(format!("{}/{}", rng.below(4), rng.below(8)));
-        let ttl_ms = if rng.chance(1, 4) { rng.range(500, 9000) } else { 0 };
-        let put = |key, repeat, ttl_ms| Command::Put {
-            key,
-            value: number.to_string().repeat(repeat).into(),
-            content_type: format!("text/{}", number % 3),
-            ttl_ms,
-            ephemeral: false,
-            keep: false,
-            condition: Condition::Always,
-        };
-        match rng.below(16) {
-            0 => Command::DeletePrefix { prefix: key[..2].into(), limit: 99 },
-            1 | 2 => Command::Delete { key, condition },
-            3 | 4 => Command::Touch { key, ttl_ms, condition },
-            5 | 6 => Command::Batch(states::PAIR.map(|it| put(it.into(), 1, 0)).into()),
-            7 | 8 => put(key, 100, ttl_ms),
-            _ => put(key, 1, ttl_ms),
+    /// Saves a member's state, unless that or its target is out of reach, and prunes.
+    fn back_up(&mut self, id: ServerId) -> Option<Name> {
+        (self.cluster.node(id).is_up() && !self.is_failing()).then_some(())?;
+        let time_ms = self.leader_time(id)?;
+        let (engine, cluster) = (self.cluster.engine(id), self.cluster.node(id).cluster());
+        let state = engine.executor::<Store>().filter(|_| engine.status().ready && cluster != 0)?;
+        let (name, archive) =
+            (Name { cluster, index: state.applied(), time_ms }, self.target(id).archive());
+        self.states.record(cluster, state);
+        let recorded = self.source.map_or(Ok(()), |source| archive.record_restore(name, source));
+        let saved = recorded.and_then(|()| archive.save(name, &mut &states::backup(engine)[..]));
+        if saved.is_ok() {
+            archive.retain(name, KEEP, &|_| ()).unwrap();
+            archive.retain_pieces(name, KEEP.newest).unwrap();
+            archive.retain_clusters(cluster).unwrap();
+        }
+        self.written(id, saved.as_ref().is_err_and(is_full));
+        saved.ok().map(|_| name)
+    }
+
+    /// Frees the space of a full target as a server does, and checks the target.
+    fn written(&mut self, id: ServerId, lacks_space: bool) {
+        let (place, archive) = (self.place(id), self.target(id).archive());
+        if lacks_space && self.cluster.node(id).is_up() {
+            archive.free_space(self.cluster.node(id).cluster(), KEEP, &|_| ()).unwrap();
+        }
+        self.states.check_newest(&archive, &mut self.targets[place].1);
+        let saved = self.targets[place].1.index;
+        while let Some((_, at)) = self.acknowledged.pop_front_if(|it| it.0 <= saved) {
+            self.longest = self.longest.max(self.cluster.time - at);
         }
     }
 
-    fn write(&mut self) {
-        let Some(id) = self.any() else { return };
-        let Some(state) = self.cluster.engine(id).executor::<Store>() else { return };
-        let (is_enabled, last) =
-            (state.access().is_enabled(), state.access().tokens().map(|it| it.id).last());
-        let hash = std::array::from_fn(|_| self.cluster.rng.next_u64().to_le_bytes()[0]);
-        let access = |change| Submit::Access(Box::new(change));
-        let submit = match (self.cluster.rng.below(40), last) {
-            (0..3, _) if !is_enabled => access(AccessChange::Enable(hash)),
-            (0 | 1, _) => access(AccessChange::CreateToken(NewToken::admin(hash))),
-            (2, Some(last)) => access(AccessChange::Revoke(last)),
-            _ => {
-                let command = self.command();
-                let (operation, mode) = (encode_operation(&command).into(), Store::mode(&command));
-                Submit::Command { operation, mode: mode as u8, session: 0, sequence: 0, key: None }
-            }
-        };
-        self.cluster.ask(id, Nobody, crate::Request::Submit(submit.by(MEMBER)), 5 * SECOND);
+    /// Returns one of the earlier moments, and the last index that its state may have.
+    fn any_moment(&mut self) -> Option<(Until, Index)> {
+        let count = Some(self.moments.len() as u64).filter(|&count| count > 0)?;
+        let (wall, last) = self.moments[usize::try_from(self.cluster.rng.below(count)).unwrap()];
+        // The leader's time is known to a second.
+        let until = Until::Time { ms: wall - 1000, now_ms: self.cluster.now().wall };
+        Some((until, if self.has_stepped { Index::MAX } else { last }))
     }
 
-    /// Saves a member's state, unless that or its target is out of reach.
-    fn back_up(&mut self, id: ServerId) -> Option<Name> {
-        let (engine, cluster) = (self.cluster.engine(id), self.cluster.node(id).cluster());
-        let state = engine.executor::<Store>().filter(|_| engine.status().ready)?;
-        (self.cluster.time >= self.fails_until).then_some(())?;
-        let name = Name { cluster, index: state.applied(), time_ms: self.cluster.now().wall };
-        self.states.record(state);
-        self.target(id).save(name, &mut &states::backup(engine)[..]).unwrap();
-        Some(name)
-    }
-
-    fn fault(&mut self) {
-        let any = self.any();
-        let (rng, leader) = (&mut self.cluster.rng.fork(), self.cluster.leader());
-        let Some(id) = (if rng.chance(1, 2) { leader } else { any }) else { return };
-        match rng.below(if self.faults == Faults::All { 6 } else { 4 }) {
-            0 => self.cluster.pause(id, rng.below(4 * SECOND)),
-            1 => SERVERS.into_iter().filter(|&it| it != id).for_each(|it| self.cluster.cut(id, it)),
-            2 | 3 => {
-                self.cluster.kill(id);
-                self.cluster.node(id).disk.crash(&mut || rng.next_u64());
-                self.cluster.schedule(rng.below(4 * SECOND), Event::Restart(id));
-            }
-            _ => self.fails_until = self.cluster.time + rng.below(10 * SECOND),
+    fn check_a_moment(&mut self) {
+        let last =
+            self.cluster.running().map(|id| self.cluster.engine(id).status().last_index).max();
+        let is_whole = self.cluster.running().count() == SERVERS.len();
+        self.moments.extend(last.filter(|_| is_whole).map(|last| (self.cluster.now().wall, last)));
+        let Some((until, last)) = self.any_moment() else { return };
+        for (target, promised) in &self.targets {
+            let restored = self.states.check(&target.archive(), Some(until), promised);
+            assert!(restored.is_none_or(|it| it.name.index <= last), "{until:?}");
         }
     }
 
@@ -174,77 +191,80 @@ impl World {
         match *event {
             Event::Write if self.is_writing => {
                 self.write();
-                let is_lull = self.cluster.rng.chance(1, 50);
+                let is_lull = self.cluster.rng.chance(1, 50) && self.faults != Faults::Never;
                 let delay = self.cluster.rng.below(if is_lull { 8 * SECOND } else { SECOND / 5 });
                 self.cluster.schedule(delay, Event::Write);
             }
             Event::Backup if self.is_writing => {
-                let made = self.any().and_then(|id| Some((self.target(id), self.back_up(id)?)));
-                if let Some((target, name)) = &made {
-                    self.scheduled = Some(name.index);
-                    target.retain(*name, KEEP, &|_| ()).unwrap();
-                    target.retain_pieces(*name, KEEP.newest).unwrap();
-                }
-                self.cluster.schedule(made.map_or(SECOND / 5, |_| EVERY), Event::Backup);
+                let made = self.any().and_then(|id| self.back_up(id));
+                self.scheduled = made.map(|name| name.index).or(self.scheduled);
+                let every = if self.faults == Faults::Never { 240 * EVERY } else { EVERY };
+                self.cluster.schedule(made.map_or(SECOND / 5, |_| every), Event::Backup);
             }
-            Event::Fault if self.is_writing && self.faults != Faults::None => {
-                self.fault();
+            Event::Extra(id) => drop(self.back_up(id)),
+            Event::Written { id, lacks_space } => self.written(id, lacks_space),
+            Event::Fault if self.is_writing && self.faults >= Faults::Servers => {
                 let delay = self.cluster.rng.range(5 * SECOND, 9 * SECOND);
                 self.cluster.schedule(delay, Event::Fault);
+                self.fault();
             }
             Event::Restart(id) => self.restart(id),
+            Event::Enlarge => self.targets.iter().for_each(|(it, _)| it.lock().capacity = None),
             Event::Step(id, life) => {
                 if self.cluster.node(id).is_up() && self.cluster.node(id).life == life {
-                    let delay = self.step(id);
+                    let (before, delay) = (self.claims.get(&id).copied(), self.step(id));
                     self.cluster.schedule_at(delay, id, Event::Step(id, life));
+                    if let Some(&claim) = self.claims.get(&id).filter(|&&it| Some(it) != before) {
+                        self.written(id, false);
+                        let promised = &self.targets[self.place(id)].1;
+                        assert!(claim <= promised.index || promised.is_damaged, "server {id}");
+                    }
                 }
             }
             Event::Write | Event::Backup | Event::Fault => {}
         }
     }
 
-    /// Notes that a target has a state.
-    fn saved(&mut self, index: Index) {
-        while let Some((_, at)) = self.acknowledged.pop_front_if(|it| it.0 <= index) {
-            self.longest = self.longest.max(self.cluster.time - at);
-        }
-    }
-
-    fn run(&mut self, time: u64) {
-        let end = self.cluster.time + time;
-        while let Some(news) = self.cluster.next(end) {
-            match news {
-                News::Due(event) => self.handle(&event),
-                News::Answer(_, Ok(reply)) if states::has_changed(&reply.output) => {
-                    self.acknowledged.push_back((reply.index, self.cluster.time));
+    /// Runs for a time, which may span restores.
+    fn run(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            let (end, restores) = (self.cluster.time + SECOND, self.restores);
+            while self.restores == restores
+                && let Some(news) = self.cluster.next(end)
+            {
+                match news {
+                    News::Due(event) => self.handle(&event),
+                    News::Answer(_, Ok(reply)) if states::has_changed(&reply.output) => {
+                        self.acknowledged.push_back((reply.index, self.cluster.time));
+                    }
+                    News::Failed(id, fatal) => panic!("server {id}: {fatal}"),
+                    _ => {}
                 }
-                News::Failed(id, fatal) => panic!("server {id}: {fatal}"),
-                _ => {}
             }
         }
     }
-
-    fn pieces(&self) -> [Vec<Piece>; 3] {
-        SERVERS.map(|id| self.target(id).pieces(self.cluster.node(id).cluster(), 0).unwrap())
-    }
 }
 
-/// Returns the longest time for which the targets have lacked an acknowledged write.
-fn simulate(seed: u64, is_shared: bool, faults: Faults) -> u64 {
-    let mut world = World::new(seed, is_shared, faults);
-    for _ in 0..8 {
-        world.run(7 * SECOND);
-        let id = world.cluster.rng.range(1, 3);
-        world.states.check_any(&world.target(id), &mut world.cluster.rng);
+/// Returns the world after its faults, when its targets are complete.
+fn simulate(seed: u64, is_shared: bool, faults: Faults) -> World {
+    let mut world = World::new(seed, is_shared, faults, 5000);
+    for _ in 0..if faults == Faults::All { 50 } else { 18 } {
+        world.run(3);
+        world.check_a_moment();
     }
+    world.faults = Faults::None;
+    world.run(20);
     world.is_writing = false;
-    world.run(30 * SECOND);
-    assert_eq!(world.acknowledged, [], "seed {seed}");
-    let (pieces, present) = (world.pieces(), world.cluster.engine(1).executor().unwrap());
-    SERVERS.into_iter().for_each(|id| world.states.check_newest(&world.target(id), present));
-    world.run(20 * SECOND);
-    assert_eq!(world.pieces(), pieces, "seed {seed}: an idle cluster writes");
-    world.longest
+    world.run(40);
+    let (pieces, present) =
+        (world.pieces, states::state_of(world.cluster.engine(1).executor().unwrap()));
+    for (target, promised) in &mut world.targets {
+        assert!(world.states.check_newest(&target.archive(), promised).as_ref() == Some(&present));
+    }
+    assert_eq!(world.acknowledged, []);
+    world.run(20);
+    assert_eq!(world.pieces, pieces, "an idle cluster writes");
+    world
 }
 
 fn seeds() -> std::ops::Range<u64> {
@@ -254,22 +274,30 @@ fn seeds() -> std::ops::Range<u64> {
 #[test]
 fn changes_reach_a_target_within_five_seconds() {
     for seed in seeds() {
-        let longest = simulate(seed, seed % 2 == 0, Faults::None);
-        assert!((SECOND..5 * SECOND).contains(&longest), "seed {seed}: {longest}");
+        let longest = simulate(seed, seed % 2 == 0, Faults::None).longest;
+        assert!((SECOND..5 * SECOND).contains(&longest), "{longest}");
     }
 }
 
 #[test]
 fn another_member_goes_on_after_an_election_or_a_crash() {
     for seed in seeds() {
-        let longest = simulate(seed, seed % 3 > 0, Faults::Servers);
-        assert!(longest < 7 * SECOND, "seed {seed}: {longest}");
+        let longest = simulate(seed, seed % 3 > 0, Faults::Servers).longest;
+        assert!(longest < 7 * SECOND, "{longest}");
     }
 }
 
 #[test]
-fn each_target_is_complete_after_outages() {
-    for seed in seeds() {
-        simulate(seed, seed % 2 == 0, Faults::All);
-    }
+fn target_is_one_timeline_through_all_faults() {
+    let restores = seeds().map(|seed| simulate(seed, seed % 4 != 1, Faults::All).restores);
+    assert_eq!(restores.max(), Some(3));
+}
+
+#[test]
+fn only_the_writer_of_the_pieces_lists_a_bucket() {
+    let mut world = World::new(0, true, Faults::Never, 60_000);
+    world.run(20);
+    (world.pieces, world.listings) = (0, 0);
+    world.run(120);
+    assert!(world.pieces > 30 && world.listings * 100 <= world.pieces * 115, "{}", world.listings);
 }

@@ -1,20 +1,25 @@
 //! The states that the servers have had, and their comparison with what a target restores.
 
-use crate::backup::archive::{Archive, Cipher, Link};
+use crate::backup::archive::{Among, Archive, Cipher, Name, NoChoice, Until};
 use crate::backup::encoded::backup_of;
-use crate::backup::{Files, SavedKeys};
-use crate::engine::machine::{Executor, Outcome, StateMachine, decode_output, operation, values};
-use crate::engine::{Engine, Index};
+use crate::backup::{Files, Part, Reader, SavedKeys};
+use crate::engine::machine::{
+    Executor, MachineType, Outcome, StateMachine, decode_output, operation, renumber_state,
+    restored, values,
+};
+use crate::engine::{Engine, Index, LEVEL, Options, ServerId, encode};
 use crate::store::{Answer, Item, Listed, Listing, Output, Query, Store};
-use copycat_testkit::Rng;
-use std::collections::BTreeMap;
+use copycat_sim::{Node, bootstrap};
+use copycat_storage::{MemDisk, Meta, renumber_snapshot};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 
-/// Two keys that are only written together, with the same value.
-pub(super) const PAIR: [&str; 2] = ["pair/a", "pair/b"];
-
-/// The keys, and the ids of the tokens.
-type State = (Vec<Item>, Vec<u64>);
+/// The keys, and the ids of the tokens. No id is given out twice.
+#[derive(Debug, PartialEq)]
+pub(super) struct State {
+    keys: Vec<Item>,
+    tokens: BTreeSet<u64>,
+}
 
 #[derive(Debug)]
 struct Plain;
@@ -31,7 +36,7 @@ pub(super) fn has_changed(outcome: &Outcome) -> bool {
     matches!(decode_output::<Store>(bytes), Some(Output::Put { .. }))
 }
 
-fn state_of(state: &Executor<Store>) -> State {
+pub(super) fn state_of(state: &Executor<Store>) -> State {
     let (prefix, start, separator) = (Vec::new(), None, None);
     let all = Listing { prefix, start, limit: 999, max_bytes: 1 << 20, separator, values: true };
     let Ok(Answer::Page { items, next: None }) =
@@ -40,10 +45,10 @@ fn state_of(state: &Executor<Store>) -> State {
         panic!("the keys cannot be listed");
     };
     let item = |it| if let Listed::Key(item) = it { Some(item) } else { None };
-    (
-        items.into_iter().filter_map(item).collect(),
-        state.access().tokens().map(|it| it.id).collect(),
-    )
+    State {
+        keys: items.into_iter().filter_map(item).collect(),
+        tokens: state.access().tokens().map(|it| it.id).collect(),
+    }
 }
 
 /// Returns a backup of a server's present state.
@@ -59,49 +64,118 @@ pub(super) fn backup(engine: &Engine) -> Vec<u8> {
     bytes
 }
 
-/// Returns the state of a file, as the backup that a restore makes of it has it.
-fn restored(archive: &Archive, to: Link) -> State {
-    let load = |from: &mut dyn Read| SavedKeys::load(from, None, std::env::temp_dir()).unwrap();
-    let chain = archive.chain(to.end().cluster).unwrap();
-    let route = chain.route(to).unwrap();
-    assert_eq!(route.last().end().index, to.end().index, "{chain:?} has a gap before {to}");
-    let mut saved = load(&mut archive.read(&route.base.to_string()).unwrap());
-    Files { archive, chain: &chain, cipher: &Plain }.follow(&mut saved, &route).unwrap();
-    state_of(&load(&mut saved.into_backup().unwrap()).state)
+pub(super) fn node(id: ServerId) -> Node {
+    let options = Options { snapshot_bytes: 20_000, ..Options::default() };
+    Node::new(id, MemDisk::new(), options, MachineType::new(Store::default))
 }
 
-/// The states from which files were made, by their indexes.
-pub(super) struct States {
-    seed: u64,
-    all: BTreeMap<Index, State>,
+/// Returns one of three servers whose cluster begins with a backup, after an index.
+pub(super) fn restored_node(id: ServerId, backup: &[u8], index: Index) -> Node {
+    let (mut reader, node) = (Reader::new(backup).unwrap(), node(id));
+    let (header, mut file, mut entries) = (reader.header(), Vec::new(), Vec::new());
+    while let Some(part) = reader.next_part().unwrap() {
+        match part {
+            Part::Snapshot(bytes) => file.extend(bytes),
+            Part::Entry(entry) => entries.push(entry),
+        }
+    }
+    let file = renumber_snapshot(file, index, |payload| {
+        let start = 4 + u32::from_le_bytes(*payload.first_chunk()?) as usize;
+        renumber_state(payload, start, index)?;
+        restored::mark(payload, start)
+    });
+    let mut to = node.open();
+    let mut incoming = to.receive(&file.unwrap()).unwrap();
+    entries.iter().for_each(|entry| to.stage(&mut incoming, entry).unwrap());
+    let staged = to.received(incoming).unwrap().run().unwrap();
+    assert!(to.install(staged).is_ok());
+    to.set_meta(Meta { server: id, term: header.term, origin: 1, ..to.meta().clone() });
+    let mut configuration = bootstrap(super::SERVERS);
+    (configuration.feature_level.allowed, configuration.feature_level.used) = (LEVEL, LEVEL);
+    to.set_configuration(encode(&(header.index, configuration)));
+    to.flush_now().unwrap();
+    node
 }
+
+/// What a restore gives.
+pub(super) struct Restored {
+    pub(super) name: Name,
+    pub(super) state: State,
+    pub(super) backup: Vec<u8>,
+}
+
+/// Restores as the command line does. Returns `None` if the target has no state that old.
+fn restore(archive: &Archive, until: Option<Until>) -> Result<Option<Restored>, String> {
+    let load = |from: &mut dyn Read| SavedKeys::load(from, None, std::env::temp_dir());
+    let choice = match archive.choose(Among::All, until) {
+        Err(NoChoice::NoBackup | NoChoice::TooEarly(_)) => return Ok(None),
+        choice => choice.unwrap(),
+    };
+    let (name, route) = (choice.file.end(), &choice.route);
+    if route.last().end().index != name.index {
+        return Err(format!("there is a gap before {}", choice.file));
+    }
+    let mut saved = load(&mut archive.read(&route.base.to_string()).unwrap()).unwrap();
+    let files = Files { archive, chain: &choice.chain, cipher: &Plain };
+    files.follow(&mut saved, route).map_err(|(why, _)| why)?;
+    let (mut unread, mut backup) = (Ok(()), Vec::new());
+    files.update_tokens(&mut saved, &choice, &mut |why| unread = Err(why)).unwrap();
+    unread?;
+    saved.into_backup().unwrap().read_to_end(&mut backup).unwrap();
+    Ok(Some(Restored { name, state: state_of(&load(&mut &backup[..]).unwrap().state), backup }))
+}
+
+/// What a target has restored so far.
+#[derive(Default)]
+pub(super) struct Promised {
+    /// The index of its newest state. Those of a restored cluster are above all earlier ones.
+    pub(super) index: Index,
+    tokens: BTreeSet<u64>,
+    /// The tokens that an earlier newest state had, and a later one lacked.
+    ended: BTreeSet<u64>,
+    /// True from damage by the test until a later state can be restored.
+    pub(super) is_damaged: bool,
+    /// True if the test has ever damaged it.
+    pub(super) was_damaged: bool,
+}
+
+/// The states from which files were made, by their clusters and indexes.
+#[derive(Default)]
+pub(super) struct States(BTreeMap<(u128, Index), State>);
 
 impl States {
-    pub(super) fn new(seed: u64) -> Self {
-        Self { seed, all: BTreeMap::new() }
+    pub(super) fn record(&mut self, cluster: u128, state: &Executor<Store>) {
+        self.0.insert((cluster, state.applied()), state_of(state));
     }
 
-    pub(super) fn record(&mut self, state: &Executor<Store>) {
-        self.all.insert(state.applied(), state_of(state));
+    /// Restores a moment, whose keys must have existed, and none of whose tokens may have ended.
+    pub(super) fn check(
+        &self,
+        archive: &Archive,
+        until: Option<Until>,
+        promised: &Promised,
+    ) -> Option<Restored> {
+        let may_fail = if until.is_some() { promised.was_damaged } else { promised.is_damaged };
+        let restored = restore(archive, until).inspect_err(|why| assert!(may_fail, "{why}"));
+        let restored = restored.ok()??;
+        let Restored { name, state, .. } = &restored;
+        assert!(state.keys == self.0[&(name.cluster, name.index)].keys, "{name} has {state:?}");
+        assert!(promised.was_damaged || state.tokens.is_disjoint(&promised.ended), "{name}");
+        Some(restored)
     }
 
-    /// Restores any state since the target's first backup.
-    pub(super) fn check_any(&self, archive: &Archive, rng: &mut Rng) {
-        let Some(&first) = archive.list().unwrap().first() else { return };
-        let chain = archive.chain(first.cluster).unwrap();
-        let last = rng.range(first.index, chain.newest(|_| true).unwrap().end().index + 50);
-        let to = chain.newest(|it| it.index <= last).unwrap();
-        let state = restored(archive, to);
-        assert!(state == self.all[&to.end().index], "seed {}: {to} has {state:?}", self.seed);
-        let value = |key: &str| state.0.iter().find(|it| it.key == key.as_bytes());
-        let [a, b] = PAIR.map(|key| value(key).map(|it| &it.value));
-        assert_eq!(a, b, "seed {}", self.seed);
-    }
-
-    /// Checks that a target restores the present state of an idle cluster.
-    pub(super) fn check_newest(&self, archive: &Archive, present: &Executor<Store>) {
-        let [newest] = archive.newest_of_each().unwrap()[..] else { panic!("seed {}", self.seed) };
-        let state = state_of(present);
-        assert!(restored(archive, newest.last) == state, "seed {}: {}", self.seed, newest.last);
+    /// Restores the newest state, which may be no older than any earlier one.
+    pub(super) fn check_newest(&self, archive: &Archive, promised: &mut Promised) -> Option<State> {
+        let restored = self.check(archive, None, promised);
+        let index = restored.as_ref().map_or(0, |it| it.name.index);
+        assert!(index >= promised.index || promised.is_damaged, "{index} < {}", promised.index);
+        let Restored { name, state, .. } = restored?;
+        assert_eq!(state.tokens, self.0[&(name.cluster, name.index)].tokens, "{name}");
+        promised.is_damaged &= index <= promised.index;
+        if !promised.is_damaged {
+            promised.ended.extend(promised.tokens.difference(&state.tokens));
+            (promised.index, promised.tokens) = (index, state.tokens.clone());
+        }
+        Some(state)
     }
 }
