@@ -24,8 +24,8 @@ const FRUGAL: [(&str, &str); 2] =
     [("MIMALLOC_ARENA_EAGER_COMMIT", "0"), ("MIMALLOC_PAGE_COMMIT_ON_DEMAND", "1")];
 
 /// Makes memory writable only when it is used, if `RLIMIT_DATA` is set. That limit counts all
-/// writable memory. mimalloc has taken its first 128 MiB before `main`, so a server starts again
-/// with the options in its environment.
+/// writable memory. mimalloc has taken its first 128 MiB before `main`, so a server or a restore
+/// starts again with the options in its environment.
 pub(super) fn fit_data_limit() {
     if getrlimit(Resource::Data).current.is_none() {
         return;
@@ -34,7 +34,7 @@ pub(super) fn fit_data_limit() {
     let missing = Vec::from_iter(FRUGAL.into_iter().filter(|it| env::var_os(it.0).is_none()));
     let words: Vec<_> = env::args_os().collect();
     if !missing.is_empty()
-        && words.get(1).is_some_and(|it| it == "server")
+        && words.get(1).is_some_and(|it| it == "server" || it == "snapshot")
         && let Ok(program) = env::current_exe()
     {
         // If that fails, it goes on as it is.

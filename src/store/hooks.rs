@@ -108,7 +108,6 @@ impl Hooks<Store> for StoreHooks {
                 store.end_waits_of_absent(members, context);
                 // A restored cluster begins with a configuration, and without its history.
                 store.trim_history(context);
-                store.history.date_restore(context.time());
             }
             (Notice::Access(tables), true) => store.resync_widened(tables, context),
             (Notice::Registered(session, within), _) => {
@@ -122,6 +121,7 @@ impl Hooks<Store> for StoreHooks {
             Notice::Clock(wall_ms) => {
                 store.raise_fences(wall_ms, context.level());
                 store.unversioned.note_clock(wall_ms, context);
+                store.history.date_restore(wall_ms);
             }
             _ => {}
         }

@@ -139,7 +139,7 @@ fn large_import_with_few_changes_is_one_entry() {
     let (_turn, desk) = (beside(), Desk::new(&[]));
     (0..9).for_each(|n| _ = desk.file(&format!("large/{n}"), vec![b'x'; 1_000_000]));
     let line = ["import", &desk.path("large"), "--prefix", "l/", "--prune"];
-    desk.0.fine(&line);
+    desk.0.fine(&[&line[..], &["--in-steps"]].concat());
     ["l/", "l/4a", "l/z"].into_iter().for_each(|key| _ = desk.0.fine(&["put", key, "stray"]));
     ["large/0", "large/8"].into_iter().for_each(|name| _ = desk.file(name, vec![b'y'; 1_000_000]));
     let done = desk.0.parsed(&line);

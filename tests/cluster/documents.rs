@@ -1,7 +1,7 @@
 //! Documents over HTTP: imports, their guards, and reads of one state.
 
 use crate::commands::Alone;
-use crate::harness::{Cluster, Directory, ask, beside, json};
+use crate::harness::{Directory, ask, beside, json};
 use copycat_testkit::http::Answer;
 use serde_json::{Value, json};
 use std::process::Command;

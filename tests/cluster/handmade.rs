@@ -69,7 +69,7 @@ pub struct Client {
 }
 
 pub fn client_hello() -> Vec<u8> {
-    numbers(&[u32::from_le_bytes(*b"CCLI").into(), 1])
+    numbers(&[u32::from_le_bytes(*b"CCLI").into(), 2])
 }
 
 pub fn register_request() -> Vec<u8> {

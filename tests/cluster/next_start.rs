@@ -59,6 +59,8 @@ fn reload_and_check_of_a_running_server_foresee_its_next_start() {
         wait_for("a server", || is_ready(local(port)).then_some(()));
         server
     };
+    fs::create_dir(files.join("d")).unwrap();
+    fs::write(files.join("d/first-start"), "").unwrap();
     // A stop stores the cluster's settings for certain.
     assert!(start().stop(Signal::TERM).success());
     let server = start();

@@ -232,7 +232,7 @@ fn a_restore_is_all_or_nothing() {
     wait_for("the difference to be told", || {
         processes
             .iter()
-            .any(|one| one.output().contains("not restored from the same backup"))
+            .any(|one| one.output().contains("not restored from the same state"))
             .then_some(())
     });
     assert!(

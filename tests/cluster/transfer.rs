@@ -98,7 +98,7 @@ fn import_applies_a_batch_once_although_its_answer_is_lost() {
     let (_turn, directory) = (beside(), Directory::new());
     let (_server, http) = server(&directory);
     let losing = relay(move |request| {
-        if !request.path.starts_with("/v1/commands") {
+        if request.method != "PUT" {
             return request.forward(http);
         }
         if get(http, "/v1/kv/a").status == 404 {

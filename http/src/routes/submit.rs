@@ -14,8 +14,9 @@ use axum::http::header;
 use copycat_protocol::Code;
 use copycat_protocol::format::Feature;
 use copycat_protocol::limits::Limit;
+use copycat_protocol::sessions::SessionError::{IdempotencyMismatch, SequenceMismatch};
 use copycat_protocol::store::ScalarKind;
-use copycat_protocol::store::limits::{WHOLE_ITEMS, WHOLE_KEYS};
+use copycat_protocol::store::limits::{WHOLE_ITEMS, WHOLE_KEYS, default_type};
 use copycat_runtime::budget::{REPLY_COPIES, UNKNOWN_REPLY};
 use std::time::Duration;
 
@@ -30,6 +31,8 @@ pub(super) async fn submit(
     timeout: Duration,
 ) -> Result<Reply<Output>, Problem> {
     app.note_command(&command);
+    let known = is_known(&caller);
+    let earlier = if known { at_level_8(app, &command) } else { None };
     ask_for_expiries(app, &mut command);
     app.meter.samples.count_keys(|need| command.needs(need));
     // The response cannot be made again, so its space is reserved first.
@@ -43,7 +46,7 @@ pub(super) async fn submit(
             return Err(Problem::of_limit(Limit::HttpBytesOut));
         }
     }
-    let (known, harmless) = (is_known(&caller), does_nothing_twice(&command));
+    let harmless = does_nothing_twice(&command);
     let lock = lock_of(&command).filter(|_| !known).map(<[u8]>::to_vec);
     let granting: Vec<_> = match &command {
         _ if !known => Vec::new(),
@@ -51,7 +54,13 @@ pub(super) async fn submit(
         command => saved::lock_of(command).into_iter().map(Some).collect(),
     };
     let denied = app.first_denied(&command);
-    let answer = app.keys()?.command(command, caller, timeout).await;
+    let earlier = earlier.map(|command| (command, caller.clone()));
+    let mut answer = app.keys()?.command(command, caller, timeout).await;
+    if let Some((command, caller)) = earlier
+        && let Err(Refusal::Session(SequenceMismatch | IdempotencyMismatch)) = answer
+    {
+        answer = Box::pin(app.keys()?.command(command, caller, timeout)).await;
+    }
     let mut answer = answer.map_err(|refusal| match known {
         true => Problem::of_known_command(refusal).naming(denied),
         false => Problem::of_command(refusal, harmless).naming(denied),
@@ -75,6 +84,37 @@ pub(super) async fn submit(
         Some(problem) => Err(at(problem, &answer)),
         None => Ok(answer),
     }
+}
+
+/// Returns the command that the same request gave at feature level 8, if that differs. A saved
+/// response of that time is found only by it.
+fn at_level_8(app: &App, command: &Command) -> Option<Command> {
+    fn differs(command: &Command) -> bool {
+        match command {
+            Command::Put { content_type, .. } => content_type.is_empty(),
+            Command::Add { .. } => true,
+            Command::Guarded { command, .. } | Command::Returning { command, .. } => {
+                differs(command)
+            }
+            Command::Batch(parts) => parts.iter().any(differs),
+            _ => false,
+        }
+    }
+    fn name_types(command: &mut Command) {
+        match command {
+            Command::Put { content_type, value, .. } if content_type.is_empty() => {
+                *content_type = default_type(value).into();
+            }
+            Command::Guarded { command, .. } | Command::Returning { command, .. } => {
+                name_types(command);
+            }
+            _ => {}
+        }
+    }
+    let mut earlier =
+        (app.uses(Feature::KeptTypes) && differs(command)).then(|| command.clone())?;
+    name_types(&mut earlier);
+    Some(earlier)
 }
 
 /// Lets each addition return the time until its key expires.

@@ -652,7 +652,8 @@ impl Backend for Fake {
     }
 
     fn backups(&self) -> Option<copycat_http::BackupStatus> {
-        Some(copycat_http::BackupStatus { last: Some(Default::default()), ..Default::default() })
+        let (last, unsaved_ms) = (Some(Default::default()), Some(0));
+        Some(copycat_http::BackupStatus { last, unsaved_ms, ..Default::default() })
     }
 
     fn meter(&self) -> Meter {

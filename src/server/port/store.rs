@@ -6,12 +6,15 @@ use crate::engine::machine::Executor;
 use crate::inbox::{Event, Inspector};
 use crate::memory;
 use crate::store::{self, Store};
+use copycat_protocol::Consistency;
 use copycat_protocol::access::{Access, AccessError, Rights};
 use copycat_protocol::store::waits::Host;
 use copycat_protocol::store::{Answer, Command, Output, Query};
 use copycat_protocol::{Refusal, Reply};
 use std::sync::Arc;
 use std::time::Duration;
+
+const NEEDS_NO_RIGHTS: store::Query = store::Query::LockDelay { session: 0 };
 
 impl Typed<Store> {
     pub(crate) fn attendance(&self) -> &Arc<Attendance> {
@@ -71,8 +74,8 @@ impl Typed<Store> {
         read: Read,
         take: impl FnOnce(&Executor<Store>) -> T + Send + Sync + 'static,
     ) -> Option<T> {
-        // This query needs no rights. A server that lags or distrusts its state forwards it.
-        let (seen, _) = self.look(&store::Query::LockDelay { session: 0 }, read).await.ok()?;
+        // A server that lags or distrusts its state forwards the query.
+        let (seen, _) = self.look(&NEEDS_NO_RIGHTS, read).await.ok()?;
         let least = (seen.served_by == self.id()).then_some(seen.index)?;
         if let Ok(driver) = self.driver.try_lock()
             && let Some(store) = driver.as_ref()?.executor().filter(|it| it.applied() >= least)
@@ -88,13 +91,23 @@ impl Typed<Store> {
         self.hear(read.timeout, event).await.ok()?
     }
 
-    /// Works like [`inspect`](Self::inspect), but tries until this server can answer by itself.
+    /// Works like [`inspect`](Self::inspect), but tries until this server can answer by itself,
+    /// whatever the consistency.
     pub(crate) async fn inspect_soon<T: Send + 'static>(
         &self,
-        read: Read,
+        mut read: Read,
         take: impl FnOnce(&Executor<Store>) -> T + Clone + Send + Sync + 'static,
     ) -> T {
         const PAUSE: Duration = Duration::from_millis(20);
+        // The leader answers such a read. This server's state then only has to reach its index.
+        while read.consistency != Consistency::Sequential {
+            match self.look(&NEEDS_NO_RIGHTS, read).await {
+                Ok((seen, _)) => {
+                    (read.consistency, read.index) = (Consistency::Sequential, seen.index);
+                }
+                Err(_) => copycat_runtime::sleep(PAUSE).await,
+            }
+        }
         loop {
             match self.inspect(read, take.clone()).await {
                 Some(taken) => return taken,

@@ -273,9 +273,9 @@ impl History {
 
     /// Gives a restored state the time of its new cluster's founding. At any earlier time, the old
     /// cluster may have had another state.
-    pub(crate) fn date_restore(&mut self, time: u64) {
-        if self.counts_once && self.began > 0 && self.extent.floor_time == 0 {
-            self.extent.floor_time = time;
+    pub(crate) fn date_restore(&mut self, wall_ms: u64) {
+        if self.began > 0 && self.extent.floor_time == 0 {
+            self.extent.floor_time = wall_ms.saturating_sub_signed(self.lag(self.floor()));
         }
     }
 

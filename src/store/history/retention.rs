@@ -83,7 +83,10 @@ impl History {
         }
         self.archive.ledger.ended.extend(change.logged);
         self.extent.floor = self.extent.floor.max(change.index);
-        self.extent.floor_time = change.time;
+        // The changes that a restore has cut off do not date the restored state.
+        if change.index > self.began {
+            self.extent.floor_time = change.time;
+        }
         self.extent.revisions.lost = self.extent.revisions.lost.max(change.index);
         self.extent.dropped += 1;
     }
@@ -130,11 +133,9 @@ impl History {
 
     pub(crate) fn summary(&self) -> Summary {
         let (oldest, since) = (self.floor(), self.extent.floor_time.max(self.shed.last.1));
-        // A restored state is dated by its new cluster, whose first lag spans the outage.
-        let dated_at = if oldest == self.began { oldest + 1 } else { oldest };
         Summary {
             oldest,
-            oldest_time: since.saturating_add_signed(self.lag(dated_at)),
+            oldest_time: since.saturating_add_signed(self.lag(oldest.max(1))),
             changes: self.count_after(oldest),
             bytes: self.totals.bytes,
             stored_bytes: self.totals.stored,

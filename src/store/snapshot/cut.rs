@@ -7,6 +7,9 @@ use copycat_engine::machine::Held;
 use copycat_engine::{DecodeError, machine::skim::Cutter};
 use std::mem::take;
 
+/// The bytes of keys from which a new piece begins. One copy of them all would double as it grows.
+const PIECE: u64 = 900 << 10;
+
 /// Cuts the history out of an encoded store, which is then only fit for a restore. A function can
 /// also [thin](Uses::thin) the entries that remain.
 pub fn cut_history(
@@ -18,8 +21,13 @@ pub fn cut_history(
     if !(6..=VERSION).contains(&version) {
         return Ok(uses);
     }
+    let mut piece_begin = 0;
     for _ in 0..keys {
         let begin = state.bytes.offset();
+        if begin - piece_begin >= PIECE {
+            state.bytes.split();
+            piece_begin = begin;
+        }
         let record = state.read(|it| records::skip(it, version))?;
         if thin.is_some() {
             uses.add(&record, begin);

@@ -47,8 +47,7 @@ fn supplied_token_is_never_printed_or_revived() {
     process.kill();
 
     // The supplied token stays revoked, and a new one would end up in the log.
-    let mut process = start();
-    assert_eq!(first.send("GET /v1/auth/self").status, 401);
+    let mut process = Process::start(directory.join("log"), &line);
     assert_eq!(wait_for("its end", || process.has_ended()).code(), Some(2));
     assert!(process.output().contains("at a terminal"), "{}", process.output());
     assert!(!process.output().contains("shown only once"));

@@ -70,7 +70,7 @@ fn clients_find_a_separate_client_port() {
     block_on(within(60, async {
         // At the peers' address, clients are told their own address and nothing else.
         let mut raw = TcpStream::connect(&peer).await.unwrap();
-        raw.write_all(&[6, 0, 0, 0, 252, b'C', b'C', b'L', b'I', 1]).await.unwrap();
+        raw.write_all(&[6, 0, 0, 0, 252, b'C', b'C', b'L', b'I', 2]).await.unwrap();
         let mut answer = Vec::new();
         raw.read_to_end(&mut answer).await.unwrap();
         assert_eq!(answer[4], 1, "{answer:?}");

@@ -185,6 +185,21 @@ fn caught_up(
     Ok(after)
 }
 
+/// Returns the cluster, once another member leads it and this one is gone.
+fn led_without(client: &Client, id: u64) -> Option<Value> {
+    const ELECTION: Duration = Duration::from_secs(10);
+    let begun = Instant::now();
+    while begun.elapsed() < ELECTION {
+        if let Ok(seen) = look(client)
+            && seen["leader"].as_u64().is_some_and(|leader| leader != id)
+        {
+            return member(&seen, id).is_none().then_some(seen);
+        }
+        thread::sleep(LOOK);
+    }
+    None
+}
+
 impl How {
     fn client(&self) -> Client {
         self.target.client()
@@ -210,7 +225,14 @@ impl How {
                 Call { query, ..Call::new("DELETE", &path) }
             }
         };
-        let after = client.call(&call)?.expect(&[200])?.json()?;
+        let answer = client.call(&call).and_then(|answer| answer.expect(&[200])?.json());
+        let after = match (answer, change) {
+            // A leader that removes itself may end before its reply has arrived.
+            (Err(failure), Change::Remove) if failure.code == UNKNOWN && before["leader"] == id => {
+                led_without(client, id).ok_or(failure)?
+            }
+            (answer, _) => answer?,
+        };
         if self.target.output == Format::Json {
             return out::of_change(out::line(after));
         }

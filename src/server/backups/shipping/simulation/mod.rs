@@ -296,8 +296,10 @@ fn target_is_one_timeline_through_all_faults() {
 #[test]
 fn only_the_writer_of_the_pieces_lists_a_bucket() {
     let mut world = World::new(0, true, Faults::Never, 60_000);
-    world.run(20);
+    // By their second survey, the others know the writer.
+    world.run(70);
     (world.pieces, world.listings) = (0, 0);
     world.run(120);
-    assert!(world.pieces > 30 && world.listings * 100 <= world.pieces * 115, "{}", world.listings);
+    let World { pieces, listings, .. } = world;
+    assert!(pieces > 30 && listings * 100 <= pieces * 115, "{listings} for {pieces}");
 }
