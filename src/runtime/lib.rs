@@ -22,7 +22,8 @@ pub use async_std::task::{JoinHandle, block_on, sleep, yield_now};
 pub use fairness::in_line;
 pub use socket::{Listener, Socket};
 pub use task::{
-    compute, compute_for_stranger, read_disk, small_thread, spawn, spawn_blocking, start, wait_for,
+    compute, compute_for_stranger, read_disk, scan, small_thread, spawn, spawn_blocking, start,
+    wait_for,
 };
 
 /// The number of lines of the log and the audit log that this process could not write.

@@ -45,7 +45,8 @@ pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static
     task::spawn(limited(future.boxed()))
 }
 
-/// Runs work that may block on a thread of its own.
+/// Runs work that may block on a thread of its own. The caller must bound how much of it runs at
+/// once: a small server has no memory for the stacks of many threads.
 pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
@@ -72,6 +73,16 @@ pub fn wait_for<T>(future: impl Future<Output = T>) -> T {
 /// # Panics
 /// Panics if the computation does.
 pub async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    static TURN: Mutex<()> = Mutex::new(());
+    in_turn(TURN.lock().await, work).await
+}
+
+/// Works like [`compute`] for work that goes through a whole state. It has a queue of its own, so
+/// it holds up no short computation.
+///
+/// # Panics
+/// Panics if the work does.
+pub async fn scan<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     static TURN: Mutex<()> = Mutex::new(());
     in_turn(TURN.lock().await, work).await
 }

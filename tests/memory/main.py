@@ -59,12 +59,16 @@ def call(server, shape, is_slow, links):
 
 def alone(server, shape):
     """Returns the status of the request when it has the server to itself."""
+    settled = time.monotonic() + 3
+
     def answered():
         server.resident()  # This fails if it has exited.
         with server.send(shape.line, shape.body, shape.header, shape.is_etcd) as link:
             (response := HTTPResponse(link)).begin()
             response.close()
-            return response.status not in (429, 503, 504) and response.status
+            # The etcd port has one code for "not now" and for "never at this size".
+            is_final = shape.is_etcd and response.status == 429 and time.monotonic() > settled
+            return (is_final or response.status not in (429, 503, 504)) and response.status
 
     return eventually(answered, f"an answer to {shape.line}", 120)
 
@@ -110,7 +114,7 @@ def run(server, only):
 with Server(sys.argv[1]) as small:
     done, everything = Event(), {"key": encoded("\0"), "range_end": encoded("\0")}
     requests = [
-        ("GET /v1/changes?prefix=&values", b"", STREAM),
+        ("GET /v1/changes?prefix=&values=true", b"", STREAM),
         ("POST /v3/watch", {"create_request": everything}, "", True),
     ]
     watchers = [Thread(target=watch, args=(small, done, *request)) for request in requests]

@@ -123,7 +123,7 @@ def history(server):
     yield Shape("GET /v1/history/{key}", "GET /v1/history/huge/13")
     yield Shape("GET /v1/history", "GET /v1/history?prefix=&limit=1000")
     yield Shape("GET /v1/undoable", "GET /v1/undoable?prefix=")
-    yield Shape("GET /v1/changes", f"GET /v1/changes?prefix=&values&{after}")
+    yield Shape("GET /v1/changes", f"GET /v1/changes?prefix=&values=true&{after}")
     for prefix in "rest/", "tiny/":
         before = server.ask("PUT /v1/kv/first", b"v")["index"]
         yield Shape("DELETE /v1/kv", f"DELETE /v1/kv?prefix={prefix}")
@@ -166,15 +166,17 @@ def sessions(server):
 
 
 def administration(_):
-    for line in "GET /v1/top/sizes", "GET /v1/snapshots/latest", "GET /openapi.json":
-        yield Shape(line, line)
+    for path in (
+        "/v1/top/sizes /v1/snapshots/latest /openapi.json /v1/cluster/history /v1/server/history"
+    ).split():
+        yield Shape(f"GET {path}", f"GET {path}")
     yield Shape("GET /v1/log/entries", "GET /v1/log/entries?limit=1000")
     yield Shape("GET /v1/log/entries", "GET /v1/log/entries?limit=1000&key=huge/13")
     yield Shape("GET /v1/dashboard", "GET /v1/dashboard", header=STREAM)
     for path in (
         "/ /livez /readyz /metrics /v1/cluster /v1/cluster/view /v1/cluster/level /v1/log /v1/top "
-        "/v1/cluster/settings /v1/cluster/events /v1/cluster/history /v1/server /v1/server/slow "
-        "/v1/server/limits /v1/server/history /v1/quotas /v1/auth/self /v1/auth/roles "
+        "/v1/cluster/settings /v1/cluster/events /v1/server /v1/server/slow "
+        "/v1/server/limits /v1/quotas /v1/auth/self /v1/auth/roles "
         "/v1/auth/tokens /v1/auth/issuers"
     ).split():
         yield Shape(f"GET {path}", f"GET {path}", is_costly=False)

@@ -34,11 +34,7 @@ async fn answer(
 ) -> Response {
     // The history is a large part of the dashboard's first load.
     let level = flate2::Compression::default();
-    // One at a time, even if its client leaves: each takes a thread, and memory outside the budget.
-    static TURN: async_lock::Mutex<()> = async_lock::Mutex::new(());
-    let turn = TURN.lock().await;
     let build = move || {
-        let _turn = turn;
         let response = compress::at_level(
             level,
             StatusCode::OK,
@@ -48,7 +44,7 @@ async fn answer(
         );
         of_server(response, &app.backend.server())
     };
-    runtime::spawn_blocking(build).await
+    runtime::scan(build).await
 }
 
 pub(super) async fn history(

@@ -17,7 +17,7 @@ use copycat_protocol::limits::Limit;
 use copycat_protocol::sessions::SessionError::{IdempotencyMismatch, SequenceMismatch};
 use copycat_protocol::store::ScalarKind;
 use copycat_protocol::store::limits::{WHOLE_ITEMS, WHOLE_KEYS, default_type};
-use copycat_runtime::budget::{REPLY_COPIES, UNKNOWN_REPLY};
+use copycat_runtime::budget::{FREE, REPLY_COPIES, Share, UNKNOWN_REPLY};
 use std::time::Duration;
 
 /// The bytes of JSON around a listed key and its value.
@@ -36,7 +36,7 @@ pub(super) async fn submit(
     ask_for_expiries(app, &mut command);
     app.meter.samples.count_keys(|need| command.needs(need));
     // The response cannot be made again, so its space is reserved first.
-    let mut reserved = app.budget.answers.share();
+    let (mut reserved, mut is_long) = (app.budget.answers.share(), false);
     if reads(&command) {
         let unknown = if returns_range(&command) { READ_BYTES } else { UNKNOWN_REPLY };
         let bytes = app.keys()?.reply_bytes(&command).unwrap_or(unknown);
@@ -45,6 +45,7 @@ pub(super) async fn submit(
         if !reserved.reserve(bytes, timeout).await {
             return Err(Problem::of_limit(Limit::HttpBytesOut));
         }
+        is_long = bytes > FREE;
     }
     let harmless = does_nothing_twice(&command);
     let lock = lock_of(&command).filter(|_| !known).map(<[u8]>::to_vec);
@@ -55,7 +56,10 @@ pub(super) async fn submit(
     };
     let denied = app.first_denied(&command);
     let earlier = earlier.map(|command| (command, caller.clone()));
-    let mut answer = app.keys()?.command(command, caller, timeout).await;
+    let (mut answer, _reserved) = match is_long {
+        true => with_long_reply(app, (command, caller, timeout), reserved).await,
+        false => (app.keys()?.command(command, caller, timeout).await, reserved),
+    };
     if let Some((command, caller)) = earlier
         && let Err(Refusal::Session(SequenceMismatch | IdempotencyMismatch)) = answer
     {
@@ -84,6 +88,20 @@ pub(super) async fn submit(
         Some(problem) => Err(at(problem, &answer)),
         None => Ok(answer),
     }
+}
+
+/// Carries out a command in a task of its own. If the client leaves, the space stays `reserved`
+/// until the reply has come all the same.
+fn with_long_reply(
+    app: &App,
+    (command, caller, timeout): (Command, Caller, Duration),
+    reserved: Share,
+) -> copycat_runtime::JoinHandle<(Result<Reply<Output>, Refusal>, Share)> {
+    let backend = app.backend.clone();
+    copycat_runtime::spawn(async move {
+        let Some(keys) = backend.keys() else { return (Err(Refusal::Internal), reserved) };
+        (keys.command(command, caller, timeout).await, reserved)
+    })
 }
 
 /// Returns the command that the same request gave at feature level 8, if that differs. A saved

@@ -42,8 +42,7 @@ pub(super) async fn sizes(Acting(app): Acting, uri: Uri) -> Result<Response, Pro
         Problem::of_query(Refusal::Timeout { maybe_applied: false }).about(detail)
     };
     let view = app.keys()?.view(KeyRange::default(), None, read).await.ok_or_else(busy)?;
-    // The pool for computing is small, and this reads all keys.
-    let (index, found) = runtime::spawn_blocking(move || (view.index(), view.largest(limit))).await;
+    let (index, found) = runtime::scan(move || (view.index(), view.largest(limit))).await;
     let sizes = TopSizes::new(found.ok_or_else(busy)?.map_err(Problem::of_query)?, index);
     Ok(of_server(json::response(StatusCode::OK, &sizes), &app.backend.server()))
 }

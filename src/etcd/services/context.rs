@@ -184,6 +184,19 @@ impl Context {
         Ok(self.note(self.call.backend.execute(command, self.timeout()).await?))
     }
 
+    /// Works like [`execute`](Self::execute) for a command with a long reply. If the client leaves,
+    /// the space stays `reserved` until the reply has come all the same.
+    pub(super) async fn execute_with(
+        &self,
+        command: Command,
+        reserved: Share,
+    ) -> Result<Answer, Refusal> {
+        let (backend, timeout) = (self.call.backend.clone(), self.timeout());
+        let run = async move { (backend.execute(command, timeout).await, reserved) };
+        let (answer, _reserved) = copycat_runtime::spawn(run).await;
+        Ok(self.note(answer?))
+    }
+
     pub(super) async fn linearizable(&self, query: Query) -> Result<Answer, Refusal> {
         self.query(query, Consistency::Linearizable, 0).await
     }

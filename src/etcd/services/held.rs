@@ -68,7 +68,7 @@ impl Drop for Held {
     fn drop(&mut self) {
         if self.rows.count() > 8 * TURN {
             let list = std::mem::replace(&mut self.rows, Arc::new(Vec::<KeyValue>::new()));
-            runtime::spawn_blocking(move || drop(list));
+            runtime::spawn(runtime::scan(move || drop(list)));
         }
     }
 }

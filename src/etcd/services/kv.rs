@@ -10,7 +10,7 @@ use copycat_protocol::Consistency;
 use copycat_protocol::store::etcd::{
     self, Command, Error, Keys, Operation, Query, Relation, Response, SortOrder, SortTarget, Target,
 };
-use copycat_runtime::budget::{REPLY_COPIES, UNKNOWN_REPLY};
+use copycat_runtime::budget::{FREE, REPLY_COPIES, UNKNOWN_REPLY};
 use copycat_runtime::requests::Kind;
 use tonic::{Code, Status};
 
@@ -48,28 +48,41 @@ pub(super) async fn compact(cx: &Context, request: CompactionRequest) -> Result<
     Ok(HeaderResponse { header })
 }
 
+/// Estimates the bytes of the keys and values that an operation returns.
+fn reply_bytes(cx: &Context, operation: &Operation) -> u64 {
+    /// The most that a write may return.
+    const LONGEST: u64 = 16 << 20;
+    // This is assumed while the server has no state to look at.
+    let mut unknown = 0;
+    operation.visit(&mut |part| {
+        unknown = unknown.max(match part {
+            Operation::Range(etcd::Range { keys, .. })
+            | Operation::Delete { keys, prev_kv: true } => {
+                if keys.range_end.is_empty() {
+                    UNKNOWN_REPLY
+                } else {
+                    LONGEST
+                }
+            }
+            Operation::Put(etcd::Put { prev_kv: true, .. }) => UNKNOWN_REPLY,
+            _ => 0,
+        });
+    });
+    if unknown == 0 { 0 } else { cx.call.backend.reply_bytes(operation).unwrap_or(unknown) }
+}
+
 /// Carries out an operation as one command or query.
 pub(super) async fn run(cx: &Context, operation: Operation) -> Result<ResponseOp> {
     operation.validate().map_err(of_error)?;
-    let mut returns_keys = false;
-    operation.visit(&mut |part| {
-        returns_keys |= matches!(
-            part,
-            Operation::Range(_)
-                | Operation::Put(etcd::Put { prev_kv: true, .. })
-                | Operation::Delete { prev_kv: true, .. }
-        );
-    });
     // The response to a write cannot be made again, so its space is reserved first.
+    let bytes = usize::try_from(reply_bytes(cx, &operation) * REPLY_COPIES).unwrap_or(usize::MAX);
     let mut reserved = cx.call.replies.share();
-    if returns_keys {
-        let bytes = cx.call.backend.reply_bytes(&operation).unwrap_or(UNKNOWN_REPLY) * REPLY_COPIES;
-        if !reserved.reserve(usize::try_from(bytes).unwrap_or(usize::MAX), cx.timeout()).await {
-            return Err(errors::overloaded());
-        }
+    if bytes > 0 && !reserved.reserve(bytes, cx.timeout()).await {
+        return Err(errors::overloaded());
     }
     let answer = match operation.is_read_only() {
         true => cx.linearizable(Query::Kv(operation)).await,
+        false if bytes > FREE => cx.execute_with(Command::Kv(operation), reserved).await,
         false => cx.execute(Command::Kv(operation)).await,
     };
     let (header, Response::Kv(outcome)) = cx.open(answer)? else { return Err(unexpected()) };

@@ -8,6 +8,7 @@ use crate::port::Typed;
 use crate::store::{RangeView, Store};
 use crate::values::with_values;
 use async_channel::Sender;
+use async_lock::Semaphore;
 use async_trait::async_trait;
 use copycat_http::{Answer, KeyRange, KeyView, Read, Refusal, Scan};
 use copycat_protocol::access::Access;
@@ -20,6 +21,10 @@ use std::time::Duration;
 const LIFETIME: Duration = Duration::from_secs(15 * 60);
 /// The time for which a list waits for a free view, and for a server that lags or is busy.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// The number of reverted changes from which a view takes megabytes of its own. Only one such view
+/// exists at a time in a process.
+const MANY_CHANGES: u64 = 4096;
+static REBUILT: Semaphore = Semaphore::new(1);
 
 struct Frozen {
     port: Typed<Store>,
@@ -73,21 +78,25 @@ impl StoreKeys {
         let port = self.port.clone();
         let view = move |store: &Executor<Store>| {
             let index = at.unwrap_or(store.applied());
+            let rebuilt = match store.machine().changes_after(index) {
+                ..MANY_CHANGES => None,
+                _ => Some(REBUILT.try_acquire()?),
+            };
             let view = port.with_rights(store.access(), |rights| {
                 Ok(store.machine().view(&range, (index, store.applied()), rights).ok())
             });
-            (view.ok().flatten(), index, store.access().clone())
+            Some((view.ok()??, rebuilt, index, store.access().clone()))
         };
         let take =
             async { (self.views.acquire_arc().await, self.port.inspect_soon(read, view).await) };
-        let (permit, (view, index, access)) =
-            runtime::timeout(read.timeout.min(PATIENCE), take).await.ok()?;
-        let (owned, (in_use, unused)) = (Arc::new(view?), async_channel::bounded(1));
+        let (permit, taken) = runtime::timeout(read.timeout.min(PATIENCE), take).await.ok()?;
+        let (view, rebuilt, index, access) = taken?;
+        let (owned, (in_use, unused)) = (Arc::new(view), async_channel::bounded(1));
         let view = Arc::downgrade(&owned);
         drop(runtime::spawn(async move {
             let _ = runtime::timeout(LIFETIME, unused.recv()).await;
             // This may free millions of records.
-            runtime::compute(move || drop((owned, permit))).await;
+            runtime::compute(move || drop((owned, permit, rebuilt))).await;
         }));
         Some(Box::new(Frozen { port: self.port.clone(), view, index, access, _in_use: in_use }))
     }

@@ -281,7 +281,7 @@ impl Backend for ServerBackend {
             store.sessions().copies(store.time(), in_output, move |event| also.are_in_event(event))
         });
         let Some(search) = search.await? else { return Ok(None) };
-        Ok(Some(copycat_runtime::spawn_blocking(search).await))
+        Ok(Some(copycat_runtime::scan(search).await))
     }
 
     async fn segments(&self) -> Result<Vec<SegmentView>, Refusal> {

@@ -39,6 +39,9 @@ type Applied = Result<Result<Response, Exceeded>, Error>;
 const RESPONSE_BYTES: u64 = 16 * 1024 * 1024;
 /// The size in bytes above which keys and events are read from an [`EtcdView`].
 const READ_BYTES: u64 = 4 * 1024 * 1024;
+/// The size in bytes that the response of a read-only transaction may have, or twice that of all
+/// keys. Each of its 128 ranges could otherwise list them again, and the lists take memory.
+const TRANSACTION_BYTES: u64 = 128 * 1024 * 1024;
 /// The bytes that a key takes in a response beside its name and its value.
 const FRAMING: u64 = 64;
 
@@ -69,7 +72,11 @@ fn read_rows(all: &impl Rows, rows: Range<usize>, waits: bool) -> Result<Vec<Lac
 
 /// The part of a store that one query needs, for a large read on another thread.
 #[derive(Debug)]
-pub struct EtcdView(Box<Store>);
+pub struct EtcdView {
+    store: Box<Store>,
+    /// The maximum size of a transaction's response in bytes.
+    transaction_room: u64,
+}
 
 impl EtcdView {
     /// Returns whether a query may have to read values in the log before it knows its keys.
@@ -85,14 +92,18 @@ impl EtcdView {
                 Operation::Put(_) | Operation::Delete { .. } => false,
             };
         });
-        found && self.0.values.any_unread()
+        found && self.store.values.any_unread()
     }
 
     /// Answers the query with at most `room` bytes. If that compares values, it may read the log,
     /// so the caller makes an [attempt](values::attempt).
     #[must_use]
     pub fn read(&self, query: &Query, room: u64) -> Reply<Found> {
-        self.0.reply(self.0.read_keys(query, room).unwrap_or(Err(Error::ResponseTooLarge)))
+        let room = match query {
+            Query::Kv(Operation::Txn { .. }) => room.min(self.transaction_room),
+            _ => room,
+        };
+        self.store.reply(self.store.read_keys(query, room).unwrap_or(Err(Error::ResponseTooLarge)))
     }
 }
 
@@ -119,14 +130,16 @@ impl Store {
         {
             return Ok(Ok(self.reply(result)));
         }
-        Ok(Err(EtcdView(Box::new(Self {
+        let store = Box::new(Self {
             keys: self.keys.clone(),
             history: self.history.clone(),
             removed: if of_events { self.removed.clone() } else { Default::default() },
             is_extended: self.is_extended,
             values: self.values.view(),
             ..Self::default()
-        }))))
+        });
+        let all_keys = self.sizes.weight.bytes + FRAMING * self.keys.len() as u64;
+        Ok(Err(EtcdView { store, transaction_room: TRANSACTION_BYTES.max(2 * all_keys) }))
     }
 
     /// Returns the revision for a response's header.

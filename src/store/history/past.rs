@@ -39,6 +39,12 @@ impl RangeView {
 }
 
 impl Store {
+    /// Returns the number of kept changes after an index, which a [view](Self::view) may revert.
+    #[must_use]
+    pub fn changes_after(&self, at: Index) -> u64 {
+        self.history.count_after(at)
+    }
+
     /// Returns a view of a range at an index. `latest` is the last applied index, at which this
     /// needs no history.
     ///

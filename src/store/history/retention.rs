@@ -72,7 +72,7 @@ impl History {
     fn drop_oldest(&mut self, oldest: Index, archived: u64, context: &mut Context<Event>) {
         if let Some(touch) = self.touches.first().filter(|touch| touch.index == oldest) {
             self.totals.bytes -= touch.bytes();
-            self.extent.floor_time = touch.time;
+            self.date_floor(oldest, touch.time);
             self.touches.pop();
             return self.raise_floor(oldest);
         }
@@ -83,12 +83,16 @@ impl History {
         }
         self.archive.ledger.ended.extend(change.logged);
         self.extent.floor = self.extent.floor.max(change.index);
-        // The changes that a restore has cut off do not date the restored state.
-        if change.index > self.began {
-            self.extent.floor_time = change.time;
-        }
+        self.date_floor(change.index, change.time);
         self.extent.revisions.lost = self.extent.revisions.lost.max(change.index);
         self.extent.dropped += 1;
+    }
+
+    /// Dates the oldest state by a dropped change, unless a restore has cut that change off.
+    fn date_floor(&mut self, index: Index, time: u64) {
+        if index > self.began {
+            self.extent.floor_time = time;
+        }
     }
 
     /// Makes the states before an index unreadable. The next trim drops their changes.

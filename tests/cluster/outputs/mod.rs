@@ -168,6 +168,13 @@ impl Stage {
             path
         });
         put("{backup}", &|| self.directory.join("backup").display().to_string());
+        put("{target}", &|| {
+            let (target, name) = (self.new_path(), "20260101T000000.000Z-1.backup");
+            std::fs::create_dir(&target).unwrap();
+            let file = target.join(format!("copycat-{:032x}-{name}", 1));
+            std::fs::copy(self.directory.join("backup"), file).unwrap();
+            target.display().to_string()
+        });
         put("{data}", &|| self.kept());
         put("{lock}", &|| format!("lock-{}", self.next.fetch_add(1, Ordering::Relaxed)));
         let held = || {

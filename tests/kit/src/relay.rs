@@ -13,6 +13,7 @@ pub struct Request {
     pub number: usize,
     /// The path with its query.
     pub path: String,
+    /// The method, in capitals.
     pub method: String,
     headers: Vec<(String, String)>,
     body: Vec<u8>,
