@@ -62,7 +62,8 @@ fn fault(path: &str, command: &Command, given: &ArgMatches, all: &ArgMatches) ->
         // With --prefix, the first word of a put is its value.
         let is_value = (path, id) == ("put", "key") && is_given("prefix");
         if has("") && !is_value && !may_be_empty(path, arg) {
-            let has_all = matches!(path, "delete" | "undo") && id != "lock" && id != "token";
+            let has_all =
+                matches!(path, "delete" | "undo") && !matches!(id, "lock" | "token" | "exclude");
             let advice = if has_all { ", or pass --all for every key" } else { "" };
             return Some(format!("{name} is empty: give it a value{advice}; nothing was sent"));
         }

@@ -103,7 +103,8 @@ fn grow(dir: &str, options: &Options) -> Result<(), Failure> {
     let root = Path::new(dir);
     // Two runs must not choose the same id.
     let lock = File::open(root).and_then(|opened| opened.lock().map(|()| opened));
-    let _lock = lock.map_err(|e| wrong(format!("{dir}: {e}")))?;
+    let advice = "name the directory that the first `copycat init` has written";
+    let _lock = lock.map_err(|e| wrong(format!("{dir}: {e}; {advice}")))?;
     let files = ServerFile::read_all(root).map_err(wrong)?;
     let is_taken =
         |id, data: &str| plan::inside(data).is_some_and(|way| folder(root, id).join(way).exists());

@@ -128,7 +128,7 @@ impl Cluster {
         let Self { backups, pieces, bytes, .. } = *self;
         let size = ByteSize(bytes);
         let mut text =
-            format!("cluster {}: {backups} backups, {pieces} pieces, {size}\n", id(self.id));
+            format!("cluster {}, backups: {backups}, pieces: {pieces}, {size}\n", id(self.id));
         if let Some(Restoration { time_ms, source, predecessor, .. }) = self.restoration {
             let (time, from) = (time_text(time_ms), id(source.cluster));
             text +=
