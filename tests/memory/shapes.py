@@ -121,6 +121,7 @@ def commands(server):
 def history(server):
     after = f"after={server.first_index}"
     yield Shape("GET /v1/history/{key}", "GET /v1/history/huge/13")
+    yield Shape("GET /v1/history/{key}", "GET /v1/history/huge/13?limit=10")
     yield Shape("GET /v1/history", "GET /v1/history?prefix=&limit=1000")
     yield Shape("GET /v1/undoable", "GET /v1/undoable?prefix=")
     yield Shape("GET /v1/changes", f"GET /v1/changes?prefix=&values=true&{after}")

@@ -99,3 +99,30 @@ pub(crate) fn line(body: &impl Serialize) -> Vec<u8> {
     text.push(b'\n');
     text
 }
+
+/// Returns the bytes of a body as JSON. Values may take six times their size there, and a vector
+/// that grows to such a text takes up to three times as much again.
+pub(crate) fn size(body: &impl Serialize) -> usize {
+    struct Count(usize);
+    impl std::io::Write for Count {
+        fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+            self.0 += bytes.len();
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> std::io::Result<()> {
+            Ok(())
+        }
+    }
+    let mut count = Count(0);
+    let _ = serde_json::to_writer(&mut count, body);
+    count.0
+}
+
+/// Works like [`response`] for a page of many values, and allocates its text once.
+pub(crate) fn page(body: &impl Serialize) -> Response {
+    let mut text = Vec::with_capacity(size(body) + 1);
+    let _ = serde_json::to_writer(&mut text, body);
+    text.push(b'\n');
+    typed(StatusCode::OK, MEDIA_TYPE, text)
+}

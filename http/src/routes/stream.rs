@@ -23,7 +23,10 @@ pub(super) struct Part<P> {
 impl<P> Part<P> {
     /// Creates a page of a JSON array: its items, each after a comma.
     pub(super) fn of(items: impl IntoIterator<Item: Serialize>, next: Option<P>) -> Self {
-        Self::of_about(0, items, next)
+        /// More than the bytes of a document around its array.
+        const FRAME: usize = 256;
+        let items = Vec::from_iter(items);
+        Self::of_about(json::size(&items) + FRAME, items, next)
     }
 
     /// Works like [`of`](Self::of), and copies less if the text has at most `bytes`.

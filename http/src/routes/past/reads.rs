@@ -171,7 +171,7 @@ async fn versions(
     }
     body.versions = versions.iter().map(|it| shapes::KeyVersion::new(it, values)).collect();
     body.next = next.map(|next| next.to_string());
-    Ok(stamped(json::response(StatusCode::OK, &body), &from))
+    Ok(stamped(json::page(&body), &from))
 }
 
 /// A page of differences, and the key at which the next one begins.
@@ -224,5 +224,5 @@ pub(crate) async fn diff(
     body.next = next.as_ref().map(|next| at::pin(&cursor::encode(next), to));
     body.differences
         .extend(differences.iter().filter_map(|it| shapes::KeyDifference::new(it, values)));
-    Ok(stamped(json::response(StatusCode::OK, &body), &reply))
+    Ok(stamped(json::page(&body), &reply))
 }
