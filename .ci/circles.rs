@@ -9,9 +9,14 @@ use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 
 /// The crate roots.
-const ROOTS: [&str; 12] = [
+const ROOTS: [&str; 17] = [
     "src/lib.rs",
     "src/main.rs",
+    "src/api/lib.rs",
+    "src/listener/lib.rs",
+    "src/backup/lib.rs",
+    "src/client/lib.rs",
+    "src/transport/lib.rs",
     "src/engine/lib.rs",
     "src/store/lib.rs",
     "src/etcd/lib.rs",

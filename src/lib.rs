@@ -48,7 +48,11 @@
 //! [`prelude`] exports the names that most programs use. [`client`] is the client for programs on
 //! other machines. The guide in `docs/guide/` covers everything in detail.
 
+mod library;
+
 pub use client::{Client, Error, Keys, Outcome, Reply};
+#[doc(inline)]
+pub use copycat_client as client;
 pub use copycat_engine::machine::{
     Bincode, Codec, Commit, CompactionMode, Context, Frozen, Held, Json, Persistence,
     SnapshotError, SnapshotReader, SnapshotWriter, StateMachine, Timer, TimerId, testing,
@@ -56,7 +60,6 @@ pub use copycat_engine::machine::{
 pub use copycat_engine::{
     Consistency, Index, MemberStatus, MemberType, Role, ServerId, SessionId, Status, Term,
 };
-pub use copycat_server::client;
 pub use copycat_tls::{Tls, TlsError, TlsFiles};
 pub use server::{
     Builder, Cluster, ClusterMember, Durability, Probe, Server, ServerError, ServerErrorKind,
@@ -92,9 +95,10 @@ pub mod engine {
 
 /// A server inside a program.
 pub mod server {
+    pub use crate::library::{Builder, Server};
     pub use copycat_server::{
-        Builder, Cluster, ClusterMember, Durability, Probe, Server, ServerError, ServerErrorKind,
-        Stopper, Storage, allow_new_cluster,
+        Cluster, ClusterMember, Durability, Probe, ServerError, ServerErrorKind, Stopper, Storage,
+        allow_new_cluster,
     };
 }
 
@@ -109,9 +113,7 @@ pub mod store {
 
 /// The connections between servers, and to their native clients.
 pub mod transport {
-    pub use copycat_server::transport::{
-        Connection, Listener, Local, LocalNetwork, Tcp, Transport,
-    };
+    pub use copycat_transport::{Connection, Listener, Local, LocalNetwork, Tcp, Transport};
 }
 
 /// The code examples of the guide, compiled and run as doctests.

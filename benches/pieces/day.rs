@@ -1,10 +1,10 @@
 //! Adds a day of pieces to the backup of an empty cluster: `bench-day DIRECTORY`.
 
+use copycat_backup::archive::{Link, Location, Name, Piece};
+use copycat_backup::{Chunks, Draft};
 use copycat_engine::machine::{Executor, encode_operation};
 use copycat_engine::{Kind, LEVEL};
 use copycat_protocol::access::MEMBER;
-use copycat_server::backup::archive::{Link, Location, Name, Piece};
-use copycat_server::backup::{Chunks, Draft};
 use copycat_storage::EntryRef;
 use copycat_store::{Command, Condition, Store};
 use copycat_testkit::Rng;

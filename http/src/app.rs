@@ -1,9 +1,8 @@
 //! The state that the middleware and the handlers share.
 
-use crate::backend::{Backend, Command, KeyRange, Keys};
 use crate::budget::Budgets;
-use crate::config::HttpConfig;
 use crate::extract::params;
+use crate::machine::Machine;
 use crate::problem::Problem;
 use crate::recorder::{Recorder, Tape};
 use crate::rendered::Documents;
@@ -11,13 +10,19 @@ use crate::slow::Slow;
 use axum::extract::FromRequestParts;
 use axum::http::HeaderValue;
 use axum::http::request::Parts;
+use copycat_listener::HttpConfig;
 use copycat_protocol::Code;
 use copycat_protocol::access::Right;
 use copycat_protocol::access::{Bearer, Need};
 use copycat_protocol::audit::Subjects;
 use copycat_protocol::format::Feature;
 use copycat_protocol::limits::Limit;
+use copycat_protocol::ranges::KeyRange;
+use copycat_protocol::store::Command;
+use copycat_protocol::{Read, Refusal, Reply};
 use copycat_runtime::meter::Meter;
+use copycat_server::node::SessionView;
+use copycat_server::{Keys, Node};
 use std::convert::Infallible;
 use std::fmt::Write;
 use std::hash::{BuildHasher, RandomState};
@@ -28,8 +33,11 @@ use std::time::Duration;
 /// The state that handlers share. A connection with a token or an audit log has its own copy.
 #[derive(Clone)]
 pub(crate) struct App {
-    pub(crate) backend: Arc<dyn Backend>,
-    /// The token with which the backend acts.
+    pub(crate) node: Arc<Node>,
+    pub(crate) machine: Machine,
+    /// The keys and locks of that node, if they are served.
+    keys: Option<Keys>,
+    /// The token with which the node acts.
     pub(crate) token: Option<Bearer>,
     /// The subjects of the current request, if there is an audit log.
     pub(crate) subjects: Option<Arc<Mutex<Subjects>>>,
@@ -52,28 +60,29 @@ pub(crate) struct App {
 impl App {
     /// Returns whether the cluster uses the level of a feature.
     pub(crate) fn uses(&self, feature: Feature) -> bool {
-        feature.is_in(self.backend.used_level())
+        feature.is_in(self.node.used_level())
     }
 
     /// Returns whether the caller may read all keys that a range can have.
     pub(crate) fn may_read_all(&self, range: &KeyRange) -> bool {
         let Some(token) = &self.token else { return true };
-        let (access, time) = self.backend.auth().table();
+        let (access, time) = self.node.table();
         access.rights(token.id, time).is_ok_and(|may| may.check_range(range, Right::Read).is_ok())
     }
 
     /// Creates the state for callers without a token.
     pub(crate) fn new(
-        backend: Arc<dyn Backend>,
+        node: Arc<Node>,
+        machine: Machine,
         config: HttpConfig,
         openapi: fn(bool, &str) -> String,
     ) -> Self {
-        let meter = backend.meter();
+        let meter = node.meter().clone();
         Self {
             token: None,
             subjects: None,
             streams: Arc::default(),
-            slow: Arc::new(Slow::new(config.slow, backend.id())),
+            slow: Arc::new(Slow::new(config.slow, node.id())),
             tape: Arc::default(),
             log_turn: Arc::default(),
             documents: Arc::default(),
@@ -81,23 +90,44 @@ impl App {
             budget: Budgets::new(&config, &meter),
             meter,
             config: Arc::new(config),
-            backend,
+            keys: matches!(machine, Machine::Keys).then(|| Keys::new(node.clone())),
+            machine,
+            node,
             openapi,
+        }
+    }
+
+    /// Returns the same state with another handle of the node.
+    pub(crate) fn on(&self, node: Arc<Node>) -> Self {
+        let keys = self.has_keys().then(|| Keys::new(node.clone()));
+        Self { node, keys, ..self.clone() }
+    }
+
+    /// Returns whether keys and locks are served.
+    pub(crate) fn has_keys(&self) -> bool {
+        self.keys.is_some()
+    }
+
+    /// Returns a session, with its locks and keys if those are served.
+    pub(crate) async fn session(&self, id: u64, read: Read) -> Result<Reply<SessionView>, Refusal> {
+        match &self.keys {
+            Some(keys) => keys.session(id, read).await,
+            None => self.node.session(id, read).await,
         }
     }
 
     /// Returns the state for a read that names this consistency.
     pub(crate) fn reading(self: Shared, consistency: Option<&str>) -> Shared {
-        match (consistency == Some(params::STALE)).then(|| self.backend.accepting_stale()) {
-            Some(Some(backend)) => Arc::new(Self { backend, ..Self::clone(&self) }),
+        match (consistency == Some(params::STALE)).then(|| self.node.accepting_stale()) {
+            Some(Some(node)) => Arc::new(self.on(node.into())),
             _ => self,
         }
     }
 
     /// Returns the recorder of the last hour, with the history of an earlier run.
     pub(crate) fn recorder(&self) -> Recorder {
-        let Self { backend, config, meter, slow, tape, .. } = self.clone();
-        Recorder::new(backend, config, meter, slow, tape)
+        let Self { node, config, meter, slow, tape, .. } = self.clone();
+        Recorder::new(node, config, meter, slow, tape)
     }
 
     /// Adds subjects to the audit record of the current request.
@@ -117,11 +147,11 @@ impl App {
         self.note(|subjects| command.needs(&mut |need| subjects.add_need(need)));
     }
 
-    /// Returns the interface to keys and locks, or an error if there are none.
-    pub(crate) fn keys(&self) -> Result<&dyn Keys, Problem> {
+    /// Returns the keys and locks, or an error if there are none.
+    pub(crate) fn keys(&self) -> Result<&Keys, Problem> {
         let none = "this server runs another state machine, without keys and locks: POST \
                     /v1/commands and /v1/queries";
-        self.backend.keys().ok_or_else(|| Problem::new(Code::NoSuchEndpoint, none))
+        self.keys.as_ref().ok_or_else(|| Problem::new(Code::NoSuchEndpoint, none))
     }
 
     /// Holds a request whose response may be long and cannot be made again, until there is memory.
@@ -133,7 +163,7 @@ impl App {
 
 pub(crate) type Shared = Arc<App>;
 
-/// The state of a handler, whose backend acts with the caller's token.
+/// The state of a handler, whose node acts with the caller's token.
 #[derive(Clone)]
 pub(crate) struct Acting(pub(crate) Shared);
 

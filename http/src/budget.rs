@@ -1,7 +1,7 @@
 //! The memory budgets for long requests and for long answers, shared by all connections.
 
-use crate::config::HttpConfig;
 use bytes::Bytes;
+use copycat_listener::HttpConfig;
 use copycat_protocol::limits::Limit;
 use copycat_runtime::budget::{Budget, Share};
 use copycat_runtime::meter::Meter;

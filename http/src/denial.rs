@@ -1,13 +1,13 @@
 //! The key, prefix or lock that a 403 is about. Only a name that the request has given is shown.
 
 use crate::app::App;
-use crate::backend::Command;
 use crate::extract::params;
 use crate::extract::{key, name};
 use crate::problem::{Denied, Problem};
 use axum::http::{Uri, header};
 use axum::response::{IntoResponse, Response};
 use copycat_protocol::access::{Need, Right, Rights, Space};
+use copycat_protocol::store::Command;
 
 /// A name in a request.
 pub(crate) enum Named {
@@ -88,7 +88,7 @@ impl App {
     /// knows. The store decides.
     pub(crate) fn first_denied(&self, command: &Command) -> Option<Named> {
         let token = self.token.as_ref()?;
-        let (access, time) = self.backend.auth().table();
+        let (access, time) = self.node.table();
         let rights = access.rights(token.id, time).ok()?;
         let mut denied = None;
         command.needs(&mut |need| denied = denied.take().or_else(|| Named::unmet(need, rights)));

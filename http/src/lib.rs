@@ -1,8 +1,7 @@
 //! The HTTP/JSON API, version 1: routes, shapes, errors, and the server that speaks it.
 //!
-//! A leaf crate: it knows nothing of Raft or of files. Everything it needs is in one trait,
-//! [`Backend`]. Only [`serve()`] does I/O; everything else is a function from a request to a
-//! response.
+//! A request passes `serve` and the `middleware` to the handler that the `table` names. That is in
+//! `routes`, and calls the server's [`Node`](copycat_server::Node).
 //!
 //! Decisions where the API leaves a choice:
 //!
@@ -49,51 +48,27 @@
 //!   given together, because a browser that reconnects sends both; the larger one counts.
 
 mod app;
-mod backend;
 mod budget;
-mod config;
 mod denial;
-mod expiring;
 mod extract;
 mod json;
-pub mod listener;
+mod machine;
 mod metrics;
 mod middleware;
 mod openapi;
 mod patch;
 mod problem;
-mod public;
 mod recorder;
 mod rendered;
 mod routes;
 mod serve;
 mod slow;
-mod status;
+mod table;
 mod timing;
 mod values;
 
-pub use backend::{
-    Answer, Auth, Backend, Backup, Batch, Caller, Change, ClusterEvent, Command, Compaction,
-    Condition, ConfigurationError, Consistency, DelayState, Distribution, EndReason, EntryView,
-    Event, EventPage, Feed, Figures, FollowerStages, HolderState, Item, KeptAlive, KeyRange, Keys,
-    Listed, Listing, LockHolder, LockMode, LockOutput, LockRequest, LockState, LockValue, LockView,
-    LockWaiter, MemberType, NamedSettings, Operation, OperationOutput, Output, Permits, Poll,
-    Predicate, Process, Query, Read, Refusal, Registered, Reply, Report, Scan, SessionError,
-    SessionInfo, SessionPage, SessionView, Setting, SnapshotTaken, Stages, Target, Told,
-    Unanswered, WaiterState, Watched, WatchedLock,
-};
-pub use backend::{BackupFailure, BackupStatus, DiskUsage, GoodBackup, KeyView, ShippingFailure};
-pub use backend::{BudgetUse, Inspection, SessionNote, Troubles};
-pub use backend::{ChangeKind, Changes, Follow, KeyChange};
-pub use backend::{Damage, DamagedKey};
-pub use config::HttpConfig;
-pub use expiring::expiring_tokens;
 pub use extract::at::rfc3339 as parse_time;
-pub use extract::duration::parse_duration;
 pub use extract::size::parse_size;
-pub use json::{cluster::Cluster, decode::check_put};
-pub use public::PublicUrl;
-pub use serve::{Incident, serve};
-pub use status::{
-    Checks, ClusterView, LogView, MemberView, SegmentView, ServerView, SettingsView, SnapshotView,
-};
+pub use json::decode::check_put;
+pub use machine::{JsonCodec, Machine};
+pub use serve::{Incident, start};

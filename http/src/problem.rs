@@ -3,13 +3,14 @@
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use base64::prelude::{BASE64_STANDARD, Engine};
+use copycat_api::problem::Problem as Json;
+use copycat_api::text;
+use copycat_listener::Rejection;
 use copycat_protocol::access::{AccessError, Right, Space};
 use copycat_protocol::limits;
 use copycat_protocol::sessions::SessionError;
 use copycat_protocol::store::quotas::{Exceeded, Limit};
 use copycat_protocol::{Code, CommandOutcome as Outcome, ConfigurationError, Refusal};
-use serde_json::{Map, Value, json};
 
 /// An error as the client sees it.
 #[derive(Clone, Debug)]
@@ -32,7 +33,8 @@ struct Parts {
     lacks_disk: bool,
     /// The right that is lacking, while the detail is yet to say to which name.
     denial: Option<(Space, Right)>,
-    fields: Map<String, Value>,
+    /// The optional fields of the JSON.
+    fields: Json,
     headers: HeaderMap,
 }
 
@@ -45,19 +47,33 @@ impl Problem {
             lacks_disk: false,
             denial: None,
             outcome: Outcome::NotApplied,
-            fields: Map::new(),
+            fields: Json::default(),
             headers: HeaderMap::new(),
         }))
     }
 
     /// Creates a 400 error about one field of the request.
     pub(crate) fn bad_request(field: &str, detail: impl std::fmt::Display) -> Self {
-        Self::new(Code::BadRequest, format!("{field}: {detail}")).with("field", field)
+        Self::new(Code::BadRequest, format!("{field}: {detail}")).with_field(field)
     }
 
-    pub(crate) fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
-        self.0.fields.insert(name.into(), value.into());
+    /// Sets optional fields of the JSON.
+    pub(crate) fn with(mut self, set: impl FnOnce(&mut Json)) -> Self {
+        set(&mut self.0.fields);
         self
+    }
+
+    /// Names the field of the request that is wrong.
+    pub(crate) fn with_field(self, field: impl Into<String>) -> Self {
+        self.with(|it| it.field = Some(field.into()))
+    }
+
+    /// Names the place of the mistake in the body.
+    pub(crate) fn at(self, line: u64, column: u64) -> Self {
+        self.with(|it| {
+            it.line = Some(line);
+            it.column = Some(column);
+        })
     }
 
     /// Replaces the detail.
@@ -112,7 +128,7 @@ impl Problem {
         let is_own = matches!(limit, AddressConnections | SessionWatches | TokenConnections);
         let code = if is_own { Code::TooManyRequests } else { Code::Overloaded };
         Self::new(code, limit.to_string())
-            .with("limit_name", limit.row().name)
+            .with(|it| it.limit_name = Some(limit.row().name.into()))
             .retry_after_a_second()
     }
 
@@ -171,18 +187,15 @@ impl Problem {
             Limit::Sessions => ("sessions", None),
             Limit::Disk => ("disk", None),
         };
-        let problem = Self::new(Code::StorageFull, exceeded.to_string())
-            .retryable()
-            .with("quota", quota)
-            .with("limit", exceeded.most)
-            .with("used", exceeded.used);
-        let Some(prefix) = prefix else { return problem };
-        match str::from_utf8(prefix) {
-            Ok(text) => problem.with("prefix", text),
-            Err(_) => problem
-                .with("prefix", BASE64_STANDARD.encode(prefix))
-                .with("prefix_encoding", "base64"),
-        }
+        Self::new(Code::StorageFull, exceeded.to_string()).retryable().with(|it| {
+            it.quota = Some(quota.into());
+            it.limit = Some(exceeded.most);
+            it.used = Some(exceeded.used);
+            if let Some((prefix, encoding)) = prefix.map(|prefix| text::owned(prefix)) {
+                it.prefix = Some(prefix);
+                it.prefix_encoding = encoding;
+            }
+        })
     }
 
     /// Creates the error of a query that failed. Its outcome is never unknown.
@@ -190,9 +203,8 @@ impl Problem {
         let mut problem = match refusal {
             Refusal::Overloaded(Some(limit)) => return Self::of_limit(limit),
             Refusal::Quota(exceeded) => return Self::of_quota(&exceeded),
-            Refusal::SessionBusy(Some(limit)) => {
-                Self::new(refusal.code(), refusal.to_string()).with("limit_name", limit.row().name)
-            }
+            Refusal::SessionBusy(Some(limit)) => Self::new(refusal.code(), refusal.to_string())
+                .with(|it| it.limit_name = Some(limit.row().name.into())),
             _ => Self::new(refusal.code(), refusal.to_string()),
         };
         problem.0.lacks_disk = refusal == Refusal::StorageFull;
@@ -211,23 +223,25 @@ impl Problem {
                 ConfigurationError::Unreachable(_) | ConfigurationError::NotTransferred,
             ) => problem.retryable(),
             Refusal::Session(error) => match error {
-                SessionError::Ended(reason) => problem.with("reason", reason.name()),
+                SessionError::Ended(reason) => {
+                    problem.with(|it| it.reason = Some(reason.name().into()))
+                }
                 SessionError::SequenceGap { expected } => {
-                    problem.with("expected", expected).retryable()
+                    problem.with(|it| it.expected = Some(expected)).retryable()
                 }
                 SessionError::SequenceAcknowledged { acknowledged }
                 | SessionError::EventsGap { acknowledged } => {
-                    problem.with("acknowledged", acknowledged)
+                    problem.with(|it| it.acknowledged = Some(acknowledged))
                 }
                 SessionError::NotFound
                 | SessionError::SequenceMismatch
                 | SessionError::IdempotencyMismatch => problem,
             },
             Refusal::Configuration(ConfigurationError::Stale { current }) => {
-                problem.with("configuration", current)
+                problem.with(|it| it.configuration = Some(current))
             }
             Refusal::Configuration(ConfigurationError::OutOfRange(setting)) => {
-                problem.with("field", setting.name())
+                problem.with_field(setting.name())
             }
             Refusal::Access(error) => problem.of_access(error),
             Refusal::ValueLost { key, .. } => with_key(problem, &key),
@@ -281,27 +295,24 @@ impl Problem {
 
     /// Returns the JSON text, with a newline at its end.
     pub(crate) fn body(&self) -> String {
-        let mut text = self.json().to_string();
+        let mut text = serde_json::to_string(&self.json()).unwrap_or_default();
         text.push('\n');
         text
     }
 
-    pub(crate) fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Json {
         let Parts { code, detail, retryable, outcome, fields, .. } = &*self.0;
         let status = self.status();
-        let mut body = json!({
-            "type": format!("urn:copycat:problem:{}", code.name()),
-            "title": status.canonical_reason().unwrap_or("Error"),
-            "status": status.as_u16(),
-            "detail": detail,
-            "code": code.name(),
-            "retryable": retryable,
-            "outcome": outcome.name(),
-        });
-        if let Value::Object(object) = &mut body {
-            object.extend(fields.clone());
+        Json {
+            kind: format!("urn:copycat:problem:{}", code.name()),
+            title: status.canonical_reason().unwrap_or("Error").into(),
+            status: status.as_u16(),
+            detail: detail.clone(),
+            code: code.name().into(),
+            retryable: *retryable,
+            outcome: outcome.name().into(),
+            ..fields.clone()
         }
-        body
     }
 }
 
@@ -312,6 +323,17 @@ pub(crate) struct FullDisk(pub(crate) Problem);
 /// The problem of a response about a lacking right, until it says to which name.
 #[derive(Clone)]
 pub(crate) struct Denied(pub(crate) Problem, pub(crate) Space);
+
+impl From<Rejection> for Problem {
+    fn from(Rejection { code, header, detail }: Rejection) -> Self {
+        let problem = Self::new(code, detail);
+        match header {
+            Some(header) => problem.with_field(header),
+            None if code == Code::HeadersTooLarge => problem.closing(),
+            None => problem,
+        }
+    }
+}
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
@@ -333,10 +355,11 @@ impl IntoResponse for Problem {
 
 /// Adds a key to an error.
 pub(crate) fn with_key(problem: Problem, key: &[u8]) -> Problem {
-    match crate::json::text::owned(key) {
-        (key, None) => problem.with("key", key),
-        (key, Some(_)) => problem.with("key", key).with("key_encoding", "base64"),
-    }
+    let (key, encoding) = text::owned(key);
+    problem.with(|it| {
+        it.key = Some(key);
+        it.key_encoding = encoding;
+    })
 }
 
 #[cfg(test)]

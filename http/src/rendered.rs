@@ -1,8 +1,8 @@
 //! The texts of documents, which the polls for them share.
 
-use crate::backend::Reply;
 use bytes::Bytes;
 use copycat_document::Format;
+use copycat_protocol::Reply;
 use copycat_protocol::access::TokenId;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};

@@ -1,7 +1,7 @@
 //! The times of a request's stages, as the header `Server-Timing` has them.
 
-use crate::backend::{FollowerStages, Stages};
 use axum::http::HeaderValue;
+use copycat_server::node::{FollowerStages, Stages};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};

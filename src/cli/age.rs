@@ -2,8 +2,8 @@
 
 use super::Failure;
 use age::{DecryptError, Decryptor, Encryptor, Identity, IdentityFile};
-use copycat_server::backup::Chunks;
-use copycat_server::backup::archive::{Cipher, is_encrypted};
+use copycat_backup::Chunks;
+use copycat_backup::archive::{Cipher, is_encrypted};
 use std::cell::RefCell;
 use std::fmt;
 use std::io::ErrorKind::{InvalidData, InvalidInput};
@@ -162,7 +162,12 @@ impl Identities {
                 format!("the key is wrong: it is encrypted for no identity of {flag}"),
             ),
             Err(DecryptError::Io(e)) => return Err(damaged(e)),
-            Err(_) => (InvalidData, "it is damaged: its encrypted header is invalid".into()),
+            Err(_) => {
+                return Err(Error::new(
+                    InvalidData,
+                    Damage("its encrypted header is invalid".into()),
+                ));
+            }
         };
         Err(Error::new(kind, why))
     }
@@ -174,10 +179,27 @@ impl Cipher for Identities {
     }
 }
 
+/// The cause of an error of an encrypted stream whose bytes are wrong or incomplete.
+#[derive(Debug)]
+struct Damage(String);
+
+impl std::fmt::Display for Damage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "it is damaged: {}", self.0)
+    }
+}
+
+impl std::error::Error for Damage {}
+
+/// Returns whether an error says that an encrypted stream is damaged.
+pub(in crate::cli) fn is_damage(error: &Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<Damage>())
+}
+
 fn damaged(error: Error) -> Error {
     match error.kind() {
         kind @ (InvalidData | ErrorKind::UnexpectedEof) => {
-            Error::new(kind, format!("it is damaged: {error}"))
+            Error::new(kind, Damage(error.to_string()))
         }
         _ => error,
     }

@@ -22,6 +22,7 @@ use commands::lock::Exit;
 use config::values::{duration, size, size_in};
 use copycat_server::{ServerError, ServerErrorKind};
 use http::client;
+use http::received::Printable;
 use output::{logging, out, progress};
 use serde_json::Value;
 use std::path::Path;
@@ -164,18 +165,22 @@ impl Target {
     }
 
     /// Prints the answer, or a text for people about it.
-    fn print(&self, answer: &Value, text: impl FnOnce(&Value) -> String) -> Result<(), Failure> {
+    fn print<T: Printable>(
+        &self,
+        answer: &T,
+        text: impl FnOnce(&T::Source) -> String,
+    ) -> Result<(), Failure> {
         match self.output {
-            Format::Json => out::line(answer),
-            Format::Text => out::line(text(answer)),
+            Format::Json => out::line(answer.json()),
+            Format::Text => out::line(text(answer.source())),
         }
     }
 
     /// Works like [`print`](Self::print), for the answer to a change.
-    fn print_done(
+    fn print_done<T: Printable>(
         &self,
-        answer: &Value,
-        text: impl FnOnce(&Value) -> String,
+        answer: &T,
+        text: impl FnOnce(&T::Source) -> String,
     ) -> Result<(), Failure> {
         out::of_change(self.print(answer, text))
     }
@@ -300,6 +305,12 @@ impl Failure {
     }
 }
 
+impl From<copycat_backup::RestoreError> for Failure {
+    fn from(e: copycat_backup::RestoreError) -> Self {
+        Self::new(e)
+    }
+}
+
 impl From<ServerError> for Failure {
     fn from(e: ServerError) -> Self {
         // A service manager starts a server again that has failed, but not one that has ended.
@@ -361,7 +372,7 @@ pub(crate) fn run() -> ExitCode {
 
 fn carry_out(command: Command) -> ExitCode {
     if matches!(command, Command::Dev(_) | Command::Server(_) | Command::Bench(_)) {
-        copycat_runtime::start(copycat_server::process_memory());
+        copycat_runtime::start(copycat_runtime::memory::process_memory());
     }
     let result = match command {
         Command::Dev(c) => logging::end(c.run()),

@@ -3,7 +3,8 @@
 
 use super::Failure;
 use copycat::Role;
-use copycat_server::{Probe, Server};
+use copycat::Server;
+use copycat_server::Probe;
 use copycat_store::Store;
 use sd_notify::{NotifyState, watchdog_enabled};
 use std::ffi::OsStr;

@@ -1,13 +1,14 @@
 //! The etcd v3 API over Copycat's keys. This crate is internal, and may change in any release.
 //!
-//! It translates requests into the operations of [`copycat_protocol::store::etcd`].
-//! The store decides
-//! their outcomes.
+//! A call passes the `listener`, and one of the `services` translates it into an operation of
+//! [`copycat_protocol::store::etcd`]. Its `caller` hands that to the server's node, and the store
+//! decides its outcome.
 
-mod backend;
-pub mod listener;
+mod caller;
+mod listener;
 pub mod messages;
-pub mod services;
-pub mod snapshot;
+mod services;
+mod start;
 
-pub use backend::{Backend, Measurements, Member, Standing, Subscriber};
+pub use services::Options;
+pub use start::start;

@@ -2,13 +2,17 @@
 //!
 //! Tasks, sockets and timers are those of async-std. This crate adds what its executor lacks: a
 //! task that moves many bytes lets the others run, and connections share a [`budget`] of memory.
+//! It also reads the system's [`clock`]s and limits of [`memory`].
 
 pub mod budget;
+pub mod clock;
 pub mod crowd;
 mod fairness;
+pub mod memory;
 pub mod meter;
 pub mod names;
 pub mod platform;
+pub mod process;
 pub mod requests;
 pub mod samples;
 mod socket;

@@ -1,8 +1,6 @@
 //! The lock waits that end with their connection to this server. A server that stops withdraws them
 //! first, because it cannot log anything afterwards.
 
-#![cfg_attr(not(feature = "http"), allow(dead_code))] // only HTTP clients wait like this
-
 use crate::clock;
 use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;

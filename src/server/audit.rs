@@ -3,9 +3,9 @@
 use crate::clock;
 use crate::engine::ServerId;
 use async_channel::{Receiver, Sender};
-use copycat_protocol::Code;
 use copycat_protocol::access::{Bearer, without_secrets};
 use copycat_protocol::audit::Record;
+use copycat_protocol::{Code, Refusal};
 use copycat_runtime::DROPPED_LINES;
 use serde_json::{Value, json};
 use std::fs::{self, File};
@@ -27,10 +27,52 @@ const DRAIN: Duration = Duration::from_secs(2);
 
 /// The sending end of a server's audit log.
 #[derive(Clone, Debug)]
-pub(crate) struct Audit {
+pub struct Audit {
     server: ServerId,
     lines: Sender<String>,
     counts: Arc<Counts>,
+}
+
+/// The record of a request that is under way. It is written when it is dropped, so a client does
+/// not escape the log by hanging up. Until the request ends, its outcome is unknown.
+pub struct PendingRecord<'a, F: FnMut(&mut Record) = fn(&mut Record)> {
+    /// The record so far.
+    pub record: Box<Record>,
+    /// True if it is written: its request changes something, or was denied.
+    pub is_due: bool,
+    log: &'a Audit,
+    complete: F,
+}
+
+impl Audit {
+    /// Begins the record of a request. `complete` adds what is known only at the request's end.
+    pub fn begin<F: FnMut(&mut Record)>(
+        &self,
+        record: Record,
+        is_due: bool,
+        complete: F,
+    ) -> PendingRecord<'_, F> {
+        let record = Box::new(Record { outcome: "unknown", ..record });
+        PendingRecord { record, is_due, log: self, complete }
+    }
+}
+
+impl<F: FnMut(&mut Record)> PendingRecord<'_, F> {
+    /// Ends the record with the index of a reply, or a refusal.
+    pub fn end(mut self, result: Result<u64, &Refusal>) {
+        self.record.outcome = result.map_or_else(|it| it.outcome().name(), |_| "applied");
+        (self.record.index, self.record.code) = (result.ok(), result.err().map(Refusal::code));
+        self.is_due |= matches!(result, Err(Refusal::Access(_)));
+    }
+}
+
+impl<F: FnMut(&mut Record)> Drop for PendingRecord<'_, F> {
+    fn drop(&mut self) {
+        (self.complete)(&mut self.record);
+        if self.is_due {
+            self.log.write(&self.record);
+        }
+    }
 }
 
 #[derive(Debug, Default)]

@@ -3,12 +3,12 @@
 use super::inbox::Inbox;
 use super::monitor::view::View;
 use super::requests::Request;
-use crate::Error;
 use crate::engine::machine::Outcome;
 use crate::engine::{
     Change, Configuration, Index, Member, MemberStatus, MemberType, NamedSettings, ServerId,
     Settings, Term, decode,
 };
+use copycat_client::Error;
 use std::time::Duration;
 
 /// The timeout of a change. A member that becomes active has to catch up first.

@@ -24,7 +24,8 @@ pub enum ServerErrorKind {
 }
 
 impl ServerError {
-    pub(crate) fn new(text: impl std::fmt::Display) -> Self {
+    #[doc(hidden)]
+    pub fn new(text: impl std::fmt::Display) -> Self {
         Self::of_kind(ServerErrorKind::Failed, text)
     }
 

@@ -7,7 +7,7 @@ use crate::engine::sessions::Submit;
 use crate::engine::{
     Change, Configuration, Consistency, MemberType, Message, NamedSettings, decode, encode,
 };
-use crate::wire::{self, Answer};
+use copycat_client::wire::{self, Answer};
 use copycat_protocol::Request;
 
 pub(crate) fn frames(

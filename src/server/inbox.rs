@@ -48,13 +48,17 @@ pub(crate) struct Taken {
     pub(crate) info: SnapshotInfo,
 }
 
-/// The result of a compaction.
-#[derive(Debug)]
-pub(crate) struct Compacted {
-    pub(crate) compacted: bool,
-    pub(crate) segments: u64,
-    pub(crate) bytes_before: u64,
-    pub(crate) bytes_after: u64,
+/// Result of a compaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Compaction {
+    /// True if anything was rewritten.
+    pub compacted: bool,
+    /// Number of files in the log after the compaction.
+    pub segments: u64,
+    /// Size of the log's entries in bytes before the compaction.
+    pub bytes_before: u64,
+    /// Size of the log's entries in bytes after the compaction.
+    pub bytes_after: u64,
 }
 
 /// The reason why a snapshot or a compaction was not done.
@@ -196,7 +200,7 @@ pub(crate) enum Event {
     /// Compacts this server's log.
     Compact {
         major: bool,
-        reply: Sender<Result<Compacted, ChoreRefusal>>,
+        reply: Sender<Result<Compaction, ChoreRefusal>>,
     },
     /// Takes a snapshot.
     TakeSnapshot {
@@ -282,7 +286,6 @@ impl Inbox {
         self.try_offer(event).is_ok()
     }
 
-    #[cfg(feature = "http")]
     pub(crate) fn count(&self) -> usize {
         self.events.len()
     }

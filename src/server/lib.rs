@@ -1,27 +1,20 @@
-//! One server: an engine, its driver, its disk, its peers and its ports. The native client and the
-//! backups are here too, because they share its protocols and files.
+//! One server: an engine, its driver, its disk, its peers and its native port.
+//!
+//! [`start()`] starts one. Its [`Node`] is the handle through which every front end reaches it, and
+//! [`Keys`] adds the store's keys and locks to that. This crate knows no HTTP and no gRPC.
 //!
 //! ```text
-//! HTTP task ──► driver inbox ──► Engine::step ──► poll ──► outputs ──► peers' queues, answers
-//!                    ▲                             │
-//!                    └──── Persisted ◄── flusher ◄─┘ flush job
+//! Node ──► driver inbox ──► Engine::step ──► poll ──► outputs ──► peers' queues, answers
+//!               ▲                             │
+//!               └──── Persisted ◄── flusher ◄─┘ flush job
 //! ```
 
-// Some functions are used only by the HTTP API.
-#![cfg_attr(not(feature = "http"), allow(dead_code))]
-
 mod attendance;
-mod audit;
-pub mod backup;
-#[cfg(feature = "http")]
+pub mod audit;
 mod backups;
 mod bell;
 mod budgets;
-mod builder;
-mod calls;
-#[cfg_attr(not(feature = "etcd"), allow(dead_code))]
-mod changes;
-pub mod client;
+pub mod changes;
 mod clock;
 mod cluster;
 mod descriptors;
@@ -29,56 +22,52 @@ mod disk;
 mod driver;
 mod durability;
 mod error;
-#[cfg(feature = "etcd")]
-mod etcd;
 #[cfg(test)]
-pub(crate) mod fuzzed;
+mod fuzzed;
 mod gate;
-#[cfg(feature = "http")]
-mod http;
 mod inbox;
+pub mod keys;
 mod listeners;
 mod memory;
 mod monitor;
 mod native;
+pub mod node;
 mod peer;
-mod platform;
 mod pods;
-mod port;
 mod probe;
 mod requests;
 mod running;
-pub mod secret;
+mod start;
 mod stop;
 #[cfg(test)]
 mod tests;
-pub mod transport;
-#[cfg(any(feature = "http", feature = "etcd"))]
-mod values;
+pub mod values;
 mod waiters;
-mod wire;
 
 use copycat_engine as engine;
 use copycat_store as store;
 
-pub use crate::durability::Durability;
 pub use crate::durability::stamp::is_copy;
+pub use crate::durability::{Durability, is_unflushed};
 pub use crate::error::{ServerError, ServerErrorKind};
-pub use builder::Builder;
-pub use builder::founding::allow_new_cluster;
-pub use builder::places::is_in_data;
-pub use builder::plan::Storage;
-pub use builder::start::exposed;
-pub use calls::{Error, Outcome, Reply};
+pub use backups::Plan as BackupPlan;
 pub use cluster::{Cluster, ClusterMember};
 pub use disk::open::remedy;
-pub use memory::process_memory;
+pub use keys::Keys;
+pub use listeners::Listeners;
+pub use monitor::etcd::EtcdPorts;
 #[cfg(test)]
 pub(crate) use native::understood;
+pub use node::Node;
 pub use probe::Probe;
 #[cfg(test)]
 pub(crate) use requests::Request;
-pub use running::{Server, Stopper};
+pub use running::{Running, Stopper};
+pub use start::founding::allow_new_cluster;
+pub use start::places::is_in_data;
+pub use start::ports::{EtcdSockets, FrontEnd, FrontEnds};
+pub use start::settings::{Pods, Restorer, Settings, Storage};
+pub use start::{exposed, start};
 
 /// The commit that a release build was made from.
 pub const COMMIT: Option<&str> = option_env!("COPYCAT_COMMIT");

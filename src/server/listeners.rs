@@ -9,7 +9,7 @@ use std::thread;
 type Listener = Box<dyn FnMut(&Event) + Send>;
 
 /// All listeners of a server. Their thread starts with the first one and ends with the server.
-pub(super) struct Listeners {
+pub struct Listeners {
     server: ServerId,
     feeds: Feeds,
     added: Arc<Mutex<Vec<Listener>>>,
@@ -25,7 +25,8 @@ impl Listeners {
         Self { server, feeds, added: Arc::default(), begun: Once::new() }
     }
 
-    pub(super) fn add(&self, listener: impl FnMut(&Event) + Send + 'static) {
+    /// Adds a listener for all events.
+    pub fn add(&self, listener: impl FnMut(&Event) + Send + 'static) {
         lock(&self.added).push(Box::new(listener));
         self.begun.call_once(|| {
             let (server, feeds, added, events) =
@@ -40,7 +41,7 @@ impl Listeners {
     }
 
     /// Adds a listener that gets only the changes of members.
-    pub(super) fn member(&self, mut listener: impl FnMut(ServerId, MemberChange) + Send + 'static) {
+    pub fn member(&self, mut listener: impl FnMut(ServerId, MemberChange) + Send + 'static) {
         self.add(move |event| {
             if let Event::Member { member, change, .. } = event {
                 listener(*member, *change);

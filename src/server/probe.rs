@@ -1,36 +1,42 @@
 //! A handle by which a supervisor watches over a server.
 
 use super::inbox::{Event, Inbox, Inspector};
-use super::monitor::view::Views;
+use super::node::Node;
 use crate::engine::Status;
 use copycat_runtime as runtime;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A handle that tells how a running server is.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Probe {
     inbox: Inbox,
-    views: Views,
+    node: Arc<Node>,
+}
+
+impl std::fmt::Debug for Probe {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Probe").field("id", &self.node.id()).finish_non_exhaustive()
+    }
 }
 
 impl Probe {
-    pub(super) fn new(inbox: Inbox, views: Views) -> Self {
-        Self { inbox, views }
+    pub(super) fn new(inbox: Inbox, node: Arc<Node>) -> Self {
+        Self { inbox, node }
     }
 
     /// Returns the server's role and term, the leader, and the committed and applied indexes, as of
     /// a moment ago.
     #[must_use]
     pub fn state(&self) -> Status {
-        self.views.get().status
+        self.node.status()
     }
 
     /// Returns whether the server can serve: it knows a leader and has applied all that it knows to
     /// be committed. This is what `/readyz` tells.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        let state = self.state();
-        state.leader.is_some() && !state.lost_log && state.ready
+        self.node.is_ready()
     }
 
     /// Returns whether the server has ended.
@@ -58,16 +64,11 @@ impl Probe {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::store::Store;
-    use crate::{Server, Storage, transport::LocalNetwork};
-    use std::time::Instant;
+    use std::time::{Duration, Instant};
 
     #[test]
     fn probe_tells_a_running_server_from_an_ended_one() {
-        let network = LocalNetwork::new();
-        let server = Server::<Store>::builder(1).storage(Storage::Memory);
-        let server = server.transport(network.host("a")).bootstrap([(1, "a")]).expect("it starts");
+        let server = crate::tests::single_server();
         let (probe, begun) = (server.probe(), Instant::now());
         let patience = Duration::from_secs(60);
         assert!(probe.responds(patience));
@@ -75,7 +76,8 @@ mod tests {
             assert!(begun.elapsed() < patience, "{:?}", probe.state());
             std::thread::sleep(Duration::from_millis(10));
         }
-        server.shutdown().expect("an orderly end");
+        server.stopper().stop();
+        server.wait().expect("an orderly end");
         assert!(probe.has_ended());
         assert!(!probe.responds(patience) && begun.elapsed() < patience);
     }

@@ -134,7 +134,10 @@ fn answering_once(body: &'static str) -> String {
 fn export_is_not_resumed_with_a_wider_prefix() {
     let (_turn, directory) = (beside(), Directory::new());
     let file = directory.join("keys").display().to_string();
-    let endpoint = answering_once("{\"key\":\"ab\",\"value\":\"\"}\n");
+    let endpoint = answering_once(concat!(
+        r#"{"key":"ab","value":"","content_type":"text/plain","version":1,"created_index":1}"#,
+        "\n"
+    ));
     let words = ["export", &file, "--prefix", "ab", "--endpoint", &endpoint].map(String::from);
     let first = Process::start(directory.join("log"), &words);
     wait_for("an answer", || fs::read(format!("{file}.part.state")).ok()?.pop());
@@ -150,8 +153,10 @@ fn export_is_not_resumed_with_a_wider_prefix() {
 
 #[test]
 fn keys_that_were_taken_are_printed_after_a_failure() {
-    let endpoint =
-        answering_once(r#"{"deleted":1,"more":true,"items":[{"key":"q","value":"precious"}]}"#);
+    let endpoint = answering_once(concat!(
+        r#"{"deleted":1,"more":true,"index":2,"items":[{"key":"q","value":"precious","#,
+        r#""content_type":"text/plain","version":1,"created_index":1}]}"#
+    ));
     let said = copycat(&["delete", "--prefix", "q", "--return", "--endpoint", &endpoint]);
     assert!(said.out.contains("precious") && said.status.code() == Some(5), "{}", said.err);
 }

@@ -74,6 +74,5 @@ fn tls(tls: &Tls) {
 
 #[cfg(feature = "http")]
 fn http() {
-    send(copycat_http::serve(any(), any(), any(), any()));
     send(copycat_http::Incident::serve(any(), any()));
 }

@@ -1,8 +1,8 @@
 //! The state that a read asks for: an index, or a time.
 
-use super::duration::parse_duration;
 use super::params::{self, Params};
 use crate::problem::Problem;
+use copycat_api::duration::parse_duration;
 use serde::de::{Deserialize, Deserializer, Error};
 use serde_json::Value;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -2,9 +2,9 @@
 //! `Idempotency-Key`. The last two make repeats of a command recognisable.
 
 use super::params::{self, Params};
-use crate::backend::Caller;
 use crate::problem::Problem;
 use axum::http::HeaderMap;
+use copycat_protocol::Caller;
 
 const SESSION: &str = "Copycat-Session";
 const SEQUENCE: &str = "Copycat-Sequence";

@@ -1,9 +1,9 @@
 //! ETags and conditional requests (RFC 9110, sections 8.8.3 and 13.1) over the versions of keys.
 
-use crate::backend::Condition;
 use crate::problem::Problem;
 use axum::http::{HeaderMap, HeaderValue, header};
 use copycat_protocol::Code;
+use copycat_protocol::store::Condition;
 
 /// Returns the ETag of a version.
 pub(crate) fn etag(version: u64) -> HeaderValue {

@@ -3,8 +3,8 @@
 
 use super::name;
 use super::params::Params;
-use crate::backend::Command;
 use crate::problem::Problem;
+use copycat_protocol::store::Command;
 
 /// A lock, and the token that must hold it.
 #[derive(Clone, Debug, PartialEq, Eq)]

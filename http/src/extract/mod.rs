@@ -4,7 +4,6 @@ pub(super) mod at;
 pub(super) mod caller;
 pub(super) mod conditions;
 pub(super) mod cursor;
-pub(super) mod duration;
 pub(super) mod fence;
 pub(super) mod key;
 pub(super) mod name;

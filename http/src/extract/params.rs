@@ -1,11 +1,11 @@
 //! Query parameters. Each one must be known and given at most once; its value can be any bytes.
 
-use super::duration::{parse_duration, parse_ttl};
 use super::key;
-use crate::backend::{Consistency, Read};
 use crate::problem::Problem;
 use axum::http::{HeaderMap, Uri};
+use copycat_api::duration::{parse_duration, parse_ttl};
 use copycat_protocol::Code;
+use copycat_protocol::{Consistency, Read};
 use percent_encoding::percent_decode_str;
 use std::time::Duration;
 
@@ -172,7 +172,7 @@ impl Params {
                     "consistency: {other:?} is none of linearizable, lease, sequential, stale"
                 );
                 let problem = Problem::new(Code::BadConsistency, detail);
-                return Err(problem.with("field", "consistency"));
+                return Err(problem.with_field("consistency"));
             }
         };
         let index = match (index, number_in(headers, "Copycat-Index")?) {
@@ -232,7 +232,7 @@ pub(crate) fn number(field: &str, text: &str) -> Result<u64, Problem> {
 }
 
 pub(crate) fn bad_duration(field: &str, detail: &str) -> Problem {
-    Problem::new(Code::BadDuration, format!("{field}: {detail}")).with("field", field)
+    Problem::new(Code::BadDuration, format!("{field}: {detail}")).with_field(field)
 }
 
 /// Percent-decodes text. A plus sign is a space, as in forms.

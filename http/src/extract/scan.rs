@@ -4,8 +4,8 @@ use super::key::{self, KEY_BYTES};
 use super::params::Params;
 use super::size::parse_size;
 use super::{at, cursor};
-use crate::backend::{KeyRange, Scan};
 use crate::problem::Problem;
+use copycat_protocol::ranges::{KeyRange, Scan};
 
 /// Default number of items where no list can be streamed, as in a transaction.
 pub(crate) const PAGE: u64 = 100;

@@ -1,12 +1,12 @@
 //! Request bodies: their size limits, and the media type of values.
 
-use crate::backend::LockValue;
-use crate::config::{HttpConfig, TooSlow};
 use crate::problem::Problem;
 use axum::body::Body;
 use axum::http::{HeaderMap, header};
+use copycat_listener::config::{HttpConfig, TooSlow};
 use copycat_protocol::Code;
 use copycat_protocol::locks::LOCK_VALUE_BYTES;
+use copycat_protocol::locks::LockValue;
 use http_body_util::BodyExt;
 use std::error::Error;
 
@@ -146,7 +146,7 @@ fn broken(e: &axum::Error) -> Problem {
         }
         cause = e.source();
     }
-    if let Some(limit) = crate::listener::limit_in(e) {
+    if let Some(limit) = copycat_listener::limit_in(e) {
         return Problem::of_limit(limit).closing();
     }
     Problem::bad_request("body", "it is truncated, or its chunked encoding is invalid").closing()

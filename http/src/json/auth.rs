@@ -1,14 +1,14 @@
 //! Shapes of roles, and of the caller.
 
-use super::history::TimeLag;
 use super::object::Object;
-use super::text::{self, Encoding};
 use crate::problem::Problem;
+pub(crate) use copycat_api::auth::{AuthChanged, AuthSwitched, Principal, Role, Roles};
+use copycat_api::auth::{ClusterRight, Right};
+use copycat_api::text::{self, Encoding};
 use copycat_protocol::access::{
-    self, ANONYMOUS, Access, AccessError, CERTIFICATE, COMMON_NAME_BYTES, NAME_BYTES, PREFIX_BYTES,
-    RULES,
+    self, CERTIFICATE, COMMON_NAME_BYTES, NAME_BYTES, PREFIX_BYTES, RULES,
 };
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use utoipa::ToSchema;
 
 /// Checks the name of a token.
@@ -35,73 +35,14 @@ pub(crate) struct AuthSwitch {
     pub(crate) enabled: bool,
 }
 
-/// The result of turning tokens on or off.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct AuthSwitched {
-    pub(crate) enabled: bool,
-    /// The id of the first token.
-    #[schema(required)]
-    pub(crate) id: Option<u64>,
-    /// Its secret, which is told only this once. It has the role `admin`.
-    #[schema(required)]
-    pub(crate) token: Option<String>,
-    pub(crate) index: u64,
-}
-
-/// The result of a deletion.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct AuthChanged {
-    /// The index from which on it is in force.
-    pub(crate) index: u64,
-}
-
-/// A right to keys or locks. Writing includes reading.
-#[derive(Clone, Copy, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-enum Right {
-    None,
-    Read,
-    Write,
-}
-
-/// A right to the cluster. `admin` is for members, settings, the log, snapshots, roles and tokens.
-/// `backup` lets a role take and download backups, and does not include `read`.
-#[derive(Clone, Copy, Default, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-enum ClusterRight {
-    #[default]
-    None,
-    Read,
-    Admin,
-    Backup,
-}
-
-/// Implements the conversion to a type that has the same variants.
-macro_rules! alike {
-    ($from:ty => $to:ty: $($variant:ident),*) => {
-        impl From<$from> for $to {
-            fn from(right: $from) -> Self {
-                match right { $(<$from>::$variant => Self::$variant),* }
-            }
-        }
-    };
-}
-alike!(Right => access::Right: None, Read, Write);
-alike!(access::Right => Right: None, Read, Write);
-alike!(access::ClusterRight => ClusterRight: None, Read, Admin);
-
-/// The rights below a prefix. Within a role, the longest prefix that names a right decides.
-#[derive(Serialize, Deserialize, ToSchema)]
+/// A rule of a request. Unlike that of a response, it can have only the rights that this server
+/// knows.
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Rule {
-    /// The prefix of keys and of names of locks; empty for all. It has no `*`, and no white space
-    /// at either end.
     prefix: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
     prefix_encoding: Option<Encoding>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     keys: Option<Right>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     locks: Option<Right>,
 }
 
@@ -113,7 +54,7 @@ pub(crate) struct NewRole {
     name: Option<String>,
     /// At most 64 rules.
     #[serde(default)]
-    #[schema(value_type = Vec<Rule>)]
+    #[schema(value_type = Vec<copycat_api::auth::Rule>)]
     rules: Vec<Object<Rule>>,
     /// True to allow sessions, which locks, watches and native clients need.
     #[serde(default)]
@@ -155,83 +96,5 @@ impl NewRole {
             ClusterRight::Backup => (access::ClusterRight::None, true),
         };
         Ok(access::Role { rules, sessions: self.sessions, cluster, backup })
-    }
-}
-
-/// A named set of rights.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct Role {
-    name: String,
-    rules: Vec<Rule>,
-    sessions: bool,
-    cluster: ClusterRight,
-}
-
-impl From<(&str, &access::Role)> for Role {
-    fn from((name, role): (&str, &access::Role)) -> Self {
-        let rules = role.rules.iter().map(|rule| {
-            let (prefix, prefix_encoding) = text::owned(&rule.prefix);
-            let (keys, locks) = (rule.keys.map(Into::into), rule.locks.map(Into::into));
-            Rule { prefix, prefix_encoding, keys, locks }
-        });
-        let cluster = if role.backup { ClusterRight::Backup } else { role.cluster.into() };
-        Self { name: name.into(), rules: rules.collect(), sessions: role.sessions, cluster }
-    }
-}
-
-/// All roles, in the order of their names.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct Roles {
-    pub(crate) roles: Vec<Role>,
-}
-
-/// The caller and its rights.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct Principal {
-    /// False if tokens are off. Everybody then has all rights.
-    enabled: bool,
-    /// The id of the caller's token.
-    #[schema(required)]
-    id: Option<u64>,
-    #[schema(required)]
-    name: Option<String>,
-    roles: Vec<String>,
-    /// The rest of the token's lifetime in milliseconds; null if it has no end.
-    #[schema(required)]
-    expires_in_ms: Option<u64>,
-    sessions: bool,
-    cluster: ClusterRight,
-    /// True if it may take backups. `cluster` is never `backup` here.
-    backup: bool,
-    /// The rights of each of its roles.
-    rights: Vec<Role>,
-    /// The last matching item turns a log time into a date.
-    #[schema(required = false)]
-    time_lags: Vec<TimeLag>,
-}
-
-impl Principal {
-    pub(crate) fn new(
-        access: &Access,
-        token: Option<&access::Token>,
-        time: u64,
-        time_lags: Vec<TimeLag>,
-    ) -> Result<Self, AccessError> {
-        let id = token.map(|token| token.id);
-        let all = access.rights(id.unwrap_or(ANONYMOUS), time)?;
-        let roles = token.map_or_else(Vec::new, |token| token.roles.clone());
-        let rights = roles.iter().filter_map(|name| Some((&**name, access.role(name)?).into()));
-        Ok(Self {
-            enabled: access.is_enabled(),
-            id,
-            name: token.map(|token| token.name.to_string()),
-            rights: rights.collect(),
-            time_lags,
-            roles,
-            expires_in_ms: token.and_then(|token| token.end).map(|end| end.saturating_sub(time)),
-            sessions: all.sessions(),
-            cluster: all.cluster().into(),
-            backup: all.backup(),
-        })
     }
 }

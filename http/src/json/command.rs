@@ -1,10 +1,10 @@
 //! Commands and queries, as callers send them and as log entries show them.
 
 use super::cond::Cond;
-use super::locks::Mode;
 use super::object::object;
 use super::ranges::{CountQuery, DeleteOp, DeletePrefix, ListQuery};
-use super::text::Encoding;
+use copycat_api::locks::Mode;
+use copycat_api::text::Encoding;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

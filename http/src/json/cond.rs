@@ -2,7 +2,7 @@
 
 use super::object::object;
 use super::ranges::{EmptyIs, RangeFields};
-use super::text::Encoding;
+use copycat_api::text::Encoding;
 use serde::de::{Deserializer, Error};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

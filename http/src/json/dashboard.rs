@@ -1,8 +1,9 @@
 //! Shapes of `GET /v1/dashboard`.
 
-use super::events::FeedEvent;
+use super::FeedEvent;
 use super::history::{Frame, HistoryPoint};
-use crate::status::{ClusterView, ServerView};
+use copycat_api::cluster::ClusterView;
+use copycat_api::server::ServerView;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
@@ -11,8 +12,7 @@ use utoipa::ToSchema;
 #[derive(Serialize, ToSchema)]
 pub(crate) struct DashboardState {
     pub(crate) server: ServerView,
-    #[schema(value_type = ClusterView)]
-    pub(crate) cluster: super::cluster::Cluster,
+    pub(crate) cluster: ClusterView,
     /// The readiness checks by name: `ok`, or why the check fails.
     #[schema(value_type = std::collections::BTreeMap<String, String>)]
     pub(crate) checks: Map<String, Value>,

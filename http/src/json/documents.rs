@@ -1,8 +1,7 @@
 //! Shapes of `POST /v1/documents`, and of an import.
 
-use super::past::KeyDifference;
+pub(crate) use copycat_api::import::ImportResult;
 use copycat_document::{Entry, Error, Format};
-use copycat_protocol::store::import::Imported;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -78,30 +77,5 @@ impl From<Result<Vec<Entry>, Error>> for ParsedDocument {
                 Self { keys: Vec::new(), error: Some(DocumentError { line: line as u64, message }) }
             }
         }
-    }
-}
-
-/// The number of keys for each effect of an import.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct ImportResult<'a> {
-    /// The index of the import. That of a dry run is the one to pass as `unchanged_since`.
-    index: u64,
-    dry_run: bool,
-    created: u64,
-    changed: u64,
-    deleted: u64,
-    unchanged: u64,
-    /// Of a dry run: each key that would change, in order. `to` has no version yet.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    differences: Option<Vec<KeyDifference<'a>>>,
-}
-
-impl ImportResult<'_> {
-    /// Creates the result without any differences.
-    pub(crate) fn new(imported: Imported, index: u64, dry_run: bool) -> Self {
-        let Imported { created, changed, deleted, unchanged } = imported;
-        let differences = dry_run.then(Vec::new);
-        Self { index, dry_run, created, changed, deleted, unchanged, differences }
     }
 }

@@ -1,6 +1,6 @@
 //! The writes of the etcd API as the log shows them. Lease ids are hexadecimal, as in etcdctl.
 
-use super::text;
+use copycat_api::text;
 use copycat_protocol::store::etcd::{Command, Compare, Keys, Operation, Relation, Target};
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! The commands that `/v1/commands` does not take, as the log shows them. The form follows from the
 //! names of a command's variant and fields, so a new command needs no code here.
 
-use super::text;
+use copycat_api::text;
 use copycat_protocol::store::Command;
 use copycat_protocol::store::history::{self, Scope, Undo};
 use copycat_protocol::store::import::Import;

@@ -44,14 +44,6 @@ pub(crate) struct MemberLag {
     pub(crate) lag_ms: u64,
 }
 
-/// From `term` on, a log time after `after_ms` is `lag_ms` behind the wall clock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize, ToSchema)]
-pub(crate) struct TimeLag {
-    pub(crate) term: u64,
-    pub(crate) after_ms: u64,
-    pub(crate) lag_ms: i64,
-}
-
 /// The figures of a server for one second, or for ten in a roll-up. A roll-up has the sums of the
 /// counts, the highest latencies, and the last of the other figures.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, ToSchema)]

@@ -2,8 +2,9 @@
 
 use crate::problem::Problem;
 use axum::http::Uri;
+pub(crate) use copycat_api::tokens::{Issuer, Issuers};
 use copycat_protocol::access::{self, CLAIM_BYTES};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::Value;
 use std::net::IpAddr;
 use utoipa::ToSchema;
@@ -48,33 +49,4 @@ impl NewIssuer {
         }
         Ok(access::NewIssuer { url, audience, keys })
     }
-}
-
-/// An issuer of JWTs.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct Issuer {
-    name: String,
-    url: String,
-    audience: String,
-    /// True if the servers fetch its keys from the URL.
-    fetched: bool,
-    /// The number of its keys that the cluster has.
-    keys: usize,
-    /// The reason why this server's last fetch has failed. The keys before it stay in use.
-    #[schema(required)]
-    error: Option<String>,
-}
-
-impl Issuer {
-    pub(crate) fn new(name: &str, issuer: &access::Issuer, error: Option<String>) -> Self {
-        let (url, audience) = (issuer.url.clone(), issuer.audience.clone());
-        let (fetched, keys) = (issuer.is_fetched, issuer.keys.len());
-        Self { name: name.into(), url, audience, fetched, keys, error }
-    }
-}
-
-/// All issuers, in the order of their names.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct Issuers {
-    pub(crate) issuers: Vec<Issuer>,
 }

@@ -1,8 +1,8 @@
 //! Shapes of `GET /v1/log` and `GET /v1/log/entries`.
 
 use super::encode::{self, Said, Shown};
-use crate::backend::EntryView;
-use crate::status::{LogView, SegmentView};
+use crate::machine::EntryView;
+use copycat_api::server::{LogView, SegmentView};
 use serde::Serialize;
 use utoipa::ToSchema;
 

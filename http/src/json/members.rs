@@ -1,8 +1,7 @@
 //! Membership changes: requests and responses.
 
-use crate::backend::MemberType;
-use crate::status::ClusterView;
-use serde::{Deserialize, Serialize};
+use copycat_protocol::MemberType;
+use serde::Deserialize;
 use utoipa::ToSchema;
 
 /// The type of a member.
@@ -52,29 +51,6 @@ pub(crate) struct NewPriority {
     pub(crate) configuration: u64,
 }
 
-/// The feature level of the cluster. Response of `GET /v1/cluster/level`.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct Level {
-    /// The feature level that all members support.
-    pub(crate) level: u64,
-    /// True if the level was set by a request, so that it does not rise after an upgrade.
-    pub(crate) held: bool,
-    /// The level in use, below which there is no way back. Whatever needs a higher one is refused.
-    used: u64,
-    /// The time at which the leader finalizes `level`, unless that is in use or held.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(format = DateTime)]
-    finalizes_at: Option<String>,
-}
-
-impl Level {
-    pub(crate) fn new(cluster: &ClusterView, used: u64, finalizes_at_ms: Option<u64>) -> Self {
-        let is_pending = used < cluster.level && !cluster.level_held;
-        let finalizes_at = finalizes_at_ms.filter(|_| is_pending).map(super::past::rfc3339);
-        Self { level: cluster.level, held: cluster.level_held, used, finalizes_at }
-    }
-}
-
 /// A request to set the feature level.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -92,13 +68,4 @@ pub(crate) struct NewLevel {
 pub(crate) struct NewLeader {
     /// The member that should lead.
     pub(crate) member: u64,
-}
-
-/// The new leader.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct Leading {
-    /// The member that leads.
-    pub(crate) leader: u64,
-    /// The leader's term.
-    pub(crate) term: u64,
 }

@@ -1,11 +1,10 @@
 //! JSON shapes of requests and responses. They are separate from the port's types, so that messages
-//! inside the cluster can change without them.
+//! inside the cluster can change without them. The responses that the command line reads are in
+//! `copycat_api`, and this module builds them from the types of the server.
 
 pub(crate) mod acknowledgements;
 mod answers;
 pub(crate) mod auth;
-mod changes;
-pub(crate) mod cluster;
 mod command;
 mod cond;
 mod dashboard;
@@ -17,14 +16,10 @@ mod events;
 mod extended;
 mod history;
 pub(crate) mod issuers;
-mod keys;
-pub(crate) mod limits;
-mod locks;
 mod log;
 mod machine;
 mod members;
 mod object;
-pub(crate) mod past;
 pub(crate) mod quotas;
 mod ranges;
 mod read;
@@ -32,41 +27,41 @@ mod sessions;
 mod settings;
 mod slow;
 mod snapshots;
-pub(crate) mod text;
 pub(crate) mod tokens;
 pub(crate) mod top;
 pub(crate) mod undo;
-mod view;
 
-pub(crate) use answers::{
-    CommandAnswer, CommandOutput, Names, QueryAnswer, TransactionAnswer, results,
-};
-pub(crate) use changes::ChangePage;
-pub(crate) use command::{CommandRequest, Query, QueryRequest, Transaction, Watch};
-pub(crate) use dashboard::{Dashboard, DashboardDelta, DashboardState};
-pub(crate) use events::{Batch, Events, FeedEvent, FeedPage};
-pub(crate) use history::{
-    Frame, FramePage, HistoryPage, HistoryPoint, MemberLag, OperationRate, TimeLag,
-};
-pub(crate) use keys::{
+pub(crate) use answers::{Names, QueryAnswer, command_output, lock_output, results};
+pub(crate) use command::{CommandRequest, PutCommand, Query, QueryRequest, Transaction, Watch};
+pub(crate) use copycat_api::auth::TimeLag;
+pub(crate) use copycat_api::changes::ChangePage;
+pub(crate) use copycat_api::cluster::{Leading, Level};
+pub(crate) use copycat_api::commands::{CommandAnswer, TransactionAnswer};
+pub(crate) use copycat_api::events::{Events, FeedEvent, FeedPage};
+pub(crate) use copycat_api::keys::{
     Added, Count, Deleted, DeletedMany, Key, LastChange, ListItem, Page, Touched, Written, keys,
     previous,
 };
-pub(crate) use locks::{
+pub(crate) use copycat_api::locks::{
     Dismissed, Held, Lock, Locks, Queued, Released, Revoked, delays, holders, queue,
 };
+pub(crate) use copycat_api::sessions::{Alive, Begun, Ended, Session, Sessions};
+pub(crate) use copycat_api::snapshots::{Compaction, CompactionKind, Snapshot};
+pub(crate) use copycat_api::{history as past, limits};
+pub(crate) use dashboard::{Dashboard, DashboardDelta, DashboardState};
+pub(crate) use events::{batch, feed_event};
+pub(crate) use history::{Frame, FramePage, HistoryPage, HistoryPoint, MemberLag, OperationRate};
 pub(crate) use log::{Entries, Entry, Log};
 pub(crate) use machine::{MachineAnswer, MachineCommand, MachineQuery};
-pub(crate) use members::{Leading, Level, NewLeader, NewLevel, NewMemberType, NewPriority};
+pub(crate) use members::{NewLeader, NewLevel, NewMemberType, NewPriority};
 pub(crate) use object::Object;
-pub(crate) use read::{is_array, parse, parse_or_default};
+pub(crate) use read::{JsonBounds, is_array, parse, parse_or_default};
 pub(crate) use sessions::{
-    Acknowledged, Alive, Begun, Ended, NewSession, Session, Sessions, Unwatched, Watching,
+    Acknowledged, NewSession, Unwatched, Watching, alive, begun, listed_session, whole_session,
 };
-pub(crate) use settings::{NewSettings, Settings};
+pub(crate) use settings::NewSettings;
 pub(crate) use slow::{SlowRequest, SlowRequests, StageTimes};
-pub(crate) use snapshots::{Compaction, CompactionKind, NewCompaction, Snapshot};
-pub(crate) use view::{ClusterReport, Server, ServerReport, with_fields_of_cluster};
+pub(crate) use snapshots::{NewCompaction, compaction, snapshot};
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};

@@ -1,6 +1,6 @@
 //! Shapes of requests that name a range of keys.
 
-use super::text::Encoding;
+use copycat_api::text::Encoding;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -2,8 +2,8 @@
 //! the number of parts are limited.
 
 use super::object::Object;
-use crate::HttpConfig;
 use crate::problem::Problem;
+use copycat_listener::HttpConfig;
 use copycat_protocol::Code;
 use serde::de::DeserializeOwned;
 use serde_json::error::Category;
@@ -22,9 +22,9 @@ pub(crate) struct JsonBounds {
     memory: usize,
 }
 
-impl HttpConfig {
-    pub(crate) fn json_bounds(&self) -> JsonBounds {
-        JsonBounds { depth: self.json_depth, memory: LEAST_MEMORY.max(2 * self.bytes_in) }
+impl JsonBounds {
+    pub(crate) fn of(config: &HttpConfig) -> Self {
+        Self { depth: config.json_depth, memory: LEAST_MEMORY.max(2 * config.bytes_in) }
     }
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], bounds: JsonBounds) -> Res
     let text = copycat_text::decode(body).map_err(|e| {
         let problem = Problem::bad_request("body", &e);
         match e.downcast::<copycat_text::Damage>() {
-            Ok(at) => problem.with("line", at.line).with("column", at.column),
+            Ok(at) => problem.at(at.line, at.column as u64),
             Err(_) => problem,
         }
     })?;
@@ -94,7 +94,7 @@ fn told(e: &serde_json::Error, field: &str) -> Problem {
             Problem::bad_request(field, format!("invalid JSON: {e}"))
         }
     };
-    problem.with("line", e.line()).with("column", e.column())
+    problem.at(e.line() as u64, e.column() as u64)
 }
 
 /// Returns true if the body is an array, judging by its first character.
@@ -145,7 +145,7 @@ mod tests {
     fn small_server_refuses_a_body_of_many_parts_unparsed() {
         let body = format!("[{}[]]", "[],".repeat(200_000));
         let parse_with = |bytes_in| {
-            let bounds = HttpConfig { bytes_in, ..HttpConfig::default() }.json_bounds();
+            let bounds = JsonBounds::of(&HttpConfig { bytes_in, ..HttpConfig::default() });
             parse::<Vec<Vec<u8>>>(body.as_bytes(), bounds).map(drop).map_err(|it| it.code())
         };
         assert_eq!([12 << 20, 128 << 20].map(parse_with), [Err(Code::BodyTooLarge), Ok(())]);

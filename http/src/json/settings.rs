@@ -1,11 +1,10 @@
 //! Changes of the cluster's settings.
 
-use crate::backend::{NamedSettings, Setting};
-use crate::extract::duration::parse_duration;
 use crate::extract::size::{self, Size};
 use crate::problem::Problem;
-use crate::status::SettingsView;
-use serde::{Deserialize, Deserializer, Serialize};
+use copycat_api::duration::parse_duration;
+use copycat_protocol::{NamedSettings, Setting};
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use utoipa::ToSchema;
 use utoipa::openapi::schema::{Object, ObjectBuilder, SchemaType, Type};
@@ -77,15 +76,6 @@ fn sessions() -> Object {
 
 fn given<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Budget>, D::Error> {
     Ok(Some(Budget(size::optional(json)?)))
-}
-
-/// The settings of the configuration, and the one that the store keeps.
-#[derive(Serialize)]
-pub(crate) struct Settings {
-    #[serde(flatten)]
-    pub(crate) view: SettingsView,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) history_bytes: Option<u64>,
 }
 
 fn time(field: &str, text: &str) -> Result<u64, Problem> {

@@ -1,7 +1,7 @@
 //! Shapes of `GET /v1/server/slow`.
 
-use super::text::{Encoding, owned};
 use crate::timing::{Timing, micros};
+use copycat_api::text::{Encoding, owned};
 use copycat_protocol::access::without_secrets;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

@@ -1,12 +1,13 @@
 //! Shapes of tokens and their rotation.
 
 use super::auth::{name, token_name};
-use crate::expiring::is_expiring;
-use crate::extract::duration::parse_duration;
 use crate::extract::params::bad_duration;
 use crate::problem::Problem;
+use copycat_api::duration::parse_duration;
+pub(crate) use copycat_api::tokens::{CreatedToken, RotatedToken, Token, Tokens};
 use copycat_protocol::access::{self, Binding, Hash, ROLES_OF_TOKEN};
-use serde::{Deserialize, Serialize};
+use copycat_server::node::is_expiring;
+use serde::Deserialize;
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
@@ -79,15 +80,6 @@ impl NewToken {
     }
 }
 
-/// A new token.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct CreatedToken {
-    pub(crate) id: u64,
-    /// The secret, which is told only this once. It is empty if the token is bound to an issuer.
-    pub(crate) token: String,
-    pub(crate) index: u64,
-}
-
 /// A request for a new secret.
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -109,73 +101,25 @@ impl Rotation {
     }
 }
 
-/// A token's new secret.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct RotatedToken {
-    pub(crate) id: u64,
-    /// The secret, which is told only this once.
-    pub(crate) token: String,
-    pub(crate) index: u64,
-}
-
-/// A token, without its secret.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct Token {
-    id: u64,
-    name: String,
-    roles: Vec<String>,
-    /// The rest of its lifetime in milliseconds; null if it has no end.
-    #[schema(required)]
-    expires_in_ms: Option<u64>,
-    #[schema(required)]
-    requests_per_second: Option<u32>,
-    /// The Unix time of its creation in milliseconds; null if it is older than feature level 8.
-    #[schema(required)]
-    created_at_ms: Option<u64>,
-    /// The Unix time at which it last had a connection; null if it had none since that level. After
-    /// a restart, it may be an hour too early.
-    #[schema(required)]
-    last_used_at_ms: Option<u64>,
-    /// True if it expires within a week, and was used in the last one.
-    expiring: bool,
-    /// The milliseconds for which a secret from before a rotation still works; null if none does.
-    #[schema(required)]
-    grace_ms: Option<u64>,
-    /// The issuer whose JWTs act as it; null if it has a secret.
-    #[schema(required)]
-    issuer: Option<String>,
-    /// The claims that those JWTs have.
-    #[schema(required)]
-    claims: Option<BTreeMap<String, String>>,
-}
-
-impl Token {
-    /// Describes a token at a log time and a Unix time.
-    pub(crate) fn new(
-        token: &access::Token,
-        last_use: Option<u64>,
-        (time, now): (u64, u64),
-    ) -> Self {
-        let left = |end: u64| end.saturating_sub(time);
-        let (issuer, claims) = token.binding().cloned().map(|it| (it.issuer, it.claims)).unzip();
-        Self {
-            id: token.id,
-            name: token.name.to_string(),
-            roles: token.roles.clone(),
-            expires_in_ms: token.end.map(left),
-            requests_per_second: Some(token.requests_per_second).filter(|&rate| rate > 0),
-            created_at_ms: token.created_at_ms(),
-            last_used_at_ms: last_use,
-            expiring: is_expiring(token, last_use, (time, now)),
-            grace_ms: token.end_of_old_secrets().map(left).filter(|&ms| ms > 0),
-            issuer,
-            claims,
-        }
+/// Describes a token at a log time and a Unix time.
+pub(crate) fn token(
+    token: &access::Token,
+    last_use: Option<u64>,
+    (time, now): (u64, u64),
+) -> Token {
+    let left = |end: u64| end.saturating_sub(time);
+    let (issuer, claims) = token.binding().cloned().map(|it| (it.issuer, it.claims)).unzip();
+    Token {
+        id: token.id,
+        name: token.name.to_string(),
+        roles: token.roles.clone(),
+        expires_in_ms: token.end.map(left),
+        requests_per_second: Some(token.requests_per_second).filter(|&rate| rate > 0),
+        created_at_ms: token.created_at_ms(),
+        last_used_at_ms: last_use,
+        expiring: is_expiring(token, last_use, (time, now)),
+        grace_ms: token.end_of_old_secrets().map(left).filter(|&ms| ms > 0),
+        issuer,
+        claims,
     }
-}
-
-/// All live tokens, in the order of their ids.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct Tokens {
-    pub(crate) tokens: Vec<Token>,
 }

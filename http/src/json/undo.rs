@@ -3,11 +3,12 @@
 use super::command::KeyName;
 use super::decode;
 use super::ranges::{RangeFields, with_range};
-use super::text::{self, Encoding};
-use crate::backend::KeyRange;
 use crate::extract::scan::{LARGEST_PAGE, PAGE};
 use crate::problem::Problem;
-use copycat_protocol::store::history::{Scope, Step, UNDO_INDEXES, Undo, Undone};
+use copycat_api::text::Encoding;
+pub(crate) use copycat_api::undo::{CompactResult, RemainingCopies, UndoResult, Undoable};
+use copycat_protocol::ranges::KeyRange;
+use copycat_protocol::store::history::{Scope, UNDO_INDEXES, Undo};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -112,74 +113,6 @@ impl UndoRequest {
     }
 }
 
-/// The effect of an undo on a key. An ephemeral or leased key is skipped if the undo would revive
-/// it, or take it from the session that created it. With `skip_changed`, so is a key that has
-/// changed since.
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-enum UndoAction {
-    Restore,
-    Delete,
-    Skip,
-}
-
-/// A key of a dry run.
-#[derive(Serialize, ToSchema)]
-struct UndoStep {
-    key: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    key_encoding: Option<Encoding>,
-    action: UndoAction,
-}
-
-/// The number of keys for each action of an undo.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct UndoResult {
-    /// The index of the undo, or of the state that a dry run saw.
-    index: u64,
-    dry_run: bool,
-    restored: u64,
-    deleted: u64,
-    skipped: u64,
-    /// Of a dry run: the first keys in order.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    keys: Option<Vec<UndoStep>>,
-    /// Of a dry run: true if there are further keys.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    more: Option<bool>,
-}
-
-impl UndoResult {
-    pub(crate) fn new(undone: Undone, steps: Option<&[(Vec<u8>, Step)]>, index: u64) -> Self {
-        let Undone { restored, deleted, skipped } = undone;
-        let shown = |(key, step): &(Vec<u8>, Step)| {
-            let (key, key_encoding) = text::owned(key);
-            let action = match step {
-                Step::Restore => UndoAction::Restore,
-                Step::Delete => UndoAction::Delete,
-                Step::Skip => UndoAction::Skip,
-            };
-            UndoStep { key, key_encoding, action }
-        };
-        let keys = steps.map(|steps| steps.iter().map(shown).collect());
-        let more = steps.map(|steps| (steps.len() as u64) < restored + deleted + skipped);
-        Self { index, dry_run: steps.is_some(), restored, deleted, skipped, keys, more }
-    }
-}
-
-/// Whether the history could hold a delete.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct Undoable {
-    /// True if the whole delete could be undone.
-    pub(crate) undoable: bool,
-    /// The number of its keys that fit into the history.
-    pub(crate) keys: u64,
-    pub(crate) index: u64,
-}
-
 /// The history to forget.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -207,29 +140,4 @@ impl CompactRequest {
         };
         Ok(Some(decode::key_of(KeyName { key, key_encoding })?))
     }
-}
-
-/// The result of forgetting history.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct CompactResult {
-    /// The index of this command.
-    pub(crate) index: u64,
-    /// No state before this index is readable. With a key, that holds only for the key.
-    pub(crate) oldest: u64,
-    /// With a key, the copies of its erased values that stay. Null without a key, and at a reserve
-    /// member.
-    #[schema(required)]
-    pub(crate) copies: Option<RemainingCopies>,
-}
-
-/// The copies of erased values that must stay, so that no write is applied twice and no event is
-/// lost. Compact again when they are gone.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct RemainingCopies {
-    /// The time until the last one in a response to an `Idempotency-Key` expires; null if there is
-    /// none.
-    #[schema(required)]
-    pub(crate) expire_in_ms: Option<u64>,
-    /// The sessions that have one in a response or an event which they have not acknowledged.
-    pub(crate) sessions: Vec<u64>,
 }

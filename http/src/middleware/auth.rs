@@ -1,18 +1,19 @@
 //! The caller of a request: its token, and the right that the path needs.
 //!
 //! Only rights to the cluster are checked here. Rights to keys, locks and sessions are checked by
-//! the backend, for which each connection has a handle that acts with its token.
+//! the node, for which each connection has a handle that acts with its token.
 
+use super::Api;
 use super::crowding::renewed_session;
 use super::visit::Visit;
-use crate::app::{Acting, App, Shared};
-use crate::backend::Refusal;
+use crate::app::{Acting, Shared};
 use crate::extract::params;
 use crate::problem::Problem;
-use crate::routes::snapshots;
+use crate::table::Needs;
 use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderName, Method, header};
+use axum::http::{HeaderMap, HeaderName, header};
 use axum::response::Response;
+use copycat_protocol::Refusal;
 use copycat_protocol::access::{AccessError, Bearer, ClusterRight};
 use copycat_protocol::limits::Limit;
 use std::sync::Arc;
@@ -29,27 +30,6 @@ pub(super) fn name_token(visit: &Visit<'_>, response: &mut Response) {
     }
 }
 
-/// Returns the right to the cluster that a request to the API needs. A path that is not listed here
-/// is for administrators.
-fn need(method: &Method, path: &str) -> ClusterRight {
-    let path = path.strip_prefix("/v1/").unwrap_or(path);
-    match (path.split('/').next().unwrap_or_default(), path) {
-        (
-            "kv" | "changes" | "transactions" | "commands" | "queries" | "sessions" | "locks"
-            | "history" | "deleted" | "diff" | "undo" | "undoable" | "import" | "acknowledgements",
-            _,
-        )
-        | (_, "auth/self" | "documents") => ClusterRight::None,
-        ("cluster" | "quotas" | "top", _)
-        | (_, "server" | "server/history" | "server/limits" | "dashboard" | "/metrics")
-            if method.is_safe() =>
-        {
-            ClusterRight::Read
-        }
-        _ => ClusterRight::Admin,
-    }
-}
-
 /// Returns the secret of a request. Other schemes than `Bearer` are meant for a proxy.
 fn secret(headers: &HeaderMap) -> Option<&str> {
     let given = headers.get(header::AUTHORIZATION)?;
@@ -59,13 +39,10 @@ fn secret(headers: &HeaderMap) -> Option<&str> {
 
 /// Checks the caller of a request to the API, and gives its handler the state for its token.
 pub(super) async fn authorize(visit: &Visit<'_>, request: &mut Request) -> Result<(), Problem> {
-    let (auth, secret) = (visit.api.app.backend.auth(), secret(request.headers()));
-    let is_anonymous = secret.is_none() && !auth.is_audited() && auth.is_open();
+    let (node, secret) = (&visit.api.app.node, secret(request.headers()));
+    let is_anonymous = secret.is_none() && node.audit().is_none() && node.is_open();
     if visit.is_api() && !is_anonymous {
-        let (token, verdict) = match visit.uri.path() {
-            "/v1/snapshots" | snapshots::LATEST => auth.admit_to_backup(secret).await,
-            path => auth.admit(secret, need(&visit.method, path)).await,
-        };
+        let (token, verdict) = Box::pin(admit(visit, secret)).await;
         if let Some(token) = &token {
             visit.token.get_or_init(|| token.clone());
         }
@@ -86,16 +63,29 @@ fn acting(visit: &Visit<'_>, token: Option<Bearer>) -> Result<Shared, Refusal> {
     if let Some(app) = last.as_ref().filter(|app| app.token == token) {
         return Ok(app.clone());
     }
-    let auth = anonymous.backend.auth();
-    let backend = match &token {
-        Some(token) => auth.acting(token).or_else(|refusal| {
+    let node = match &token {
+        Some(token) => anonymous.node.acting(token).or_else(|refusal| {
             renewed_session(visit.uri.path()).ok_or(refusal)?;
             visit.visitor.watched.seat.deny(Limit::TokenConnections);
-            auth.acting_once(token)
+            Ok::<_, Refusal>(anonymous.node.acting_once(token).into())
         })?,
-        None => anonymous.backend.clone(),
+        None => anonymous.node.clone(),
     };
-    let subjects = auth.is_audited().then(Arc::default);
-    let app = App { backend, token, subjects, ..anonymous.clone() };
+    let subjects = node.audit().map(|_| Arc::default());
+    let mut app = anonymous.on(node);
+    (app.token, app.subjects) = (token, subjects);
     Ok(last.insert(Arc::new(app)).clone())
+}
+
+/// Recognises a caller, and checks its right to the route.
+async fn admit(visit: &Visit<'_>, secret: Option<&str>) -> (Option<Bearer>, Result<(), Refusal>) {
+    let Api { app, table, .. } = visit.api;
+    let without_route = || table.needs_without_route(&visit.method, visit.uri.path());
+    let right = match visit.route.map_or_else(without_route, |route| route.needs) {
+        Needs::Nothing | Needs::Token => ClusterRight::None,
+        Needs::ClusterRead => ClusterRight::Read,
+        Needs::Backup => return app.node.admit_to_backup(secret).await,
+        Needs::Admin => ClusterRight::Admin,
+    };
+    app.node.admit(secret, right).await
 }

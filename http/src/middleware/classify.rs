@@ -1,11 +1,11 @@
 //! The kinds and outcomes under which HTTP requests are recorded.
 
-use crate::backend::Consistency;
 use crate::extract::params;
 use crate::problem::Failure;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::Response;
 use copycat_protocol::CommandOutcome;
+use copycat_protocol::Consistency;
 use copycat_runtime::requests::{Ending, Kind};
 
 /// Returns the kind of a request, from its method and URL. `None` if it is not counted.

@@ -4,10 +4,10 @@
 
 use super::guard::is_sibling;
 use crate::app::App;
-use crate::listener::guard::is_listed;
 use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
+use copycat_listener::guard::is_listed;
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::time::Duration;

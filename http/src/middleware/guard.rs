@@ -10,10 +10,10 @@ use copycat_protocol::Code;
 /// Refuses a request that fails the checks of the listener's guard.
 pub(super) fn check(api: &Api, request: &Request) -> Result<(), Problem> {
     let (app, headers) = (&api.app, request.headers());
-    let members = || app.backend.cluster().members.into_iter().filter_map(|m| m.http).collect();
-    match api.guard.check(request.method(), request.uri(), request.version(), headers, members) {
-        Err(e) if e.code() == Code::ForeignOrigin && is_sibling(app, headers) => Ok(()),
-        checked => checked,
+    let members = || app.node.cluster().members.into_iter().filter_map(|m| m.http).collect();
+    match api.guard.verdict(request, members) {
+        Err(e) if e.code == Code::ForeignOrigin && is_sibling(app, headers) => Ok(()),
+        checked => Ok(checked?),
     }
 }
 
@@ -24,7 +24,7 @@ pub(super) fn is_sibling(app: &App, headers: &HeaderMap) -> bool {
     let origin = headers.get(header::ORIGIN).and_then(|it| it.to_str().ok()?.split_once("://"));
     origin.is_some_and(|(scheme, host)| {
         scheme == app.config.scheme()
-            && app.backend.auth().table().0.is_enabled()
-            && app.backend.cluster().members.iter().any(|m| m.http.as_deref() == Some(host))
+            && app.node.table().0.is_enabled()
+            && app.node.cluster().members.iter().any(|m| m.http.as_deref() == Some(host))
     })
 }

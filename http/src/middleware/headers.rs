@@ -17,7 +17,7 @@ impl Api {
             headers.insert(RESOURCE_POLICY, HeaderValue::from_static("same-origin"));
         }
         headers.insert(REQUEST_ID, id);
-        headers.entry(SERVED_BY).or_insert_with(|| crate::values::number(self.app.backend.id()));
+        headers.entry(SERVED_BY).or_insert_with(|| crate::values::number(self.app.node.id()));
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         // Caches may keep only the dashboard's files, whose ETags are hashes. A version does not
         // cover a lock's queue or a key's remaining time, and a rebuilt cluster uses it again.

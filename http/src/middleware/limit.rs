@@ -124,6 +124,6 @@ async fn patience(visit: &Visit<'_>) -> Duration {
     let timeout = params::timeout_of(&visit.uri);
     let Some(session) = renewed_session(visit.uri.path()) else { return timeout };
     let app = visit.visitor.app().clone().unwrap_or_else(|| visit.api.app.clone());
-    let kept = app.backend.keep_alive(session, None, None, timeout).await;
+    let kept = app.node.keep_alive(session, 0, 0, timeout).await;
     timeout.min(Duration::from_millis(kept.map_or(0, |it| it.output.timeout_ms / 4)))
 }

@@ -19,12 +19,13 @@ mod unsupported;
 pub(crate) mod visit;
 
 use crate::app::{Numbers, Shared};
-use crate::listener::Guard;
 use crate::problem::Problem;
-use crate::routes::{self, sse};
+use crate::routes::sse;
+use crate::table::Table;
 use axum::Router;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
+use copycat_listener::Guard;
 use copycat_protocol::limits::Limit;
 use copycat_runtime::meter::Slots;
 use futures_lite::FutureExt;
@@ -40,7 +41,7 @@ pub(crate) struct Api {
     pub(crate) app: Shared,
     router: Router,
     guard: Guard,
-    listed: unlisted::Listed,
+    table: Table,
     ids: Numbers,
     /// The slots of running requests.
     slots: Slots,
@@ -49,9 +50,9 @@ pub(crate) struct Api {
 impl Api {
     pub(crate) fn new(app: Shared, local: SocketAddr) -> Self {
         let slots = app.meter.slots(Limit::HttpRequests, app.config.requests);
-        let (guard, router) = (Guard::new(local, &app.config), routes::router(app.clone()));
-        let listed = unlisted::Listed::new(app.backend.keys().is_some());
-        Self { guard, listed, router, ids: Numbers::default(), slots, app }
+        let table = Table::new(app.has_keys());
+        let (guard, router) = (Guard::new(local, &app.config), table.router(app.clone()));
+        Self { guard, table, router, ids: Numbers::default(), slots, app }
     }
 }
 
@@ -82,10 +83,10 @@ async fn respond(visitor: &Visitor, mut request: Box<Request>) -> Response {
         let visit = Visit::begin(visitor, &mut request);
         let stream =
             sse::is_event_source(&request).then(|| sse::position(request.uri(), request.headers()));
-        let record = app.backend.auth().is_audited().then(|| audit::Pending::new(&visit));
+        let record = audit::begin(&visit);
         let mut response = admit(&visit, request).await.into_response();
         if let Some(record) = record {
-            record.end(&response);
+            audit::end(record, &response);
         }
         auth::name_token(&visit, &mut response);
         restarted::explain(&visit, &mut response);
@@ -126,7 +127,7 @@ async fn admit(visit: &Visit<'_>, mut request: Box<Request>) -> Result<Response,
 /// Passes the request of a recognised caller to the router.
 async fn route(visit: &Visit<'_>, mut request: Box<Request>) -> Result<Response, Problem> {
     auth::authorize(visit, &mut request).await?;
-    visit.api.listed.check(visit, &mut request).await?;
+    unlisted::check(visit, &mut request).await?;
     crowding::check(visit, &mut request)?;
     let mut routed =
         std::pin::pin!(AssertUnwindSafe(visit.api.router.clone().call(*request)).catch_unwind());

@@ -4,8 +4,6 @@
 use super::classify::{self, is_failure};
 use super::visit::{Visit, trace_id};
 use crate::app::App;
-use crate::backend::Consistency;
-use crate::backend::{DiskUsage, KeyRange};
 use crate::extract::key::{self, decoded};
 use crate::extract::{name, params};
 use crate::json::{SlowRequest, StageTimes};
@@ -17,7 +15,10 @@ use axum::extract::Request;
 use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 use axum::response::Response;
+use copycat_api::disks::DiskUsage;
+use copycat_protocol::Consistency;
 use copycat_protocol::access::{Need, Right, without_secrets};
+use copycat_protocol::ranges::KeyRange;
 use copycat_runtime::requests::{Finished, Kind, Protocol};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -134,7 +135,7 @@ impl App {
             consistency: consistency.flatten().map(Into::into),
             status: response.status().as_u16(),
             code: failure.map(|failure| failure.code.name().into()),
-            server: self.backend.id(),
+            server: self.node.id(),
             principal: request.token.get().map(|token| token.name.to_string()),
             served_by: number(response.headers(), &SERVED_BY),
             took_us: micros(took),
@@ -165,7 +166,7 @@ impl App {
     /// Says in a refusal for a full disk what takes the space there.
     fn explain_full_disk(&self, response: &mut Response) {
         let Some(FullDisk(problem)) = response.extensions_mut().remove() else { return };
-        if let Some(disk) = DiskUsage::fullest(&self.backend.disks()) {
+        if let Some(disk) = DiskUsage::fullest(&self.node.disks()) {
             response.headers_mut().remove(CONTENT_LENGTH);
             *response.body_mut() = problem.about(disk.complaint()).body().into();
         }
@@ -181,7 +182,7 @@ impl App {
     ) -> Option<()> {
         let (trace_id, headers) = (trace_id(parent)?, response.headers());
         let index = number(headers, &INDEX);
-        let (me, status) = (self.backend.id(), response.status().as_u16());
+        let (me, status) = (self.node.id(), response.status().as_u16());
         let (method, path) = (&request.method, request.path());
         let times = headers.get(SERVER_TIMING)?.to_str().ok()?;
         let line = format_args!("server {me}: {method} {path}: {status} ({times})");
@@ -193,7 +194,7 @@ impl App {
         let server = number(headers, &SERVED_BY)?;
         if server != me && (request.is_traced() || flags & SAMPLED != 0) {
             let trace = u128::from_str_radix(trace_id, 16).ok()?;
-            self.backend.traced(server, trace, index?, request.is_traced());
+            self.node.traced(server, trace, index?, request.is_traced());
         }
         Some(())
     }
@@ -208,7 +209,7 @@ impl App {
     ) -> Timing {
         let mut timing = Timing { recv, ..Timing::default() };
         let served_by = number(headers, &SERVED_BY);
-        let is_forwarded = served_by.is_some_and(|server| server != self.backend.id());
+        let is_forwarded = served_by.is_some_and(|server| server != self.node.id());
         if let Some(consistency) = headers.get(CONSISTENCY) {
             // The time of a wait is up to the caller.
             if request.kind == Some(Kind::Wait) {
@@ -224,14 +225,14 @@ impl App {
             && request.kind.is_some()
             && let Some(index) = number(headers, &INDEX)
         {
-            match self.backend.stages(index, rest) {
+            match self.node.stages(index, rest) {
                 Some(stages) => timing.add(&stages),
                 None if is_forwarded => timing.forward = Some(rest),
                 None => {}
             }
             if request.is_traced() {
                 let server = served_by.unwrap_or_default();
-                timing.followers = self.backend.followers(index, server).await;
+                timing.followers = self.node.followers(index, server).await;
             }
         }
         timing

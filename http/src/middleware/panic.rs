@@ -1,8 +1,8 @@
 //! A panic in a handler fails its request, not the connection.
 
 use super::visit::Visit;
-use crate::backend::Refusal;
 use crate::problem::Problem;
+use copycat_protocol::Refusal;
 
 /// Logs a panic, and returns its error, whose outcome depends on the request.
 pub(super) fn problem(visit: &Visit<'_>) -> Problem {

@@ -1,23 +1,23 @@
 //! The cause for which a restarted server refuses a sequential read.
 
 use super::visit::Visit;
-use crate::backend::Refusal;
 use crate::extract::params;
 use crate::problem::{Failure, Problem};
 use axum::http::header;
 use axum::response::Response;
 use copycat_protocol::Code;
+use copycat_protocol::Refusal;
 
 const CAUSE: &str = "no leader can be reached, and this server has not caught up since its start: \
                      use consistency=stale to read the older state on its disk";
 
 /// Puts that cause into a response to which it applies.
 pub(super) fn explain(visit: &Visit<'_>, response: &mut Response) {
-    let backend = &visit.api.app.backend;
+    let node = &visit.api.app.node;
     if response.extensions().get::<Failure>().is_some_and(|it| it.code == Code::NoLeader)
         && params::raw(&visit.uri, "consistency") == Some("sequential")
-        && !backend.is_stopping()
-        && backend.accepting_stale().is_some()
+        && !node.is_stopping()
+        && node.accepting_stale().is_some()
     {
         response.headers_mut().remove(header::CONTENT_LENGTH);
         *response.body_mut() = Problem::of_query(Refusal::NoLeader).about(CAUSE).body().into();

@@ -4,12 +4,13 @@ use super::Api;
 use super::classify;
 use crate::app::Shared;
 use crate::budget::Shares;
-use crate::listener::watch::Watched;
 use crate::routes::{documents, is_api, queries};
+use crate::table::Route;
 use crate::timing::Arrival;
 use axum::extract::Request;
 use axum::http::{HeaderName, HeaderValue};
 use axum::http::{Method, Uri};
+use copycat_listener::watch::Watched;
 use copycat_protocol::access::Bearer;
 use copycat_runtime::requests::Kind;
 use std::net::IpAddr;
@@ -56,6 +57,7 @@ pub(super) struct Visit<'a> {
     pub(super) visitor: &'a Visitor,
     pub(super) method: Method,
     pub(super) uri: Uri,
+    pub(super) route: Option<&'a Route>,
     pub(super) kind: Option<Kind>,
     pub(super) start: Instant,
     /// The header `traceparent`.
@@ -84,6 +86,7 @@ impl<'a> Visit<'a> {
         Self {
             api,
             visitor,
+            route: api.table.find(&method, uri.path()),
             method,
             uri,
             kind,

@@ -1,17 +1,15 @@
 //! `/openapi.json`: the machine-readable description of the API.
 //!
-//! The schemas are derived from the JSON shapes, the parameters are the lists that the routes check
-//! against, and the errors are those of [`Code`]. Little can drift apart, and tests compare the
-//! document with what the server does.
+//! It is made from the table of routes, and its schemas are derived from the JSON types. Tests
+//! compare it with what the server does.
 
 mod errors;
-pub(crate) mod operations;
 mod parameters;
 mod shapes;
 
 use crate::middleware::observe::{TRACE, takes_trace};
+use crate::table::{Route, Shape, Table};
 use copycat_protocol::Code;
-use operations::Operation;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -72,16 +70,16 @@ const ABOUT_MACHINE: &str = "This server runs a custom state machine. Its comman
                              It is applied once, and the retry gets the original response.";
 
 fn document(has_keys: bool) -> Value {
-    let mut paths: Map<String, Value> = Map::new();
-    for operation in operations::all(has_keys) {
+    let (table, mut paths) = (Table::new(has_keys), Map::new());
+    for operation in table.routes() {
         let path = paths.entry(operation.path).or_insert_with(|| json!({}));
-        path[operation.method] = described(&operation);
+        path[operation.method.as_str().to_ascii_lowercase()] = described(operation);
     }
-    let tags: BTreeSet<_> = operations::all(has_keys).iter().map(|one| tag(one.path)).collect();
+    let tags: BTreeSet<_> = table.routes().iter().map(|one| tag(one.path)).collect();
     let tags: Vec<_> = tags.iter().map(|name| json!({ "name": name })).collect();
     let mut schemas = Map::new();
     let paths = Value::Object(paths);
-    refer(&paths, &shapes::all(has_keys), &mut schemas);
+    refer(&paths, &shapes::all(&table, has_keys), &mut schemas);
     schemas.sort_keys();
     json!({
         "openapi": "3.1.0",
@@ -134,13 +132,11 @@ fn tag(path: &'static str) -> &'static str {
 }
 
 /// Returns true if the operation takes `trace`, which no route has in its list.
-fn is_traced(operation: &Operation) -> bool {
-    let method = operation.method.to_ascii_uppercase().parse();
-    let (Ok(method), Ok(uri)) = (method, operation.path.parse()) else { return false };
-    takes_trace(&method, &uri)
+fn is_traced(operation: &Route) -> bool {
+    operation.path.parse().is_ok_and(|uri| takes_trace(&operation.method, &uri))
 }
 
-fn described(operation: &Operation) -> Value {
+fn described(operation: &Route) -> Value {
     let id = operation.id;
     let mut parameters: Vec<Value> =
         operation.query.iter().map(|name| parameters::query(name, id)).collect();
@@ -158,7 +154,7 @@ fn described(operation: &Operation) -> Value {
     if !parameters.is_empty() {
         described["parameters"] = parameters.into();
     }
-    if let Some((media, schema)) = &operation.body {
+    if let Some((media, Shape { schema, .. })) = &operation.body {
         described["requestBody"] =
             json!({ "required": !operation.bare, "content": { *media: { "schema": schema } } });
     }
@@ -166,11 +162,11 @@ fn described(operation: &Operation) -> Value {
     described
 }
 
-fn answers(operation: &Operation) -> Value {
+fn answers(operation: &Route) -> Value {
     let (mut answers, is_api) = (BTreeMap::new(), operation.path.starts_with("/v1"));
     for (status, description, content) in &operation.answers {
         let mut types =
-            content.iter().map(|(media, schema)| (media.to_string(), json!({ "schema": schema })));
+            content.iter().map(|(media, it)| (media.to_string(), json!({ "schema": it.schema })));
         let headers = parameters::headers_of(*status, operation.stamped, is_api);
         let mut answer = json!({ "description": description, "headers": headers });
         if let Some((media, first)) = types.next() {
@@ -195,9 +191,4 @@ fn answers(operation: &Operation) -> Value {
         .map(|(status, answer)| (status.to_string(), answer))
         .collect::<Map<_, _>>()
         .into()
-}
-
-#[cfg(test)]
-pub(crate) fn paths(has_keys: bool) -> Vec<String> {
-    document(has_keys)["paths"].as_object().expect("paths").keys().cloned().collect()
 }

@@ -1,167 +1,43 @@
 //! The schemas of the JSON shapes.
 
 use super::{errors, parameters};
-use crate::json;
-use crate::status::{ClusterView, ServerView, SettingsView};
+use crate::table::{Route, Table};
 use serde_json::{Map, Value, json};
-use utoipa::ToSchema;
-use utoipa::openapi::RefOr;
-use utoipa::openapi::schema::Schema;
 
 /// Returns the schemas by name, including those that others refer to: for a server with keys and
 /// locks, or for one with another state machine.
-pub(super) fn all(has_keys: bool) -> Value {
+pub(super) fn all(table: &Table, has_keys: bool) -> Value {
     let mut schemas = Vec::new();
-    add::<json::Written<'_>>(&mut schemas);
-    add::<json::Deleted<'_>>(&mut schemas);
-    add::<json::DeletedMany<'_>>(&mut schemas);
-    add::<json::Added<'_>>(&mut schemas);
-    add::<json::Touched<'_>>(&mut schemas);
-    add::<json::Count>(&mut schemas);
-    add::<json::Key<'_>>(&mut schemas);
-    add::<json::Page<'_>>(&mut schemas);
-    add::<json::ChangePage<'_>>(&mut schemas);
-    add::<json::Transaction>(&mut schemas);
-    add::<json::TransactionAnswer<'_>>(&mut schemas);
-    add::<json::CommandRequest>(&mut schemas);
-    add::<json::CommandAnswer<'_>>(&mut schemas);
-    add::<json::QueryRequest>(&mut schemas);
-    add::<json::QueryAnswer<'_>>(&mut schemas);
-    add::<json::MachineCommand>(&mut schemas);
-    add::<json::MachineQuery>(&mut schemas);
-    add::<json::MachineAnswer<'_>>(&mut schemas);
-    add::<json::Log>(&mut schemas);
-    add::<json::Entries>(&mut schemas);
-    add::<json::NewSession>(&mut schemas);
-    add::<json::Begun>(&mut schemas);
-    add::<json::Session<'_>>(&mut schemas);
-    add::<json::Sessions<'_>>(&mut schemas);
-    add::<json::Acknowledged>(&mut schemas);
-    add::<json::Alive>(&mut schemas);
-    add::<json::Ended>(&mut schemas);
-    add::<json::Watch>(&mut schemas);
-    add::<json::Watching>(&mut schemas);
-    add::<json::Unwatched>(&mut schemas);
-    add::<json::Events<'_>>(&mut schemas);
-    add::<json::FeedPage<'_>>(&mut schemas);
-    add::<json::HistoryPage>(&mut schemas);
-    add::<json::FramePage>(&mut schemas);
-    add::<json::limits::Limits>(&mut schemas);
-    add::<json::top::Top>(&mut schemas);
-    add::<json::top::TopSizes>(&mut schemas);
-    add::<json::documents::Document>(&mut schemas);
-    add::<json::documents::ParsedDocument>(&mut schemas);
-    add::<json::documents::ImportResult<'_>>(&mut schemas);
-    add::<json::SlowRequests>(&mut schemas);
-    add::<json::ClusterReport>(&mut schemas);
-    add::<json::Dashboard>(&mut schemas);
-    add::<json::DashboardDelta<'_>>(&mut schemas);
-    add::<json::Held<'_>>(&mut schemas);
-    add::<json::Queued<'_>>(&mut schemas);
-    add::<json::Lock<'_>>(&mut schemas);
-    add::<json::Locks<'_>>(&mut schemas);
-    add::<json::Released>(&mut schemas);
-    add::<json::Revoked>(&mut schemas);
-    add::<json::Dismissed>(&mut schemas);
-    add::<ClusterView>(&mut schemas);
-    add::<json::cluster::Placement>(&mut schemas);
-    add::<ServerView>(&mut schemas);
-    add::<crate::backend::BackupStatus>(&mut schemas);
-    add::<crate::backend::DiskUsage>(&mut schemas);
-    add::<crate::backend::Damage>(&mut schemas);
-    add::<crate::backend::DamagedKey>(&mut schemas);
-    add::<SettingsView>(&mut schemas);
-    add::<json::NewSettings>(&mut schemas);
-    add::<json::NewMemberType>(&mut schemas);
-    add::<json::NewPriority>(&mut schemas);
-    add::<json::Level>(&mut schemas);
-    add::<json::NewLevel>(&mut schemas);
-    add::<json::NewLeader>(&mut schemas);
-    add::<json::Leading>(&mut schemas);
-    add::<json::NewCompaction>(&mut schemas);
-    add::<json::Compaction>(&mut schemas);
-    add::<json::Snapshot>(&mut schemas);
-    add::<json::auth::AuthSwitch>(&mut schemas);
-    add::<json::auth::AuthSwitched>(&mut schemas);
-    add::<json::auth::AuthChanged>(&mut schemas);
-    add::<json::auth::NewRole>(&mut schemas);
-    add::<json::auth::Roles>(&mut schemas);
-    add::<json::tokens::NewToken>(&mut schemas);
-    add::<json::tokens::CreatedToken>(&mut schemas);
-    add::<json::tokens::Rotation>(&mut schemas);
-    add::<json::tokens::RotatedToken>(&mut schemas);
-    add::<json::tokens::Tokens>(&mut schemas);
-    add::<json::issuers::NewIssuer>(&mut schemas);
-    add::<json::issuers::Issuers>(&mut schemas);
-    add::<json::auth::Principal>(&mut schemas);
-    add::<json::quotas::Quotas>(&mut schemas);
-    add::<json::quotas::NewQuota>(&mut schemas);
-    add::<json::quotas::QuotaChanged>(&mut schemas);
-    add::<json::past::HistoryExtent>(&mut schemas);
-    add::<json::past::IndexAtTime>(&mut schemas);
-    add::<json::past::VersionPage<'_>>(&mut schemas);
-    add::<json::past::DiffPage<'_>>(&mut schemas);
-    add::<json::undo::UndoRequest>(&mut schemas);
-    add::<json::undo::Undoable>(&mut schemas);
-    add::<json::undo::UndoResult>(&mut schemas);
-    add::<json::undo::CompactRequest>(&mut schemas);
-    add::<json::undo::CompactResult>(&mut schemas);
-    add::<json::acknowledgements::Acknowledgement>(&mut schemas);
-    add::<json::acknowledgements::AcknowledgementResult>(&mut schemas);
+    table
+        .routes()
+        .iter()
+        .flat_map(Route::shapes)
+        .flat_map(|it| &it.types)
+        .for_each(|add| add(&mut schemas));
     schemas.sort_by(|(a, _), (b, _)| a.cmp(b));
     let named = |(name, schema)| (name, serde_json::to_value(schema).unwrap_or_default());
     let mut all: Map<String, Value> = schemas.into_iter().map(named).collect();
     all.values_mut().for_each(unsigned);
     all.values_mut().for_each(describe_in_place);
     name_events(&mut all);
-    add_history(&mut all);
-    add_zones(&mut all);
-    let etcd = "The URL of the server's etcd port, if it has one. Only in `GET /v1/server`.";
-    all["ServerView"]["properties"]["etcd"] = json!({ "type": "string", "description": etcd });
-    all["ServerView"]["properties"]["disks"] =
-        json!({ "type": "array", "items": { "$ref": "#/components/schemas/DiskUsage" } });
-    all["ServerView"]["properties"]["round_trip_us"] = json!({
-        "type": "object",
-        "additionalProperties": { "type": "integer" },
-        "description": "The microseconds of the last ping of each connected member, by its id. \
-                        Only in `GET /v1/server`.",
-    });
-    all["ServerView"]["properties"]["backup"] =
-        json!({ "$ref": "#/components/schemas/BackupStatus" });
-    if !has_keys {
+    if has_keys {
+        add_history(&mut all);
+    } else {
         let command = json!({ "description": "What a command says, as serde has it; null: the \
                                               entry is none." });
         all["Entry"]["properties"]["command"] = command;
     }
-    let report = json::with_fields_of_cluster(all["ClusterReport"].take(), &all["ClusterView"]);
-    all.insert("ClusterReport".into(), report);
+    merge_flattened(&mut all, "ClusterReport");
     all.insert("Problem".into(), errors::schema());
     all.into()
 }
 
 /// Describes the fields of the history that cannot be derived from their shapes.
 fn add_history(all: &mut Map<String, Value>) {
-    let mut number = json!({ "type": "integer", "format": "uint64", "minimum": 0 });
+    let number = json!({ "type": "integer", "format": "uint64", "minimum": 0 });
     all["QueryRequest"]["properties"]["at"] = json!({
         "description": parameters::AT,
         "oneOf": [number, { "type": "string", "enum": ["now"] }],
-    });
-    number["description"] =
-        "Size of the history of keys in bytes. Left out if this server knows of none.".into();
-    all["SettingsView"]["properties"]["history_bytes"] = number;
-}
-
-/// Adds the fields that the released views of a cluster and of a member lack.
-fn add_zones(all: &mut Map<String, Value>) {
-    let placement = all.shift_remove("Placement").unwrap_or_default();
-    for (name, field) in placement["properties"].as_object().into_iter().flatten() {
-        all["MemberView"]["properties"][name] = field.clone();
-    }
-    all["ClusterView"]["properties"]["critical_zones"] = json!({
-        "type": "array",
-        "items": { "type": "string" },
-        "description": "The zones whose loss would stop a cluster that spans several. Left out if \
-                        there are none. The response to a change has no zones.",
     });
 }
 
@@ -218,7 +94,20 @@ fn describe_in_place(schema: &mut Value) {
     }
 }
 
-fn add<T: ToSchema>(schemas: &mut Vec<(String, RefOr<Schema>)>) {
-    schemas.push((T::name().into(), T::schema()));
-    T::schemas(schemas);
+/// Makes one object of a type that has the fields of another beside its own. Generators of clients
+/// do not all understand `allOf`.
+fn merge_flattened(all: &mut Map<String, Value>, name: &str) {
+    let parts = all[name]["allOf"].take();
+    let base = parts[0]["$ref"].as_str().and_then(|at| at.rsplit('/').next()).unwrap_or_default();
+    let mut merged = all[base].clone();
+    merged["description"] = all[name]["description"].take();
+    for (field, schema) in parts[1]["properties"].as_object().into_iter().flatten() {
+        merged["properties"][field] = schema.clone();
+    }
+    if let (Some(required), Some(own)) =
+        (merged["required"].as_array_mut(), parts[1]["required"].as_array())
+    {
+        required.extend_from_slice(own);
+    }
+    all[name] = merged;
 }

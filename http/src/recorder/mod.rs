@@ -25,18 +25,19 @@ mod tape;
 
 pub(crate) use tape::Tape;
 
-use crate::backend::{Backend, Distribution, Figures, Inspection, Report};
-use crate::config::HttpConfig;
-use crate::json::cluster::Cluster;
 use crate::json::limits::LimitInfo;
-use crate::json::{FeedEvent, Frame, HistoryPoint, MemberLag, OperationRate, SlowRequest, TimeLag};
+use crate::json::{self, Frame, HistoryPoint, MemberLag, OperationRate, SlowRequest, TimeLag};
 use crate::metrics;
 use crate::patch::{apply, patch};
 use crate::slow::Slow;
 use crate::timing::micros;
+use copycat_listener::HttpConfig;
 use copycat_protocol::limits::{Limit, Usage};
 use copycat_runtime as runtime;
 use copycat_runtime::meter::Meter;
+use copycat_runtime::requests::Times;
+use copycat_server::Node;
+use copycat_server::node::{Figures, Inspection, Report, Unheard};
 use futures_lite::future::zip;
 use quorum::Quorum;
 use serde::{Deserialize, Serialize};
@@ -95,13 +96,13 @@ fn by(field: &str, list: Value) -> Value {
 }
 
 pub(crate) struct Recorder {
-    backend: Arc<dyn Backend>,
+    node: Arc<Node>,
     config: Arc<HttpConfig>,
     meter: Meter,
     slow: Arc<Slow>,
     tape: Arc<Tape>,
     sample: Sample,
-    flushes: Distribution,
+    flushes: Times,
     quorum: Quorum,
     /// The state of the last frame.
     state: Value,
@@ -112,7 +113,7 @@ pub(crate) struct Recorder {
 
 impl Recorder {
     pub(crate) fn new(
-        backend: Arc<dyn Backend>,
+        node: Arc<Node>,
         config: Arc<HttpConfig>,
         meter: Meter,
         slow: Arc<Slow>,
@@ -120,7 +121,7 @@ impl Recorder {
     ) -> Self {
         let (sample, flushes, quorum, state, seconds, events) = Default::default();
         let mut recorder = Self {
-            backend,
+            node,
             config,
             meter,
             slow,
@@ -168,9 +169,9 @@ impl Recorder {
             let series = self.meter.requests.end_second();
             let operations: Rates =
                 series.iter().map(OperationRate::of).partition(|it| it.protocol.is_none());
-            let figures = self.backend.figures();
-            let limits = metrics::limits(&*self.backend, &self.meter, &self.config, &figures);
-            let (limits, inspection) = zip(limits, self.backend.inspect()).await;
+            let figures = self.node.figures();
+            let limits = metrics::limits(&self.node, &self.meter, &self.config, &figures);
+            let (limits, inspection) = zip(limits, self.node.inspection()).await;
             self.publish(operations.clone(), (figures, &limits, &inspection), started);
             runtime::sleep(SETTLE).await;
             let previous_ms = self.tape.last();
@@ -178,8 +179,8 @@ impl Recorder {
             let time_ms = millis(SystemTime::now()).max(previous_ms + 1);
             let mut frame = Frame { time_ms, span_ms, previous_ms, ..Frame::default() };
             let (point, is_full) = self.point(&frame, operations);
-            let state = self.gather(&mut frame, inspection).await;
-            self.quorum.observe(&state, &mut frame);
+            let (state, unheard) = self.gather(&mut frame, inspection).await;
+            self.quorum.observe(&state, &unheard, &mut frame);
             self.tape.set_time_lags(&self.sample.time_lags);
             frame.patch = patch(&self.state, &state).unwrap_or_else(|| json!({}));
             self.state = state;
@@ -192,7 +193,7 @@ impl Recorder {
 
     /// Returns this server's own figures, and whether its disk is full.
     fn point(&self, frame: &Frame, (operations, other_operations): Rates) -> (HistoryPoint, bool) {
-        let (server, members) = (self.backend.server(), self.backend.cluster().members);
+        let (server, members) = (self.node.server(), self.node.cluster().members);
         let lags = members.iter().filter_map(|member| {
             Some(MemberLag { id: member.id, lag: member.lag?, lag_ms: member.lag_ms.unwrap_or(0) })
         });
@@ -222,14 +223,14 @@ impl Recorder {
         let time_ms = millis(SystemTime::now());
         let limits = limits.iter().map(|it| (it.limit.row().name, [it.used, it.bound]));
         let before = std::mem::replace(&mut self.flushes, figures.flushes);
-        let count = |times: Distribution| times.counts.iter().sum::<u64>();
+        let count = |times: Times| times.counts.iter().sum::<u64>();
         let flushing = micros(self.flushes.sum.saturating_sub(before.sum));
         let trips = figures.round_trips.iter().map(|&(id, time)| (id.to_string(), micros(time)));
         let ends = self.config.tls.iter().flat_map(copycat_tls::Tls::ends);
         let first = ends.min_by_key(|&(_, end)| end);
-        let disk = self.backend.disks().into_iter().find(|it| it.server == self.backend.id());
+        let disk = self.node.disks().into_iter().find(|it| it.server == self.node.id());
         // A restarted server has only the state of its snapshot until it learns what is committed.
-        let is_current = self.backend.accepting_stale().is_none();
+        let is_current = self.node.accepting_stale().is_none();
         let expiring = &figures.expiring_tokens;
         self.sample.gauges = json!({
             "damage": disk.as_ref().and_then(|it| Some(&it.damage.first()?.text)),
@@ -247,7 +248,7 @@ impl Recorder {
             "compacting": inspection.is_compacting,
             "machine": is_current.then(|| figures.machine.into_iter().collect::<Value>()),
             "limits": limits.collect::<Value>(),
-            "checks": self.backend.checks().told(),
+            "checks": self.node.checks().told(),
         });
         let seconds = &mut self.sample.seconds;
         let since = seconds.last().map_or(0, |second| second.time_ms);
@@ -258,34 +259,40 @@ impl Recorder {
         seconds.drain(..seconds.len().saturating_sub(SECONDS));
         let latest = inspection.events.iter().rev().take(EVENTS).rev();
         let recent = latest.filter(|event| event.time_ms + EVENT_AGE > time_ms);
-        self.sample.events = recent.map(|event| json!(FeedEvent::from(event))).collect();
+        self.sample.events = recent.map(|event| json!(json::feed_event(event))).collect();
         if let Some(first) = inspection.events.first().filter(|_| started + EVENT_AGE > time_ms) {
             // The feed has no event for the start, but leaves the id before its first one unused.
-            let (id, member) = (first.id.saturating_sub(1), self.backend.id());
+            let (id, member) = (first.id.saturating_sub(1), self.node.id());
             let start = json!({ "id": id, "time_ms": started, "type": "start", "member": member });
             self.sample.events.insert(0, start);
         }
         self.sample.quorum.clone_from(&self.quorum.events);
         let row = |(term, after_ms, lag_ms)| TimeLag { term, after_ms, lag_ms };
-        lags::merge(&mut self.sample.time_lags, self.backend.time_lag().map(row));
+        lags::merge(&mut self.sample.time_lags, self.node.time_lag().map(row));
         if let Ok(sample) = serde_json::to_string(&self.sample) {
-            self.backend.publish(sample);
+            self.node.publish(sample);
         }
     }
 
-    /// Asks the members, adds their requests and events to the frame, and returns the state.
-    async fn gather(&mut self, frame: &mut Frame, inspection: Inspection) -> Value {
-        let (me, own) = (self.backend.id(), self.backend.cluster());
+    /// Asks the members, adds their requests and events to the frame, and returns the state
+    /// and the members that have not answered.
+    async fn gather(
+        &mut self,
+        frame: &mut Frame,
+        inspection: Inspection,
+    ) -> (Value, BTreeMap<u64, Unheard>) {
+        let (me, own) = (self.node.id(), self.node.cluster());
         let mut others: Vec<_> = own.members.iter().filter(|m| m.id != me).collect();
-        others.sort_by_key(|m| (Some(m.id) != own.leader, m.member_type));
+        others.sort_by_key(|m| (Some(m.id) != own.leader, &m.member_type));
         let ids: Vec<u64> =
             [me].into_iter().chain(others.iter().map(|m| m.id)).take(ASKED).collect();
-        let reports = self.backend.reports(&ids, ANSWER).await;
-        let (mut servers, mut leading) = (Map::new(), None);
+        let reports = self.node.reports(&ids, ANSWER).await;
+        let (mut servers, mut leading, mut unheard) = (Map::new(), None, BTreeMap::new());
         for (id, report) in ids.into_iter().zip(reports) {
             let server = match report {
-                Ok(Report { mut server, cluster, sample, .. }) => {
-                    if own.leader == Some(id) && cluster["leader"] == id {
+                Ok(Report { server, cluster, sample, .. }) => {
+                    let mut server = json!(server);
+                    if own.leader == Some(id) && cluster.leader == Some(id) {
                         leading = Some((id, cluster));
                     }
                     let mut sample: Sample = serde_json::from_value(sample).unwrap_or_default();
@@ -298,12 +305,16 @@ impl Recorder {
                     apply(&mut server, &json!({ "uptime_ms": null, "time_ms": null }));
                     server
                 }
-                Err(why) => json!({ "error": why }),
+                Err(why) => {
+                    let shown = json!({ "error": why.to_string() });
+                    unheard.insert(id, why);
+                    shown
+                }
             };
             servers.insert(id.to_string(), server);
         }
-        let (source, mut cluster) =
-            leading.unwrap_or_else(|| (me, json!(Cluster::new(own, &self.backend.layout()))));
+        let (source, cluster) = leading.unwrap_or((me, own));
+        let mut cluster = json!(cluster);
         cluster["members"] = by("id", cluster["members"].take());
         let Inspection { segments, troubles, .. } = inspection;
         let segments =
@@ -311,10 +322,7 @@ impl Recorder {
         let parts = [
             ("id", me.into()),
             ("source", source.into()),
-            (
-                "election_timeout_ms",
-                (micros(self.backend.settings().election_timeout) / 1000).into(),
-            ),
+            ("election_timeout_ms", (micros(self.node.settings().election_timeout) / 1000).into()),
             ("time_lags", json!(self.sample.time_lags)),
             ("limits", Limit::ALL.iter().map(|&it| json!(LimitInfo::from(it))).collect()),
             ("cluster", cluster),
@@ -322,7 +330,7 @@ impl Recorder {
             ("segments", segments.unwrap_or_else(|| self.state["segments"].clone())),
             ("troubles", troubles.map_or_else(|| self.state["troubles"].clone(), |all| json!(all))),
         ];
-        parts.into_iter().collect()
+        (parts.into_iter().collect(), unheard)
     }
 
     /// Adds the requests and events of a member's sample that no earlier frame has.
@@ -337,7 +345,7 @@ impl Recorder {
                 .other_operations
                 .into_iter()
                 .for_each(|one| one.add_to(&mut frame.other_operations));
-            let foreign = second.requests.into_iter().filter(|r| r.server != self.backend.id());
+            let foreign = second.requests.into_iter().filter(|r| r.server != self.node.id());
             foreign.for_each(|request| self.slow.add(request));
         }
         let seen = self.events.entry(id).or_default();

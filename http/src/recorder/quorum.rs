@@ -4,7 +4,9 @@
 //! those of others only for the time in which it was down itself.
 
 use crate::json::Frame;
+use copycat_server::node::Unheard;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 const LOST: &str = "quorum_lost";
 const RESTORED: &str = "quorum_restored";
@@ -52,13 +54,18 @@ impl Quorum {
     }
 
     /// Adds an event to a frame if its state shows that the quorum was lost or restored.
-    pub(super) fn observe(&mut self, state: &Value, frame: &mut Frame) {
+    pub(super) fn observe(
+        &mut self,
+        state: &Value,
+        unheard: &BTreeMap<u64, Unheard>,
+        frame: &mut Frame,
+    ) {
         let (cluster, me) = (&state["cluster"], &state["id"]);
         // While there is a leader, a late report shows only that a server is busy.
-        let is_missed = |id: &str| {
-            let why = state["servers"][id]["error"].as_str().unwrap_or_default();
-            why.contains("no connection")
-                || why.contains("no answer") && cluster["leader"].is_null()
+        let is_missed = |id: &str| match id.parse().ok().and_then(|id| unheard.get(&id)) {
+            Some(Unheard::Unconnected(_)) => true,
+            Some(Unheard::Silent(_)) => cluster["leader"].is_null(),
+            _ => false,
         };
         let members = cluster["members"].as_object().into_iter().flatten();
         let voters: Vec<_> = members.filter(|(_, member)| member["type"] == "active").collect();
@@ -92,15 +99,16 @@ mod tests {
     #[test]
     fn an_outage_is_recorded_once_and_passed_only_to_those_that_were_down() {
         let mut survivor = Quorum::default();
-        let late = "no answer";
-        let seconds = [(Some(1), late), (None, late), (None, late), (None, ""), (Some(1), "")];
-        for (time, (leader, error)) in (1..).zip(seconds) {
+        let seconds =
+            [(Some(1), true), (None, true), (None, true), (None, false), (Some(1), false)];
+        for (time, (leader, is_late)) in (1..).zip(seconds) {
             let members = json!({ "1": { "type": "active" }, "2": { "type": "active" } });
             let state = json!({
-                "id": 1, "source": 1, "servers": { "2": { "error": error } },
+                "id": 1, "source": 1,
                 "cluster": { "cluster_id": "c", "leader": leader, "members": members },
             });
-            survivor.observe(&state, &mut frame(time));
+            let late = is_late.then(|| (2, Unheard::Silent(std::time::Duration::ZERO)));
+            survivor.observe(&state, &BTreeMap::from_iter(late), &mut frame(time));
         }
         let seen: Value =
             survivor.events.iter().map(|e| json!([e["time_ms"], e["type"]])).collect();

@@ -2,7 +2,6 @@
 
 use super::{cluster, stamped};
 use crate::app::Acting;
-use crate::backend::Caller;
 use crate::extract::caller::is_key;
 use crate::json::acknowledgements::{Acknowledgement, AcknowledgementResult};
 use crate::json::{self, Object};
@@ -10,11 +9,12 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
+use copycat_protocol::Caller;
 use copycat_protocol::store::{ACKNOWLEDGED_KEYS, Command};
 
 pub(crate) const PATH: &str = "/v1/acknowledgements";
 
-pub(super) async fn acknowledge(
+pub(crate) async fn acknowledge(
     Acting(app): Acting,
     request: Request,
 ) -> Result<Response, Problem> {

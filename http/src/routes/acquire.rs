@@ -4,7 +4,6 @@ use super::holders::{described, held, limit_mismatch, waiter_removed, would_dead
 use super::saved::Check;
 use super::submit::{at, internal};
 use super::{Acting, App, sessions, stamped, wait};
-use crate::backend::{Caller, LockMode, LockOutput, LockRequest, Permits, Reply};
 use crate::extract::caller::{Claims, is_known};
 use crate::extract::name;
 use crate::extract::params::Params;
@@ -15,7 +14,10 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use copycat_protocol::access::{Need, Right};
+use copycat_protocol::locks::{LockMode, Permits};
+use copycat_protocol::{Caller, Reply};
 use copycat_protocol::{locks::NewSession, store::Locked};
+use copycat_server::keys::{LockOutput, LockRequest};
 use std::time::{Duration, Instant};
 
 pub(crate) const PARAMS: &[&str] = &[
@@ -46,7 +48,7 @@ fn permits(params: &Params) -> Result<Option<Permits>, Problem> {
         .map_err(Problem::from)
 }
 
-pub(super) async fn acquire(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn acquire(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), PARAMS)?;
     let name = name::from_path(parts.uri.path())?;

@@ -2,7 +2,6 @@
 
 use super::cluster::{CHANGE, READ, read};
 use super::{Acting, App, locate, number_in_path, of_server, stamped};
-use crate::backend::{Refusal, Reply};
 use crate::extract::at::now_ms;
 use crate::extract::key;
 use crate::extract::params::Params;
@@ -13,8 +12,10 @@ use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use copycat_protocol::access::{Access, AccessChange, AccessError, Binding, Role, Rule, TokenId};
+use copycat_protocol::access::{Hash, secret};
 use copycat_protocol::audit::Subjects;
 use copycat_protocol::code::Code;
+use copycat_protocol::{Refusal, Reply};
 use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,12 +28,12 @@ pub(super) type Answered = Result<Response, Problem>;
 /// Returns the table for a read, and the log time.
 pub(super) fn table(app: &App, uri: &Uri) -> Result<(Arc<Access>, u64), Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
-    Ok(app.backend.auth().table())
+    Ok(app.node.table())
 }
 
 pub(super) fn found(app: &App, body: Result<impl Serialize, AccessError>) -> Answered {
     let body = body.map_err(|error| Problem::of_query(Refusal::Access(error)))?;
-    Ok(of_server(json::response(StatusCode::OK, &body), &app.backend.server()))
+    Ok(of_server(json::response(StatusCode::OK, &body), &app.node.server()))
 }
 
 pub(super) async fn change(
@@ -40,11 +41,8 @@ pub(super) async fn change(
     change: AccessChange,
     timeout: Duration,
 ) -> Result<Reply<()>, Problem> {
-    app.backend
-        .auth()
-        .change(change, timeout)
-        .await
-        .map_err(|refusal| Problem::of_command(refusal, false))
+    let reply = app.node.change_access(change, timeout).await;
+    Ok(reply.map_err(|refusal| Problem::of_command(refusal, false))?.with(()))
 }
 
 pub(super) async fn delete(app: &App, uri: &Uri, deletion: AccessChange) -> Answered {
@@ -75,14 +73,14 @@ fn add_grants(role: &Role, subjects: &mut Subjects) {
     subjects.add("grants", format!("cluster:{cluster}").as_bytes());
 }
 
-pub(super) async fn switch(Acting(app): Acting, request: Request) -> Answered {
+pub(crate) async fn switch(Acting(app): Acting, request: Request) -> Answered {
     let (timeout, Object(shapes::AuthSwitch { enabled })) = read(&app, request).await?;
     app.note(|subjects| subjects.add("enabled", enabled.to_string().as_bytes()));
-    let (secret, hash) = app.backend.auth().new_secret().map_err(Problem::of_query)?;
+    let (secret, hash) = new_secret()?;
     let asked = if enabled { AccessChange::Enable(hash) } else { AccessChange::Disable };
-    let (auth, patience) = (app.backend.auth(), timeout.min(MEMBERS_PATIENCE));
-    let closes = enabled && !auth.table().0.is_enabled();
-    if closes && let Some((member, why)) = auth.straggler(0, patience).await {
+    let (node, patience) = (&app.node, timeout.min(MEMBERS_PATIENCE));
+    let closes = enabled && !node.table().0.is_enabled();
+    if closes && let Some((member, why)) = node.straggler(0, patience).await {
         let detail = format!(
             "server {member} would go on serving its keys without tokens ({why}): start it or \
              remove it, and try again"
@@ -91,7 +89,7 @@ pub(super) async fn switch(Acting(app): Acting, request: Request) -> Answered {
     }
     let reply = change(&app, asked, timeout).await?;
     // The caller must get the token in any case.
-    if closes && let Some((member, why)) = auth.straggler(reply.index, patience).await {
+    if closes && let Some((member, why)) = node.straggler(reply.index, patience).await {
         tracing::warn!("server {member} may not know yet that tokens are on ({why}): check it");
     }
     let (id, token) = enabled.then_some((reply.index, secret)).unzip();
@@ -99,23 +97,23 @@ pub(super) async fn switch(Acting(app): Acting, request: Request) -> Answered {
     Ok(stamped(json::response(StatusCode::OK, &body), &reply))
 }
 
-pub(super) async fn own(Acting(app): Acting, uri: Uri) -> Answered {
+pub(crate) async fn own(Acting(app): Acting, uri: Uri) -> Answered {
     let (access, time) = table(&app, &uri)?;
     found(&app, shapes::Principal::new(&access, app.token.as_deref(), time, app.tape.time_lags()))
 }
 
-pub(super) async fn roles(Acting(app): Acting, uri: Uri) -> Answered {
+pub(crate) async fn roles(Acting(app): Acting, uri: Uri) -> Answered {
     let (access, _) = table(&app, &uri)?;
     found(&app, Ok(shapes::Roles { roles: access.roles().map(Into::into).collect() }))
 }
 
-pub(super) async fn role(Acting(app): Acting, uri: Uri) -> Answered {
+pub(crate) async fn role(Acting(app): Acting, uri: Uri) -> Answered {
     let ((access, _), name) = (table(&app, &uri)?, name_in_path("role", &uri)?);
     let role = access.role(&name).map(|role| shapes::Role::from((&*name, role)));
     found(&app, role.ok_or(AccessError::NoSuchRole))
 }
 
-pub(super) async fn put_role(Acting(app): Acting, request: Request) -> Answered {
+pub(crate) async fn put_role(Acting(app): Acting, request: Request) -> Answered {
     let uri = request.uri().clone();
     let (timeout, Object(new)) = read::<Object<shapes::NewRole>>(&app, request).await?;
     let name = name_in_path("role", &uri)?;
@@ -126,7 +124,7 @@ pub(super) async fn put_role(Acting(app): Acting, request: Request) -> Answered 
     Ok(stamped(json::response(StatusCode::OK, &body), &reply))
 }
 
-pub(super) async fn delete_role(Acting(app): Acting, uri: Uri) -> Answered {
+pub(crate) async fn delete_role(Acting(app): Acting, uri: Uri) -> Answered {
     delete(&app, &uri, AccessChange::DeleteRole(name_in_path("role", &uri)?)).await
 }
 
@@ -137,17 +135,17 @@ async fn described(
     is_wanted: impl Fn(TokenId) -> bool,
 ) -> Result<Vec<tokens::Token>, Problem> {
     let (access, time) = table(app, uri)?;
-    let uses = app.backend.auth().uses().await;
+    let uses = app.node.token_uses().await;
     let live = access.tokens().filter(|token| token.is_live(time) && is_wanted(token.id));
     let last_use = |id| uses.get(&id).copied().max(access.last_use(id));
-    Ok(live.map(|token| tokens::Token::new(token, last_use(token.id), (time, now_ms()))).collect())
+    Ok(live.map(|token| tokens::token(token, last_use(token.id), (time, now_ms()))).collect())
 }
 
-pub(super) async fn tokens(Acting(app): Acting, uri: Uri) -> Answered {
+pub(crate) async fn tokens(Acting(app): Acting, uri: Uri) -> Answered {
     found(&app, Ok(tokens::Tokens { tokens: described(&app, &uri, |_| true).await? }))
 }
 
-pub(super) async fn token(Acting(app): Acting, uri: Uri) -> Answered {
+pub(crate) async fn token(Acting(app): Acting, uri: Uri) -> Answered {
     let id = number_in_path(&uri, 4, "id")?;
     found(
         &app,
@@ -155,9 +153,9 @@ pub(super) async fn token(Acting(app): Acting, uri: Uri) -> Answered {
     )
 }
 
-pub(super) async fn create_token(Acting(app): Acting, request: Request) -> Answered {
+pub(crate) async fn create_token(Acting(app): Acting, request: Request) -> Answered {
     let (timeout, Object(new)) = read::<Object<tokens::NewToken>>(&app, request).await?;
-    let (secret, hash) = app.backend.auth().new_secret().map_err(Problem::of_query)?;
+    let (secret, hash) = new_secret()?;
     let (new, binding) = new.checked(hash)?;
     app.note(|subjects| {
         subjects.add("name", new.name.as_bytes());
@@ -180,15 +178,15 @@ pub(super) async fn create_token(Acting(app): Acting, request: Request) -> Answe
     Ok(stamped(response, &reply))
 }
 
-pub(super) async fn rotate(Acting(app): Acting, request: Request) -> Answered {
+pub(crate) async fn rotate(Acting(app): Acting, request: Request) -> Answered {
     let (parts, body) = request.into_parts();
     let timeout = Params::parse(parts.uri.query(), CHANGE)?.timeout()?;
     let body = read_json(&app.config, &parts.headers, body).await?;
     let asked = match body.is_empty() {
         true => tokens::Rotation::default(),
-        false => json::parse::<Object<_>>(&body, app.config.json_bounds())?.0,
+        false => json::parse::<Object<_>>(&body, json::JsonBounds::of(&app.config))?.0,
     };
-    let (token, hash) = app.backend.auth().new_secret().map_err(Problem::of_query)?;
+    let (token, hash) = new_secret()?;
     let (id, rotation) = (number_in_path(&parts.uri, 4, "id")?, asked.checked(hash)?);
     app.note(|subjects| subjects.add("grace_ms", rotation.grace_ms.to_string().as_bytes()));
     let reply = change(&app, AccessChange::Rotate(id, rotation), timeout).await?;
@@ -196,6 +194,14 @@ pub(super) async fn rotate(Acting(app): Acting, request: Request) -> Answered {
     Ok(stamped(json::response(StatusCode::OK, &body), &reply))
 }
 
-pub(super) async fn revoke(Acting(app): Acting, uri: Uri) -> Answered {
+pub(crate) async fn revoke(Acting(app): Acting, uri: Uri) -> Answered {
     delete(&app, &uri, AccessChange::Revoke(number_in_path(&uri, 4, "id")?)).await
+}
+
+/// Returns a new secret and its hash.
+fn new_secret() -> Result<(String, Hash), Problem> {
+    secret::generate().map_err(|e| {
+        tracing::error!("no token can be made without random numbers: {e}");
+        Problem::of_query(Refusal::Internal)
+    })
 }

@@ -2,7 +2,6 @@
 
 use super::sse::{self, Said};
 use super::{Acting, App, stamped, wait};
-use crate::backend::{Changes, Consistency, Follow, KeyChange, Read, Refusal, Reply};
 use crate::extract::params::Params;
 use crate::extract::scan::{LARGEST_PAGE, Wanted, key_or_range};
 use crate::json::{self, ChangePage};
@@ -11,6 +10,8 @@ use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use copycat_protocol::Code;
+use copycat_protocol::changes::{Changes, Follow, KeyChange};
+use copycat_protocol::{Consistency, Read, Refusal, Reply};
 use futures_lite::future::or;
 use std::time::{Duration, Instant};
 
@@ -73,7 +74,7 @@ impl Page {
                 };
                 let detail =
                     format!("{why}: list the keys again, and go on from the index of the list");
-                Err(Problem::new(Code::ChangesTrimmed, detail).with("oldest", oldest))
+                Err(Problem::new(Code::ChangesTrimmed, detail).with(|it| it.oldest = Some(oldest)))
             }
         }
     }
@@ -98,7 +99,7 @@ impl Page {
     }
 }
 
-pub(super) async fn changes(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn changes(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let headers = request.headers();
     let params = Params::parse(request.uri().query(), PARAMS)?;
     let (mut follow, read) = (parse(&params)?, params.read(headers)?);
@@ -119,11 +120,11 @@ pub(super) async fn changes(Acting(app): Acting, request: Request) -> Result<Res
                 let (app, follow) = (app.clone(), Follow { after: Some(after), ..follow.clone() });
                 async move {
                     let page = Page::further(&app, follow, step);
-                    // The backend takes a sequential step for a caller that accepts stale answers.
+                    // The node takes a sequential step for a caller that accepts stale answers.
                     let outage = async {
                         match step.consistency == read.consistency {
                             true => std::future::pending().await,
-                            false => app.keys()?.outage().await,
+                            false => app.node.outage().await,
                         }
                         Err(Problem::of_query(Refusal::NoLeader))
                     };

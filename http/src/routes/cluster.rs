@@ -2,15 +2,16 @@
 //! changes of the cluster.
 
 use super::{Acting, App, number_in_path, of_server, stamped};
-use crate::backend::Change;
 use crate::extract::params::Params;
 use crate::extract::value::read_json;
-use crate::json::{self, cluster::Cluster};
+use crate::json;
 use crate::problem::Problem;
 use crate::timing::micros;
 use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use copycat_api::server::ServerView;
+use copycat_protocol::Change;
 use copycat_protocol::HIGHEST_PRIORITY;
 use copycat_protocol::LevelChange;
 use serde::de::DeserializeOwned;
@@ -28,17 +29,17 @@ pub(super) async fn read<T: DeserializeOwned>(
     let (parts, body) = request.into_parts();
     let timeout = Params::parse(parts.uri.query(), CHANGE)?.timeout()?;
     let body = read_json(&app.config, &parts.headers, body).await?;
-    Ok((timeout, json::parse(&body, app.config.json_bounds())?))
+    Ok((timeout, json::parse(&body, json::JsonBounds::of(&app.config))?))
 }
 
 /// Changes a member. The change is based on one configuration, so a repeat is refused.
 async fn carry_out(app: &App, change: Change, timeout: Duration) -> Result<Response, Problem> {
-    let answer = app.backend.change_member(change, timeout).await;
+    let answer = app.node.change_member(change, timeout).await;
     let answer = answer.map_err(|failure| Problem::of_command(failure, true))?;
     Ok(stamped(json::response(StatusCode::OK, &answer.output), &answer))
 }
 
-pub(super) async fn change(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn change(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let uri = request.uri().clone();
     let (timeout, json::NewMemberType { kind, configuration, force }) = read(&app, request).await?;
     let id = number_in_path(&uri, 4, "member")?;
@@ -46,7 +47,7 @@ pub(super) async fn change(Acting(app): Acting, request: Request) -> Result<Resp
     carry_out(&app, change, timeout).await
 }
 
-pub(super) async fn prefer(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn prefer(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let uri = request.uri().clone();
     let (timeout, json::NewPriority { priority, configuration }) = read(&app, request).await?;
     let id = number_in_path(&uri, 4, "member")?;
@@ -55,26 +56,26 @@ pub(super) async fn prefer(Acting(app): Acting, request: Request) -> Result<Resp
     carry_out(&app, Change::Priority { id, priority, configuration }, timeout).await
 }
 
-pub(super) async fn level(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn level(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
-    let (used, at) = (app.backend.used_level().into(), app.backend.finalizes_at());
-    let level = json::Level::new(&app.backend.cluster(), used, at);
-    Ok(of_server(json::response(StatusCode::OK, &level), &app.backend.server()))
+    let (used, at) = (app.node.used_level().into(), app.node.finalizes_at());
+    let level = json::Level::new(&app.node.cluster(), used, at);
+    Ok(of_server(json::response(StatusCode::OK, &level), &app.node.server()))
 }
 
-pub(super) async fn set_level(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn set_level(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (timeout, json::NewLevel { level, finalize }) = read(&app, request).await?;
     let change =
         Change::Level(LevelChange { level: level.try_into().unwrap_or(u32::MAX), finalize });
-    let answer = app.backend.change_member(change, timeout).await;
+    let answer = app.node.change_member(change, timeout).await;
     let answer = answer.map_err(|failure| Problem::of_command(failure, true))?;
     // This server may not know the new configuration yet.
-    let used = if finalize { level } else { app.backend.used_level().into() };
-    let level = json::Level::new(&answer.output, used, app.backend.finalizes_at());
+    let used = if finalize { level } else { app.node.used_level().into() };
+    let level = json::Level::new(&answer.output, used, app.node.finalizes_at());
     Ok(stamped(json::response(StatusCode::OK, &level), &answer))
 }
 
-pub(super) async fn remove(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn remove(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), REMOVE)?;
     let (timeout, force) = (params.timeout()?, params.flag("force")?);
     let id = number_in_path(&uri, 4, "member")?;
@@ -88,31 +89,31 @@ pub(super) async fn remove(Acting(app): Acting, uri: Uri) -> Result<Response, Pr
     carry_out(&app, Change::Remove { id, configuration, force }, timeout).await
 }
 
-pub(super) async fn transfer(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn transfer(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (timeout, json::NewLeader { member }) = read(&app, request).await?;
     app.note(|subjects| subjects.add("member", member.to_string().as_bytes()));
-    let answer = app.backend.transfer(member, timeout).await;
+    let answer = app.node.transfer(member, timeout).await;
     let answer = answer.map_err(|failure| Problem::of_command(failure, true))?;
     let body = json::Leading { leader: answer.output, term: answer.term };
     Ok(stamped(json::response(StatusCode::OK, &body), &answer))
 }
 
-pub(super) async fn cluster(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn cluster(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
-    let server = app.backend.server();
-    let cluster = Cluster::new(app.backend.cluster(), &app.backend.layout());
+    let server = app.node.server();
+    let cluster = app.node.cluster();
     Ok(of_server(json::response(StatusCode::OK, &cluster), &server))
 }
 
-pub(super) async fn server(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn server(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
-    let (view, trips) = (app.backend.server(), app.backend.figures().round_trips.into_iter());
-    let server = json::Server {
-        view: &view,
-        etcd: app.backend.etcd_url(),
-        backup: app.backend.backups(),
-        disks: app.backend.disks(),
-        round_trip_us: trips.map(|(id, time)| (id.to_string(), micros(time).into())).collect(),
+    let trips = app.node.figures().round_trips.into_iter();
+    let server = ServerView {
+        etcd: app.node.etcd_url(),
+        backup: app.node.backups(),
+        disks: app.node.disks(),
+        round_trip_us: trips.map(|(id, time)| (id, micros(time))).collect(),
+        ..app.node.server()
     };
-    Ok(of_server(json::response(StatusCode::OK, &server), &view))
+    Ok(of_server(json::response(StatusCode::OK, &server), &server))
 }

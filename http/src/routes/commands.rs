@@ -4,19 +4,22 @@ use super::holders::{named, stale};
 use super::precheck;
 use super::submit::{at, internal, submit};
 use super::{Acting, App, Shared, acquire, machine, stamped};
-use crate::backend::{Caller, Command, LockRequest, Operation, Output, Predicate, Refusal, Reply};
 use crate::extract::caller::{Claims, is_known};
 use crate::extract::fence::Fence;
 use crate::extract::params::Params;
 use crate::extract::value::read_json;
 use crate::json::decode::{self, Alone, Bounds, read_bytes};
 use crate::json::{self, CommandAnswer, CommandRequest, Names, Object, TransactionAnswer};
+use crate::machine::Machine;
 use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use copycat_protocol::Code;
 use copycat_protocol::payload::LARGE;
+use copycat_protocol::store::{Command, Operation, Output, Predicate};
+use copycat_protocol::{Caller, Refusal, Reply};
+use copycat_server::keys::LockRequest;
 use serde::de::DeserializeOwned;
 use std::time::{Duration, Instant};
 
@@ -53,7 +56,7 @@ async fn parse<T: DeserializeOwned + Send + 'static>(
     body: Vec<u8>,
     timeout: &mut Duration,
 ) -> Result<T, Problem> {
-    let bounds = app.config.json_bounds();
+    let bounds = json::JsonBounds::of(&app.config);
     prepare(body.len(), timeout, move || json::parse(&body, bounds)).await
 }
 
@@ -89,7 +92,7 @@ fn large(problem: Problem) -> Problem {
     }
 }
 
-pub(super) async fn transactions(
+pub(crate) async fn transactions(
     Acting(app): Acting,
     request: Request,
 ) -> Result<Response, Problem> {
@@ -114,9 +117,9 @@ pub(super) async fn transactions(
     Ok(stamped(json::response(StatusCode::OK, &body), &answer))
 }
 
-pub(super) async fn commands(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
-    if app.backend.keys().is_none() {
-        return machine::command(&app, request).await;
+pub(crate) async fn commands(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+    if let Machine::Json(codec) = app.machine {
+        return machine::command(&app, codec, request).await;
     }
     let (mut asked, body) = read(&app, request, PARAMS).await?;
     if json::is_array(&body) {
@@ -155,7 +158,7 @@ async fn lock(
     if let Some(problem) = acquire::not_granted(app, &answer, known, !known).await {
         return Err(at(problem, &answer));
     }
-    let output = json::CommandOutput::of_lock(&answer.output).ok_or_else(internal)?;
+    let output = json::lock_output(&answer.output).ok_or_else(internal)?;
     let body = CommandAnswer { index: answer.index, output };
     Ok(stamped(json::response(StatusCode::OK, &body), &answer))
 }
@@ -198,7 +201,7 @@ async fn several(app: &Shared, body: Vec<u8>, asked: Asked) -> Result<Response, 
     let Asked { mut timeout, claims, fence, is_atomic, .. } = asked;
     let (bytes, shared) = (body.len(), app.clone());
     let decode = move || {
-        let requests: Vec<_> = json::parse(&body, shared.config.json_bounds())?;
+        let requests: Vec<_> = json::parse(&body, json::JsonBounds::of(&shared.config))?;
         let [session, sequence] = decode::claims(&requests)?;
         let caller =
             claims.in_body((&session.0, session.1), (&sequence.0, sequence.1))?.caller()?;
@@ -237,7 +240,7 @@ async fn several(app: &Shared, body: Vec<u8>, asked: Asked) -> Result<Response, 
 }
 
 fn told<'a>(output: &'a Output, names: &Names, index: u64) -> Result<CommandAnswer<'a>, Problem> {
-    let output = json::CommandOutput::new(output, names, index).ok_or_else(internal)?;
+    let output = json::command_output(output, names, index).ok_or_else(internal)?;
     Ok(CommandAnswer { index, output })
 }
 

@@ -1,10 +1,12 @@
 //! `GET /v1/kv?count`: the number of keys in a range.
 
 use super::{App, past};
-use crate::backend::{Answer, Consistency, KeyRange, Query, Read, Reply};
 use crate::extract::params::Params;
 use crate::problem::Problem;
 use copycat_protocol::Code;
+use copycat_protocol::ranges::KeyRange;
+use copycat_protocol::store::{Answer, Query};
+use copycat_protocol::{Consistency, Read, Reply};
 
 /// Parameters of a list that a count does not take.
 const OF_LISTS: &[&str] = &["order", "limit", "max_bytes", "cursor", "separator", "values"];

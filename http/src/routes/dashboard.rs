@@ -6,15 +6,15 @@
 
 use super::sse::{self, Said};
 use super::{Acting, Shared, accept, cluster, of_server};
-use crate::backend::{Feed, Refusal};
 use crate::extract::params::Params;
-use crate::json::cluster::Cluster;
-use crate::json::{self, Dashboard, DashboardDelta, DashboardState, FeedEvent};
+use crate::json::{self, Dashboard, DashboardDelta, DashboardState};
 use crate::patch::patch;
 use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
+use copycat_protocol::Refusal;
+use copycat_server::node::Feed;
 use futures_lite::FutureExt;
 use serde_json::Value;
 use std::time::Duration;
@@ -33,7 +33,7 @@ struct Told {
     point: u64,
 }
 
-pub(super) async fn dashboard(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn dashboard(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     Params::parse(request.uri().query(), cluster::READ)?.timeout()?;
     // Read before the state, so that an event in between is reported twice rather than never.
     let (last_event, _) = events(&app, None, Duration::ZERO).await.map_err(Problem::of_query)?;
@@ -56,11 +56,11 @@ pub(super) async fn dashboard(Acting(app): Acting, request: Request) -> Result<R
 }
 
 fn state(app: &Shared) -> DashboardState {
-    let checks = app.backend.checks().told();
-    let keys_and_locks = app.backend.keys().is_some();
+    let checks = app.node.checks().told();
+    let keys_and_locks = app.has_keys();
     DashboardState {
-        server: app.backend.server(),
-        cluster: Cluster::new(app.backend.cluster(), &app.backend.layout()),
+        server: app.node.server(),
+        cluster: app.node.cluster(),
         checks,
         keys_and_locks,
     }
@@ -72,8 +72,8 @@ async fn events(
     app: &Shared,
     after: Option<u64>,
     wait: Duration,
-) -> Result<(u64, Option<Vec<crate::backend::ClusterEvent>>), Refusal> {
-    Ok(match app.backend.feed(after, wait).await? {
+) -> Result<(u64, Option<Vec<copycat_server::node::ClusterEvent>>), Refusal> {
+    Ok(match app.node.feed(after, wait).await? {
         Feed::Events { events, last } => (last, Some(events)),
         Feed::Trimmed { resume } => (resume, None),
     })
@@ -81,7 +81,7 @@ async fn events(
 
 /// Waits until there is something to report.
 async fn next(app: Shared, mut told: Told) -> Result<Said<Told>, Problem> {
-    while !app.backend.is_stopping() {
+    while !app.node.is_stopping() {
         let recorded = async {
             app.tape.passed(told.point).await;
             // This also checks the token.
@@ -99,7 +99,7 @@ async fn next(app: Shared, mut told: Told) -> Result<Said<Told>, Problem> {
         let delta = DashboardDelta {
             patch: patch(&told.state, &now),
             gap: found.is_none(),
-            events: found.iter().flatten().map(FeedEvent::from).collect(),
+            events: found.iter().flatten().map(json::feed_event).collect(),
             points,
             frames,
         };

@@ -46,15 +46,15 @@ fn read(
     Ok(parsed.into())
 }
 
-pub(super) async fn parse(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn parse(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     Params::parse(parts.uri.query(), cluster::READ)?.timeout()?;
     let body = read_json(&app.config, &parts.headers, body).await?;
-    let (turn, bounds) = (PARSER.lock().await, app.config.json_bounds());
+    let (turn, bounds) = (PARSER.lock().await, json::JsonBounds::of(&app.config));
     let memory = PARSER_BYTES.max(app.config.bytes_in);
     let respond = move || {
         let (_turn, Object(document)) = (turn, json::parse(&body, bounds)?);
         Ok::<_, Problem>(json::response(StatusCode::OK, &read(document, memory)?))
     };
-    Ok(of_server(copycat_runtime::spawn_blocking(respond).await?, &app.backend.server()))
+    Ok(of_server(copycat_runtime::spawn_blocking(respond).await?, &app.node.server()))
 }

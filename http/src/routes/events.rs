@@ -3,21 +3,25 @@
 use super::sse::{self, Said};
 use super::{Acting, App, Shared, sessions, stamped, wait};
 use crate::app::Crowded;
-use crate::backend::{Batch, Event, EventPage, Poll, Refusal, Reply, Told};
 use crate::extract::caller::Claims;
 use crate::extract::params::Params;
 use crate::json;
+use crate::machine::Told;
 use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use copycat_protocol::Code;
+use copycat_protocol::sessions::Batch;
 use copycat_protocol::sessions::SessionError;
+use copycat_protocol::store::Event;
+use copycat_protocol::{Poll, Refusal, Reply};
+use copycat_server::node::Polled;
 use std::time::Duration;
 
 pub(crate) const PARAMS: &[&str] = &["after", "wait", "timeout"];
 
-pub(super) async fn events(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn events(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let headers = request.headers();
     let params = Params::parse(request.uri().query(), PARAMS)?;
     let session = sessions::in_path(request.uri())?;
@@ -44,7 +48,7 @@ fn refused(refusal: Refusal, after: Option<u64>) -> Problem {
             let detail = format!(
                 "this cluster has not reached index {after}: open a new session, and read again"
             );
-            Problem::new(Code::EventsGap, detail).with("acknowledged", acknowledged)
+            Problem::new(Code::EventsGap, detail).with(|it| it.acknowledged = Some(acknowledged))
         }
         _ => Problem::of_query(refusal),
     }
@@ -59,7 +63,7 @@ async fn poll(
 ) -> Result<Response, Problem> {
     let wait = if crowded.is_some() { Duration::ZERO } else { asked.min(app.config.wait) };
     let poll = Poll { session, acknowledge: after, after, wait, keep_alive: true, stream: None };
-    let answer = app.backend.events(poll, timeout).await.map_err(|it| refused(it, after))?;
+    let answer = events_of(&app, poll, timeout).await.map_err(|it| refused(it, after))?;
     let EventPage { batches, event_index, wait } = &answer.output;
     // The session has been kept alive. After an empty page, its client would ask again at once.
     if let (Some(Crowded(limit)), []) = (crowded, &batches[..]) {
@@ -68,7 +72,7 @@ async fn poll(
     // A client acknowledges with any index of the response, so none may lie beyond its batches.
     let cut = batches.last().map(|last| last.index).filter(|last| last < event_index);
     let cursor = |index: u64| cut.unwrap_or(index).max(after.unwrap_or(0));
-    let batches = batches.iter().map(json::Batch::from).collect();
+    let batches = batches.iter().map(json::batch).collect();
     let body =
         json::Events { batches, event_index: cursor(*event_index), more: cut.is_some(), session };
     let mut response = json::response(StatusCode::OK, &body);
@@ -94,7 +98,7 @@ async fn stream(
         keep_alive: false,
         stream,
     };
-    let answer = app.backend.events(step(after, after, Duration::ZERO), timeout).await;
+    let answer = events_of(&app, step(after, after, Duration::ZERO), timeout).await;
     let answer = answer.map_err(|it| refused(it, after))?;
     let first = said(&answer.output, after);
     let next = app.clone();
@@ -105,8 +109,7 @@ async fn stream(
         move |after| {
             let app = next.clone();
             async move {
-                let answer =
-                    app.backend.events(step(None, after, app.config.comment), timeout).await;
+                let answer = events_of(&app, step(None, after, app.config.comment), timeout).await;
                 Ok(said(&answer.map_err(Problem::of_query)?.output, after))
             }
         },
@@ -118,6 +121,28 @@ async fn stream(
 fn said(page: &EventPage, after: Option<u64>) -> Said<Option<u64>> {
     let Some(last) = page.batches.last() else { return (sse::COMMENT.into(), after) };
     let message =
-        |batch: &Batch<Told<Event>>| sse::message(batch.index, "events", &json::Batch::from(batch));
+        |batch: &Batch<Told<Event>>| sse::message(batch.index, "events", &json::batch(batch));
     (Vec::from_iter(page.batches.iter().map(message)).concat(), Some(last.index))
+}
+
+/// A page of a session's events.
+pub(crate) struct EventPage {
+    /// One batch per index. Limited in bytes, but with at least one batch if there is any.
+    batches: Vec<Batch<Told<Event>>>,
+    /// The index of the session's last event; 0 before the first.
+    event_index: u64,
+    /// The maximum wait that was actually used.
+    wait: Duration,
+}
+
+/// Returns a session's events, as soon as there are any. `timeout` applies to each step.
+async fn events_of(app: &App, poll: Poll, timeout: Duration) -> Result<Reply<EventPage>, Refusal> {
+    let Polled { reply, page, wait } = Box::pin(app.node.poll(poll, timeout)).await?;
+    let decoded = |Batch { index, previous, events }: Batch| {
+        let events = events.iter().map(|event| app.machine.event(event)).collect::<Option<_>>()?;
+        Some(Batch { index, previous, events })
+    };
+    let batches = page.batches.into_iter().map(decoded).collect::<Option<_>>();
+    let batches = batches.ok_or(Refusal::Internal)?;
+    Ok(reply.with(EventPage { batches, event_index: page.event_index, wait }))
 }

@@ -2,7 +2,6 @@
 
 use super::sse::{self, Said};
 use super::{Acting, of_server, wait};
-use crate::backend::{ClusterEvent, Feed, Refusal};
 use crate::extract::params::Params;
 use crate::json;
 use crate::problem::Problem;
@@ -10,18 +9,20 @@ use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use copycat_protocol::Code;
+use copycat_protocol::Refusal;
+use copycat_server::node::{ClusterEvent, Feed};
 use std::time::{Duration, Instant};
 
 pub(crate) const PARAMS: &[&str] = &["after", "wait", "timeout"];
 
-pub(super) async fn feed(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn feed(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let headers = request.headers();
     let params = Params::parse(request.uri().query(), PARAMS)?;
     params.timeout()?;
     let (after, asked) = (params.number("after")?, params.wait()?.unwrap_or_default());
     let after = kept(sse::begins(after, headers)?);
     let mut response = if sse::is_chosen(&params, headers)? {
-        let first = match app.backend.feed(after, Duration::ZERO).await {
+        let first = match app.node.feed(after, Duration::ZERO).await {
             // A restart empties the feed, which must not end an `EventSource` for good.
             Ok(Feed::Trimmed { resume }) if sse::is_reconnecting_browser(headers) => {
                 let gap = sse::message(resume, Code::FeedTrimmed.name(), &trimmed(resume).json());
@@ -37,22 +38,21 @@ pub(super) async fn feed(Acting(app): Acting, request: Request) -> Result<Respon
             move |after| {
                 let app = next.clone();
                 async move {
-                    let (events, last) = read(app.backend.feed(after, app.config.comment).await)?;
+                    let (events, last) = read(app.node.feed(after, app.config.comment).await)?;
                     Ok(said(&events, last, after))
                 }
             },
         )
     } else {
         let (used, begun) = (asked.min(app.config.wait), Instant::now());
-        let (events, last) = read(app.backend.feed(after, used).await)?;
-        let body =
-            json::FeedPage { events: events.iter().map(json::FeedEvent::from).collect(), last };
+        let (events, last) = read(app.node.feed(after, used).await)?;
+        let body = json::FeedPage { events: events.iter().map(json::feed_event).collect(), last };
         let mut response = json::response(StatusCode::OK, &body);
         wait::tell(&mut response, asked, wait::held(&app, begun, used));
         response
     };
     response.headers_mut().insert(header::VARY, HeaderValue::from_static("Accept"));
-    Ok(of_server(response, &app.backend.server()))
+    Ok(of_server(response, &app.node.server()))
 }
 
 /// Treats 0 as no number: events are numbered from above 0, so both ask for everything that is
@@ -70,7 +70,7 @@ fn read(feed: Result<Feed, Refusal>) -> Result<(Vec<ClusterEvent>, u64), Problem
 
 fn trimmed(resume: u64) -> Problem {
     let detail = format!("the events after this number are no longer kept; resume after {resume}");
-    Problem::new(Code::FeedTrimmed, detail).with("resume", resume)
+    Problem::new(Code::FeedTrimmed, detail).with(|it| it.resume = Some(resume))
 }
 
 /// Returns one message per event, and the number after which the next step continues.
@@ -78,7 +78,6 @@ fn said(events: &[ClusterEvent], last: u64, after: Option<u64>) -> Said<Option<u
     let Some(newest) = events.last() else {
         return (sse::COMMENT.into(), after.or(Some(last)));
     };
-    let message =
-        |event: &ClusterEvent| sse::message(event.id, "event", &json::FeedEvent::from(event));
+    let message = |event: &ClusterEvent| sse::message(event.id, "event", &json::feed_event(event));
     (Vec::from_iter(events.iter().map(message)).concat(), Some(newest.id))
 }

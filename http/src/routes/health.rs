@@ -3,31 +3,48 @@
 use super::{Acting, page};
 use crate::extract::params::Params;
 use crate::problem::Problem;
+use axum::http::HeaderValue;
 use axum::http::{HeaderMap, HeaderName, Uri, header};
 use axum::response::{IntoResponse, Response};
+use copycat_api::notes::{KINDS_HEADER, NoteKind};
 use copycat_protocol::Code;
+use copycat_server::node::Checks;
 
 /// Returns `ok` as long as this code runs. A server without a quorum is alive, and must not be
 /// restarted because of that.
-pub(super) async fn live() -> &'static str {
+pub(crate) async fn live() -> &'static str {
     "ok\n"
 }
 
 pub(crate) const READY: &[&str] = &["verbose", "timeout"];
 
 /// Returns `ok`, or an error that says what is missing. `?verbose` lists every check.
-pub(super) async fn ready(Acting(app): Acting, uri: Uri) -> Result<String, Problem> {
+pub(crate) async fn ready(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), READY)?;
     params.timeout()?;
-    let verbose = params.flag("verbose")?;
-    let (checks, mut notes) = (app.backend.checks(), app.backend.notes());
-    notes.extend(app.config.tls.as_ref().and_then(copycat_tls::Tls::ending));
+    let ending = app.config.tls.as_ref().and_then(copycat_tls::Tls::ending);
+    let ending = ending.map(|text| (NoteKind::Certificate, text));
+    let (kinds, notes): (Vec<_>, Vec<_>) = app.node.notes().into_iter().chain(ending).unzip();
+    let mut response = verdict(&app.node.checks(), notes, params.flag("verbose")?).into_response();
+    if !kinds.is_empty()
+        && let Ok(kinds) = HeaderValue::try_from(serde_json::json!(kinds).to_string())
+    {
+        response.headers_mut().insert(KINDS_HEADER, kinds);
+    }
+    Ok(response)
+}
+
+fn verdict(checks: &Checks, notes: Vec<String>, verbose: bool) -> Result<String, Problem> {
     if let Some((name, why)) =
         checks.0.iter().find_map(|(name, check)| Some((name, check.as_ref().err()?)))
     {
         let problem = Problem::new(Code::NotReady, format!("{name}: {why}")).retryable();
-        let problem = problem.with("checks", checks.told());
-        return Err(if notes.is_empty() { problem } else { problem.with("notes", notes) });
+        let problem = problem.with(|it| it.checks = Some(checks.told()));
+        return Err(if notes.is_empty() {
+            problem
+        } else {
+            problem.with(|it| it.notes = Some(notes))
+        });
     }
     let mut text = String::new();
     for (name, _) in checks.0.iter().filter(|_| verbose) {
@@ -40,17 +57,14 @@ pub(super) async fn ready(Acting(app): Acting, uri: Uri) -> Result<String, Probl
 }
 
 /// Returns the OpenAPI document.
-pub(super) async fn openapi(Acting(app): Acting) -> ([(HeaderName, &'static str); 1], String) {
+pub(crate) async fn openapi(Acting(app): Acting) -> ([(HeaderName, &'static str); 1], String) {
     let path = app.config.public_url.as_ref().map_or("", |url| &url.path);
-    (
-        [(header::CONTENT_TYPE, "application/json")],
-        (app.openapi)(app.backend.keys().is_some(), path),
-    )
+    ([(header::CONTENT_TYPE, "application/json")], (app.openapi)(app.has_keys(), path))
 }
 
 /// Returns the dashboard to browsers. Other clients get a short introduction with examples, which
 /// use the address that the client itself used.
-pub(super) async fn home(Acting(app): Acting, headers: HeaderMap) -> Response {
+pub(crate) async fn home(Acting(app): Acting, headers: HeaderMap) -> Response {
     if page::wants_page(&headers) {
         return page::home(&app, &headers);
     }
@@ -59,7 +73,7 @@ pub(super) async fn home(Acting(app): Acting, headers: HeaderMap) -> Response {
         Some(url) => url.to_string(),
         None => format!("{}://{host}", app.config.scheme()),
     };
-    let (what, keys) = if app.backend.keys().is_some() {
+    let (what, keys) = if app.has_keys() {
         let keys = format!(
             "curl -X PUT {url}/v1/kv/hello -d world\n  \
              curl {url}/v1/kv/hello\n  \
@@ -75,7 +89,7 @@ pub(super) async fn home(Acting(app): Acting, headers: HeaderMap) -> Response {
          {url}/v1/sessions\n  curl {url}/v1/cluster\n  curl \
          {url}/v1/server\n\nProbes: /livez and /readyz?verbose. All of it: /openapi.json. \
          In a browser, this page is the dashboard.\n",
-        app.backend.id()
+        app.node.id()
     );
     ([(header::VARY, "Accept")], text).into_response()
 }

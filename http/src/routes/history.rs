@@ -42,12 +42,12 @@ async fn answer(
             body(&app.tape),
             &headers,
         );
-        of_server(response, &app.backend.server())
+        of_server(response, &app.node.server())
     };
     runtime::scan(build).await
 }
 
-pub(super) async fn history(
+pub(crate) async fn history(
     Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
@@ -61,7 +61,7 @@ pub(super) async fn history(
     Ok(answer(app, headers, body).await)
 }
 
-pub(super) async fn frames(
+pub(crate) async fn frames(
     Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,

@@ -1,15 +1,14 @@
 //! What answers and errors about locks say of their holders.
 
 use super::App;
-use crate::backend::{
-    Answer, Consistency, HolderState, Keys, LockHolder, LockMode, LockState, LockView, Query, Read,
-    Refusal, Reply,
-};
 use crate::json;
 use crate::problem::Problem;
+use copycat_api::locks::{Holder, Waiter};
 use copycat_protocol::Code;
-use serde::Serialize;
-use serde_json::Value;
+use copycat_protocol::locks::{HolderState, LockHolder, LockMode, LockState, LockView};
+use copycat_protocol::store::{Answer, Query};
+use copycat_protocol::{Consistency, Read, Refusal, Reply};
+use copycat_server::Keys;
 use std::time::Duration;
 
 /// Time within which an answer must be described. Otherwise it is sent without names and values.
@@ -41,7 +40,7 @@ async fn look(app: &App, lock: &[u8], index: u64) -> Option<LockState> {
 
 /// Reads enough of a lock to tell whether a fencing token holds it.
 pub(super) async fn for_token(
-    keys: &dyn Keys,
+    keys: &Keys,
     lock: &[u8],
     token: u64,
     read: Read,
@@ -87,14 +86,10 @@ pub(super) fn held(lock: &LockState, position: u64) -> Problem {
             "not granted: a session that held the lock has expired, and its lock delay is not over"
         }
     };
-    let problem = Problem::new(Code::LockHeld, detail)
-        .with("holders", value(&json::holders(&lock.holders)))
-        .with("position", position)
-        .with("queue", value(&json::queue(lock)));
-    match json::delays(lock) {
-        Some(delays) => problem.with("delays", value(&delays)),
-        None => problem,
-    }
+    with_sessions(Problem::new(Code::LockHeld, detail), lock).with(|it| {
+        it.position = Some(position);
+        it.delays = json::delays(lock);
+    })
 }
 
 pub(super) fn waiter_removed() -> Problem {
@@ -106,9 +101,7 @@ pub(super) fn waiter_removed() -> Problem {
 pub(super) fn would_deadlock(lock: &LockState) -> Problem {
     let detail = "a holder of the lock waits for a lock that this session has, this one or \
                   another, perhaps through further sessions: release it, then ask again";
-    Problem::new(Code::WouldDeadlock, detail)
-        .with("holders", value(&json::holders(&lock.holders)))
-        .with("queue", value(&json::queue(lock)))
+    with_sessions(Problem::new(Code::WouldDeadlock, detail), lock)
 }
 
 pub(super) fn limit_mismatch(limit: u64, permits: u64) -> Problem {
@@ -120,14 +113,14 @@ pub(super) fn limit_mismatch(limit: u64, permits: u64) -> Problem {
              then ask for another number"
         ),
     };
-    Problem::new(Code::LimitMismatch, detail).with("limit", limit)
+    Problem::new(Code::LimitMismatch, detail).with(|it| it.limit = Some(limit))
 }
 
 /// Returns a 412 with the first sessions that hold the lock.
 pub(super) fn stale(holders: &[HolderState]) -> Problem {
     let holders = holders.get(..DESCRIBED).unwrap_or(holders);
     let problem = Problem::new(Code::LockTokenStale, "the token does not hold the lock");
-    problem.with("holders", value(&json::holders(holders)))
+    with_holders(problem, holders)
 }
 
 pub(super) fn lock_not_found(detail: &str) -> Problem {
@@ -135,6 +128,13 @@ pub(super) fn lock_not_found(detail: &str) -> Problem {
 }
 
 /// Converts a shape into a field of an error.
-fn value(shape: &impl Serialize) -> Value {
-    serde_json::to_value(shape).unwrap_or_default()
+fn with_holders(problem: Problem, holders: &[HolderState]) -> Problem {
+    let holders = json::holders(holders).into_iter().map(Holder::into_owned);
+    problem.with(|it| it.holders = Some(holders.collect()))
+}
+
+/// Adds the holders and the queue of a lock to an error.
+fn with_sessions(problem: Problem, lock: &LockState) -> Problem {
+    let queue = json::queue(lock).into_iter().map(Waiter::into_owned);
+    with_holders(problem, &lock.holders).with(|it| it.queue = Some(queue.collect()))
 }

@@ -3,7 +3,6 @@
 use super::submit::{internal, submit};
 use super::{cluster, stamped};
 use crate::app::Acting;
-use crate::backend::{Command, Output};
 use crate::extract::caller::Claims;
 use crate::extract::params::Params;
 use crate::extract::value::read_json;
@@ -12,17 +11,18 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
+use copycat_protocol::store::{Command, Output};
 
 pub(crate) const PATH: &str = "/v1/import";
 
-pub(super) async fn import(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn import(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), cluster::CHANGE)?;
     let (timeout, caller) = (params.timeout()?, Claims::parse(&params, &parts.headers)?.caller()?);
     let config = app.config.for_import();
     let body = read_json(&config, &parts.headers, body).await?;
     let command = copycat_runtime::compute(move || {
-        let Object(shape) = json::parse(&body, config.json_bounds())?;
+        let Object(shape) = json::parse(&body, json::JsonBounds::of(&config))?;
         Ok::<_, Problem>(decode::imported(shape, &config)?)
     });
     let command = command.await?;

@@ -10,40 +10,40 @@ use axum::http::{StatusCode, Uri};
 use copycat_protocol::access::{AccessChange, AccessError, Issuer};
 
 fn shown(app: &App, name: &str, issuer: &Issuer) -> shapes::Issuer {
-    shapes::Issuer::new(name, issuer, app.backend.auth().failure_of_issuer(name))
+    shapes::Issuer::new(name, issuer, app.node.failure_of_issuer(name))
 }
 
-pub(super) async fn list(Acting(app): Acting, uri: Uri) -> Answered {
+pub(crate) async fn list(Acting(app): Acting, uri: Uri) -> Answered {
     let (access, _) = table(&app, &uri)?;
     let issuers = access.issuers().map(|(name, issuer)| shown(&app, name, issuer)).collect();
     found(&app, Ok(shapes::Issuers { issuers }))
 }
 
-pub(super) async fn one(Acting(app): Acting, uri: Uri) -> Answered {
+pub(crate) async fn one(Acting(app): Acting, uri: Uri) -> Answered {
     let ((access, _), name) = (table(&app, &uri)?, name_in_path("issuer", &uri)?);
     let issuer = access.issuer(&name).map(|issuer| shown(&app, &name, issuer));
     found(&app, issuer.ok_or(AccessError::NoSuchIssuer))
 }
 
-pub(super) async fn put(Acting(app): Acting, request: Request) -> Answered {
+pub(crate) async fn put(Acting(app): Acting, request: Request) -> Answered {
     let uri = request.uri().clone();
     let (timeout, Object(new)) = read::<Object<shapes::NewIssuer>>(&app, request).await?;
-    let (name, auth) = (name_in_path("issuer", &uri)?, app.backend.auth());
-    let keys = new.jwks.as_ref().map(|set| auth.public_keys(set)).transpose();
+    let name = name_in_path("issuer", &uri)?;
+    let keys = new.jwks.as_ref().map(copycat_server::node::public_keys).transpose();
     let new = new.checked(keys.map_err(|why| Problem::bad_request("jwks", why))?)?;
     app.note(|subjects| {
         subjects.add("url", new.url.as_bytes());
         subjects.add("audience", new.audience.as_bytes());
     });
     let reply = change(&app, AccessChange::PutIssuer(name.clone(), new.clone()), timeout).await?;
-    auth.fetch_keys(&name).await;
+    app.node.await_keys(&name).await;
     // Without a leader, this server may not know its own change yet.
-    let known = auth.table().0.issuer(&name).filter(|it| it.index >= reply.index).cloned();
+    let known = app.node.table().0.issuer(&name).filter(|it| it.index >= reply.index).cloned();
     let issuer = known.unwrap_or_else(|| Issuer::new(new, None, reply.index).into());
     Ok(stamped(json::response(StatusCode::OK, &shown(&app, &name, &issuer)), &reply))
 }
 
-pub(super) async fn remove(Acting(app): Acting, uri: Uri) -> Answered {
+pub(crate) async fn remove(Acting(app): Acting, uri: Uri) -> Answered {
     let name = name_in_path("issuer", &uri)?;
     delete(&app, &uri, AccessChange::DeleteIssuer(name)).await
 }

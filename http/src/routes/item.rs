@@ -2,7 +2,6 @@
 
 use super::submit::at;
 use super::{App, empty, paging, stamped};
-use crate::backend::{Answer, Item, Query, Read, Reply};
 use crate::extract::conditions::etag;
 use crate::extract::value::default_type;
 use crate::json::{self, LastChange};
@@ -10,6 +9,8 @@ use crate::problem::Problem;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use copycat_protocol::Code;
+use copycat_protocol::store::{Answer, Item, Query};
+use copycat_protocol::{Read, Reply};
 
 /// Returns the query for a key, which asks for its last change too if that is wanted as `meta`.
 pub(super) fn query(key: Vec<u8>, meta: bool) -> Query {
@@ -99,7 +100,7 @@ pub(super) async fn preview(
         0 => None,
         _ => {
             let read = paging::after(read, from.index);
-            let end = app.backend.expiry(item.key.clone(), item.version, read).await;
+            let end = app.keys()?.expiry(item.key.clone(), item.version, read).await;
             end.map_err(Problem::of_query)?
         }
     };

@@ -2,7 +2,6 @@
 
 use super::submit::{at, internal, mismatch, returned, submit};
 use super::{Acting, App, document, item, list, locate, past, post, remove, stamped, wait};
-use crate::backend::{Command, Output};
 use crate::extract::at::At;
 use crate::extract::caller::Claims;
 use crate::extract::conditions::{self, Found, ReadConditions, etag};
@@ -14,9 +13,10 @@ use crate::json;
 use crate::json::decode::{read_bytes, returning};
 use crate::problem::Problem;
 use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use copycat_protocol::format::Feature;
+use copycat_protocol::store::{Command, Output};
 
 /// The parameters of `/v1/kv/{key}`.
 pub(crate) const PUT: &[&str] =
@@ -111,7 +111,7 @@ const OF_KEYS: &[&str] = &[
 ];
 
 /// Handles `/v1/kv/{key}`, `/v1/kv?key=…` and `/v1/kv?prefix=…`.
-pub(super) async fn handle(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn handle(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (app, (key, params)) = (&app, parse(&request)?);
     let (params, headers) = (&params, request.headers());
     // The other branches are boxed, so that a read or a wait does not carry their state.
@@ -146,10 +146,10 @@ pub(super) async fn handle(Acting(app): Acting, request: Request) -> Result<Resp
 fn parse(request: &Request) -> Result<(Option<Vec<u8>>, Params), Problem> {
     let (method, uri) = (request.method(), request.uri());
     if uri.path() != key::ALL {
-        let allowed = allowed(method, [READ, PUT, DELETE, post::ONE])?;
+        let allowed = allowed(method, [READ, PUT, DELETE, post::ONE]);
         return Ok((Some(key::from_path(uri.path())?), Params::parse(uri.query(), allowed)?));
     }
-    let allowed = allowed(method, [READ_NAMED, PUT_NAMED, DELETE_NAMED, post::NAMED])?;
+    let allowed = allowed(method, [READ_NAMED, PUT_NAMED, DELETE_NAMED, post::NAMED]);
     let params = Params::parse(uri.query(), allowed)?;
     let key = params.bytes("key");
     let (excluded, why) = if key.is_some() {
@@ -173,16 +173,12 @@ fn parse(request: &Request) -> Result<(Option<Vec<u8>>, Params), Problem> {
 fn allowed(
     method: &Method,
     [read, put, delete, post]: [&'static [&'static str]; 4],
-) -> Result<&'static [&'static str], Problem> {
+) -> &'static [&'static str] {
     match *method {
-        Method::GET | Method::HEAD => Ok(read),
-        Method::PUT => Ok(put),
-        Method::DELETE => Ok(delete),
-        Method::POST => Ok(post),
-        _ => {
-            let allow = HeaderValue::from_static("GET, HEAD, PUT, DELETE, POST");
-            Err(Problem::method_not_allowed().with_header(header::ALLOW, allow))
-        }
+        Method::PUT => put,
+        Method::DELETE => delete,
+        Method::POST => post,
+        _ => read,
     }
 }
 

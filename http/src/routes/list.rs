@@ -2,7 +2,6 @@
 
 use super::listing::Listing;
 use super::{App, Shared, accept, count, item, stamped, wait, whole};
-use crate::backend::{Changes, Consistency, Follow, Read, Reply, Scan};
 use crate::extract::at::At;
 use crate::extract::conditions;
 use crate::extract::params::Params;
@@ -11,6 +10,9 @@ use crate::json;
 use crate::problem::Problem;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
+use copycat_protocol::changes::{Changes, Follow};
+use copycat_protocol::ranges::Scan;
+use copycat_protocol::{Consistency, Read, Reply};
 use std::time::Duration;
 use std::time::Instant;
 
@@ -36,7 +38,7 @@ pub(super) async fn list(
     let held = wait::held(app, begun, used);
     // An empty list would say that no key has come in time.
     if !changed && after.is_none() && held < used {
-        return Err(Problem::of_query(crate::backend::Refusal::ShuttingDown));
+        return Err(Problem::of_query(copycat_protocol::Refusal::ShuttingDown));
     }
     let mut response = if changed || after.is_none() {
         let read = Read { consistency: Consistency::Sequential, index: from.index, ..read };
@@ -58,7 +60,7 @@ pub(super) async fn hold(
     read: Read,
 ) -> Result<Reply<bool>, Problem> {
     let (keys, range) = (app.keys()?, scan.range.clone());
-    let mut after = after.map(|it| app.backend.index_of(it));
+    let mut after = after.map(|it| app.node.index_of(it));
     app.note_range(&range);
     if after.is_none() {
         let found =

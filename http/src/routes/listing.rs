@@ -2,13 +2,15 @@
 
 use super::paging::read_again;
 use super::{App, past};
-use crate::backend::{Answer, Listed, Query, Read, Reply, Scan};
 use crate::extract::at::{self, At};
 use crate::extract::cursor;
 use crate::extract::params::Params;
 use crate::extract::scan::{LARGEST_PAGE, PAGE_BYTES};
 use crate::json;
 use crate::problem::Problem;
+use copycat_protocol::ranges::Scan;
+use copycat_protocol::store::{Answer, Listed, Query};
+use copycat_protocol::{Read, Reply};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
 /// A list of keys, and the state that it shows.

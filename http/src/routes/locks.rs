@@ -5,10 +5,6 @@ use super::paging::{self, Page};
 use super::stream::{self, Part};
 use super::submit::{at, internal, submit};
 use super::{Acting, App, item, sessions, stamped, wait};
-use crate::backend::{
-    Answer, Caller, Command, Consistency, HolderState, LockState, Output, Query, Read, Reply,
-    WatchedLock,
-};
 use crate::extract::caller::{Claims, is_known};
 use crate::extract::conditions::etag;
 use crate::extract::cursor;
@@ -22,6 +18,10 @@ use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use copycat_protocol::Code;
 use copycat_protocol::access::{Need, Right};
+use copycat_protocol::locks::{HolderState, LockState};
+use copycat_protocol::store::{Answer, Command, Output, Query};
+use copycat_protocol::{Caller, Consistency, Read, Reply};
+use copycat_server::keys::WatchedLock;
 use std::time::Duration;
 
 const PATH: &str = "/v1/locks";
@@ -34,7 +34,7 @@ pub(crate) const VERIFY: &[&str] = &["token", "consistency", "index", "timeout"]
 pub(crate) const REVOKE: &[&str] = &["session", "token", "timeout"];
 pub(crate) const DISMISS: &[&str] = &["session", "timeout"];
 
-pub(super) async fn set_value(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn set_value(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), VALUE)?;
     let name = name::from_path(parts.uri.path())?;
@@ -48,7 +48,7 @@ pub(super) async fn set_value(Acting(app): Acting, request: Request) -> Result<R
     Ok(stamped(json::response(StatusCode::OK, &body), &answer))
 }
 
-pub(super) async fn downgrade(
+pub(crate) async fn downgrade(
     Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
@@ -63,7 +63,7 @@ pub(super) async fn downgrade(
     Ok(stamped(json::response(StatusCode::OK, &body), &answer))
 }
 
-pub(super) async fn release(
+pub(crate) async fn release(
     Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
@@ -109,7 +109,7 @@ async fn intervene(
     Err(problem.about(detail))
 }
 
-pub(super) async fn revoke(
+pub(crate) async fn revoke(
     Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
@@ -127,7 +127,7 @@ pub(super) async fn revoke(
     Ok(stamped(json::response(StatusCode::OK, &body), &answer))
 }
 
-pub(super) async fn dismiss(
+pub(crate) async fn dismiss(
     Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
@@ -157,7 +157,7 @@ async fn states(
     }
 }
 
-pub(super) async fn list(
+pub(crate) async fn list(
     Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
@@ -186,7 +186,7 @@ pub(super) async fn list(
     Ok(stamped(response, &from))
 }
 
-pub(super) async fn one(
+pub(crate) async fn one(
     Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
@@ -245,7 +245,7 @@ fn missing(from: &Reply<()>) -> Response {
     at(lock_not_found("no session holds the lock or waits for it"), from).into_response()
 }
 
-pub(super) async fn verify(
+pub(crate) async fn verify(
     Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,

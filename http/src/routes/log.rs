@@ -2,14 +2,15 @@
 
 use super::paging;
 use super::{Acting, App, cluster, of_server};
-use crate::backend::{EntryView, Refusal, Told};
 use crate::extract::key;
 use crate::extract::params::Params;
 use crate::extract::scan::PAGE;
 use crate::json;
+use crate::machine::{EntryView, Told};
 use crate::problem::Problem;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use copycat_protocol::Refusal;
 use copycat_protocol::access::{Need, Right};
 use copycat_protocol::store::{Command, etcd};
 use copycat_runtime as runtime;
@@ -24,7 +25,7 @@ const PAGE_BYTES: u64 = 1024 * 1024;
 /// Time after which the search for a key ends its page, even an empty one.
 const SEARCH: Duration = Duration::from_millis(100);
 
-/// Ends a read of the log after the request's timeout. The backend has one timeout for all of them.
+/// Ends a read of the log after the request's timeout. The node has one timeout for all of them.
 async fn within<T>(
     timeout: Duration,
     read: impl Future<Output = Result<T, Refusal>>,
@@ -36,15 +37,15 @@ async fn within<T>(
     read.or(late).await.map_err(Problem::of_query)
 }
 
-pub(super) async fn log(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn log(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     let timeout = Params::parse(uri.query(), cluster::READ)?.timeout()?;
-    let segments = within(timeout, app.backend.segments()).await?;
-    let server = app.backend.server();
+    let segments = within(timeout, app.node.segments()).await?;
+    let server = app.node.server();
     let response = json::response(StatusCode::OK, &json::Log::new(&server.log, segments));
     Ok(of_server(response, &server))
 }
 
-pub(super) async fn entries(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn entries(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), ENTRIES)?;
     // The log has no end at which a list could be whole.
     let limit = if params.bytes("limit").is_some() { paging::limit(&params)? } else { PAGE };
@@ -64,7 +65,7 @@ pub(super) async fn entries(Acting(app): Acting, uri: Uri) -> Result<Response, P
         };
         Ok(runtime::compute(render).await)
     });
-    Ok(of_server(response.await?, &app.backend.server()))
+    Ok(of_server(response.await?, &app.node.server()))
 }
 
 /// Some entries, and the index at which the next page starts.
@@ -72,9 +73,9 @@ type Page = (Vec<EntryView>, Option<u64>);
 
 /// Returns the entries from an index upwards.
 async fn list(app: &App, from: u64, limit: u64) -> Result<Page, Refusal> {
-    let found = app.backend.entries(from, limit, PAGE_BYTES).await?;
+    let found = decoded(app, app.node.entries(from, limit, PAGE_BYTES).await?).await;
     // Read after the entries, so that the log has at least those that were found.
-    let end = app.backend.server().log.last_index;
+    let end = app.node.server().log.last_index;
     let next = found.last().filter(|last| last.index < end).map(|last| last.index + 1);
     Ok((found, next))
 }
@@ -102,8 +103,8 @@ async fn search(app: &App, key: &[u8], from: u64, limit: u64) -> Result<Page, Re
     let (begun, mut entries, mut bytes, mut next) = (Instant::now(), Vec::new(), 0, Some(from));
     while let Some(from) = next.filter(|&at| at == from || begun.elapsed() < SEARCH) {
         let found;
-        (found, next) = app.backend.entries_down(from).await?;
-        for entry in found.into_iter().filter(|entry| writes(entry, key)) {
+        (found, next) = app.node.entries_down(from).await?;
+        for entry in decoded(app, found).await.into_iter().filter(|entry| writes(entry, key)) {
             bytes += entry.bytes;
             if entries.len() as u64 == limit || bytes > PAGE_BYTES && !entries.is_empty() {
                 return Ok((entries, Some(entry.index)));
@@ -112,4 +113,9 @@ async fn search(app: &App, key: &[u8], from: u64, limit: u64) -> Result<Page, Re
         }
     }
     Ok((entries, next))
+}
+
+async fn decoded(app: &App, entries: Vec<copycat_storage::Entry>) -> Vec<EntryView> {
+    let machine = app.machine;
+    copycat_runtime::compute(move || entries.iter().map(|it| machine.entry(it)).collect()).await
 }

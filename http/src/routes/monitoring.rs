@@ -1,17 +1,19 @@
 //! Pages for monitoring: `/metrics`, `/v1/server/limits`, `/v1/server/slow` and `/v1/cluster/view`.
 
 use super::{Acting, App, accept, compress, of_server};
-use crate::backend::{Refusal, Report};
 use crate::extract::params::Params;
-use crate::json::{self, ClusterReport, ServerReport};
-use crate::metrics::{self, Format};
+use crate::json;
+use crate::metrics;
 use crate::problem::Problem;
 use crate::slow::KEPT;
 use crate::timing::micros;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::Response;
+use copycat_api::cluster::{ClusterReport, ServerReport};
+use copycat_listener::scrape::{Format, OPEN_METRICS};
+use copycat_protocol::Refusal;
 use copycat_runtime as runtime;
-use serde_json::Value;
+use copycat_server::node::{Report, Unheard};
 use std::time::{Duration, Instant};
 
 pub(crate) const SLOW: &[&str] = &["all", "refused", "limit", "timeout"];
@@ -28,27 +30,27 @@ const HANDOVER: Duration = Duration::from_millis(250);
 const SILENCE: Duration = Duration::from_secs(1);
 
 /// Returns the measurements of this server in one of Prometheus's text formats.
-pub(super) async fn metrics(Acting(app): Acting, headers: HeaderMap) -> Response {
-    let open = accept::names(&headers, metrics::OPEN_METRICS);
+pub(crate) async fn metrics(Acting(app): Acting, headers: HeaderMap) -> Response {
+    let open = accept::names(&headers, OPEN_METRICS);
     let format = if open { Format::OpenMetrics } else { Format::Prometheus };
-    let mut figures = app.backend.figures();
-    let limits = metrics::limits(&*app.backend, &app.meter, &app.config, &figures).await;
+    let mut figures = app.node.figures();
+    let limits = metrics::limits(&app.node, &app.meter, &app.config, &figures).await;
     figures.certificates.extend(app.config.tls.iter().flat_map(copycat_tls::Tls::ends));
-    let text = metrics::text(&*app.backend, &figures, (&app.meter, &limits), format);
+    let text = metrics::text(&app.node, app.has_keys(), &figures, (&app.meter, &limits), format);
     let mut response = compress::response(StatusCode::OK, format.kind(), text.into(), &headers);
     let varying = HeaderValue::from_static("Accept, Accept-Encoding");
     response.headers_mut().insert(header::VARY, varying);
     response
 }
 
-pub(super) async fn limits(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn limits(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), super::cluster::READ)?.timeout()?;
-    let all = metrics::limits(&*app.backend, &app.meter, &app.config, &app.backend.figures()).await;
+    let all = metrics::limits(&app.node, &app.meter, &app.config, &app.node.figures()).await;
     let limits = json::limits::Limits { limits: all.into_iter().map(Into::into).collect() };
-    Ok(of_server(json::response(StatusCode::OK, &limits), &app.backend.server()))
+    Ok(of_server(json::response(StatusCode::OK, &limits), &app.node.server()))
 }
 
-pub(super) async fn slow(
+pub(crate) async fn slow(
     Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
@@ -63,31 +65,29 @@ pub(super) async fn slow(
     let requests = app.slow.latest(limit, params.flag("refused")?, params.flag("all")?);
     let body = json::line(&json::SlowRequests { requests });
     let response = compress::response(StatusCode::OK, "application/json", body, &headers);
-    Ok(of_server(response, &app.backend.server()))
+    Ok(of_server(response, &app.node.server()))
 }
 
-pub(super) async fn view(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn view(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), VIEW)?;
     let (timeout, all) = (params.timeout()?, params.flag("all")?);
     let until = Instant::now() + timeout;
     let Report { cluster, age, .. } = leader_report(&app, until).await?;
-    let Value::Object(cluster) = cluster else { return Err(Problem::internal()) };
     let servers = if all {
-        let members = cluster.get("members").and_then(Value::as_array).into_iter().flatten();
-        let members: Vec<u64> = members.filter_map(|member| member["id"].as_u64()).collect();
+        let members = Vec::from_iter(cluster.members.iter().map(|member| member.id));
         Some(reports(&app, &members, until).await)
     } else {
         None
     };
     let report = ClusterReport { cluster, age_ms: micros(age).div_ceil(1000), servers };
-    Ok(of_server(json::response(StatusCode::OK, &report), &app.backend.server()))
+    Ok(of_server(json::response(StatusCode::OK, &report), &app.node.server()))
 }
 
 /// Returns the report of the leader. A server that has just been deposed is not believed.
 async fn leader_report(app: &App, until: Instant) -> Result<Report, Problem> {
     let [until, elected] = [PATIENCE, HANDOVER].map(|time| until.min(Instant::now() + time));
     loop {
-        let Some(leader) = app.backend.cluster().leader else {
+        let Some(leader) = app.node.cluster().leader else {
             if Instant::now() + PAUSE < elected {
                 runtime::sleep(PAUSE).await;
                 continue;
@@ -95,10 +95,10 @@ async fn leader_report(app: &App, until: Instant) -> Result<Report, Problem> {
             return Err(Problem::of_query(Refusal::NoLeader));
         };
         let left = until.saturating_duration_since(Instant::now()).min(SILENCE);
-        let why = match app.backend.reports(&[leader], left).await.pop() {
-            Some(Ok(report)) if report.cluster["leader"] == leader => return Ok(report),
+        let why = match app.node.reports(&[leader], left).await.pop() {
+            Some(Ok(report)) if report.cluster.leader == Some(leader) => return Ok(report),
             Some(Ok(_)) => "it does not lead any more".into(),
-            Some(Err(why)) => why,
+            Some(Err(why)) => why.to_string(),
             None => return Err(Problem::internal()),
         };
         if Instant::now() + PAUSE >= until {
@@ -111,13 +111,13 @@ async fn leader_report(app: &App, until: Instant) -> Result<Report, Problem> {
 
 async fn reports(app: &App, members: &[u64], until: Instant) -> Vec<ServerReport> {
     let left = until.saturating_duration_since(Instant::now()).min(SILENCE);
-    let told = app.backend.reports(members, left).await;
-    let one = |(&id, report): (&u64, Result<Report, String>)| match report {
+    let told = app.node.reports(members, left).await;
+    let one = |(&id, report): (&u64, Result<Report, Unheard>)| match report {
         Ok(Report { server, age, .. }) => {
             let age_ms = Some(micros(age).div_ceil(1000));
             ServerReport { id, age_ms, server: Some(server), error: None }
         }
-        Err(why) => ServerReport { id, age_ms: None, server: None, error: Some(why) },
+        Err(why) => ServerReport { id, age_ms: None, server: None, error: Some(why.to_string()) },
     };
     members.iter().zip(told).map(one).collect()
 }

@@ -141,7 +141,7 @@ fn send(others: &str, asset: &Asset, headers: &HeaderMap) -> Response {
 /// Returns the members' origins, each after a space.
 fn others(app: &Shared) -> String {
     let mut others = String::new();
-    for http in app.backend.cluster().members.iter().filter_map(|member| member.http.as_deref()) {
+    for http in app.node.cluster().members.iter().filter_map(|member| member.http.as_deref()) {
         let plain = |b: u8| b.is_ascii_alphanumeric() || b".-:[]".contains(&b);
         if http.bytes().all(plain) {
             others.push_str(&format!(" {}://{http}", app.config.scheme()));

@@ -1,12 +1,12 @@
 //! Pages of lists other than those of keys.
 
-use crate::backend::{Consistency, Read};
 use crate::extract::cursor;
 use crate::extract::params::Params;
 use crate::extract::scan::LARGEST_PAGE;
 use crate::problem::Problem;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
+use copycat_protocol::{Consistency, Read};
 
 pub(crate) const PARAMS: &[&str] = &["limit", "cursor", "consistency", "index", "timeout"];
 

@@ -3,7 +3,6 @@
 
 use super::submit::{internal, submit};
 use super::{App, locate, stamped};
-use crate::backend::{Command, Output};
 use crate::extract::caller::Claims;
 use crate::extract::conditions::{self, etag};
 use crate::extract::fence::Fence;
@@ -15,6 +14,7 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::response::Response;
+use copycat_protocol::store::{Command, Output};
 
 /// The parameters of `/v1/kv/{key}`.
 pub(crate) const ONE: &[&str] = &["add", "touch", "ttl", "session", "lock", "token", "timeout"];

@@ -3,10 +3,12 @@
 //! it, so a stale check costs no more than another look at the queue.
 
 use super::App;
-use crate::backend::{Answer, Command, Consistency, KeyRange, Query, Read};
 use crate::problem::Problem;
 use async_lock::MutexGuard;
+use copycat_protocol::ranges::KeyRange;
+use copycat_protocol::store::{Answer, Command, Query};
 use copycat_protocol::{Code, ranges::Scan, store::Predicate};
+use copycat_protocol::{Consistency, Read};
 use std::hash::{DefaultHasher, Hasher};
 use std::time::Duration;
 

@@ -2,30 +2,31 @@
 
 use super::listing::Listing;
 use super::{Acting, count, machine, past, stamped, whole};
-use crate::backend::{Answer, Query};
 use crate::denial::Named;
 use crate::extract::params::Params;
 use crate::extract::value::read_json;
 use crate::json::decode;
 use crate::json::{self, Object, QueryAnswer, QueryRequest};
+use crate::machine::Machine;
 use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use copycat_protocol::access::{Need, Right};
+use copycat_protocol::store::{Answer, Query};
 
 pub(crate) const PATH: &str = "/v1/queries";
 pub(crate) const PARAMS: &[&str] = &["consistency", "index", "timeout"];
 
-pub(super) async fn queries(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
-    if app.backend.keys().is_none() {
-        return machine::query(&app, request).await;
+pub(crate) async fn queries(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+    if let Machine::Json(codec) = app.machine {
+        return machine::query(&app, codec, request).await;
     }
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), PARAMS)?;
     let body = read_json(&app.config, &parts.headers, body).await?;
     let Object(QueryRequest { query, consistency, index, at }) =
-        json::parse(&body, app.config.json_bounds())?;
+        json::parse(&body, json::JsonBounds::of(&app.config))?;
     let read = params.read_as(consistency.as_deref(), index, &parts.headers)?;
     let app = app.reading(consistency.as_deref());
     match query {

@@ -3,13 +3,13 @@
 use super::cluster::read;
 use super::submit::internal;
 use super::{Acting, App, past, stamped};
-use crate::backend::Caller;
 use crate::extract::params::Params;
 use crate::json::{self, Object, quotas as shapes};
 use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
+use copycat_protocol::Caller;
 use copycat_protocol::store::quotas::{MOST, Quota};
 use copycat_protocol::store::{Answer, Command, Output, Query};
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub(crate) const PATH: &str = "/v1/quotas";
 pub(crate) const READ: &[&str] = &["consistency", "index", "timeout"];
 pub(crate) const REMOVE: &[&str] = &["bytes", "prefix", "sessions", "token", "timeout"];
 
-pub(super) async fn usage(
+pub(crate) async fn usage(
     Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
@@ -30,12 +30,12 @@ pub(super) async fn usage(
     Ok(stamped(json::response(StatusCode::OK, &body), &reply))
 }
 
-pub(super) async fn set(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn set(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (timeout, Object(new)) = read::<Object<shapes::NewQuota>>(&app, request).await?;
     change(&app, new.checked()?, timeout).await
 }
 
-pub(super) async fn remove(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn remove(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), REMOVE)?;
     let token =
         params.text("token")?.map(|it| json::auth::token_name("token", it.into())).transpose()?;

@@ -2,7 +2,6 @@
 
 use super::submit::{internal, returned, submit};
 use super::{App, precheck, stamped};
-use crate::backend::Output;
 use crate::extract::caller::Claims;
 use crate::extract::conditions;
 use crate::extract::fence::Fence;
@@ -12,6 +11,7 @@ use crate::json::{self, decode};
 use crate::problem::Problem;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
+use copycat_protocol::store::Output;
 
 pub(super) async fn remove(
     app: &App,

@@ -3,8 +3,10 @@
 
 use super::holders;
 use super::{App, paging, stamp};
-use crate::backend::{Command, Consistency, LockState, Output, Read, Refusal, Reply};
 use crate::problem::Problem;
+use copycat_protocol::locks::LockState;
+use copycat_protocol::store::{Command, Output};
+use copycat_protocol::{Consistency, Read, Refusal, Reply};
 use std::time::{Duration, Instant};
 
 /// The reads with which one reply is checked. Only the first one asks the leader.
@@ -79,10 +81,10 @@ impl<'a> Check<'a> {
     /// Refuses a session that has ended. One whose timeout began before this attempt arrived is
     /// renewed, so that it has all the time that the response promises.
     pub(super) async fn session(&self, session: u64, arrived: Instant) -> Result<(), Problem> {
-        let backend = &self.app.backend;
-        let view = backend.session(session, self.read).await.map_err(unchecked)?.output;
+        let node = &self.app.node;
+        let view = node.session(session, self.read).await.map_err(unchecked)?.output;
         if Duration::from_millis(view.keep_alive_age_ms) > arrived.elapsed() + ROUNDING {
-            backend.keep_alive(session, None, None, self.read.timeout).await.map_err(unchecked)?;
+            node.keep_alive(session, 0, 0, self.read.timeout).await.map_err(unchecked)?;
         }
         Ok(())
     }

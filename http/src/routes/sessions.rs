@@ -4,10 +4,8 @@ use super::paging::{self, Page};
 use super::saved::Check;
 use super::stream::{self, Part};
 use super::{Acting, App, locate, number_in_path, stamped};
-use crate::backend::{Read, Reply, SessionPage, SessionView};
 use crate::extract::caller::{Claims, real};
 use crate::extract::cursor;
-use crate::extract::duration::parse_duration;
 use crate::extract::params::{Params, bad_duration};
 use crate::extract::value::read_json;
 use crate::json;
@@ -15,8 +13,11 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
+use copycat_api::duration::parse_duration;
 use copycat_protocol::format::legacy;
 use copycat_protocol::locks::NewSession;
+use copycat_protocol::{Read, Reply};
+use copycat_server::node::{SessionPage, SessionView};
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
@@ -48,13 +49,13 @@ pub(super) fn at_place(uri: &Uri, place: usize) -> Result<u64, Problem> {
     real("session", Some(session)).map(|_| session)
 }
 
-pub(super) async fn register(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn register(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), COMMAND)?;
     let timeout = params.timeout()?;
     let key = Claims::parse(&params, &parts.headers)?.key();
     let body = read_json(&app.config, &parts.headers, body).await?;
-    let new: json::NewSession = json::parse_or_default(&body, app.config.json_bounds())?;
+    let new: json::NewSession = json::parse_or_default(&body, json::JsonBounds::of(&app.config))?;
     if new.timeout.is_none() && params.bytes("timeout").is_some() {
         let detail = "in the URL, it limits this request: give the session's timeout in the body, \
                       as {\"timeout\":\"60s\"}";
@@ -65,13 +66,13 @@ pub(super) async fn register(Acting(app): Acting, request: Request) -> Result<Re
         (session_timeout("timeout", new.timeout.as_deref())?, key.is_some());
     let lock_delay = lock_delay(new.lock_delay.as_deref())?;
     let arrived = Instant::now();
-    let answer = app.backend.register(session_timeout, lock_delay, name, key, timeout).await;
+    let answer = app.node.register(session_timeout, lock_delay, name, key, timeout).await;
     let answer = answer.map_err(|refusal| Problem::of_command(refusal, known))?;
     if known {
         Check::new(&app, timeout).session(answer.output.session, arrived).await?;
     }
     let mut response =
-        json::response(StatusCode::CREATED, &json::Begun::new(&answer.output, answer.index));
+        json::response(StatusCode::CREATED, &json::begun(&answer.output, answer.index));
     locate(&mut response, &format!("{PATH}/{}", answer.output.session));
     Ok(stamped(response, &answer))
 }
@@ -131,11 +132,11 @@ async fn principals(
     sessions: &[SessionView],
     read: Read,
 ) -> Result<Vec<Option<String>>, Problem> {
-    if app.token.is_none() {
+    if app.token.is_none() || !app.has_keys() {
         return Ok(Vec::new());
     }
-    let owners = app.backend.owners(sessions.iter().map(|s| s.info.session).collect(), read).await;
-    let (owners, (access, _)) = (owners.map_err(Problem::of_query)?, app.backend.auth().table());
+    let owners = app.keys()?.owners(sessions.iter().map(|s| s.info.session).collect(), read).await;
+    let (owners, (access, _)) = (owners.map_err(Problem::of_query)?, app.node.table());
     Ok(owners.into_iter().map(|id| Some(access.token(id)?.name.to_string())).collect())
 }
 
@@ -147,7 +148,7 @@ struct Named {
 
 impl Named {
     async fn read(app: &App, after: u64, limit: u64, read: Read) -> Result<Reply<Self>, Problem> {
-        let reply = app.backend.sessions(after, limit, read).await;
+        let reply = app.node.sessions(after, limit, read).await;
         let (page, from) = reply.map_err(Problem::of_query)?.split();
         let names = principals(app, &page.sessions, paging::after(read, from.index)).await?;
         Ok(from.with(Self { page, names }))
@@ -155,10 +156,7 @@ impl Named {
 
     fn items(&self) -> impl Iterator<Item = json::Session<'_>> {
         let mut names = self.names.iter().cloned();
-        self.page
-            .sessions
-            .iter()
-            .map(move |it| json::Session::listed(it).of(names.next().flatten()))
+        self.page.sessions.iter().map(move |it| json::listed_session(it).of(names.next().flatten()))
     }
 
     fn part(&self) -> Part<u64> {
@@ -166,7 +164,7 @@ impl Named {
     }
 }
 
-pub(super) async fn list(
+pub(crate) async fn list(
     Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
@@ -197,17 +195,17 @@ pub(super) async fn list(
     Ok(stamped(response, &answer))
 }
 
-pub(super) async fn one(
+pub(crate) async fn one(
     Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let read = Params::parse(uri.query(), READ)?.read(&headers)?;
-    let answer = app.backend.session(in_path(&uri)?, read).await.map_err(Problem::of_query)?;
+    let answer = app.session(in_path(&uri)?, read).await.map_err(Problem::of_query)?;
     let found = std::slice::from_ref(&answer.output);
     let name = principals(&app, found, paging::after(read, answer.index)).await?.pop().flatten();
     Ok(stamped(
-        json::response(StatusCode::OK, &json::Session::whole(&answer.output).of(name)),
+        json::response(StatusCode::OK, &json::whole_session(&answer.output).of(name)),
         &answer,
     ))
 }
@@ -221,23 +219,27 @@ fn unnumbered(uri: &Uri, headers: &HeaderMap) -> Result<(u64, Duration), Problem
     Ok((session, params.timeout()?))
 }
 
-pub(super) async fn keep_alive(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn keep_alive(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let (session, timeout) = unnumbered(&parts.uri, &parts.headers)?;
     let body = read_json(&app.config, &parts.headers, body).await?;
-    let seen: json::Acknowledged = json::parse_or_default(&body, app.config.json_bounds())?;
-    let answer = app.backend.keep_alive(session, seen.sequence, seen.event_index, timeout).await;
+    let seen: json::Acknowledged =
+        json::parse_or_default(&body, json::JsonBounds::of(&app.config))?;
+    let answer = app
+        .node
+        .keep_alive(session, seen.sequence.unwrap_or(0), seen.event_index.unwrap_or(0), timeout)
+        .await;
     let answer = answer.map_err(|failure| Problem::of_command(failure, true))?;
-    Ok(stamped(json::response(StatusCode::OK, &json::Alive::from(answer.output)), &answer))
+    Ok(stamped(json::response(StatusCode::OK, &json::alive(answer.output)), &answer))
 }
 
-pub(super) async fn unregister(
+pub(crate) async fn unregister(
     Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let (session, timeout) = unnumbered(&uri, &headers)?;
-    let answer = app.backend.unregister(session, timeout).await;
+    let answer = app.node.unregister(session, timeout).await;
     // The session may have been ended by an earlier attempt of this very request, even within this
     // server: a new leader is asked again if the reply of the old one is lost.
     let answer = answer.map_err(Problem::of_known_command)?;

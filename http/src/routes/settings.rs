@@ -8,21 +8,22 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use copycat_api::cluster::SettingsView;
 
-pub(super) async fn settings(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn settings(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
     let history_bytes = past::summary(&app, 0).await.map(|summary| summary.budget);
-    let (server, view) = (app.backend.server(), app.backend.settings());
-    Ok(of_server(json::response(StatusCode::OK, &json::Settings { view, history_bytes }), &server))
+    let (server, view) = (app.node.server(), app.node.settings());
+    Ok(of_server(json::response(StatusCode::OK, &SettingsView { history_bytes, ..view }), &server))
 }
 
-pub(super) async fn set(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn set(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (timeout, new) = read::<json::NewSettings>(&app, request).await?;
     let (named, configuration) = new.named()?;
-    if new.history_bytes.is_some() && app.backend.keys().is_none() {
+    if new.history_bytes.is_some() && !app.has_keys() {
         return Err(Problem::bad_request("history_bytes", "this state machine has no keys"));
     }
-    let answer = app.backend.change_settings(named, configuration, timeout).await;
+    let answer = app.node.change_settings(named, configuration, timeout).await;
     // The change is based on one configuration, so a repeat is refused.
     let answer = answer.map_err(|failure| Problem::of_command(failure, true))?;
     let (view, mut from) = answer.split();
@@ -33,5 +34,5 @@ pub(super) async fn set(Acting(app): Acting, request: Request) -> Result<Respons
         None => past::summary(&app, from.index).await.map(|summary| summary.budget),
         set => set,
     };
-    Ok(stamped(json::response(StatusCode::OK, &json::Settings { view, history_bytes }), &from))
+    Ok(stamped(json::response(StatusCode::OK, &SettingsView { history_bytes, ..view }), &from))
 }

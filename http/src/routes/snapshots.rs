@@ -2,7 +2,6 @@
 
 use super::{Acting, INDEX, TERM, locate, of_server};
 use crate::app::App;
-use crate::backend::Refusal;
 use crate::budget;
 use crate::extract::params::{LONGEST_MAINTENANCE, Params};
 use crate::extract::value::read_json;
@@ -13,6 +12,7 @@ use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use copycat_protocol::Code;
+use copycat_protocol::Refusal;
 use futures_lite::{StreamExt, stream};
 use std::io;
 use std::time::{Duration, Instant};
@@ -22,25 +22,25 @@ pub(crate) const BACKUP: &[&str] = &["stored", "timeout"];
 pub(crate) const LATEST: &str = "/v1/snapshots/latest";
 pub(crate) const KIND: &str = "application/octet-stream";
 
-pub(super) async fn compact(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn compact(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let timeout = Params::parse(parts.uri.query(), PARAMS)?.maintenance_timeout()?;
     let body = read_json(&app.config, &parts.headers, body).await?;
-    let json::NewCompaction { kind } = json::parse(&body, app.config.json_bounds())?;
+    let json::NewCompaction { kind } = json::parse(&body, json::JsonBounds::of(&app.config))?;
     let done = app
-        .backend
+        .node
         .compact(kind == json::CompactionKind::Major, timeout)
         .await
         .map_err(|it| problem(&app, it))?;
-    let response = json::response(StatusCode::OK, &json::Compaction::new(kind, done));
-    Ok(of_server(response, &app.backend.server()))
+    let response = json::response(StatusCode::OK, &json::compaction(kind, done));
+    Ok(of_server(response, &app.node.server()))
 }
 
-pub(super) async fn take(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn take(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let timeout = Params::parse(request.uri().query(), PARAMS)?.maintenance_timeout()?;
-    let taken = app.backend.take_snapshot(timeout).await.map_err(|it| problem(&app, it))?;
+    let taken = app.node.take_snapshot(timeout).await.map_err(|it| problem(&app, it))?;
     let status = if taken.new { StatusCode::CREATED } else { StatusCode::OK };
-    let mut response = json::response(status, &json::Snapshot::from(taken));
+    let mut response = json::response(status, &json::snapshot(taken));
     if taken.new {
         locate(&mut response, LATEST);
     }
@@ -60,7 +60,7 @@ async fn take_current(app: &App, timeout: Duration) -> Result<(), Problem> {
     let end = Instant::now() + timeout;
     for _ in 0..ATTEMPTS {
         let left = end.saturating_duration_since(Instant::now());
-        let taken = app.backend.take_snapshot(left).await.map_err(|it| problem(app, it))?;
+        let taken = app.node.take_snapshot(left).await.map_err(|it| problem(app, it))?;
         if taken.caught_up {
             return Ok(());
         }
@@ -72,7 +72,7 @@ async fn take_current(app: &App, timeout: Duration) -> Result<(), Problem> {
 
 /// Streams the backup as fast as the client reads it.
 /// If the backup fails midway, the connection is closed, and the backup lacks its end.
-pub(super) async fn latest(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn latest(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let params = Params::parse(request.uri().query(), BACKUP)?;
     let timeout = match params.bytes("timeout") {
         Some(_) => params.maintenance_timeout()?,
@@ -83,8 +83,7 @@ pub(super) async fn latest(Acting(app): Acting, request: Request) -> Result<Resp
     }
     app.await_room(timeout).await?;
     let missing = || Problem::new(Code::NoSuchEndpoint, "no snapshot was taken here yet");
-    let backup =
-        app.backend.backup(timeout).await.map_err(Problem::of_query)?.ok_or_else(missing)?;
+    let backup = app.node.backup(timeout).await.map_err(Problem::of_query)?.ok_or_else(missing)?;
     let state = (backup.pieces, app.budget.answers.clone());
     let pieces = stream::unfold(state, |(mut pieces, budget)| async move {
         let mut share = budget.share();
@@ -112,8 +111,8 @@ fn problem(app: &App, failure: Refusal) -> Problem {
     match failure {
         Refusal::Overloaded(_) => Problem::overloaded("a requested compaction is under way"),
         Refusal::StorageFull => {
-            let id = app.backend.server().id;
-            let detail = match app.backend.disks().iter().find(|it| it.server == id) {
+            let id = app.node.server().id;
+            let detail = match app.node.disks().iter().find(|it| it.server == id) {
                 Some(it) => format!("this server's disk is full ({}): {}", it.summary, it.remedy),
                 None => "this server's disk is full: free up space".into(),
             };

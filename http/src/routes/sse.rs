@@ -59,7 +59,7 @@ fn ending(position: Option<u64>, problem: &Problem) -> Vec<u8> {
         | Code::ChangesTrimmed) => code.name(),
         _ => "error",
     };
-    failure(position, event, problem.json())
+    failure(position, event, problem.body().trim_end())
 }
 
 pub(crate) fn is_asked(headers: &HeaderMap) -> bool {
@@ -109,7 +109,7 @@ pub(crate) async fn survivable(app: &App, position: Option<u64>, response: Respo
     *response.status_mut() = StatusCode::OK;
     response.headers_mut().remove(header::CONTENT_LENGTH);
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(KIND));
-    of_server(response, &app.backend.server())
+    of_server(response, &app.node.server())
 }
 
 /// Returns true if the headers are those of an `EventSource` that reconnects. It cannot read the
@@ -130,7 +130,7 @@ pub(super) fn begins_at_index(
     after: Option<u64>,
     headers: &HeaderMap,
 ) -> Result<Option<u64>, Problem> {
-    Ok(after.into_iter().chain(begins(None, headers)?).map(|it| app.backend.index_of(it)).max())
+    Ok(after.into_iter().chain(begins(None, headers)?).map(|it| app.node.index_of(it)).max())
 }
 
 /// The output of one step of a stream, and the state for the next step.
@@ -151,8 +151,8 @@ where
     S: Clone + Send + 'static,
     F: Future<Output = Result<Said<S>, Problem>> + Send + 'static,
 {
-    let backend = app.backend.clone();
-    let next = move |state| (!backend.is_stopping()).then(|| next(state));
+    let node = app.node.clone();
+    let next = move |state| (!node.is_stopping()).then(|| next(state));
     let all = (start, Some(first), next, app.budget.answers.clone());
     let steps = stream::unfold(all, move |(state, mut said, next, budget)| async move {
         let mut share = budget.share();

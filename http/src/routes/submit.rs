@@ -1,11 +1,10 @@
-//! Submission of commands to the backend, and the replies that are errors.
+//! Submission of commands to the node, and the replies that are errors.
 
 use super::holders::{
     held, limit_mismatch, lock_not_found, named, stale, waiter_removed, would_deadlock,
 };
 use super::saved::{self, Check};
 use super::{App, stamp};
-use crate::backend::{Caller, Command, Item, LockState, Operation, Output, Refusal, Reply};
 use crate::extract::caller::is_known;
 use crate::extract::conditions::etag;
 use crate::json::decode::{KEYED_READ_BYTES, READ_BYTES};
@@ -14,10 +13,14 @@ use axum::http::header;
 use copycat_protocol::Code;
 use copycat_protocol::format::Feature;
 use copycat_protocol::limits::Limit;
+use copycat_protocol::locks::LockState;
 use copycat_protocol::sessions::SessionError::{IdempotencyMismatch, SequenceMismatch};
 use copycat_protocol::store::ScalarKind;
 use copycat_protocol::store::limits::{WHOLE_ITEMS, WHOLE_KEYS, default_type};
+use copycat_protocol::store::{Command, Item, Operation, Output};
+use copycat_protocol::{Caller, Refusal, Reply};
 use copycat_runtime::budget::{FREE, REPLY_COPIES, Share, UNKNOWN_REPLY};
+use copycat_server::Keys;
 use std::time::Duration;
 
 /// The bytes of JSON around a listed key and its value.
@@ -57,7 +60,7 @@ pub(super) async fn submit(
     let denied = app.first_denied(&command);
     let earlier = earlier.map(|command| (command, caller.clone()));
     let (mut answer, _reserved) = match is_long {
-        true => with_long_reply(app, (command, caller, timeout), reserved).await,
+        true => with_long_reply(app.keys()?.clone(), (command, caller, timeout), reserved).await,
         false => (app.keys()?.command(command, caller, timeout).await, reserved),
     };
     if let Some((command, caller)) = earlier
@@ -93,15 +96,11 @@ pub(super) async fn submit(
 /// Carries out a command in a task of its own. If the client leaves, the space stays `reserved`
 /// until the reply has come all the same.
 fn with_long_reply(
-    app: &App,
+    keys: Keys,
     (command, caller, timeout): (Command, Caller, Duration),
     reserved: Share,
 ) -> copycat_runtime::JoinHandle<(Result<Reply<Output>, Refusal>, Share)> {
-    let backend = app.backend.clone();
-    copycat_runtime::spawn(async move {
-        let Some(keys) = backend.keys() else { return (Err(Refusal::Internal), reserved) };
-        (keys.command(command, caller, timeout).await, reserved)
-    })
+    copycat_runtime::spawn(async move { (keys.command(command, caller, timeout).await, reserved) })
 }
 
 /// Returns the command that the same request gave at feature level 8, if that differs. A saved
@@ -250,7 +249,10 @@ fn refused(output: &Output) -> Option<Problem> {
         Output::TypeMismatch(kind) => Some(type_mismatch(*kind)),
         Output::SessionNotOpen { session } => {
             let detail = format!("session {session}, which a put names, is not open");
-            Some(Problem::new(Code::SessionExpired, detail).with("reason", "unknown"))
+            Some(
+                Problem::new(Code::SessionExpired, detail)
+                    .with(|it| it.reason = Some("unknown".into())),
+            )
         }
         Output::TooManyWatches => Some(Problem::of_limit(Limit::SessionWatches)),
         _ => None,
@@ -275,7 +277,7 @@ pub(super) fn mismatch(version: Option<u64>) -> Problem {
         Some(version) => format!("the key has version {version}"),
         None => "the key does not exist".into(),
     };
-    let problem = Problem::new(Code::VersionMismatch, detail).with("version", version);
+    let problem = Problem::new(Code::VersionMismatch, detail).with(|it| it.version = Some(version));
     match version {
         Some(version) => problem.with_header(header::ETAG, etag(version)),
         None => problem,

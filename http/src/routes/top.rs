@@ -1,13 +1,14 @@
 //! `GET /v1/top` and `GET /v1/top/sizes`: the busiest keys and callers, and the largest folders.
 
 use super::{Acting, of_server};
-use crate::backend::{Consistency, KeyRange, Read, Refusal};
 use crate::extract::params::Params;
 use crate::json;
-use crate::json::top::{Top, TopSizes};
+use crate::json::top::TopSizes;
 use crate::problem::Problem;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use copycat_protocol::ranges::KeyRange;
+use copycat_protocol::{Consistency, Read, Refusal};
 use copycat_runtime as runtime;
 use std::time::Duration;
 
@@ -25,16 +26,16 @@ fn bounds(uri: &Uri) -> Result<(usize, Duration), Problem> {
     }
 }
 
-pub(super) async fn traffic(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn traffic(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     let (limit, timeout) = bounds(&uri)?;
-    let members = Vec::from_iter(app.backend.cluster().members.iter().map(|member| member.id));
-    let traffic = app.backend.traffic(&members, timeout.min(SILENCE)).await;
+    let members = Vec::from_iter(app.node.cluster().members.iter().map(|member| member.id));
+    let traffic = app.node.traffic(&members, timeout.min(SILENCE)).await;
     let members = Vec::from_iter(members.into_iter().zip(traffic));
-    let top = runtime::compute(move || Top::new(&members, limit)).await;
-    Ok(of_server(json::response(StatusCode::OK, &top), &app.backend.server()))
+    let top = runtime::compute(move || json::top::top(&members, limit)).await;
+    Ok(of_server(json::response(StatusCode::OK, &top), &app.node.server()))
 }
 
-pub(super) async fn sizes(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
+pub(crate) async fn sizes(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     let (limit, timeout) = bounds(&uri)?;
     let read = Read { consistency: Consistency::Sequential, index: 0, timeout };
     let busy = || {
@@ -44,5 +45,5 @@ pub(super) async fn sizes(Acting(app): Acting, uri: Uri) -> Result<Response, Pro
     let view = app.keys()?.view(KeyRange::default(), None, read).await.ok_or_else(busy)?;
     let (index, found) = runtime::scan(move || (view.index(), view.largest(limit))).await;
     let sizes = TopSizes::new(found.ok_or_else(busy)?.map_err(Problem::of_query)?, index);
-    Ok(of_server(json::response(StatusCode::OK, &sizes), &app.backend.server()))
+    Ok(of_server(json::response(StatusCode::OK, &sizes), &app.node.server()))
 }

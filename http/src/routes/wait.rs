@@ -1,14 +1,15 @@
 //! `GET /v1/kv/{key}?wait=…`: waits until the key changes.
 
 use super::{App, item, paging};
-use crate::backend::{Consistency, Read};
 use crate::extract::conditions;
-use crate::extract::duration;
 use crate::extract::params::Params;
 use crate::json::LastChange;
 use crate::problem::Problem;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::Response;
+use copycat_api::duration;
+use copycat_protocol::{Consistency, Read};
+use futures_lite::FutureExt;
 use std::time::{Duration, Instant};
 
 /// The wait that was actually used, if shorter than requested.
@@ -26,8 +27,8 @@ pub(super) async fn wait(
     let meta = params.flag("meta")?;
     let (used, begun) = (wait.min(app.config.wait), Instant::now());
     let watch = match conditions::of_wait(headers)? {
-        Some(version) => app.keys()?.watch_version(key, version, used, read),
-        None => app.keys()?.watch(key, after, used, read),
+        Some(version) => app.keys()?.watch_version(key, version, used, read).boxed(),
+        None => app.keys()?.watch(key, after, used, read).boxed(),
     };
     let answer = watch.await.map_err(Problem::of_query)?;
     let (output, from) = answer.split();
@@ -71,7 +72,7 @@ pub(super) fn index_is_no_position() -> Problem {
 
 /// Returns the wait that a request has had since `begun`. A stopping server cuts it short.
 pub(super) fn held(app: &App, begun: Instant, used: Duration) -> Duration {
-    if app.backend.is_stopping() { used.min(begun.elapsed()) } else { used }
+    if app.node.is_stopping() { used.min(begun.elapsed()) } else { used }
 }
 
 /// Sets `Copycat-Wait` if the wait was shorter than requested.

@@ -2,7 +2,6 @@
 
 use super::submit::{internal, submit};
 use super::{Acting, locate, number_in_path, sessions, stamped};
-use crate::backend::{Command, Output};
 use crate::extract::caller::Claims;
 use crate::extract::params::Params;
 use crate::extract::value::read_json;
@@ -12,16 +11,18 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
+use copycat_protocol::store::{Command, Output};
 
 pub(crate) const PARAMS: &[&str] = &["timeout"];
 
-pub(super) async fn watch(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn watch(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), PARAMS)?;
     let session = sessions::in_path(&parts.uri)?;
     let caller = Claims::parse(&params, &parts.headers)?.in_path(session)?.caller()?;
     let body = read_json(&app.config, &parts.headers, body).await?;
-    let Object(shape) = json::parse::<Object<json::Watch>>(&body, app.config.json_bounds())?;
+    let Object(shape) =
+        json::parse::<Object<json::Watch>>(&body, json::JsonBounds::of(&app.config))?;
     let answer = submit(&app, decode::watch(shape)?, caller, params.timeout()?).await?;
     let Output::Watching { watch, created } = answer.output else { return Err(internal()) };
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
@@ -33,7 +34,7 @@ pub(super) async fn watch(Acting(app): Acting, request: Request) -> Result<Respo
     Ok(stamped(response, &answer))
 }
 
-pub(super) async fn unwatch(
+pub(crate) async fn unwatch(
     Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,

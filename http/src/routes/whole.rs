@@ -3,14 +3,15 @@
 use super::listing::{Found, Listing};
 use super::stream::{self, Part};
 use super::{Shared, stamped};
-use crate::backend::{KeyView, Read, Reply};
 use crate::extract::at::At;
 use crate::json;
 use crate::problem::Problem;
 use axum::http::HeaderValue;
 use axum::response::Response;
+use copycat_api::keys::{ListEnd, ListFailure};
+use copycat_protocol::{Read, Reply};
+use copycat_server::keys::KeyView;
 use serde::Serialize;
-use serde_json::json;
 use std::sync::Arc;
 
 pub(super) const LINES: &str = "application/x-ndjson";
@@ -27,7 +28,7 @@ fn text_bytes(found: &Found) -> usize {
 pub(super) struct Pages {
     app: Shared,
     listing: Listing,
-    view: Option<Box<dyn KeyView>>,
+    view: Option<KeyView>,
     read: Read,
     /// True if the caller's rights hid a part of the range when the list began.
     was_partial: bool,
@@ -87,7 +88,7 @@ impl Pages {
         let (bytes, Found { items, next, from, .. }) = match found {
             Ok(found) => (text_bytes(&found), found),
             Err(it) => {
-                return Part { text: json::line(&json!({ "error": it.json() })), next: None };
+                return Part { text: json::line(&ListFailure { error: it.json() }), next: None };
             }
         };
         let mut text = Vec::with_capacity(bytes);
@@ -97,11 +98,8 @@ impl Pages {
             text.push(b'\n');
         }
         if next.is_none() {
-            let mut end = json!({ "end": true, "index": from.index });
-            if self.was_partial || !self.app.may_read_all(&self.listing.0.range) {
-                end["partial"] = true.into();
-            }
-            text.extend(json::line(&end));
+            let partial = self.was_partial || !self.app.may_read_all(&self.listing.0.range);
+            text.extend(json::line(&ListEnd { end: true, index: from.index, partial }));
         }
         Part { text, next: next.map(|key| (Some(key), from.index)) }
     }

@@ -1,9 +1,9 @@
 //! A request body with a time limit, within the memory budget.
 
-use crate::config::TooSlow;
-use crate::listener::watch::Watched;
 use crate::middleware::visit::Visitor;
 use bytes::Bytes;
+use copycat_listener::config::TooSlow;
+use copycat_listener::watch::Watched;
 use copycat_protocol::limits::Limit;
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;

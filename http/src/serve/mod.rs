@@ -10,33 +10,39 @@ mod unread;
 pub use replay::Incident;
 
 use crate::app::App;
-use crate::backend::Backend;
-use crate::config::HttpConfig;
-use crate::listener::{self, Accepted};
+use crate::machine::Machine;
 use crate::middleware::Api;
 use crate::openapi;
-use async_channel::Receiver;
 use async_std::net::TcpListener;
+use copycat_listener::HttpConfig;
+use copycat_listener::{self as listener, Accepted};
 use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
+use copycat_server::Node;
 use std::io;
 use std::sync::Arc;
 
-/// Serves until `stop` receives a message or is closed. The server then accepts no more
-/// connections, closes idle ones, gives running requests up to [`HttpConfig::drain`] to finish, and
-/// cuts off the rest.
-///
-/// # Errors
-/// Returns an error if the listener cannot be used.
-pub async fn serve(
+/// Serves the HTTP API of a node in a task. When the node stops, that accepts no more connections,
+/// closes idle ones, gives running requests up to [`HttpConfig::drain`] to finish, and cuts off the
+/// rest.
+pub fn start(
     listener: TcpListener,
-    backend: Arc<dyn Backend>,
+    node: Arc<Node>,
+    machine: Machine,
     config: HttpConfig,
-    stop: Receiver<()>,
-) -> io::Result<()> {
-    let local = listener.local_addr()?;
+) -> runtime::JoinHandle<()> {
+    node.give_reports();
+    let app = Arc::new(App::new(node, machine, config, openapi::text));
+    runtime::spawn(async move {
+        if let Err(e) = serve(listener, app).await {
+            tracing::error!("the HTTP server ended: {e}");
+        }
+    })
+}
+
+pub(crate) async fn serve(listener: TcpListener, app: Arc<App>) -> io::Result<()> {
+    let (local, stop) = (listener.local_addr()?, app.node.stopping());
     let listener = runtime::Listener::new(listener)?;
-    let app = Arc::new(App::new(backend, config, openapi::text));
     let api = Arc::new(Api::new(app.clone(), local));
     let recording = runtime::spawn(app.recorder().run());
     let serve = |stream, accepted: Accepted| match accepted.refusal() {

@@ -1,13 +1,13 @@
 //! Refusals of connections over the limits, a few at a time.
 
 use super::connection;
-use crate::listener::Accepted;
-use crate::listener::socket::Duplex;
-use crate::listener::socket::{say, speaks_tls};
 use crate::middleware::Api;
 use crate::middleware::crowding::renewed_session;
 use crate::problem::Problem;
 use crate::routes::sse;
+use copycat_listener::Accepted;
+use copycat_listener::socket::Duplex;
+use copycat_listener::socket::{say, speaks_tls};
 use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use futures_lite::{AsyncReadExt, AsyncWriteExt};

@@ -1,8 +1,6 @@
 //! The dashboard without a cluster, for an incident that another dashboard has saved.
 
-use crate::config::HttpConfig;
 use crate::json;
-use crate::listener::Guard;
 use crate::problem::Problem;
 use crate::routes::page;
 use async_std::net::TcpListener;
@@ -12,6 +10,8 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::middleware::map_request_with_state;
 use axum::routing::get;
 use bytes::Bytes;
+use copycat_listener::Guard;
+use copycat_listener::HttpConfig;
 use flate2::read::GzDecoder;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -83,6 +83,6 @@ impl Incident {
 
 /// Lets only reads from the dashboard's own site pass.
 async fn check(State(guard): State<Arc<Guard>>, request: Request) -> Result<Request, Problem> {
-    guard.check(request.method(), request.uri(), request.version(), request.headers(), Vec::new)?;
+    guard.verdict(&request, Vec::new)?;
     if request.method().is_safe() { Ok(request) } else { Err(Problem::method_not_allowed()) }
 }

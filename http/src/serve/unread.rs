@@ -4,11 +4,11 @@
 //! hyper offers no hook, so its reply is replaced on the way to the socket. Bytes that are written
 //! while no handler's reply is outstanding can only be hyper's own.
 
-use crate::listener::watch::Watched;
 use crate::problem::Problem;
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
+use copycat_listener::watch::Watched;
 use copycat_protocol::Code;
 use http_body::{Body as _, Frame, SizeHint};
 use std::pin::Pin;

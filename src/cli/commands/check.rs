@@ -3,9 +3,9 @@
 use crate::cli::output::out;
 use crate::cli::{Failure, Format};
 use clap::Args;
+use copycat_backup::has_state;
 use copycat_engine::machine::unreadable;
 use copycat_engine::{Configuration, Index, decode};
-use copycat_server::backup::has_state;
 use copycat_storage::{DirectoryError, FileDisk, Report, each_entry};
 use copycat_store::Store;
 use serde_json::{Value, json};

@@ -7,11 +7,13 @@ use crate::cli::http::client::{Call, Client, Query, number, segment};
 use crate::cli::http::listing::{self, Wanted};
 use crate::cli::http::moment::At;
 use crate::cli::http::range::PATH;
+use crate::cli::http::received::Received;
 use crate::cli::http::{lease, range};
 use crate::cli::output::items::{line, name};
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target, duration, input};
 use clap::{ArgGroup, Args, ValueEnum};
+use copycat_api::keys::{Deleted, DeletedMany, Key, Written};
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -221,18 +223,23 @@ pub(in crate::cli) fn key(key: OsString) -> (&'static str, Vec<u8>) {
 
 /// Prints a text, the bytes of an item's value and a line end. Nothing may follow, since the value
 /// can have line ends of its own.
-fn print_exactly(text: &str, item: &Value) -> Result<(), Failure> {
+fn print_exactly(text: &str, item: &Key<'_>) -> Result<(), Failure> {
     out::of_change(out::raw(&[text.as_bytes(), &listing::value(item), b"\n"].concat()))
 }
 
 /// Prints what was done to a key, and its previous value if that was asked for.
-fn print_change(target: &Target, answer: &Value, done: &str) -> Result<(), Failure> {
-    match answer.get("previous").filter(|_| target.output == Format::Text) {
+fn print_change(
+    target: &Target,
+    answer: &Value,
+    done: &str,
+    previous: Option<&Option<Key<'_>>>,
+) -> Result<(), Failure> {
+    match previous.filter(|_| target.output == Format::Text) {
         None => target.print_done(answer, |_| done.into()),
-        Some(item) if item["value"].is_string() => {
-            print_exactly(&format!("{done}\nbefore: "), item)
+        Some(Some(item)) => print_exactly(&format!("{done}\nbefore: "), item),
+        Some(None) => {
+            target.print_done(answer, |_| format!("{done}\nthere was no such key before"))
         }
-        Some(_) => target.print_done(answer, |_| format!("{done}\nthere was no such key before")),
     }
 }
 
@@ -277,10 +284,11 @@ impl Put {
         query.extend(self.returns.then(|| flag("return")));
         let method = if creates { "POST" } else { "PUT" };
         let call = Call { query, headers, body: Some(body), ..Call::new(method, PATH) };
-        let answer = self.target.client().call(&call)?.expect(&[200, 201])?.json()?;
+        let answer =
+            self.target.client().call(&call)?.expect(&[200, 201])?.received::<Written<'_>>()?;
         let done =
-            if creates { self::name(&answer) } else { format!("version {}", answer["version"]) };
-        print_change(&self.target, &answer, &done)
+            if creates { self::name(&answer.typed) } else { format!("version {}", answer.version) };
+        print_change(&self.target, &answer.json, &done, answer.previous.as_ref())
     }
 }
 
@@ -292,9 +300,9 @@ impl Delete {
         query.push(key(name));
         query.extend(self.returns.then(|| ("return", b"true".to_vec())));
         let call = Call { query, headers, ..Call::new("DELETE", PATH) };
-        let answer = self.target.client().call(&call)?.expect(&[200])?.json()?;
-        match answer["deleted"] == true {
-            true => print_change(&self.target, &answer, "deleted"),
+        let answer = self.target.client().call(&call)?.expect(&[200])?.received::<Deleted<'_>>()?;
+        match answer.deleted {
+            true => print_change(&self.target, &answer.json, "deleted", answer.previous.as_ref()),
             false => self.target.print_done(&answer, |_| "there was no such key".into()),
         }
     }
@@ -343,12 +351,12 @@ impl Delete {
         let step = |left: u64| {
             let mut query = query.clone();
             query.extend(takes_steps.then(|| number("limit", left.min(STEP))));
-            client.call(&Call { query, ..Call::new("DELETE", PATH) })?.expect(&[200])?.json()
+            client.call(&Call { query, ..Call::new("DELETE", PATH) })?.expect(&[200])?.received()
         };
         let (mut deleted, mut items) = (0, Vec::new());
         let most = self.limit.unwrap_or(u64::MAX);
         let (mut answer, ended) = loop {
-            let answer: Value = match step(most - deleted) {
+            let mut answer: Received<DeletedMany<'_>> = match step(most - deleted) {
                 Ok(answer) => answer,
                 Err(failure) if deleted == 0 => return Err(failure),
                 Err(Failure { text, code }) => {
@@ -359,12 +367,12 @@ impl Delete {
                     break (json!({ "more": true }), Err(failure));
                 }
             };
-            let step = answer["deleted"].as_u64().unwrap_or(0);
+            let step = answer.deleted;
             deleted += step;
-            deletion.steps.extend(answer["index"].as_u64().filter(|_| step > 0).zip(Some(step)));
-            items.extend(answer["items"].as_array().into_iter().flatten().cloned());
-            if answer["more"] != true || deleted >= most || step == 0 {
-                break (answer, Ok(()));
+            deletion.steps.extend((step > 0).then_some((answer.index, step)));
+            items.append(&mut answer.take_items());
+            if !answer.more || deleted >= most || step == 0 {
+                break (answer.json, Ok(()));
             }
         };
         answer["deleted"] = deleted.into();
@@ -378,13 +386,13 @@ impl Delete {
             return ended;
         }
         if let (Some(1), [item], Format::Text) = (self.limit, &items[..], self.target.output) {
-            return print_exactly(&format!("{}\t", name(item)), item);
+            return print_exactly(&format!("{}\t", name(&item.typed)), item);
         }
         // These are printed after a failure, too: there is no other copy.
-        answer["items"] = Value::Array(items);
-        let lines = |answer: &Value| -> Vec<String> {
-            answer["items"].as_array().into_iter().flatten().map(line).collect()
-        };
-        self.target.print_done(&answer, |answer| lines(answer).join("\n")).and(ended)
+        let Received { typed: items, json } = Received::from_iter(items);
+        answer["items"] = json;
+        self.target
+            .print_done(&answer, |_| Vec::from_iter(items.iter().map(line)).join("\n"))
+            .and(ended)
     }
 }

@@ -9,6 +9,7 @@ use crate::cli::output::items::line;
 use crate::cli::output::{ahead, out};
 use crate::cli::{Failure, Format, Target};
 use clap::Args;
+use copycat_api::keys::Count;
 use serde_json::Value;
 use std::ffi::OsString;
 
@@ -61,8 +62,8 @@ impl List {
             query.push(("count", b"true".to_vec()));
             query.extend(at.map(|at| number("at", at)));
             let call = Call { query, ..Call::new("GET", PATH) };
-            let answer = client.call(&call)?.expect_at(at)?.json()?;
-            return self.target.print(&answer, |answer| answer["count"].to_string());
+            let answer = client.call(&call)?.expect_at(at)?.received::<Count>()?;
+            return self.target.print(&answer, |answer| answer.count.to_string());
         }
         let is_json = self.target.output == Format::Json;
         let (values, descending, limit) = (self.values || is_json, self.desc, self.limit);
@@ -74,7 +75,7 @@ impl List {
 
 /// Returns all items of a list.
 pub(super) fn all(listing: &mut Listing<'_>) -> Result<Vec<Value>, Failure> {
-    std::iter::from_fn(|| listing.next().transpose()).collect()
+    std::iter::from_fn(|| listing.next_json().transpose()).collect()
 }
 
 /// Prints a line for each item of a list. Returns their number.
@@ -92,12 +93,18 @@ pub(super) fn print(mut listing: Listing<'_>) -> Result<u64, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use copycat_api::keys::Key;
+    use copycat_api::text::Encoding;
 
     #[test]
     fn a_tab_separates_key_and_value() {
-        assert_eq!(line(&json!({ "key": "a\tb" })), "a\\tb");
-        let item = json!({ "key": "a", "value": "/w==", "encoding": "base64" });
+        assert_eq!(line(&Key { key: "a\tb".into(), ..Key::default() }), "a\\tb");
+        let item = Key {
+            key: "a".into(),
+            value: Some("/w==".into()),
+            encoding: Some(Encoding::Base64),
+            ..Key::default()
+        };
         assert_eq!(line(&item), "a\tbase64:/w==");
     }
 }

@@ -1,13 +1,16 @@
 //! `copycat locks`
 
-use super::cluster::{cell, columns};
+use super::cluster::{cell, columns, optional_cell};
 use crate::cli::http::client::{Call, Client, number, segment};
+use crate::cli::http::encoded::HasName;
+use crate::cli::http::received::Received;
 use crate::cli::output::items;
 use crate::cli::{Failure, Target};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use copycat_api::fields::Name;
+use copycat_api::locks::{self, Lock, Mode};
+use copycat_api::sessions::Session;
+use serde::de::DeserializeOwned;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
@@ -60,45 +63,57 @@ struct Remove {
     target: Target,
 }
 
-fn get(client: &Client, path: &str) -> Result<Value, Failure> {
-    client.call(&Call::new("GET", path))?.expect(&[200])?.json()
-}
-
-fn list<'a>(of: &'a Value, field: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
-    of[field].as_array().into_iter().flatten()
+fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, Failure> {
+    client.call(&Call::new("GET", path))?.expect(&[200])?.parse()
 }
 
 fn path_of(name: &OsString) -> String {
     format!("/v1/locks/{}", segment(name.as_bytes()))
 }
 
-fn name_of(lock: &Value) -> String {
-    items::word(&json!({ "key": lock["lock"], "key_encoding": lock["lock_encoding"] }))
-}
-
-fn begins_with(lock: &Value, prefix: &[u8]) -> bool {
-    let name = lock["lock"].as_str().unwrap_or_default();
-    match lock["lock_encoding"] == "base64" {
-        true => STANDARD.decode(name).is_ok_and(|name| name.starts_with(prefix)),
-        false => name.as_bytes().starts_with(prefix),
-    }
-}
-
 /// Returns the lines of a lock's holders, delays and waiters.
-fn rows(lock: &Value) -> impl Iterator<Item = [String; 7]> {
-    let leads = |it: &Value| it["mode"] == "exclusive" && it["value"].is_string();
-    let holders =
-        list(lock, "holders").map(move |it| (if leads(it) { "leads" } else { "holds" }, it));
-    let delays = list(lock, "delays").map(|it| ("delay", it));
-    holders.chain(delays).chain(list(lock, "queue").map(|it| ("waits", it))).map(|(state, it)| {
-        let mode = match it["permits"].as_u64() {
-            Some(permits) => format!("{permits}/{}", lock["limit"]),
-            None => cell(&it["mode"]),
-        };
-        let [session, token, name] = ["session", "token", "name"].map(|field| cell(&it[field]));
-        let value = items::value(it).unwrap_or("-".into());
-        [name_of(lock), state.into(), session, mode, token, name, value]
-    })
+fn rows(lock: &Lock<'_>) -> Vec<[String; 7]> {
+    let mode = |mode: &Name<Mode>, permits: Option<u64>| match permits {
+        Some(permits) => format!("{permits}/{}", optional_cell(lock.limit)),
+        None => cell(mode),
+    };
+    let (name, none) = (|| items::word(lock), || cell(""));
+    let holders = lock.holders.iter().map(|it| {
+        let leads = it.mode == Mode::Exclusive && it.value.is_some();
+        [
+            name(),
+            cell(if leads { "leads" } else { "holds" }),
+            cell(it.session),
+            mode(&it.mode, it.permits),
+            cell(it.token),
+            optional_cell(it.name.as_ref()),
+            items::value(it).unwrap_or_else(none),
+        ]
+    });
+    let delays = lock.delays.iter().flatten().map(|it| {
+        [
+            name(),
+            cell("delay"),
+            cell(it.session),
+            mode(&it.mode, it.permits),
+            none(),
+            none(),
+            none(),
+        ]
+    });
+    let waiters = lock.queue.iter().map(|it| {
+        let mode = mode(&it.mode, it.permits);
+        [
+            name(),
+            cell("waits"),
+            cell(it.session),
+            mode,
+            none(),
+            optional_cell(it.name.as_ref()),
+            none(),
+        ]
+    });
+    holders.chain(delays).chain(waiters).collect()
 }
 
 impl Locks {
@@ -108,12 +123,15 @@ impl Locks {
             Some(Command::Remove(remove)) => return remove.run(),
             None => {}
         }
-        let (all, prefix) =
-            (get(&self.target.client(), "/v1/locks")?, self.prefix.unwrap_or_default());
-        let wanted = list(&all, "locks").filter(|it| begins_with(it, prefix.as_bytes()));
-        self.target.print(&wanted.cloned().collect(), |locks| {
+        let mut all: Received<locks::Locks<'_>> = get(&self.target.client(), "/v1/locks")?;
+        let prefix = self.prefix.unwrap_or_default();
+        let wanted = all
+            .take_items()
+            .into_iter()
+            .filter(|it| it.name().bytes().starts_with(prefix.as_bytes()));
+        self.target.print(&Received::from_iter(wanted), |locks| {
             let head = ["LOCK", "STATE", "SESSION", "MODE", "TOKEN", "NAME", "VALUE"];
-            let rows = locks.as_array().into_iter().flatten().flat_map(rows);
+            let rows = locks.iter().flat_map(rows);
             let table = columns(&Vec::from_iter([head.map(String::from)].into_iter().chain(rows)));
             Vec::from_iter(table.lines().map(str::trim_start)).join("\n")
         })
@@ -121,12 +139,15 @@ impl Locks {
 }
 
 impl Revoke {
-    /// Returns the holder or the delay that is meant.
-    fn place<'a>(&self, lock: &'a Value) -> Result<&'a Value, Failure> {
-        let all = Vec::from_iter(list(lock, "holders").chain(list(lock, "delays")));
-        let is_meant = |it: &&Value| self.session.is_none_or(|session| it["session"] == session);
-        let sessions = Vec::from_iter(all.iter().map(|it| cell(&it["session"]))).join(", ");
-        let held = format!("the lock {} is held by the sessions {sessions}", name_of(lock));
+    /// Returns the session that is meant, with its token unless it only has a delay.
+    fn place(&self, lock: &Lock<'_>) -> Result<(u64, Option<u64>), Failure> {
+        let holders = lock.holders.iter().map(|it| (it.session, Some(it.token)));
+        let all = Vec::from_iter(
+            holders.chain(lock.delays.iter().flatten().map(|it| (it.session, None))),
+        );
+        let is_meant = |&(session, _): &(u64, _)| self.session.is_none_or(|meant| session == meant);
+        let sessions = Vec::from_iter(all.iter().map(|(session, _)| cell(session))).join(", ");
+        let held = format!("the lock {} is held by the sessions {sessions}", items::word(lock));
         match Vec::from_iter(all.into_iter().filter(is_meant))[..] {
             [place] => Ok(place),
             [] => Err(Failure::with_code(format!("{held}, and not by this one"), 3)),
@@ -136,11 +157,12 @@ impl Revoke {
 
     fn run(self) -> Result<(), Failure> {
         let (client, path) = (self.target.client(), path_of(&self.name));
-        let lock = get(&client, &path)?;
-        let (place, name) = (self.place(&lock)?, name_of(&lock));
-        let (session, token) = (&place["session"], place["token"].as_u64());
+        let lock: Lock<'_> = get(&client, &path)?;
+        let (session, token) = self.place(&lock)?;
+        let name = items::word(&lock);
         // It cannot be read afterwards. Without the right to read it, the summary is shorter.
-        let before = get(&client, &format!("/v1/sessions/{session}")).unwrap_or_default();
+        let before: Session<'_> =
+            get(&client, &format!("/v1/sessions/{session}")).unwrap_or_default();
         // The session may release the lock and take it again meanwhile.
         let query = Vec::from_iter(token.map(|token| number("token", token)));
         let path = format!("{path}/holders/{session}");
@@ -149,14 +171,14 @@ impl Revoke {
         self.target.print_done(&answer, |_| {
             let Some(token) = token else { return format!("ended the lock delay of {name}") };
             let done = format!("revoked {name} from session {session}, token {token}");
-            if name_of(&before["ends_with"]) != name {
+            if before.ends_with.as_ref().is_none_or(|lock| items::word(lock) != name) {
                 return done;
             }
-            let locks = list(&before, "locks").map(name_of).filter(|it| *it != name);
-            let keys = list(&before, "ephemeral_keys").map(items::word);
+            let locks = before.locks.iter().flatten().map(items::word).filter(|it| *it != name);
+            let keys = before.ephemeral_keys.iter().flatten().map(items::word);
             let lost = locks.map(|it| format!("\nreleased {it}"));
             let lost = String::from_iter(lost.chain(keys.map(|it| format!("\ndeleted {it}"))));
-            let more = if before["more"] == true { "\nand more" } else { "" };
+            let more = if before.more == Some(true) { "\nand more" } else { "" };
             format!("{done}; the session has ended{lost}{more}")
         })
     }

@@ -3,6 +3,7 @@
 use crate::cli::http::client::Call;
 use crate::cli::{Failure, Target};
 use clap::{Args, Subcommand, ValueEnum};
+use copycat_api::snapshots::Compaction;
 
 #[derive(Args)]
 #[command(after_help = "Example:\n  copycat log compact")]
@@ -53,11 +54,11 @@ impl Compact {
             body: Some(serde_json::json!({ "kind": kind }).to_string().into_bytes()),
             ..Call::new("POST", "/v1/log/compactions")
         };
-        let done = self.target.client().maintain(&call)?.expect(&[200])?.json()?;
+        let done =
+            self.target.client().maintain(&call)?.expect(&[200])?.received::<Compaction>()?;
         self.target.print_done(&done, |done| {
-            let (before, after, files) =
-                (&done["bytes_before"], &done["bytes_after"], &done["segments"]);
-            if done["compacted"] == true {
+            let (before, after, files) = (done.bytes_before, done.bytes_after, done.segments);
+            if done.compacted {
                 format!("{kind}: from {before} to {after} bytes, in {files} files")
             } else {
                 format!("{kind}: nothing to compact below the latest snapshot")

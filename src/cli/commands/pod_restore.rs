@@ -6,8 +6,8 @@ use super::from_etcd::{self, Room};
 use crate::cli::Failure;
 use crate::cli::age::Identities;
 use crate::cli::http::moment::Moment;
-use copycat_server::backup::archive::{Location, Name};
-use copycat_server::backup::{BackupError, Reader, Restore};
+use copycat_backup::archive::{Location, Name};
+use copycat_backup::{BackupError, Reader, Restore};
 use std::io::{self, Cursor, Read};
 use std::path::{Path, PathBuf};
 

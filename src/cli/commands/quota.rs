@@ -2,10 +2,12 @@
 
 use super::cluster::usage::{self, PATH};
 use crate::cli::http::client::{Call, Client};
+use crate::cli::http::received::Received;
 use crate::cli::{Failure, Format, Target, size};
-use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::{ArgGroup, Args, Subcommand};
-use serde_json::{Value, json};
+use copycat_api::quotas::{PrefixQuota, QuotaChanged, Quotas};
+use serde::de::DeserializeOwned;
+use serde_json::json;
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 
@@ -101,8 +103,8 @@ struct Remove {
     common: Common,
 }
 
-fn send(client: &Client, call: &Call<'_>) -> Result<Value, Failure> {
-    client.call(call)?.expect(&[200])?.json()
+fn send<T: DeserializeOwned>(client: &Client, call: &Call<'_>) -> Result<Received<T>, Failure> {
+    client.call(call)?.expect(&[200])?.received()
 }
 
 impl Quota {
@@ -127,24 +129,22 @@ impl Set {
             new["token"] = name.into();
         }
         if let Some(prefix) = self.prefix {
-            if let Some(text) = prefix.to_str() {
-                new["prefix"] = text.into();
-            } else {
-                new["prefix"] = BASE64_STANDARD.encode(prefix.as_bytes()).into();
-                new["prefix_encoding"] = "base64".into();
+            let (prefix, encoding) = copycat_api::text::owned(prefix.as_bytes());
+            new["prefix"] = json!(prefix);
+            if let Some(encoding) = encoding {
+                new["prefix_encoding"] = json!(encoding);
             }
-            let quotas = send(&client, &Call::new("GET", PATH))?;
-            let is_same = |old: &&Value| {
-                old["prefix"] == new["prefix"] && old["prefix_encoding"] == new["prefix_encoding"]
-            };
-            if let Some(old) = quotas["prefixes"].as_array().into_iter().flatten().find(is_same) {
-                new["bytes"] = self.bytes.or(old["bytes"]["limit"].as_u64()).into();
-                new["keys"] = self.keys.or(old["keys"]["limit"].as_u64()).into();
+            let quotas = send::<Quotas>(&client, &Call::new("GET", PATH))?;
+            let is_same =
+                |old: &&PrefixQuota| old.prefix == prefix && old.prefix_encoding == encoding;
+            if let Some(old) = quotas.prefixes.iter().find(is_same) {
+                new["bytes"] = self.bytes.or(old.bytes.limit).into();
+                new["keys"] = self.keys.or(old.keys.limit).into();
             }
         }
         let body = Some(new.to_string().into_bytes());
-        let done = send(&client, &Call { body, ..Call::new("PUT", PATH) })?;
-        target.print_done(&done, |done| format!("quota set at index {}", done["index"]))
+        let done = send::<QuotaChanged>(&client, &Call { body, ..Call::new("PUT", PATH) })?;
+        target.print_done(&done, |done| format!("quota set at index {}", done.index))
     }
 }
 
@@ -156,7 +156,8 @@ impl Remove {
             _ => (if self.bytes { "bytes" } else { "sessions" }, b"true".to_vec()),
         };
         let (target, query) = (self.common.target(), vec![named]);
-        let done = send(&target.client(), &Call { query, ..Call::new("DELETE", PATH) })?;
-        target.print_done(&done, |done| format!("quota removed at index {}", done["index"]))
+        let done =
+            send::<QuotaChanged>(&target.client(), &Call { query, ..Call::new("DELETE", PATH) })?;
+        target.print_done(&done, |done| format!("quota removed at index {}", done.index))
     }
 }

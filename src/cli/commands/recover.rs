@@ -5,7 +5,7 @@ use crate::cli::http::listing;
 use crate::cli::output::{items::shown, out};
 use crate::cli::{Failure, Format};
 use clap::Args;
-use copycat_server::backup::{Losses, Recovered, Remains, Restore, Restored, Survivor};
+use copycat_backup::{Losses, Recovered, Remains, Restore, Restored, Survivor};
 use serde_json::{Value, json};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -96,9 +96,8 @@ fn losses(losses: &Losses, found: &mut Value) -> String {
     };
     found["dropped"] = keys.iter().map(named).collect();
     found["hidden"] = json!(hidden);
-    let keys = keys
-        .iter()
-        .map(|key| format!("dropped: {}\n", shown(&String::from_utf8_lossy(key).into())));
+    let keys =
+        keys.iter().map(|key| format!("dropped: {}\n", shown(&String::from_utf8_lossy(key))));
     let unknown = hidden.iter().map(|it| format!("unknown which keys are affected: {it}\n"));
     let rest = match (losses.keys.len(), hidden.is_empty()) {
         (0, true) => "Damage has cost no key.".to_owned(),
@@ -181,7 +180,7 @@ fn start(made: &[(u64, PathBuf, Restored)], Members(list): &Members) -> String {
 fn survey(directories: Vec<PathBuf>) -> Result<(Remains, Vec<Useless>), Failure> {
     let (mut survivors, mut useless) = (Vec::new(), Vec::new());
     for path in directories {
-        match Survivor::read(&path) {
+        match Survivor::read(&path, copycat_server::is_unflushed) {
             Ok(one) => survivors.push(one),
             Err(why) => useless.push((path, why.to_string())),
         }

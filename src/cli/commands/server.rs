@@ -13,10 +13,11 @@ use crate::cli::output::out;
 use crate::cli::reload::Reload;
 use crate::cli::{Failure, allocator, duration, service, signals, size_in};
 use clap::{Args, ValueEnum};
+use copycat::Builder;
 use copycat::Tls;
 use copycat_engine::{MEMBERS, MemberType, NamedSettings, Setting, Settings};
-use copycat_http::{HttpConfig, PublicUrl};
-use copycat_server::{Builder, Durability, Storage};
+use copycat_listener::{HttpConfig, PublicUrl};
+use copycat_server::{Durability, Storage};
 use copycat_store::Store;
 use std::io::{IsTerminal, stdout};
 use std::path::PathBuf;
@@ -311,7 +312,7 @@ impl Tuning {
         if let Some(bytes) = self.changes {
             server = server.changes(bytes);
         }
-        let memory = self.available_memory.or_else(copycat_server::process_memory);
+        let memory = self.available_memory.or_else(copycat_runtime::memory::process_memory);
         let buffer = limits::buffer(memory.map(|bytes| bytes / count));
         let allow_hosts = self.allow_host.clone();
         let mut limits =
@@ -457,7 +458,7 @@ impl Server {
         let id = self.id()?;
         // Made first, so that signals are handled as soon as a server runs.
         let reload = Reload::new(tls.clone());
-        let server = copycat_server::Server::<Store>::builder(id)
+        let server = copycat::Server::<Store>::builder(id)
             .storage(Storage::Mapped(self.data.clone()))
             .http_address(&self.http)
             .keys_and_locks()

@@ -1,15 +1,19 @@
 //! `copycat session`
 
-use super::cluster::cell;
+use super::cluster::optional_cell;
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client};
 use crate::cli::http::lease;
 use crate::cli::http::listing::Wanted;
+use crate::cli::http::received::Received;
 use crate::cli::output::items::{shown, word};
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target};
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use copycat_api::locks::Locks;
+use copycat_api::sessions::{self, Alive, Begun, KeyOf, LockName, Sessions};
+use serde::de::DeserializeOwned;
+use serde_json::json;
 use std::fmt::Write;
 use std::time::{Duration, Instant};
 
@@ -71,12 +75,16 @@ struct Create {
 
 const PATH: &str = "/v1/sessions";
 
-fn get(path: &str, query: Vec<(&'static str, Vec<u8>)>, client: &Client) -> Result<Value, Failure> {
-    client.call(&Call { query, ..Call::new("GET", path) })?.expect(&[200])?.json()
+fn get<T: DeserializeOwned>(
+    path: &str,
+    query: Vec<(&'static str, Vec<u8>)>,
+    client: &Client,
+) -> Result<T, Failure> {
+    client.call(&Call { query, ..Call::new("GET", path) })?.expect(&[200])?.parse()
 }
 
-fn seconds(milliseconds: &Value) -> String {
-    milliseconds.as_f64().map_or("-".into(), |ms| format!("{:.1}s", ms / 1000.0))
+fn seconds(ms: u64) -> String {
+    format!("{:.1}s", Duration::from_millis(ms).as_secs_f64())
 }
 
 impl Session {
@@ -94,19 +102,19 @@ impl Session {
 impl List {
     fn run(self) -> Result<(), Failure> {
         let client = self.target.client();
-        let (mut all, mut cursor): (Vec<Value>, Option<String>) = (Vec::new(), None);
+        let (mut all, mut cursor): (Vec<_>, Option<String>) = (Vec::new(), None);
         loop {
             let mut query = vec![("limit", b"1000".to_vec())];
             query.extend(cursor.take().map(|cursor| ("cursor", cursor.into_bytes())));
-            let page = get(PATH, query, &client)?;
-            all.extend(page["sessions"].as_array().cloned().unwrap_or_default());
-            cursor = page["next"].as_str().map(str::to_string);
+            let mut page: Received<Sessions<'_>> = get(PATH, query, &client)?;
+            all.append(&mut page.take_items());
+            cursor = page.typed.next;
             if cursor.is_none() {
                 break;
             }
         }
         if self.target.output == Format::Json {
-            return out::line(Value::Array(all));
+            return out::line(Received::from_iter(all).json);
         }
         let (session, timeout, seen) = ("SESSION", "TIMEOUT", "SEEN");
         let mut text =
@@ -115,12 +123,12 @@ impl List {
             let _ = write!(
                 text,
                 "\n{:>10} {:>8} {:>8} {:>8} {:>8}  {}",
-                cell(&s["session"]),
-                seconds(&s["timeout_ms"]),
-                seconds(&s["keep_alive_age_ms"]),
-                cell(&s["sequence"]),
-                cell(&s["queue_depth"]),
-                shown(&s["name"])
+                s.session,
+                seconds(s.timeout_ms),
+                seconds(s.keep_alive_age_ms),
+                s.sequence,
+                s.queue_depth,
+                shown(&s.name)
             );
         }
         out::line(text)
@@ -133,54 +141,55 @@ impl One {
     }
 
     /// Replaces the first locks and keys of a session, which its view has, by all of them.
-    fn complete(&self, client: &Client, view: &mut Value) -> Result<(), Failure> {
-        let is_own = |it: &Value| it["session"] == self.id;
-        let name = |item: &Value, field: &str| {
-            let fields = item.as_object().into_iter().flatten();
-            let own = fields.filter(|(name, _)| name.trim_end_matches("_encoding") == field);
-            Value::from_iter(own.map(|(name, value)| (name, value.clone())))
-        };
+    fn complete(
+        &self,
+        client: &Client,
+        view: &mut Received<sessions::Session<'static>>,
+    ) -> Result<(), Failure> {
         let (mut listing, mut keys) = (Wanted::default().open(client)?, Vec::new());
         while let Some(item) = listing.next()? {
-            keys.extend(is_own(&item).then(|| name(&item, "key")));
+            if item.session == Some(self.id) {
+                keys.push(KeyOf { key: item.key, key_encoding: item.key_encoding });
+            }
         }
-        let locks = get("/v1/locks", Vec::new(), client)?;
-        let holds =
-            |it: &&Value| it["holders"].as_array().is_some_and(|all| all.iter().any(is_own));
-        let held = locks["locks"].as_array().into_iter().flatten().filter(holds);
-        view["locks"] = held.map(|lock| name(lock, "lock")).collect();
-        (view["ephemeral_keys"], view["more"]) = (keys.into(), false.into());
+        let Locks { mut locks, .. } = get("/v1/locks", Vec::new(), client)?;
+        locks.retain(|lock| lock.holders.iter().any(|holder| holder.session == self.id));
+        let locks = Vec::from_iter(
+            locks.into_iter().map(|it| LockName { lock: it.lock, lock_encoding: it.lock_encoding }),
+        );
+        view.json["locks"] = json!(locks);
+        view.json["ephemeral_keys"] = json!(keys);
+        view.json["more"] = false.into();
+        view.typed.locks = Some(locks);
+        view.typed.ephemeral_keys = Some(keys);
         Ok(())
     }
 
     fn show(self) -> Result<(), Failure> {
         let client = self.target.client();
-        let mut view = get(&self.path(""), Vec::new(), &client)?;
-        if view["more"] == true {
+        let mut view: Received<sessions::Session<'_>> = get(&self.path(""), Vec::new(), &client)?;
+        if view.more == Some(true) {
             self.complete(&client, &mut view)?;
         }
-        let names = |list: &str, format: fn(&Value) -> String| {
-            let names = view[list].as_array().into_iter().flatten().map(format);
-            let names: Vec<String> = names.collect();
-            if names.is_empty() { "-".into() } else { names.join(" ") }
-        };
+        let names =
+            |names: Vec<String>| if names.is_empty() { "-".into() } else { names.join(" ") };
         self.target.print(&view, |view| {
             let rows = [
-                ("session", cell(&view["session"])),
-                ("name", shown(&view["name"])),
-                ("timeout", seconds(&view["timeout_ms"])),
-                ("kept alive", format!("{} ago", seconds(&view["keep_alive_age_ms"]))),
-                ("at server", cell(&view["server"])),
+                ("session", view.session.to_string()),
+                ("name", shown(&view.name)),
+                ("timeout", seconds(view.timeout_ms)),
+                ("kept alive", format!("{} ago", seconds(view.keep_alive_age_ms))),
+                ("at server", optional_cell(view.server)),
                 (
                     "sequence",
-                    format!("{}, acknowledged {}", view["sequence"], view["acknowledged_sequence"]),
+                    format!("{}, acknowledged {}", view.sequence, view.acknowledged_sequence),
                 ),
                 (
                     "events",
-                    format!("{}, acknowledged {}", view["event_index"], view["acknowledged_index"]),
+                    format!("{}, acknowledged {}", view.event_index, view.acknowledged_index),
                 ),
-                ("locks", names("locks", |it| shown(&it["lock"]))),
-                ("keys", names("ephemeral_keys", word)),
+                ("locks", names(view.locks.iter().flatten().map(|it| shown(&it.lock)).collect())),
+                ("keys", names(view.ephemeral_keys.iter().flatten().map(word).collect())),
             ];
             rows.map(|(name, value)| format!("{name:<11} {value}").trim_end().to_string())
                 .join("\n")
@@ -198,8 +207,8 @@ impl One {
     }
 
     fn keep_alive(self) -> Result<(), Failure> {
-        let answer = self.insist("POST", "/keep-alive")?.expect(&[200])?.json()?;
-        self.target.print_done(&answer, |a| format!("alive for {}", seconds(&a["timeout_ms"])))
+        let answer = self.insist("POST", "/keep-alive")?.expect(&[200])?.received::<Alive>()?;
+        self.target.print_done(&answer, |a| format!("alive for {}", seconds(a.timeout_ms)))
     }
 
     fn close(self) -> Result<(), Failure> {
@@ -219,7 +228,7 @@ impl Create {
         let client = self.target.client();
         let call = lease::registration(&client, self.timeout, &self.name, self.lock_delay)?;
         let answer = client.insist(&call, lease::ATTEMPT, Instant::now() + lease::PATIENCE)?;
-        let answer = answer.expect(&[201])?.json()?;
-        self.target.print_done(&answer, |a| cell(&a["session"]))
+        let answer = answer.expect(&[201])?.received::<Begun>()?;
+        self.target.print_done(&answer, |a| a.session.to_string())
     }
 }

@@ -2,12 +2,15 @@
 
 use super::cluster::{cell, columns};
 use crate::cli::http::client::{Call, Client, number};
+use crate::cli::http::received::Received;
 use crate::cli::output::items::shown;
 use crate::cli::output::{out, progress};
 use crate::cli::{Failure, Format, Target};
 use bytesize::ByteSize;
 use clap::Args;
-use serde_json::Value;
+use copycat_api::text::Encoding;
+use copycat_api::top::{self as api, Busy, Large, TopSizes};
+use serde::de::DeserializeOwned;
 use std::time::Duration;
 
 const PAUSE: Duration = Duration::from_secs(2);
@@ -30,9 +33,9 @@ pub(in crate::cli) struct Top {
 }
 
 /// Formats a name. If it has more than `most` characters, its middle is left out.
-fn name(item: &Value, most: usize) -> String {
-    let base64 = if item["name_encoding"] == "base64" { "base64:" } else { "" };
-    let all = Vec::from_iter(base64.chars().chain(shown(&item["name"]).chars()));
+fn name(text: &str, encoding: Option<Encoding>, most: usize) -> String {
+    let base64 = if encoding == Some(Encoding::Base64) { "base64:" } else { "" };
+    let all = Vec::from_iter(base64.chars().chain(shown(text).chars()));
     match all.len() {
         0 => "(all keys)".into(),
         length if length <= most => all.into_iter().collect(),
@@ -40,68 +43,75 @@ fn name(item: &Value, most: usize) -> String {
     }
 }
 
-fn tables(top: &Value, most: usize) -> String {
-    let table = |list: &str, head: [&str; 3], cells: fn(&Value) -> [String; 2]| {
-        let rows = top[list].as_array().into_iter().flatten().map(|item| {
-            let [first, second] = cells(item);
-            let id = item["id"].as_u64().map(|id| format!(" ({id})")).unwrap_or_default();
-            [first, second, name(item, most) + &id]
-        });
-        let rows = Vec::from_iter([head.map(String::from)].into_iter().chain(rows));
-        let padded = rows.into_iter().map(|[a, b, c]| [format!("{a:>9}"), format!("{b:>9}"), c]);
-        columns(&Vec::from_iter(padded)) + "\n"
+fn table(head: [&str; 3], rows: impl Iterator<Item = [String; 3]>) -> String {
+    let rows = [head.map(String::from)].into_iter().chain(rows);
+    let padded = rows.map(|[a, b, c]| [format!("{a:>9}"), format!("{b:>9}"), c]);
+    columns(&Vec::from_iter(padded)) + "\n"
+}
+
+fn tables(top: &api::Top, largest: &[Large], most: usize) -> String {
+    let rates = |it: &Busy| {
+        let id = it.id.map(|id| format!(" ({id})")).unwrap_or_default();
+        [
+            format!("{:.1}", it.reads),
+            format!("{:.1}", it.writes),
+            name(&it.name, it.name_encoding, most) + &id,
+        ]
     };
-    let rates = |it: &Value| {
-        ["reads", "writes"].map(|rate| format!("{:.1}", it[rate].as_f64().unwrap_or(0.0)))
+    let sizes = |it: &Large| {
+        [ByteSize(it.bytes).to_string(), cell(it.keys), name(&it.name, it.name_encoding, most)]
     };
-    let sizes =
-        |it: &Value| [ByteSize(it["bytes"].as_u64().unwrap_or(0)).to_string(), cell(&it["keys"])];
     let lists = [
-        ("keys", "KEY"),
-        ("prefixes", "PREFIX"),
-        ("locks", "LOCK"),
-        ("tokens", "TOKEN"),
-        ("addresses", "ADDRESS"),
+        (&top.keys, "KEY"),
+        (&top.prefixes, "PREFIX"),
+        (&top.locks, "LOCK"),
+        (&top.tokens, "TOKEN"),
+        (&top.addresses, "ADDRESS"),
     ];
-    let is_rare = |list| matches!(list, "locks" | "tokens");
-    let lists = lists.into_iter().filter(|it| !is_rare(it.0) || !top[it.0][0].is_null());
+    let is_rare = |title| matches!(title, "LOCK" | "TOKEN");
+    let lists = lists.into_iter().filter(|&(list, title)| !is_rare(title) || !list.is_empty());
     let mut text = String::from_iter(
-        lists.map(|(list, title)| table(list, ["READS/S", "WRITES/S", title], rates)),
+        lists.map(|(list, title)| table(["READS/S", "WRITES/S", title], list.iter().map(rates))),
     );
-    text += &table("largest", ["SIZE", "KEYS", "LARGEST PREFIX"], sizes);
-    for member in top["missing"].as_array().into_iter().flatten() {
-        text += &format!("Server {} is not counted: {}\n", member["id"], cell(&member["error"]));
+    text += &table(["SIZE", "KEYS", "LARGEST PREFIX"], largest.iter().map(sizes));
+    for member in &top.missing {
+        text += &format!("Server {} is not counted: {}\n", member.id, cell(&member.error));
     }
     text.trim_end().into()
 }
 
-fn ask(client: &Client, path: &str, limit: u64) -> Result<Value, Failure> {
+fn ask<T: DeserializeOwned>(
+    client: &Client,
+    path: &str,
+    limit: u64,
+) -> Result<Received<T>, Failure> {
     let call = Call { query: vec![number("limit", limit)], ..Call::new("GET", path) };
-    let answer = client.call(&call)?.expect(&[200])?.json()?;
-    Some(answer).filter(Value::is_object).ok_or_else(|| Failure::new("the answer is no object"))
+    client.call(&call)?.expect(&[200])?.received()
 }
 
 impl Top {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
-        let (client, mut largest) = (self.target.client(), Value::Null);
+        let (client, mut largest) = (self.target.client(), Received::<TopSizes>::default());
         let height = out::terminal_rows().filter(|_| self.target.output == Format::Text);
         // Each of the six lists has a title and an empty line.
         let limit = self.limit.or(height.map(|rows| (rows / 6).saturating_sub(2).clamp(1, 100)));
         let limit = limit.unwrap_or(10);
         for round in 0.. {
-            let top = ask(&client, "/v1/top", limit).and_then(|mut top| {
+            let top = ask::<api::Top>(&client, "/v1/top", limit).and_then(|mut top| {
                 if round % SIZES == 0 {
-                    largest = ask(&client, "/v1/top/sizes", limit)?["prefixes"].take();
+                    largest = ask(&client, "/v1/top/sizes", limit)?;
                 }
-                top["largest"] = largest.clone();
+                top.json["largest"] = largest.json["prefixes"].clone();
                 Ok(top)
             });
             progress::end();
             match top {
                 top if height.is_none() => {
-                    return self.target.print(&top?, |it| tables(it, usize::MAX));
+                    return self
+                        .target
+                        .print(&top?, |it| tables(it, &largest.prefixes, usize::MAX));
                 }
-                Ok(top) => out::screen(tables(&top, NAME))?,
+                Ok(top) => out::screen(tables(&top, &largest.prefixes, NAME))?,
                 Err(failure) if round == 0 => return Err(failure),
                 Err(failure) => out::screen(failure.text)?,
             }

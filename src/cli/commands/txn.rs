@@ -2,10 +2,11 @@
 
 use super::keys::Writer;
 use crate::cli::http::client::Call;
-use crate::cli::output::items::{line as item_line, value, word};
+use crate::cli::output::items::{line as item_line, shown, value, word};
 use crate::cli::{Failure, Target, input};
 use clap::Args;
-use serde_json::Value;
+use copycat_api::commands::{DeleteOpDone, OpOutput, TransactionAnswer};
+use copycat_api::keys::ListItem;
 use std::path::PathBuf;
 
 #[derive(Args)]
@@ -31,46 +32,52 @@ impl Txn {
         let body = Some(input::read_text(&self.file, input::JSON_BYTES, "a transaction")?.into());
         let query = self.writer.parameters();
         let call = Call { query, body, ..Call::new("POST", "/v1/transactions") };
-        let answer = self.target.client().call(&call)?.expect(&[200])?.json()?;
+        let answer = self
+            .target
+            .client()
+            .call(&call)?
+            .expect(&[200])?
+            .received::<TransactionAnswer<'_>>()?;
         self.target.print_done(&answer, text)?;
         // The answer has said it: a second message would look like an error.
-        if answer["succeeded"] == true { Ok(()) } else { Err(Failure::with_code("", 4)) }
+        if answer.succeeded { Ok(()) } else { Err(Failure::with_code("", 4)) }
     }
 }
 
-fn text(answer: &Value) -> String {
-    let did = if answer["succeeded"] == true { "held" } else { "did not hold" };
-    let results = answer["results"].as_array().into_iter().flatten().map(line);
-    let first = format!("the condition {did} at index {}", answer["index"]);
+fn text(answer: &TransactionAnswer<'_>) -> String {
+    let did = if answer.succeeded { "held" } else { "did not hold" };
+    let results = answer.results.iter().map(line);
+    let first = format!("the condition {did} at index {}", answer.index);
     std::iter::once(first).chain(results).collect::<Vec<_>>().join("\n")
 }
 
 /// Formats the result of an operation: `put KEY VERSION`, `delete KEY [VERSION]`,
 /// `get KEY [VERSION VALUE]` or `add KEY VERSION VALUE`. A key that did not exist has no version.
 /// Results about many keys are `deleted keys: N`, and `list N` with a line for each item.
-fn line(result: &Value) -> String {
-    let Some((kind, done)) = result.as_object().and_then(|result| result.iter().next()) else {
-        return "?".into();
-    };
-    if done["deleted"].is_u64() {
-        return format!("deleted keys: {}", done["deleted"]);
+fn line(result: &OpOutput<'_>) -> String {
+    fn more(part: Option<impl std::fmt::Display>) -> String {
+        part.map(|part| format!(" {part}")).unwrap_or_default()
     }
-    if let Some(items) = done["items"].as_array() {
-        let lines = items.iter().map(|item| match item["prefix"].is_string() {
-            true => format!("\n  {}", crate::cli::output::items::shown(&item["prefix"])),
-            false => format!("\n  {}", item_line(item)),
-        });
-        return format!("list {}{}", items.len(), lines.collect::<String>());
+    match result {
+        OpOutput::Put(done) => format!("put {} {}", word(done), done.version),
+        OpOutput::Delete(DeleteOpDone::One(done)) => {
+            format!("delete {}{}", word(done), more(done.version))
+        }
+        OpOutput::Delete(DeleteOpDone::Several(done)) => format!("deleted keys: {}", done.deleted),
+        OpOutput::Get(got) => {
+            let found = got.item.as_ref().map(|it| format!("{}{}", it.version, more(value(it))));
+            format!("get {}{}", word(got), more(found))
+        }
+        OpOutput::Add(done) => format!("add {} {} {}", word(done), done.version, done.value),
+        OpOutput::List(list) => {
+            let lines = list.items.iter().map(|item| match item {
+                ListItem::Key(key) => format!("\n  {}", item_line(key)),
+                ListItem::Prefix(folded) => format!("\n  {}", shown(&folded.prefix)),
+            });
+            format!("list {}{}", list.items.len(), lines.collect::<String>())
+        }
+        OpOutput::Other(result) => result.keys().next().map_or("?".into(), |kind| shown(kind)),
     }
-    let item = if kind == "get" { &done["item"] } else { done };
-    let mut line = format!("{kind} {}", word(done));
-    if item["version"].is_u64() {
-        line.push_str(&format!(" {}", item["version"]));
-    }
-    if item["value"].is_i64() {
-        line.push_str(&format!(" {}", item["value"]));
-    }
-    line + &value(item).map(|value| format!(" {value}")).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -84,15 +91,16 @@ mod tests {
             { "put": { "key": "a b", "version": 9, "created": true } },
             { "delete": { "key": "none", "deleted": false, "version": null } },
             { "get": { "key": "c", "item": { "key": "c", "version": 7, "value": "x\ny",
-                "encoding": "utf-8" } } },
+                "encoding": "utf-8", "content_type": "text/plain", "created_index": 7 } } },
             { "get": { "key": "/w==", "key_encoding": "base64", "item": null } },
             { "add": { "key": "n", "value": -3, "version": 9 } },
             { "delete": { "deleted": 2, "more": false } },
-            { "list": { "items": [{ "key": "a", "value": "x" }, { "prefix": "b/" }],
+            { "list": { "items": [{ "key": "a", "value": "x", "content_type": "text/plain",
+                "version": 7, "created_index": 7 }, { "prefix": "b/" }],
                 "next": null } },
         ] });
         let lines = "the condition held at index 9\nput a\\u{20}b 9\ndelete none\nget c 7 x\\ny\n\
                      get base64:/w==\nadd n 9 -3\ndeleted keys: 2\nlist 2\n  a\tx\n  b/";
-        assert_eq!(text(&answer), lines);
+        assert_eq!(text(&serde_json::from_value(answer).expect("an answer")), lines);
     }
 }

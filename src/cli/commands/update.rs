@@ -6,6 +6,7 @@ use crate::cli::http::lease;
 use crate::cli::http::range::PATH;
 use crate::cli::{Failure, Target, duration};
 use clap::Args;
+use copycat_api::keys::{Added, Touched};
 use std::ffi::OsString;
 use std::time::Duration;
 
@@ -56,8 +57,8 @@ impl Add {
         query.extend([key(self.key), ("add", self.by.to_string().into_bytes())]);
         query.extend(self.ttl.map(|ttl| ("ttl", lease::text(ttl).into_bytes())));
         let call = Call { query, headers, ..Call::new("POST", PATH) };
-        let answer = self.target.client().call(&call)?.expect(&[200])?.json()?;
-        self.target.print_done(&answer, |answer| answer["value"].to_string())
+        let answer = self.target.client().call(&call)?.expect(&[200])?.received::<Added<'_>>()?;
+        self.target.print_done(&answer, |answer| answer.value.to_string())
     }
 }
 
@@ -68,7 +69,7 @@ impl Touch {
         let ttl = lease::text(self.ttl).into_bytes();
         query.extend([key(self.key), ("touch", b"true".to_vec()), ("ttl", ttl)]);
         let call = Call { query, headers, ..Call::new("POST", PATH) };
-        let answer = self.target.client().call(&call)?.expect(&[200])?.json()?;
-        self.target.print_done(&answer, |answer| format!("version {}", answer["version"]))
+        let answer = self.target.client().call(&call)?.expect(&[200])?.received::<Touched<'_>>()?;
+        self.target.print_done(&answer, |answer| format!("version {}", answer.version))
     }
 }

@@ -3,9 +3,9 @@
 
 use crate::cli::size_in;
 use clap::Args;
+use copycat::Builder;
 use copycat_engine::LARGEST_ENTRY;
-use copycat_http::HttpConfig;
-use copycat_server::Builder;
+use copycat_listener::HttpConfig;
 use copycat_store::Store;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::time::Duration;

@@ -3,9 +3,9 @@
 use crate::cli::Failure;
 use crate::cli::output::out;
 use clap::Args;
+use copycat::{Builder, Server};
 use copycat_protocol::access::{BEARER_BYTES, SECRET_DIGITS, SECRET_PREFIX, without_secrets};
 use copycat_runtime::block_on;
-use copycat_server::{Builder, Server};
 use copycat_store::Store;
 use std::collections::BTreeSet;
 use std::ffi::OsString;

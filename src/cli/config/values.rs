@@ -12,7 +12,7 @@ use std::time::Duration;
 /// Parses a duration as the HTTP API does.
 pub(in crate::cli) fn duration(text: &str) -> Result<Duration, String> {
     let text = text.trim();
-    copycat_http::parse_duration(text).ok_or_else(|| match text.parse::<u64>() {
+    copycat_api::duration::parse_duration(text).ok_or_else(|| match text.parse::<u64>() {
         Ok(_) => "a duration has a unit: add ms, s, m, h or d".into(),
         Err(_) => "it is not a duration of whole milliseconds: write 500ms, 1.5s or 1m30s".into(),
     })

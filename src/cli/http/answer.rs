@@ -1,7 +1,13 @@
 //! The answer to an HTTP call, and the failure that it means for a command.
 
+use super::received::Received;
 use crate::cli::Failure;
 use crate::cli::output::items::shown;
+use copycat_api::problem::Problem;
+use copycat_protocol::access::AccessError;
+use copycat_protocol::sessions::{EndReason, SessionError};
+use copycat_protocol::{Code, Refusal};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::time::{Duration, SystemTime};
 
@@ -14,6 +20,10 @@ pub(in crate::cli) const UNKNOWN: u8 = 5;
 /// The longest `Retry-After` that is taken literally.
 const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
 
+/// Marks the response to a request that had no token.
+#[derive(Clone)]
+pub(super) struct Anonymous;
+
 pub(in crate::cli) struct Answer {
     pub(in crate::cli) status: u16,
     pub(in crate::cli) headers: ureq::http::HeaderMap,
@@ -22,6 +32,10 @@ pub(in crate::cli) struct Answer {
     pub(super) stream: Option<ureq::Body>,
     /// True if an earlier attempt at the same call may have had an effect.
     pub(super) is_in_doubt: bool,
+    /// True if the call may change something.
+    pub(super) is_of_write: bool,
+    /// True if the request had no token.
+    pub(super) is_anonymous: bool,
 }
 
 impl Answer {
@@ -32,6 +46,8 @@ impl Answer {
             body,
             stream: None,
             is_in_doubt: false,
+            is_of_write: false,
+            is_anonymous: parts.extensions.get::<Anonymous>().is_some(),
         }
     }
 
@@ -40,9 +56,24 @@ impl Answer {
         if statuses.contains(&self.status) { Ok(self) } else { Err(self.failure()) }
     }
 
+    /// Reads the body as a response of this type.
+    pub(in crate::cli) fn parse<T: DeserializeOwned>(&self) -> Result<T, Failure> {
+        serde_json::from_slice(&self.body).map_err(|e| {
+            let fault = if e.is_data() { "has an unknown form" } else { "is not valid JSON" };
+            // The code 1 promises that nothing was done.
+            let code = if self.is_of_write { UNKNOWN } else { 1 };
+            Failure::with_code(format!("the server's answer {fault}: {e}"), code)
+        })
+    }
+
+    /// Works like [`parse`](Self::parse), for a response that may be printed as JSON.
+    pub(in crate::cli) fn received<T: DeserializeOwned>(&self) -> Result<Received<T>, Failure> {
+        self.parse()
+    }
+
+    /// Returns a response that is only printed.
     pub(in crate::cli) fn json(&self) -> Result<Value, Failure> {
-        serde_json::from_slice(&self.body)
-            .map_err(|e| Failure::new(format!("the server's answer is not valid JSON: {e}")))
+        self.parse()
     }
 
     /// Takes the unread body of a successful answer to a call with an `Accept` header.
@@ -68,24 +99,21 @@ impl Answer {
         Ok(answer)
     }
 
-    /// Returns the problem in this answer, or null if there is none or it is not JSON.
-    pub(in crate::cli) fn problem(&self) -> Value {
-        if self.status < 400 {
-            Value::Null
-        } else {
-            serde_json::from_slice(&self.body).unwrap_or_default()
-        }
+    /// Returns the problem in this answer, if there is one with a code.
+    pub(in crate::cli) fn problem(&self) -> Option<Problem> {
+        let problem: Problem = (self.status >= 400).then(|| self.parse().ok())??;
+        (!problem.code.is_empty()).then_some(problem)
     }
 
     /// Returns the problem's code, or an empty text if there is none.
     pub(in crate::cli) fn code(&self) -> String {
-        self.problem()["code"].as_str().unwrap_or_default().to_string()
+        self.problem().map(|problem| problem.code).unwrap_or_default()
     }
 
     /// Returns whether this says that the session was closed before.
     pub(in crate::cli) fn is_closed_session(&self) -> bool {
-        let problem = self.problem();
-        problem["code"] == "session_expired" && problem["reason"] == "closed"
+        self.problem().as_ref().and_then(session_error)
+            == Some(SessionError::Ended(EndReason::Closed))
     }
 
     /// Returns the pause that `Retry-After` asks for, in seconds or as a date.
@@ -100,7 +128,7 @@ impl Answer {
     /// Converts the problem in this answer into a failure, with the exit code that the help
     /// documents.
     pub(in crate::cli) fn failure(&self) -> Failure {
-        let is_unknown = self.problem()["outcome"] == "unknown";
+        let is_unknown = self.problem().is_some_and(|problem| problem.outcome == "unknown");
         match self.refusal() {
             Failure { text, code } if self.is_in_doubt && (code == 1 || is_unknown) => {
                 let doubt = "whether an earlier attempt was carried out is unknown";
@@ -112,12 +140,8 @@ impl Answer {
 
     /// Returns the failure of this attempt alone.
     fn refusal(&self) -> Failure {
-        let problem = self.problem();
-        if problem.get("code").is_none() {
-            return stranger(self.status);
-        }
-        let text = |field: &str| problem.get(field).and_then(Value::as_str).unwrap_or_default();
-        let code = match (text("code"), text("outcome")) {
+        let Some(problem) = self.problem() else { return stranger(self.status) };
+        let code = match (problem.code.as_str(), problem.outcome.as_str()) {
             (
                 "key_not_found" | "session_not_found" | "session_expired" | "member_not_found"
                 | "lock_not_found",
@@ -127,17 +151,34 @@ impl Answer {
             (_, "unknown") => UNKNOWN,
             _ => 1,
         };
-        let detail = if text("detail").is_empty() { text("title") } else { text("detail") };
-        let detail = match detail.split_once(": send the header") {
-            Some((why, _)) => &format!("{why}: set COPYCAT_TOKEN, or give --token"),
-            None => detail,
-        };
-        // Unlike the server, this client knows whether it has sent the request before.
-        let detail = detail.split("; if it was sent before").next().unwrap_or(detail);
         // It may name a key that another client has written.
-        let detail = shown(&detail.replace('\n', " ").into());
-        Failure::with_code(format!("{} {}: {detail}", self.status, text("code")), code)
+        let detail = shown(&self.detail(&problem).replace('\n', " "));
+        Failure::with_code(format!("{} {}: {detail}", self.status, problem.code), code)
     }
+
+    /// Describes a problem in the server's words, unless this client knows better.
+    fn detail(&self, problem: &Problem) -> String {
+        if self.is_anonymous && problem.code == Code::Unauthenticated.name() {
+            return format!("{}: set COPYCAT_TOKEN, or give --token", AccessError::NoToken);
+        }
+        match session_error(problem) {
+            // Unlike the server, this client knows whether it has sent the request before.
+            Some(error) if problem.outcome == "unknown" => Refusal::Session(error).to_string(),
+            _ if problem.detail.is_empty() => problem.title.clone(),
+            _ => problem.detail.clone(),
+        }
+    }
+}
+
+/// Returns the error of a session that has ended, or that no longer has the reply to a request.
+fn session_error(problem: &Problem) -> Option<SessionError> {
+    use EndReason::{Closed, Forgotten, QueueFull, Revoked, TimedOut};
+    if problem.code == Code::SequenceAcknowledged.name() {
+        return Some(SessionError::SequenceAcknowledged { acknowledged: problem.acknowledged? });
+    }
+    let name = problem.reason.as_deref().filter(|_| problem.code == Code::SessionExpired.name())?;
+    let reasons = [Closed, TimedOut, QueueFull, Forgotten, Revoked];
+    reasons.into_iter().find(|reason| reason.name() == name).map(SessionError::Ended)
 }
 
 /// Returns the failure for an answer that does not come from a Copycat server.
@@ -160,6 +201,22 @@ mod tests {
     use crate::cli::Endpoints;
     use crate::cli::http::client::{Call, Client, tests::serving};
     use std::time::{Duration, Instant};
+
+    #[test]
+    fn refusals_are_worded_from_their_codes() {
+        let text = |status, problem, token: Option<&str>| {
+            let endpoints = vec![serving(1, status, problem)];
+            let cluster =
+                Endpoints { endpoints, token: token.map(Into::into), ..Endpoints::default() };
+            let answer = Client::new(&cluster).call(&Call::new("GET", "/v1/kv"));
+            answer.expect("a refusal").failure().text
+        };
+        let denied = r#"{"code":"unauthenticated","detail":"no"}"#;
+        assert!(text("401 -", denied, None).ends_with("set COPYCAT_TOKEN, or give --token"));
+        assert_eq!(text("401 -", denied, Some("ct_a")), "401 unauthenticated: no");
+        let ended = r#"{"code":"session_expired","outcome":"unknown","reason":"timeout"}"#;
+        assert!(text("410 -", ended, None).ends_with("has ended: it was not kept alive"));
+    }
 
     #[test]
     fn refused_retry_keeps_the_doubt_about_an_earlier_attempt() {

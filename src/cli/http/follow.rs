@@ -3,8 +3,10 @@
 use super::answer::Answer;
 use super::client::{Call, Client, Query};
 use super::lease::{ATTEMPT, PATIENCE, text};
+use super::received::Received;
 use crate::cli::Failure;
-use serde_json::Value;
+use copycat_api::changes::{Change, ChangePage};
+use copycat_api::keys::{Key, ListItem, Page};
 use std::time::{Duration, Instant};
 
 /// The wait of one request. A server that is silent or cut off is left 2 s after it.
@@ -27,17 +29,9 @@ pub(in crate::cli) struct Follower {
 /// The next changes.
 pub(in crate::cli) enum Followed {
     /// Changes in order, perhaps none. With `more`, there may be others already.
-    Page { changes: Vec<Value>, more: bool },
+    Page { changes: Vec<Received<Change<'static>>>, more: bool },
     /// The changes after this index and up to the new position are lost.
     Gap(u64),
-}
-
-fn number(body: &Value, field: &str) -> Result<u64, Failure> {
-    body[field].as_u64().ok_or_else(|| Failure::new(format!("the server's answer has no {field}")))
-}
-
-fn items(body: &mut Value, field: &str) -> Vec<Value> {
-    body.get_mut(field).and_then(Value::as_array_mut).map(std::mem::take).unwrap_or_default()
 }
 
 impl Follower {
@@ -62,21 +56,22 @@ impl Follower {
         let mut query = vec![("wait", text(wait).into_bytes())];
         query.extend(self.after.map(|after| ("after", after.to_string().into_bytes())));
         let answer = self.get("/v1/changes", query, wait)?.expect(&[200, 410])?;
-        let mut body = answer.json()?;
+
         if answer.status == 410 {
             // Under load, the oldest change would be gone again before the next request.
             let since = self.after.take().unwrap_or(0);
             let now = self.get("/v1/changes", Vec::new(), Duration::ZERO)?.expect(&[200])?;
-            self.after = Some(number(&now.json()?, "index")?);
+            self.after = Some(now.parse::<ChangePage<'_>>()?.index);
             return Ok(Followed::Gap(since));
         }
-        self.after = Some(number(&body, "index")?);
-        Ok(Followed::Page { changes: items(&mut body, "changes"), more: body["more"] == true })
+        let mut page = answer.received::<ChangePage<'_>>()?;
+        self.after = Some(page.index);
+        Ok(Followed::Page { changes: page.take_items(), more: page.more })
     }
 
     /// Lists the keys, and moves to the index of the first page. Later pages may be newer, so the
     /// list is the state at one index only together with the changes that follow.
-    pub(in crate::cli) fn list(&mut self) -> Result<Vec<Value>, Failure> {
+    pub(in crate::cli) fn list(&mut self) -> Result<Vec<Key<'static>>, Failure> {
         let (mut all, mut cursor) = (Vec::new(), None);
         self.after = None;
         loop {
@@ -84,12 +79,16 @@ impl Follower {
                 cursor.into_iter().chain([("limit", b"1000".to_vec())]).collect();
             // A sequential read at another server must not be older than the first page.
             query.extend(self.after.map(|first| super::client::number("index", first)));
-            let mut page = self.get("/v1/kv", query, Duration::ZERO)?.expect(&[200])?.json()?;
+            let page: Page<'_> =
+                self.get("/v1/kv", query, Duration::ZERO)?.expect(&[200])?.parse()?;
             self.is_listed_whole = self.after.is_none();
-            self.after.get_or_insert(number(&page, "index")?);
-            all.extend(items(&mut page, "items"));
-            let Some(next) = page["next"].as_str() else { return Ok(all) };
-            cursor = Some(("cursor", next.as_bytes().to_vec()));
+            self.after.get_or_insert(page.index);
+            all.extend(page.items.into_iter().filter_map(|item| match item {
+                ListItem::Key(key) => Some(key),
+                ListItem::Prefix(_) => None,
+            }));
+            let Some(next) = page.next else { return Ok(all) };
+            cursor = Some(("cursor", next.into_bytes()));
         }
     }
 }

@@ -2,7 +2,9 @@
 
 use super::client::{Call, Client, Pauses};
 use crate::cli::Failure;
-use serde_json::{Value, json};
+use copycat_api::events::{Batch, Events};
+use copycat_api::sessions::Begun;
+use serde_json::json;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::RecvTimeoutError::{Disconnected, Timeout};
 use std::sync::mpsc::channel;
@@ -38,7 +40,7 @@ pub(in crate::cli) struct Lease {
 /// The result of a poll.
 pub(in crate::cli) enum Polled {
     /// Batches of events, possibly none.
-    Batches(Vec<Value>),
+    Batches(Vec<Batch<'static>>),
     /// Another client of this session has acknowledged the next events, so they are lost here.
     Gap,
     /// The session has ended for this reason.
@@ -91,24 +93,21 @@ impl Lease {
         // Any of the attempts may have begun the session, but none did so before this time.
         let sent = now();
         let answer = client.insist(&call, ATTEMPT, until)?.expect(&[201])?;
-        Self::of(client, &answer, timeout, sent)
+        Ok(Self::of(client, answer.parse::<Begun>()?.session, timeout, sent))
     }
 
-    /// Takes over the session in the answer to a request that was first sent at `sent`.
+    /// Takes over a session whose request was first sent at `sent`.
     pub(in crate::cli) fn of(
         client: &Arc<Client>,
-        answer: &super::answer::Answer,
+        session: u64,
         timeout: Duration,
         sent: Duration,
-    ) -> Result<Arc<Self>, Failure> {
-        let session = answer.json()?["session"].as_u64();
-        let session =
-            session.ok_or_else(|| Failure::new("the server's answer names no session"))?;
+    ) -> Arc<Self> {
         let (client, ended) = (Arc::clone(client), AtomicBool::new(false));
         let (alive_until, refusal) = (AtomicU64::new(0), OnceLock::new());
         let lease = Self { client, session, timeout, alive_until, ended, refusal };
         lease.was_alive_at(sent);
-        Ok(Arc::new(lease))
+        Arc::new(lease)
     }
 
     fn was_alive_at(&self, sent: Duration) {
@@ -214,10 +213,8 @@ impl Lease {
         let call = Call { query, ..Call::new("GET", &path) };
         let Ok(answer) = self.client.attempt(&call, wait + ATTEMPT) else { return Polled::Nothing };
         match (answer.status, answer.code().as_str()) {
-            (200, _) => match answer.json() {
-                Ok(page) => {
-                    Polled::Batches(page["batches"].as_array().cloned().unwrap_or_default())
-                }
+            (200, _) => match answer.parse::<Events<'_>>() {
+                Ok(page) => Polled::Batches(page.batches),
                 Err(_) => Polled::Nothing,
             },
             (409, "events_gap") => Polled::Gap,

@@ -3,12 +3,14 @@
 
 use super::answer::{Answer, LINES};
 use super::client::{Call, Client, Query, number};
+use super::encoded::{Encoded, HasName, HasValue};
 use super::range;
 use crate::cli::Failure;
 use crate::cli::http::range::PATH;
 use crate::cli::output::items::shown;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use copycat_api::keys::{Key, ListEnd, ListFailure};
+use copycat_api::problem::Problem;
+use copycat_api::text;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read};
 use std::time::{Duration, Instant};
@@ -24,37 +26,25 @@ const FRUITLESS: u32 = 3;
 
 type Lines = BufReader<ureq::BodyReader<'static>>;
 
-/// Returns the bytes of a text that has an encoding beside it.
-pub(in crate::cli) fn decoded(text: &Value, encoding: &Value) -> Vec<u8> {
-    let text = text.as_str().unwrap_or_default();
-    if encoding == "base64" {
-        return STANDARD.decode(text).unwrap_or_default();
-    }
-    text.into()
-}
-
 /// Returns the bytes of the key of an item.
-pub(in crate::cli) fn key(item: &Value) -> Vec<u8> {
-    decoded(&item["key"], &item["key_encoding"])
+pub(in crate::cli) fn key(item: &impl HasName) -> Vec<u8> {
+    item.name().bytes()
 }
 
 /// Returns the key that a problem names, if it is that of a lost value.
-pub(in crate::cli) fn lost_key(problem: &Value) -> Option<Vec<u8>> {
-    (problem["code"] == "value_lost" && problem["key"].is_string()).then(|| key(problem))
+pub(in crate::cli) fn lost_key(problem: &Problem) -> Option<Vec<u8>> {
+    (problem.code == "value_lost" && problem.key.is_some()).then(|| key(problem))
 }
 
 /// Returns the bytes of the value of an item.
-pub(in crate::cli) fn value(item: &Value) -> Vec<u8> {
-    decoded(&item["value"], &item["encoding"])
+pub(in crate::cli) fn value(item: &impl HasValue) -> Vec<u8> {
+    item.value().map(Encoded::bytes).unwrap_or_default()
 }
 
-/// Returns the fields of a key and its value, which those two functions read.
+/// Returns the fields of a put with this key and this value.
 pub(in crate::cli) fn item(key: Vec<u8>, value: Vec<u8>) -> Value {
-    let text = |bytes| match String::from_utf8(bytes) {
-        Ok(text) => (text, "utf-8"),
-        Err(e) => (STANDARD.encode(e.as_bytes()), "base64"),
-    };
-    let ((key, key_encoding), (value, encoding)) = (text(key), text(value));
+    let (key, key_encoding) = text::into_text(key);
+    let (value, encoding) = text::into_text(value);
     json!({ "key": key, "key_encoding": key_encoding, "value": value, "encoding": encoding })
 }
 
@@ -106,6 +96,8 @@ pub(in crate::cli) struct Listing<'a> {
     client: &'a Client,
     rest: Wanted,
     lines: Lines,
+    /// The last line that was read.
+    line: Vec<u8>,
     /// The index of the state.
     pub(in crate::cli) index: u64,
     /// True once the end has said that the caller may not read all of the range.
@@ -132,37 +124,44 @@ impl<'a> Listing<'a> {
             client,
             rest: Wanted { at: Some(index), ..wanted },
             lines,
+            line: Vec::new(),
             index,
             is_partial: false,
             lost_key: None,
         })
     }
 
-    /// Returns an item or the end marker, or else the reason why the stream broke.
-    fn line(&mut self) -> Result<Value, String> {
-        let mut line = Vec::new();
-        let read = self.lines.by_ref().take(LINE_BYTES).read_until(b'\n', &mut line);
+    /// Returns an item, or `None` at the end marker, or else the reason why the stream broke.
+    fn read_item(&mut self) -> Result<Option<Key<'static>>, String> {
+        self.line.clear();
+        let read = self.lines.by_ref().take(LINE_BYTES).read_until(b'\n', &mut self.line);
         read.map_err(|e| e.to_string())?;
-        match serde_json::from_slice::<Value>(&line) {
-            Ok(line) if line["key"].is_string() || line["end"] == true => Ok(line),
-            Ok(line) if line["error"].is_object() => {
-                self.lost_key = lost_key(&line["error"]);
-                Err(shown(&line["error"]["code"]))
-            }
-            _ => Err("the answer ended early".into()),
+        if let Ok(item) = serde_json::from_slice(&self.line) {
+            return Ok(Some(item));
         }
+        if let Ok(ListEnd { end: true, partial, .. }) = serde_json::from_slice(&self.line) {
+            self.is_partial = partial;
+            return Ok(None);
+        }
+        let Ok(ListFailure { error }) = serde_json::from_slice(&self.line) else {
+            return Err("the answer ended early".into());
+        };
+        self.lost_key = lost_key(&error);
+        Err(shown(&error.code))
+    }
+
+    /// Works like [`next`](Self::next), but returns the item as the server sent it.
+    pub(in crate::cli) fn next_json(&mut self) -> Result<Option<Value>, Failure> {
+        self.next()?.map(|_| serde_json::from_slice(&self.line).map_err(Failure::new)).transpose()
     }
 
     /// Returns the next item, or `None` when the list is complete.
-    pub(in crate::cli) fn next(&mut self) -> Result<Option<Value>, Failure> {
+    pub(in crate::cli) fn next(&mut self) -> Result<Option<Key<'static>>, Failure> {
         let mut breaks = 0;
         while self.rest.limit != Some(0) {
-            match self.line() {
-                Ok(line) if line["end"] == true => {
-                    self.is_partial = line["partial"] == true;
-                    self.rest.limit = Some(0);
-                }
-                Ok(item) => {
+            match self.read_item() {
+                Ok(None) => self.rest.limit = Some(0),
+                Ok(Some(item)) => {
                     // A continued stream begins with the last key of the one before it.
                     if self.rest.after.replace(key(&item)) != self.rest.after {
                         self.rest.limit = self.rest.limit.map(|left| left - 1);

@@ -3,7 +3,8 @@
 use super::client::{Call, Client};
 use crate::cli::Failure;
 use clap::Args;
-use copycat_server::backup::archive::Until;
+use copycat_api::history::IndexAtTime;
+use copycat_backup::archive::Until;
 use std::str::FromStr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -25,7 +26,7 @@ impl FromStr for Moment {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         if let Ok(index) = text.parse() {
             Ok(Self::Index(index))
-        } else if copycat_http::parse_duration(text).is_some() {
+        } else if copycat_api::duration::parse_duration(text).is_some() {
             Ok(Self::Age(text.into()))
         } else if text.get(..19).is_some_and(|it| humantime::parse_rfc3339_weak(it).is_ok()) {
             Ok(Self::Time(text.into()))
@@ -45,7 +46,7 @@ impl Moment {
         let time = match self {
             Self::Index(index) => return Ok(Until::Index(*index)),
             Self::Age(age) => {
-                ms(now.saturating_sub(copycat_http::parse_duration(age).unwrap_or(now)))
+                ms(now.saturating_sub(copycat_api::duration::parse_duration(age).unwrap_or(now)))
             }
             Self::Time(text) => match copycat_http::parse_time(text) {
                 Some(time) if time <= ms(now + SKEW) => time,
@@ -81,8 +82,7 @@ impl Moment {
         if answer.code() == "changes_trimmed" {
             return Err(trimmed(answer.failure()));
         }
-        let index = answer.expect(&[200])?.json()?["index"].as_u64();
-        index.ok_or_else(|| Failure::new("the server's answer has no index"))
+        Ok(answer.expect(&[200])?.parse::<IndexAtTime>()?.index)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use copycat::{Tls, TlsFiles};
-use copycat_server::transport::https;
+use copycat_transport::https;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};

@@ -1,35 +1,35 @@
 //! Keys and values as lines of text. Different ones never look the same.
 
-use serde_json::Value;
+use crate::cli::http::encoded::{Encoded, HasName, HasValue};
 
-/// Formats a key from its fields `key` and `key_encoding`. A prefix marks a key that is not text.
-pub(in crate::cli) fn name(item: &Value) -> String {
-    marked(&item["key"], &item["key_encoding"])
+/// Formats the name of a key or a lock. A prefix marks one that is not text.
+pub(in crate::cli) fn name(item: &impl HasName) -> String {
+    marked(item.name())
 }
 
 /// Formats a key for a line whose fields are separated by spaces.
-pub(in crate::cli) fn word(item: &Value) -> String {
+pub(in crate::cli) fn word(item: &impl HasName) -> String {
     name(item).replace(' ', "\\u{20}")
 }
 
 /// Formats the value of a key like its name, if there is one.
-pub(in crate::cli) fn value(item: &Value) -> Option<String> {
-    item["value"].is_string().then(|| marked(&item["value"], &item["encoding"]))
+pub(in crate::cli) fn value(item: &impl HasValue) -> Option<String> {
+    item.value().map(marked)
 }
 
 /// Formats a key, and its value if the item has one. Neither contains a tab of its own, since
 /// control characters are escaped.
-pub(in crate::cli) fn line(item: &Value) -> String {
+pub(in crate::cli) fn line(item: &(impl HasName + HasValue)) -> String {
     match value(item) {
         Some(value) => format!("{}\t{value}", name(item)),
         None => name(item),
     }
 }
 
-fn marked(text: &Value, encoding: &Value) -> String {
-    let text = escaped(text.as_str().unwrap_or_default());
+fn marked(Encoded { text, is_base64 }: Encoded<'_>) -> String {
+    let text = escaped(text);
     match text.strip_prefix("base64:") {
-        _ if encoding == "base64" => format!("base64:{text}"),
+        _ if is_base64 => format!("base64:{text}"),
         Some(rest) => format!("base64\\u{{3a}}{rest}"),
         None => text,
     }
@@ -41,13 +41,14 @@ pub(super) fn escaped(text: &str) -> String {
 }
 
 /// Formats a key for a terminal, with control characters escaped.
-pub(in crate::cli) fn shown(key: &Value) -> String {
-    copycat_text::escape::field(key.as_str().unwrap_or_default())
+pub(in crate::cli) fn shown(key: &str) -> String {
+    copycat_text::escape::field(key)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use copycat_api::keys::Key;
 
     #[test]
     fn different_keys_and_values_never_print_the_same() {
@@ -55,8 +56,20 @@ mod tests {
         let texts = parts.map(|a| parts.map(|b| parts.map(|c| [a, b, c].concat())));
         let texts = texts.iter().flatten().flatten().map(String::as_bytes);
         let all = std::collections::BTreeSet::from_iter(texts.chain([&b"\xff"[..]]));
-        let items = all.iter().map(|it| crate::cli::http::listing::item(it.to_vec(), it.to_vec()));
-        for format in [name, word, |item: &Value| value(item).unwrap_or_default()] {
+        let item = |bytes: &&[u8]| {
+            let (text, encoding) = copycat_api::text::into_text(bytes.to_vec());
+            Key {
+                key: text.clone().into(),
+                key_encoding: Some(encoding),
+                value: Some(text.into()),
+                encoding: Some(encoding),
+                ..Key::default()
+            }
+        };
+        let items = all.iter().map(item);
+        let formats: [fn(&Key<'static>) -> String; 3] =
+            [name, word, |item| value(item).unwrap_or_default()];
+        for format in formats {
             let printed =
                 std::collections::BTreeSet::from_iter(items.clone().map(|it| format(&it)));
             assert_eq!(printed.len(), all.len());

@@ -103,7 +103,7 @@ impl Logs {
     pub(in crate::cli) fn start_brief(&self) -> Result<(), Failure> {
         match (self.level, self.log_format, &self.log_file) {
             (Verbosity::Info, Form::Text, None) => {
-                self.start_without(&["copycat_server::builder", "copycat_server::peer"])
+                self.start_without(&["copycat_server::start", "copycat_server::peer"])
             }
             _ => self.start(),
         }

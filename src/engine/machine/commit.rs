@@ -1,20 +1,13 @@
 //! The input of a state machine's callbacks, and the operations that they may use.
 
 use super::principals::{Principal, Principals};
-use super::timers::Timers;
+use super::timers::{REPEATS, Timer, TimerId, Timers};
 use crate::sessions::{CommandName, Published, Sessions};
 use copycat_protocol::access::{ANONYMOUS, AccessError, Right, Space, TokenId};
 use copycat_protocol::{Index, Payload, SessionId, Settings};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// The id of a timer. Ids are unique within a state machine.
-pub type TimerId = u64;
-
-/// The bit in the id of a timer that repeats. Its stored data begins with its interval, in 8 bytes.
-/// So a snapshot has the same format with and without such timers.
-const REPEATS: TimerId = 1 << 63;
 
 /// The highest feature level that snapshots do not record. Up to it, the effect of a command never
 /// depends on the level.
@@ -56,28 +49,6 @@ impl Held {
     #[must_use]
     pub fn index(&self) -> Index {
         self.index
-    }
-}
-
-/// A timer that is due. Timers are plain data, so they survive in snapshots.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Timer {
-    /// The timer's id, as returned by [`Context::schedule`].
-    pub id: TimerId,
-    /// The log time at which the timer was due, in milliseconds.
-    pub due: u64,
-    /// The data passed to [`Context::schedule`].
-    pub data: Vec<u8>,
-}
-
-impl Timer {
-    /// Returns a stored timer, and its interval if it repeats.
-    pub(super) fn of(id: TimerId, due: u64, stored: &[u8]) -> (Self, Option<u64>) {
-        let (interval, data) = match stored.split_first_chunk().filter(|_| id & REPEATS != 0) {
-            Some((interval, data)) => (Some(u64::from_le_bytes(*interval).max(1)), data),
-            None => (None, stored),
-        };
-        (Self { id, due, data: data.to_vec() }, interval)
     }
 }
 

@@ -10,9 +10,10 @@
 //!   that a snapshot contains.
 
 use super::Notice;
-use super::commit::{Commit, Context, Later, TimerId, Topic};
+use super::commit::{Commit, Context, Later, Topic};
 use super::live::{Live, Origin};
 use super::principals::{Principal, changed_access};
+use super::timers::TimerId;
 use super::values::ValueReader;
 use super::{Codec, CompactionMode, StateMachine};
 use crate::consensus::membership::configuration::Configuration;

@@ -10,11 +10,11 @@
 //!
 //! Derived data is not included: the order of deadlines, and additional indexes of the same data.
 
-use super::commit::{Commit, TimerId, UNRECORDED_LEVEL};
+use super::commit::{Commit, UNRECORDED_LEVEL};
 use super::live::{Live, Origin};
 use super::principals::Principals;
 use super::snapshot::{Frozen, Resolve, SnapshotError, SnapshotReader, SnapshotWriter};
-use super::timers::Timers;
+use super::timers::{TimerId, Timers};
 use super::{Codec, Executor, StateMachine};
 use crate::planted_here;
 use crate::sessions::{FrozenSessions, Sessions, Writers};

@@ -1,6 +1,6 @@
 //! The set of log entries that a state machine holds.
 
-use super::commit::TimerId;
+use super::timers::TimerId;
 use bincode::{Decode, Encode};
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
 use copycat_protocol::{Index, SessionId};

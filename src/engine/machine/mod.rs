@@ -31,7 +31,7 @@ pub use codec::{
     Bincode, Codec, Json, decode_operation, decode_output, decode_query_output, encode_operation,
     unreadable,
 };
-pub use commit::{Commit, Context, Held, Later, Timer, TimerId, Topic};
+pub use commit::{Commit, Context, Held, Later, Topic};
 pub use effort::total_effort;
 pub(crate) use executor::DIGEST_EVERY;
 pub use executor::{Applied, ApplyError, Executor};
@@ -45,6 +45,7 @@ pub use replica::MachineType;
 pub(crate) use replica::Replica;
 pub(crate) use snapshot::operation_in;
 pub use snapshot::{Frozen, Resolve, SnapshotError, SnapshotReader, SnapshotWriter, operation};
+pub use timers::{Timer, TimerId};
 pub use upkeep::Upkeep;
 
 pub use crate::sessions::Sessions;

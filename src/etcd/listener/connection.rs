@@ -4,7 +4,7 @@ use super::authority::Mask;
 use super::visit::Visitor;
 use super::{Port, Scope, http2, layers};
 use axum::body::Body;
-use copycat_http::listener::{Accepted, Opened};
+use copycat_listener::{Accepted, Opened};
 use copycat_protocol::limits::Limit;
 use copycat_runtime::{self as runtime, Socket};
 use futures_lite::future::{or, pending};

@@ -5,7 +5,7 @@
 
 use super::visit::Visitor;
 use super::{backlog, body, layers, lock};
-use copycat_http::listener::Accepted;
+use copycat_listener::Accepted;
 use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use futures_util::future::BoxFuture;

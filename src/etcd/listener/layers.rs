@@ -8,6 +8,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, Version, header};
 use axum::response::Response;
+use copycat_listener::Rejection;
 use copycat_protocol::access::AccessError;
 use copycat_protocol::limits::Limit;
 use copycat_protocol::{Code, Refusal};
@@ -87,7 +88,9 @@ fn guard(visit: &Visit, request: &Request) -> Result<(), Status> {
         && request.method() == Method::POST
         && is_grpc(headers.get(header::CONTENT_TYPE))
         && !headers.contains_key(header::ORIGIN);
-    if !is_program && let Err((code, why)) = port.guard.verdict(request, || port.server.addresses())
+    if !is_program
+        && let Err(Rejection { code, detail: why, .. }) =
+            port.guard.verdict(request, || port.callers.addresses())
     {
         if !matches!(code, Code::ForeignHost | Code::ForeignOrigin) {
             return Err(Status::invalid_argument(why));
@@ -160,13 +163,15 @@ fn secret(headers: &HeaderMap) -> Option<&str> {
     })
 }
 
-/// Recognises the caller. Its backend checks the rights to keys and to the cluster.
+/// Recognises the token. `Caller` checks its rights to keys and to the cluster.
 async fn authorize(visit: &Visit, secret: Option<&str>) -> Result<(), Status> {
     let visitor = &visit.visitor;
     let is_backup = visit.method == Some(services::Method::Snapshot);
     let (token, mut verdict) = match visit.is_public() {
         true => (None, Ok(())),
-        false => visitor.port.server.admit(secret, visitor.common_name.as_deref(), is_backup).await,
+        false => {
+            visitor.port.callers.admit(secret, visitor.common_name.as_deref(), is_backup).await
+        }
     };
     if verdict == Err(Refusal::Access(AccessError::NoToken)) && visit.admits_strangers() {
         verdict = Ok(());
@@ -205,7 +210,7 @@ async fn interruption(visit: Arc<Visit>) -> Status {
 async fn call(visit: &Arc<Visit>, request: Request) -> Result<Response, Status> {
     let port = &visit.visitor.port;
     let call = Call {
-        backend: visit.caller.get().cloned().expect("the caller was admitted"),
+        caller: visit.caller.get().cloned().expect("the caller was admitted"),
         shared: port.services.clone(),
         requests: port.requests.clone(),
         replies: port.replies.clone(),

@@ -9,23 +9,18 @@ mod layers;
 mod outbox;
 mod visit;
 
-use crate::Backend;
+use crate::caller::Callers;
 use crate::services::{Options, Shared};
 use async_channel::Receiver;
 use async_std::net::TcpListener;
-use async_trait::async_trait;
-use copycat_http::HttpConfig;
-use copycat_http::listener::{self, Guard};
-use copycat_protocol::Refusal;
-use copycat_protocol::access::Bearer;
-use copycat_protocol::audit::Record;
+use copycat_listener::HttpConfig;
+use copycat_listener::{self as listener, Guard};
 use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use copycat_runtime::budget::Budget;
 use copycat_runtime::meter::{Meter, Slots};
 use futures_lite::future::or;
 use std::io;
-use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -40,50 +35,17 @@ const MONITORS: usize = 128;
 
 /// The calls that a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub(crate) enum Scope {
     /// The whole API.
     Api,
     /// Only probes and metrics, to anybody, over HTTP/1 without TLS.
     Monitoring,
 }
 
-/// A server, before the caller is known.
-#[async_trait]
-pub trait Server: Send + Sync + 'static {
-    /// Recognises a caller by its secret or JWT, or else by the common name of its certificate, and
-    /// checks its rate. Returns its token, if that is known, and the verdict. Only a call that
-    /// `is_backup` is open to a token that has no other right than to take backups.
-    async fn admit(
-        &self,
-        secret: Option<&str>,
-        common_name: Option<&str>,
-        is_backup: bool,
-    ) -> (Option<Bearer>, Result<(), Refusal>);
-
-    /// Returns the backend of a caller. It counts as a connection of the token until it is dropped.
-    fn connect(&self, token: Option<Bearer>, address: IpAddr) -> Result<Arc<dyn Caller>, Refusal>;
-
-    /// Adds a record to the audit log, if there is one, and gives it a request id.
-    fn audit(&self, record: Record);
-
-    /// Returns a channel that closes when the server is first ready.
-    fn started(&self) -> Receiver<()>;
-
-    /// Returns the etcd addresses that the members advertise, each as `HOST:PORT`.
-    fn addresses(&self) -> Vec<String>;
-}
-
-/// The backend of a caller that was admitted.
-#[async_trait]
-pub trait Caller: Backend {
-    /// Waits until the caller would not be admitted again, and returns the reason.
-    async fn revoked(&self) -> Refusal;
-}
-
 /// The state that all connections share.
 struct Port {
     scope: Scope,
-    server: Box<dyn Server>,
+    callers: Arc<Callers>,
     config: HttpConfig,
     guard: Guard,
     services: Arc<Shared>,
@@ -115,18 +77,18 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Serves until `stop` is closed. It then ends all streams, and lets running calls finish.
+/// Serves until the node stops. It then ends all streams, and lets running calls finish.
 ///
 /// # Errors
 /// Returns an error if the listener cannot be used.
-pub async fn serve(
+pub(crate) async fn serve(
     listener: TcpListener,
     scope: Scope,
-    server: Box<dyn Server>,
-    (mut config, options): (HttpConfig, Options),
-    mut meter: Meter,
-    stop: Receiver<()>,
+    callers: Arc<Callers>,
+    mut config: HttpConfig,
+    options: Options,
 ) -> io::Result<()> {
+    let (mut meter, stop) = (callers.node.meter().clone(), callers.node.stopping());
     if scope == Scope::Monitoring {
         // All ports share the process's descriptors, so strangers get few of them.
         let share = usize::try_from(config.descriptors.div_ceil(8)).unwrap_or(usize::MAX);
@@ -147,10 +109,10 @@ pub async fn serve(
         streams: meter.slots(Limit::EtcdStreams, config.requests),
         public: meter.slots(Limit::EtcdRequests, config.requests),
         scrapes: meter.slots(Limit::EtcdRequests, SCRAPES),
-        started: server.started(),
+        started: callers.node.started(),
         scope,
         opened: Instant::now(),
-        server,
+        callers,
         config,
         guard,
         stop,

@@ -1,11 +1,12 @@
 //! The state of one connection and of one call, which the steps share.
 
 use super::outbox::Outbox;
-use super::{Caller, Port, Scope, lock};
+use super::{Port, Scope, lock};
+use crate::caller::Caller;
 use crate::services::{self, Method};
 use axum::extract::Request;
 use axum::response::Response;
-use copycat_http::listener::Seat;
+use copycat_listener::Seat;
 use copycat_protocol::Refusal;
 use copycat_protocol::access::Bearer;
 use copycat_protocol::audit::Record;
@@ -24,8 +25,8 @@ const CODES: [&str; 17] = [
     "Unimplemented", "Internal", "Unavailable", "DataLoss", "Unauthenticated",
 ];
 
-/// A backend, and the token with which it acts.
-type Acting = (Option<Bearer>, Arc<dyn Caller>);
+/// A caller, and the token with which it acts.
+type Acting = (Option<Bearer>, Arc<Caller>);
 
 /// The client at the other end of a connection.
 pub(super) struct Visitor {
@@ -36,19 +37,19 @@ pub(super) struct Visitor {
     pub(super) refusal: Option<Status>,
     pub(super) streams: Slots,
     pub(super) seat: Arc<Seat>,
-    /// The backend of the last call.
+    /// The caller of the last call.
     pub(super) acting: Mutex<Option<Acting>>,
     pub(super) unsent: Mutex<Outbox>,
 }
 
 impl Visitor {
-    /// Returns the backend for a token.
-    pub(super) fn caller(&self, token: Option<&Bearer>) -> Result<Arc<dyn Caller>, Refusal> {
+    /// Returns the caller for a token.
+    pub(super) fn caller(&self, token: Option<&Bearer>) -> Result<Arc<Caller>, Refusal> {
         let mut acting = lock(&self.acting);
         if let Some((_, caller)) = acting.as_ref().filter(|(last, _)| last.as_ref() == token) {
             return Ok(caller.clone());
         }
-        let caller = self.port.server.connect(token.cloned(), self.address)?;
+        let caller = self.port.callers.connect(token.cloned(), self.address)?;
         // The connection stays one of its token during calls without any.
         if token.is_some() || acting.is_none() {
             *acting = Some((token.cloned(), caller.clone()));
@@ -61,7 +62,7 @@ impl Visitor {
 pub(super) struct Visit {
     pub(super) visitor: Arc<Visitor>,
     pub(super) method: Option<Method>,
-    pub(super) caller: OnceLock<Arc<dyn Caller>>,
+    pub(super) caller: OnceLock<Arc<Caller>>,
     /// Its slots at the port and at the connection, and the bytes that it adds to the seat.
     pub(super) slots: OnceLock<(Slot, Option<Slot>, usize)>,
     pub(super) code: OnceLock<Code>,
@@ -115,14 +116,16 @@ impl Visit {
         if self.visitor.port.scope == Scope::Monitoring {
             return;
         }
-        self.visitor.port.server.audit(Record {
+        let record = || Record {
             token,
             address: self.visitor.address.to_string(),
             operation: format!("etcd {}", self.name()),
-            outcome: "not_applied",
             code: Some(code),
             ..Record::default()
-        });
+        };
+        if let Some(mut pending) = self.visitor.port.callers.audit(true, record) {
+            pending.record.outcome = "not_applied";
+        }
     }
 }
 

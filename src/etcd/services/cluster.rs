@@ -35,7 +35,7 @@ pub(super) async fn members(
         let index = cx.linearizable(Query::Status).await.map_err(of_refusal)?.index;
         cx.local(Query::Status, index).await.map_err(of_refusal)?;
     }
-    let members = cx.call.backend.members().await.map_err(of_refusal)?;
+    let members = cx.call.caller.members();
     let members = members.into_iter().map(|member| Member {
         id: member.id,
         name: format!("copycat-{}", member.id),
@@ -66,7 +66,7 @@ async fn usage(cx: &Context) -> Result<(Option<ResponseHeader>, i64, Vec<Alarm>)
 
 pub(super) async fn status(cx: &Context, _: Empty) -> Result<StatusResponse> {
     let (header, bytes, alarms) = usage(cx).await?;
-    let members = cx.call.backend.members().await.map_err(of_refusal)?;
+    let members = cx.call.caller.members();
     let standing = cx.standing();
     let no_leader = standing.leader.is_none().then(|| errors::no_leader().message().to_owned());
     let alarms =
@@ -129,7 +129,7 @@ pub(super) async fn move_leader(
     if standing.leader != Some(standing.id) {
         return Err(etcd(Code::FailedPrecondition, "not leader"));
     }
-    match cx.call.backend.transfer(request.target_id, cx.timeout()).await {
+    match cx.call.caller.transfer(request.target_id, cx.timeout()).await {
         Ok(()) => Ok(HeaderResponse::default()),
         Err(Refusal::Configuration(_)) => {
             Err(etcd(Code::FailedPrecondition, "bad leader transferee"))
@@ -153,7 +153,7 @@ pub(super) async fn authenticate(
     cx: &Context,
     AuthenticateRequest { password: token, .. }: AuthenticateRequest,
 ) -> Result<AuthenticateResponse> {
-    match cx.call.backend.authenticate(&token).await {
+    match cx.call.caller.authenticate(&token).await {
         Ok(true) => Ok(AuthenticateResponse { header: public_header(cx).await, token }),
         Ok(false) => Err(etcd(Code::FailedPrecondition, "authentication is not enabled")),
         Err(Refusal::Access(_)) => {
@@ -164,7 +164,7 @@ pub(super) async fn authenticate(
 }
 
 pub(super) async fn auth_status(cx: &Context, _: Empty) -> Result<AuthStatusResponse> {
-    let enabled = match cx.call.backend.authenticate("").await {
+    let enabled = match cx.call.caller.authenticate("").await {
         Err(Refusal::Access(_)) => true,
         other => other.map_err(of_refusal)?,
     };
@@ -220,7 +220,7 @@ pub(super) async fn health(cx: &Context, query: &str) -> http::Response<Body> {
     let alarm = alarms.iter().map(|it| it.kind.name()).find(|it| !has(&format!("exclude={it}")));
     let (code, reason) = if let Some(name) = alarm {
         (Code::Unavailable, format!("ALARM {name}"))
-    } else if !standing.is_ready && !has("serializable=true") {
+    } else if !cx.call.caller.node.is_ready() && !has("serializable=true") {
         (Code::Unavailable, "RAFT NO LEADER".into())
     } else {
         (Code::Ok, String::new())

@@ -2,8 +2,8 @@
 
 use super::errors::{self, is_transient, of_error, of_refusal};
 use super::{Method, Protocol, Result};
+use crate::caller::{Caller, Standing};
 use crate::messages::ResponseHeader;
-use crate::{Backend, Standing};
 use axum::http::HeaderMap;
 use copycat_protocol::limits::Limit;
 use copycat_protocol::store::etcd::{self, Command, Found, Query, Response};
@@ -30,9 +30,9 @@ const WATCH_BYTES: usize = 1024;
 
 /// The resources that the listener provides for a request.
 #[derive(Clone)]
-pub struct Call {
+pub(crate) struct Call {
     /// The server, with the caller's rights.
-    pub backend: Arc<dyn Backend>,
+    pub(crate) caller: Arc<Caller>,
     /// The state of the listener's services.
     pub shared: Arc<Shared>,
     /// The memory for requests.
@@ -60,7 +60,7 @@ impl Default for Options {
 
 /// The state that all calls of a listener share.
 #[derive(Debug)]
-pub struct Shared {
+pub(crate) struct Shared {
     pub(crate) meter: Meter,
     pub(super) options: Options,
     watches: Slots,
@@ -127,7 +127,7 @@ impl Context {
         let needs_leader = headers.get(name).is_some_and(|value| value == "true");
         // Clients reopen their watches just when the next leader is being elected.
         let is_leaderless = |it: Standing| it.leader.is_none() && it.is_cut_off;
-        if needs_leader && is_leaderless(call.backend.standing()) {
+        if needs_leader && is_leaderless(call.caller.standing()) {
             return Err(errors::no_leader());
         }
         let time = headers.get("grpc-timeout").map(|value| parse_timeout(value.to_str().ok()?));
@@ -145,7 +145,7 @@ impl Context {
     }
 
     pub(super) fn standing(&self) -> Standing {
-        self.call.backend.standing()
+        self.call.caller.standing()
     }
 
     pub(super) fn header(&self, revision: i64) -> Option<ResponseHeader> {
@@ -181,7 +181,7 @@ impl Context {
     }
 
     pub(super) async fn execute(&self, command: Command) -> Result<Answer, Refusal> {
-        Ok(self.note(self.call.backend.execute(command, self.timeout()).await?))
+        Ok(self.note(self.call.caller.execute(command, self.timeout()).await?))
     }
 
     /// Works like [`execute`](Self::execute) for a command with a long reply. If the client leaves,
@@ -191,8 +191,8 @@ impl Context {
         command: Command,
         reserved: Share,
     ) -> Result<Answer, Refusal> {
-        let (backend, timeout) = (self.call.backend.clone(), self.timeout());
-        let run = async move { (backend.execute(command, timeout).await, reserved) };
+        let (caller, timeout) = (self.call.caller.clone(), self.timeout());
+        let run = async move { (caller.execute(command, timeout).await, reserved) };
         let (answer, _reserved) = copycat_runtime::spawn(run).await;
         Ok(self.note(answer?))
     }
@@ -225,11 +225,11 @@ impl Context {
     ) -> Result<Answer<Found>, Refusal> {
         let consistency = index.map_or(Consistency::Linearizable, |_| Consistency::Sequential);
         let read = Read { consistency, index: index.unwrap_or(0), timeout: self.timeout() };
-        Ok(self.note(self.call.backend.read(query, read).await?))
+        Ok(self.note(self.call.caller.read(query, read).await?))
     }
 
     pub(super) async fn renew(&self, id: i64) -> Result<Answer, Refusal> {
-        Ok(self.note(self.call.backend.renew(id, self.timeout()).await?))
+        Ok(self.note(self.call.caller.renew(id, self.timeout()).await?))
     }
 
     async fn query(
@@ -239,7 +239,7 @@ impl Context {
         index: Index,
     ) -> Result<Answer, Refusal> {
         let read = Read { consistency, index, timeout: self.timeout() };
-        Ok(self.note(self.call.backend.query(query, read).await?))
+        Ok(self.note(self.call.caller.query(query, read).await?))
     }
 
     fn note<R>(&self, reply: Reply<etcd::Reply<R>>) -> Answer<R> {

@@ -68,7 +68,7 @@ pub(super) fn is_transient(refusal: &Refusal) -> bool {
 
 /// Returns etcd's error for a refusal.
 #[must_use]
-pub fn status_of(refusal: &Refusal) -> Status {
+pub(crate) fn status_of(refusal: &Refusal) -> Status {
     match (refusal, refusal.code()) {
         (Refusal::ShuttingDown, _) => etcd(Code::Unavailable, "server stopped"),
         (Refusal::LeaderLost, _) => {

@@ -138,7 +138,7 @@ impl Incoming {
 
     async fn fill(&mut self) -> Result<()> {
         let frame = self.body.frame().await.transpose().map_err(|error| {
-            if copycat_http::listener::limit_in(&error).is_some() {
+            if copycat_listener::limit_in(&error).is_some() {
                 return errors::overloaded();
             }
             error.into_inner().downcast::<Status>().map_or_else(|_| truncated(), |status| *status)

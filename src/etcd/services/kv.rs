@@ -68,7 +68,7 @@ fn reply_bytes(cx: &Context, operation: &Operation) -> u64 {
             _ => 0,
         });
     });
-    if unknown == 0 { 0 } else { cx.call.backend.reply_bytes(operation).unwrap_or(unknown) }
+    if unknown == 0 { 0 } else { cx.call.caller.reply_bytes(operation).unwrap_or(unknown) }
 }
 
 /// Carries out an operation as one command or query.

@@ -211,7 +211,7 @@ async fn await_turn(cx: &Context, name: &[u8], ticket: &Ticket) -> Result<Option
 }
 
 async fn changed(cx: &Context, keys: &Keys, after: Index) -> Result<Index> {
-    retry(PATIENCE, || cx.call.backend.changed(keys.range(), after, WAIT)).await.map_err(of_refusal)
+    retry(PATIENCE, || cx.call.caller.changed(keys.range(), after, WAIT)).await.map_err(of_refusal)
 }
 
 /// Reads the first key of each range from one state, and returns its index and revision too.

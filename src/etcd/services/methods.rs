@@ -11,7 +11,7 @@ macro_rules! methods {
         /// A method that the listener serves.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[allow(missing_docs)]
-        pub enum Method {
+        pub(crate) enum Method {
             $($name,)*
         }
 
@@ -21,7 +21,7 @@ macro_rules! methods {
 
             /// Returns the name for metrics.
             #[must_use]
-            pub fn name(self) -> &'static str {
+            pub(crate) fn name(self) -> &'static str {
                 match self {
                     $(Self::$name => stringify!($name),)*
                 }
@@ -30,7 +30,7 @@ macro_rules! methods {
 
         /// Returns the method at a path of gRPC or of the gateway.
         #[must_use]
-        pub fn method(path: &str) -> Option<Method> {
+        pub(crate) fn method(path: &str) -> Option<Method> {
             match (path, below_gateway(path)) {
                 $(($path, _) $(| (_, Some($gateway)))* => Some(Method::$name),)*
                 _ => None,
@@ -96,7 +96,7 @@ impl Method {
 
     /// Returns whether it needs no token.
     #[must_use]
-    pub fn is_public(self) -> bool {
+    pub(crate) fn is_public(self) -> bool {
         use Method::*;
         self.is_monitoring()
             || matches!(self, Authenticate | AuthStatus | HealthCheck | HealthWatch | Version)
@@ -109,7 +109,7 @@ impl Method {
 
     /// Returns whether a call may last as long as its client likes.
     #[must_use]
-    pub fn is_long(self) -> bool {
+    pub(crate) fn is_long(self) -> bool {
         use Method::*;
         matches!(self, Watch | LeaseKeepAlive | Lock | Campaign | Observe | HealthWatch | Snapshot)
     }

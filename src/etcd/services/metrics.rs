@@ -5,10 +5,10 @@
 use super::cluster::VERSION;
 use super::outgoing::response;
 use super::{Context, Method};
-use crate::Measurements;
 use axum::body::Body;
 use axum::http::Response;
-use copycat_http::Distribution;
+use copycat_listener::scrape::{Format, Scrape};
+use copycat_runtime::requests::Times;
 use copycat_runtime::requests::{Ending, Kind, Series, Totals};
 use tonic::Code;
 
@@ -23,8 +23,11 @@ const SIZES: [(&str, &str, &str); 3] = [
 ];
 
 pub(super) fn respond(cx: &Context) -> Response<Body> {
-    let Measurements { figures, requests, round_trips } = cx.call.backend.measurements();
-    let (standing, mut scrape) = (cx.standing(), figures.process.scrape());
+    let node = &cx.call.caller.node;
+    let (figures, requests) = (node.figures(), node.meter().requests.totals());
+    let round_trips = node.etcd_ports().round_trips().clone();
+    let (standing, mut scrape) = (cx.standing(), Scrape::default());
+    scrape.process(&figures.process);
     let help = "The version of etcd whose API is served.";
     scrape.gauges("etcd_server_version", help, "server_version", [(VERSION.into(), 1_u64)]);
     let has_leader = u64::from(standing.leader.is_some());
@@ -45,15 +48,13 @@ pub(super) fn respond(cx: &Context) -> Response<Body> {
     }
     let help = "Time of the log's flushes to the disk.";
     scrape.times("etcd_disk_wal_fsync_duration_seconds", help, vec![(Vec::new(), figures.flushes)]);
-    let trips =
-        round_trips.into_iter().map(|(id, it)| (vec![("To", format!("{id:x}"))], it.into()));
+    let trips = round_trips.into_iter().map(|(id, it)| (vec![("To", format!("{id:x}"))], it));
     let help = "Time from a ping of a peer to its answer.";
     scrape.times("etcd_network_peer_round_trip_time_seconds", help, trips.collect());
     let (counts, times) = calls(&requests);
     scrape.counts("grpc_server_handled", "Finished calls, over gRPC or JSON.", counts);
     scrape.times("grpc_server_handling_seconds", "Time of unary calls that do not wait.", times);
-    let (kind, text) = scrape.for_prometheus();
-    response(Code::Ok, kind, text)
+    response(Code::Ok, Format::Prometheus.kind(), scrape.text(Format::Prometheus))
 }
 
 fn failed_writes(requests: &Totals) -> u64 {
@@ -63,7 +64,7 @@ fn failed_writes(requests: &Totals) -> u64 {
 }
 
 /// Returns the counts and latencies of the gRPC methods that have been called.
-fn calls(requests: &Totals) -> (Samples<u64>, Samples<Distribution>) {
+fn calls(requests: &Totals) -> (Samples<u64>, Samples<Times>) {
     let (mut counts, mut times) = (Vec::new(), Vec::new());
     for &(method, path) in Method::ALL {
         // Pages such as `/health` belong to no service.

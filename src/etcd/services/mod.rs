@@ -17,10 +17,11 @@ mod rows;
 mod snapshot;
 mod watch;
 
-pub use context::{Call, Options, Shared};
-pub use errors::status_of;
+pub use context::Options;
+pub(crate) use context::{Call, Shared};
+pub(crate) use errors::status_of;
 pub(crate) use errors::{ending, overloaded, truncated};
-pub use methods::{Method, method};
+pub(crate) use methods::{Method, method};
 pub(crate) use outgoing::{stream_error, trailers};
 
 use crate::messages::json::Json;
@@ -55,14 +56,14 @@ impl Protocol {
 }
 
 /// Answers a request. A stream runs while the body of its response is polled.
-pub async fn respond(request: Request<Body>, call: Call) -> Response<Body> {
+pub(crate) async fn respond(request: Request<Body>, call: Call) -> Response<Body> {
     let protocol = Protocol::of(request.headers());
     route(request, protocol, call).await.unwrap_or_else(|status| outgoing::error(protocol, status))
 }
 
 /// Returns an error in the protocol of the request with these headers.
 #[must_use]
-pub fn refuse(headers: &HeaderMap, status: Status) -> Response<Body> {
+pub(crate) fn refuse(headers: &HeaderMap, status: Status) -> Response<Body> {
     outgoing::error(Protocol::of(headers), status)
 }
 
@@ -111,7 +112,7 @@ async fn route(request: Request<Body>, protocol: Protocol, call: Call) -> Result
         M::HealthWatch => stream(cx, input, cluster::watch_health).boxed(),
         M::Version => return Ok(cluster::version()),
         M::Health => return Ok(cluster::health(&cx, head.uri.query().unwrap_or_default()).await),
-        M::Ready => return Ok(cluster::probe(cx.standing().is_ready)),
+        M::Ready => return Ok(cluster::probe(cx.call.caller.node.is_ready())),
         M::Live => return Ok(cluster::probe(true)),
         M::Metrics => return Ok(metrics::respond(&cx)),
     };

@@ -4,7 +4,7 @@ use super::errors::{of_refusal, unread};
 use super::outgoing::CHUNK;
 use super::{Context, Incoming, Outgoing, Result};
 use crate::messages::{Empty, SnapshotResponse};
-use crate::snapshot::Encoder;
+use copycat_backup::etcd::snapshot::Encoder;
 use copycat_runtime as runtime;
 
 /// An encoder that is dropped on another thread. Millions of records would hold up heartbeats.
@@ -33,7 +33,7 @@ impl Drop for File {
 /// Encodes the file while the client reads it.
 pub(super) async fn serve(cx: Context, mut input: Incoming, mut output: Outgoing) -> Result<()> {
     let Empty {} = input.only().await?;
-    let (export, _turn) = cx.call.backend.export(cx.timeout()).await.map_err(of_refusal)?;
+    let (export, _turn) = cx.call.caller.export(cx.timeout()).await.map_err(of_refusal)?;
     let header = cx.header(export.revision);
     let encoder = runtime::compute(|| Encoder::new(export)).await;
     let (mut remaining_bytes, mut file) = (encoder.bytes(), File(Some(encoder)));

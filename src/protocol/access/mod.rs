@@ -11,7 +11,7 @@ mod names;
 mod needs;
 mod rights;
 mod role;
-mod secrets;
+pub mod secret;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -26,7 +26,7 @@ pub use names::Names;
 pub use needs::Need;
 pub use rights::{Rights, Space, Visible};
 pub use role::{Role, Rule, check_literal};
-pub use secrets::{BEARER_BYTES, SECRET_DIGITS, SECRET_PREFIX, is_jwt, without_secrets};
+pub use secret::{BEARER_BYTES, SECRET_DIGITS, SECRET_PREFIX, is_jwt, without_secrets};
 pub use table::Access;
 pub use token::{Signer, Token};
 

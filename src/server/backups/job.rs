@@ -1,21 +1,19 @@
 //! The work on a target. A task reads the backup, and a thread writes it. Only the task holds parts
 //! of the server, so cancelling it frees those even if the thread never returns.
 
-use super::note::{Attempt, Millis, Saved};
+use super::note::{Attempt, Millis, Saved, now};
 use super::schedule::Schedule;
 use super::sharing::{Directories, Margin, Use};
 use super::shipping::Watched;
-use crate::backup::Chunks;
-use crate::backup::archive::{
+use crate::clock;
+use crate::inbox::{Event, Inspector};
+use crate::node::Backup;
+use crate::node::Node;
+use async_channel::Sender;
+use copycat_backup::Chunks;
+use copycat_backup::archive::{
     Archive, Cipher, Location, Name, Retention, Source, Verdicts, is_full,
 };
-use crate::clock;
-use crate::http::ServerBackend;
-use crate::inbox::{Event, Inspector};
-use crate::port::Port;
-use crate::store::Store;
-use async_channel::Sender;
-use copycat_http::{Backend, Backup};
 use copycat_runtime as runtime;
 use futures_lite::StreamExt;
 use std::io::{self, Read};
@@ -48,11 +46,15 @@ const GUARD: (Duration, usize) = (Duration::from_millis(500), 20);
 
 /// The options of a member that takes backups.
 #[derive(Clone, Debug)]
-pub(crate) struct Plan {
-    pub(crate) to: Location,
-    pub(crate) every: Duration,
-    pub(crate) keep: Retention,
-    pub(crate) cipher: Option<Arc<dyn Cipher>>,
+pub struct Plan {
+    /// The target.
+    pub to: Location,
+    /// The time between two backups.
+    pub every: Duration,
+    /// The backups that stay at the target.
+    pub keep: Retention,
+    /// The encryption of all that is written there.
+    pub cipher: Option<Arc<dyn Cipher>>,
 }
 
 /// The schedule, shared by the tasks of a server.
@@ -69,11 +71,6 @@ impl Shared {
     }
 }
 
-/// Reads the schedule's clock.
-pub(super) fn now() -> Millis {
-    clock::monotonic().as_millis().try_into().unwrap_or(Millis::MAX)
-}
-
 /// Returns the time that this many bytes take at the maximum speed.
 fn least_time(bytes: u64) -> Duration {
     Duration::from_micros(bytes * 1_000_000 / BYTES_PER_SECOND)
@@ -87,7 +84,7 @@ fn pause(bytes: u64) {
 /// A member's target.
 pub(super) struct Target {
     plan: Plan,
-    pub(super) port: Arc<Port>,
+    pub(super) node: Arc<Node>,
     pub(super) unsaved: Watched,
     /// The index of the last backup that this member has begun since its start.
     taken: AtomicU64,
@@ -105,7 +102,7 @@ pub(super) struct Target {
 impl Target {
     pub(super) fn new(
         plan: Plan,
-        port: Arc<Port>,
+        node: Arc<Node>,
         (schedule, unsaved): (Shared, Watched),
         data: Option<PathBuf>,
     ) -> Self {
@@ -118,7 +115,7 @@ impl Target {
         let threads = [(); 2].map(|()| Arc::new(async_lock::Semaphore::new(THREADS)));
         Self {
             plan,
-            port,
+            node,
             schedule,
             verdicts: Verdicts::default(),
             threads,
@@ -145,12 +142,12 @@ impl Target {
 
     /// Returns the state from which the cluster was restored, if any member knows it.
     fn source(&self) -> Option<Source> {
-        let reports = self.port.monitor().reports();
+        let reports = self.node.monitor().reports();
         reports.values().find_map(|report| Source::parse(report.restored_from.as_ref()?))
     }
 
     pub(super) fn warn(&self, text: &str) {
-        tracing::warn!("server {}: {text}; check --backup-to {}", self.port.id(), self.plan.to);
+        tracing::warn!("server {}: {text}; check --backup-to {}", self.node.id(), self.plan.to);
     }
 
     pub(super) fn hangs(&self) -> String {
@@ -160,14 +157,14 @@ impl Target {
     /// Returns the index of the cluster's last backup, unless this member is taking the next.
     pub(super) fn scheduled(&self) -> Option<u64> {
         let schedule = self.schedule.lock();
-        let is_working = schedule.running_on(now()) == Some(self.port.id());
+        let is_working = schedule.running_on(now()) == Some(self.node.id());
         schedule.last().filter(|_| !is_working).map(|last| last.result.index)
     }
 
     /// Returns the Unix time in milliseconds since which each member that gets turns has had one.
     pub(super) fn outdated_ms(&self) -> u64 {
         let round = self.plan.every
-            * u32::try_from(self.port.view().configuration.members.len()).unwrap_or(1);
+            * u32::try_from(self.node.view().configuration.members.len()).unwrap_or(1);
         let age = u64::try_from((round + Duration::from_secs(60)).as_millis());
         clock::wall_ms().saturating_sub(age.unwrap_or(u64::MAX))
     }
@@ -175,7 +172,7 @@ impl Target {
     /// Returns a function that opens the target, and blocks.
     pub(super) fn opener(&self) -> impl FnOnce() -> io::Result<Archive> + Send + use<> {
         let (Plan { to, cipher, .. }, verdicts) = (self.plan.clone(), self.verdicts.clone());
-        let report = self.port.monitor().reports().get(&self.port.id()).cloned();
+        let report = self.node.monitor().reports().get(&self.node.id()).cloned();
         let at_most = report.map_or(0, |it| it.keys + it.history + it.log);
         move || Ok(to.open()?.remembering(verdicts).encrypting(cipher).expecting(at_most))
     }
@@ -202,7 +199,7 @@ impl Target {
             drop(busy);
             let _ = reply.try_send(result);
         };
-        let thread = std::thread::Builder::new().name(format!("copycat-{}-backup", self.port.id()));
+        let thread = std::thread::Builder::new().name(format!("copycat-{}-backup", self.node.id()));
         thread.spawn(run).map_err(|e| format!("cannot start a thread: {e}"))?;
         answer.recv().await.map_err(|_| "its thread has panicked")?.map_err(|e| e.to_string())
     }
@@ -218,9 +215,9 @@ impl Target {
     where
         F: FnOnce(&Archive, &mut dyn Read) -> io::Result<u64> + Send,
     {
-        let (directories, margin) = (self.directories.clone(), Margin::of(&self.port));
+        let (directories, margin) = (self.directories.clone(), Margin::of(&self.node));
         let ((sender, coming), id, keep) =
-            (async_channel::bounded(1), self.port.id(), self.plan.keep);
+            (async_channel::bounded(1), self.node.id(), self.plan.keep);
         let write = move |archive: &Archive| {
             let mut has_ended = false;
             let mut bytes = Chunks::new(move || {
@@ -259,7 +256,7 @@ impl Target {
             && self.searched.swap(name.index, Relaxed) != name.index
             && self.call(move |archive| Ok(archive.is_empty(name))).await == Ok(true)
         {
-            self.port.monitor().backups.update(|own| own.empty_backup = Some(name.index));
+            self.node.monitor().backups.update(|own| own.empty_backup = Some(name.index));
         }
     }
 
@@ -267,8 +264,8 @@ impl Target {
     pub(super) async fn guard_log(self: Arc<Self>) {
         let Some(directories) = &self.directories else { return };
         for turn in (0..GUARD.1).cycle() {
-            let (margin, cluster) = (Margin::of(&self.port), self.port.views().cluster());
-            let free = self.port.monitor().reports().get(&self.port.id()).map(|it| it.free);
+            let (margin, cluster) = (Margin::of(&self.node), self.node.views().cluster());
+            let free = self.node.monitor().reports().get(&self.node.id()).map(|it| it.free);
             if turn == 0 || free.is_some_and(|free| margin.is_short(free)) {
                 let directories = directories.clone();
                 let measure = move |archive| {
@@ -276,7 +273,7 @@ impl Target {
                     directories.shared_bytes(&archive)
                 };
                 let bytes = self.call(measure).await.unwrap_or(0);
-                self.port.monitor().backups.update(|own| own.backups = bytes);
+                self.node.monitor().backups.update(|own| own.backups = bytes);
             }
             runtime::sleep(GUARD.0).await;
         }
@@ -326,7 +323,7 @@ impl Target {
         let backup = self.snapshot(attempt).await?;
         // A restore to a moment relies on a time at which the state existed already.
         let (time_ms, ()) =
-            self.unsaved.sample(&self.port, |_| ()).await.ok_or("it has no state")?;
+            self.unsaved.sample(&self.node, |_| ()).await.ok_or("it has no state")?;
         let (name, source) = (Name { cluster, index: backup.index, time_ms }, self.source());
         self.taken.store(name.index, Relaxed);
         let (sender, write) = self.writer(cluster, Use::Backup, move |archive, from| {
@@ -337,11 +334,11 @@ impl Target {
         let (saved, fed) =
             futures_lite::future::zip(save, self.feed(attempt, backup, sender)).await;
         let (bytes, is_versioned) = fed.and(saved)?;
-        self.port.monitor().backups.update(|own| own.is_versioned = is_versioned);
+        self.node.monitor().backups.update(|own| own.is_versioned = is_versioned);
         let saved = self.saved(name, bytes);
         tracing::info!(
             "server {}: saved and verified {} ({bytes} bytes)",
-            self.port.id(),
+            self.node.id(),
             saved.location
         );
         self.schedule.lock().verified(now(), attempt, saved);
@@ -350,7 +347,7 @@ impl Target {
 
     /// Deletes the files that a new backup makes obsolete. A slow deletion goes on by itself.
     async fn prune(&self, made: Name) -> Result<(), String> {
-        let (running, keep, id) = (Arc::new(()), self.plan.keep, self.port.id());
+        let (running, keep, id) = (Arc::new(()), self.plan.keep, self.node.id());
         {
             let mut last = self.pruning.lock().unwrap_or_else(PoisonError::into_inner);
             if last.0.strong_count() > 0 && last.1.elapsed() < HUNG {
@@ -378,14 +375,14 @@ impl Target {
 
     /// Returns a backup with all writes that were acknowledged before the call.
     async fn snapshot(&self, attempt: Attempt) -> Result<Backup, String> {
-        let size = self.port.view().snapshot.map_or(0, |snapshot| snapshot.size);
+        let size = self.node.view().snapshot.map_or(0, |snapshot| snapshot.size);
         self.schedule.lock().advanced(now(), attempt, size);
-        let backend = ServerBackend::new::<Store>(self.port.own().await);
+        let node = self.node.own().await;
         let refused = |refusal| format!("cannot take a snapshot: {refusal}");
-        if !backend.take_snapshot(PATIENCE).await.map_err(refused)?.caught_up {
+        if !node.take_snapshot(PATIENCE).await.map_err(refused)?.caught_up {
             return Err("the server could not catch up with a leader".into());
         }
-        Ok(backend.backup(PATIENCE).await.map_err(refused)?.ok_or("the snapshot is gone")?)
+        Ok(node.backup(PATIENCE).await.map_err(refused)?.ok_or("the snapshot is gone")?)
     }
 
     /// Sends a backup to the thread, until it is complete or the thread has failed.
@@ -423,6 +420,6 @@ impl Target {
                 let _ = done.try_send(());
             })))
         };
-        let _ = self.port.hear(PATIENCE, release).await;
+        let _ = self.node.hear(PATIENCE, release).await;
     }
 }

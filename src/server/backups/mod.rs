@@ -11,5 +11,5 @@ mod shipping;
 #[cfg(test)]
 mod simulation;
 
-pub(super) use job::Plan;
+pub use job::Plan;
 pub(super) use runner::run;

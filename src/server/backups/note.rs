@@ -1,11 +1,17 @@
 //! The message that members exchange about automatic backups.
 
+use crate::clock;
 use crate::engine::{Index, ServerId, Term};
 use bincode::{Decode, Encode};
 
 /// A duration, or a reading of one member's monotonic clock, in milliseconds. An event can be older
 /// than that clock.
 pub(super) type Millis = i64;
+
+/// Reads the schedule's clock.
+pub(super) fn now() -> Millis {
+    clock::monotonic().as_millis().try_into().unwrap_or(Millis::MAX)
+}
 
 /// The id of an attempt: the term of the leader that ordered it, and a number that rises within the
 /// term. A backup that was found at a target has term 0, and its Unix time as the number.

@@ -1,16 +1,16 @@
 //! The task that connects a member's schedule to its clock, its peers and its target.
 
-use super::job::{Plan, Shared, Target, now};
-use super::note::{Attempt, Millis};
+use super::job::{Plan, Shared, Target};
+use super::note::{Attempt, Millis, now};
 use super::schedule::{Raft, Schedule};
 use super::shipping::{Watched, ship};
-use crate::backup::archive::Source;
-use crate::backup::source_of;
 use crate::engine::{Index, MemberType, Role, ServerId, decode, encode};
 use crate::inbox::{Event, Inbox};
-use crate::port::Port;
+use crate::node::Node;
 use async_channel::Receiver;
-use copycat_http::{BackupFailure, BackupStatus, GoodBackup, ShippingFailure};
+use copycat_api::backups::{BackupFailure, BackupStatus, GoodBackup, ShippingFailure};
+use copycat_backup::archive::Source;
+use copycat_backup::source_of;
 use copycat_protocol::report::Report;
 use copycat_runtime::{self as runtime, JoinHandle};
 use futures_lite::future::or;
@@ -69,7 +69,7 @@ fn status(
 }
 
 struct Runner {
-    port: Arc<Port>,
+    node: Arc<Node>,
     inbox: Inbox,
     schedule: Shared,
     target: Option<Arc<Target>>,
@@ -122,7 +122,7 @@ impl Runner {
     }
 
     async fn step(&mut self) {
-        let view = self.port.view();
+        let view = self.node.view();
         let (status, cluster) = (&view.status, view.status.cluster);
         let has_state = status.member_type.is_some_and(|it| it != MemberType::Reserve);
         self.current_since =
@@ -134,10 +134,10 @@ impl Runner {
             term: status.term,
             leads: status.role == Role::Leader,
             // The backup of a cluster that requires tokens must not restore to an open one.
-            is_able: status.ready && has_state && cluster != 0 && !self.port.gate.awaits_tokens(),
+            is_able: status.ready && has_state && cluster != 0 && !self.node.gate.awaits_tokens(),
             has_keys: if cluster == 0 { Some(false) } else { has_keys },
             empty_backup: self
-                .port
+                .node
                 .monitor()
                 .reports()
                 .values()
@@ -152,7 +152,7 @@ impl Runner {
         if self.shipping.is_empty() && raft.is_able && self.schedule.lock().every(now()).is_some() {
             let ship = |target| ship(target, cluster, self.at_start);
             self.shipping.extend(self.target.clone().map(ship).map(runtime::spawn));
-            self.shipping.push(runtime::spawn(self.unsaved.clone().watch(self.port.clone())));
+            self.shipping.push(runtime::spawn(self.unsaved.clone().watch(self.node.clone())));
         }
         let Some(target) = self.target.clone().filter(|_| cluster != 0) else { return };
         if actions.abandon {
@@ -168,7 +168,7 @@ impl Runner {
 
     /// Waits for the next tick or note. Without backups in the cluster, there are no ticks.
     async fn wait(&self) {
-        let notes = &self.port.monitor().backups.notes;
+        let notes = &self.node.monitor().backups.notes;
         let is_on = self.schedule.lock().every(now()).is_some();
         let first = match is_on {
             true => runtime::timeout(TICK, notes.recv()).await.ok(),
@@ -186,23 +186,23 @@ impl Runner {
 /// Returns the task that takes part in the schedule until `ended` is closed. A member without a
 /// plan does so too, because it may lead, and is asked for the status.
 pub(crate) fn run(
-    port: Arc<Port>,
+    node: Arc<Node>,
     inbox: Inbox,
     plan: Option<Plan>,
     (data, at_start): (Option<std::path::PathBuf>, Index),
     ended: Receiver<()>,
 ) -> impl Future<Output = ()> {
     let every = plan.as_ref().map(|it| it.every.as_millis().try_into().unwrap_or(Millis::MAX));
-    let schedule = Shared::new(Schedule::new(port.id(), every, now()));
+    let schedule = Shared::new(Schedule::new(node.id(), every, now()));
     let unsaved = Watched::default();
     let restored_from = data.as_deref().and_then(source_of).map(|source| source.to_string());
-    port.monitor().backups.update(|own| own.restored_from = restored_from);
+    node.monitor().backups.update(|own| own.restored_from = restored_from);
     let shown = (schedule.clone(), unsaved.clone());
-    port.monitor().show_backups(move |reports| status(&shown.0.lock(), &shown.1, reports, now()));
+    node.monitor().show_backups(move |reports| status(&shown.0.lock(), &shown.1, reports, now()));
     let shared = (schedule.clone(), unsaved.clone());
-    let target = plan.map(|plan| Arc::new(Target::new(plan, port.clone(), shared, data)));
+    let target = plan.map(|plan| Arc::new(Target::new(plan, node.clone(), shared, data)));
     let mut runner = Runner {
-        port,
+        node,
         inbox,
         schedule,
         target,

@@ -1,7 +1,7 @@
 //! Backups on the file system of the data. The log's space comes first, so old ones make way.
 
-use crate::backup::archive::Archive;
-use crate::port::Port;
+use crate::node::Node;
+use copycat_backup::archive::Archive;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -21,9 +21,9 @@ pub(super) struct Margin {
 
 impl Margin {
     /// Returns the margin for a server's last report.
-    pub(super) fn of(port: &Port) -> Self {
-        let reserve = port.views().read(|view, _| view.reserve);
-        let it = port.monitor().reports().get(&port.id()).cloned().unwrap_or_default();
+    pub(super) fn of(node: &Node) -> Self {
+        let reserve = node.views().read(|view, _| view.reserve);
+        let it = node.monitor().reports().get(&node.id()).cloned().unwrap_or_default();
         let (kept, files) = (it.keys + it.history, it.keys + it.history + it.log);
         let share = (kept * ADVISED.0).max(ADVISED.1).min((files + it.backups + it.free) / 2);
         Self { needed: reserve * 7 / 4, wanted: share.saturating_sub(files).max(reserve * 5 / 2) }

@@ -3,7 +3,7 @@
 
 use super::note::{Attempt, Millis, Note, Saved};
 use super::schedule::{ABSENCE, Raft, SILENCE, STALL, Schedule};
-use crate::backup::archive::{Name, Retention};
+use copycat_backup::archive::{Name, Retention};
 use copycat_testkit::Rng;
 use std::collections::VecDeque;
 

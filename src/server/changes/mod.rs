@@ -42,7 +42,7 @@ struct Shared {
 
 /// The change feed of a server. Clones share it.
 #[derive(Clone)]
-pub(crate) struct ChangeFeed {
+pub struct ChangeFeed {
     shared: Arc<Mutex<Shared>>,
     /// The requests for the [relay](relay::run). The channel closes when the server ends.
     asks: (Sender<()>, Receiver<()>),
@@ -102,7 +102,7 @@ impl ChangeFeed {
     }
 
     /// Adds a subscriber. The limits of requests and of etcd watches bound their number.
-    pub(crate) fn subscribe(&self) -> Subscriber {
+    pub fn subscribe(&self) -> Subscriber {
         let (mut shared, woken) = (self.lock(), Arc::<Bell>::default());
         shared.last_number += 1;
         let number = shared.last_number;
@@ -112,18 +112,14 @@ impl ChangeFeed {
     }
 
     /// Reads the window and the index at which it ends, if it has all changes after `after`.
-    pub(crate) fn read<T>(
-        &self,
-        after: Index,
-        read: impl FnOnce(&Window, Index) -> T,
-    ) -> Option<T> {
+    pub fn read<T>(&self, after: Index, read: impl FnOnce(&Window, Index) -> T) -> Option<T> {
         let state = &self.lock().state;
         Some(read(state.window(after).filter(|_| !self.asks.0.is_closed())?, state.position))
     }
 }
 
 /// A client of the feed, until it is dropped.
-pub(crate) struct Subscriber {
+pub struct Subscriber {
     feed: ChangeFeed,
     number: u64,
     woken: Arc<Bell>,
@@ -131,22 +127,24 @@ pub(crate) struct Subscriber {
 
 impl Subscriber {
     /// Adds a subscription with a new id. Returns the index after which it learns of all changes.
-    pub(crate) fn follow(&self, id: u64, span: Span) -> Index {
+    pub fn follow(&self, id: u64, span: Span) -> Index {
         let state = &mut self.feed.lock().state;
         state.follow((self.number, id), span);
         state.position
     }
 
-    pub(crate) fn unfollow(&self, id: u64) {
+    /// Ends a subscription.
+    pub fn unfollow(&self, id: u64) {
         self.feed.lock().state.unfollow((self.number, id));
     }
 
     /// Waits until there may be news.
-    pub(crate) async fn woken(&self) {
+    pub async fn woken(&self) {
         self.woken.rung().await;
     }
 
-    pub(crate) fn notice(&self) -> Notice {
+    /// Takes the news.
+    pub fn notice(&self) -> Notice {
         self.feed.lock().state.take(self.number)
     }
 }

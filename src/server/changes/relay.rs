@@ -2,7 +2,7 @@
 //! asks the leader which keys have changed, so that only the subscribers of those read there.
 
 use super::state::Batch;
-use crate::port::{Port, Typed};
+use crate::node::{Node, Typed};
 use crate::store::{Answer, Changes, Follow, Journal, KeyRange, Query, Store};
 use copycat_protocol::{Consistency, Read};
 use copycat_runtime as runtime;
@@ -12,14 +12,14 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Answers the requests of the driver until the server ends.
-pub(crate) async fn run(port: Arc<Port>) {
-    let feed = &port.changes;
+pub(crate) async fn run(node: Arc<Node>) {
+    let feed = &node.changes;
     while feed.asks.1.recv().await.is_ok() {
         let (range, index) = (KeyRange::default(), feed.lock().state.reach());
         let query =
             Query::Changes(Follow { range, after: Some(index), limit: u64::MAX, values: false });
         let read = Read { consistency: Consistency::Sequential, index, timeout: PATIENCE };
-        let own = Typed::<Store>::new(port.own().await);
+        let own = Typed::<Store>::new(node.own().await);
         let Ok((seen, answer)) = own.look(&query, read).await else { continue };
         let changes = match answer {
             Answer::Changes(Changes::Page { changes, through: None }) => Some(changes),

@@ -1,10 +1,10 @@
 //! Opening a server's storage, and repairing it if it is damaged.
 
-use crate::builder::plan::{Settings, Storage as Place};
 use crate::clock;
 use crate::durability::prepare;
 use crate::durability::stamp::{self, Stamp};
 use crate::engine::{Configuration, Index, decode};
+use crate::start::settings::{Settings, Storage as Place};
 use crate::{ServerError, ServerErrorKind};
 use copycat_storage::{
     Corrupt, DirectoryError, Disk, FileDisk, Former, Meta, OpenError, RamDisk, Remnants, Seed,

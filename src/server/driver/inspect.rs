@@ -30,7 +30,6 @@ impl Driver {
     }
 
     /// Returns the state, unless it is lent out.
-    #[cfg(feature = "http")]
     pub(crate) fn executor<M: StateMachine>(&self) -> Option<&crate::engine::machine::Executor<M>> {
         self.engine.executor()
     }

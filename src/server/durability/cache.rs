@@ -1,7 +1,7 @@
 //! The identity of the page cache that holds the unflushed writes of a directory. It changes when
 //! the machine restarts, and when the file system is mounted anew.
 
-use crate::platform;
+use copycat_runtime::platform;
 use copycat_storage::Meta;
 use std::path::Path;
 

@@ -51,8 +51,10 @@ pub(crate) fn prepare(meta: &mut Meta, durability: Durability, directory: Option
     note(meta, durability, Cache::of(directory), directory.is_some_and(has_failed))
 }
 
-/// Returns whether writes that a stopped server acknowledged may be lost; see [`prepare`].
-pub(crate) fn is_unflushed(meta: &Meta, directory: &Path) -> bool {
+/// Returns whether writes that a stopped server acknowledged may be lost, as its next start would
+/// find.
+#[must_use]
+pub fn is_unflushed(meta: &Meta, directory: &Path) -> bool {
     prepare(&mut meta.clone(), Durability::Always, Some(directory))
 }
 

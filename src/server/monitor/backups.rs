@@ -2,8 +2,7 @@
 
 use crate::engine::ServerId;
 use async_channel::{Receiver, Sender};
-#[cfg(feature = "http")]
-use copycat_http::BackupStatus;
+use copycat_api::backups::BackupStatus;
 use copycat_protocol::report::Report;
 use copycat_runtime as runtime;
 use std::sync::{Mutex, OnceLock, PoisonError};
@@ -22,7 +21,6 @@ pub(crate) struct Backups {
     pub(crate) notes: Receiver<(ServerId, Vec<u8>)>,
     /// The way to the task that writes pieces. It drops the sender that it gets after the last one.
     stops: OnceLock<Sender<Sender<()>>>,
-    #[cfg(feature = "http")]
     status: OnceLock<Box<dyn Fn() -> Option<BackupStatus> + Send + Sync>>,
 }
 
@@ -34,7 +32,6 @@ impl Default for Backups {
             sender,
             notes,
             stops: OnceLock::new(),
-            #[cfg(feature = "http")]
             status: OnceLock::new(),
         }
     }
@@ -58,13 +55,11 @@ impl Backups {
     }
 
     /// Changes those fields.
-    #[cfg(feature = "http")]
     pub(crate) fn update(&self, change: impl FnOnce(&mut Report)) {
         change(&mut self.own.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
     /// Returns the requests for a last piece. Only the first caller gets any.
-    #[cfg(feature = "http")]
     pub(crate) fn stops(&self) -> Receiver<Sender<()>> {
         let (sender, stops) = async_channel::bounded(1);
         let _ = self.stops.set(sender);
@@ -89,13 +84,11 @@ impl Backups {
     }
 
     /// Sets the source of the status. Only the first call has an effect.
-    #[cfg(feature = "http")]
     pub(crate) fn show(&self, status: impl Fn() -> Option<BackupStatus> + Send + Sync + 'static) {
         let _ = self.status.set(Box::new(status));
     }
 
     /// Returns the status, or `None` if no member has a target.
-    #[cfg(feature = "http")]
     pub(crate) fn status(&self) -> Option<BackupStatus> {
         self.status.get()?()
     }

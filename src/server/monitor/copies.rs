@@ -2,6 +2,7 @@
 
 use crate::clock;
 use crate::engine::ServerId;
+use copycat_api::notes::{Note, NoteKind};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -48,8 +49,8 @@ impl Copies {
         self.twins().insert(member, clock::monotonic()).is_none()
     }
 
-    /// Returns one line for each finding.
-    pub(crate) fn notes(&self) -> Vec<String> {
+    /// Returns one note for each finding.
+    pub(crate) fn notes(&self) -> Vec<Note> {
         let own = "the directory of this server was copied or put back before this start";
         let rule = if self.is_on_probation.load(Ordering::Relaxed) {
             ": until it has caught up, it votes only if every voter takes part (see --trust-copy)"
@@ -60,7 +61,9 @@ impl Copies {
         let ms = self.slow_ms.load(Ordering::Relaxed);
         let slow =
             (ms > 0).then(|| format!("the disk of this server is slow: an fsync takes {ms} ms"));
-        let twin = |id| format!("two servers run as server {id}");
+        let twin = |id| (NoteKind::Twin, format!("two servers run as server {id}"));
+        let own = own.map(|text| (NoteKind::Copy, text));
+        let slow = slow.map(|text| (NoteKind::SlowDisk, text));
         self.twins().keys().copied().map(twin).chain(own).chain(slow).collect()
     }
 }

@@ -10,7 +10,7 @@ const URL_BYTES: usize = 300;
 
 /// The facts that the etcd port reports about each member.
 #[derive(Default)]
-pub(crate) struct EtcdPorts {
+pub struct EtcdPorts {
     urls: Mutex<BTreeMap<ServerId, Option<String>>>,
     round_trips: Mutex<BTreeMap<ServerId, Times>>,
 }
@@ -20,16 +20,18 @@ impl EtcdPorts {
         self.urls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn url(&self, member: ServerId) -> Option<String> {
+    /// Returns the URL of a member's etcd port, if it has one and that is known.
+    pub fn url(&self, member: ServerId) -> Option<String> {
         self.urls().get(&member)?.clone()
     }
 
-    pub(crate) fn set_url(&self, member: ServerId, url: Option<String>) {
+    /// Sets that URL.
+    pub fn set_url(&self, member: ServerId, url: Option<String>) {
         self.urls().insert(member, url.filter(|url| url.len() <= URL_BYTES));
     }
 
     /// Returns the round-trip times of all pings that each peer has answered.
-    pub(crate) fn round_trips(&self) -> MutexGuard<'_, BTreeMap<ServerId, Times>> {
+    pub fn round_trips(&self) -> MutexGuard<'_, BTreeMap<ServerId, Times>> {
         self.round_trips.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

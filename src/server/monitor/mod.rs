@@ -6,7 +6,8 @@
 mod backups;
 mod clock;
 mod copies;
-mod etcd;
+pub(crate) mod etcd;
+pub(crate) mod events;
 pub(super) mod feed;
 pub(super) mod lag;
 pub(crate) mod timeline;
@@ -89,10 +90,9 @@ impl Monitor {
     }
 
     /// Sets the source of the status of the backups, which is given the members' reports.
-    #[cfg(feature = "http")]
     pub(crate) fn show_backups<F>(&self, status: F)
     where
-        F: Fn(BTreeMap<ServerId, Report>) -> Option<copycat_http::BackupStatus>,
+        F: Fn(BTreeMap<ServerId, Report>) -> Option<copycat_api::backups::BackupStatus>,
         F: Send + Sync + 'static,
     {
         let reports = self.reports.clone();

@@ -237,6 +237,11 @@ impl Views {
         self.lock().1.status.ready
     }
 
+    /// Returns the members that cannot be dialed.
+    pub(crate) fn unreached(&self) -> &Unreached {
+        &self.1
+    }
+
     /// Returns whether a leader is known.
     pub(crate) fn has_leader(&self) -> bool {
         self.lock().1.status.leader.is_some()

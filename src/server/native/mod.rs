@@ -14,22 +14,23 @@ mod trail;
 mod unsent;
 
 use super::descriptors::Descriptors;
-use super::port::Port;
+use super::node::Node;
 use super::requests::{Refusal, Reply, ReplyTo, Request};
 use crate::clock;
 use crate::engine::machine::Ask;
 use crate::engine::sessions::{KeepAlive, SessionError, Submit};
 use crate::engine::{ServerId, SessionId};
-use crate::wire::{self, Cluster, ToClient, ToServer, Welcome};
 use async_channel::{Receiver, Sender};
 use async_lock::Mutex;
 use async_std::io::{self, Read, Write, WriteExt};
+use copycat_client::wire::{self, Cluster, ToClient, ToServer, Welcome};
 use copycat_protocol::access::ClusterRight;
 use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use copycat_runtime::budget::{Budget, Share};
 use copycat_runtime::meter::Slots;
 use copycat_runtime::requests::{Ending, Finished, Kind, Protocol};
+use copycat_transport::framing;
 use futures_lite::future::or;
 use gauge::{Asked, Gauge};
 use pace::Pace;
@@ -67,7 +68,7 @@ type Answered = (u64, Result<Reply, Refusal>);
 /// A service for native clients. Clones share its limit of clients.
 #[derive(Clone)]
 pub(crate) struct Clients {
-    port: Arc<Port>,
+    node: Arc<Node>,
     slots: Slots,
     descriptors: Descriptors,
     /// The address to which clients are redirected, if they are not served on this port.
@@ -77,9 +78,9 @@ pub(crate) struct Clients {
 }
 
 /// Returns the state of the cluster for clients.
-fn cluster(port: &Port) -> Cluster {
-    let view = port.view();
-    if !port.may_know_members() {
+fn cluster(node: &Node) -> Cluster {
+    let view = node.view();
+    if !node.may_know_members() {
         return Cluster { id: view.status.cluster, ..Cluster::default() };
     }
     let members =
@@ -88,15 +89,15 @@ fn cluster(port: &Port) -> Cluster {
 }
 
 impl Clients {
-    pub(crate) fn new(port: Arc<Port>, descriptors: Descriptors, memory: Option<u64>) -> Self {
-        let (meter, budgets) = (&port.monitor().meter, &port.monitor().budgets);
+    pub(crate) fn new(node: Arc<Node>, descriptors: Descriptors, memory: Option<u64>) -> Self {
+        let (meter, budgets) = (&node.monitor().meter, &node.monitor().budgets);
         budgets.requests.metered(meter, Limit::NativeBytesIn);
         budgets.replies.metered(meter, Limit::NativeBytesOut);
         // These connections are never shed, so they get at most an eighth of the memory.
         let fitting = memory.and_then(|it| usize::try_from(it / 8).ok()).unwrap_or(usize::MAX);
         let limit = Limit::NativeConnections;
         let slots = meter.slots(limit, limit.row().default.min(fitting / CONNECTION_BYTES));
-        Self { port, slots, descriptors, elsewhere: None, pausing: Arc::default() }
+        Self { node, slots, descriptors, elsewhere: None, pausing: Arc::default() }
     }
 
     /// Returns a service that redirects clients to another address.
@@ -109,15 +110,15 @@ impl Clients {
         &self,
         hello: &wire::Hello,
         trail: &mut Trail<'_>,
-    ) -> Result<Arc<Port>, Refusal> {
+    ) -> Result<Arc<Node>, Refusal> {
         let secret = hello.token.as_ref().map(|secret| secret.0.as_str());
-        let (token, verdict) = self.port.admit(secret, ClusterRight::None).await;
+        let (token, verdict) = self.node.admit(secret, ClusterRight::None).await;
         trail.token = token;
-        let port = verdict.and_then(|()| match &trail.token {
-            Some(token) => self.port.acting(token),
-            None => Ok(self.port.clone()),
+        let node = verdict.and_then(|()| match &trail.token {
+            Some(token) => self.node.acting(token),
+            None => Ok(self.node.clone()),
         });
-        port.inspect_err(|refusal| trail.refuse(refusal))
+        node.inspect_err(|refusal| trail.refuse(refusal))
     }
 
     /// Serves a client from its greeting to the end of its connection.
@@ -128,44 +129,44 @@ impl Clients {
         (hello, address): (&wire::Hello, &str),
         budget: &Budget,
     ) -> io::Result<()> {
-        let meter = &self.port.monitor().meter;
+        let meter = &self.node.meter();
         let place = match self.descriptors.has_room() {
             true => self.slots.take().map(|slot| (slot, meter.crowd.weigh(CONNECTION_BYTES))),
             false => Err(meter.hit(Limit::Descriptors)),
         };
-        let (mut port, mut trail) = (self.port.clone(), Trail::new(&self.port, address));
+        let (mut node, mut trail) = (self.node.clone(), Trail::new(&self.node, address));
         let welcome = match &self.elsewhere {
             Some(address) => Welcome::Elsewhere(address.to_string()),
             _ if !hello.is_ours() => Welcome::Version(wire::VERSION),
             _ if place.is_err() => Welcome::Full,
             _ => match self.admit(hello, &mut trail).await {
                 Ok(acting) => {
-                    port = acting;
-                    Welcome::Accepted { server: port.id(), cluster: cluster(&port) }
+                    node = acting;
+                    Welcome::Accepted { server: node.id(), cluster: cluster(&node) }
                 }
                 Err(refusal) => Welcome::Refused(refusal),
             },
         };
         let mut bytes = Vec::new();
-        if !wire::put(&mut bytes, &welcome, wire::ANSWER_LIMIT) {
-            return Err(wire::invalid("a welcome that is too long"));
+        if !framing::put(&mut bytes, &welcome, wire::ANSWER_LIMIT) {
+            return Err(framing::invalid("a welcome that is too long"));
         }
         runtime::io_timeout(WRITE_TIMEOUT, writer.write_all(&bytes)).await?;
         let Welcome::Accepted { cluster, .. } = welcome else { return Ok(()) };
         // The gauge bounds both.
         let (answers, arrived) = async_channel::unbounded();
         let (admitted, answered) = async_channel::unbounded();
-        let unsent = Unsent::new(&self.port.monitor().budgets);
+        let unsent = Unsent::new(&self.node.monitor().budgets);
         // Replies are counted as they arrive, also while the writer waits for the client.
         let admit = async {
             while let Ok((number, result)) = arrived.recv().await {
                 // The client connects again with its new secret, and repeats the request.
                 if let Err(Refusal::Access(error)) = result
-                    && port.needs_new_proof(error)
+                    && node.needs_new_proof(error)
                 {
                     return Err(io::Error::other(error));
                 }
-                let result = self.port.refuse_declined(result);
+                let result = self.node.refuse_declined(result);
                 let _ = admitted.try_send((number, unsent.admit(number, result)));
             }
             Ok(())
@@ -173,7 +174,7 @@ impl Clients {
         let (pushes, pushed) = async_channel::bounded(PUSHED);
         let (follow, followed) = async_channel::bounded(PUSHED);
         let client = Client {
-            port: &port,
+            node: &node,
             trail,
             budget,
             unsent: &unsent,
@@ -184,14 +185,14 @@ impl Clients {
         };
         let read = or(client.read(&mut reader, &self.pausing), admit);
         let write = client.write(&mut writer, answered, pushed);
-        let news = push::news(&port, cluster, client.pushes.clone());
-        let events = push::events(&port, followed, client.pushes.clone(), &unsent);
+        let news = push::news(&node, cluster, client.pushes.clone());
+        let events = push::events(&node, followed, client.pushes.clone(), &unsent);
         let ended = or(or(read, write), or(news, events)).await;
         let lost = client.gauge.unanswered().into_iter().map(|Asked { kind, at, .. }| {
             let ending = if let Kind::Read(_) = kind { Ending::Failed } else { Ending::Unknown };
             Finished::new(kind, ending, at.elapsed())
         });
-        port.monitor().meter.requests.record(Protocol::Native, lost);
+        node.monitor().meter.requests.record(Protocol::Native, lost);
         drop(place);
         ended
     }
@@ -271,16 +272,16 @@ fn put(buffer: &mut Vec<u8>, frame: ToClient) -> io::Result<()> {
         ToClient::Events { session, ref batches } => {
             let acknowledged = batches.last().map_or(0, |batch| batch.index);
             let gap = ToClient::Ended { session, error: SessionError::EventsGap { acknowledged } };
-            [frame, gap].iter().any(|frame| wire::put(buffer, frame, wire::ANSWER_LIMIT))
+            [frame, gap].iter().any(|frame| framing::put(buffer, frame, wire::ANSWER_LIMIT))
         }
-        frame => wire::put(buffer, &frame, wire::ANSWER_LIMIT),
+        frame => framing::put(buffer, &frame, wire::ANSWER_LIMIT),
     };
-    if put { Ok(()) } else { Err(wire::invalid("a frame that is too long")) }
+    if put { Ok(()) } else { Err(framing::invalid("a frame that is too long")) }
 }
 
 /// A connection of a client.
 struct Client<'a> {
-    port: &'a Port,
+    node: &'a Node,
     trail: Trail<'a>,
     /// The memory for long requests, until they are answered.
     budget: &'a Budget,
@@ -314,11 +315,11 @@ impl Client<'_> {
             let mut share = self.budget.share();
             let bytes = runtime::io_timeout(
                 SILENCE,
-                wire::read_bytes(reader, wire::REQUEST_LIMIT, &mut share),
+                framing::read_bytes(reader, wire::REQUEST_LIMIT, &mut share),
             )
             .await?;
             let sent = || io::Error::from(io::ErrorKind::BrokenPipe);
-            match wire::parse(&bytes)? {
+            match framing::parse(&bytes)? {
                 ToServer::Request { id, request } => {
                     let kind = match request {
                         wire::Request::Command { .. } => Kind::Command,
@@ -329,7 +330,7 @@ impl Client<'_> {
                         (Asked { id, kind, at: Instant::now() }, kind == Kind::Command);
                     let begun = (is_command && bytes.len() >= pace::TIMED).then(clock::monotonic);
                     let Trail { token, address, .. } = &self.trail;
-                    sampling::count(self.port, token.as_deref(), address, &request);
+                    sampling::count(self.node, token.as_deref(), address, &request);
                     let checked = (self.trail.describe(id, &request), self.way(request));
                     let took = begun.map(|begun| clock::monotonic().saturating_sub(begun));
                     answered += self.request(asked, checked, (bytes.len(), share))?;
@@ -370,7 +371,7 @@ impl Client<'_> {
         let reply = ReplyTo::Numbered(number, self.answers.clone());
         match way {
             Way::Back(result) => reply.answer(result),
-            Way::Driver(request) => match self.port.hand_in_for(request, REQUEST_TIMEOUT, reply) {
+            Way::Driver(request) => match self.node.hand_in_for(request, REQUEST_TIMEOUT, reply) {
                 Ok(()) => {}
                 // Closes the connection, so that the client finds another server.
                 Err(Refusal::ShuttingDown) => return Err(io::Error::other("the server has ended")),
@@ -386,25 +387,25 @@ impl Client<'_> {
         // A client that is slowed down must not lose its session for that.
         if let Some(token) = &self.trail.token
             && !matches!(request, wire::Request::KeepAlive { .. })
-            && let Err(error) = self.port.count(token)
+            && let Err(error) = self.node.count(token)
         {
             return Way::Back(Err(Refusal::Access(error)));
         }
-        match understood(self.port.id(), request) {
+        match understood(self.node.id(), request) {
             // Checked before the request costs other servers anything. The server that logs or
             // answers it checks it again.
             Ok(Request::Submit(Submit::Command { operation, .. }))
-                if self.port.machine().traits(&operation).is_none() =>
+                if self.node.machine().traits(&operation).is_none() =>
             {
                 Way::Back(Err(Refusal::Malformed))
             }
             Ok(Request::Query { ask: Ask::OfSession { operation, .. }, .. })
-                if !self.port.machine().is_query(&operation) =>
+                if !self.node.machine().is_query(&operation) =>
             {
                 Way::Back(Err(Refusal::Malformed))
             }
             Ok(Request::Query { consistency, index, ask }) => {
-                match self.port.query_at_once(consistency, index, &ask) {
+                match self.node.query_at_once(consistency, index, &ask) {
                     Some(reply) => Way::Back(Ok(reply)),
                     None => Way::Driver(Request::Query { consistency, index, ask }),
                 }
@@ -443,7 +444,7 @@ impl Client<'_> {
             let now = Instant::now();
             let finished =
                 ended.into_iter().map(|(it, end)| Finished::new(it.kind, end, now - it.at));
-            self.port.monitor().meter.requests.record(Protocol::Native, finished);
+            self.node.meter().requests.record(Protocol::Native, finished);
             // A client that reads 64 KiB a second takes each piece before it counts as stalled.
             for piece in buffer.chunks(WRITE_BYTES / 4) {
                 let written = or(writer.write_all(piece), self.unsent.stalled());
@@ -512,8 +513,8 @@ mod tests {
         let batches = vec![crate::engine::sessions::Batch { index: 9, previous: 0, events }];
         let mut bytes = Vec::new();
         put(&mut bytes, ToClient::Events { session: 3, batches }).expect("the connection stays");
-        let told = wire::parse(&bytes[wire::LENGTH..]).expect("one frame");
+        let told = framing::parse(&bytes[framing::LENGTH..]).expect("one frame");
         let ToClient::Ended { session: 3, error } = told else { panic!("{told:?}") };
-        assert_eq!(crate::calls::Lost::from(error), crate::calls::Lost::Broken);
+        assert_eq!(copycat_client::calls::Lost::from(error), copycat_client::calls::Lost::Broken);
     }
 }

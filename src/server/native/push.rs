@@ -5,10 +5,10 @@ use super::unsent::Unsent;
 use super::{PUSHED, REQUEST_TIMEOUT, cluster};
 use crate::engine::SessionId;
 use crate::engine::machine::Topic;
-use crate::port::Port;
+use crate::node::Node;
 use crate::requests::Refusal;
-use crate::wire::{Cluster, ToClient};
 use async_channel::{Receiver, Sender};
+use copycat_client::wire::{Cluster, ToClient};
 use copycat_protocol::access::ClusterRight;
 use copycat_runtime as runtime;
 use futures_lite::future::or;
@@ -29,19 +29,19 @@ fn ended() -> io::Error {
 /// Pushes changes of the cluster to a client that knows the state `known`. Ends with the server,
 /// or with the client's token. The client learns why when it connects again.
 pub(super) async fn news(
-    port: &Port,
+    node: &Node,
     mut known: Cluster,
     pushes: Sender<ToClient>,
 ) -> io::Result<()> {
-    let waiter = port.wait_for_news().map_err(|_| io::Error::other("too many wait"))?;
+    let waiter = node.wait_for_news().map_err(|_| io::Error::other("too many wait"))?;
     loop {
         let _ = runtime::timeout(LOOK, waiter.woken()).await;
         runtime::sleep(SETTLES).await;
-        if port.has_ended() {
+        if node.has_ended() {
             return Err(ended());
         }
-        port.check(ClusterRight::None).map_err(io::Error::other)?;
-        let cluster = cluster(port);
+        node.check(ClusterRight::None).map_err(io::Error::other)?;
+        let cluster = cluster(node);
         if cluster != known {
             known = cluster.clone();
             pushes.send(ToClient::Cluster(cluster)).await.map_err(io::Error::other)?;
@@ -51,7 +51,7 @@ pub(super) async fn news(
 
 /// Pushes the events of the session that the client last asked to follow.
 pub(super) async fn events(
-    port: &Port,
+    node: &Node,
     followed: Receiver<(SessionId, u64)>,
     pushes: Sender<ToClient>,
     unsent: &Unsent<'_>,
@@ -60,24 +60,24 @@ pub(super) async fn events(
     let mut now = followed.recv().await.map_err(io::Error::other)?;
     loop {
         let next = async { followed.recv().await.map_err(io::Error::other) };
-        now = or(next, async { follow(port, now, &pushes, unsent).await }).await?;
+        now = or(next, async { follow(node, now, &pushes, unsent).await }).await?;
     }
 }
 
 /// Pushes the events of a session. Returns only in case of an error.
 async fn follow(
-    port: &Port,
+    node: &Node,
     (session, mut after): (SessionId, u64),
     pushes: &Sender<ToClient>,
     unsent: &Unsent<'_>,
 ) -> io::Result<(SessionId, u64)> {
     // Registered before the first query, so that no event is missed in between.
     let waiter =
-        port.wait(Topic::Session(session)).map_err(|_| io::Error::other("too many wait"))?;
+        node.wait(Topic::Session(session)).map_err(|_| io::Error::other("too many wait"))?;
     // A state below what the client has seen says nothing about its next events.
-    let mut floor = port.registered_by(session, REQUEST_TIMEOUT).await.max(after);
+    let mut floor = node.registered_by(session, REQUEST_TIMEOUT).await.max(after);
     loop {
-        match port.events(session, Some(after), floor, REQUEST_TIMEOUT).await {
+        match node.events(session, Some(after), floor, REQUEST_TIMEOUT).await {
             Ok((_, page)) => {
                 if let Some(last) = page.batches.last() {
                     let last = last.index;
@@ -101,7 +101,7 @@ async fn follow(
             Err(_) => {
                 runtime::sleep(RETRY).await;
                 // This server may have learned the offset of session ids meanwhile.
-                floor = port.registered_by(session, REQUEST_TIMEOUT).await.max(after);
+                floor = node.registered_by(session, REQUEST_TIMEOUT).await.max(after);
             }
         }
     }

@@ -1,14 +1,14 @@
 //! The counting of native requests for `top`.
 
-use crate::port::Port;
-use crate::wire::Request;
+use crate::node::Node;
+use copycat_client::wire::Request;
 use copycat_protocol::access::{Need, Right, Token};
 use copycat_protocol::audit::Subjects;
 use copycat_protocol::ranges::KeyRange;
 
-pub(super) fn count(port: &Port, token: Option<&Token>, address: &str, request: &Request) {
+pub(super) fn count(node: &Node, token: Option<&Token>, address: &str, request: &Request) {
     let (samples, is_write) =
-        (&port.monitor().meter.samples, !matches!(request, Request::Query { .. }));
+        (&node.monitor().meter.samples, !matches!(request, Request::Query { .. }));
     samples.count_caller(token, &address, is_write);
     let (Request::Command { operation, .. } | Request::Query { operation, .. }) = request else {
         return;
@@ -17,8 +17,8 @@ pub(super) fn count(port: &Port, token: Option<&Token>, address: &str, request: 
         let (mut subjects, right) =
             (Subjects::default(), if is_write { Right::Write } else { Right::Read });
         match is_write {
-            true => port.machine().add_subjects(operation, &mut subjects),
-            false => port.machine().add_query_subjects(operation, &mut subjects),
+            true => node.machine().add_subjects(operation, &mut subjects),
+            false => node.machine().add_query_subjects(operation, &mut subjects),
         }
         for (kind, name) in subjects.named {
             match kind {

@@ -1,8 +1,8 @@
 //! The audit records of one native connection.
 
-use crate::port::Port;
+use crate::node::Node;
 use crate::requests::{Refusal, Reply};
-use crate::wire::Request;
+use copycat_client::wire::Request;
 use copycat_protocol::access::Bearer;
 use copycat_protocol::audit::Record;
 use std::collections::HashMap;
@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// The records of a connection's requests in progress. Mutations that are left when the connection
 /// ends are written with an unknown outcome.
 pub(super) struct Trail<'a> {
-    port: &'a Port,
+    node: &'a Node,
     pub(super) token: Option<Bearer>,
     pub(super) address: &'a str,
     open: Mutex<HashMap<u64, Begun>>,
@@ -24,8 +24,8 @@ pub(super) struct Begun {
 }
 
 impl<'a> Trail<'a> {
-    pub(super) fn new(port: &'a Port, address: &'a str) -> Self {
-        Self { port, token: None, address, open: Mutex::default() }
+    pub(super) fn new(node: &'a Node, address: &'a str) -> Self {
+        Self { node, token: None, address, open: Mutex::default() }
     }
 
     fn open(&self) -> MutexGuard<'_, HashMap<u64, Begun>> {
@@ -39,7 +39,7 @@ impl<'a> Trail<'a> {
     }
 
     fn write(&self, record: &Record) {
-        self.port.audit.iter().for_each(|audit| audit.write(record));
+        self.node.audit.iter().for_each(|audit| audit.write(record));
     }
 
     fn write_refusal(&self, record: Record, refusal: &Refusal) {
@@ -54,7 +54,7 @@ impl<'a> Trail<'a> {
 
     /// Describes a request. Returns `None` if there is no audit log.
     pub(super) fn describe(&self, id: u64, request: &Request) -> Option<Begun> {
-        self.port.audit.as_ref()?;
+        self.node.audit.as_ref()?;
         let (name, session, mutates) = match *request {
             Request::Register { .. } => ("register", 0, true),
             Request::Unregister { session } => ("unregister", session, true),
@@ -64,9 +64,9 @@ impl<'a> Trail<'a> {
         };
         let mut record = Record { request_id: format!("{session}-{id}"), ..self.record(name) };
         if let Request::Command { operation, .. } = request {
-            self.port.machine().add_subjects(operation, &mut record.subjects);
+            self.node.machine().add_subjects(operation, &mut record.subjects);
         } else if let Request::Query { operation, .. } = request {
-            self.port.machine().add_query_subjects(operation, &mut record.subjects);
+            self.node.machine().add_query_subjects(operation, &mut record.subjects);
         }
         Some(Begun { record, mutates })
     }
@@ -80,7 +80,7 @@ impl<'a> Trail<'a> {
 
     /// Records the result of a request.
     pub(super) fn end(&self, number: u64, result: &Result<Reply, Refusal>) {
-        let begun = self.port.audit.as_ref().and_then(|_| self.open().remove(&number));
+        let begun = self.node.audit.as_ref().and_then(|_| self.open().remove(&number));
         let Some(Begun { record, mutates }) = begun else { return };
         match result {
             Ok(reply) if mutates => {

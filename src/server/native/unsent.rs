@@ -6,8 +6,8 @@
 
 use crate::budgets::Budgets;
 use crate::requests::{Refusal, Reply};
-use crate::wire::ToClient;
 use async_channel::{Receiver, Sender};
+use copycat_client::wire::ToClient;
 use copycat_runtime as runtime;
 use copycat_runtime::budget::{FREE, LOOK, STALL, Share};
 use std::collections::HashMap;

@@ -8,8 +8,8 @@ use super::greeting::{Purpose, Welcome};
 use super::join::ask;
 use crate::engine::{Configuration, ServerId};
 use crate::inbox::{Event, Inbox};
-use crate::transport::Transport;
 use copycat_runtime as runtime;
+use copycat_transport::Transport;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,7 +71,7 @@ mod tests {
     use super::super::greeting;
     use super::*;
     use crate::engine::NamedSettings;
-    use crate::transport::{LocalNetwork, Transport};
+    use copycat_transport::{LocalNetwork, Transport};
 
     /// Returns the address that is found for server 9 if member 2 gives this answer, or none.
     fn found(answer: Option<Welcome>) -> Option<String> {

@@ -1,4 +1,4 @@
-//! The protocol between two servers, in the frames of [`crate::wire`].
+//! The protocol between two servers, in the frames of [`copycat_client::wire`].
 //!
 //! A connection carries frames in one direction only, from the server that dialed it. The other
 //! direction carries the welcome and then one byte for each ping, so that a dead connection is
@@ -6,11 +6,12 @@
 
 use crate::engine::{Index, Message, RequestId};
 use crate::monitor::timeline::Stages;
-use crate::wire;
 use async_std::io;
 use bincode::{Decode, Encode};
+use copycat_client::wire;
 use copycat_protocol::{Payload, Request};
 use copycat_runtime::budget::Share;
+use copycat_transport::framing;
 
 /// The maximum length of a frame in bytes, well above one append of the largest entries.
 pub(super) const FRAME_LIMIT: u32 = 32 * 1024 * 1024;
@@ -95,17 +96,17 @@ pub(crate) fn put(buffer: &mut Vec<u8>, frame: Frame) -> bool {
             wire::put_answer(buffer, result, FRAME_LIMIT, |result| Frame::Reply { id, result });
             true
         }
-        frame => wire::put(buffer, &frame, FRAME_LIMIT),
+        frame => framing::put(buffer, &frame, FRAME_LIMIT),
     }
 }
 
-/// Reads the next frame, as [`wire::read_bytes`] does. A large payload stays where it arrived.
+/// Reads the next frame, as [`framing::read_bytes`] does. A large payload stays where it arrived.
 pub(crate) async fn read(
     stream: &mut (impl io::Read + Unpin),
     share: &mut Share,
 ) -> io::Result<Frame> {
-    let bytes = wire::read_bytes(stream, FRAME_LIMIT, share).await?;
-    Payload::from(bytes).decoded().map_err(wire::invalid)
+    let bytes = framing::read_bytes(stream, FRAME_LIMIT, share).await?;
+    Payload::from(bytes).decoded().map_err(framing::invalid)
 }
 
 #[cfg(test)]
@@ -203,7 +204,7 @@ mod tests {
             };
             assert!(put(&mut bytes, Frame::Reply { id: 7, result: reply(long.clone()) }));
             let result = consistency.map_or(reply(vec![0xff]), |_| Err(Refusal::TooLarge));
-            let sent = wire::parse::<Frame>(&bytes[wire::LENGTH..]);
+            let sent = framing::parse::<Frame>(&bytes[framing::LENGTH..]);
             assert_eq!(sent.expect("a frame"), Frame::Reply { id: 7, result });
             bytes.clear();
         }

@@ -6,11 +6,12 @@ use crate::engine::{
     Setting, Settings,
 };
 use crate::pods::Standing;
-use crate::transport::{Connection, Transport, secured};
-use crate::wire;
 use async_std::io::{self, WriteExt};
 use bincode::{Decode, Encode};
+use copycat_client::wire;
 use copycat_runtime::budget::Budget;
+use copycat_transport::framing;
+use copycat_transport::{Connection, Transport, secured};
 
 /// The version of this protocol. It rises with [`LEVEL`], and shows which features a server
 /// supports.
@@ -270,8 +271,8 @@ pub(crate) async fn write<T: Encode>(
     frame: &T,
 ) -> io::Result<()> {
     let mut buffer = Vec::new();
-    if !wire::put(&mut buffer, frame, WELCOME_LIMIT) {
-        return Err(wire::invalid("a greeting that is too long"));
+    if !framing::put(&mut buffer, frame, WELCOME_LIMIT) {
+        return Err(framing::invalid("a greeting that is too long"));
     }
     stream.write_all(&buffer).await?;
     stream.flush().await
@@ -316,11 +317,11 @@ pub(crate) enum Greeting {
 /// Reads a greeting. Anything else on the port is refused by its first bytes.
 pub(crate) async fn read_greeting(stream: &mut (impl io::Read + Unpin)) -> io::Result<Greeting> {
     let mut share = Budget::new(wire::HELLO_LIMIT as usize).share();
-    let bytes = wire::read_bytes(stream, wire::HELLO_LIMIT, &mut share).await?;
+    let bytes = framing::read_bytes(stream, wire::HELLO_LIMIT, &mut share).await?;
     if wire::is_client(&bytes) {
-        return wire::parse(&bytes).map(Greeting::Client);
+        return framing::parse(&bytes).map(Greeting::Client);
     }
-    let hello: Hello = wire::parse(&bytes)?;
+    let hello: Hello = framing::parse(&bytes)?;
     if hello.magic != MAGIC {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
@@ -331,13 +332,13 @@ pub(crate) async fn read_greeting(stream: &mut (impl io::Read + Unpin)) -> io::R
 }
 
 pub(crate) async fn read_welcome(stream: &mut (impl io::Read + Unpin)) -> io::Result<Welcome> {
-    wire::read(&mut secured::no_alert(stream).await?, WELCOME_LIMIT).await
+    framing::read(&mut secured::no_alert(stream).await?, WELCOME_LIMIT).await
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transport::LocalNetwork;
+    use copycat_transport::LocalNetwork;
 
     /// Greets a server of the release before, while this feature level is in force. Returns the
     /// reply, the version settled on, and the versions of all greetings.

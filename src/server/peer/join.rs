@@ -4,9 +4,9 @@ use super::greeting::{self, Greeting, Hello, Me, Purpose, Rejection, Welcome, gr
 use super::outbound::BACKOFF_LAST;
 use crate::engine::{Configuration, ConfigurationError, Index, MemberType, ServerId};
 use crate::pods::Standing;
-use crate::transport::{Connection, Listener, Transport, secured};
 use copycat_runtime as runtime;
 use copycat_tls::Tls;
+use copycat_transport::{Connection, Listener, Transport, secured};
 use futures_lite::FutureExt;
 use futures_util::stream::{self, StreamExt};
 use std::future::ready;

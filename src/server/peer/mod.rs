@@ -1,4 +1,4 @@
-//! Connections between servers, over any [`Transport`](crate::transport::Transport).
+//! Connections between servers, over any [`Transport`](copycat_transport::Transport).
 //!
 //! Each server dials every other one and sends its own frames on the connection that it dialed.
 //! Each direction therefore fails and reconnects by itself. The queues to a peer are bounded, and

@@ -3,12 +3,12 @@
 
 use super::frame::{self, FRAME_LIMIT, Frame};
 use crate::engine::Message;
-use crate::wire::LENGTH;
 use bincode::enc::write::Writer;
 use bincode::error::EncodeError;
 use copycat_protocol::codec::config;
 use copycat_protocol::payload::LARGE;
 use copycat_protocol::{Outcome, Reply};
+use copycat_transport::framing::LENGTH;
 
 /// The bytes of frames that are not written yet.
 #[derive(Debug, Default)]

@@ -13,8 +13,8 @@
 
 use super::Door;
 use super::greeting::{Hello, Rejection};
-use crate::transport::secured::Proof;
 use copycat_tls::Tls;
+use copycat_transport::secured::Proof;
 
 /// The bytes that a dialed server sends after its welcome.
 const PONG: u8 = 1;

@@ -2,10 +2,11 @@
 //! since pings and heartbeats wait behind them.
 
 use super::frame::{self, Frame};
-use crate::{clock, wire};
+use crate::clock;
 use async_std::io::BufReader;
 use copycat_runtime as runtime;
 use copycat_runtime::budget::Share;
+use copycat_transport::framing;
 use futures_lite::{AsyncBufReadExt, AsyncRead};
 use std::future::poll_fn;
 use std::io;
@@ -50,9 +51,9 @@ impl Reading {
         let silent = |_| io::Error::new(io::ErrorKind::TimedOut, "the peer is silent");
         let arrived = runtime::timeout(self.silence * SILENCES, self.reader.fill_buf());
         // Most frames are there at once, and are decoded where they are.
-        if let Some(bytes) = wire::arrived(arrived.await.map_err(silent)??, share).await? {
-            let (frame, length) = (wire::parse(bytes), bytes.len());
-            self.reader.consume(wire::LENGTH + length);
+        if let Some(bytes) = framing::arrived(arrived.await.map_err(silent)??, share).await? {
+            let (frame, length) = (framing::parse(bytes), bytes.len());
+            self.reader.consume(framing::LENGTH + length);
             *self.bytes.get_mut() = self.bytes.get_mut().saturating_add(length);
             return frame;
         }
@@ -101,8 +102,8 @@ impl AsyncRead for Counted<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transport::{LocalNetwork, Transport};
     use copycat_runtime::budget::Budget;
+    use copycat_transport::{LocalNetwork, Transport};
     use futures_lite::AsyncWriteExt;
     use futures_lite::future::zip;
 

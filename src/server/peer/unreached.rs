@@ -27,11 +27,21 @@ impl Unreached {
         self.lock().retain(|(id, _), _| *id != peer);
     }
 
+    /// Returns the addresses of one member, each with its reason.
+    pub(crate) fn of(&self, member: ServerId) -> Vec<String> {
+        let causes = self.lock();
+        let own = causes.iter().filter(|((peer, _), _)| *peer == member);
+        own.map(|((_, at), why)| format!("at {at}: {why}")).collect()
+    }
+
     /// Returns one line per member and address, in the order of the members' ids.
+    pub(crate) fn by_member(&self) -> Vec<(ServerId, String)> {
+        let causes = self.lock();
+        causes.iter().map(|((id, at), why)| (*id, format!("server {id} at {at}: {why}"))).collect()
+    }
+
+    /// Returns only those lines.
     pub(crate) fn lines(&self) -> Vec<String> {
-        self.lock()
-            .iter()
-            .map(|((peer, at), why)| format!("server {peer} at {at}: {why}"))
-            .collect()
+        self.by_member().into_iter().map(|(_, line)| line).collect()
     }
 }

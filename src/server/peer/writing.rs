@@ -128,8 +128,8 @@ impl<'a> Writing<'a> {
 mod tests {
     use super::*;
     use crate::peer::queue::queue;
-    use crate::wire;
     use copycat_protocol::{Request, Submit};
+    use copycat_transport::framing;
 
     /// Queues commands with these sizes and sequence numbers. Returns the frames of three writes:
     /// the commands by their positions from 1, and 0 for a chunk.
@@ -148,13 +148,13 @@ mod tests {
             writing.fill(&leaving, None);
             let bytes = std::mem::take(&mut writing.buffer).pieces().collect::<Vec<_>>().concat();
             let (mut ids, mut rest) = (Vec::new(), &bytes[..]);
-            while let Some(frame) = wire::first_frame(rest) {
-                ids.push(if let Ok(Frame::Request { id, .. }) = wire::parse(frame) {
+            while let Some(frame) = framing::first_frame(rest) {
+                ids.push(if let Ok(Frame::Request { id, .. }) = framing::parse(frame) {
                     id
                 } else {
                     0
                 });
-                rest = &rest[wire::LENGTH + frame.len()..];
+                rest = &rest[framing::LENGTH + frame.len()..];
             }
             ids
         })

@@ -16,11 +16,12 @@ use crate::store::{
     Command, Condition, KeyRange, LockMode, LockValue, Operation, Permits, Predicate, Query, Scan,
     Store, Target,
 };
-use crate::wire::{self, Request, ToClient, ToServer};
+use copycat_client::wire::{Request, ToClient, ToServer};
 use copycat_protocol::access::{AccessChange, NewToken, Role};
 use copycat_protocol::{Refusal, Reply};
 use copycat_storage::EntryRef;
 use copycat_testkit::Mutator;
+use copycat_transport::framing;
 
 /// The maximum growth of the process's peak memory during a test, in bytes.
 const MEMORY: u64 = 256 * 1024 * 1024;
@@ -396,7 +397,7 @@ fn frames_of_clients_are_read_or_refused() {
     .iter()
     .map(encode)
     .collect();
-    throw("clients' frames", &sent, |bytes| wire::parse::<ToServer>(bytes).is_ok());
+    throw("clients' frames", &sent, |bytes| framing::parse::<ToServer>(bytes).is_ok());
     let batch = |index| Batch { index, previous: index - 1, events: vec![vec![1; 30], vec![]] };
     let told: Vec<Vec<u8>> = [
         ToClient::Reply { id: 7, result: Ok(response()) },
@@ -408,7 +409,7 @@ fn frames_of_clients_are_read_or_refused() {
     .iter()
     .map(encode)
     .collect();
-    throw("frames to clients", &told, |bytes| wire::parse::<ToClient>(bytes).is_ok());
+    throw("frames to clients", &told, |bytes| framing::parse::<ToClient>(bytes).is_ok());
 }
 
 #[test]

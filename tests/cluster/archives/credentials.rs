@@ -77,9 +77,10 @@ fn without_a_setting_no_address_is_asked_for_keys() {
 fn versioned_bucket_keeps_deleted_files_unless_a_rule_ends_them() {
     let rule = |prefix: &str| {
         format!(
-            "<LifecycleConfiguration><Rule><Filter><Prefix>{prefix}</Prefix></Filter><Status>Enabled\
-             </Status><NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays>\
-             </NoncurrentVersionExpiration></Rule></LifecycleConfiguration>"
+            "<LifecycleConfiguration><Rule><Filter><Prefix>{prefix}</Prefix></Filter>\
+             <Status>Enabled</Status><NoncurrentVersionExpiration>\
+             <NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration></Rule>\
+             </LifecycleConfiguration>"
         )
     };
     let (own, other) = (rule(""), rule("other/"));

@@ -2,7 +2,7 @@
 
 use super::kit::{LARGE, SECRET, assert_fails, backup, name, open};
 use crate::harness::{Directory, PATIENCE, beside, wait_for};
-use copycat_server::backup::archive::Archive;
+use copycat_backup::archive::Archive;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;

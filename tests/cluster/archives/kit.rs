@@ -1,8 +1,8 @@
 //! Backups of any size, and shorthands for commands.
 
 use crate::harness::Said;
-use copycat_server::backup::Encoder;
-use copycat_server::backup::archive::{Archive, Location, Name};
+use copycat_backup::Encoder;
+use copycat_backup::archive::{Archive, Location, Name};
 use std::io::{self, Read};
 use std::time::Duration;
 

@@ -4,7 +4,7 @@ use super::kit::{backup, name};
 use crate::harness::{
     Directory, Process, ask, beside, free_ports, get, is_ready, json, local, peek, wait_for,
 };
-use copycat_server::backup::archive::Name;
+use copycat_backup::archive::Name;
 use std::fs;
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::kit::{backup, name};
 use crate::harness::{Cluster, Directory, Server, beside, peek, turn, wait_for};
-use copycat_server::backup::archive::{Archive, Early, Location, Name, Retention};
+use copycat_backup::archive::{Archive, Early, Location, Name, Retention};
 use std::collections::BTreeSet;
 use std::fs;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -3,7 +3,7 @@
 use super::kit::output;
 use crate::harness::{Directory, Process, Said, binary, free_ports, is_ready, local, wait_for};
 use crate::program::Program;
-use copycat_server::backup::archive::Piece;
+use copycat_backup::archive::Piece;
 use serde_json::Value;
 use std::fs;
 

@@ -3,7 +3,7 @@
 use super::bucket::Bucket;
 use super::kit::{Cancelled, LARGE, SECRET, assert_fails, backup, name, open};
 use crate::harness::{Directory, PATIENCE, beside};
-use copycat_server::backup::archive::{Archive, Location, Name};
+use copycat_backup::archive::{Archive, Location, Name};
 use std::fs;
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;

@@ -23,7 +23,7 @@ fn server(directory: &Directory) -> (SocketAddr, Vec<String>) {
 fn supplied_token_is_never_printed_or_revived() {
     let (_turn, directory) = (beside(), Directory::new());
     let ((at, line), (secret, _)) =
-        (server(&directory), copycat_server::secret::generate().unwrap());
+        (server(&directory), copycat_protocol::access::secret::generate().unwrap());
     fs::write(directory.join("token"), format!("\u{feff}{secret}\r\n")).unwrap();
     let start = || {
         let process = Process::start(directory.join("log"), &line);
@@ -57,7 +57,7 @@ fn supplied_token_is_never_printed_or_revived() {
 fn weak_or_missing_token_stops_the_start() {
     let directory = Directory::new();
     let ((_, mut line), (good, _)) =
-        (server(&directory), copycat_server::secret::generate().unwrap());
+        (server(&directory), copycat_protocol::access::secret::generate().unwrap());
     let refused = |line: &[String]| {
         let said = copycat(line);
         assert_eq!(said.status.code(), Some(2), "{}", said.err);

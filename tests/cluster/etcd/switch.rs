@@ -208,7 +208,7 @@ fn cluster_from_an_etcd_with_users_is_closed_and_gets_their_rights_back() {
     done(save_as(old.address, "pw"));
     let advice = done(restore(&file, (1, &files.join("data"), "1=127.0.0.1:1"), &[]));
 
-    let (admin, _) = copycat_server::secret::generate().unwrap();
+    let (admin, _) = copycat_protocol::access::secret::generate().unwrap();
     std::fs::write(files.join("token"), &admin).unwrap();
     let supplied = format!("--admin-token-file={}", files.join("token").display());
     let cluster = Cluster::start_some(3, &[&FLAGS[..], &[&supplied]].concat(), |id, data, all| {

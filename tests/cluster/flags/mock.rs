@@ -1,6 +1,7 @@
 //! A server that records its requests, and always gives the same answers.
 
-use serde_json::{Value, json};
+use super::responses;
+use serde_json::json;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
@@ -15,40 +16,26 @@ pub struct Mock {
     pub requests: Arc<Mutex<Vec<String>>>,
 }
 
-fn item(key: &str) -> Value {
-    json!({ "key": key, "value": "old", "version": 5, "type": "put", "kind": "created" })
-}
-
-/// Returns the status and the body for a request. One object has the fields of all routes.
+/// Returns the status and the body for a request.
 fn answer(request: &str, backup: &[u8]) -> (u16, Vec<u8>) {
     let has = |text: &str| request.contains(text);
-    let items = ["a/1", "a/2", "a/3"].map(item);
-    let mut all = json!({
-        "index": 5, "id": 1, "leader": 1, "session": 7, "token": 9, "version": 5, "deleted": 3,
-        "created": 1, "changed": 1, "unchanged": 1,
-        "succeeded": true, "supported_level": 7, "configuration_index": 1,
-        "members": [{ "id": 1, "type": "active" }],
-        "items": items, "versions": items, "differences": [], "changes": [],
-    });
+    let mut all = responses::to(request);
     match () {
         () if has("GET") && has("/v1/snapshots") => return (200, backup.into()),
         () if has("x-ndjson") => {
-            let lines = items.iter().map(|item| format!("{item}\n")).collect::<String>();
+            let lines = responses::items()
+                .iter()
+                .map(|item| format!("{}\n", json!(item)))
+                .collect::<String>();
             return (200, (lines + "{\"end\":true,\"index\":5}\n").into());
         }
-        () if has("GET") && has("/v1/locks") => {
-            let lock = |it: u64| json!({ "lock": it.to_string(), "holders": [{ "session": it }] });
-            (all["locks"], all["holders"]) = (json!([lock(1), lock(2)]), lock(1)["holders"].take());
-        }
-        () if has("/v1/commands") => all = json!([{ "index": 5 }]),
+
         () if has("/v1/sessions ") && has("POST") => return (201, all.to_string().into()),
         // A lock is granted only to a session, whose requests show their wait.
         () if has("session_name=") => return (400, br#"{"code":"bad_request"}"#.into()),
         // A watch gets three changes, and then ends.
         () if has("/v1/changes") && has("after=8") => return (403, br#"{"code":"end"}"#.into()),
-        () if has("/v1/changes") && !has("wait=0ms") => {
-            (all["index"], all["changes"]) = (8.into(), json!(items));
-        }
+        () if has("/v1/changes") && !has("wait=0ms") => all = responses::changes(8),
         () => {}
     }
     (200, all.to_string().into())

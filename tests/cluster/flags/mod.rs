@@ -5,6 +5,7 @@
 //! only print their settings.
 
 mod mock;
+pub mod responses;
 
 use crate::commands::Alone;
 use crate::harness::{Directory, beside, binary, copycat, long, wait_for};

@@ -63,8 +63,8 @@ struct Stage {
     _server: Process,
 }
 
-/// Starts a server that answers every request with the same page. Returns its address.
-fn answering(header: &'static str, body: &'static str) -> SocketAddr {
+/// Starts a server that answers each request with the page for its head. Returns its address.
+fn answering(header: &'static str, body: fn(&str) -> String) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     thread::spawn(move || {
@@ -79,6 +79,7 @@ fn answering(header: &'static str, body: &'static str) -> SocketAddr {
                         _ => break,
                     }
                 }
+                let body = body(&String::from_utf8_lossy(&request));
                 let length = body.len();
                 let _ = write!(
                     stream,
@@ -93,9 +94,6 @@ fn answering(header: &'static str, body: &'static str) -> SocketAddr {
     });
     address
 }
-
-const MEMBERS: &str =
-    r#"{"id":3,"configuration_index":9,"leader":3,"term":1,"members":[{"id":3,"type":"passive"}]}"#;
 
 impl Stage {
     fn new() -> Self {
@@ -114,7 +112,9 @@ impl Stage {
         for path in ["/v1/kv/table/key", "/v1/kv/table/env/name"] {
             assert_eq!(ask(http, "PUT", path, &[], b"value").status, 201);
         }
-        let made_up = answering("Copycat-Served-By: 3", MEMBERS);
+        let made_up = answering("Copycat-Served-By: 1", |request| {
+            crate::flags::responses::to(request).to_string()
+        });
         let stage = Self { http, made_up, directory, next: AtomicU32::new(0), _server: server };
         let backup = stage.directory.join("backup").display().to_string();
         let endpoint = http.to_string();
@@ -402,7 +402,7 @@ fn a_dead_endpoint_and_a_wrong_one_are_told_apart() {
         });
     }
     // A foreign server.
-    let strange = answering("Server: other", "<html>It works!</html>");
+    let strange = answering("Server: other", |_| "<html>It works!</html>".into());
     each(&rows(), |row| {
         let said =
             run(&stage, &stage.words(row, &format!("http://{strange}")), &To::File, &To::File);

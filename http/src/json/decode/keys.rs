@@ -5,15 +5,17 @@ use super::READ_BYTES;
 use super::{
     Bounds, DELETED_KEYS, Fault, NO_SESSION, Parts, condition, key, parts, returning, ttl,
 };
-use crate::backend::{self, KeyRange, Operation, Predicate, Scan};
 use crate::extract::key::KEY_BYTES;
 use crate::extract::scan::{self, Wanted};
 use crate::json::command::{AddCommand, AddOp, CreateCommand, Put, TouchCommand};
 use crate::json::cond::{Bound, ValueBetween};
 use crate::json::ranges::{DeleteOp, DeletePrefix, ListQuery, Order, RangeFields};
-use crate::json::text::{self, Encoding};
+use copycat_api::text::{self, Encoding};
 use copycat_protocol::Code;
+use copycat_protocol::ranges::{KeyRange, Scan};
+use copycat_protocol::store;
 use copycat_protocol::store::limits::{WHOLE_ITEMS, WHOLE_RANGES};
+use copycat_protocol::store::{Operation, Predicate};
 
 /// Maximum number of items in all lists of a transaction or a batch together.
 pub(super) const LISTED_KEYS: u64 = 10_000;
@@ -80,22 +82,22 @@ pub(crate) fn delete_range(
     range: KeyRange,
     limit: Option<u64>,
     may_be_whole: bool,
-) -> Result<backend::Command, Fault> {
+) -> Result<store::Command, Fault> {
     if limit.is_none() && may_be_whole {
-        return Ok(backend::Command::DeleteAll { range });
+        return Ok(store::Command::DeleteAll { range });
     }
     let limit = deleted(limit.unwrap_or(DELETED_KEYS))?;
     // A retry is recognised by its bytes, also at a server of the previous release.
     if range.is_prefix() {
-        return Ok(backend::Command::DeletePrefix { prefix: range.prefix, limit });
+        return Ok(store::Command::DeletePrefix { prefix: range.prefix, limit });
     }
-    Ok(backend::Command::DeleteRange { range, limit })
+    Ok(store::Command::DeleteRange { range, limit })
 }
 
 pub(super) fn delete_prefix(
     mut shape: DeletePrefix,
     max_bytes: u64,
-) -> Result<backend::Command, Fault> {
+) -> Result<store::Command, Fault> {
     let (has_prefix, range) = (shape.prefix.is_some(), range(shape.take_range())?);
     confirm(&range, has_prefix, shape.all)?;
     let command = delete_range(range, shape.limit, !shape.returns)?;
@@ -151,8 +153,8 @@ pub(super) fn add_op(shape: AddOp) -> Result<Operation, Fault> {
     Ok(Operation::Add { key: key(shape.key, shape.key_encoding)?, by: shape.by })
 }
 
-pub(super) fn add(shape: AddCommand) -> Result<backend::Command, Fault> {
-    Ok(backend::Command::Add {
+pub(super) fn add(shape: AddCommand) -> Result<store::Command, Fault> {
+    Ok(store::Command::Add {
         key: key(shape.key, shape.key_encoding)?,
         by: shape.by,
         ttl_ms: ttl(shape.ttl.as_deref())?,
@@ -160,8 +162,8 @@ pub(super) fn add(shape: AddCommand) -> Result<backend::Command, Fault> {
     })
 }
 
-pub(super) fn touch(shape: TouchCommand) -> Result<backend::Command, Fault> {
-    Ok(backend::Command::Touch {
+pub(super) fn touch(shape: TouchCommand) -> Result<store::Command, Fault> {
+    Ok(store::Command::Touch {
         key: key(shape.key, shape.key_encoding)?,
         ttl_ms: ttl(Some(&shape.ttl))?,
         condition: condition(shape.condition),
@@ -177,14 +179,14 @@ pub(crate) fn create_prefix(prefix: Vec<u8>) -> Result<Vec<u8>, Fault> {
     }
 }
 
-pub(super) fn create(shape: CreateCommand, bounds: Bounds<'_>) -> Result<backend::Command, Fault> {
+pub(super) fn create(shape: CreateCommand, bounds: Bounds<'_>) -> Result<store::Command, Fault> {
     if shape.ephemeral && !bounds.session {
         return Err(Fault::bad("ephemeral", NO_SESSION));
     }
     let prefix = text::bytes(shape.prefix, shape.prefix_encoding);
     let prefix = create_prefix(prefix.map_err(|detail| Fault::bad("prefix", detail))?)?;
     let value = super::value(shape.value, shape.encoding, bounds.config)?;
-    Ok(backend::Command::Create {
+    Ok(store::Command::Create {
         prefix,
         content_type: super::content_type(shape.content_type.as_deref(), &value)?,
         value,
@@ -216,14 +218,15 @@ pub(super) fn value_between(is: ValueBetween, bounds: Bounds<'_>) -> Result<Pred
 }
 
 /// Returns how many keys a command may delete by prefix or range, and how many items it may list.
-pub(super) fn counted(command: &backend::Command) -> (u64, u64) {
+pub(super) fn counted(command: &store::Command) -> (u64, u64) {
     match command {
-        backend::Command::DeletePrefix { limit, .. }
-        | backend::Command::DeleteRange { limit, .. } => (*limit, 0),
-        backend::Command::Guarded { command, .. } | backend::Command::Returning { command, .. } => {
+        store::Command::DeletePrefix { limit, .. } | store::Command::DeleteRange { limit, .. } => {
+            (*limit, 0)
+        }
+        store::Command::Guarded { command, .. } | store::Command::Returning { command, .. } => {
             counted(command)
         }
-        backend::Command::Transaction { then, otherwise, .. } => {
+        store::Command::Transaction { then, otherwise, .. } => {
             let sum = |(deleted, listed), one: &Operation| match one {
                 Operation::DeleteRange { limit, .. } => (deleted + limit, listed),
                 Operation::List(scan) => (deleted, listed + scan.limit),
@@ -236,12 +239,12 @@ pub(super) fn counted(command: &backend::Command) -> (u64, u64) {
 }
 
 /// Returns how many ranges a command takes whole.
-pub(super) fn whole_ranges(command: &backend::Command) -> u64 {
+pub(super) fn whole_ranges(command: &store::Command) -> u64 {
     let is_whole =
         |it: &&Operation| matches!(it, Operation::DeleteAll { .. } | Operation::ListAll(_));
     match command {
-        backend::Command::DeleteAll { .. } => 1,
-        backend::Command::Transaction { then, otherwise, .. } => {
+        store::Command::DeleteAll { .. } => 1,
+        store::Command::Transaction { then, otherwise, .. } => {
             then.iter().chain(otherwise).filter(is_whole).count() as u64
         }
         other => other.parts().iter().map(whole_ranges).sum(),

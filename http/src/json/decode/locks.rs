@@ -1,20 +1,22 @@
 //! Conversion of lock requests.
 
 use super::super::command::{Command, LockCommand, SetLockValue};
-use super::super::locks::Mode;
-use super::super::text::{self, Encoding};
 use super::{Bounds, Fault, command, content_type, lock};
-use crate::backend::{self, LockMode, LockRequest, LockValue, Permits};
-use crate::extract::duration::parse_duration;
 use crate::extract::params::LONGEST_WAIT;
+use copycat_api::duration::parse_duration;
+use copycat_api::locks::Mode;
+use copycat_api::text::{self, Encoding};
 use copycat_protocol::Code;
 use copycat_protocol::locks::{LOCK_PERMITS, LOCK_VALUE_BYTES};
+use copycat_protocol::locks::{LockMode, LockValue, Permits};
+use copycat_protocol::store;
+use copycat_server::keys::LockRequest;
 
 /// A command that is sent alone.
 pub(crate) enum Alone {
     /// A lock request, which may wait.
     Lock(LockRequest),
-    Other(backend::Command),
+    Other(store::Command),
 }
 
 /// Decodes a command that is sent alone. With a token, it never waits.
@@ -29,7 +31,7 @@ pub(crate) fn alone(shape: Command, bounds: Bounds<'_>, has_token: bool) -> Resu
 }
 
 /// Decodes a lock request that must not wait.
-pub(super) fn request_at_once(shape: LockCommand) -> Result<backend::Command, Fault> {
+pub(super) fn request_at_once(shape: LockCommand) -> Result<store::Command, Fault> {
     let request = request(shape)?;
     if request.wait.is_some() {
         let detail = "only a command that is sent alone and without a token waits: use queue, \
@@ -39,10 +41,10 @@ pub(super) fn request_at_once(shape: LockCommand) -> Result<backend::Command, Fa
     Ok(request.command(0))
 }
 
-pub(super) fn set_value(shape: SetLockValue) -> Result<backend::Command, Fault> {
+pub(super) fn set_value(shape: SetLockValue) -> Result<store::Command, Fault> {
     let value = lock_value(shape.value, shape.encoding, shape.content_type.as_deref())?;
     let lock = lock(shape.lock, shape.lock_encoding)?;
-    Ok(backend::Command::SetLockValue { lock, token: shape.token, value })
+    Ok(store::Command::SetLockValue { lock, token: shape.token, value })
 }
 
 fn request(shape: LockCommand) -> Result<LockRequest, Fault> {

@@ -12,15 +12,17 @@ use super::command::{
 };
 use super::cond::Cond;
 use super::object::Object;
-use super::text::{self, Encoding};
-use crate::backend::{self, Caller, Condition, Operation, Predicate, Target};
-use crate::config::HttpConfig;
-use crate::extract::duration::parse_ttl;
 use crate::extract::key::KEY_BYTES;
 use crate::extract::name;
 use crate::extract::value;
 use crate::problem::Problem;
+use copycat_api::duration::parse_ttl;
+use copycat_api::text::{self, Encoding};
+use copycat_listener::HttpConfig;
+use copycat_protocol::Caller;
 use copycat_protocol::Code;
+use copycat_protocol::store;
+use copycat_protocol::store::{Condition, Operation, Predicate, Target};
 
 /// Maximum number of keys that a command or a batch deletes by prefix or range.
 pub(crate) const DELETED_KEYS: u64 = 10_000;
@@ -60,7 +62,7 @@ impl Fault {
 impl From<Fault> for Problem {
     fn from(fault: Fault) -> Self {
         let Fault { code, field, detail } = fault;
-        Self::new(code, format!("{field}: {detail}")).with("field", field)
+        Self::new(code, format!("{field}: {detail}")).with_field(field)
     }
 }
 
@@ -141,7 +143,7 @@ pub(crate) fn read_bytes(caller: &Caller) -> u64 {
 }
 
 /// Decodes a command that is sent alone.
-fn command(shape: Command, bounds: Bounds<'_>) -> Result<backend::Command, Fault> {
+fn command(shape: Command, bounds: Bounds<'_>) -> Result<store::Command, Fault> {
     one(shape, bounds, bounds.read_bytes).map_err(|fault| fault.within("command"))
 }
 
@@ -180,7 +182,7 @@ pub(crate) fn claims(
 pub(crate) fn batch(
     requests: Vec<Object<CommandRequest>>,
     bounds: Bounds<'_>,
-) -> Result<backend::Command, Fault> {
+) -> Result<store::Command, Fault> {
     match requests.len() {
         0 => return Err(Fault::bad("body", "an empty batch")),
         n if n > bounds.config.commands => {
@@ -202,7 +204,7 @@ pub(crate) fn batch(
         if deleted > DELETED_KEYS || listed > keys::LISTED_KEYS {
             let detail = format!("the limits of a batch add up to at most {DELETED_KEYS}");
             let field = match &command {
-                backend::Command::Transaction { .. } => "transaction",
+                store::Command::Transaction { .. } => "transaction",
                 _ => "delete_prefix.limit",
             };
             return Err(within(Fault::new(Code::TooManyOperations, field, detail)));
@@ -213,7 +215,7 @@ pub(crate) fn batch(
         }
         commands.push(command);
     }
-    let batch = backend::Command::Batch(commands);
+    let batch = store::Command::Batch(commands);
     keys::check_whole(keys::whole_ranges(&batch), "body").map(|()| batch)
 }
 
@@ -229,27 +231,23 @@ fn reads(shape: &Command) -> bool {
     }
 }
 
-fn watches_something(command: &backend::Command) -> bool {
+fn watches_something(command: &store::Command) -> bool {
     match command {
-        backend::Command::Watch { .. } => true,
-        backend::Command::Guarded { command, .. } => watches_something(command),
+        store::Command::Watch { .. } => true,
+        store::Command::Guarded { command, .. } => watches_something(command),
         _ => false,
     }
 }
 
 /// Makes a command return what the keys were before, up to a size in bytes, if `returns` is set.
-pub(crate) fn returning(
-    command: backend::Command,
-    returns: bool,
-    max_bytes: u64,
-) -> backend::Command {
+pub(crate) fn returning(command: store::Command, returns: bool, max_bytes: u64) -> store::Command {
     match returns {
-        true => backend::Command::Returning { command: Box::new(command), max_bytes },
+        true => store::Command::Returning { command: Box::new(command), max_bytes },
         false => command,
     }
 }
 
-fn one(shape: Command, bounds: Bounds<'_>, read_bytes: u64) -> Result<backend::Command, Fault> {
+fn one(shape: Command, bounds: Bounds<'_>, read_bytes: u64) -> Result<store::Command, Fault> {
     let within = |outer: &'static str| move |fault: Fault| fault.within(outer);
     let of_session = |kind: &str| match bounds.session {
         true => Ok(()),
@@ -263,7 +261,7 @@ fn one(shape: Command, bounds: Bounds<'_>, read_bytes: u64) -> Result<backend::C
         }
         Command::Delete(delete) => {
             let key = key(delete.key, delete.key_encoding).map_err(within("delete"))?;
-            let command = backend::Command::Delete { key, condition: condition(delete.condition) };
+            let command = store::Command::Delete { key, condition: condition(delete.condition) };
             Ok(returning(command, delete.returns, read_bytes))
         }
         Command::DeletePrefix(delete) => {
@@ -282,7 +280,7 @@ fn one(shape: Command, bounds: Bounds<'_>, read_bytes: u64) -> Result<backend::C
         }
         Command::Unwatch(shape) => {
             of_session("unwatch")?;
-            Ok(backend::Command::Unwatch { watch: shape.watch })
+            Ok(store::Command::Unwatch { watch: shape.watch })
         }
         Command::Lock(shape) => {
             of_session("lock")?;
@@ -295,20 +293,20 @@ fn one(shape: Command, bounds: Bounds<'_>, read_bytes: u64) -> Result<backend::C
         Command::Unlock(shape) => {
             of_session("unlock")?;
             let lock = lock(shape.lock, shape.lock_encoding).map_err(within("unlock"))?;
-            Ok(backend::Command::Unlock { lock, token: shape.token })
+            Ok(store::Command::Unlock { lock, token: shape.token })
         }
         Command::Downgrade(shape) => {
             of_session("downgrade")?;
             let lock = lock(shape.lock, shape.lock_encoding).map_err(within("downgrade"))?;
-            Ok(backend::Command::Downgrade { lock, token: shape.token })
+            Ok(store::Command::Downgrade { lock, token: shape.token })
         }
         Command::Revoke(shape) => {
             let (lock, session) = of_another(shape).map_err(within("revoke"))?;
-            Ok(backend::Command::Revoke { lock, session })
+            Ok(store::Command::Revoke { lock, session })
         }
         Command::Dismiss(shape) => {
             let (lock, session) = of_another(shape).map_err(within("dismiss"))?;
-            Ok(backend::Command::Dismiss { lock, session, wait: None })
+            Ok(store::Command::Dismiss { lock, session, wait: None })
         }
     }
 }
@@ -332,14 +330,14 @@ pub fn check_put(fields: &serde_json::Value, config: &HttpConfig) -> Result<(), 
 }
 
 /// Decodes the put of `/v1/import`.
-pub(crate) fn imported(shape: PutCommand, config: &HttpConfig) -> Result<backend::Command, Fault> {
+pub(crate) fn imported(shape: PutCommand, config: &HttpConfig) -> Result<store::Command, Fault> {
     if shape.returns {
         return Err(Fault::bad("return", "an import returns nothing"));
     }
     put(shape, Bounds { config, session: false, read_bytes: 0 })
 }
 
-fn put(shape: PutCommand, bounds: Bounds<'_>) -> Result<backend::Command, Fault> {
+fn put(shape: PutCommand, bounds: Bounds<'_>) -> Result<store::Command, Fault> {
     let PutCommand {
         key,
         key_encoding,
@@ -367,7 +365,7 @@ fn put(shape: PutCommand, bounds: Bounds<'_>) -> Result<backend::Command, Fault>
         session: None,
     };
     let Parts { key, value, content_type, ttl_ms } = parts(simple, bounds.config)?;
-    Ok(backend::Command::Put {
+    Ok(store::Command::Put {
         key,
         value,
         content_type,
@@ -378,19 +376,19 @@ fn put(shape: PutCommand, bounds: Bounds<'_>) -> Result<backend::Command, Fault>
     })
 }
 
-fn guarded(shape: Guarded, bounds: Bounds<'_>, read_bytes: u64) -> Result<backend::Command, Fault> {
+fn guarded(shape: Guarded, bounds: Bounds<'_>, read_bytes: u64) -> Result<store::Command, Fault> {
     let lock = lock(shape.lock, shape.lock_encoding)?;
     if matches!(*shape.command, Command::Guarded(_)) {
         return Err(Fault::bad("command", "must not be guarded itself"));
     }
     let command =
         one(*shape.command, bounds, read_bytes).map_err(|fault| fault.within("command"))?;
-    Ok(backend::Command::Guarded { lock, token: shape.token, command: Box::new(command) })
+    Ok(store::Command::Guarded { lock, token: shape.token, command: Box::new(command) })
 }
 
 /// Decodes a watch for one key, or for all keys with a prefix. Watching every key must be confirmed
 /// with `all`.
-pub(crate) fn watch(shape: Watch) -> Result<backend::Command, Fault> {
+pub(crate) fn watch(shape: Watch) -> Result<store::Command, Fault> {
     let Watch { key: name, key_encoding, prefix, prefix_encoding, all, values } = shape;
     let target = match (name, prefix) {
         (Some(_), Some(_)) => return Err(Fault::bad("prefix", "cannot be combined with key")),
@@ -416,7 +414,7 @@ pub(crate) fn watch(shape: Watch) -> Result<backend::Command, Fault> {
             }
         }
     };
-    Ok(backend::Command::Watch { target, values, limit: WATCHES })
+    Ok(store::Command::Watch { target, values, limit: WATCHES })
 }
 
 struct Parts {
@@ -446,7 +444,7 @@ pub(crate) fn transaction(
     shape: Transaction,
     bounds: Bounds<'_>,
     max_bytes: u64,
-) -> Result<backend::Command, Fault> {
+) -> Result<store::Command, Fault> {
     let Transaction { condition, then, otherwise } = shape;
     let limit = bounds.config.operations;
     let count = then.len() + otherwise.len();
@@ -467,7 +465,7 @@ pub(crate) fn transaction(
     };
     let then = operations("then", then, bounds)?;
     let otherwise = operations("else", otherwise, bounds)?;
-    let command = backend::Command::Transaction { condition, then, otherwise, max_bytes };
+    let command = store::Command::Transaction { condition, then, otherwise, max_bytes };
     keys::check_whole(keys::whole_ranges(&command), "then")?;
     let (deleted, listed) = keys::counted(&command);
     if deleted > DELETED_KEYS || listed > keys::LISTED_KEYS {

@@ -1,12 +1,13 @@
 //! Conversion of ranges, lists and comparisons back into JSON shapes.
 
-use crate::backend::{self, KeyRange, Scan};
 use crate::extract::cursor;
-use crate::extract::duration;
 use crate::json::command::{AddCommand, Command, CreateCommand, Op, TouchCommand};
 use crate::json::cond::{Bound, Cond, ValueBetween, ValueBounds, VersionBetween, VersionBounds};
 use crate::json::ranges::{DeleteOp, DeletePrefix, EmptyIs, ListQuery, Order, RangeFields, Values};
-use crate::json::text::{Encoding, owned};
+use copycat_api::duration;
+use copycat_api::text::{Encoding, owned};
+use copycat_protocol::ranges::{KeyRange, Scan};
+use copycat_protocol::store;
 
 fn fields(range: &KeyRange) -> RangeFields {
     let given = |bytes: &[u8]| -> (Option<String>, Option<Encoding>) {
@@ -78,15 +79,15 @@ pub(super) fn value_between(key: &[u8], above: Option<&[u8]>, below: Option<&[u8
 }
 
 /// Converts the commands that change a key by what it has, or create a key of its own.
-pub(super) fn update(command: &backend::Command) -> Option<Command> {
+pub(super) fn update(command: &store::Command) -> Option<Command> {
     let lifetime = |ttl_ms: u64| (ttl_ms > 0).then(|| duration::text(ttl_ms));
     Some(match command {
-        backend::Command::Add { key, by, ttl_ms, condition } => {
+        store::Command::Add { key, by, ttl_ms, condition } => {
             let ((key, key_encoding), by) = (owned(key), *by);
             let (ttl, condition) = (lifetime(*ttl_ms), super::when(condition));
             Command::Add(AddCommand { key, key_encoding, by, ttl, condition })
         }
-        backend::Command::Create { prefix, value, content_type, ttl_ms, ephemeral } => {
+        store::Command::Create { prefix, value, content_type, ttl_ms, ephemeral } => {
             let (prefix, prefix_encoding) = owned(prefix);
             let put = super::put(b"", value, content_type, *ttl_ms);
             Command::Create(CreateCommand {
@@ -99,7 +100,7 @@ pub(super) fn update(command: &backend::Command) -> Option<Command> {
                 ephemeral: *ephemeral,
             })
         }
-        backend::Command::Touch { key, ttl_ms, condition } => {
+        store::Command::Touch { key, ttl_ms, condition } => {
             let (key, key_encoding) = owned(key);
             let (ttl, condition) = (duration::text(*ttl_ms), super::when(condition));
             Command::Touch(TouchCommand { key, key_encoding, ttl, condition })

@@ -9,11 +9,13 @@ use super::command::{
 use super::cond::{AllOf, AnyOf, Cond, ExistsIs, LockIs, NotOf, ValueIs, VersionIs};
 use super::extended::ExtendedCommand;
 use super::ranges::DeleteOp;
-use super::text::{self, owned};
-use crate::backend::{
-    self, Condition, KeyRange, LockMode, Operation, Permits, Predicate, Target, Told,
-};
-use crate::extract::duration;
+use crate::machine::Told;
+use copycat_api::duration;
+use copycat_api::text::{self, owned};
+use copycat_protocol::locks::{LockMode, Permits};
+use copycat_protocol::ranges::KeyRange;
+use copycat_protocol::store;
+use copycat_protocol::store::{Condition, Operation, Predicate, Target};
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -37,26 +39,27 @@ pub(crate) enum Shown {
     Other(Value),
 }
 
-pub(super) fn shown(logged: &Told<backend::Command>) -> Option<Shown> {
+pub(super) fn shown(logged: &Told<store::Command>) -> Option<Shown> {
     match logged {
         Told::Keys(command) => said(command).map(Shown::Said),
         Told::Other(command) => Some(Shown::Other(command.clone())),
     }
 }
 
-fn said(command: &backend::Command) -> Option<Said> {
+fn said(command: &store::Command) -> Option<Said> {
     match command {
-        backend::Command::Batch(commands) => {
+        store::Command::Batch(commands) => {
             Some(Said::Several(commands.iter().filter_map(one).collect()))
         }
-        backend::Command::Wait { request, .. }
-        | backend::Command::LockInNewSession { request, .. } => said(request),
-        backend::Command::Guarded { command, .. }
-            if matches!(**command, backend::Command::Import(_)) =>
+        store::Command::Wait { request, .. } | store::Command::LockInNewSession { request, .. } => {
+            said(request)
+        }
+        store::Command::Guarded { command, .. }
+            if matches!(**command, store::Command::Import(_)) =>
         {
             said(command)
         }
-        other if !other.is_composable() || matches!(other, backend::Command::Import(_)) => {
+        other if !other.is_composable() || matches!(other, store::Command::Import(_)) => {
             Some(Said::Extended(other.into()))
         }
         other => Some(Said::One(Box::new(one(other)?))),
@@ -64,9 +67,9 @@ fn said(command: &backend::Command) -> Option<Said> {
 }
 
 /// Converts a command that can be part of another. Batches cannot.
-fn one(command: &backend::Command) -> Option<Command> {
+fn one(command: &store::Command) -> Option<Command> {
     match command {
-        backend::Command::Put { key, value, content_type, ttl_ms, ephemeral, keep, condition } => {
+        store::Command::Put { key, value, content_type, ttl_ms, ephemeral, keep, condition } => {
             let (ephemeral, keep) = (*ephemeral, *keep);
             let Put { key, key_encoding, value, encoding, content_type, ttl, .. } =
                 put(key, value, content_type, *ttl_ms);
@@ -84,23 +87,23 @@ fn one(command: &backend::Command) -> Option<Command> {
                 returns: false,
             }))
         }
-        backend::Command::Delete { key, condition } => {
+        store::Command::Delete { key, condition } => {
             let KeyName { key, key_encoding } = name(key);
             let (condition, returns) = (when(condition), false);
             Some(Command::Delete(DeleteCommand { key, key_encoding, condition, returns }))
         }
-        backend::Command::DeletePrefix { prefix, limit } => {
+        store::Command::DeletePrefix { prefix, limit } => {
             Some(keys::delete_range(&KeyRange::of_prefix(prefix.clone()), Some(*limit)))
         }
-        backend::Command::DeleteRange { range, limit } => {
+        store::Command::DeleteRange { range, limit } => {
             Some(keys::delete_range(range, Some(*limit)))
         }
-        backend::Command::DeleteAll { range } => Some(keys::delete_range(range, None)),
-        backend::Command::Returning { command, .. } => one(command).map(keys::returning),
-        backend::Command::Add { .. }
-        | backend::Command::Create { .. }
-        | backend::Command::Touch { .. } => keys::update(command),
-        backend::Command::Transaction { condition, then, otherwise, .. } => {
+        store::Command::DeleteAll { range } => Some(keys::delete_range(range, None)),
+        store::Command::Returning { command, .. } => one(command).map(keys::returning),
+        store::Command::Add { .. }
+        | store::Command::Create { .. }
+        | store::Command::Touch { .. } => keys::update(command),
+        store::Command::Transaction { condition, then, otherwise, .. } => {
             let has_condition = *condition != Predicate::All(Vec::new()) || !otherwise.is_empty();
             Some(Command::Transaction(Transaction {
                 condition: has_condition.then(|| cond(condition)),
@@ -108,7 +111,7 @@ fn one(command: &backend::Command) -> Option<Command> {
                 otherwise: otherwise.iter().map(op).collect(),
             }))
         }
-        backend::Command::Guarded { lock, token, command } => {
+        store::Command::Guarded { lock, token, command } => {
             let ((lock, lock_encoding), token) = (owned(lock), *token);
             Some(Command::Guarded(Guarded {
                 lock,
@@ -117,28 +120,28 @@ fn one(command: &backend::Command) -> Option<Command> {
                 command: Box::new(one(command)?),
             }))
         }
-        backend::Command::Watch { target, values, .. }
-        | backend::Command::Subscribe { target, values, .. } => {
+        store::Command::Watch { target, values, .. }
+        | store::Command::Subscribe { target, values, .. } => {
             Some(Command::Watch(watch(target, *values)))
         }
-        backend::Command::Unwatch { watch } => Some(Command::Unwatch(Unwatch { watch: *watch })),
-        backend::Command::Unlock { lock, token } => {
+        store::Command::Unwatch { watch } => Some(Command::Unwatch(Unwatch { watch: *watch })),
+        store::Command::Unlock { lock, token } => {
             let (lock, lock_encoding) = owned(lock);
             Some(Command::Unlock(Unlock { lock, lock_encoding, token: *token }))
         }
-        backend::Command::Revoke { lock, session } => {
+        store::Command::Revoke { lock, session } => {
             let (lock, lock_encoding) = owned(lock);
             Some(Command::Revoke(Revoke { lock, lock_encoding, session: *session }))
         }
-        backend::Command::Dismiss { lock, session, .. } => {
+        store::Command::Dismiss { lock, session, .. } => {
             let (lock, lock_encoding) = owned(lock);
             Some(Command::Dismiss(Revoke { lock, lock_encoding, session: *session }))
         }
-        backend::Command::Lock { lock, mode, wait_ms, queue }
-        | backend::Command::Acquire { lock, mode, wait_ms, queue } => {
+        store::Command::Lock { lock, mode, wait_ms, queue }
+        | store::Command::Acquire { lock, mode, wait_ms, queue } => {
             Some(Command::Lock(lock_command(lock, *mode, *wait_ms, *queue)))
         }
-        backend::Command::Claim { lock, mode, wait_ms, queue, permits, value, refuse_deadlock } => {
+        store::Command::Claim { lock, mode, wait_ms, queue, permits, value, refuse_deadlock } => {
             let (text, encoding) = value.as_ref().map(|value| text::text(&value.bytes)).unzip();
             let plain = lock_command(lock, *mode, *wait_ms, *queue);
             let (limit, permits) = permits.map(|Permits { limit, count }| (limit, count)).unzip();
@@ -153,7 +156,7 @@ fn one(command: &backend::Command) -> Option<Command> {
                 ..plain
             }))
         }
-        backend::Command::SetLockValue { lock, token, value } => {
+        store::Command::SetLockValue { lock, token, value } => {
             let ((lock, lock_encoding), (text, encoding)) = (owned(lock), text::text(&value.bytes));
             Some(Command::SetLockValue(SetLockValue {
                 lock,
@@ -164,7 +167,7 @@ fn one(command: &backend::Command) -> Option<Command> {
                 content_type: Some(value.content_type.clone()),
             }))
         }
-        backend::Command::Downgrade { lock, token } => {
+        store::Command::Downgrade { lock, token } => {
             let (lock, lock_encoding) = owned(lock);
             Some(Command::Downgrade(Unlock { lock, lock_encoding, token: *token }))
         }
@@ -293,15 +296,16 @@ fn op(operation: &Operation) -> Op {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backend::{LockValue, Scan};
-    use crate::config::HttpConfig;
     use crate::json::decode::{self, WATCHES};
+    use copycat_listener::HttpConfig;
+    use copycat_protocol::locks::LockValue;
+    use copycat_protocol::ranges::Scan;
 
     /// Returns a batch with one command of every kind, with bytes that are not text.
-    fn everything() -> backend::Command {
+    fn everything() -> store::Command {
         let (key, value, content_type) =
             (b"\xff/k".to_vec(), b"\0\xfe".to_vec(), "a/b".to_string());
-        let put = |condition| backend::Command::Put {
+        let put = |condition| store::Command::Put {
             key: key.clone(),
             value: value.clone(),
             content_type: content_type.clone(),
@@ -337,7 +341,7 @@ mod tests {
         ];
         let lock_value =
             LockValue { bytes: value.clone(), content_type: "application/octet-stream".into() };
-        let claim = |permits, value| backend::Command::Claim {
+        let claim = |permits, value| store::Command::Claim {
             refuse_deadlock: true,
             lock: key.clone(),
             mode: LockMode::Exclusive,
@@ -370,65 +374,62 @@ mod tests {
             Operation::List(scan(true)),
             Operation::List(scan(false)),
         ];
-        let transaction = |condition| backend::Command::Transaction {
+        let transaction = |condition| store::Command::Transaction {
             condition,
             then: operations.clone(),
             otherwise: operations[1..].to_vec(),
             max_bytes: decode::READ_BYTES / 4,
         };
-        let returning = |command| backend::Command::Returning {
+        let returning = |command| store::Command::Returning {
             command: Box::new(command),
             max_bytes: decode::READ_BYTES / 4,
         };
-        backend::Command::Batch(vec![
+        store::Command::Batch(vec![
             put(Condition::Always),
             put(Condition::Absent),
             put(Condition::Exists),
             put(Condition::Versions(vec![7])),
             put(Condition::Versions(vec![])),
-            backend::Command::Delete {
-                key: key.clone(),
-                condition: Condition::Versions(vec![7, 8]),
-            },
-            backend::Command::DeletePrefix { prefix: key.clone(), limit: 3 },
-            backend::Command::DeletePrefix { prefix: Vec::new(), limit: 4 },
-            backend::Command::DeleteRange { range: range.clone(), limit: 5 },
-            backend::Command::DeleteAll { range: range.clone() },
+            store::Command::Delete { key: key.clone(), condition: Condition::Versions(vec![7, 8]) },
+            store::Command::DeletePrefix { prefix: key.clone(), limit: 3 },
+            store::Command::DeletePrefix { prefix: Vec::new(), limit: 4 },
+            store::Command::DeleteRange { range: range.clone(), limit: 5 },
+            store::Command::DeleteAll { range: range.clone() },
             returning(put(Condition::Absent)),
-            returning(backend::Command::DeleteRange { range: range.clone(), limit: 5 }),
-            backend::Command::Add {
+            returning(store::Command::DeleteRange { range: range.clone(), limit: 5 }),
+            store::Command::Add {
                 key: key.clone(),
                 by: -5,
                 ttl_ms: 1500,
                 condition: Condition::Exists,
             },
-            backend::Command::Create {
+            store::Command::Create {
                 prefix: key.clone(),
                 value: value.clone(),
                 content_type: content_type.clone(),
                 ttl_ms: 1500,
                 ephemeral: true,
             },
-            backend::Command::Touch {
+            store::Command::Touch {
                 key: key.clone(),
                 ttl_ms: 1500,
                 condition: Condition::Versions(vec![7]),
             },
             transaction(any),
             transaction(Predicate::All(Vec::new())),
-            backend::Command::Guarded {
+            store::Command::Guarded {
                 lock: key.clone(),
                 token: 9,
                 command: Box::new(put(Condition::Always)),
             },
-            backend::Command::Watch {
+            store::Command::Watch {
                 target: Target::Key(key.clone()),
                 values: true,
                 limit: WATCHES,
             },
-            backend::Command::Unwatch { watch: 3 },
-            backend::Command::Downgrade { lock: key.clone(), token: Some(9) },
-            backend::Command::Acquire {
+            store::Command::Unwatch { watch: 3 },
+            store::Command::Downgrade { lock: key.clone(), token: Some(9) },
+            store::Command::Acquire {
                 lock: key.clone(),
                 mode: LockMode::Shared,
                 wait_ms: 0,
@@ -436,11 +437,11 @@ mod tests {
             },
             claim(Some(Permits { limit: 5, count: 2 }), None),
             claim(None, Some(lock_value.clone())),
-            backend::Command::SetLockValue { lock: key.clone(), token: None, value: lock_value },
-            backend::Command::Unlock { lock: key.clone(), token: None },
-            backend::Command::Unlock { lock: b"l".to_vec(), token: Some(9) },
-            backend::Command::Revoke { lock: key.clone(), session: 4 },
-            backend::Command::Dismiss { lock: key.clone(), session: 5, wait: None },
+            store::Command::SetLockValue { lock: key.clone(), token: None, value: lock_value },
+            store::Command::Unlock { lock: key.clone(), token: None },
+            store::Command::Unlock { lock: b"l".to_vec(), token: Some(9) },
+            store::Command::Revoke { lock: key.clone(), session: 4 },
+            store::Command::Dismiss { lock: key.clone(), session: 5, wait: None },
         ])
     }
 
@@ -450,7 +451,7 @@ mod tests {
         let Some(Said::Several(shown)) = said(&command) else { panic!("a batch is several") };
         let sent: Vec<_> = shown.iter().map(|c| serde_json::json!({ "command": c })).collect();
         let text = serde_json::to_vec(&sent).expect("JSON");
-        let read = crate::json::parse(&text, crate::HttpConfig::default().json_bounds())
+        let read = crate::json::parse(&text, crate::json::JsonBounds::of(&HttpConfig::default()))
             .expect("the same shapes");
         let (config, read_bytes) = (HttpConfig::default(), decode::READ_BYTES);
         let bounds = decode::Bounds { config: &config, session: true, read_bytes };
@@ -461,7 +462,7 @@ mod tests {
     fn watches_are_shown_as_they_were_sent() {
         for target in [b"\xff".as_slice(), b"a", b""].map(|prefix| Target::Prefix(prefix.to_vec()))
         {
-            let command = backend::Command::Watch { target, values: false, limit: WATCHES };
+            let command = store::Command::Watch { target, values: false, limit: WATCHES };
             let Some(Said::One(shown)) = said(&command) else { panic!("it is one") };
             let Command::Watch(shape) = *shown else { panic!("it is a watch") };
             assert_eq!(decode::watch(shape).expect("the same shape"), command);
@@ -471,8 +472,8 @@ mod tests {
     #[test]
     fn a_lock_is_shown_as_it_was_asked_for() {
         let shown = |lock: &[u8], wait_ms| {
-            let (lock, mode) = (lock.to_vec(), backend::LockMode::Shared);
-            let said = said(&backend::Command::Lock { lock, mode, wait_ms, queue: true });
+            let (lock, mode) = (lock.to_vec(), copycat_protocol::locks::LockMode::Shared);
+            let said = said(&store::Command::Lock { lock, mode, wait_ms, queue: true });
             serde_json::to_value(said).expect("JSON")
         };
         let expected = serde_json::json!({"lock": {"lock": "l", "mode": "shared", "wait": "1500ms",

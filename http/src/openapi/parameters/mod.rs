@@ -2,7 +2,7 @@
 
 mod documents;
 
-use super::operations::Operation;
+use crate::table::Route;
 use serde_json::{Map, Value, json};
 
 fn text() -> Value {
@@ -444,7 +444,7 @@ pub(super) fn path(name: &str) -> Value {
         "schema": schema })
 }
 
-pub(super) fn header(name: &str, of: &Operation) -> Value {
+pub(super) fn header(name: &str, of: &Route) -> Value {
     let operation = of.id;
     let (description, schema) = match name {
         "Idempotency-Key" if of.is_safe_to_retry() => (

@@ -2,8 +2,6 @@
 
 use super::KEYS;
 use crate::app::App;
-use crate::backend::{Command, Condition, KeyRange};
-use crate::config::HttpConfig;
 use crate::extract::key::KEY_BYTES;
 use crate::extract::params::Params;
 use crate::extract::value::read_document;
@@ -13,8 +11,11 @@ use crate::routes::documents::PARSER;
 use axum::body::Body;
 use axum::http::{HeaderMap, header};
 use copycat_document::{Entry, Format, Options};
+use copycat_listener::HttpConfig;
 use copycat_protocol::Code;
 use copycat_protocol::limits::Limit;
+use copycat_protocol::ranges::KeyRange;
+use copycat_protocol::store::{Command, Condition};
 use copycat_runtime::budget::Share;
 use std::num::NonZeroUsize;
 
@@ -38,7 +39,9 @@ fn too_large(why: &str) -> Problem {
 }
 
 fn at_line(code: Code, line: usize, why: impl std::fmt::Display) -> Problem {
-    Problem::new(code, format!("line {line}: {why}")).with("field", "body").with("line", line)
+    Problem::new(code, format!("line {line}: {why}"))
+        .with_field("body")
+        .with(|it| it.line = Some(line as u64))
 }
 
 pub(super) fn key_of(put: &Command) -> &[u8] {
@@ -163,7 +166,7 @@ impl Reading {
 
     fn of_array(&self, body: &[u8], config: &HttpConfig) -> Result<Vec<Command>, Problem> {
         let (shapes, mut puts): (Vec<_>, _) =
-            (json::parse(body, config.json_bounds())?, Vec::new());
+            (json::parse(body, json::JsonBounds::of(config))?, Vec::new());
         for (at, Object(shape)) in shapes.into_iter().enumerate() {
             let wrong = |why| Err(Problem::bad_request(&format!("[{at}]"), why));
             let mut put =

@@ -2,9 +2,6 @@
 
 use super::body::{Reading, key_of};
 use crate::app::{App, Shared};
-use crate::backend::{
-    Answer, Caller, Command, Consistency, KeyRange, Output, Query, Read, Reply, Scan,
-};
 use crate::extract::caller::Claims;
 use crate::extract::fence::Fence;
 use crate::extract::params::Params;
@@ -20,8 +17,11 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use copycat_protocol::Code;
+use copycat_protocol::ranges::{KeyRange, Scan};
 use copycat_protocol::store::import::{Import, Obstacle, Preview};
 use copycat_protocol::store::limits::WHOLE_KEYS;
+use copycat_protocol::store::{Answer, Command, Output, Query};
+use copycat_protocol::{Caller, Consistency, Read, Reply};
 use copycat_runtime::budget::Share;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +37,7 @@ fn problem(obstacle: Obstacle) -> Problem {
     match obstacle {
         Obstacle::Changed { key, index } => {
             let why = format!("has changed since, at index {index}");
-            named(Code::VersionMismatch, &key, &why).with("index", index)
+            named(Code::VersionMismatch, &key, &why).with(|it| it.index = Some(index))
         }
         Obstacle::Ephemeral(key) => named(Code::KeyEphemeral, &key, "belongs to a session"),
         Obstacle::Unproven { oldest } => {
@@ -45,11 +45,11 @@ fn problem(obstacle: Obstacle) -> Problem {
                 "the history cannot show that nothing has changed before index {oldest}; nothing \
                  was imported: make another dry run"
             );
-            Problem::new(Code::ChangesTrimmed, detail).with("oldest", oldest)
+            Problem::new(Code::ChangesTrimmed, detail).with(|it| it.oldest = Some(oldest))
         }
         Obstacle::Future { latest } => {
             let detail = format!("this index is in the future; the latest is {latest}");
-            Problem::bad_request("unchanged_since", detail).with("latest", latest)
+            Problem::bad_request("unchanged_since", detail).with(|it| it.latest = Some(latest))
         }
         Obstacle::TooManyKeys => {
             let detail = format!("an import prunes at most {WHOLE_KEYS} keys; nothing was done");
@@ -73,7 +73,7 @@ pub(in crate::routes) async fn import(
     if allow_empty && !prune {
         return Err(Problem::bad_request("allow_empty", "needs prune"));
     }
-    let unchanged_since = params.number("unchanged_since")?.map(|it| app.backend.index_of(it));
+    let unchanged_since = params.number("unchanged_since")?.map(|it| app.node.index_of(it));
     let (timeout, is_dry) = (params.timeout()?, params.flag("dry_run")?);
     let reading = Reading::new(params, range.clone())?;
     app.note(|subjects| subjects.add("prefix", &range.prefix));

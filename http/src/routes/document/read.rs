@@ -2,7 +2,6 @@
 
 use super::{KEYS, text};
 use crate::app::Shared;
-use crate::backend::{Consistency, Item, KeyRange, Listed, Read, Refusal, Scan};
 use crate::budget;
 use crate::extract::at::At;
 use crate::extract::conditions;
@@ -21,6 +20,9 @@ use bytes::Bytes;
 use copycat_document::{Entry, Format};
 use copycat_protocol::Code;
 use copycat_protocol::limits::Limit;
+use copycat_protocol::ranges::{KeyRange, Scan};
+use copycat_protocol::store::{Item, Listed};
+use copycat_protocol::{Consistency, Read, Refusal};
 use copycat_runtime::budget::Share;
 use futures_lite::stream;
 use std::convert::Infallible;

@@ -5,11 +5,12 @@ pub(crate) mod reads;
 pub(crate) mod writes;
 
 use super::App;
-use crate::backend::{self, Consistency, Read, Reply};
 use crate::problem::Problem;
 use crate::problem::with_key;
 use copycat_protocol::Code;
+use copycat_protocol::store;
 use copycat_protocol::store::history::{Answer, Error, Query, Summary};
+use copycat_protocol::{Consistency, Read, Reply};
 use std::time::Duration;
 
 /// The time after which an answer does without its figures of the history.
@@ -20,11 +21,11 @@ fn problem(error: Error, field: &str) -> Problem {
     match error {
         Error::Trimmed { oldest } => {
             let detail = format!("the history only reaches back to the state at index {oldest}");
-            Problem::new(Code::ChangesTrimmed, detail).with("oldest", oldest)
+            Problem::new(Code::ChangesTrimmed, detail).with(|it| it.oldest = Some(oldest))
         }
         Error::Future { latest } => {
             let detail = format!("this index is in the future; the latest is {latest}");
-            Problem::bad_request(field, detail).with("latest", latest)
+            Problem::bad_request(field, detail).with(|it| it.latest = Some(latest))
         }
         // Only replays of old entries have these.
         Error::NotFinalized | Error::NotAtomic { .. } => Problem::internal(),
@@ -36,7 +37,8 @@ fn problem(error: Error, field: &str) -> Problem {
             let name = String::from_utf8_lossy(&key);
             let detail =
                 format!("{name:?} has changed since, at index {index}; nothing was undone");
-            with_key(Problem::new(Code::VersionMismatch, detail), &key).with("index", index)
+            with_key(Problem::new(Code::VersionMismatch, detail), &key)
+                .with(|it| it.index = Some(index))
         }
     }
 }
@@ -49,9 +51,9 @@ async fn ask(
     field: &str,
 ) -> Result<Reply<Answer>, Problem> {
     loop {
-        let reply = app.keys()?.query(backend::Query::History(query.clone()), read).await;
+        let reply = app.keys()?.query(store::Query::History(query.clone()), read).await;
         let reply = reply.map_err(Problem::of_query)?;
-        let (backend::Answer::History(answer), from) = reply.split() else {
+        let (store::Answer::History(answer), from) = reply.split() else {
             return Err(Problem::internal());
         };
         match answer {
@@ -76,11 +78,11 @@ async fn ask(
 /// Answers a query of keys from the state at an index, or else from the current one.
 pub(super) async fn query(
     app: &App,
-    query: backend::Query,
+    query: store::Query,
     at: Option<u64>,
     read: Read,
-) -> Result<Reply<backend::Answer>, Problem> {
-    let Some(index) = at.map(|it| app.backend.index_of(it)) else {
+) -> Result<Reply<store::Answer>, Problem> {
+    let Some(index) = at.map(|it| app.node.index_of(it)) else {
         return app.keys()?.query(query, read).await.map_err(Problem::of_query);
     };
     // Boxed, so that current reads do not carry its state.

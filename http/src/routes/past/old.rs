@@ -3,13 +3,14 @@
 
 use super::{ask, problem};
 use crate::app::App;
-use crate::backend::{Caller, Command, Operation, Output, Predicate, Read, Reply};
 use crate::extract::caller::is_known;
 use crate::json::undo::UndoResult;
 use crate::problem::Problem;
 use crate::routes::submit::{at, internal, submit};
 use copycat_protocol::Code;
 use copycat_protocol::store::history::{Answer, Error, Query, Reversal, Scope, Step, Undo, Undone};
+use copycat_protocol::store::{Command, Operation, Output, Predicate};
+use copycat_protocol::{Caller, Read, Reply};
 
 fn operation(Reversal { key, step, item, .. }: &Reversal) -> Option<Operation> {
     let Some(item) = item.clone() else {

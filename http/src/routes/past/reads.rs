@@ -2,7 +2,6 @@
 
 use super::ask;
 use crate::app::{Acting, App, Shared};
-use crate::backend::{KeyRange, Read, Reply};
 use crate::extract::at::{self, At};
 use crate::extract::params::Params;
 use crate::extract::{cursor, key, scan};
@@ -12,7 +11,9 @@ use crate::routes::stream::{self, Part};
 use crate::routes::{paging, stamped};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
+use copycat_protocol::ranges::KeyRange;
 use copycat_protocol::store::history::{Answer, Diff, Difference, Query, Version, Versions};
+use copycat_protocol::{Read, Reply};
 
 pub(crate) const HISTORY: &[&str] = &[
     "time",
@@ -194,7 +195,7 @@ pub(crate) async fn diff(
     let (read, mut range) = (params.read(&headers)?, scan::key_or_range(&params)?);
     let (limit, values) = (paging::limit(&params)?, scan::wants_values(&params)?);
     let missing = || Problem::bad_request("from", "missing: give the index of the first state");
-    let index = |name| params.number(name).map(|it| it.map(|it| app.backend.index_of(it)));
+    let index = |name| params.number(name).map(|it| it.map(|it| app.node.index_of(it)));
     let (from, mut to) = (index("from")?.ok_or_else(missing)?, index("to")?);
     app.note_range(&range);
     if let Some((position, pinned)) = params.bytes("cursor").map(at::unpin) {

@@ -2,7 +2,6 @@
 
 use super::{ask, problem, summary};
 use crate::app::{Acting, App};
-use crate::backend::{Caller, Consistency, Copies, Read, Reply};
 use crate::extract::caller::{Claims, is_known};
 use crate::extract::params::Params;
 use crate::extract::value::read_json;
@@ -14,8 +13,10 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use copycat_protocol::access::{Need, Right};
+use copycat_protocol::sessions::Copies;
 use copycat_protocol::store::history::{Answer, Command, Query, Scope};
 use copycat_protocol::store::{self, Output};
+use copycat_protocol::{Caller, Consistency, Read, Reply};
 use std::time::Duration;
 
 fn fresh(timeout: Duration) -> Read {
@@ -47,10 +48,11 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
     let params = Params::parse(parts.uri.query(), cluster::CHANGE)?;
     let (timeout, caller) = (params.timeout()?, Claims::parse(&params, &parts.headers)?.caller()?);
     let body = read_json(&app.config, &parts.headers, body).await?;
-    let Object::<shapes::UndoRequest>(request) = json::parse(&body, app.config.json_bounds())?;
+    let Object::<shapes::UndoRequest>(request) =
+        json::parse(&body, json::JsonBounds::of(&app.config))?;
     let (preview, mut undo) = (request.preview()?, request.checked()?);
     if let Scope::To { index, unchanged_since } = &mut undo.scope {
-        unchanged_since.iter_mut().chain([index]).for_each(|it| *it = app.backend.index_of(*it));
+        unchanged_since.iter_mut().chain([index]).for_each(|it| *it = app.node.index_of(*it));
     }
     let (field, subject) = match undo.scope {
         Scope::Index(_) | Scope::Revive(_) => ("index", "undo"),
@@ -88,7 +90,7 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
 
 pub(crate) async fn compact(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (timeout, Object::<shapes::CompactRequest>(asked)) = cluster::read(&app, request).await?;
-    let (index, key) = (app.backend.index_of(asked.index), asked.key()?);
+    let (index, key) = (app.node.index_of(asked.index), asked.key()?);
     app.note(|subjects| {
         subjects.add("compact", index.to_string().as_bytes());
         key.iter().for_each(|key| subjects.add("key", key));
@@ -96,7 +98,7 @@ pub(crate) async fn compact(Acting(app): Acting, request: Request) -> Result<Res
     // One that goes later may be in the snapshot that the erasure takes.
     let copies = match key.clone() {
         Some(key) => {
-            app.backend.copies(key, index, fresh(timeout)).await.map_err(Problem::of_query)?
+            app.keys()?.copies(key, index, fresh(timeout)).await.map_err(Problem::of_query)?
         }
         None => None,
     };
@@ -124,7 +126,7 @@ pub(crate) async fn set_budget(
     app.note(|subjects| subjects.add("history_bytes", text.as_bytes()));
     match execute(app, Command::SetBudget(bytes), Caller::default(), timeout, "body").await {
         Ok(reply) => Ok(reply.with(())),
-        Err(problem) => Err(problem.final_for_a_repeat().with("field", "history_bytes").about(
+        Err(problem) => Err(problem.final_for_a_repeat().with_field("history_bytes").about(
             "history_bytes may not be set, but the other settings are: read them, and try again",
         )),
     }

@@ -1,10 +1,12 @@
 //! `copycat auth issuer`
 
-use super::{call, each, text};
+use super::call;
 use crate::cli::http::client::segment;
 use crate::cli::output::items::shown;
 use crate::cli::{Failure, Target, input};
 use clap::Subcommand;
+use copycat_api::auth::AuthChanged;
+use copycat_api::tokens::{self, Issuers};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
@@ -55,16 +57,12 @@ fn read_keys(path: &Path) -> Result<Value, Failure> {
     serde_json::from_str(&text).map(Value::Object).map_err(failure)
 }
 
-fn line(issuer: &Value) -> String {
-    let source = if issuer["fetched"] == true { "fetched" } else { "given" };
-    let error = issuer["error"].as_str().map(|_| format!("\tfailed: {}", shown(&issuer["error"])));
-    let (name, [url, audience]) =
-        (text(&issuer["name"]), ["url", "audience"].map(|it| shown(&issuer[it])));
-    format!(
-        "{name}\t{url}\t{audience}\tkeys {source}: {}{}",
-        issuer["keys"],
-        error.unwrap_or_default()
-    )
+fn line(issuer: &tokens::Issuer) -> String {
+    let tokens::Issuer { name, url, audience, fetched, keys, error } = issuer;
+    let source = if *fetched { "fetched" } else { "given" };
+    let error =
+        error.as_ref().map(|error| format!("\tfailed: {}", shown(error))).unwrap_or_default();
+    format!("{name}\t{}\t{}\tkeys {source}: {keys}{error}", shown(url), shown(audience))
 }
 
 impl Issuer {
@@ -76,13 +74,15 @@ impl Issuer {
                 let issuer = json!({ "url": url, "audience": audience, "jwks": jwks });
                 call(&target, ("PUT", &path(&name)), Some(issuer), line)
             }
-            Self::List(target) => call(&target, ("GET", "/issuers"), None, |all| {
-                let lines = each(&all["issuers"], line);
+            Self::List(target) => call(&target, ("GET", "/issuers"), None, |all: &Issuers| {
+                let lines = Vec::from_iter(all.issuers.iter().map(line));
                 if lines.is_empty() { "There are no issuers.".into() } else { lines.join("\n") }
             }),
-            Self::Delete { name, target } => call(&target, ("DELETE", &path(&name)), None, |_| {
-                format!("issuer {name} is deleted")
-            }),
+            Self::Delete { name, target } => {
+                call(&target, ("DELETE", &path(&name)), None, |_: &AuthChanged| {
+                    format!("issuer {name} is deleted")
+                })
+            }
         }
     }
 }

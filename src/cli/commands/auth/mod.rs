@@ -8,7 +8,9 @@ use crate::cli::http::client::{Call, segment};
 use crate::cli::output::out;
 use crate::cli::{Failure, Target};
 use clap::{Args, Subcommand};
+use copycat_api::auth::{self as api, AuthSwitched, Principal, Roles};
 use issuer::Issuer;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use token::Token;
 
@@ -100,24 +102,16 @@ fn rule(text: &str) -> Result<(String, String), String> {
 }
 
 /// Makes a call below `/v1/auth`, and prints its answer.
-fn call(
+fn call<T: DeserializeOwned>(
     target: &Target,
     (method, path): (&str, &str),
     body: Option<Value>,
-    text: impl FnOnce(&Value) -> String,
+    text: impl FnOnce(&T) -> String,
 ) -> Result<(), Failure> {
     let (path, body) = (format!("/v1/auth{path}"), body.map(|body| body.to_string().into_bytes()));
     let answer = target.client().call(&Call { body, ..Call::new(method, &path) })?;
-    let printed = target.print(&answer.expect(&[200, 201])?.json()?, text);
+    let printed = target.print(&answer.expect(&[200, 201])?.received()?, text);
     if method == "GET" { printed } else { out::of_change(printed) }
-}
-
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().into()
-}
-
-fn each(list: &Value, line: impl Fn(&Value) -> String) -> Vec<String> {
-    list.as_array().into_iter().flatten().map(line).collect()
 }
 
 /// Returns the lines of a list, which is empty only while tokens are off.
@@ -130,26 +124,33 @@ fn lines(lines: &[String]) -> String {
 }
 
 /// Describes a role by the flags that create it.
-fn role_line(role: &Value) -> String {
-    let rules = each(&role["rules"], |rule| {
-        let flag = |kind| Some(format!(" --{kind} {}={}", rule["prefix"], rule[kind].as_str()?));
-        ["keys", "locks"].into_iter().filter_map(flag).collect()
+fn role_line(role: &api::Role) -> String {
+    let rules = role.rules.iter().flat_map(|rule| {
+        let rights = [("keys", &rule.keys), ("locks", &rule.locks)].into_iter();
+        rights.filter_map(|(kind, right)| {
+            Some(format!(" --{kind} {}={}", json!(rule.prefix), right.as_ref()?))
+        })
     });
-    let sessions = if role["sessions"] == true { " --sessions" } else { "" };
-    let (name, cluster) = (text(&role["name"]), text(&role["cluster"]));
-    format!("{name}{}{sessions} --cluster {cluster}", rules.concat())
+    let sessions = if role.sessions { " --sessions" } else { "" };
+    format!("{}{}{sessions} --cluster {}", role.name, String::from_iter(rules), role.cluster)
 }
 
 impl Auth {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
         let switch = |enabled: bool| Some(json!({ "enabled": enabled }));
-        let secret = |made: &Value| text(&made["token"]);
+        let secret = |made: &AuthSwitched| made.token.clone().unwrap_or_default();
         match self.command {
             Command::Enable(target) => call(&target, ("POST", ""), switch(true), secret),
-            Command::Disable(target) => call(&target, ("POST", ""), switch(false), |_| lines(&[])),
-            Command::Whoami(target) => call(&target, ("GET", "/self"), None, |own| {
-                let token = (own["enabled"] == true).then(|| token::line(own));
-                lines(&[Vec::from_iter(token), each(&own["rights"], role_line)].concat())
+            Command::Disable(target) => {
+                call(&target, ("POST", ""), switch(false), |_: &AuthSwitched| lines(&[]))
+            }
+            Command::Whoami(target) => call(&target, ("GET", "/self"), None, |own: &Principal| {
+                let name = own.name.as_deref().unwrap_or_default();
+                let token = own
+                    .id
+                    .filter(|_| own.enabled)
+                    .map(|id| token::line(id, name, &own.roles, own.expires_in_ms));
+                lines(&Vec::from_iter(token.into_iter().chain(own.rights.iter().map(role_line))))
             }),
             Command::Role(Role::Put(Put { name, keys, locks, sessions, cluster, target })) => {
                 let keys = keys.iter().map(|(at, right)| json!({ "prefix": at, "keys": right }));
@@ -160,11 +161,15 @@ impl Auth {
                 call(&target, ("PUT", &path), Some(role), role_line)
             }
             Command::Role(Role::List(target)) => {
-                call(&target, ("GET", "/roles"), None, |all| lines(&each(&all["roles"], role_line)))
+                call(&target, ("GET", "/roles"), None, |all: &Roles| {
+                    lines(&Vec::from_iter(all.roles.iter().map(role_line)))
+                })
             }
             Command::Role(Role::Delete { name, target }) => {
                 let path = format!("/roles/{}", segment(name.as_bytes()));
-                call(&target, ("DELETE", &path), None, |_| format!("role {name} is deleted"))
+                call(&target, ("DELETE", &path), None, |_: &api::AuthChanged| {
+                    format!("role {name} is deleted")
+                })
             }
             Command::Token(token) => token.run(),
             Command::Issuer(issuer) => issuer.run(),

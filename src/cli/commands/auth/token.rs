@@ -1,13 +1,16 @@
 //! `copycat auth token`
 
-use super::{call, each, lines, text};
+use super::{call, lines};
 use crate::cli::http::client::Call;
 use crate::cli::http::lease;
 use crate::cli::output::items::shown;
 use crate::cli::output::out;
 use crate::cli::{Failure, Target, duration};
 use clap::{Args, Subcommand};
-use serde_json::{Map, Value, json};
+use copycat_api::auth::AuthChanged;
+use copycat_api::tokens::{self, CreatedToken, RotatedToken, Tokens};
+use serde_json::{Map, json};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 #[derive(Subcommand)]
@@ -71,7 +74,7 @@ pub(super) struct Create {
 }
 
 fn grace(text: &str) -> Result<Duration, String> {
-    copycat_http::parse_duration(text)
+    copycat_api::duration::parse_duration(text)
         .ok_or_else(|| "give a number with a unit: 0s, 10m, 1h".into())
 }
 
@@ -89,47 +92,41 @@ fn rounded(ms: u64) -> String {
 }
 
 /// Describes a token by its id, its name, its roles and its end.
-pub(super) fn line(token: &Value) -> String {
-    let end = token["expires_in_ms"].as_u64().map(|ms| format!("ends in {}", rounded(ms)));
-    let rate = token["requests_per_second"].as_u64().map(|rate| format!("\t{rate}/s"));
-    let (name, roles) = (text(&token["name"]), each(&token["roles"], text).join(","));
-    let end = end.as_deref().unwrap_or("no end");
-    format!("{}\t{name}\t{roles}\t{end}{}", token["id"], rate.unwrap_or_default())
+pub(super) fn line(id: u64, name: &str, roles: &[String], expires_in_ms: Option<u64>) -> String {
+    let end = expires_in_ms.map_or("no end".into(), |ms| format!("ends in {}", rounded(ms)));
+    format!("{id}\t{name}\t{}\t{end}", roles.join(","))
 }
 
-fn long_line(token: &Value) -> String {
-    let date = |field: &str| {
-        let seconds = jiff::Timestamp::from_second(token[field].as_i64()? / 1000);
-        Some(seconds.ok()?.to_string())
-    };
-    let claims = token["claims"].as_object().into_iter().flatten();
-    let claims: String = claims
-        .map(|(name, it)| format!(" {}", shown(&format!("{name}={}", text(it)).into())))
-        .collect();
+fn long_line(token: &tokens::Token) -> String {
+    let date = |ms: Option<u64>| jiff::Timestamp::from_second((ms? / 1000).try_into().ok()?).ok();
+    let claims = token.claims.iter().flatten();
+    let claims: String = claims.map(|(name, value)| shown(&format!(" {name}={value}"))).collect();
     let parts = [
-        Some(line(token)),
-        date("created_at_ms").map(|date| format!("created {date}")),
-        Some(date("last_used_at_ms").map_or("no use seen".into(), |date| format!("used {date}"))),
-        token["grace_ms"].as_u64().map(|ms| format!("old secret ends in {}", rounded(ms))),
-        token["issuer"].as_str().map(|issuer| format!("issuer {issuer}{claims}")),
+        Some(line(token.id, &token.name, &token.roles, token.expires_in_ms)),
+        token.requests_per_second.map(|rate| format!("{rate}/s")),
+        date(token.created_at_ms).map(|date| format!("created {date}")),
+        Some(
+            date(token.last_used_at_ms).map_or("no use seen".into(), |date| format!("used {date}")),
+        ),
+        token.grace_ms.map(|ms| format!("old secret ends in {}", rounded(ms))),
+        token.issuer.as_ref().map(|issuer| format!("issuer {issuer}{claims}")),
     ];
     Vec::from_iter(parts.into_iter().flatten()).join("\t")
 }
 
 impl Create {
     /// Warns if JWTs would match both this token and an existing one, and so act as neither.
-    fn warn_of_overlap(&self, claims: &Map<String, Value>) {
+    fn warn_of_overlap(&self, claims: &BTreeMap<String, String>) {
         let listed = self.target.client().call(&Call::new("GET", "/v1/auth/tokens"));
-        let all = listed.and_then(|it| it.json()).unwrap_or_default();
-        let covers =
-            |a: &Map<_, _>, b: &Map<_, _>| a.iter().all(|(name, it)| b.get(name) == Some(it));
-        for other in all["tokens"].as_array().into_iter().flatten() {
-            if other["issuer"].as_str() == self.issuer.as_deref()
-                && other["claims"]
-                    .as_object()
-                    .is_some_and(|it| covers(it, claims) || covers(claims, it))
+        let all: Tokens = listed.and_then(|it| it.parse()).unwrap_or_default();
+        let covers = |a: &BTreeMap<String, String>, b: &BTreeMap<String, String>| {
+            a.iter().all(|(name, it)| b.get(name) == Some(it))
+        };
+        for other in all.tokens {
+            if other.issuer == self.issuer
+                && other.claims.is_some_and(|it| covers(&it, claims) || covers(claims, &it))
             {
-                let id = &other["id"];
+                let id = other.id;
                 out::note(format_args!(
                     "warning: token {id} matches such JWTs too, so they are refused until one of \
                      the two is revoked"
@@ -146,16 +143,18 @@ impl Create {
             "requests_per_second": self.requests_per_second,
         });
         let Some(issuer) = &self.issuer else {
-            return call(&self.target, ("POST", "/tokens"), Some(new), |it| text(&it["token"]));
+            return call(&self.target, ("POST", "/tokens"), Some(new), |it: &CreatedToken| {
+                it.token.clone()
+            });
         };
         let claims = Map::from_iter(self.claims.iter().map(|(name, it)| (name.clone(), json!(it))));
         if claims.len() < self.claims.len() {
             let why = "--claim names a key twice: a JWT must have all claims, so create two tokens";
             return Err(Failure::with_code(why, 2));
         }
-        self.warn_of_overlap(&claims);
+        self.warn_of_overlap(&self.claims.iter().cloned().collect());
         (new["issuer"], new["claims"]) = (json!(issuer), claims.into());
-        let said = |it: &Value| format!("token {} is bound to the issuer {issuer}", it["id"]);
+        let said = |it: &CreatedToken| format!("token {} is bound to the issuer {issuer}", it.id);
         call(&self.target, ("POST", "/tokens"), Some(new), said)
     }
 }
@@ -164,16 +163,16 @@ impl Token {
     pub(super) fn run(self) -> Result<(), Failure> {
         match self {
             Self::Create(create) => create.run(),
-            Self::List(target) => call(&target, ("GET", "/tokens"), None, |all| {
-                lines(&each(&all["tokens"], long_line))
+            Self::List(target) => call(&target, ("GET", "/tokens"), None, |all: &Tokens| {
+                lines(&Vec::from_iter(all.tokens.iter().map(long_line)))
             }),
             Self::Rotate { id, grace, ttl, target } => {
                 let asked = json!({ "grace": lease::text(grace), "ttl": ttl.map(lease::text) });
                 let path = format!("/tokens/{id}/rotate");
-                call(&target, ("POST", &path), Some(asked), |it| text(&it["token"]))
+                call(&target, ("POST", &path), Some(asked), |it: &RotatedToken| it.token.clone())
             }
             Self::Revoke { id, target } => {
-                let said = |done: &Value| format!("token {id} is revoked at {}", done["index"]);
+                let said = |done: &AuthChanged| format!("token {id} is revoked at {}", done.index);
                 call(&target, ("DELETE", &format!("/tokens/{id}")), None, said)
             }
         }

@@ -1,11 +1,13 @@
 //! A state among the automatic backups and pieces at a target, and the ways around its faults.
 
 use crate::cli::Failure;
-use crate::cli::age::Identities;
+use crate::cli::age::{self, Identities};
 use crate::cli::http::moment::Moment;
 use crate::cli::output::out;
-use copycat_server::backup::Files;
-use copycat_server::backup::archive::{Among, Archive, Chain, Choice, Link, Location, NoChoice};
+use copycat_backup::Files;
+use copycat_backup::archive::{Among, Archive, Chain, Choice, Link, Location, NoChoice};
+use copycat_backup::{BackupError, Reader};
+use std::io::BufReader;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Returns a Unix time in milliseconds as `--at` takes it.
@@ -113,6 +115,17 @@ impl Automatic {
         Failure::new(format!(
             "{why}; to give up all changes after {time}, name the last file before it: {place}"
         ))
+    }
+
+    /// Reads its backup up to the first fault, and returns whether that is damage.
+    pub(super) fn is_damaged(&self, identities: &Identities) -> bool {
+        let bytes = self.archive.read(&self.choice.route.base.to_string());
+        let plain = bytes.and_then(|bytes| identities.open(bytes)).map_err(BackupError::Io);
+        match plain.and_then(|(_, bytes)| Reader::new(BufReader::new(bytes))?.count()) {
+            Err(BackupError::Damaged { .. }) => true,
+            Err(BackupError::Io(error)) => age::is_damage(&error),
+            Ok(_) | Err(BackupError::FutureFormat { .. }) => false,
+        }
     }
 
     /// Returns the advice for damage in its backup.

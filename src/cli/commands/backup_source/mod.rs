@@ -10,10 +10,10 @@ use crate::cli::output::counted::Counted;
 use crate::cli::output::out;
 use crate::cli::{Failure, input};
 use automatic::Automatic;
-use copycat_etcd::snapshot::{RECOGNISED, is_snapshot};
+use copycat_backup::archive::{Among, Link, Location, Name};
+use copycat_backup::etcd::snapshot::{RECOGNISED, is_snapshot};
+use copycat_backup::{Descent, SavedKeys};
 use copycat_protocol::access::Hash;
-use copycat_server::backup::archive::{Among, Link, Location, Name};
-use copycat_server::backup::{Descent, SavedKeys};
 use copycat_text::escape;
 use std::fs::File;
 use std::io::{self, Cursor, ErrorKind, Read, Seek};
@@ -101,7 +101,9 @@ impl Opened {
             (automatic.files(identities).archive.location(), automatic.choice.route.base);
         let opened = Self::at(folder, &base.to_string(), identities);
         let gone = || Failure::new(format!("{} does not exist", folder.of(base)));
-        opened.and_then(|it| it.ok_or_else(gone)).map_err(|it| advised(it, Some(automatic)))
+        opened
+            .and_then(|it| it.ok_or_else(gone))
+            .map_err(|it| advised(it, Some(automatic), identities))
     }
 
     fn counted(self) -> Counted<Box<dyn Read>> {
@@ -111,9 +113,14 @@ impl Opened {
 }
 
 /// Adds the way around a damaged automatic backup to its failure.
-fn advised(mut failure: Failure, automatic: Option<&Automatic>) -> Failure {
-    if let Some(advice) =
-        automatic.filter(|_| failure.text.contains("is damaged")).and_then(Automatic::advice)
+fn advised(
+    mut failure: Failure,
+    automatic: Option<&Automatic>,
+    identities: &Identities,
+) -> Failure {
+    if let Some(automatic) = automatic
+        && let Some(advice) = automatic.advice()
+        && automatic.is_damaged(identities)
     {
         failure.text += &format!("; {advice}");
     }
@@ -269,7 +276,11 @@ impl Source {
             Opened { name: self.backup.name.clone(), bytes: Box::new(io::empty()), file: None };
         let backup = std::mem::replace(&mut self.backup, unread);
         let failed = |e| {
-            advised(Failure::new(format!("{}: {e}", self.backup.name)), self.automatic.as_ref())
+            advised(
+                Failure::new(format!("{}: {e}", self.backup.name)),
+                self.automatic.as_ref(),
+                &self.identities,
+            )
         };
         let file = backup.file.as_ref().map(File::try_clone).transpose().map_err(failed)?;
         let mut saved =
@@ -289,7 +300,7 @@ impl Source {
         let read = rest.by_ref().take(length).read_to_end(&mut first);
         let failed =
             |e| Failure::new(format!("{}: the backup cannot be read: {e}", self.backup.name));
-        read.map_err(|e| advised(failed(e), self.automatic.as_ref()))?;
+        read.map_err(|e| advised(failed(e), self.automatic.as_ref(), &self.identities))?;
         let passes = test(&first);
         self.backup.bytes = Box::new(Cursor::new(first).chain(rest));
         Ok(passes)
@@ -337,7 +348,8 @@ impl Source {
     ) -> Result<T, Failure> {
         let Some(saved) = self.amended(tokens)? else {
             let result = read(Box::new(self.backup.counted()));
-            return result.map_err(|failure| advised(failure, self.automatic.as_ref()));
+            return result
+                .map_err(|failure| advised(failure, self.automatic.as_ref(), &self.identities));
         };
         // The reader needs the memory that the encoded state takes until its last byte.
         let spooled = saved.into_backup().and_then(|mut bytes| {

@@ -7,6 +7,7 @@ use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target, duration, signals};
 use clap::{Args, ValueEnum};
 use connection::Connection;
+use copycat_api::keys::{DeletedMany, Page};
 use copycat_runtime as runtime;
 use futures_util::future::{try_join, try_join_all};
 use hdrhistogram::Histogram;
@@ -298,7 +299,7 @@ impl Bench {
             let query = vec![("prefix", self.prefix.clone().into_bytes())];
             let call = Call { query, ..Call::new("DELETE", "/v1/kv") };
             let answer = self.target.client().call(&call)?.expect(&[200])?;
-            if answer.json()?.get("more") != Some(&Value::Bool(true)) {
+            if !answer.parse::<DeletedMany<'_>>()?.more {
                 return Ok(());
             }
         }
@@ -311,7 +312,7 @@ impl Bench {
         }
         let query = vec![("prefix", self.prefix.clone().into_bytes()), ("limit", b"1".to_vec())];
         let page = self.target.client().call(&Call { query, ..Call::new("GET", "/v1/kv") })?;
-        match page.expect(&[200])?.json()?["items"].get(0) {
+        match page.expect(&[200])?.parse::<Page<'_>>()?.items.first() {
             Some(_) => {
                 let text = "--prefix has keys, which would be deleted at the end: name another one";
                 Err(Failure::with_code(text, 2))

@@ -2,15 +2,15 @@
 
 use crate::cli::Failure;
 use crate::cli::http::client::{Call, Client};
-use copycat_http::BackupStatus;
+use copycat_api::backups::BackupStatus;
+use copycat_api::server::ServerView;
 use copycat_text::escape;
-use serde::Deserialize;
 use std::time::Duration;
 
 /// Returns the status, or `None` if no member has a target. This needs no leader.
 pub(in crate::cli) fn read(client: &Client) -> Result<Option<BackupStatus>, Failure> {
-    let server = client.call(&Call::new("GET", "/v1/server"))?.expect(&[200])?.json()?;
-    Option::deserialize(&server["backup"]).map_err(Failure::new)
+    let answer = client.call(&Call::new("GET", "/v1/server"))?.expect(&[200])?;
+    Ok(answer.parse::<ServerView>()?.backup)
 }
 
 pub(in crate::cli) fn summary(status: &BackupStatus) -> String {

@@ -1,16 +1,18 @@
 //! `copycat cluster promote|demote|remove|leave|transfer|priority`
 
-use super::cell;
 use super::view::{Tolerance, type_of};
 use crate::cli::commands::server::Type;
 use crate::cli::http::answer::UNKNOWN;
 use crate::cli::http::client::{Call, Client};
+use crate::cli::http::received::Received;
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
+use copycat_api::cluster::{ClusterView, Leading, MemberView};
+use copycat_api::server::ServerView;
 use copycat_engine::MemberType;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -115,8 +117,8 @@ impl Demote {
         let client = self.how.client();
         let to = match self.to {
             Some(to) => to,
-            None => match member(&look(&client)?, self.id) {
-                Some(member) if member["type"] == "reserve" => MemberType::Reserve,
+            None => match member(&look(&client)?.typed, self.id) {
+                Some(member) if member.member_type == "reserve" => MemberType::Reserve,
                 _ => MemberType::Passive,
             },
         };
@@ -140,20 +142,18 @@ impl Leave {
             ));
         }
         let client = self.how.client();
-        let server = client.call(&Call::new("GET", "/v1/server"))?.expect(&[200])?.json()?;
-        let id = server["id"]
-            .as_u64()
-            .ok_or_else(|| Failure::new("the server does not say which one it is"))?;
+        let answer = client.call(&Call::new("GET", "/v1/server"))?.expect(&[200])?;
+        let id = answer.parse::<ServerView>()?.id;
         self.how.change(&client, id, &Change::Remove)
     }
 }
 
-fn look(client: &Client) -> Result<Value, Failure> {
-    client.call(&Call::new("GET", "/v1/cluster"))?.expect(&[200])?.json()
+fn look(client: &Client) -> Result<Received<ClusterView>, Failure> {
+    client.call(&Call::new("GET", "/v1/cluster"))?.expect(&[200])?.received()
 }
 
-fn member(cluster: &Value, id: u64) -> Option<&Value> {
-    cluster["members"].as_array().into_iter().flatten().find(|m| m["id"] == id)
+fn member(cluster: &ClusterView, id: u64) -> Option<&MemberView> {
+    cluster.members.iter().find(|m| m.id == id)
 }
 
 /// Watches the cluster until the member has its new type. `after` is the cluster as the change left
@@ -161,12 +161,12 @@ fn member(cluster: &Value, id: u64) -> Option<&Value> {
 fn caught_up(
     client: &Client,
     id: u64,
-    mut after: Value,
+    mut after: Received<ClusterView>,
     patience: Duration,
-) -> Result<Value, Failure> {
-    let changed = after["configuration_index"].as_u64();
+) -> Result<Received<ClusterView>, Failure> {
+    let changed = after.configuration_index;
     let begun = Instant::now();
-    while member(&after, id).is_some_and(|m| !m["becoming"].is_null()) {
+    while member(&after, id).is_some_and(|m| m.becoming.is_some()) {
         if begun.elapsed() > patience {
             // The change was accepted, so this is not a failure without effect, whatever happens
             // later.
@@ -177,7 +177,7 @@ fn caught_up(
         thread::sleep(LOOK);
         // The server may be down for a moment, or may not know of the change yet.
         if let Ok(seen) = look(client)
-            && seen["configuration_index"].as_u64() >= changed
+            && seen.configuration_index >= changed
         {
             after = seen;
         }
@@ -186,12 +186,12 @@ fn caught_up(
 }
 
 /// Returns the cluster, once another member leads it and this one is gone.
-fn led_without(client: &Client, id: u64) -> Option<Value> {
+fn led_without(client: &Client, id: u64) -> Option<Received<ClusterView>> {
     const ELECTION: Duration = Duration::from_secs(10);
     let begun = Instant::now();
     while begun.elapsed() < ELECTION {
         if let Ok(seen) = look(client)
-            && seen["leader"].as_u64().is_some_and(|leader| leader != id)
+            && seen.leader.is_some_and(|leader| leader != id)
         {
             return member(&seen, id).is_none().then_some(seen);
         }
@@ -209,7 +209,7 @@ impl How {
     /// is done.
     fn change(&self, client: &Client, id: u64, change: &Change) -> Result<(), Failure> {
         let before = look(client)?;
-        let configuration = &before["configuration_index"];
+        let configuration = before.configuration_index;
         let path = format!("/v1/cluster/members/{id}");
         let call = match change {
             Change::Type(to) => {
@@ -225,24 +225,26 @@ impl How {
                 Call { query, ..Call::new("DELETE", &path) }
             }
         };
-        let answer = client.call(&call).and_then(|answer| answer.expect(&[200])?.json());
+        let answer = client.call(&call).and_then(|answer| answer.expect(&[200])?.received());
         let after = match (answer, change) {
             // A leader that removes itself may end before its reply has arrived.
-            (Err(failure), Change::Remove) if failure.code == UNKNOWN && before["leader"] == id => {
+            (Err(failure), Change::Remove)
+                if failure.code == UNKNOWN && before.leader == Some(id) =>
+            {
                 led_without(client, id).ok_or(failure)?
             }
             (answer, _) => answer?,
         };
         if self.target.output == Format::Json {
-            return out::of_change(out::line(after));
+            return out::of_change(out::line(after.json));
         }
-        out::of_change(out::line(format_args!("before: {}", Tolerance::of(&before))))?;
+        out::of_change(out::line(format_args!("before: {}", Tolerance::of(&before, &[]))))?;
         let after = caught_up(client, id, after, CATCHING_UP)?;
         let is = match member(&after, id) {
             Some(m) => format!("server {id} is {}", type_of(m)),
             None => format!("server {id} is no longer a member"),
         };
-        out::of_change(out::line(format_args!("after:  {}\n{is}", Tolerance::of(&after))))
+        out::of_change(out::line(format_args!("after:  {}\n{is}", Tolerance::of(&after, &[]))))
     }
 }
 
@@ -250,17 +252,15 @@ impl Transfer {
     pub(super) fn run(self) -> Result<(), Failure> {
         let body = Some(json!({ "member": self.id }).to_string().into_bytes());
         let call = Call { body, ..Call::new("POST", "/v1/cluster/leader") };
-        let answer = self.target.client().call(&call)?.expect(&[200])?.json()?;
-        self.target.print_done(&answer, |a| {
-            format!("server {} leads term {}", cell(&a["leader"]), cell(&a["term"]))
-        })
+        let answer = self.target.client().call(&call)?.expect(&[200])?.received::<Leading>()?;
+        self.target.print_done(&answer, |a| format!("server {} leads term {}", a.leader, a.term))
     }
 }
 
 impl Priority {
     pub(super) fn run(self) -> Result<(), Failure> {
         let (client, Self { id, priority, .. }) = (self.target.client(), &self);
-        let configuration = &look(&client)?["configuration_index"];
+        let configuration = look(&client)?.configuration_index;
         let body = json!({ "priority": priority, "configuration": configuration }).to_string();
         let path = format!("/v1/cluster/members/{id}");
         let call = Call { body: Some(body.into_bytes()), ..Call::new("PATCH", &path) };
@@ -288,11 +288,22 @@ mod tests {
 
     #[test]
     fn accepted_change_that_has_not_finished_exits_with_unknown_outcome() {
-        let cluster = |index: u64, becoming: Value| {
-            json!({ "configuration_index": index,
-            "members": [{ "id": 4, "type": "passive", "becoming": becoming }] })
+        let cluster = |configuration_index: u64, becoming: Option<&str>| {
+            let becoming = becoming.map(Into::into);
+            let member = MemberView {
+                id: 4,
+                member_type: "passive".into(),
+                becoming,
+                ..MemberView::default()
+            };
+            json!(ClusterView {
+                configuration_index,
+                members: vec![member],
+                ..ClusterView::default()
+            })
         };
-        let becoming = cluster(9, json!("active"));
+        let becoming: Received<ClusterView> =
+            serde_json::from_value(cluster(9, Some("active"))).expect("a view");
         let look_at = |server: &str, patience| {
             caught_up(
                 &how(&[server]).client(),
@@ -301,11 +312,11 @@ mod tests {
                 Duration::from_millis(patience),
             )
         };
-        let seen = look_at(&serving(1, "200 OK", &cluster(9, Value::Null).to_string()), 60_000)
+        let seen = look_at(&serving(1, "200 OK", &cluster(9, None).to_string()), 60_000)
             .expect("it caught up");
-        assert_eq!(seen, cluster(9, Value::Null));
+        assert_eq!(seen.json, cluster(9, None));
         for (times, index) in [(2, 9), (2, 8), (0, 9)] {
-            let server = serving(times, "200 OK", &cluster(index, json!("active")).to_string());
+            let server = serving(times, "200 OK", &cluster(index, Some("active")).to_string());
             let failure = look_at(&server, 150).expect_err("it does not");
             assert_eq!(
                 (failure.code, failure.text.contains("caught up")),

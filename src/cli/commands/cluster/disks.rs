@@ -1,27 +1,25 @@
 //! The use of the members' disks as text.
 
-use super::cell;
 use crate::cli::http::client::{Call, Client};
-use copycat_http::{DamagedKey, DiskUsage};
+use copycat_api::cluster::ClusterView;
+use copycat_api::disks::{DamagedKey, DiskUsage};
+use copycat_api::server::ServerView;
 use copycat_text::escape;
-use serde::Deserialize;
-use serde_json::Value;
 use std::fmt::Write;
 
 /// Asks a server for its description, which has them.
-pub(in crate::cli) fn server(client: &Client) -> Value {
-    let server = client.call(&Call::new("GET", "/v1/server")).ok().and_then(|it| it.json().ok());
-    server.unwrap_or_default()
+pub(in crate::cli) fn server(client: &Client) -> Option<ServerView> {
+    client.call(&Call::new("GET", "/v1/server")).ok()?.parse().ok()
 }
 
 /// Asks a server for them.
 pub(in crate::cli) fn read(client: &Client) -> Vec<DiskUsage> {
-    of(&server(client))
+    server(client).as_ref().map(of).unwrap_or_default()
 }
 
-/// Returns those in the description of a server or a cluster.
-pub(in crate::cli) fn of(description: &Value) -> Vec<DiskUsage> {
-    let mut all = Vec::<DiskUsage>::deserialize(&description["disks"]).unwrap_or_default();
+/// Returns those in the description of a server, with their texts escaped.
+pub(in crate::cli) fn of(server: &ServerView) -> Vec<DiskUsage> {
+    let mut all = server.disks.clone();
     for disk in &mut all {
         (disk.summary, disk.remedy) = (escape::field(&disk.summary), escape::field(&disk.remedy));
     }
@@ -58,16 +56,15 @@ pub(in crate::cli) fn summary(all: &[DiskUsage]) -> Option<String> {
 
 /// Returns a line that names the servers whose disks are full, and one with the remedy for each.
 /// The chart's `pre-stop.sh` parses the first.
-pub(super) fn full(cluster: &Value) -> String {
-    let members = cluster["members"].as_array().into_iter().flatten();
-    let ids: Vec<String> =
-        members.filter(|it| it["disk_full"] == true).map(|it| cell(&it["id"])).collect();
+pub(super) fn full(cluster: &ClusterView, all: &[DiskUsage]) -> String {
+    let full = cluster.members.iter().filter(|it| it.disk_full == Some(true));
+    let ids: Vec<String> = full.map(|it| it.id.to_string()).collect();
     let mut text = match ids.as_slice() {
         [] => return String::new(),
         [id] => format!("\nthe disk of server {id} is full: free up space there"),
         _ => format!("\nthe disks of servers {} are full: free up space there", ids.join(", ")),
     };
-    for DiskUsage { server, summary, remedy, .. } in of(cluster) {
+    for DiskUsage { server, summary, remedy, .. } in all {
         if ids.contains(&server.to_string()) {
             let _ = write!(text, "\n  server {server} ({summary}): {remedy}");
         }

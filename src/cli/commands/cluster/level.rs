@@ -1,10 +1,13 @@
 //! `copycat cluster level`
 
-use super::cell;
 use crate::cli::http::client::{Call, Client};
+use crate::cli::http::received::Received;
 use crate::cli::{Failure, Target};
 use clap::Args;
-use serde_json::{Value, json};
+use copycat_api::cluster;
+use copycat_api::server::ServerView;
+use serde::de::DeserializeOwned;
+use serde_json::json;
 
 const PATH: &str = "/v1/cluster/level";
 
@@ -22,29 +25,30 @@ pub(super) struct Level {
     target: Target,
 }
 
-fn get(client: &Client, path: &'static str) -> Result<Value, Failure> {
-    client.call(&Call::new("GET", path))?.expect(&[200])?.json()
+fn get<T: DeserializeOwned>(client: &Client, path: &'static str) -> Result<T, Failure> {
+    client.call(&Call::new("GET", path))?.expect(&[200])?.parse()
 }
 
-/// Returns the feature level with its details, or null if the server does not tell.
-pub(super) fn details(client: &Client) -> Value {
-    get(client, PATH).unwrap_or_default()
+/// Returns the feature level with its details, if the server tells them.
+pub(super) fn details(client: &Client) -> Option<cluster::Level> {
+    get(client, PATH).ok()
 }
 
 /// Returns the remark for a level that is not in use yet.
-pub(super) fn pending(told: &Value) -> String {
-    match (told["used"].as_u64(), told["finalizes_at"].as_str()) {
-        (Some(used), Some(at)) => format!(" (not finalized until {at}, {used} is in use)"),
-        (Some(used), None) if Some(used) < told["level"].as_u64() => {
+pub(super) fn pending(level: u64, details: &cluster::Level) -> String {
+    let used = details.used;
+    match &details.finalizes_at {
+        Some(at) => format!(" (not finalized until {at}, {used} is in use)"),
+        None if used < level => {
             format!(" (not finalized, {used} is in use: see copycat cluster level --finalize)")
         }
-        _ => String::new(),
+        None => String::new(),
     }
 }
 
-fn line(told: &Value) -> String {
-    let (held, pending) = (if told["held"] == true { " (held)" } else { "" }, pending(told));
-    format!("feature level {}{held}{pending}", cell(&told["level"]))
+fn line(told: &cluster::Level) -> String {
+    let held = if told.held { " (held)" } else { "" };
+    format!("feature level {}{held}{}", told.level, pending(told.level, told))
 }
 
 impl Level {
@@ -52,12 +56,12 @@ impl Level {
         let client = self.target.client();
         let level = match self.level {
             Some(level) => level.into(),
-            None if self.finalize => get(&client, "/v1/server")?["supported_level"].take(),
-            None => return self.target.print(&get(&client, PATH)?, line),
+            None if self.finalize => get::<ServerView>(&client, "/v1/server")?.supported_level,
+            None => return self.target.print(&get::<Received<_>>(&client, PATH)?, line),
         };
         let request = json!({ "level": level, "finalize": self.finalize });
         let body = Some(request.to_string().into_bytes());
         let answer = client.call(&Call { body, ..Call::new("PUT", PATH) })?;
-        self.target.print_done(&answer.expect(&[200])?.json()?, line)
+        self.target.print_done(&answer.expect(&[200])?.received()?, line)
     }
 }

@@ -13,7 +13,7 @@ pub(in crate::cli) mod zones;
 use crate::cli::Failure;
 use clap::{Args, Subcommand};
 pub(in crate::cli) use status::Status;
-pub(in crate::cli) use view::{cell, columns};
+pub(in crate::cli) use view::{cell, columns, optional_cell};
 
 #[derive(Args)]
 #[command(after_help = "Examples:\n  copycat cluster status\n  copycat cluster transfer 2")]

@@ -1,9 +1,11 @@
 //! `copycat cluster settings`
 
-use super::cell;
+use super::optional_cell;
 use crate::cli::http::client::Call;
 use crate::cli::{Failure, Target, duration, size};
 use clap::Args;
+use copycat_api::cluster::SettingsView;
+use copycat_api::duration::long_text;
 use copycat_engine::Setting;
 use serde_json::{Map, Value};
 use std::fmt::Write;
@@ -99,30 +101,47 @@ impl New {
 }
 
 /// Formats one line for each setting.
-fn table(settings: &Value) -> String {
-    let mut text = format!("configuration {}", cell(&settings["configuration"]));
-    for name in Setting::ALL.map(Setting::name).into_iter().chain([HISTORY_BYTES]) {
-        let _ = write!(text, "\n{name:<22} {}", cell(&settings[name]));
+fn table(settings: &SettingsView) -> String {
+    let time = |time: Duration| long_text(time.as_millis().try_into().unwrap_or(u64::MAX));
+    let mut text = format!("configuration {}", settings.configuration);
+    for setting in Setting::ALL {
+        let value = match setting {
+            Setting::ElectionTimeout => time(settings.election_timeout),
+            Setting::ClockDrift => settings.clock_drift_permille.to_string(),
+            Setting::LargestEntry => settings.largest_entry.to_string(),
+            Setting::Sessions => settings.sessions.to_string(),
+            Setting::SessionAnswers => settings.session_answers.to_string(),
+            Setting::SessionAnswerBytes => settings.session_answer_bytes.to_string(),
+            Setting::SessionEvents => settings.session_events.to_string(),
+            Setting::SessionEventBytes => settings.session_event_bytes.to_string(),
+            Setting::Keys => settings.idempotency_keys.to_string(),
+            Setting::KeyBytes => settings.idempotency_key_bytes.to_string(),
+            Setting::IdempotencyWindow => time(settings.idempotency_window),
+        };
+        let _ = write!(text, "\n{:<22} {value}", setting.name());
     }
-    text
+    format!("{text}\n{HISTORY_BYTES:<22} {}", optional_cell(settings.history_bytes))
 }
 
 impl Settings {
     pub(super) fn run(self) -> Result<(), Failure> {
         let client = self.target.client();
-        let now = client.call(&Call::new("GET", "/v1/cluster/settings"))?.expect(&[200])?.json()?;
+        let now = client
+            .call(&Call::new("GET", "/v1/cluster/settings"))?
+            .expect(&[200])?
+            .received::<SettingsView>()?;
         let mut named = self.new.named();
         if named.is_empty() {
             return self.target.print(&now, table);
         }
         // The change is based on the current configuration. If that changes in the meantime,
         // nothing is done.
-        named.insert("configuration".into(), now["configuration"].clone());
+        named.insert("configuration".into(), now.configuration.into());
         let body = Some(Value::from(named).to_string().into_bytes());
         let after = client
             .call(&Call { body, ..Call::new("PUT", "/v1/cluster/settings") })?
             .expect(&[200])?
-            .json()?;
+            .received::<SettingsView>()?;
         self.target.print_done(&after, table)
     }
 }

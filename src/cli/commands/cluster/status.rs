@@ -1,15 +1,20 @@
 //! `copycat cluster status`
 
 use super::disks;
-use super::view::{self, cell};
+use super::view::{self, cell, optional_cell};
 use super::{backups, usage, zones};
 use crate::cli::commands::history;
 use crate::cli::http::client::{Call, Client};
+use crate::cli::http::received::Received;
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target};
 use clap::Args;
-use copycat_http::BackupStatus;
-use serde::Deserialize;
+use copycat_api::backups::BackupStatus;
+use copycat_api::cluster::{ClusterReport, ClusterView, Level, MemberView, ServerReport};
+use copycat_api::disks::DiskUsage;
+use copycat_api::history::HistoryExtent;
+use copycat_api::quotas::Quotas;
+use copycat_api::server::ServerView;
 use serde_json::{Value, json};
 use std::fmt::Write;
 use std::thread;
@@ -39,20 +44,30 @@ pub(in crate::cli) struct Status {
 }
 
 /// A view of the cluster, and the server that it comes from.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Seen {
-    cluster: Value,
+    cluster: ClusterView,
+    /// What the members say about themselves, as far as they were asked.
+    servers: Vec<ServerReport>,
+    /// The two as the server sent them.
+    sent: Value,
     by: Option<u64>,
     whose: Whose,
+    level: Option<Level>,
+    quotas: Option<Received<Quotas>>,
+    history: Option<Received<HistoryExtent>>,
+    backup: Option<BackupStatus>,
+    disks: Vec<DiskUsage>,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 enum Whose {
     /// The leader's view.
     Leader,
     /// The view of another server, since the leader cannot be asked for this reason.
     Follower(String),
     /// The view of a server that knows no leader.
+    #[default]
     Leaderless,
 }
 
@@ -72,12 +87,9 @@ impl Seen {
     /// Returns the [view](Self::view) with the status of backups.
     fn get(client: &Client) -> Result<Self, Failure> {
         let mut seen = Self::view(client)?;
-        if let (Some(fields), Ok(Some(it))) = (seen.cluster.as_object_mut(), backups::read(client))
-        {
-            fields.insert("backup".into(), json!(it));
-        }
-        if let Some(fields) = seen.cluster.as_object_mut() {
-            fields.insert("disks".into(), json!(disks::read(client)));
+        if let Some(server) = disks::server(client) {
+            seen.disks = disks::of(&server);
+            seen.backup = server.backup;
         }
         Ok(seen)
     }
@@ -87,54 +99,64 @@ impl Seen {
         let call = Call { query: vec![("all", b"true".to_vec())], ..Call::new("GET", VIEW) };
         let answer = client.call(&call)?;
         if answer.status == 200 {
-            let mut cluster = answer.expect(&[200])?.json()?;
-            if let Some(fields) = cluster.as_object_mut() {
-                let mut level = super::level::details(client);
-                fields.insert("level_used".into(), level["used"].take());
-                fields.insert("level_finalizes_at".into(), level["finalizes_at"].take());
-            }
-            // A server with another state machine has no quotas.
-            if let (Some(fields), Ok(quotas)) = (cluster.as_object_mut(), usage::read(client)) {
-                fields.insert("quotas".into(), quotas);
-            }
-            if let (Some(fields), Ok(extent)) = (cluster.as_object_mut(), history::extent(client)) {
-                fields.insert("history".into(), extent);
-            }
-            return Ok(Self { by: cluster["leader"].as_u64(), cluster, whose: Whose::Leader });
+            let Received { typed, json } = answer.received::<ClusterReport>()?;
+            return Ok(Self {
+                by: typed.cluster.leader,
+                cluster: typed.cluster,
+                servers: typed.servers.unwrap_or_default(),
+                sent: json,
+                whose: Whose::Leader,
+                level: super::level::details(client),
+                // A server with another state machine has no quotas.
+                quotas: usage::read(client).ok(),
+                history: history::extent(client).ok(),
+                ..Self::default()
+            });
         }
         let why = answer.failure().text;
         let own = client.call(&Call::new("GET", "/v1/cluster"))?.expect(&[200])?;
         let by = own.header("copycat-served-by").and_then(|id| id.parse().ok());
-        let cluster = own.json()?;
-        let whose = match cluster["leader"].as_u64() {
+        let Received { typed: cluster, json: sent } = own.received::<ClusterView>()?;
+        let whose = match cluster.leader {
             Some(_) => Whose::Follower(why),
             None => Whose::Leaderless,
         };
-        Ok(Self { cluster, by, whose })
+        Ok(Self { cluster, sent, by, whose, ..Self::default() })
     }
 
     /// Returns how long ago a majority of the voters had answered the leader, in milliseconds.
     fn age(&self) -> Option<u64> {
-        let members = self.cluster["members"].as_array().into_iter().flatten();
-        let voters: Vec<&Value> = members.filter(|m| m["type"] == "active").collect();
-        let mut heard: Vec<u64> = voters.iter().filter_map(|m| m["heard_ms"].as_u64()).collect();
+        let mut heard: Vec<u64> = self.voters().filter_map(|m| m.heard_ms).collect();
         heard.sort_unstable();
-        heard.get(voters.len() / 2).copied().filter(|_| self.whose == Whose::Leader)
+        heard.get(self.voters().count() / 2).copied().filter(|_| self.whose == Whose::Leader)
     }
 
-    /// Returns what the members say about themselves, as far as they were asked.
-    fn servers(&self) -> impl Iterator<Item = &Value> {
-        self.cluster["servers"].as_array().into_iter().flatten()
+    fn voters(&self) -> impl Iterator<Item = &MemberView> {
+        self.cluster.members.iter().filter(|m| m.member_type == "active")
     }
 
-    /// Returns what a member says about itself, or null.
-    fn server(&self, id: &Value) -> &Value {
-        self.servers().find(|one| one["id"] == *id).unwrap_or(&Value::Null)
+    /// Returns what a member says about itself.
+    fn server(&self, id: u64) -> Option<&ServerView> {
+        self.servers.iter().find(|one| one.id == id)?.server.as_ref()
     }
 
     /// Returns the view for programs. Without a leader, the status of the members is unknown.
     fn json(&self) -> Value {
-        let mut told = self.cluster.clone();
+        let mut told = self.sent.clone();
+        if self.whose == Whose::Leader {
+            told["level_used"] = json!(self.level.as_ref().map(|it| it.used));
+            told["level_finalizes_at"] = json!(self.level.as_ref().map(|it| &it.finalizes_at));
+        }
+        if let Some(quotas) = &self.quotas {
+            told["quotas"] = quotas.json.clone();
+        }
+        if let Some(extent) = &self.history {
+            told["history"] = extent.json.clone();
+        }
+        if let Some(status) = &self.backup {
+            told["backup"] = json!(status);
+        }
+        told["disks"] = json!(self.disks);
         told["seen_by"] = json!(self.by);
         told["leader_view"] = json!(self.whose == Whose::Leader);
         told["majority_heard_ms"] = json!(self.age());
@@ -170,50 +192,49 @@ impl Seen {
 
     /// Returns a reservation about voters that do not answer, but that the leader still counts.
     fn doubt(&self) -> String {
-        let members = self.cluster["members"].as_array().into_iter().flatten();
-        let counted = members.filter(|m| m["type"] == "active" && m["status"] == "available");
-        let silent = counted.filter(|m| self.server(&m["id"])["error"].is_string());
-        silent.map(|m| format!(", if server {} still runs", m["id"])).collect()
+        let is_silent = |id| self.servers.iter().any(|one| one.id == id && one.error.is_some());
+        let silent = self.voters().filter(|m| m.status == "available" && is_silent(m.id));
+        silent.map(|m| format!(", if server {} still runs", m.id)).collect()
     }
 
     fn table(&self) -> String {
-        let (told, mut text) = (self.json(), String::new());
-        let (id, term, leader) =
-            (cell(&told["cluster_id"]), cell(&told["term"]), cell(&told["leader"]));
+        let (cluster, mut text) = (&self.cluster, String::new());
+        let ClusterView { term, level, .. } = *cluster;
+        let id = optional_cell(cluster.cluster_id.as_ref());
+        let leader = optional_cell(cluster.leader);
         // `--hold-level` is an option of the leader, of which the configuration knows nothing.
-        let supported = self.servers().filter_map(|one| one["server"]["supported_level"].as_u64());
-        let held = match supported.min().filter(|&all| Some(all) > told["level"].as_u64()) {
-            _ if told["level_held"] == true => " (held)".into(),
+        let supported =
+            self.servers.iter().flat_map(|one| &one.server).map(|it| it.supported_level);
+        let held = match supported.min().filter(|&all| all > level) {
+            _ if cluster.level_held => " (held)".into(),
             Some(level) => format!(" (held below the supported {level})"),
-            None => super::level::pending(&serde_json::json!({
-                "level": told["level"],
-                "used": told["level_used"],
-                "finalizes_at": told["level_finalizes_at"],
-            })),
+            None => self.level.iter().map(|it| super::level::pending(level, it)).collect(),
         };
         let _ = writeln!(
             text,
-            "cluster {id}, term {term}, leader {leader}, feature level {}{held}\n{}",
-            cell(&told["level"]),
+            "cluster {id}, term {term}, leader {leader}, feature level {level}{held}\n{}",
             self.source()
         );
         let heads =
             ["ID", "TYPE", "PRIO", "STATUS", "HTTP", "PEER", "MATCH", "LAG", "HEARD", "VERSION"]
                 .map(String::from);
-        let rows = told["members"].as_array().into_iter().flatten().map(|m| {
-            let heard = m["heard_ms"]
-                .as_u64()
-                .map_or_else(|| "-".into(), |ms| format!("{} ago", milliseconds(ms)));
-            let [id, priority, status, http, peer, matched, lag] =
-                ["id", "priority", "status", "http", "peer", "match_index", "lag"]
-                    .map(|field| cell(&m[field]));
-            let lag = if m["type"] == "reserve" { "-".into() } else { lag };
-            let version = cell(&self.server(&m["id"])["server"]["version"]);
-            [id, view::type_of(m), priority, status, http, peer, matched, lag, heard, version]
+        let rows = cluster.members.iter().map(|m| {
+            [
+                cell(m.id),
+                view::type_of(m),
+                cell(m.priority),
+                cell(if self.whose == Whose::Leaderless { "unknown" } else { &m.status }),
+                optional_cell(m.http.as_ref()),
+                cell(&m.peer),
+                optional_cell(m.match_index),
+                optional_cell(m.lag.filter(|_| m.member_type != "reserve")),
+                optional_cell(m.heard_ms.map(|ms| format!("{} ago", milliseconds(ms)))),
+                optional_cell(self.server(m.id).map(|it| &it.version)),
+            ]
         });
         let rows = std::iter::once(heads).chain(rows);
         // Scripts may count columns, so that of the zones comes last, and only if there are any.
-        text += &match zones::of(&told) {
+        text += &match zones::of(cluster) {
             Some(zones) => {
                 let row = |(row, zone): ([String; 10], String)| -> [String; 11] {
                     std::array::from_fn(|at| row.get(at).unwrap_or(&zone).clone())
@@ -224,47 +245,47 @@ impl Seen {
             }
             None => view::columns(&Vec::from_iter(rows)),
         };
-        for m in told["members"].as_array().into_iter().flatten() {
-            if let Some(absent) = m["stands_in_for"].as_u64() {
-                let _ = writeln!(text, "server {} stands in for server {absent}", m["id"]);
+        for m in &cluster.members {
+            if let Some(absent) = m.stands_in_for {
+                let _ = writeln!(text, "server {} stands in for server {absent}", m.id);
             }
         }
-        text.extend(zones::risk(&told).map(|risk| risk + "\n"));
-        for one in self.servers() {
-            let trouble = match one["error"].as_str() {
-                Some(why) => &format!("does not answer: {why}"),
-                None if one["server"]["log_lost"] == true => "has lost its log, and gets it back",
-                None if one["server"]["leader"].is_null() => "runs, but knows no leader",
-                None => continue,
+        text.extend(zones::risk(cluster).map(|risk| risk + "\n"));
+        for one in &self.servers {
+            let trouble = match (&one.error, &one.server) {
+                (Some(why), _) => &format!("does not answer: {why}"),
+                (None, Some(server)) if server.log_lost => "has lost its log, and gets it back",
+                (None, Some(server)) if server.leader.is_some() => continue,
+                (None, _) => "runs, but knows no leader",
             };
-            let _ = writeln!(text, "server {} {trouble}", one["id"]);
+            let _ = writeln!(text, "server {} {trouble}", one.id);
         }
-        if let Some(quotas) = told.get("quotas") {
+        if let Some(quotas) = &self.quotas {
             let _ = writeln!(text, "quota usage: {}", usage::summary(quotas));
         }
-        if let Some(extent) = told.get("history") {
+        if let Some(extent) = &self.history {
             let _ = writeln!(text, "history: {}", history::summary(extent));
         }
-        let all = disks::of(&told);
-        if let Some(summary) = disks::summary(&all) {
+        let all = &self.disks;
+        if let Some(summary) = disks::summary(all) {
             let _ = writeln!(text, "disk: {summary}");
         }
-        let lost = disks::lost(&all, told["leader"].as_u64());
+        let lost = disks::lost(all, cluster.leader);
         for damage in all.iter().flat_map(disks::damage).chain(lost) {
             let _ = writeln!(text, "damage: {damage}");
         }
-        if let Ok(status) = BackupStatus::deserialize(&told["backup"]) {
-            let _ = writeln!(text, "backups: {}", backups::summary(&status));
+        if let Some(status) = &self.backup {
+            let _ = writeln!(text, "backups: {}", backups::summary(status));
         }
-        let tolerance = view::Tolerance::of(&self.cluster);
+        let tolerance = view::Tolerance::of(cluster, &self.servers);
         match self.whose {
             Whose::Leader => {
-                format!("{text}{tolerance}{}{}", self.doubt(), disks::full(&self.cluster))
+                format!("{text}{tolerance}{}{}", self.doubt(), disks::full(cluster, all))
             }
             Whose::Follower(_) => {
                 format!(
                     "{text}as of configuration {}; {}",
-                    told["configuration_index"],
+                    cluster.configuration_index,
                     tolerance.unknown()
                 )
             }
@@ -307,16 +328,24 @@ impl Status {
 mod tests {
     use super::*;
 
+    fn report(id: u64, server: Option<ServerView>) -> ServerReport {
+        let error = server.is_none().then(|| "no route".into());
+        ServerReport { id, age_ms: None, server, error }
+    }
+
     fn seen(whose: Whose) -> Seen {
-        let member = |id: u64, heard: Value| {
-            json!({ "id": id, "type": "active",
-            "status": "available", "heard_ms": heard })
+        let member = |id, heard| MemberView {
+            id,
+            member_type: "active".into(),
+            status: "available".into(),
+            heard_ms: Some(heard),
+            ..MemberView::default()
         };
-        let members = [member(1, json!(0)), member(2, json!(7)), member(3, json!(20_000))];
-        let servers = json!([{ "id": 1, "server": { "version": "7.8.9" }, "error": null },
-            { "id": 3, "server": null, "error": "no route" }]);
-        let cluster = json!({ "configuration_index": 9, "members": members, "servers": servers });
-        Seen { cluster, by: Some(1), whose }
+        let members = vec![member(1, 0), member(2, 7), member(3, 20_000)];
+        let first = ServerView { version: "7.8.9".into(), ..ServerView::default() };
+        let servers = vec![report(1, Some(first)), report(3, None)];
+        let cluster = ClusterView { configuration_index: 9, members, ..ClusterView::default() };
+        Seen { sent: json!(cluster), cluster, servers, by: Some(1), whose, ..Seen::default() }
     }
 
     #[test]
@@ -335,7 +364,8 @@ mod tests {
     #[test]
     fn voter_that_lost_its_log_is_not_counted() {
         let mut seen = seen(Whose::Leader);
-        seen.cluster["servers"] = json!([{ "id": 2, "server": { "log_lost": true } }]);
+        seen.servers =
+            vec![report(2, Some(ServerView { log_lost: true, ..ServerView::default() }))];
         let text = seen.table();
         assert!(
             text.contains("server 2 has lost its log") && text.ends_with("can lose 0"),

@@ -1,19 +1,20 @@
 //! Text for people about the cluster, from the answer of `/v1/cluster`.
 
-use serde_json::Value;
+use copycat_api::cluster::{ClusterView, MemberView, ServerReport};
 use std::fmt;
 
 /// The lag in milliseconds from which a voter cannot stand in for another.
 const STUCK_MS: u64 = 10_000;
 
-/// Formats a JSON value for a table.
-pub(in crate::cli) fn cell(value: &Value) -> String {
-    match value {
-        Value::Null => "-".into(),
-        Value::String(text) if text.is_empty() => "-".into(),
-        Value::String(text) => copycat_text::escape::field(text),
-        other => other.to_string(),
-    }
+/// Formats a value for a table, in which no cell is empty.
+pub(in crate::cli) fn cell(value: impl fmt::Display) -> String {
+    let text = value.to_string();
+    if text.is_empty() { "-".into() } else { copycat_text::escape::field(&text) }
+}
+
+/// Formats a value that may be absent for a table.
+pub(in crate::cli) fn optional_cell(value: Option<impl fmt::Display>) -> String {
+    value.map_or_else(|| cell(""), cell)
 }
 
 /// Returns the lines of a table whose columns are as wide as their longest cells.
@@ -27,10 +28,10 @@ pub(in crate::cli) fn columns<const N: usize>(rows: &[[String; N]]) -> String {
 }
 
 /// Returns a member's type, and the type that it is changing to.
-pub(super) fn type_of(member: &Value) -> String {
-    match member["becoming"].as_str() {
-        Some(becoming) => format!("{} → {becoming}", cell(&member["type"])),
-        None => cell(&member["type"]),
+pub(super) fn type_of(member: &MemberView) -> String {
+    match &member.becoming {
+        Some(becoming) => format!("{} → {becoming}", cell(&member.member_type)),
+        None => cell(&member.member_type),
     }
 }
 
@@ -44,23 +45,24 @@ pub(super) struct Tolerance {
 }
 
 impl Tolerance {
-    pub(super) fn of(cluster: &Value) -> Self {
-        let voters = || {
-            cluster["members"].as_array().into_iter().flatten().filter(|m| m["type"] == "active")
-        };
+    /// Counts the voters. `servers` has what they say about themselves, as far as they were asked.
+    pub(super) fn of(cluster: &ClusterView, servers: &[ServerReport]) -> Self {
+        let voters = || cluster.members.iter().filter(|m| m.member_type == "active");
         // It answers heartbeats, but neither votes nor counts for a commit.
-        let has_lost = |m: &Value| {
-            let mut servers = cluster["servers"].as_array().into_iter().flatten();
-            servers.any(|one| one["id"] == m["id"] && one["server"]["log_lost"] == true)
+        let has_lost = |m: &MemberView| {
+            servers
+                .iter()
+                .any(|one| one.id == m.id && one.server.as_ref().is_some_and(|it| it.log_lost))
         };
+        let is_full = |m: &MemberView| m.disk_full == Some(true);
         // Those with full disks are counted below.
-        let is_stuck = |m: &Value| m["lag_ms"].as_u64() >= Some(STUCK_MS) && m["disk_full"] != true;
+        let is_stuck = |m: &MemberView| m.lag_ms >= Some(STUCK_MS) && !is_full(m);
         let available =
-            || voters().filter(|m| m["status"] == "available" && !has_lost(m) && !is_stuck(m));
+            || voters().filter(|m| m.status == "available" && !has_lost(m) && !is_stuck(m));
         Self {
             voters: voters().count(),
             available: available().count(),
-            full: available().filter(|m| m["disk_full"] == true).count(),
+            full: available().filter(|m| is_full(m)).count(),
         }
     }
 
@@ -96,19 +98,23 @@ impl fmt::Display for Tolerance {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
-    fn cluster(voters: &[&str]) -> Value {
-        let member = |status: &&str| json!({ "type": "active", "status": status });
-        let mut members: Vec<Value> = voters.iter().map(member).collect();
-        members.push(json!({ "type": "passive", "status": "available", "becoming": "active" }));
-        json!({ "members": members })
+    fn cluster(voters: &[&str]) -> ClusterView {
+        let member = |kind: &str, status: &str| MemberView {
+            member_type: kind.into(),
+            status: status.into(),
+            ..MemberView::default()
+        };
+        let mut members = Vec::from_iter(voters.iter().map(|status| member("active", status)));
+        members
+            .push(MemberView { becoming: Some("active".into()), ..member("passive", "available") });
+        ClusterView { members, ..ClusterView::default() }
     }
 
     #[test]
     fn status_shows_tolerated_failures() {
         let (up, down) = ("available", "unavailable");
-        let told = |voters: &[&str]| Tolerance::of(&cluster(voters)).to_string();
+        let told = |voters: &[&str]| Tolerance::of(&cluster(voters), &[]).to_string();
         assert_eq!(told(&[up]), "1 of 1 voters available, can lose 0");
         assert_eq!(told(&[up, up, up]), "3 of 3 voters available, can lose 1");
         assert_eq!(told(&[up, up, down]), "2 of 3 voters available, can lose 0");
@@ -117,13 +123,13 @@ mod tests {
             "1 of 2 voters available, which is not a majority: nothing is written"
         );
         let mut stuck = cluster(&[up, up, up]);
-        stuck["members"][0]["lag_ms"] = STUCK_MS.into();
-        assert_eq!(Tolerance::of(&stuck).spare(), Some(0));
+        stuck.members[0].lag_ms = STUCK_MS.into();
+        assert_eq!(Tolerance::of(&stuck, &[]).spare(), Some(0));
         let full = super::super::disks::full;
-        assert_eq!(full(&cluster(&[up])), "");
-        let disks =
-            json!({ "members": [{ "id": 1, "disk_full": true }, { "id": 3, "disk_full": true }] });
-        assert!(full(&disks).contains("servers 1, 3 are full"));
-        assert_eq!(type_of(&cluster(&[])["members"][0]), "passive → active");
+        assert_eq!(full(&cluster(&[up]), &[]), "");
+        let member = |id| MemberView { id, disk_full: Some(true), ..MemberView::default() };
+        let disks = ClusterView { members: [1, 3].map(member).into(), ..ClusterView::default() };
+        assert!(full(&disks, &[]).contains("servers 1, 3 are full"));
+        assert_eq!(type_of(&cluster(&[]).members[0]), "passive → active");
     }
 }

@@ -5,8 +5,9 @@ use crate::cli::commands::cluster::disks;
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client};
 use crate::cli::{Endpoints, Failure};
+use copycat_api::cluster::{self, ClusterView, MemberView, SettingsView};
+use copycat_api::server::ServerView;
 use copycat_protocol::limits::Usage;
-use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
@@ -21,12 +22,12 @@ const BEHIND: u64 = 10_000;
 #[derive(Clone, Debug, Default)]
 struct Seen {
     /// The member in `/v1/cluster`.
-    member: Value,
-    /// Its own `/v1/server`; null if it does not answer.
-    server: Value,
+    member: MemberView,
+    /// Its own `/v1/server`, if it answers.
+    server: Option<ServerView>,
     /// The reason why it does not answer, or why it is not ready.
     trouble: Option<String>,
-    notes: Vec<String>,
+    notes: Vec<notes::Note>,
     limits: Vec<Usage>,
     /// The difference between its clock and that of this machine.
     apart: Duration,
@@ -34,11 +35,15 @@ struct Seen {
 
 impl Seen {
     fn id(&self) -> u64 {
-        self.member["id"].as_u64().unwrap_or(0)
+        self.member.id
+    }
+
+    fn has_lost_log(&self) -> bool {
+        self.server.as_ref().is_some_and(|server| server.log_lost)
     }
 
     fn votes(&self) -> bool {
-        self.member["type"] == "active"
+        self.member.member_type == "active"
     }
 }
 
@@ -50,16 +55,16 @@ fn apart(answer: &Answer) -> Duration {
 }
 
 /// Asks a member about itself.
-fn ask(cluster: &Endpoints, member: &Value) -> Seen {
+fn ask(cluster: &Endpoints, member: &MemberView) -> Seen {
     let mut seen = Seen { member: member.clone(), ..Seen::default() };
-    let at = member["http"].as_str().ok_or_else(|| "its HTTP address is not known".to_string());
+    let at = member.http.as_deref().ok_or_else(|| "its HTTP address is not known".to_string());
     let client = at.and_then(|at| cluster.member(at)).map(|at| Client::new(&at));
     let client = match client {
         Ok(client) => client,
         Err(why) => return Seen { trouble: Some(why), ..seen },
     };
     let server = client.attempt(&Call::new("GET", "/v1/server"), TIME);
-    match server.and_then(|answer| answer.expect(&[200])).and_then(|a| Ok((a.json()?, a))) {
+    match server.and_then(|answer| answer.expect(&[200])).and_then(|a| Ok((Some(a.parse()?), a))) {
         Ok((server, answer)) => (seen.server, seen.apart) = (server, apart(&answer)),
         Err(failure) => return Seen { trouble: Some(failure.text), ..seen },
     }
@@ -77,33 +82,36 @@ pub(super) fn findings(
     slowest_flush: Option<Duration>,
 ) -> Result<Vec<Finding>, Failure> {
     let client = Client::new(endpoints).with_timeout(TIME * 2);
-    let get = |path| client.call(&Call::new("GET", path))?.expect(&[200])?.json();
-    let settings = get("/v1/cluster/settings")?;
+    let get = |path| client.call(&Call::new("GET", path))?.expect(&[200]);
+    let settings: SettingsView = get("/v1/cluster/settings")?.parse()?;
     // Only the leader knows which members are full or behind.
-    let cluster = get("/v1/cluster/view").or_else(|_| get("/v1/cluster"))?;
-    let members = cluster["members"].as_array().cloned().unwrap_or_default();
+    let cluster: ClusterView = get("/v1/cluster/view").or_else(|_| get("/v1/cluster"))?.parse()?;
     let seen: Vec<Seen> = std::thread::scope(|scope| {
         let asked: Vec<_> =
-            members.iter().map(|member| scope.spawn(|| ask(endpoints, member))).collect();
+            cluster.members.iter().map(|member| scope.spawn(|| ask(endpoints, member))).collect();
         asked.into_iter().map(|one| one.join().unwrap_or_default()).collect()
     });
-    let timeout = settings["election_timeout"].as_str().and_then(copycat_http::parse_duration);
+
     let mut all = vec![leader(&cluster, &seen)];
     all.extend(seen.iter().filter_map(|one| silent(one, &seen)));
     all.extend([voters(&seen), versions(&cluster, &seen), clocks(&seen)]);
-    all.extend(get("/v1/cluster/level").ok().as_ref().and_then(unfinalized));
+    all.extend(
+        get("/v1/cluster/level").and_then(|it| it.parse()).ok().as_ref().and_then(unfinalized),
+    );
     all.extend(addresses(&seen));
     all.extend(seen.iter().filter_map(state));
-    let running: Vec<u64> = seen.iter().filter(|one| !one.server.is_null()).map(Seen::id).collect();
+    let running: Vec<u64> = seen.iter().filter(|one| one.server.is_some()).map(Seen::id).collect();
     for one in &seen {
         all.extend(one.notes.iter().filter_map(|note| notes::finding(one.id(), note, &running)));
     }
-    let voting: Vec<&Value> =
-        seen.iter().filter(|one| one.votes()).map(|one| &one.server).collect();
-    all.extend(timeout.map(|timeout| network::pace(timeout, &voting, slowest_flush)));
+    let voting: Vec<&ServerView> =
+        seen.iter().filter(|one| one.votes()).flat_map(|one| &one.server).collect();
+    all.push(network::pace(settings.election_timeout, &voting, slowest_flush));
     all.extend(network::zones(&cluster));
     let now_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
-    all.extend(get("/v1/cluster/events").ok().and_then(|it| network::elections(&it, now_ms)));
+    all.extend(
+        get("/v1/cluster/events").ok().and_then(|it| network::elections(&it.parse().ok()?, now_ms)),
+    );
     let mut usage: Vec<_> = seen.iter().map(|one| (Some(one.id()), one.limits.clone())).collect();
     // Behind a proxy, only the endpoint may be reachable.
     if usage.iter().all(|(_, limits)| limits.is_empty()) {
@@ -113,12 +121,12 @@ pub(super) fn findings(
     Ok(all)
 }
 
-fn leader(cluster: &Value, seen: &[Seen]) -> Finding {
+fn leader(cluster: &ClusterView, seen: &[Seen]) -> Finding {
     let voters = seen.iter().filter(|one| one.votes()).count();
-    let lost = seen.iter().filter(|one| one.votes() && one.server["log_lost"] == true).count();
-    match cluster["leader"].as_u64() {
+    let lost = seen.iter().filter(|one| one.votes() && one.has_lost_log()).count();
+    match cluster.leader {
         Some(leader) => {
-            Finding::ok("leader", format!("server {leader} leads term {}", cluster["term"]))
+            Finding::ok("leader", format!("server {leader} leads term {}", cluster.term))
         }
         None if lost > 0 && lost * 2 >= voters => Finding::fault(
             "leader",
@@ -138,8 +146,8 @@ fn leader(cluster: &Value, seen: &[Seen]) -> Finding {
 fn silent(one: &Seen, all: &[Seen]) -> Option<Finding> {
     let (id, why) = (one.id(), one.trouble.as_ref()?);
     let voters = || all.iter().filter(|one| one.votes());
-    let answering = voters().filter(|one| !one.server.is_null()).count();
-    if !one.server.is_null() {
+    let answering = voters().filter(|one| one.server.is_some()).count();
+    if one.server.is_some() {
         let remedy = "its log says why; if it has just started, look again in a minute";
         return Some(Finding::advice(
             "servers",
@@ -149,7 +157,7 @@ fn silent(one: &Seen, all: &[Seen]) -> Option<Finding> {
     }
     let text = format!("server {id} does not answer: {why}");
     let start = "start it, or if it runs, see that it can be reached from here";
-    if one.member["identity"].is_null() {
+    if one.member.identity.is_none() {
         let text = format!("server {id} has never been seen in this cluster");
         let remedy = "start it; if it has run before, the others have lost their directories, and \
                       it may have the only copy of the data";
@@ -167,7 +175,7 @@ fn voters(seen: &[Seen]) -> Finding {
     let voters = seen.iter().filter(|one| one.votes()).count();
     // Without a leader, nobody is ready, but those that answer are not lost.
     let any_is_ready = seen.iter().any(|one| one.trouble.is_none());
-    let is_lost = |one: &Seen| one.server.is_null() || any_is_ready && one.trouble.is_some();
+    let is_lost = |one: &Seen| one.server.is_none() || any_is_ready && one.trouble.is_some();
     let lost = seen.iter().filter(|one| one.votes() && is_lost(one)).count();
     match voters {
         1 => Finding::advice(
@@ -189,21 +197,20 @@ fn voters(seen: &[Seen]) -> Finding {
     }
 }
 
-fn versions(cluster: &Value, seen: &[Seen]) -> Finding {
-    let answering = || seen.iter().filter(|one| !one.server.is_null());
-    let versions: BTreeSet<&str> =
-        answering().filter_map(|one| one.server["version"].as_str()).collect();
+fn versions(cluster: &ClusterView, seen: &[Seen]) -> Finding {
+    let answering = || seen.iter().flat_map(|one| &one.server);
+    let versions: BTreeSet<&str> = answering().map(|server| server.version.as_str()).collect();
     let own = env!("CARGO_PKG_VERSION");
     let text = versions.iter().copied().collect::<Vec<_>>().join(" and ");
     if versions.len() > 1 {
         let remedy = "finish the upgrade: new features wait for the oldest server";
         return Finding::advice("version", format!("the servers run {text}"), remedy);
     }
-    let supported = answering().filter_map(|one| one.server["supported_level"].as_u64()).min();
-    if supported > cluster["level"].as_u64() {
+    let supported = answering().map(|server| server.supported_level).min();
+    if supported > Some(cluster.level) {
         return Finding::advice(
             "version",
-            format!("the feature level is held at {}", cluster["level"]),
+            format!("the feature level is held at {}", cluster.level),
             "when no server has to go back to the release before: copycat cluster level --finalize",
         );
     }
@@ -219,10 +226,10 @@ fn versions(cluster: &Value, seen: &[Seen]) -> Finding {
 }
 
 /// Returns a finding about a feature level that is not in use yet.
-fn unfinalized(told: &Value) -> Option<Finding> {
-    let (level, used) = told["level"].as_u64().zip(told["used"].as_u64())?;
+fn unfinalized(told: &cluster::Level) -> Option<Finding> {
+    let cluster::Level { level, used, .. } = told;
     let text = format!("feature level {level} is not finalized: fixes above level {used} are off");
-    let remedy = match told["finalizes_at"].as_str() {
+    let remedy = match &told.finalizes_at {
         Some(at) => format!(
             "the leader finalizes it at {at}; to do so now: copycat cluster level --finalize; to \
              keep the way back open: copycat cluster level {used}"
@@ -251,7 +258,7 @@ fn clocks(seen: &[Seen]) -> Finding {
 /// that fail together.
 fn addresses(seen: &[Seen]) -> Option<Finding> {
     let host = |one: &Seen| {
-        let at = one.member["http"].as_str()?;
+        let at = one.member.http.as_deref()?;
         Some(at.rsplit_once(':').map_or(at, |(host, _)| host).to_string())
     };
     let is_local =
@@ -277,25 +284,23 @@ fn addresses(seen: &[Seen]) -> Option<Finding> {
 /// Returns a finding about the state of a member.
 fn state(one: &Seen) -> Option<Finding> {
     let id = one.id();
-    if let Some(index) = one.server["diverged_index"].as_u64() {
+    if let Some(index) = one.server.as_ref().and_then(|server| server.diverged_index) {
         let text = format!("server {id} has diverged from another member at entry {index}");
         return Some(Finding::fault("state", text, "stop writes, and read the log of that server"));
     }
-    if one.server["log_lost"] == true {
+    if one.has_lost_log() {
         let text = format!("server {id} has lost its log, and gets it back from the leader");
         return Some(Finding::advice("log", text, "wait; then look at its disk"));
     }
-    if one.member["disk_full"] == true {
+    if one.member.disk_full == Some(true) {
         let text = format!("the disk of server {id} is full");
-        return Some(
-            match disks::of(&one.server).into_iter().find(|it| one.member["id"] == it.server) {
-                Some(it) => Finding::fault("disk", format!("{text} ({})", it.summary), it.remedy),
-                None => Finding::fault("disk", text, "free up space there"),
-            },
-        );
+        return Some(match one.server.iter().flat_map(disks::of).find(|it| it.server == id) {
+            Some(it) => Finding::fault("disk", format!("{text} ({})", it.summary), it.remedy),
+            None => Finding::fault("disk", text, "free up space there"),
+        });
     }
-    let behind = one.member["lag_ms"].as_u64().filter(|&ms| ms > BEHIND);
-    behind.filter(|_| !one.server.is_null() && one.member["type"] != "reserve").map(|ms| {
+    let behind = one.member.lag_ms.filter(|&ms| ms > BEHIND);
+    behind.filter(|_| one.server.is_some() && one.member.member_type != "reserve").map(|ms| {
         let text = format!("server {id} is {} s behind", ms / 1000);
         Finding::advice("log", text, "look at its disk, its processor and its network")
     })
@@ -305,14 +310,26 @@ fn state(one: &Seen) -> Option<Finding> {
 mod tests {
     use super::super::Level;
     use super::*;
-    use serde_json::json;
 
     fn seen(id: u64, http: &str) -> Seen {
-        Seen {
-            member: json!({ "id": id, "type": "active", "identity": "1", "http": http }),
-            server: json!({ "version": env!("CARGO_PKG_VERSION"), "supported_level": 2 }),
-            ..Seen::default()
-        }
+        let member = MemberView {
+            id,
+            member_type: "active".into(),
+            identity: Some("1".into()),
+            http: Some(http.into()),
+            ..MemberView::default()
+        };
+        let version = env!("CARGO_PKG_VERSION").into();
+        let server = ServerView { version, supported_level: 2, ..ServerView::default() };
+        Seen { member, server: Some(server), ..Seen::default() }
+    }
+
+    fn server(one: &mut Seen) -> &mut ServerView {
+        one.server.as_mut().expect("it answers")
+    }
+
+    fn led() -> ClusterView {
+        ClusterView { leader: Some(1), term: 3, level: 2, ..ClusterView::default() }
     }
 
     fn three() -> Vec<Seen> {
@@ -321,7 +338,7 @@ mod tests {
 
     #[test]
     fn a_healthy_cluster_has_no_findings() {
-        let (cluster, all) = (json!({ "leader": 1, "term": 3, "level": 2 }), three());
+        let (cluster, all) = (led(), three());
         let found = [leader(&cluster, &all), voters(&all), versions(&cluster, &all), clocks(&all)];
         assert!(found.iter().all(|finding| finding.level == Level::Ok), "{found:?}");
         assert_eq!(addresses(&all), None);
@@ -330,7 +347,8 @@ mod tests {
 
     #[test]
     fn differing_states_are_a_fault() {
-        let one = Seen { server: json!({ "diverged_index": 64 }), ..seen(1, "a:1") };
+        let mut one = seen(1, "a:1");
+        server(&mut one).diverged_index = Some(64);
         assert_eq!(state(&one).map(|finding| finding.level), Some(Level::Fault));
     }
 
@@ -347,8 +365,10 @@ mod tests {
     fn majority_without_logs_needs_a_recovery() {
         let mut all = three();
         let needs = [0, 1].map(|at| {
-            all[at].server["log_lost"] = true.into();
-            leader(&Value::Null, &all).remedy.is_some_and(|it| it.ends_with("copycat recover"))
+            server(&mut all[at]).log_lost = true;
+            leader(&ClusterView::default(), &all)
+                .remedy
+                .is_some_and(|it| it.ends_with("copycat recover"))
         });
         assert_eq!(needs, [false, true]);
     }
@@ -356,8 +376,10 @@ mod tests {
     #[test]
     fn silence_of_a_majority_is_a_fault() {
         let mut all = three();
-        let fall =
-            |one: &mut Seen| (one.server, one.trouble) = (Value::Null, Some("refused".into()));
+        let fall = |one: &mut Seen| {
+            one.server = None;
+            one.trouble = Some("refused".into());
+        };
         fall(&mut all[2]);
         let level = |all: &[Seen]| silent(&all[2], all).map(|finding| finding.level);
         assert_eq!(level(&all), Some(Level::Advice));
@@ -365,14 +387,14 @@ mod tests {
         assert_eq!(level(&all), Some(Level::Fault));
         let remedy = silent(&all[2], &all).and_then(|finding| finding.remedy).expect("a remedy");
         assert!(remedy.ends_with("copycat recover") && voters(&all).text.ends_with("lost 2"));
-        assert_eq!(leader(&json!({ "leader": null }), &all).level, Level::Fault);
+        assert_eq!(leader(&ClusterView::default(), &all).level, Level::Fault);
     }
 
     #[test]
     fn member_that_was_never_seen_is_not_to_be_removed() {
         let mut all = three();
-        all[0].member["identity"] = Value::Null;
-        (all[0].server, all[0].trouble) = (Value::Null, Some("unknown".into()));
+        all[0].member.identity = None;
+        (all[0].server, all[0].trouble) = (None, Some("unknown".into()));
         let remedy = silent(&all[0], &all).and_then(|it| it.remedy).expect("a remedy");
         assert!(remedy.contains("only copy") && !remedy.contains("remove"), "{remedy}");
     }
@@ -385,8 +407,8 @@ mod tests {
             told(voters(&three()[..2])).starts_with("2 voters can lose 0, no more than 1 could → ")
         );
         let mut all = three();
-        all[1].server["version"] = "0.0.1".into();
-        assert!(told(versions(&json!({ "level": 2 }), &all)).contains("0.0.1 and"));
+        server(&mut all[1]).version = "0.0.1".into();
+        assert!(told(versions(&led(), &all)).contains("0.0.1 and"));
         all[2].apart = Duration::from_secs(60);
         assert!(told(clocks(&all)).contains("server 3 by 60 s"));
         let hosts = |hosts: [&str; 2]| addresses(&hosts.map(|host| seen(1, host))).map(told);

@@ -3,19 +3,16 @@
 use super::Finding;
 use crate::cli::http::client::{Call, Client};
 use bytesize::ByteSize;
+use copycat_api::limits::{LimitUsage, Limits};
 use copycat_protocol::limits::{Limit, NEARLY_FULL, Usage};
-use serde_json::Value;
 use std::cmp::Reverse;
 use std::time::Duration;
 
 /// Asks a server for its usage.
 pub(super) fn read(client: &Client, time: Duration) -> Option<Vec<Usage>> {
-    let told = client.attempt(&Call::new("GET", "/v1/server/limits"), time).ok()?.json().ok()?;
-    let usage = |one: &Value| {
-        let limit = Limit::named(one["limit"]["name"].as_str()?)?;
-        Some(limit.at(one["used"].as_u64()?, one["bound"].as_u64()?))
-    };
-    Some(told["limits"].as_array()?.iter().filter_map(usage).collect())
+    let answer = client.attempt(&Call::new("GET", "/v1/server/limits"), time).ok()?;
+    let usage = |one: &LimitUsage| Some(Limit::named(&one.limit.name)?.at(one.used, one.bound));
+    Some(answer.parse::<Limits>().ok()?.limits.iter().filter_map(usage).collect())
 }
 
 /// Returns a finding for each limit that is nearly full, or else one about the fullest.

@@ -3,7 +3,7 @@
 use super::Finding;
 use crate::cli::commands::cluster::disks;
 use crate::cli::http::client::Client;
-use copycat_http::DiskUsage;
+use copycat_api::disks::DiskUsage;
 
 pub(super) fn finding(client: &Client) -> Finding {
     let all = disks::read(client);

@@ -8,8 +8,8 @@ use crate::cli::http::listing;
 use crate::cli::output::items::{name, shown};
 use crate::cli::output::{destination, out};
 use clap::ValueEnum;
+use copycat_api::keys::Key;
 use copycat_document::Entry;
-use serde_json::Value;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder};
@@ -54,9 +54,9 @@ impl Kind {
 }
 
 /// Returns the entry of a document for an item. `skip` is the length of its prefix.
-pub(in crate::cli) fn entry(item: &Value, skip: usize) -> Option<Entry> {
+pub(in crate::cli) fn entry(item: &Key<'_>, skip: usize) -> Option<Entry> {
     let name = String::from_utf8(listing::key(item).split_off(skip)).ok()?;
-    let content_type = item["content_type"].as_str().unwrap_or_default().to_string().into();
+    let content_type = item.content_type.to_string().into();
     Some(Entry {
         name,
         value: String::from_utf8(listing::value(item)).ok()?,
@@ -65,13 +65,13 @@ pub(in crate::cli) fn entry(item: &Value, skip: usize) -> Option<Entry> {
     })
 }
 
-fn refused(item: &Value, why: &str) -> Failure {
+fn refused(item: &Key<'_>, why: &str) -> Failure {
     Failure::new(format!("the key {} {why}; nothing was exported", name(item)))
 }
 
 /// Returns the text of a file with the keys. `skip` is the length of their prefix.
-fn document(kind: Kind, items: &[Value], skip: usize) -> Result<String, Failure> {
-    let entry = |item: &Value| {
+fn document(kind: Kind, items: &[Key<'_>], skip: usize) -> Result<String, Failure> {
+    let entry = |item: &Key<'_>| {
         entry(item, skip).ok_or_else(|| refused(item, "is not text: use --format dir or ndjson"))
     };
     let entries = items.iter().map(entry).collect::<Result<Vec<_>, Failure>>()?;
@@ -84,7 +84,7 @@ fn document(kind: Kind, items: &[Value], skip: usize) -> Result<String, Failure>
                 out::note(format_args!(
                     "warning: the value of {} is quoted for shells and systemd, and dotenv \
                      libraries may misread it: give those --format json",
-                    shown(&key.into())
+                    shown(key)
                 ));
             }
             Ok(text)
@@ -96,12 +96,12 @@ fn document(kind: Kind, items: &[Value], skip: usize) -> Result<String, Failure>
 /// Returns the relative path of a key, which cannot lead out of a folder, and adds it to `files`.
 /// Consul marks a folder by an empty key that ends with a slash, and such a key gets no file.
 fn path_of(
-    item: &Value,
+    item: &Key<'_>,
     skip: usize,
     files: &mut BTreeSet<Vec<u8>>,
 ) -> Result<Option<Vec<u8>>, Failure> {
     let mut path = listing::key(item);
-    if path.ends_with(b"/") && item["value"] == "" {
+    if path.ends_with(b"/") && item.value.as_deref() == Some("") {
         return Ok(None);
     }
     path.drain(..skip);
@@ -135,7 +135,7 @@ fn take_back(root: &Path, files: &BTreeSet<Vec<u8>>) {
 /// link that leads elsewhere.
 fn write_folder(
     root: &Path,
-    mut items: impl Iterator<Item = Result<Value, Failure>>,
+    mut items: impl Iterator<Item = Result<Key<'static>, Failure>>,
     skip: usize,
 ) -> Result<(), Failure> {
     if root == Path::new("-") {
@@ -156,7 +156,7 @@ fn write_folder(
         let path = root.join(OsStr::from_bytes(&path));
         let file = folders.create(path.parent().unwrap_or(root)).and_then(|()| create(&path));
         file.and_then(|mut file| file.write_all(&listing::value(&item))).map_err(|e| {
-            let place = shown(&path.to_string_lossy().into());
+            let place = shown(&path.to_string_lossy());
             Failure::new(format!("{place}: {e}; nothing was exported"))
         })
     });
@@ -189,7 +189,7 @@ impl Export {
     ) -> Result<(), Failure> {
         let (mut keys, mut left_out, skip) = (0, 0, self.prefix.len());
         let items = std::iter::from_fn(|| source.next().transpose()).filter(|item| {
-            let stays = !item.as_ref().is_ok_and(|it| !it["session"].is_null());
+            let stays = !item.as_ref().is_ok_and(|it| it.session.is_some());
             *if stays { &mut keys } else { &mut left_out } += 1;
             stays
         });

@@ -7,6 +7,8 @@ use crate::cli::output::ahead::Sink;
 use crate::cli::output::out;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use copycat_api::keys::Key;
+use copycat_api::text::Encoding;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Map, Value, json};
 use std::fs::File;
@@ -17,31 +19,33 @@ use std::path::Path;
 const LONG: usize = 4096;
 
 /// Returns the put for an item of a list, or `None` for a key that belongs to a session.
-fn put(item: &Value) -> Option<Value> {
-    if !item["session"].is_null() {
+fn put(item: &Key<'_>) -> Option<Value> {
+    if item.session.is_some() {
         return None;
     }
-    let mut put = Map::new();
-    for field in ["key", "key_encoding", "value", "encoding", "content_type"] {
-        // UTF-8 is the default.
-        if let Some(value) =
-            item.get(field).filter(|value| !field.ends_with("encoding") || *value != "utf-8")
-        {
-            put.insert(field.into(), value.clone());
-        }
+    let mut put = json!({ "key": item.key });
+    // UTF-8 is the default.
+    if item.key_encoding == Some(Encoding::Base64) {
+        put["key_encoding"] = "base64".into();
     }
+    if let Some(value) = &item.value {
+        put["value"] = json!(value);
+    }
+    if item.encoding == Some(Encoding::Base64) {
+        put["encoding"] = "base64".into();
+    }
+    put["content_type"] = json!(item.content_type);
     // JSON takes six bytes for a control character, which may be too many for an import.
-    if let Some(text) = item["value"].as_str().filter(|text| text.len() > LONG)
-        && item["value"].to_string().len() > 2 * text.len()
+    if let Some(text) = item.value.as_deref().filter(|text| text.len() > LONG)
+        && put["value"].to_string().len() > 2 * text.len()
     {
-        put.insert("value".into(), STANDARD.encode(text).into());
-        put.insert("encoding".into(), "base64".into());
+        put["value"] = STANDARD.encode(text).into();
+        put["encoding"] = "base64".into();
     }
-    if let Some(ms) = item["ttl_ms"].as_u64() {
-        let ttl = if ms % 1000 == 0 { format!("{}s", ms / 1000) } else { format!("{ms}ms") };
-        put.insert("ttl".into(), ttl.into());
+    if let Some(ms) = item.ttl_ms {
+        put["ttl"] = copycat_api::duration::text(ms).into();
     }
-    Some(put.into())
+    Some(put)
 }
 
 fn line(mut put: Value) -> String {
@@ -65,7 +69,7 @@ fn end(keys: u64, prefix: &[u8]) -> Value {
 
 /// The keys of an export, in order.
 pub(super) trait Items {
-    fn next(&mut self) -> Result<Option<Value>, Failure>;
+    fn next(&mut self) -> Result<Option<Key<'static>>, Failure>;
 
     /// Returns, after the last key, which others it may lack.
     fn lacks(&self) -> Option<&'static str>;
@@ -77,8 +81,8 @@ pub(super) struct Saved<I> {
     pub(super) has_lost_values: bool,
 }
 
-impl<I: Iterator<Item = Result<Value, Failure>>> Items for Saved<I> {
-    fn next(&mut self) -> Result<Option<Value>, Failure> {
+impl<I: Iterator<Item = Result<Key<'static>, Failure>>> Items for Saved<I> {
+    fn next(&mut self) -> Result<Option<Key<'static>>, Failure> {
         self.items.next().transpose()
     }
 
@@ -88,7 +92,7 @@ impl<I: Iterator<Item = Result<Value, Failure>>> Items for Saved<I> {
 }
 
 impl Items for Listing<'_> {
-    fn next(&mut self) -> Result<Option<Value>, Failure> {
+    fn next(&mut self) -> Result<Option<Key<'static>>, Failure> {
         Listing::next(self)
     }
 
@@ -176,16 +180,34 @@ mod tests {
     use std::fs;
     use std::io::Write;
 
+    fn item(key: &'static str) -> Key<'static> {
+        Key { key: key.into(), content_type: "t".into(), ..Key::default() }
+    }
+
     #[test]
     fn a_line_is_a_put() {
-        let item = json!({ "key": "a", "value": "b", "encoding": "utf-8", "content_type": "text/x",
-            "version": 7, "created_index": 7, "ttl_ms": 30_000, "session": null });
+        let plain = Key {
+            value: Some("b".into()),
+            encoding: Some(Encoding::Utf8),
+            content_type: "text/x".into(),
+            version: 7,
+            ttl_ms: Some(30_000),
+            ..item("a")
+        };
         let text = r#"{"key":"a","value":"b","content_type":"text/x","ttl":"30s"}"#;
-        assert_eq!(put(&item).map(line), Some(format!("{text}\n")));
-        let item = json!({ "key": "/w==", "key_encoding": "base64", "value": "", "ttl_ms": 1500 });
-        let text = r#"{"key":"/w==","key_encoding":"base64","value":"","ttl":"1500ms"}"#;
-        assert_eq!(put(&item).map(line), Some(format!("{text}\n")));
-        assert_eq!(put(&json!({ "key": "a", "value": "", "session": 9 })), None);
+        assert_eq!(put(&plain).map(line), Some(format!("{text}\n")));
+        let encoded = Key {
+            key_encoding: Some(Encoding::Base64),
+            value: Some("".into()),
+            ttl_ms: Some(1500),
+            ..item("/w==")
+        };
+        let text = concat!(
+            r#"{"key":"/w==","key_encoding":"base64","value":"","#,
+            r#""content_type":"t","ttl":"1500ms"}"#
+        );
+        assert_eq!(put(&encoded).map(line), Some(format!("{text}\n")));
+        assert_eq!(put(&Key { session: Some(9), ..item("a") }), None);
     }
 
     #[test]
@@ -196,15 +218,15 @@ mod tests {
             let (mut file, done) = Lines::reopen(part.path()).expect("it opens");
             let last = done.last_key().unwrap_or_default();
             let rest = ["a", "b", "c"].into_iter().filter(|key| key.as_bytes() > &last[..]);
-            let next =
-                Saved { items: rest.map(|key| Ok(json!({ "key": key }))), has_lost_values: false };
+            let next = Saved { items: rest.map(|key| Ok(item(key))), has_lost_values: false };
             let counts = done.write(b"", next, &mut |it| file.write_all(it).map_err(Failure::new));
             assert_eq!(counts.expect("it is written"), (3, 0));
             fs::read_to_string(&part).expect("text")
         };
         let whole = resume(b"");
-        let last = r#"{"key":"c","end":{"keys":3,"prefix":""}}"#;
-        assert_eq!(whole, format!("{{\"key\":\"a\"}}\n{{\"key\":\"b\"}}\n{last}\n"));
+        let last = r#"{"key":"c","content_type":"t","end":{"keys":3,"prefix":""}}"#;
+        let [a, b] = ["a", "b"].map(|key| format!(r#"{{"key":"{key}","content_type":"t"}}"#));
+        assert_eq!(whole, format!("{a}\n{b}\n{last}\n"));
         (0..=whole.len()).for_each(|cut| assert_eq!(resume(&whole.as_bytes()[..cut]), whole));
     }
 }

@@ -6,19 +6,21 @@ mod lines;
 use super::backup_source::{Identity, Source, time_text, warn_of_lost_values};
 use crate::cli::http::client::Client;
 use crate::cli::http::lease::PATIENCE;
-use crate::cli::http::listing::{self, Listing, Wanted};
+use crate::cli::http::listing::{Listing, Wanted};
 use crate::cli::http::moment::At;
 use crate::cli::output::ahead;
 use crate::cli::output::items::shown;
 use crate::cli::output::{destination, out};
 use crate::cli::{Failure, Target};
 use clap::Args;
+use copycat_api::keys::Key;
+use copycat_api::text::{Encoding, into_text};
 use copycat_store::Item;
 use formats::Kind;
 pub(super) use formats::{UNFINISHED, entry};
 use lines::Lines;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{BufWriter, Seek, Write};
@@ -86,13 +88,22 @@ struct State {
     is_chosen: bool,
 }
 
-/// Returns the fields of a key that an export needs, as the HTTP API lists them.
-pub(super) fn listed(item: Item) -> Value {
-    let mut listed = listing::item(item.key, item.value);
-    listed["content_type"] = item.content_type.into();
-    listed["ttl_ms"] = (item.ttl_ms > 0).then_some(item.ttl_ms).into();
-    listed["session"] = (item.session != 0).then_some(item.session).into();
-    listed
+/// Returns a key of a backup as the HTTP API lists it.
+pub(super) fn listed(item: Item) -> Key<'static> {
+    let (key, key_encoding) = into_text(item.key);
+    let (value, encoding) = into_text(item.value);
+    Key {
+        key: key.into(),
+        key_encoding: Some(key_encoding).filter(|&it| it != Encoding::Utf8),
+        value: Some(value.into()),
+        encoding: Some(encoding),
+        content_type: item.content_type.into(),
+        version: item.version,
+        created_index: item.created_index,
+        ttl_ms: (item.ttl_ms > 0).then_some(item.ttl_ms),
+        session: (item.session != 0).then_some(item.session),
+        ..Key::default()
+    }
 }
 
 /// Creates a file that only its owner can read.
@@ -112,7 +123,7 @@ impl Export {
         if keys > 0 || self.prefix.is_empty() || self.allow_empty {
             return Ok(());
         }
-        let prefix = shown(&self.prefix.to_string_lossy().into());
+        let prefix = shown(&self.prefix.to_string_lossy());
         let text =
             format!("no lasting key begins with {prefix}; if that is right, give --allow-empty");
         Err(Failure::with_code(text, 3))
@@ -144,7 +155,7 @@ impl Export {
             if let Some(State { index, is_chosen }) = state
                 && at.is_none_or(|at| at == index)
             {
-                let name = shown(&String::from_utf8_lossy(&last).into());
+                let name = shown(&String::from_utf8_lossy(&last));
                 let wanted = self.wanted(Some(index), Some(last));
                 let answer = wanted.insist(client, PATIENCE)?;
                 let gone = ["changes_trimmed", "bad_request", "value_lost"];

@@ -6,10 +6,10 @@ use crate::cli::config::values::{size, size_in};
 use crate::cli::output::{counted::LARGE, out};
 use crate::cli::{Failure, Format};
 use clap::Args;
-use copycat_etcd::snapshot::Summary;
+use copycat_backup::etcd::snapshot::Summary;
+use copycat_backup::etcd::{self, Converted, Limits, Report};
+use copycat_backup::{Restore, Restored};
 use copycat_protocol::{Setting, Settings};
-use copycat_server::backup::etcd::{self, Converted, Limits, Report};
-use copycat_server::backup::{Restore, Restored};
 use serde_json::json;
 use std::fs::File;
 
@@ -38,7 +38,7 @@ impl Room {
 
     fn limits(self) -> Limits {
         Limits {
-            memory: self.available_memory.or_else(copycat_server::process_memory),
+            memory: self.available_memory.or_else(copycat_runtime::memory::process_memory),
             largest_entry: self.largest_entry.unwrap_or(Settings::default().largest_entry),
         }
     }

@@ -1,7 +1,7 @@
 //! The commands that replace etcd's users and roles. They never grant more than etcd did: a right
 //! without an equivalent becomes a comment.
 
-use copycat_etcd::snapshot::{Permission, Role, Summary, User};
+use copycat_backup::etcd::snapshot::{Permission, Role, Summary, User};
 use copycat_protocol::access::{
     ADMIN, CERTIFICATE, NAME_BYTES, PREFIX_BYTES, is_name, is_token_name,
 };

@@ -7,7 +7,10 @@ use crate::cli::output::out;
 use crate::cli::{Failure, Target};
 use base64::prelude::{BASE64_STANDARD as STANDARD, Engine};
 use clap::Args;
-use serde_json::{Value, json};
+use copycat_api::cluster::ClusterView;
+use copycat_api::history::VersionPage;
+use copycat_api::undo::{CompactResult, RemainingCopies};
+use serde_json::json;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::time::{Duration, Instant};
@@ -42,14 +45,14 @@ impl Compact {
         }
         let body = Some(body.to_string().into_bytes());
         let call = Call { body, ..Call::new("POST", "/v1/compact") };
-        let answer = client.call(&call)?.expect(&[200])?.json()?;
-        await_erasure(&client, answer["index"].as_u64().unwrap_or(0))?;
+        let answer = client.call(&call)?.expect(&[200])?.received::<CompactResult>()?;
+        await_erasure(&client, answer.index)?;
         if self.key.is_some() {
-            check_copies(&answer["copies"])?;
+            check_copies(answer.copies.as_ref())?;
         }
         let of = if self.key.is_some() { " of this key" } else { "" };
         out::note("backups and exports from before now still have the erased values");
-        self.target.print_done(&answer, |it| format!("oldest readable index{of}: {}", it["oldest"]))
+        self.target.print_done(&answer, |it| format!("oldest readable index{of}: {}", it.oldest))
     }
 }
 
@@ -57,26 +60,28 @@ impl Compact {
 /// files may have values that the history has lost.
 fn warn_if_unknown(client: &Client, key: &[u8]) {
     let query = vec![("key", key.to_vec()), ("values", "none".into()), number("limit", 1)];
-    let answer = client.call(&Call { query, ..Call::new("GET", HISTORY) }).and_then(|it| it.json());
-    if answer.is_ok_and(|it| it["versions"] == json!([])) {
+    let answer = client
+        .call(&Call { query, ..Call::new("GET", HISTORY) })
+        .and_then(|it| it.parse::<VersionPage<'_>>());
+    if answer.is_ok_and(|it| it.versions.is_empty()) {
         out::note("warning: the history has no version of this key: check its name");
     }
 }
 
 /// Fails if saved responses or queued events may have an erased value.
-fn check_copies(copies: &Value) -> Result<(), Failure> {
-    let Some(sessions) = copies["sessions"].as_array() else {
+fn check_copies(copies: Option<&RemainingCopies>) -> Result<(), Failure> {
+    let Some(RemainingCopies { expire_in_ms, sessions }) = copies else {
         return Err(Failure::new(
             "the history is compacted, but this server cannot tell whether saved responses have \
              the value: run this again at an upgraded member that holds the data",
         ));
     };
-    let expiry = copies["expire_in_ms"].as_u64().map(|ms| {
+    let expiry = expire_in_ms.map(|ms| {
         let time = humantime::format_duration(Duration::from_secs(ms / 1000 + 2));
         format!("in {time}, when the saved responses to an Idempotency-Key have expired")
     });
     let holders = (!sessions.is_empty()).then(|| {
-        let ids = Vec::from_iter(sessions.iter().map(Value::to_string)).join(", ");
+        let ids = Vec::from_iter(sessions.iter().map(u64::to_string)).join(", ");
         format!("once these sessions have acknowledged their responses and events, or ended: {ids}")
     });
     let when = Vec::from_iter(expiry.into_iter().chain(holders)).join(", and ");
@@ -93,20 +98,22 @@ fn check_copies(copies: &Value) -> Result<(), Failure> {
 fn await_erasure(client: &Client, index: u64) -> Result<(), Failure> {
     let (begun, mut unhindered) = (Instant::now(), Instant::now());
     loop {
-        let view = client.call(&Call::new("GET", "/v1/cluster"))?.expect(&[200])?.json()?;
-        let members = view["members"].as_array().into_iter().flatten();
+        let view: ClusterView =
+            client.call(&Call::new("GET", "/v1/cluster"))?.expect(&[200])?.parse()?;
+        let members = view.members.iter();
         let (running, stopped): (Vec<_>, Vec<_>) = members
-            .filter(|it| it["type"] != "reserve")
-            .partition(|it| it["status"] == "available");
-        let all = disks::of(&client.call(&Call::new("GET", "/v1/server"))?.expect(&[200])?.json()?);
+            .filter(|it| it.member_type != "reserve")
+            .partition(|it| it.status == "available");
+        let all =
+            disks::of(&client.call(&Call::new("GET", "/v1/server"))?.expect(&[200])?.parse()?);
         let open = Vec::from_iter(running.iter().filter_map(|member| {
-            let disk = all.iter().find(|it| member["id"] == it.server);
+            let disk = all.iter().find(|it| member.id == it.server);
             let is_open = disk.is_none_or(|it| it.erased_index < index);
-            is_open.then_some((&member["id"], disk))
+            is_open.then_some((member.id, disk))
         }));
         let Some((waiting, _)) = open.first() else {
             for member in stopped {
-                out::note(format!("server {} is down, and erases when it is back", member["id"]));
+                out::note(format!("server {} is down, and erases when it is back", member.id));
             }
             return Ok(());
         };

@@ -1,6 +1,6 @@
 //! `copycat diff`
 
-use super::{items, join_pages};
+use super::join_pages;
 use crate::cli::commands::keys::key;
 use crate::cli::http::client::number;
 use crate::cli::http::moment::Moment;
@@ -8,7 +8,7 @@ use crate::cli::http::range;
 use crate::cli::output::{difference, out};
 use crate::cli::{Failure, Format, Target};
 use clap::Args;
-use serde_json::Value;
+use copycat_api::history::{DiffPage, KeyDifference};
 use std::ffi::OsString;
 
 #[derive(Args)]
@@ -51,11 +51,11 @@ impl Diff {
         if let Some(to) = self.to {
             query.push(number("to", to.index(&client)?));
         }
-        let answer = join_pages(&client, ("/v1/diff", query), "differences", u64::MAX)?;
+        let answer = join_pages::<DiffPage<'_>>(&client, ("/v1/diff", query), u64::MAX)?;
         if self.target.output == Format::Json {
-            return out::line(answer);
+            return out::line(answer.json);
         }
-        let lines = |it: &Value| difference::lines(&it["from"], &it["to"]);
-        out::raw(items(&answer["differences"]).iter().map(lines).collect::<String>().as_bytes())
+        let lines = |it: &KeyDifference<'_>| difference::lines(it.from.as_ref(), it.to.as_ref());
+        out::raw(answer.differences.iter().map(lines).collect::<String>().as_bytes())
     }
 }

@@ -9,6 +9,7 @@ use crate::cli::http::range;
 use crate::cli::http::range::PATH;
 use crate::cli::output::out;
 use crate::cli::{DEFAULT_ENDPOINT, Endpoints};
+use copycat_api::undo::Undoable;
 use copycat_text::escape::is_control;
 use std::env;
 use std::io::{IsTerminal, stderr, stdin};
@@ -61,13 +62,13 @@ impl Deletion {
         let call = Call { query, ..Call::new("GET", "/v1/undoable") };
         let answer = Client::new(cluster).call(&call);
         let forecast = match answer {
-            Ok(answer) if answer.status < 429 => answer.json().unwrap_or_default(),
+            Ok(answer) if answer.status < 429 => answer.parse::<Undoable>().ok(),
             _ => {
                 out::note("warning: no server could tell whether this delete can be undone");
                 return false;
             }
         };
-        let fitting = forecast["keys"].as_u64().filter(|_| forecast["undoable"] == false);
+        let fitting = forecast.filter(|it| !it.undoable).map(|it| it.keys);
         match fitting {
             None => {}
             Some(0) => out::note("this cannot be undone: the history will keep none of these keys"),
@@ -98,7 +99,7 @@ impl Deletion {
         let Ok(answer) = client.call(&Call { query, ..Call::new("GET", PATH) }) else {
             return &self.steps;
         };
-        let oldest = answer.problem()["oldest"].as_u64().unwrap_or(0);
+        let oldest = answer.problem().and_then(|problem| problem.oldest).unwrap_or(0);
         &self.steps[self.steps.partition_point(|&(index, _)| index <= oldest)..]
     }
 

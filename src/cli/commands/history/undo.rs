@@ -1,7 +1,7 @@
 //! `copycat undo`
 
 use super::from_backup::FromBackup;
-use super::{PAGE, items, restore};
+use super::{PAGE, restore};
 use crate::cli::commands::backup_source::Identity;
 use crate::cli::commands::keys::key;
 use crate::cli::config::backups::location;
@@ -11,20 +11,21 @@ use crate::cli::http::lease::{ATTEMPT, PATIENCE};
 use crate::cli::http::listing;
 use crate::cli::http::moment::Moment;
 use crate::cli::http::range;
+use crate::cli::http::received::Received;
 use crate::cli::output::items::{name, shown};
 use crate::cli::output::out;
 use crate::cli::{Failure, Target};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{ArgGroup, Args};
+use copycat_api::undo::{UndoResult, UndoStep};
+use copycat_backup::archive::Location;
 use copycat_protocol::store::history::UNDO_INDEXES;
-use copycat_server::backup::archive::Location;
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::time::Instant;
 
 const PATH: &str = "/v1/undo";
-const COUNTS: [&str; 3] = ["restored", "deleted", "skipped"];
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("what").required(true).args(["indexes", "to"])))]
@@ -86,22 +87,18 @@ pub(in crate::cli) struct Undo {
     target: Target,
 }
 
-fn counts(answer: &Value) -> [u64; 3] {
-    COUNTS.map(|field| answer[field].as_u64().unwrap_or(0))
-}
-
-fn text(answer: &Value) -> String {
-    let ([restored, deleted, skipped], index) = (counts(answer), &answer["index"]);
+fn text(answer: &UndoResult) -> String {
+    let UndoResult { restored, deleted, skipped, index, .. } = *answer;
     let end = match skipped {
         0 => format!("at index {index}"),
         _ => format!("skipped as ephemeral: {skipped}, at index {index}"),
     };
-    if answer["dry_run"] != true {
+    if !answer.dry_run {
         return format!("restored keys: {restored}, deleted: {deleted}, {end}");
     }
-    let step = |key: &Value| format!("{:<7} {}\n", shown(&key["action"]), name(key));
-    let steps: String = items(&answer["keys"]).iter().map(step).collect();
-    let more = if answer["more"] == true { "… and more\n" } else { "" };
+    let step = |key: &UndoStep| format!("{:<7} {}\n", shown(&key.action.to_string()), name(key));
+    let steps: String = answer.keys.iter().flatten().map(step).collect();
+    let more = if answer.more == Some(true) { "… and more\n" } else { "" };
     format!("{steps}{more}would restore keys: {restored}, delete: {deleted}, {end}")
 }
 
@@ -121,33 +118,36 @@ fn beyond_history(Failure { text, code }: Failure) -> Failure {
     Failure::with_code(format!("{text}; {way}"), code)
 }
 
-fn effect(answer: Answer) -> Result<Value, Failure> {
+fn effect(answer: Answer) -> Result<Received<UndoResult>, Failure> {
     if answer.code() == "changes_trimmed" {
         return Err(beyond_history(answer.failure()));
     }
-    if answer.code() == "version_mismatch" {
-        let problem = answer.problem();
-        let (key, index) = (name(&problem), &problem["index"]);
+    if let Some(problem) = answer.problem().filter(|it| it.code == "version_mismatch") {
+        let (key, index) = (name(&problem), problem.index.unwrap_or(0));
         let text = format!("cannot undo: the key {key} has changed since, at index {index}");
         return Err(Failure::with_code(text, 4));
     }
-    let answer = Some(answer.expect(&[200])?.json()?).filter(Value::is_object);
-    answer.ok_or_else(|| Failure::with_code("the server's answer is no object", UNKNOWN))
+    answer.expect(&[200])?.received()
 }
 
 /// Completes the keys of a dry run, of which one answer names only the first page.
-fn with_all_keys(client: &Client, body: &Value, mut total: Value) -> Result<Value, Failure> {
+fn with_all_keys(
+    client: &Client,
+    body: &Value,
+    mut total: Received<UndoResult>,
+) -> Result<Received<UndoResult>, Failure> {
     let mut body = body.clone();
-    while total["more"] == true
-        && let Some(last) = items(&total["keys"]).last().map(listing::key)
+    while total.more == Some(true)
+        && let Some(last) = total.keys.as_ref().and_then(|keys| keys.last()).map(listing::key)
     {
         (body["start"], body["start_encoding"]) = (STANDARD.encode(&last).into(), "base64".into());
-        let page = effect(send(client, &body)?)?;
-        let new = items(&page["keys"]).iter().filter(|it| listing::key(it) > last);
-        let Some(keys) = total["keys"].as_array_mut() else { break };
-        let before = keys.len();
-        keys.extend(new.cloned());
-        total["more"] = (keys.len() > before && page["more"] == true).into();
+        let mut page = effect(send(client, &body)?)?;
+        let mut new = page.take_items();
+        new.retain(|it| listing::key(&it.typed) > last);
+        let more = !new.is_empty() && page.more == Some(true);
+        total.add_items(new);
+        total.typed.more = Some(more);
+        total.json["more"] = more.into();
     }
     Ok(total)
 }
@@ -219,9 +219,8 @@ impl Undo {
                 whole.map_err(|e| self.failed(e))?
             }
         };
-        if let (true, Some(to), Some(seen)) =
-            (self.dry_run, body["to"].as_u64(), total["index"].as_u64())
-        {
+        if let Some(to) = body["to"].as_u64().filter(|_| self.dry_run) {
+            let seen = total.index;
             out::note(format_args!(
                 "to do exactly this or nothing, pass --to {to} --unchanged-since {seen}"
             ));

@@ -1,14 +1,15 @@
 //! `copycat history`
 
-use super::{items, join_pages};
-use crate::cli::commands::cluster::{cell, columns};
+use super::join_pages;
+use crate::cli::commands::cluster::{cell, columns, optional_cell};
 use crate::cli::http::client::{Client, Query};
 use crate::cli::http::moment::HISTORY;
-use crate::cli::output::items::{name, shown, value};
+use crate::cli::http::received::Received;
+use crate::cli::output::items::{name, value};
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target};
 use clap::Args;
-use serde_json::Value;
+use copycat_api::history::{KeyVersion, VersionKind, VersionPage};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 
@@ -46,20 +47,25 @@ pub(in crate::cli) struct History {
 }
 
 /// Formats the beginning of the value that a change has put.
-fn excerpt(version: &Value) -> String {
-    let is_put = version["kind"] == "created" || version["kind"] == "replaced";
-    let text = value(version).filter(|_| is_put).unwrap_or_default();
+fn excerpt(version: &KeyVersion<'_>) -> String {
+    let is_put = version.kind == VersionKind::Created || version.kind == VersionKind::Replaced;
+    let text = value(&version.item).filter(|_| is_put).unwrap_or_default();
     match text.char_indices().nth(EXCERPT) {
-        Some((end, _)) => format!("{}… ({} bytes)", &text[..end], version["size"]),
+        Some((end, _)) => format!("{}… ({} bytes)", &text[..end], optional_cell(version.item.size)),
         None => text,
     }
 }
 
-fn table(versions: &[Value], title: &str, last: fn(&Value) -> String) -> String {
+fn table(versions: &[KeyVersion<'_>], title: &str, last: fn(&KeyVersion<'_>) -> String) -> String {
     let head = ["INDEX", "TIME", "CHANGE", "AUTHOR", title].map(String::from);
     let rows = versions.iter().map(|version| {
-        let field = |name: &str| shown(&cell(&version[name]).into());
-        [field("index"), field("time"), field("kind"), field("author"), last(version)]
+        [
+            cell(version.index),
+            optional_cell(version.time.as_ref()),
+            cell(&version.kind),
+            optional_cell(version.author.as_ref()),
+            last(version),
+        ]
     });
     columns(&std::iter::once(head).chain(rows).collect::<Vec<_>>()).trim_end().into()
 }
@@ -68,20 +74,17 @@ fn table(versions: &[Value], title: &str, last: fn(&Value) -> String) -> String 
 fn add_old_removals(
     client: &Client,
     query: Query,
-    answer: &mut Value,
+    answer: &mut Received<VersionPage<'static>>,
     limit: u64,
 ) -> Result<(), Failure> {
-    let oldest = answer["oldest"].as_u64().unwrap_or(0);
-    let listed = items(&answer["versions"]).len() as u64;
+    let oldest = answer.oldest;
+    let listed = answer.versions.len() as u64;
     if oldest == 0 || listed >= limit {
         return Ok(());
     }
-    let deleted = join_pages(client, (DELETED, query), "versions", limit)?;
-    let is_old = |version: &&Value| version["index"].as_u64().is_some_and(|index| index <= oldest);
-    let old = (listed..limit).zip(items(&deleted["versions"]).iter().filter(is_old));
-    if let Some(versions) = answer["versions"].as_array_mut() {
-        versions.extend(old.map(|(_, version)| version.clone()));
-    }
+    let mut deleted = join_pages::<VersionPage<'_>>(client, (DELETED, query), limit)?;
+    let old = deleted.take_items().into_iter().filter(|version| version.index <= oldest);
+    answer.add_items((listed..limit).zip(old).map(|(_, version)| version));
     Ok(())
 }
 
@@ -99,22 +102,22 @@ impl History {
         query.extend(self.author.clone().map(|name| ("author", name.into_bytes())));
         let limit = self.limit.unwrap_or(u64::MAX);
         let client = self.target.client();
-        let mut answer = join_pages(&client, (path, query.clone()), "versions", limit)?;
+        let mut answer = join_pages::<VersionPage<'_>>(&client, (path, query.clone()), limit)?;
         if is_range && !self.deleted {
             add_old_removals(&client, query, &mut answer, limit)?;
         }
-        let (versions, oldest) = (items(&answer["versions"]), &answer["oldest"]);
+        let (versions, oldest) = (&answer.versions, answer.oldest);
         if versions.is_empty() && !is_range && self.author.is_none() {
             let text = format!("no such key in the history, which begins at index {oldest}");
             return Err(Failure::with_code(text, 3));
         }
         let what = if self.deleted { "deleted keys" } else { "changes" };
-        if is_range && self.author.is_some() && *oldest != 0 && !versions.is_empty() {
+        if is_range && self.author.is_some() && oldest != 0 && !versions.is_empty() {
             out::note(format_args!("the history has only the changes since index {oldest}"));
         }
         self.target.print(&answer, |_| match is_range {
             _ if versions.is_empty() => format!("no {what} since index {oldest}"),
-            true => table(versions, "KEY", name),
+            true => table(versions, "KEY", |version| name(&version.item)),
             false => table(versions, "VALUE", excerpt),
         })
     }

@@ -10,6 +10,8 @@ use crate::cli::http::lease::ATTEMPT;
 use crate::cli::http::listing;
 use crate::cli::http::range::PATH;
 use crate::cli::output::out;
+use copycat_api::commands::{CommandAnswer, CommandOutput};
+use copycat_api::keys::Key;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -46,11 +48,11 @@ impl Importer {
     fn lasting_version(&self, record: &Record) -> Result<Value, Failure> {
         let query = vec![("key", listing::key(&record.put)), ("preview", Vec::new())];
         let answer = self.insist(&Call { query, ..Call::new("GET", PATH) })?.expect(&[200, 404])?;
-        let stored = answer.json()?;
-        if !stored["session"].is_null() {
+        let stored = (answer.status == 200).then(|| answer.parse::<Key<'_>>()).transpose()?;
+        if stored.as_ref().is_some_and(|it| it.session.is_some()) {
             return Err(Failure::new("it belongs to a session"));
         }
-        Ok(json!({ "version": stored["version"].as_u64().unwrap_or(0) }))
+        Ok(json!({ "version": stored.map_or(0, |it| it.version) }))
     }
 
     /// Returns whether the value was stored.
@@ -107,14 +109,17 @@ impl Importer {
             self.send_alike(first)?;
             return self.send_alike(second);
         };
+        let field = answer.problem().and_then(|problem| problem.field);
         let answer = answer.expect(&[200]).map_err(|failure| Failure {
-            text: located(&sent, self.unit, &failure.text),
+            text: located(&sent, self.unit, &failure.text, field.as_deref()),
             ..failure
         })?;
         self.patience = BATCH_PATIENCE;
-        let answers = answer.json()?;
-        let existing = answers.as_array().into_iter().flatten();
-        let existing = existing.filter(|one| !one["output"]["error"].is_null()).count() as u64;
+        // Plain puts have no condition that could fail.
+        let answers: Vec<CommandAnswer<'_>> =
+            if is_plain(&batch[0]) { Vec::new() } else { answer.parse()? };
+        let existing =
+            answers.iter().filter(|it| matches!(it.output, CommandOutput::Error(_))).count() as u64;
         self.done.existing += existing;
         self.done.keys += batch.len() as u64 - existing;
         self.done.lines = batch[batch.len() - 1].number;
@@ -134,16 +139,16 @@ impl Importer {
     }
 }
 
-/// Adds the key to a server's error. That names a position in the request, which is none in the
-/// file: `[3].value: …`, or `[3].command.put.value: …`.
-fn located(sent: &[&Record], unit: &str, error: &str) -> String {
-    let named = error.split_once('[').and_then(|(status, rest)| {
-        let (position, why) = rest.split_once("].")?;
-        let why = why.trim_start_matches("command.put.");
-        Some((sent.get(position.parse::<usize>().ok()?)?, status, why))
+/// Adds the key to a server's error. Its `field` begins with a position in the request, which is
+/// none in the file: `[3].value`, or `[3].command.put.value`.
+fn located(sent: &[&Record], unit: &str, error: &str, field: Option<&str>) -> String {
+    let named = field.and_then(|field| {
+        let (position, own) = field.strip_prefix('[')?.split_once("].")?;
+        let error = error.replacen(field, own.trim_start_matches("command.put."), 1);
+        Some((sent.get(position.parse::<usize>().ok()?)?, error))
     });
     match (named, sent) {
-        (Some((record, status, why)), _) => format!("{}: {status}{why}", record.place(unit)),
+        (Some((record, error)), _) => format!("{}: {error}", record.place(unit)),
         (None, [record]) => format!("{}: {error}", record.place(unit)),
         (None, _) => error.into(),
     }

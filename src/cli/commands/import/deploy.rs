@@ -8,7 +8,9 @@ use crate::cli::http::answer::UNKNOWN;
 use crate::cli::http::client::Client;
 use crate::cli::output::{difference, out};
 use crate::cli::{Failure, Format};
-use serde_json::{Value, json};
+use copycat_api::history::KeyDifference;
+use copycat_api::import::ImportResult;
+use serde_json::Value;
 use std::io::{IsTerminal, stdout};
 
 /// The number of comparisons after which `--create` gives way to other writers.
@@ -24,22 +26,28 @@ fn hide_stored_value(difference: &mut Value) {
 impl Import {
     fn print_differences(&self, report: &Report) -> Result<(), Failure> {
         let shows_values = self.values || stdout().is_terminal();
-        let differences = report.differences.iter().map(|difference| {
-            let mut tree = difference.tree();
-            if !shows_values {
-                hide_stored_value(&mut tree);
-            }
-            tree
-        });
         if self.target.output == Format::Json {
-            let totals = json!(report).to_string();
+            let differences = report.differences.iter().map(|difference| {
+                let mut tree = difference.tree();
+                if !shows_values {
+                    hide_stored_value(&mut tree);
+                }
+                tree
+            });
+            let totals = report.summary().to_string();
             let all = Vec::from_iter(differences.map(|tree| tree.to_string())).join(",");
             let fields = totals.trim_end_matches('}');
             return out::line(format_args!(r#"{fields},"dry_run":true,"differences":[{all}]}}"#));
         }
-        let lines = differences.map(|tree| difference::lines(&tree["from"], &tree["to"]));
+        let lines = report.differences.iter().map(|difference| {
+            let KeyDifference { mut from, to, .. } = difference.typed();
+            if let Some(stored) = from.as_mut().filter(|_| !shows_values) {
+                stored.value = None;
+            }
+            difference::lines(from.as_ref(), to.as_ref())
+        });
         out::raw(lines.collect::<String>().as_bytes())?;
-        let Report { created, changed, deleted, unchanged, index, .. } = report;
+        let ImportResult { created, changed, deleted, unchanged, index, .. } = report.totals;
         out::line(format_args!(
             "to import only while the keys are as they are now: --unchanged-since {index}\n\
              would create keys: {created}, change: {changed}, delete: {deleted}, leave \
@@ -79,9 +87,10 @@ impl Import {
                 .iter()
                 .try_fold(true, |is_whole, it| Ok::<_, Failure>(is_whole && steps.send(it)?))?
             {
-                report.created += earlier;
-                report.unchanged = report.unchanged.saturating_sub(earlier);
-                report.index = steps.done.last().map_or(report.index, |(index, _)| *index);
+                report.totals.created += earlier;
+                report.totals.unchanged = report.totals.unchanged.saturating_sub(earlier);
+                report.totals.index =
+                    steps.done.last().map_or(report.totals.index, |(index, _)| *index);
                 return Ok(report);
             }
         }
@@ -101,7 +110,7 @@ impl Import {
         let mut steps = Steps { client, fence, are_allowed: self.in_steps, done };
         let result = match request.apply(client)? {
             Some(it) => {
-                steps.done.extend((it.changes() > 0).then(|| (it.index, it.changes())));
+                steps.done.extend((it.changes() > 0).then(|| (it.totals.index, it.changes())));
                 Ok(it)
             }
             None => self.write_differences(request, &mut steps),
@@ -116,8 +125,8 @@ impl Import {
                 UNKNOWN,
             ),
         })?;
-        let (mut told, Report { created, changed, deleted, unchanged, .. }) =
-            (json!(report), report);
+        let ImportResult { created, changed, deleted, unchanged, .. } = report.totals;
+        let mut told = report.summary();
         told["indexes"] = done.steps.iter().map(|(index, _)| *index).collect();
         self.target.print_done(&told, |_| {
             format!(

@@ -31,7 +31,7 @@ impl Span {
             && let key = listing::key(&item)
             && key <= highest
         {
-            if !item["session"].is_null() {
+            if item.session.is_some() {
                 found.insert(key);
             }
         }

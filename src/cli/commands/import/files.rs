@@ -94,7 +94,7 @@ pub(super) fn record(
 }
 
 pub(super) fn flaw(error: Error) -> String {
-    format!("line {}: {}", error.line, shown(&error.message.into()))
+    format!("line {}: {}", error.line, shown(&error.message))
 }
 
 /// Passes on the keys of a configuration file.

@@ -7,7 +7,7 @@ use crate::cli::output::items::shown;
 use crate::cli::output::out;
 use crate::cli::{Failure, input};
 use copycat_document::{Format, JSON, YAML};
-use copycat_http::HttpConfig;
+use copycat_listener::HttpConfig;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 const LINKS: usize = 1000;
 
 fn named(path: &Path) -> String {
-    shown(&path.to_string_lossy().into())
+    shown(&path.to_string_lossy())
 }
 
 fn failed(path: &Path, why: impl std::fmt::Display) -> Failure {

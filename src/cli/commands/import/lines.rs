@@ -2,7 +2,7 @@
 
 use super::record::{Extent, Record, Sink, Summary};
 use crate::cli::Failure;
-use crate::cli::http::listing::decoded;
+use crate::cli::http::encoded::Encoded;
 use crate::cli::input::JSON_BYTES;
 use copycat_protocol::LARGEST_ENTRY;
 use serde_json::{Map, Value};
@@ -96,7 +96,11 @@ fn extent(end: Option<(Value, u64)>, keys: u64) -> Extent {
         Some((end, _)) if end.is_object() && end["keys"] != keys => {
             format!("it has {keys} keys, and its export had {}", end["keys"])
         }
-        Some((end, _)) => return Extent::Whole(decoded(&end["prefix"], &end["prefix_encoding"])),
+        Some((end, _)) => {
+            return Extent::Whole(
+                Encoded::of_json(&end["prefix"], &end["prefix_encoding"]).bytes(),
+            );
+        }
     })
 }
 

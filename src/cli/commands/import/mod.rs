@@ -22,8 +22,10 @@ use crate::cli::output::out;
 use crate::cli::{Failure, Target, input};
 use batches::{Done, Importer};
 use clap::{ArgGroup, Args};
-use copycat_etcd::snapshot::{RECOGNISED, is_snapshot};
-use copycat_http::{HttpConfig, check_put};
+use copycat_api::cluster::SettingsView;
+use copycat_backup::etcd::snapshot::{RECOGNISED, is_snapshot};
+use copycat_http::check_put;
+use copycat_listener::HttpConfig;
 use ephemeral::Span;
 use indicatif::{ProgressBar, ProgressStyle};
 use record::{Sink, Summary};
@@ -119,9 +121,9 @@ pub(in crate::cli) struct Import {
 /// Returns the limits of a large value, as far as the cluster tells them to this caller.
 fn limits_of(client: &Client) -> HttpConfig {
     let mut limits = HttpConfig::default().for_import();
-    let settings = client.call(&Call::new("GET", "/v1/cluster/settings")).and_then(|it| it.json());
-    if let Some(bytes) = settings.unwrap_or_default()["largest_entry"].as_u64() {
-        limits.value_bytes = bytes.try_into().unwrap_or(usize::MAX);
+    let settings = client.call(&Call::new("GET", "/v1/cluster/settings")).and_then(|it| it.parse());
+    if let Ok(SettingsView { largest_entry, .. }) = settings {
+        limits.value_bytes = largest_entry.try_into().unwrap_or(usize::MAX);
     }
     limits
 }

@@ -3,7 +3,8 @@
 use crate::cli::Failure;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use copycat_http::{HttpConfig, check_put};
+use copycat_http::check_put;
+use copycat_listener::HttpConfig;
 use serde_json::Value;
 
 /// The number of characters of a key that an error shows.

@@ -7,8 +7,10 @@ use crate::cli::http::client::{Call, Client, Query, number};
 use crate::cli::http::lease::ATTEMPT;
 use crate::cli::http::range::PATH;
 use crate::cli::{Failure, input};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use copycat_api::history::KeyDifference;
+use copycat_api::import::ImportResult;
+use serde::Deserialize;
+use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 /// The number of keys from which an import is not tried as one request.
@@ -18,31 +20,35 @@ const KEYS: usize = 100_000;
 pub(super) type Put = (Vec<u8>, String);
 
 /// The response to an import, or to its dry run.
-#[derive(Default, Deserialize, Serialize)]
+#[derive(Deserialize)]
 pub(super) struct Report {
-    pub(super) created: u64,
-    pub(super) changed: u64,
-    pub(super) deleted: u64,
-    pub(super) unchanged: u64,
-    pub(super) index: u64,
-    #[serde(default, skip_serializing)]
+    /// The response without its differences.
+    #[serde(flatten)]
+    pub(super) totals: ImportResult<'static>,
+    #[serde(default)]
     pub(super) differences: Vec<Difference>,
 }
 
-/// A difference as JSON text. As a tree, it would take twenty times the memory.
+/// A [`KeyDifference`] as JSON text. As a tree, it would take twenty times the memory.
 #[derive(Deserialize)]
-#[serde(from = "Value")]
+#[serde(try_from = "Value")]
 pub(super) struct Difference(Box<str>);
 
-impl From<Value> for Difference {
-    fn from(tree: Value) -> Self {
-        Self(tree.to_string().into())
+impl TryFrom<Value> for Difference {
+    type Error = serde_json::Error;
+
+    fn try_from(tree: Value) -> Result<Self, Self::Error> {
+        KeyDifference::deserialize(&tree).map(|_| Self(tree.to_string().into()))
     }
 }
 
 impl Difference {
     pub(super) fn tree(&self) -> Value {
         serde_json::from_str(&self.0).expect("it was written as JSON")
+    }
+
+    pub(super) fn typed(&self) -> KeyDifference<'static> {
+        serde_json::from_str(&self.0).expect("it was read as a difference before")
     }
 }
 
@@ -57,25 +63,30 @@ impl Report {
     }
 
     pub(super) fn changes(&self) -> u64 {
-        self.created + self.changed + self.deleted
+        self.totals.created + self.totals.changed + self.totals.deleted
+    }
+
+    /// Returns the totals as the command prints them.
+    pub(super) fn summary(&self) -> Value {
+        let ImportResult { created, changed, deleted, unchanged, index, .. } = self.totals;
+        json!({ "created": created, "changed": changed, "deleted": deleted, "unchanged": unchanged,
+            "index": index })
     }
 
     /// Returns the writes that its differences take.
     pub(super) fn steps(&self) -> Vec<Vec<Change>> {
-        steps::split(self.differences.iter().map(|difference| Change::of(&difference.tree())))
+        steps::split(self.differences.iter().map(|difference| Change::of(&difference.typed())))
     }
 
     /// Adds the report of the following keys. The earlier index holds for both.
     fn join(mut self, later: Self) -> Self {
         self.differences.extend(later.differences);
-        Self {
-            created: self.created + later.created,
-            changed: self.changed + later.changed,
-            deleted: self.deleted + later.deleted,
-            unchanged: self.unchanged + later.unchanged,
-            index: self.index.min(later.index),
-            differences: self.differences,
-        }
+        self.totals.created += later.totals.created;
+        self.totals.changed += later.totals.changed;
+        self.totals.deleted += later.totals.deleted;
+        self.totals.unchanged += later.totals.unchanged;
+        self.totals.index = self.totals.index.min(later.totals.index);
+        self
     }
 }
 

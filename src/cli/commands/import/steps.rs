@@ -6,8 +6,10 @@ use crate::cli::http::answer::UNKNOWN;
 use crate::cli::http::client::{Call, Client, Query};
 use crate::cli::http::lease::ATTEMPT;
 use crate::cli::{Failure, input};
-use copycat_http::HttpConfig;
-use serde_json::{Value, json};
+use copycat_api::commands::{CommandAnswer, CommandOutput};
+use copycat_api::history::KeyDifference;
+use copycat_listener::HttpConfig;
+use serde_json::json;
 use std::time::Instant;
 
 /// The number of keys in a transaction, whose condition has one part more.
@@ -22,22 +24,21 @@ pub(in crate::cli) struct Change {
 }
 
 impl Change {
-    pub(in crate::cli) fn of(difference: &Value) -> Self {
-        let (from, to) = (&difference["from"], &difference["to"]);
-        let mut key = json!({ "key": difference["key"] });
-        if let Some(encoding) = difference.get("key_encoding") {
-            key["key_encoding"] = encoding.clone();
+    pub(in crate::cli) fn of(difference: &KeyDifference<'_>) -> Self {
+        let mut key = json!({ "key": difference.key });
+        if let Some(encoding) = difference.key_encoding {
+            key["key_encoding"] = json!(encoding);
         }
         let mut condition = key.clone();
-        condition["version"] = from["version"].as_u64().unwrap_or(0).into();
+        condition["version"] = difference.from.as_ref().map_or(0, |from| from.version).into();
         let condition = condition.to_string();
-        if to.is_null() {
+        let Some(to) = &difference.to else {
             return Self { condition, operation: json!({ "delete": key }).to_string() };
-        }
-        for field in ["value", "encoding", "content_type"] {
-            key[field] = to[field].clone();
-        }
-        if let Some(ms) = to["ttl_ms"].as_u64() {
+        };
+        key["value"] = json!(to.value);
+        key["encoding"] = json!(to.encoding);
+        key["content_type"] = json!(to.content_type);
+        if let Some(ms) = to.ttl_ms {
             key["ttl"] = format!("{ms}ms").into();
         }
         Self { condition, operation: json!({ "put": key }).to_string() }
@@ -113,13 +114,14 @@ impl Steps<'_> {
             let (first, rest) = changes.split_at(changes.len() / 2);
             return Ok(self.send(first)? && self.send(rest)?);
         }
-        let results = answer.expect(&[200])?.json()?;
-        if results[0]["output"]["error"]["code"] == "lock_token_stale" {
+        let results: Vec<CommandAnswer<'_>> = answer.expect(&[200])?.parse()?;
+        let Some(&CommandAnswer { index, ref output }) = results.first() else {
+            return Err(Failure::with_code("the answer has no index", UNKNOWN));
+        };
+        if matches!(output, CommandOutput::Error(error) if error.code == "lock_token_stale") {
             return Err(Failure::with_code("the token does not hold the lock", 4));
         }
-        let index = results[0]["index"].as_u64();
-        let index = index.ok_or_else(|| Failure::with_code("the answer has no index", UNKNOWN))?;
-        let has_succeeded = results[0]["output"]["transaction"]["succeeded"] == true;
+        let has_succeeded = matches!(output, CommandOutput::Transaction(done) if done.succeeded);
         self.done.extend(has_succeeded.then_some((index, changes.len() as u64)));
         Ok(has_succeeded)
     }

@@ -137,7 +137,7 @@ impl Init {
         }
         let plan = Plan::new(self.options).map_err(wrong)?;
         plan.check_places(&dir).map_err(wrong)?;
-        let token = copycat_server::secret::generate().map_err(Failure::new)?.0 + "\n";
+        let token = copycat_protocol::access::secret::generate().map_err(Failure::new)?.0 + "\n";
         claim(&self.dir, &token)?;
         fill(&dir, &plan, &token).map_err(|Failure { text, .. }| {
             Failure::new(format!("{text}; {dir} is incomplete: delete it, and try again"))

@@ -6,8 +6,8 @@ use crate::cli::Failure;
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client, segment};
 use crate::cli::http::lease::{self, ATTEMPT, Lease, PATIENCE};
+use copycat_api::locks::{self, Holder, Queued};
 use copycat_protocol::format::legacy;
-use serde_json::Value;
 use std::env::var;
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -138,8 +138,9 @@ impl Seeker {
         let sent = lease::now();
         match self.client.insist(&call, ATTEMPT, Instant::now()) {
             Ok(answer) if answer.status == 200 => {
-                let lease = session.insert(Lease::of(&self.client, &answer, self.ttl, sent)?);
-                Ok(answer.json()?["token"].as_u64().map(|token| (lease.clone(), token)))
+                let locks::Held { session: id, token, .. } = answer.parse()?;
+                let lease = session.insert(Lease::of(&self.client, id, self.ttl, sent));
+                Ok(Some((lease.clone(), token)))
             }
             Ok(answer) if answer.code() == "lock_held" && self.left().is_zero() => {
                 Err(self.held_by_others(&answer))
@@ -216,10 +217,7 @@ impl Seeker {
                 self.client.insist(&call, wait + GRACE, self.patient()).map_err(unavailable)?;
             match answer.status {
                 200 => {
-                    let token = answer.json().map_err(unavailable)?["token"].as_u64();
-                    return token.map(Ok).ok_or_else(|| {
-                        unavailable(Failure::new("the server's answer has no token"))
-                    });
+                    return Ok(Ok(answer.parse::<locks::Held<'_>>().map_err(unavailable)?.token));
                 }
                 202 if !self.left().is_zero() => {}
                 409 if answer.code() == "waiter_removed" => {
@@ -238,12 +236,14 @@ impl Seeker {
     }
 
     fn held_by_others(&self, answer: &Answer) -> Failure {
-        let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-        let holders: Vec<String> =
-            body["holders"].as_array().into_iter().flatten().map(holder).collect();
+        let (holders, is_delayed) = match answer.problem() {
+            Some(problem) => (problem.holders, problem.delays.is_some()),
+            None => (answer.parse::<Queued<'_>>().ok().map(|queued| queued.holders), false),
+        };
+        let holders: Vec<String> = holders.iter().flatten().map(holder).collect();
         let name = String::from_utf8_lossy(&self.name).into_owned();
         let text = match holders.as_slice() {
-            [] if body["delays"].is_array() => format!(
+            [] if is_delayed => format!(
                 "the lock {name} was not obtained: a session that held it has expired, and its \
                  lock delay is not over"
             ),
@@ -266,9 +266,9 @@ impl Seeker {
 }
 
 /// Describes a holder, with the name of its session if it has one.
-fn holder(holder: &Value) -> String {
-    let (session, token) = (&holder["session"], &holder["token"]);
-    match holder["name"].as_str() {
+fn holder(holder: &Holder<'_>) -> String {
+    let Holder { session, token, name, .. } = holder;
+    match name {
         Some(name) => format!("session {session} ({name}), token {token}"),
         None => format!("session {session}, token {token}"),
     }

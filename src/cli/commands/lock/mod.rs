@@ -23,6 +23,7 @@ use ask::{Held, Seeker};
 pub(in crate::cli) use ask::{Patience, Terms, host};
 use clap::Args;
 use control::Said;
+use copycat_api::events::Event;
 pub(in crate::cli) use environment::{Invocation, connect};
 pub(in crate::cli) use exit::Exit;
 use job::Job;
@@ -308,11 +309,12 @@ fn listen(name: &[u8], held: &Held, teller: &Sender<Happening>) {
             match lease.poll(after) {
                 Polled::Batches(batches) => {
                     pauses = Pauses::new(&lease.client);
-                    after = batches.last().and_then(|batch| batch["index"].as_u64()).or(after);
-                    let mut events =
-                        batches.iter().filter_map(|batch| batch["events"].as_array()).flatten();
+                    after = batches.last().map(|batch| batch.index).or(after);
+                    let mut events = batches.iter().flat_map(|batch| &batch.events);
                     // A token belongs to a single lock.
-                    if events.any(|event| event["type"] == "lock_lost" && event["token"] == token) {
+                    if events.any(
+                        |event| matches!(event, Event::LockLost(lost) if lost.token == Some(token)),
+                    ) {
                         break format!(
                             "it was revoked from session {}, token {token}",
                             lease.session

@@ -58,11 +58,11 @@ pub(super) struct Reading {
 }
 
 fn flag_of(prefix: &[u8]) -> String {
-    format!("--env {}", shown(&String::from_utf8_lossy(prefix).as_ref().into()))
+    format!("--env {}", shown(&String::from_utf8_lossy(prefix)))
 }
 
 fn unusable(prefix: &[u8], why: &str, code: u8) -> Failure {
-    Failure::with_code(format!("{}: {}", flag_of(prefix), shown(&why.into())), code)
+    Failure::with_code(format!("{}: {}", flag_of(prefix), shown(why)), code)
 }
 
 /// Returns the keys of a list that are settings, or the name of one that is not text.
@@ -73,7 +73,7 @@ fn entries_of(
     let mut entries = Vec::new();
     while let Some(item) = listing.next()? {
         match entry(&item, prefix.len()) {
-            _ if !item["session"].is_null() => {}
+            _ if item.session.is_some() => {}
             Some(entry) if copycat_document::is_folder(&entry.name, &entry.value) => {}
             Some(entry) => entries.push(entry),
             None => return Ok(Err(name(&item))),

@@ -4,13 +4,16 @@
 use crate::cli::Endpoints;
 use crate::cli::http::client::{Call, Client};
 use clap::{Arg, Command};
+use copycat_api::cluster::ClusterView;
+use copycat_api::keys::{ListItem, Page};
+use copycat_api::locks::Locks;
+use copycat_api::sessions::Sessions;
 use copycat_text::escape::is_control;
 use rustyline::completion::{Completer, Pair};
 use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;
 use rustyline::validate::Validator;
 use rustyline::{Context, Helper};
-use serde_json::Value;
 use std::time::Duration;
 
 /// The time that a server has to answer while somebody waits for a completion.
@@ -51,18 +54,10 @@ impl Completion {
     fn names(&self, wanted: &Wanted, word: &str) -> Option<Vec<String>> {
         let get = |path, query| {
             let call = Call { query, ..Call::new("GET", path) };
-            self.client.call(&call).ok()?.expect(&[200]).ok()?.json().ok()
+            self.client.call(&call).ok()?.expect(&[200]).ok()
         };
         let limit = || ("limit", MOST.to_vec());
-        let all = |list: &Value, field: &str| -> Vec<String> {
-            let items = list.as_array().into_iter().flatten();
-            let names = items.filter_map(|item| match &item[field] {
-                Value::String(name) => Some(name.clone()),
-                Value::Number(id) => Some(id.to_string()),
-                _ => None,
-            });
-            names.collect()
-        };
+
         Some(match wanted {
             Wanted::Words(words) => words.clone(),
             Wanted::Keys => {
@@ -73,12 +68,28 @@ impl Completion {
                     ("values", b"none".to_vec()),
                     limit(),
                 ];
-                let page = get("/v1/kv", query)?;
-                [all(&page["items"], "key"), all(&page["items"], "prefix")].concat()
+                let page: Page<'_> = get("/v1/kv", query)?.parse().ok()?;
+                let (mut keys, mut prefixes) = (Vec::new(), Vec::new());
+                for item in page.items {
+                    match item {
+                        ListItem::Key(key) => keys.push(key.key.into_owned()),
+                        ListItem::Prefix(folded) => prefixes.push(folded.prefix.into_owned()),
+                    }
+                }
+                [keys, prefixes].concat()
             }
-            Wanted::Members => all(&get("/v1/cluster", Vec::new())?["members"], "id"),
-            Wanted::Sessions => all(&get("/v1/sessions", vec![limit()])?["sessions"], "session"),
-            Wanted::Locks => all(&get("/v1/locks", vec![limit()])?["locks"], "lock"),
+            Wanted::Members => {
+                let cluster: ClusterView = get("/v1/cluster", Vec::new())?.parse().ok()?;
+                cluster.members.iter().map(|member| member.id.to_string()).collect()
+            }
+            Wanted::Sessions => {
+                let page: Sessions<'_> = get("/v1/sessions", vec![limit()])?.parse().ok()?;
+                page.sessions.iter().map(|it| it.session.to_string()).collect()
+            }
+            Wanted::Locks => {
+                let page: Locks<'_> = get("/v1/locks", vec![limit()])?.parse().ok()?;
+                page.locks.into_iter().map(|it| it.lock.into_owned()).collect()
+            }
         })
     }
 }

@@ -8,7 +8,7 @@ use crate::cli::output::out;
 use crate::cli::{Failure, Format};
 use bytesize::ByteSize;
 use clap::Args;
-use copycat_server::backup::archive::{
+use copycat_backup::archive::{
     Archive, Cipher, Link, Location, Name, Restoration, Span, Timeline, spans,
 };
 use copycat_text::escape;

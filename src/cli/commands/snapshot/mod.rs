@@ -13,7 +13,8 @@ use crate::cli::http::client::{Call, Client};
 use crate::cli::output::{counted::Counted, destination, out};
 use crate::cli::{Failure, Format, Target};
 use clap::{Args, Subcommand};
-use copycat_server::backup::{BackupError, Contents, Header, Reader};
+use copycat_api::snapshots;
+use copycat_backup::{BackupError, Contents, Header, Reader};
 use list::List;
 use restore::Restore;
 use std::fs::{self, File};
@@ -73,10 +74,10 @@ impl Take {
         } else {
             "the latest snapshot is up to date"
         };
-        self.target.print_done(&answer.json()?, |taken| {
+        self.target.print_done(&answer.received::<snapshots::Snapshot>()?, |taken| {
             format!(
                 "{what}: index {}, {} bytes, {} entries",
-                taken["index"], taken["bytes"], taken["references"]
+                taken.index, taken.bytes, taken.references
             )
         })
     }
@@ -232,9 +233,9 @@ impl Save {
             if answer.status >= 500 {
                 return Err(failed(answer.failure().text));
             }
-            let taken = answer.expect(&[200, 201])?.json()?;
-            if taken["caught_up"] != false {
-                return Ok(taken["index"].as_u64().unwrap_or(0));
+            let taken: snapshots::Snapshot = answer.expect(&[200, 201])?.parse()?;
+            if taken.caught_up {
+                return Ok(taken.index);
             }
             client.rotate();
         }

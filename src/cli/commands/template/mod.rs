@@ -3,11 +3,12 @@
 mod file;
 mod jinja;
 
+use crate::cli::http::encoded::{Encoded, HasName, HasValue};
 use crate::cli::{Failure, input};
+use copycat_api::keys::Key;
 pub(in crate::cli) use file::Rendered;
 use jinja::{Keys, Lookups};
 use minijinja::{Environment, Error, ErrorKind, context};
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::Path;
@@ -64,18 +65,18 @@ impl Template {
     }
 
     /// Replaces all values by the items of a list.
-    pub(in crate::cli) fn reset(&mut self, items: &[Value]) {
+    pub(in crate::cli) fn reset(&mut self, items: &[Key<'_>]) {
         self.keys = Arc::default();
         items.iter().for_each(|item| self.apply(item));
     }
 
     /// Applies a change, or an item of a list. Keys and values that are not text count as missing,
     /// and so do folders.
-    pub(in crate::cli) fn apply(&mut self, change: &Value) {
-        let key = change["key"].as_str().filter(|_| change["key_encoding"] != "base64");
+    pub(in crate::cli) fn apply(&mut self, change: &(impl HasName + HasValue)) {
+        let key = change.name().plain();
         let Some(key) = key.and_then(|key| key.strip_prefix(&self.prefix)) else { return };
         let keys = Arc::make_mut(&mut self.keys);
-        let value = change["value"].as_str().filter(|_| change["encoding"] != "base64");
+        let value = change.value().and_then(Encoded::plain);
         match value.filter(|value| !copycat_document::is_folder(key, value)) {
             Some(value) => keys.insert(key.into(), value.into()),
             None => keys.remove(key),

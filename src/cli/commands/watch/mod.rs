@@ -5,10 +5,12 @@ mod reactor;
 use super::keys::Consistency;
 use super::template::{Rendered, Source, Template};
 use crate::cli::http::follow::{Followed, Follower};
+use crate::cli::http::received::Received;
 use crate::cli::output::items::{value, word};
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target, duration, signals};
 use clap::{ArgGroup, Args};
+use copycat_api::changes::Change;
 use reactor::{Inbox, Reactor, Update};
 use serde_json::Value;
 use std::ffi::OsString;
@@ -186,7 +188,7 @@ impl Watch {
                 Followed::Page { changes, more } => {
                     is_due |= !changes.is_empty();
                     for change in changes {
-                        template.iter_mut().for_each(|template| template.apply(&change));
+                        template.iter_mut().for_each(|template| template.apply(&change.typed));
                         if left > 0 {
                             left -= 1;
                             self.print(change)?;
@@ -204,17 +206,18 @@ impl Watch {
         Ok(())
     }
 
-    fn print(&self, mut change: Value) -> Result<(), Failure> {
+    fn print(&self, mut change: Received<Change<'_>>) -> Result<(), Failure> {
         if self.renders_to_output() {
             return Ok(());
         }
         // Values that were fetched for a template may be secrets.
-        if let (false, Value::Object(fields)) = (self.values, &mut change) {
+        if let (false, Value::Object(fields)) = (self.values, &mut change.json) {
+            change.typed.value = None;
             fields.retain(|name, _| !matches!(&**name, "value" | "encoding" | "content_type"));
         }
         out::line(match self.target.output {
             Format::Text => line(&change),
-            Format::Json => change.to_string(),
+            Format::Json => change.json.to_string(),
         })
     }
 
@@ -241,9 +244,8 @@ impl Watch {
     }
 }
 
-fn line(event: &Value) -> String {
-    let kind = event["type"].as_str().unwrap_or("?");
-    let mut line = format!("{kind} {} {}", word(event), event["version"]);
+fn line(event: &Change<'_>) -> String {
+    let mut line = format!("{} {} {}", event.kind, word(event), event.version);
     if let Some(value) = value(event) {
         line.push_str(&format!(" {value}"));
     }
@@ -257,6 +259,11 @@ mod tests {
 
     #[test]
     fn an_event_is_a_line() {
+        let line = |change: &Value| {
+            let mut change = change.clone();
+            change["index"] = 7.into();
+            line(&serde_json::from_value(change).expect("a change"))
+        };
         let put =
             json!({"type": "put", "key": "a\nb", "version": 7, "value": "x", "encoding": "utf-8"});
         assert_eq!(line(&put), "put a\\nb 7 x");

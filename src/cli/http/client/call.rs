@@ -51,7 +51,7 @@ impl<'a> Call<'a> {
     /// Returns the duration in a query parameter.
     pub(super) fn duration(&self, name: &str) -> Option<Duration> {
         let (_, text) = self.query.iter().find(|(other, _)| *other == name)?;
-        copycat_http::parse_duration(str::from_utf8(text).ok()?)
+        copycat_api::duration::parse_duration(str::from_utf8(text).ok()?)
     }
 
     /// Returns the time for which the request allows a healthy server to hold it.

@@ -1,10 +1,11 @@
 //! Endpoints, and the connections to them.
 
 use crate::cli::Endpoints;
+use crate::cli::http::answer::Anonymous;
 use crate::cli::http::token;
 use crate::cli::http::trust::Trust;
 use copycat_runtime::names;
-use copycat_server::transport::https::{self, Lookups, address_of, await_lookup};
+use copycat_transport::https::{self, Lookups, address_of, await_lookup};
 use ureq::SendBody;
 use ureq::config::Config;
 use ureq::http::{HeaderName, HeaderValue, Request, Uri, header::AUTHORIZATION};
@@ -116,8 +117,14 @@ pub(super) fn agent(cluster: &Endpoints) -> ureq::Agent {
     let authorize = move |mut request: Request<SendBody<'_>>, next: MiddlewareNext<'_>| {
         let file = caller.token_file.as_deref();
         let Some((file, offer)) = file.zip(file.and_then(token::offer)) else {
-            request.headers_mut().extend(caller.bearer().map(|value| (AUTHORIZATION, value)));
-            return next.handle(request);
+            let bearer = caller.bearer();
+            let is_anonymous = bearer.is_none();
+            request.headers_mut().extend(bearer.map(|value| (AUTHORIZATION, value)));
+            let mut response = next.handle(request)?;
+            if is_anonymous {
+                response.extensions_mut().insert(Anonymous);
+            }
+            return Ok(response);
         };
         let bearer = format!("Bearer {}", offer.secret).parse().ok();
         request.headers_mut().extend(bearer.map(|value| (AUTHORIZATION, value)));

@@ -153,10 +153,10 @@ pub(super) fn post_and_leave(agent: &Agent, url: &str, body: &Value, limit: Dura
 
 fn validate(call: &Call<'_>, response: Response<Body>) -> Result<Answer, Miss> {
     let (parts, mut body) = response.into_parts();
-    let mut answer = Answer::new(parts, Vec::new());
+    let mut answer = Answer { is_of_write: call.is_write(), ..Answer::new(parts, Vec::new()) };
     let status = answer.status;
     if (300..400).contains(&status) {
-        let to = shown(&answer.header("location").unwrap_or("an unnamed place").into());
+        let to = shown(answer.header("location").unwrap_or("an unnamed place"));
         let text = format!("it redirects to {to} (HTTP {status}): name a server in --endpoint");
         return Err(Miss::new(Cause::Foreign, text, false));
     }
@@ -184,14 +184,14 @@ fn refusal(answer: Answer) -> Result<Answer, Miss> {
         408 | 500 | 502.. => Cause::Unavailable,
         _ => Cause::Foreign,
     };
-    let is_ours = answer.header(SERVED_BY).is_some() || problem["outcome"].is_string();
-    if !is_ours || !problem["code"].is_string() {
+    let is_served = answer.header(SERVED_BY).is_some();
+    let Some(problem) = problem.filter(|it| is_served || !it.outcome.is_empty()) else {
         let miss = Miss::new(cause, stranger(answer.status).text, answer.status >= 500);
         return Err(Miss { retry_after, ..miss });
-    }
-    if cause == Cause::Foreign || problem["retryable"] != true {
+    };
+    if cause == Cause::Foreign || !problem.retryable {
         return Ok(answer);
     }
-    let miss = Miss::new(cause, answer.failure().text, problem["outcome"] != "not_applied");
+    let miss = Miss::new(cause, answer.failure().text, problem.outcome != "not_applied");
     Err(Miss { retry_after, answer: Some(Box::new(answer)), ..miss })
 }

@@ -8,6 +8,7 @@ use crate::cli::Failure;
 use crate::cli::http::answer::{Answer, UNKNOWN};
 use crate::cli::http::token;
 use crate::cli::output::out;
+use copycat_api::cluster::SettingsView;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
@@ -165,9 +166,8 @@ impl Client {
         if !call.has_key() || call.is_harmless() || fits(WINDOWS.0) {
             return Ok(true);
         }
-        let window = get("/v1/cluster/settings")?.and_then(|answer| {
-            copycat_http::parse_duration(answer.json().ok()?["idempotency_window"].as_str()?)
-        });
+        let window = get("/v1/cluster/settings")?
+            .and_then(|answer| Some(answer.parse::<SettingsView>().ok()?.idempotency_window));
         Ok(fits(window.unwrap_or(WINDOWS.1)))
     }
 }

@@ -3,9 +3,37 @@
 mod packed;
 mod page;
 
-use super::commit::{Timer, TimerId};
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
 use packed::Packed;
+
+/// The id of a timer. Ids are unique within a state machine.
+pub type TimerId = u64;
+
+/// The bit in the id of a timer that repeats. Its stored data begins with its interval, in 8 bytes.
+/// So a snapshot has the same format with and without such timers.
+pub(super) const REPEATS: TimerId = 1 << 63;
+
+/// A timer that is due. Timers are plain data, so they survive in snapshots.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Timer {
+    /// The id that was returned by [`Context::schedule`](super::Context::schedule).
+    pub id: TimerId,
+    /// The log time at which the timer was due, in milliseconds.
+    pub due: u64,
+    /// The data passed to [`Context::schedule`](super::Context::schedule).
+    pub data: Vec<u8>,
+}
+
+impl Timer {
+    /// Returns a stored timer, and its interval if it repeats.
+    pub(super) fn of(id: TimerId, due: u64, stored: &[u8]) -> (Self, Option<u64>) {
+        let (interval, data) = match stored.split_first_chunk().filter(|_| id & REPEATS != 0) {
+            Some((interval, data)) => (Some(u64::from_le_bytes(*interval).max(1)), data),
+            None => (None, stored),
+        };
+        (Self { id, due, data: data.to_vec() }, interval)
+    }
+}
 
 /// The timers with their data. Cloning is cheap.
 ///

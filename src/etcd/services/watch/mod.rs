@@ -10,7 +10,7 @@ mod page;
 use super::context::{Answer, Slot, TIMEOUT, retry};
 use super::errors::{self, is_transient, of_error, of_refusal};
 use super::{Context, Incoming, Outgoing, Result};
-use crate::Subscriber;
+use crate::caller::Subscriber;
 use crate::messages::{WatchCreateRequest, WatchRequest, WatchResponse};
 use copycat_protocol::limits::Limit;
 use copycat_protocol::store::etcd::{Error, Keys, Query};
@@ -59,7 +59,7 @@ struct Stream {
     slots: Slots,
     cx: Context,
     output: Outgoing,
-    feed: Arc<dyn Subscriber>,
+    feed: Arc<Subscriber>,
     /// The groups by their numbers, and the number of each watch's and each subject's group.
     groups: HashMap<u64, Group>,
     watches: HashMap<i64, u64>,
@@ -77,7 +77,8 @@ struct Stream {
 }
 
 pub(super) async fn serve(cx: Context, input: Incoming, output: Outgoing) -> Result<()> {
-    let (feed, interval) = (cx.call.backend.subscribe(), cx.call.shared.options.progress_interval);
+    let feed = Arc::new(cx.call.caller.subscribe());
+    let interval = cx.call.shared.options.progress_interval;
     let mut stream = Stream {
         slots: cx.call.shared.meter.fixed_slots(Limit::StreamWatches),
         cx,
@@ -95,12 +96,12 @@ pub(super) async fn serve(cx: Context, input: Incoming, output: Outgoing) -> Res
         latest: 0,
     };
     let mut requests = input.all().ready_chunks(TURN).fuse();
-    let (mut tick, mut woken) = (sleep(interval).boxed(), feed.woken());
+    let (mut tick, mut woken) = (sleep(interval).boxed(), feed.woken().boxed());
     // Watches go on after the client has closed its half of the stream.
     while !requests.is_done() || !stream.groups.is_empty() {
         let next = future::poll_fn(|task| {
             while woken.poll(task).is_ready() {
-                woken = feed.woken();
+                woken = feed.woken().boxed();
                 stream.hear();
             }
             let (is_time, was_done) = (tick.poll(task).is_ready(), requests.is_done());

@@ -1,9 +1,9 @@
 //! The decisions on one member's pieces, without clocks or I/O.
 
 use super::unsaved::Unsaved;
-use crate::backup::archive::{Chain, Link, Name, Piece, Survey};
 use crate::backups::note::Millis;
 use crate::engine::{Index, ServerId};
+use copycat_backup::archive::{Chain, Link, Name, Piece, Survey};
 use std::collections::BTreeMap;
 
 /// The least time between two pieces of one member. It leaves two seconds for a write.

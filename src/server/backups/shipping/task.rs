@@ -4,15 +4,16 @@
 
 use super::shipper::{Expected, Shipper};
 use super::watched::TICK;
-use crate::backup::Draft;
-use crate::backup::archive::{Archive, Link, Name, Piece, Survey, is_full, is_leak};
-use crate::backups::job::{Target, now};
+use crate::backups::job::Target;
+use crate::backups::note::now;
 use crate::backups::sharing::Use;
 use crate::clock;
 use crate::engine::machine::Ask;
 use crate::engine::{Consistency, Index};
-use crate::port::Read;
+use crate::node::Read;
 use async_channel::{Receiver, Sender};
+use copycat_backup::Draft;
+use copycat_backup::archive::{Archive, Link, Name, Piece, Survey, is_full, is_leak};
 use copycat_runtime as runtime;
 use futures_lite::future::or;
 use std::io;
@@ -73,7 +74,7 @@ impl Shipping {
 
     /// Takes the other members' reports, and completes that of this one.
     fn exchange_reports(&self) {
-        let (monitor, id) = (self.target.port.monitor(), self.target.port.id());
+        let (monitor, id) = (self.target.node.monitor(), self.target.node.id());
         let (claims, encrypting) = {
             let reports = monitor.reports();
             let others = reports.iter().filter(|(member, _)| **member != id);
@@ -106,12 +107,12 @@ impl Shipping {
 
     /// Returns an index that no file of this cluster's history exceeds, if it is listed already.
     async fn bound(&self, at_start: Index) -> Option<Index> {
-        let port = &self.target.port;
-        if port.view().configuration.voters().eq([port.id()]) {
+        let node = &self.target.node;
+        if node.view().configuration.voters().eq([node.id()]) {
             return Some(at_start);
         }
         let read = Read { consistency: Consistency::Linearizable, index: 0, timeout: TICK };
-        Some(port.own().await.query(Ask::Sessions { after: 0, limit: 1 }, read).await.ok()?.index)
+        Some(node.own().await.query(Ask::Sessions { after: 0, limit: 1 }, read).await.ok()?.index)
     }
 
     /// Lists the target, unless this member must not write there.
@@ -123,7 +124,7 @@ impl Shipping {
         if lacks_recipient {
             self.state().shipper.forget();
         }
-        self.target.port.monitor().backups.update(|own| {
+        self.target.node.monitor().backups.update(|own| {
             own.lacks_recipient = lacks_recipient;
             own.encrypts |= listed.is_ok() && self.target.encrypts();
         });
@@ -149,7 +150,7 @@ impl Shipping {
             let survey = self.call(VERIFICATION, move || archive.verify(survey)).await?;
             self.state().shipper.surveyed(now(), expected, &survey);
         }
-        let indexes = (scheduled, self.target.port.view().status.applied);
+        let indexes = (scheduled, self.target.node.view().status.applied);
         let outdated_ms = self.target.outdated_ms();
         Ok(self.state().shipper.begins_extra(now(), indexes, outdated_ms))
     }
@@ -180,7 +181,7 @@ impl Shipping {
         self.state().shipper.begin(now());
         let draft = move |state: &_| Draft::of(state, previous);
         let Some((time_ms, Some(draft))) =
-            self.target.unsaved.sample(&self.target.port, draft).await
+            self.target.unsaved.sample(&self.target.node, draft).await
         else {
             return Ok(());
         };
@@ -227,14 +228,14 @@ impl Shipping {
 
     /// Saves all that this member has applied.
     async fn ship_last(&self) -> Result<(), String> {
-        let port = &self.target.port;
+        let node = &self.target.node;
         let _ = runtime::timeout(LAST_COMMIT, async {
-            while port.views().read(|view, _| view.status.applied < view.status.last_index) {
+            while node.views().read(|view, _| view.status.applied < view.status.last_index) {
                 runtime::sleep(LAST_COMMIT / 30).await;
             }
         })
         .await;
-        self.target.unsaved.sample(port, |_| ()).await;
+        self.target.unsaved.sample(node, |_| ()).await;
         match self.due(true) {
             Some(tip) => self.ship(tip, true).await,
             None => Ok(()),
@@ -295,11 +296,11 @@ pub(in crate::backups) async fn ship(target: Arc<Target>, cluster: u128, at_star
             let _ = wanted.try_recv();
         }
     };
-    let shipper = Shipper::new(target.port.id(), target.pace());
+    let shipper = Shipper::new(target.node.id(), target.pace());
     let state =
         State { shipper, archive: None, survey_error: None, piece_error: None, encrypting: 0 };
     let shipping = Shipping { target: target.clone(), cluster, state: Mutex::new(state) };
-    let stops = target.port.monitor().backups.stops();
+    let stops = target.node.monitor().backups.stops();
     or(or(shipping.keep_shipping(stops), shipping.keep_surveying(at_start, extras)), take_extras)
         .await;
 }

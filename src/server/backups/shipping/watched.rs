@@ -1,11 +1,11 @@
 //! The sampling of a member's state, which its tasks share.
 
 use super::unsaved::{Sample, Unsaved};
-use crate::backups::job::now;
+use crate::backups::note::now;
 use crate::engine::Index;
 use crate::engine::machine::Executor;
 use crate::inbox::{Event, Inspector};
-use crate::port::Port;
+use crate::node::Node;
 use crate::store::Store;
 use async_channel::Sender;
 use copycat_runtime as runtime;
@@ -40,10 +40,10 @@ impl Watched {
     /// makes of that state.
     pub(in crate::backups) async fn sample<T: Send + 'static>(
         &self,
-        port: &Port,
+        node: &Node,
         take: impl FnOnce(&Executor<Store>) -> T + Send + Sync + 'static,
     ) -> Option<(u64, T)> {
-        let saved = port.monitor().reports().values().filter_map(|it| it.shipped).max();
+        let saved = node.monitor().reports().values().filter_map(|it| it.shipped).max();
         let read =
             move |state: &Executor<Store>| (Sample::of(state, saved.unwrap_or(0)), take(state));
         let event = |reply: Sender<Option<(Sample, T)>>| {
@@ -51,16 +51,16 @@ impl Watched {
                 drop(reply.try_send(engine.executor::<Store>().map(read)));
             })))
         };
-        let (sample, taken) = port.hear(PATIENCE, event).await.ok()??;
+        let (sample, taken) = node.hear(PATIENCE, event).await.ok()??;
         let mut unsaved = self.lock();
         unsaved.note(now(), sample);
         Some((unsaved.leader_time(now())?, taken))
     }
 
     /// Samples the state for good.
-    pub(in crate::backups) async fn watch(self, port: Arc<Port>) {
+    pub(in crate::backups) async fn watch(self, node: Arc<Node>) {
         loop {
-            self.sample(&port, |_| ()).await;
+            self.sample(&node, |_| ()).await;
             runtime::sleep(TICK).await;
         }
     }

@@ -1,7 +1,7 @@
 //! Snapshots and compactions that a caller has requested and waits for.
 
 use crate::engine::{Engine, Index};
-use crate::inbox::{ChoreRefusal, Compacted, Taken};
+use crate::inbox::{ChoreRefusal, Compaction, Taken};
 use async_channel::Sender;
 use copycat_storage::SegmentInfo;
 use std::collections::BTreeSet;
@@ -16,19 +16,19 @@ type Answer<T> = Sender<Result<T, ChoreRefusal>>;
 pub(crate) struct Maintenance {
     /// The callers that wait for a snapshot at or above an index.
     snapshots: Vec<(Index, Answer<Taken>)>,
-    compaction: Option<Compaction>,
+    compaction: Option<Requested>,
 }
 
 /// A requested compaction and its caller.
 #[derive(Debug)]
-struct Compaction {
+struct Requested {
     /// The log files before the compaction, by id and version.
     files: BTreeSet<(u32, u32)>,
     /// The size of these files in bytes.
     bytes: u64,
     /// The engine's count of rounds at the request. Under steady writes, it is never idle.
     rounds: u64,
-    reply: Answer<Compacted>,
+    reply: Answer<Compaction>,
 }
 
 fn bytes(segments: &[SegmentInfo]) -> u64 {
@@ -60,7 +60,7 @@ impl Maintenance {
     }
 
     /// Compacts the log, unless another caller waits for that.
-    pub(crate) fn compact(&mut self, engine: &mut Engine, major: bool, reply: Answer<Compacted>) {
+    pub(crate) fn compact(&mut self, engine: &mut Engine, major: bool, reply: Answer<Compaction>) {
         if self.compaction.is_some() {
             let _ = reply.try_send(Err(ChoreRefusal::Busy));
             return;
@@ -69,10 +69,10 @@ impl Maintenance {
         if engine.storage().snapshot().is_some() && engine.request_compaction(major) {
             let files = segments.iter().map(|segment| (segment.id, segment.version)).collect();
             let rounds = engine.compaction_rounds();
-            self.compaction = Some(Compaction { files, bytes: bytes(&segments), rounds, reply });
+            self.compaction = Some(Requested { files, bytes: bytes(&segments), rounds, reply });
         } else {
             let (count, bytes) = (segments.len() as u64, bytes(&segments));
-            let nothing = Compacted {
+            let nothing = Compaction {
                 compacted: false,
                 segments: count,
                 bytes_before: bytes,
@@ -100,7 +100,7 @@ impl Maintenance {
         });
         let ended =
             self.compaction.take_if(|it| !working || it.rounds != engine.compaction_rounds());
-        if let Some(Compaction { files, bytes: bytes_before, reply, .. }) = ended {
+        if let Some(Requested { files, bytes: bytes_before, reply, .. }) = ended {
             if engine.work_failed().is_some() {
                 let _ = reply.try_send(Err(failure(engine)));
                 return;
@@ -109,7 +109,7 @@ impl Maintenance {
             let rewritten = |segment: &SegmentInfo| {
                 segment.version > 1 && !files.contains(&(segment.id, segment.version))
             };
-            let compacted = Compacted {
+            let compacted = Compaction {
                 compacted: segments.iter().any(rewritten),
                 segments: segments.len() as u64,
                 bytes_before,

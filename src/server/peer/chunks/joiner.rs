@@ -2,9 +2,9 @@
 
 use super::{PAYLOADS, replace};
 use crate::peer::frame::{FRAME_LIMIT, Frame, Splice};
-use crate::wire::invalid;
 use copycat_protocol::Payload;
 use copycat_runtime::budget::Share;
+use copycat_transport::framing::invalid;
 use std::collections::BTreeMap;
 use std::io;
 

@@ -1,10 +1,10 @@
 //! A client of a cluster, and the notifications that its program received.
 
-use crate::client::core::{Answered, Core, Effect, Place};
-use crate::client::{Error, State};
 use crate::engine::machine::{Codec, StateMachine, decode_output, decode_query_output};
 use crate::engine::{Index, ServerId, SessionId};
-use crate::wire::ToServer;
+use copycat_client::core::{Answered, Core, Effect, Place};
+use copycat_client::wire::ToServer;
+use copycat_client::{Error, State};
 use std::time::Duration;
 
 /// The servers that a client prefers.

@@ -4,8 +4,8 @@ use super::caller::Pick;
 use super::cluster::{Cluster, Level};
 use super::machines::{Heard, Letter, Post};
 use super::{Cell, caller::Told};
-use crate::client::Error;
 use crate::engine::Consistency;
+use copycat_client::Error;
 
 const TIMEOUT_MS: u64 = 5000;
 

@@ -4,7 +4,7 @@ use super::Cell;
 use super::caller::{Pick, Told};
 use super::cluster::{Cluster, Level};
 use super::machines::{Heard, Letter, Post};
-use crate::client::State;
+use copycat_client::State;
 
 pub(super) fn closed_and_expired(cell: Cell) {
     let mut cluster = Cluster::<Post>::new(cell.level, 3);

@@ -35,9 +35,7 @@ impl Reader<'_> {
         bounds.extend(part.end.clone().map(|end| ("end", end)));
         let wanted = Wanted { bounds, values: !part.is_lost, ..Wanted::default() };
         let answer = wanted.insist(self.client, PATIENCE)?;
-        if let Some(key) =
-            (answer.status != 200).then(|| listing::lost_key(&answer.problem())).flatten()
-        {
+        if let Some(key) = answer.problem().as_ref().and_then(listing::lost_key) {
             return Ok(Some(key));
         }
         let mut list = Listing::new(self.client, wanted, answer)?;

@@ -3,7 +3,7 @@
 mod current;
 mod plan;
 
-use super::{Deletion, items, join_pages};
+use super::{Deletion, join_pages};
 use crate::cli::age::Identities;
 use crate::cli::commands::backup_source::{Source, time_text, warn_of_lost_values};
 use crate::cli::commands::export::listed;
@@ -15,8 +15,13 @@ use crate::cli::http::{listing, range};
 use crate::cli::output::items::{name, shown};
 use crate::cli::output::out;
 use crate::cli::{Failure, Target};
-use copycat_server::backup::SavedKeys;
-use copycat_server::backup::archive::{Among, Location, Name};
+use copycat_api::cluster::ClusterView;
+use copycat_api::history::{DiffPage, KeyDifference};
+use copycat_api::keys;
+use copycat_api::server::ServerView;
+use copycat_api::text::owned;
+use copycat_backup::SavedKeys;
+use copycat_backup::archive::{Among, Location, Name};
 use plan::{Key, Skipped};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -47,14 +52,15 @@ struct Plan {
 
 /// Returns the line of the running cluster.
 fn line_of(client: &Client) -> Result<Among, Failure> {
-    let read = |path| client.call(&Call::new("GET", path))?.expect(&[200])?.json();
-    let id = |text: &Value| u128::from_str_radix(text.as_str()?, 16).ok();
-    let cluster = id(&read("/v1/cluster")?["cluster_id"]);
+    let read = |path| client.call(&Call::new("GET", path))?.expect(&[200]);
+    let id = |text: Option<String>| u128::from_str_radix(&text?, 16).ok();
+    let cluster = id(read("/v1/cluster")?.parse::<ClusterView>()?.cluster_id);
     let cluster = cluster.ok_or_else(|| Failure::new("the cluster has no id yet"))?;
-    Ok(Among::Line { cluster, source: id(&read("/v1/server")?["backup"]["restored_from"]) })
+    let backup = read("/v1/server")?.parse::<ServerView>()?.backup;
+    Ok(Among::Line { cluster, source: id(backup.and_then(|status| status.restored_from)) })
 }
 
-fn changed_since(key: &Value, index: u64) -> Failure {
+fn changed_since(key: &KeyDifference<'_>, index: u64) -> Failure {
     let text = format!("cannot undo: the key {} has changed since index {index}", name(key));
     Failure::with_code(text, 4)
 }
@@ -73,14 +79,19 @@ fn text(told: &Value) -> String {
     let left =
         counts.strip_prefix(", ").map_or(left.clone(), |counts| format!("{left} ({counts})"));
     let [restored, deleted, index] = ["restored", "deleted", "index"].map(|field| &told[field]);
-    let state = format!("this is the state of {}, index {}", shown(&told["time"]), told["to"]);
+    let state = format!(
+        "this is the state of {}, index {}",
+        told["time"].as_str().unwrap_or_default(),
+        told["to"]
+    );
     if told["dry_run"] != true {
         return format!(
             "{state}\nrestored keys: {restored}, deleted: {deleted}, {left}, at index {index}"
         );
     }
-    let step = |key: &Value| format!("{:<7} {}\n", shown(&key["action"]), name(key));
-    let steps: String = items(&told["keys"]).iter().map(step).collect();
+    let step =
+        |key: &Value| format!("{:<7} {}\n", key["action"].as_str().unwrap_or_default(), name(key));
+    let steps: String = told["keys"].as_array().into_iter().flatten().map(step).collect();
     format!(
         "{steps}{state}\nwould restore keys: {restored}, delete: {deleted}, {left}, at index \
          {index}"
@@ -98,7 +109,14 @@ impl FromBackup<'_> {
         std::iter::from_fn(move || {
             let next = intact.peek().and_then(|item| item.as_ref().ok());
             match lost.next_if(|key| next.is_none_or(|item| **key < *item.key)) {
-                Some(key) => Some(Ok(Key::Lost(listing::item(key.into(), Vec::new())))),
+                Some(key) => {
+                    let (key, key_encoding) = owned(key);
+                    Some(Ok(Key::Lost(keys::Key {
+                        key: key.into(),
+                        key_encoding,
+                        ..keys::Key::default()
+                    })))
+                }
                 None => {
                     Some(intact.next()?.map(|item| Key::Listed(listed(item))).map_err(Failure::new))
                 }
@@ -114,7 +132,7 @@ impl FromBackup<'_> {
             let Some(difference) = plan::difference(sides, is_excluded, &mut plan.skipped) else {
                 return Ok(());
             };
-            let version = difference["from"]["version"].as_u64();
+            let version = difference.from.as_ref().map(|now| now.version);
             if let Some(since) = self.unchanged_since.filter(|&since| version > Some(since)) {
                 return Err(changed_since(&difference, since));
             }
@@ -124,7 +142,7 @@ impl FromBackup<'_> {
             } else {
                 change
             });
-            plan.keys.insert(key, difference["to"].is_null());
+            plan.keys.insert(key, difference.to.is_none());
             Ok(())
         };
         let mut earlier = self.saved_keys(saved).peekable();
@@ -150,12 +168,9 @@ impl FromBackup<'_> {
     fn check_deletes(&self, client: &Client, plan: &Plan, since: u64) -> Result<(), Failure> {
         let mut query = range::listed(vec![("prefix", self.prefix.to_vec())]);
         query.extend([number("from", since), ("values", b"none".to_vec())]);
-        let diff = join_pages(client, ("/v1/diff", query), "differences", u64::MAX)?;
-        let is_planned = |it: &&Value| plan.keys.contains_key(&listing::key(it));
-        items(&diff["differences"])
-            .iter()
-            .find(is_planned)
-            .map_or(Ok(()), |it| Err(changed_since(it, since)))
+        let diff = join_pages::<DiffPage<'_>>(client, ("/v1/diff", query), u64::MAX)?;
+        let is_planned = |it: &&KeyDifference<'_>| plan.keys.contains_key(&listing::key(*it));
+        diff.differences.iter().find(is_planned).map_or(Ok(()), |it| Err(changed_since(it, since)))
     }
 
     fn checked_plan(
@@ -241,7 +256,7 @@ impl FromBackup<'_> {
             .find(|it| it.len() <= self.prefix.len() || !it.starts_with(self.prefix))
         {
             Some(excluded) => {
-                let excluded = shown(&String::from_utf8_lossy(excluded).into());
+                let excluded = shown(&String::from_utf8_lossy(excluded));
                 let text = format!(
                     "--exclude {excluded}: give a whole prefix that begins with that of --prefix"
                 );

@@ -1,19 +1,27 @@
 //! The differences between the keys of a backup and the current ones. There is no I/O.
 
 use crate::cli::http::listing;
+use copycat_api::history::{KeyDifference, VersionKind};
+use copycat_api::keys;
+use copycat_api::text::Encoding;
 use serde::Serialize;
-use serde_json::{Value, json};
 
 /// A key on one side.
 pub(super) enum Key {
     /// It is as a list shows it.
-    Listed(Value),
+    Listed(keys::Key<'static>),
     /// Its value is lost. This is all else that is known of it.
-    Lost(Value),
+    Lost(keys::Key<'static>),
 }
 
 impl Key {
-    fn item(&self) -> &Value {
+    fn item(&self) -> &keys::Key<'static> {
+        match self {
+            Self::Listed(item) | Self::Lost(item) => item,
+        }
+    }
+
+    fn into_item(self) -> keys::Key<'static> {
         match self {
             Self::Listed(item) | Self::Lost(item) => item,
         }
@@ -24,11 +32,11 @@ impl Key {
     }
 
     fn is_ephemeral(&self) -> bool {
-        !self.item()["session"].is_null()
+        self.item().session.is_some()
     }
 
     fn has_ttl(&self) -> bool {
-        !self.item()["ttl_ms"].is_null()
+        self.item().ttl_ms.is_some()
     }
 }
 
@@ -46,7 +54,7 @@ pub(super) fn difference(
     (then, now): (Option<Key>, Option<Key>),
     is_excluded: bool,
     skipped: &mut Skipped,
-) -> Option<Value> {
+) -> Option<KeyDifference<'static>> {
     let reason = match (&then, &now) {
         _ if is_excluded => Some(&mut skipped.excluded),
         (Some(Key::Lost(_)), _) => Some(&mut skipped.lost),
@@ -61,18 +69,24 @@ pub(super) fn difference(
     }
     if let (Some(Key::Listed(then)), Some(key @ Key::Listed(now))) = (&then, &now)
         && !key.has_ttl()
-        && then["content_type"] == now["content_type"]
+        && then.content_type == now.content_type
         && listing::value(then) == listing::value(now)
     {
         return None;
     }
     let named = then.as_ref().or(now.as_ref())?.item();
-    Some(json!({
-        "key": named["key"],
-        "key_encoding": named["key_encoding"].as_str().unwrap_or("utf-8"),
-        "from": now.as_ref().map(|key| json!({ "version": key.item()["version"] })),
-        "to": then.as_ref().map(Key::item),
-    }))
+    let kind = match (&now, &then) {
+        (None, _) => VersionKind::Created,
+        (_, None) => VersionKind::Deleted,
+        _ => VersionKind::Replaced,
+    };
+    Some(KeyDifference {
+        key: named.key.clone(),
+        key_encoding: named.key_encoding.or(Some(Encoding::Utf8)),
+        kind: kind.into(),
+        from: now.map(Key::into_item),
+        to: then.map(Key::into_item),
+    })
 }
 
 #[cfg(test)]
@@ -80,12 +94,13 @@ mod tests {
     use super::*;
 
     fn key(kind: &str) -> Option<Key> {
-        let item = json!({
-            "key": "k",
-            "value": if kind == "other" { "2" } else { "1" },
-            "ttl_ms": (kind == "ttl").then_some(1000),
-            "session": (kind == "ephemeral").then_some(7),
-        });
+        let item = keys::Key {
+            key: "k".into(),
+            value: Some(if kind == "other" { "2" } else { "1" }.into()),
+            ttl_ms: (kind == "ttl").then_some(1000),
+            session: (kind == "ephemeral").then_some(7),
+            ..keys::Key::default()
+        };
         (kind != "none").then(|| if kind == "lost" { Key::Lost(item) } else { Key::Listed(item) })
     }
 
@@ -94,9 +109,9 @@ mod tests {
         let kinds = ["none", "plain", "other", "ttl", "ephemeral", "lost"];
         let outcome = |then, now| {
             let mut skipped = Skipped::default();
-            assert_eq!(difference((key(then), key(now)), true, &mut Skipped::default()), None);
+            assert!(difference((key(then), key(now)), true, &mut Skipped::default()).is_none());
             match (difference((key(then), key(now)), false, &mut skipped), skipped) {
-                (Some(it), _) if it["to"].is_null() => 'D',
+                (Some(it), _) if it.to.is_none() => 'D',
                 (Some(_), _) => 'R',
                 (None, Skipped { lost: 1, .. }) => 'l',
                 (None, Skipped { ephemeral: 1, .. }) => 'e',

@@ -1,8 +1,8 @@
 //! The faults of the servers, of their clocks and of their targets.
 
 use super::{Event, SECOND, SERVERS, World, states};
-use crate::backup::archive::Source;
 use crate::engine::ServerId;
+use copycat_backup::archive::Source;
 use copycat_sim::Cluster;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

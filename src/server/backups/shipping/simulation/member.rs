@@ -1,12 +1,12 @@
 //! The steps of a simulated member, in the order of the real tasks, with delays between them.
 
 use super::{EVERY, SECOND, World};
-use crate::backup::archive::{Archive, Link, Name, Piece, Survey, Verdicts, is_full};
-use crate::backup::{Chunks, Draft};
 use crate::backups::shipping::shipper::{Expected, Shipper};
 use crate::backups::shipping::unsaved::{Sample, Unsaved};
 use crate::engine::{Index, ServerId};
 use crate::store::Store;
+use copycat_backup::archive::{Archive, Link, Name, Piece, Survey, Verdicts, is_full};
+use copycat_backup::{Chunks, Draft};
 
 const TICK: u64 = SECOND / 4;
 

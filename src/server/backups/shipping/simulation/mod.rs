@@ -9,9 +9,9 @@ mod member;
 mod states;
 mod writes;
 
-use crate::backup::archive::{MemoryTarget, Name, Retention, Source, Until, is_full};
 use crate::engine::{Index, ServerId};
 use crate::store::Store;
+use copycat_backup::archive::{MemoryTarget, Name, Retention, Source, Until, is_full};
 use copycat_sim::{Cluster, News, Nobody};
 use copycat_storage::MemDisk;
 use faults::Faults;

@@ -1,14 +1,14 @@
 //! The states that the servers have had, and their comparison with what a target restores.
 
-use crate::backup::archive::{Among, Archive, Cipher, Name, NoChoice, Until};
-use crate::backup::encoded::backup_of;
-use crate::backup::{Files, Part, Reader, SavedKeys};
 use crate::engine::machine::{
     Executor, MachineType, Outcome, StateMachine, decode_output, operation, renumber_state,
     restored, values,
 };
 use crate::engine::{Engine, Index, LEVEL, Options, ServerId, encode};
 use crate::store::{Answer, Item, Listed, Listing, Output, Query, Store};
+use copycat_backup::archive::{Among, Archive, Cipher, Name, NoChoice, Until};
+use copycat_backup::encoded::backup_of;
+use copycat_backup::{Files, Part, Reader, SavedKeys};
 use copycat_sim::{Node, bootstrap};
 use copycat_storage::{MemDisk, Meta, renumber_snapshot};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,11 +1,11 @@
 //! The calls that programs make to their clients, and their results.
 
 use super::Cluster;
-use crate::client::Error;
-use crate::client::core::{Core, Operation, Place, Settings};
 use crate::engine::machine::{Codec, StateMachine};
 use crate::engine::{Consistency, Index, SessionId};
 use crate::tests::scenarios::caller::{Caller, Pick, Told};
+use copycat_client::Error;
+use copycat_client::core::{Core, Operation, Place, Settings};
 use std::fmt::Debug;
 use std::time::Duration;
 

@@ -5,8 +5,8 @@ use super::{Cluster, Event, MS, NETWORK, TIMEOUT};
 use crate::engine::machine::{Ask, Outcome, StateMachine};
 use crate::engine::{Consistency, Engine, Role, ServerId, node};
 use crate::tests::scenarios::caller::Pick;
-use crate::wire::{ToClient, ToServer};
 use crate::{Request, understood};
+use copycat_client::wire::{ToClient, ToServer};
 
 /// The delay before a client that has found no server tries again.
 const RETRY: u64 = 20 * MS;
