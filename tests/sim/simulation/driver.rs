@@ -332,6 +332,7 @@ impl World {
                 let text = format!("{} {output:?}", at + 1);
                 self.say(|| text);
             }
+            self.note_output(&output);
             match output {
                 Output::Send { to, message } => self.send(at, to, &message),
                 Output::Reply { id, result, .. } if id >= OPERATOR => {

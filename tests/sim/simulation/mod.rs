@@ -63,6 +63,8 @@ fn random_faults_break_no_invariant() {
         run_seeds(first..first + count, |seed| run(&Setup::from_environment(seed, steps())));
     let totals = totals(&reports);
     println!("{} seeds of {} steps of work: {totals:#?}", reports.len(), steps());
+    let traces: Vec<u8> = reports.values().flat_map(|report| report.trace.to_le_bytes()).collect();
+    println!("checksum of all traces: {:016x}", xxhash_rust::xxh3::xxh3_64(&traces));
     if let Some((seed, violation)) =
         reports.iter().find_map(|(s, r)| Some((s, r.violation.as_ref()?)))
     {

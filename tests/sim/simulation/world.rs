@@ -239,6 +239,21 @@ impl World {
         }
     }
 
+    /// Adds a message or a reply to the checksum of the run.
+    pub(crate) fn note_output(&mut self, output: &copycat_engine::Output) {
+        match output {
+            copycat_engine::Output::Send { to, message } => {
+                self.note(&to.to_le_bytes());
+                self.note(&crc32c::crc32c(&copycat_engine::encode(message)).to_le_bytes());
+            }
+            copycat_engine::Output::Reply { id, result, .. } => {
+                self.note(&id.to_le_bytes());
+                self.note(&result.as_ref().map_or(0, |reply| reply.index).to_le_bytes());
+            }
+            copycat_engine::Output::Refused { .. } | copycat_engine::Output::Event(_) => {}
+        }
+    }
+
     fn run(&mut self, steps: u64) -> Result<(), String> {
         let mut forced = false;
         while self.work < steps || self.work < FULL_RUN && !self.has_fault_and_commit() {
