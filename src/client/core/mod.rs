@@ -45,14 +45,14 @@ const DRIFT: u32 = 10;
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The session's timeout.
-    pub(crate) timeout: Duration,
-    pub(crate) name: String,
+    pub timeout: Duration,
+    pub name: String,
     /// If the session expires, its locks stay unavailable for this long.
-    pub(crate) lock_delay: Duration,
+    pub lock_delay: Duration,
     /// True if a lost session is replaced with a new one.
-    pub(crate) recover: bool,
+    pub recover: bool,
     /// Unique to this client: identifies its registrations.
-    pub(crate) nonce: u128,
+    pub nonce: u128,
 }
 
 /// An operation submitted by the program.
@@ -67,11 +67,11 @@ pub enum Operation {
 pub struct Answered {
     /// The session of the request.
     pub(crate) session: SessionId,
-    pub(crate) index: Index,
+    pub index: Index,
     /// The index of the session's last event before this command, or contained in the state that a
     /// query read.
     pub(crate) event_index: Option<Index>,
-    pub(crate) output: Vec<u8>,
+    pub output: Vec<u8>,
     /// The consistency with which a query was actually served.
     pub(crate) consistency: Option<Consistency>,
 }
