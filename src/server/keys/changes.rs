@@ -2,6 +2,7 @@
 
 use super::Keys;
 use crate::clock;
+use crate::node::Call;
 use crate::store::{Answer, Changes, Follow, Query};
 use crate::values::with_values;
 use copycat_protocol::access::{Rights, Space};
@@ -43,6 +44,7 @@ impl Keys {
         mut read: Read,
         mut is_connected: bool,
     ) -> Result<Reply<Changes>, Refusal> {
+        self.node.interceptor.pass(Call::Wait { after: follow.after, wait }).await?;
         let end = clock::monotonic() + wait;
         let (asked, mut unchecked) = (read.consistency, follow.after);
         let subscriber = self.node.changes.subscribe();

@@ -3,6 +3,7 @@
 use super::Keys;
 use crate::clock;
 use crate::engine::machine::Topic;
+use crate::node::Call;
 use crate::requests::Reply as Seen;
 use crate::store::{Answer, Query};
 use copycat_protocol::access::{Right, Rights, Space};
@@ -33,6 +34,7 @@ impl Keys {
         read: Read,
     ) -> Result<Reply<WatchedLock>, Refusal> {
         let after = after.map(|it| self.node.index_of(it));
+        self.node.interceptor.pass(Call::Wait { after, wait }).await?;
         // Registered before the first query, so that no change is missed in between.
         let waiter = self.node.wait(Topic::Machine([b"l", lock.as_slice()].concat()))?;
         let end = clock::monotonic() + wait;

@@ -4,7 +4,7 @@ use super::Keys;
 use crate::engine::MemberType;
 use crate::engine::machine::Executor;
 use crate::engine::machine::values::Unread;
-use crate::node::Typed;
+use crate::node::{Call, Typed};
 use crate::store::{RangeView, Store};
 use crate::values::with_values;
 use async_channel::Sender;
@@ -52,6 +52,9 @@ impl KeyView {
 
     /// Returns a page with the caller's current rights, or `None` once the view has expired.
     pub async fn read(&self, scan: Scan) -> Option<Result<Answer, Refusal>> {
+        if let Err(refusal) = self.node.interceptor.pass(Call::Piece).await {
+            return Some(Err(refusal));
+        }
         match with_values(|| self.page(scan.clone())).await {
             Err(Unread::Damaged(_)) => Some(Err(Refusal::Internal)),
             Err(Unread::Lost(key)) => {

@@ -3,6 +3,7 @@
 use super::Keys;
 use crate::clock;
 use crate::engine::machine::Topic;
+use crate::node::Call;
 use crate::store::large::without_value;
 use crate::store::{Answer, Item, Listed, Query};
 use copycat_protocol::access::{Right, Rights, Space};
@@ -56,6 +57,7 @@ impl Keys {
         wait: Duration,
         read: Read,
     ) -> Result<Reply<Watched>, Refusal> {
+        self.node.interceptor.pass(Call::Wait { after, wait }).await?;
         // Registered before the first query, so that no change is missed in between.
         let topic = Topic::Machine([b"k", key.as_slice()].concat());
         let waiter = self.node.wait(topic)?;

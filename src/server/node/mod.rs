@@ -9,6 +9,7 @@ mod access;
 mod expiring;
 mod figures;
 mod inspect;
+mod interceptor;
 #[cfg(feature = "jwt")]
 pub(crate) mod jwt;
 mod limits;
@@ -35,6 +36,7 @@ pub(crate) use copycat_protocol::{Caller, Poll, Read};
 pub use expiring::is_expiring;
 pub use figures::{BudgetUse, Figures};
 pub use inspect::{Inspection, SessionNote, Troubles};
+pub use interceptor::{Call, Detour};
 #[cfg(feature = "jwt")]
 pub use jwt::keys::of_set as public_keys;
 pub use poll::Polled;
@@ -70,6 +72,7 @@ use copycat_protocol::format::legacy::Founding;
 use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use copycat_runtime::meter::Meter;
+use interceptor::Interceptor;
 use polls::Polls;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -125,6 +128,7 @@ pub struct Node {
     pub(crate) gate: Gate,
     askers: (Sender<Asker>, Receiver<Asker>),
     pub(crate) audit: Option<Audit>,
+    pub(crate) interceptor: Interceptor,
     #[cfg(feature = "jwt")]
     pub(crate) jwts: jwt::Jwts,
     token: TokenId,
@@ -166,6 +170,7 @@ impl Node {
             gate,
             askers: async_channel::unbounded(),
             audit,
+            interceptor: Interceptor::default(),
             #[cfg(feature = "jwt")]
             jwts: jwt::Jwts::default(),
             token: ANONYMOUS,
@@ -233,7 +238,19 @@ impl Node {
         timeout: Duration,
         reply: ReplyTo,
     ) -> Result<(), Refusal> {
-        self.offer(Event::Request { request: self.sign(request)?, timeout, reply })
+        let detour = self.interceptor.detour(Call::Request { request: &request, timeout });
+        let request = self.sign(request)?;
+        let Some(detour) = detour else {
+            return self.offer(Event::Request { request, timeout, reply });
+        };
+        let inbox = self.inbox.clone();
+        runtime::spawn(async move {
+            match detour.await {
+                Ok(()) => inbox.bring(Event::Request { request, timeout, reply }).await,
+                Err(refusal) => reply.answer(Err(refusal)),
+            }
+        });
+        Ok(())
     }
 
     /// Sends a request to the driver and waits for the reply.
@@ -276,7 +293,9 @@ impl Node {
     /// Answers a query. Returns an error only if the query cannot be answered.
     pub async fn query(&self, ask: Ask, read: Read) -> Answered {
         let Read { consistency, index, timeout } = read;
-        if let Some(reply) = self.query_at_once(consistency, index, &ask) {
+        if !self.interceptor.is_set()
+            && let Some(reply) = self.query_at_once(consistency, index, &ask)
+        {
             return Ok(reply);
         }
         if self.accepts_stale && consistency == Consistency::Sequential && !self.views.has_leader()
@@ -385,7 +404,11 @@ impl Node {
         event: impl FnOnce(Sender<T>) -> Event,
     ) -> Result<T, Refusal> {
         let (reply, answer) = async_channel::bounded(1);
-        self.offer(event(reply))?;
+        // Boxed, so that this future does not have the size of an event.
+        let event = Box::new(event(reply));
+        let passing = self.interceptor.pass(Call::Local { event: &event, timeout });
+        passing.await?;
+        self.offer(*event)?;
         let answer = runtime::timeout(timeout, answer.recv()).await;
         answer
             .map_err(|_| Refusal::Timeout { maybe_applied: true })?
@@ -408,6 +431,7 @@ impl Node {
     /// Returns an error if there are too many waiters, the server has ended, or the token has lost
     /// its right by then.
     pub async fn feed(&self, after: Option<u64>, wait: Duration) -> Result<Feed, Refusal> {
+        self.interceptor.pass(Call::Wait { after, wait }).await?;
         let waiter = self.feeds.wait().ok_or_else(|| self.overloaded(Limit::Waiters))?;
         let mut found = self.feeds.behind(after);
         if !wait.is_zero()

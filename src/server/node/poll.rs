@@ -1,7 +1,7 @@
 //! Long polls: requests for a session's events that are held until there are any.
 
 use super::polls::Ticket;
-use super::{Answered, Node, Poll, Read};
+use super::{Answered, Call, Node, Poll, Read};
 use crate::clock;
 use crate::engine::machine::{Ask, Topic};
 use crate::engine::sessions::{EventPage, KeepAlive, SessionError, Submit};
@@ -119,6 +119,7 @@ impl Node {
     /// this or another server. A poll without events fails if its keep-alive does, and a step of a
     /// stream if no leader answers.
     pub async fn poll(&self, mut poll: Poll, timeout: Duration) -> Result<Polled, Refusal> {
+        self.interceptor.pass(Call::Wait { after: poll.after, wait: poll.wait }).await?;
         let session = poll.session;
         for position in poll.after.iter_mut().chain(&mut poll.acknowledge) {
             *position = self.index_of(*position);

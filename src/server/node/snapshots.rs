@@ -1,6 +1,7 @@
 //! Snapshots, compactions and backups of this server.
 
-use super::Node;
+use super::interceptor::Interceptor;
+use super::{Call, Node};
 use crate::engine::Consistency;
 use crate::engine::machine::Ask;
 use crate::inbox::{ChoreRefusal, Compaction, Event};
@@ -135,7 +136,8 @@ impl Node {
         let lean = lean.map_err(|e| e.downcast().unwrap_or_else(|e| broken(&e)))?;
         let info = lean.info;
         let (encoder, first) = Encoder::begin(&info);
-        let job = Job { log, stream, lean, encoder, place: 0 };
+        let job =
+            Job { log, stream, lean, encoder, place: 0, interceptor: self.interceptor.clone() };
         let pieces = stream::unfold(Some(job), |job| async move {
             let job = job?;
             Some(match job.piece().await {
@@ -156,11 +158,13 @@ struct Job {
     lean: Lean,
     /// The number of the snapshot's references that are done.
     place: usize,
+    interceptor: Interceptor,
 }
 
 impl Job {
     /// Returns the next piece, and the job if there is more to do.
     async fn piece(mut self) -> Result<(Vec<u8>, Option<Self>), Refusal> {
+        self.interceptor.pass(Call::Piece).await?;
         let mut chunk = Vec::new();
         while chunk.len() < PIECE / 2
             && let Some(bytes) = self.lean.file.next()

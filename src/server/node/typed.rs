@@ -115,7 +115,7 @@ impl<M: StateMachine> Typed<M> {
 
     /// Works like [`Node::query_at_once`], and spares the answer two copies.
     fn look_at_once(&self, query: &[u8], read: Read) -> Option<(Reply, M::Answer)> {
-        if read.consistency != Consistency::Sequential {
+        if read.consistency != Consistency::Sequential || self.interceptor.is_set() {
             return None;
         }
         let index = self.admit_query(read.index).ok()?;
