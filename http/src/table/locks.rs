@@ -74,7 +74,7 @@ pub(super) fn all() -> Vec<Route> {
                 "The session stays in the queue.",
                 vec![(JSON, shape::<json::Queued<'_>>())],
             )
-            .stamped(&["Copycat-Event-Index", "Copycat-Wait"])
+            .stamped(&["Copycat-Consistency", "Copycat-Event-Index", "Copycat-Wait"])
             .fails(&[NODE, TIMED, NUMBERED, HELD, BY_PATH, RAW_BODY]),
         Route::new(
             Method::PUT,

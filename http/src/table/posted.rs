@@ -109,7 +109,7 @@ fn command() -> Route {
         "What it answers; for several, a list.",
         vec![(JSON, one_or_several(shape::<json::CommandAnswer<'_>>()))],
     )
-    .stamped(OF_COMMAND)
+    .stamped(&["Copycat-Consistency", "Copycat-Event-Index"])
     .fails(&[
         NODE,
         TIMED,

@@ -27,7 +27,7 @@ pub(super) fn all() -> Vec<Route> {
                 "It has begun; `Location` is its own.",
                 vec![(JSON, shape::<json::Begun>())],
             )
-            .stamped(&["Location"])
+            .stamped(&["Copycat-Event-Index", "Location"])
             .fails(&[NODE, TIMED, KEYED, LEVELLED, JSON_BODY, SESSION]),
         Route::new(Method::GET, PATH, "list_sessions", "Lists sessions in the order of their ids")
             .to(sessions::list, Needs::Token)

@@ -331,6 +331,7 @@ pub(super) fn pages() -> Vec<Route> {
             .to(health::ready, Needs::Nothing)
             .takes(health::READY, &[])
             .answers(200, "It can.", vec![(TEXT, text())])
+            .stamped(&["Copycat-Notes"])
             .fails(&[READY, TIMED]),
         Route::new(Method::GET, "/metrics", "get_metrics", "Measurements for Prometheus")
             .to(monitoring::metrics, Needs::ClusterRead)

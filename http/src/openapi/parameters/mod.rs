@@ -524,6 +524,12 @@ pub(super) fn answer_headers() -> Value {
             "description": "For a session's command, the index of the last event that the session \
                             got before it.", "schema": number(),
         },
+        "Copycat-Notes": {
+            "description": "The kind of each note of `/readyz`, as a JSON list in their order, \
+                            such as `[{\"unreached\":2},\"full_disk\"]`. A 503 has it too. It is \
+                            absent if there are no notes.",
+            "schema": text(),
+        },
         "Location": { "description": "The path of the new resource.", "schema": text() },
         "Copycat-Wait": { "description": "The wait that was used, if shorter than asked.",
         "schema": duration() },
