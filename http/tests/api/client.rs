@@ -1,7 +1,7 @@
 //! A client that sends exactly the bytes it is given.
 
-use crate::fake::Server;
 use crate::openapi::is_documented;
+use crate::server::Server;
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -11,11 +11,14 @@ use std::time::{Duration, Instant};
 /// Much longer than the short limits of the tests, much shorter than the default ones.
 pub(crate) const SOON: Duration = Duration::from_secs(3);
 
+/// The time after which an awaited condition has failed, even on a busy machine.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+
 /// Waits until the condition holds.
 pub(crate) fn until(what: &str, condition: impl Fn() -> bool) {
     let start = Instant::now();
     while !condition() {
-        assert!(start.elapsed() < SOON, "{what}");
+        assert!(start.elapsed() < PATIENCE, "{what}");
         thread::sleep(Duration::from_millis(5));
     }
 }
@@ -33,6 +36,22 @@ impl Response {
             .iter()
             .find(|(n, _)| n.eq_ignore_ascii_case(name))
             .map(|(_, value)| value.as_str())
+    }
+
+    /// Returns the header `Copycat-Index`.
+    pub(crate) fn index(&self) -> u64 {
+        self.header("copycat-index").expect("an index").parse().expect("a number")
+    }
+
+    /// Returns the version in the header `ETag`.
+    pub(crate) fn version(&self) -> u64 {
+        let tag = self.header("etag").and_then(|tag| tag.strip_prefix('"')?.strip_suffix('"'));
+        tag.expect("a strong tag").parse().expect("a number")
+    }
+
+    /// Returns the fencing token in the body.
+    pub(crate) fn token(&self) -> u64 {
+        self.json()["token"].as_u64().expect("a token")
     }
 
     pub(crate) fn json(&self) -> Value {
@@ -94,6 +113,15 @@ impl Client {
         rustix::net::bind(&socket, &from).expect("it is ours");
         rustix::net::connect(&socket, &server.address).expect("a connection");
         Self(BufReader::new(TcpStream::from(socket)))
+    }
+
+    /// Connects with a small buffer, so that a response stays at the server until it is read.
+    pub(crate) fn connect_narrow(server: &Server) -> Self {
+        let client = Self::connect(server);
+        let narrowed =
+            rustix::net::sockopt::set_socket_recv_buffer_size(client.0.get_ref(), 1 << 17);
+        narrowed.expect("a size");
+        client
     }
 
     pub(crate) fn close_own_side(&self) {
@@ -214,7 +242,7 @@ impl Server {
         client.send(&request(method, path, headers, body));
         let response = client.answer(method);
         // The commands and outputs of another state machine are not documented.
-        if !self.fake.keyless {
+        if self.has_keys {
             is_documented(method, path, &response);
         }
         response
@@ -224,12 +252,78 @@ impl Server {
         self.call("GET", path, &[], b"")
     }
 
+    /// Reads until the answer comes from a lease. A leader that was held up has none, and then
+    /// serves a linearizable read.
+    pub(crate) fn get_by_lease(&self, path: &str) -> Response {
+        let mut answers = (0..100).map(|_| self.get(path));
+        answers.find(|answer| answer.header("copycat-consistency") == Some("lease")).expect(path)
+    }
+
     pub(crate) fn put(&self, path: &str, value: &[u8]) -> Response {
         self.call("PUT", path, &[], value)
     }
 
     pub(crate) fn delete(&self, path: &str) -> Response {
         self.call("DELETE", path, &[], b"")
+    }
+
+    /// Sends many requests over several connections, so that they share their flushes.
+    pub(crate) fn send_many(
+        &self,
+        count: usize,
+        status: u16,
+        make: impl Fn(usize) -> Vec<u8> + Sync,
+    ) {
+        const CONNECTIONS: usize = 20;
+        let send_from = |first| {
+            let mut client = Client::connect(self);
+            for n in (first..count).step_by(CONNECTIONS) {
+                client.send(&make(n));
+                assert_eq!(client.answer_unless(false).status, status);
+            }
+        };
+        thread::scope(|scope| {
+            for first in 0..CONNECTIONS {
+                scope.spawn(move || send_from(first));
+            }
+        });
+    }
+
+    /// Sets some of the cluster's settings.
+    pub(crate) fn configure(&self, mut settings: Value) {
+        settings["configuration"] = self.node.settings().configuration.into();
+        let answer = self.put("/v1/cluster/settings", settings.to_string().as_bytes());
+        assert_eq!(answer.status, 200, "{}", answer.json());
+    }
+
+    /// Returns the logged commands from an index on.
+    pub(crate) fn commands_from(&self, index: u64) -> Vec<Value> {
+        let page = self.get(&format!("/v1/log/entries?from={index}")).json();
+        let entries = page["entries"].as_array().expect("entries").iter();
+        entries.map(|entry| entry["command"].clone()).filter(|command| !command.is_null()).collect()
+    }
+
+    /// Returns the log time of an entry.
+    pub(crate) fn time_of(&self, index: u64) -> u64 {
+        let page = self.get(&format!("/v1/log/entries?from={index}&limit=1")).json();
+        page["entries"][0]["time_ms"].as_u64().expect("a time")
+    }
+
+    /// Registers a session that expires after this time, and returns its id.
+    pub(crate) fn begin_for(&self, timeout: &str) -> u64 {
+        let answer = self.post("/v1/sessions", &serde_json::json!({ "timeout": timeout }));
+        answer.json()["session"].as_u64().expect("an id")
+    }
+
+    /// Waits until a session has expired.
+    pub(crate) fn until_expired(&self, session: u64) {
+        until("it expires", || self.get(&format!("/v1/sessions/{session}")).status == 410);
+    }
+
+    /// Turns tokens on. Returns the value of `Authorization` for the administrator.
+    pub(crate) fn enable_tokens(&self) -> String {
+        let answer = self.call("POST", "/v1/auth", &[], br#"{"enabled":true}"#).json();
+        format!("Bearer {}", answer["token"].as_str().unwrap_or_else(|| panic!("{answer}")))
     }
 
     /// Registers a session and returns its id.

@@ -1,7 +1,9 @@
 //! Commands and queries, alone and as a batch.
 
-use crate::fake::{Server, server};
-use copycat_http::{Consistency, Refusal};
+use crate::client::until;
+use crate::server::{Server, server};
+use async_std::task::block_on;
+use copycat_protocol::{Consistency, Refusal};
 use serde_json::{Value, json};
 
 fn put(key: &str, value: &str) -> Value {
@@ -22,10 +24,10 @@ impl Server {
 fn one_command() {
     let server = server();
     let answer = server.command(&put("a", "x"));
+    let index = answer.index();
     let expected =
-        json!({"index": 1, "output": {"put": {"key": "a", "version": 1, "created": true}}});
+        json!({"index": index, "output": {"put": {"key": "a", "version": index, "created": true}}});
     assert_eq!((answer.status, answer.json()), (200, expected));
-    assert_eq!(answer.header("copycat-index"), Some("1"));
     server.put("/v1/kv/p%2F1", b"");
     server.put("/v1/kv/p%2F2", b"");
     for (command, output) in [
@@ -34,8 +36,8 @@ fn one_command() {
             json!({"delete_prefix": {"deleted": 1, "more": true}}),
         ),
         (
-            json!({"delete": {"key": "a", "if": {"version": 1}}}),
-            json!({"delete": {"key": "a", "deleted": true, "version": 1}}),
+            json!({"delete": {"key": "a", "if": {"version": index}}}),
+            json!({"delete": {"key": "a", "deleted": true, "version": index}}),
         ),
         (
             json!({"transaction": {"then": [{"get": {"key": "a"}}]}}),
@@ -48,7 +50,7 @@ fn one_command() {
         ),
         (
             json!({"put": {"key": "/w==", "key_encoding": "base64", "value": ""}}),
-            json!({"put": {"key": "/w==", "key_encoding": "base64", "version": 8,
+            json!({"put": {"key": "/w==", "key_encoding": "base64", "version": index + 7,
                 "created": true}}),
         ),
     ] {
@@ -65,15 +67,14 @@ fn conditions_of_one_key() {
     };
     let problem = put(json!({"exists": true}));
     assert_eq!(problem.problem(412, "version_mismatch")["version"], Value::Null);
-    assert_eq!(put(json!({"exists": false})).status, 200);
-    assert_eq!(put(json!({"version": 0})).problem(412, "version_mismatch")["version"], 2);
+    let created = put(json!({"exists": false}));
+    assert_eq!(created.status, 200);
+    let version = created.index();
+    assert_eq!(put(json!({"version": 0})).problem(412, "version_mismatch")["version"], version);
     let mismatch = put(json!({"version": 1}));
     mismatch.problem(412, "version_mismatch");
-    assert_eq!(
-        (mismatch.header("etag"), mismatch.header("copycat-index")),
-        (Some("\"2\""), Some("4"))
-    );
-    assert_eq!(put(json!({"versions": [1, 2]})).status, 200);
+    assert_eq!((mismatch.version(), mismatch.index()), (version, version + 2));
+    assert_eq!(put(json!({"versions": [1, version]})).status, 200);
     assert_eq!(put(json!({"version": 1, "exists": true})).status, 400);
 }
 
@@ -86,11 +87,12 @@ fn a_batch_answers_each_of_its_commands() {
         {"command": {"delete": {"key": "b"}}},
         put("a", "three"),
     ]));
+    let index = answer.index();
     let expected = json!([
-        {"index": 1, "output": {"put": {"key": "a", "version": 1, "created": true}}},
-        {"index": 1, "output": {"error": {"code": "version_mismatch", "version": 1}}},
-        {"index": 1, "output": {"delete": {"key": "b", "deleted": false, "version": null}}},
-        {"index": 1, "output": {"put": {"key": "a", "version": 1, "created": false}}},
+        {"index": index, "output": {"put": {"key": "a", "version": index, "created": true}}},
+        {"index": index, "output": {"error": {"code": "version_mismatch", "version": index}}},
+        {"index": index, "output": {"delete": {"key": "b", "deleted": false, "version": null}}},
+        {"index": index, "output": {"put": {"key": "a", "version": index, "created": false}}},
     ]);
     assert_eq!((answer.status, answer.json()), (200, expected));
     assert_eq!(server.get("/v1/kv/a").body, b"three");
@@ -144,7 +146,7 @@ fn one_wrong_command_stops_its_batch() {
         assert!(problem["detail"].as_str().expect("text").contains(field), "{problem}");
     }
     server.command(&json!([])).bad("body");
-    assert_eq!(server.fake.state().index, 0, "nothing was applied");
+    assert_eq!(server.logged(), 0, "nothing was applied");
 }
 
 #[test]
@@ -177,22 +179,24 @@ fn batches_are_bounded() {
 #[test]
 fn queries_as_json() {
     let server = server();
-    for key in ["a%2F1", "a%2Fb%2F1", "a%2Fb%2F2", "b"] {
+    for key in ["a%2F1", "a%2Fb%2F1", "a%2Fb%2F2"] {
         server.put(&format!("/v1/kv/{key}"), b"x");
     }
+    let index = server.put("/v1/kv/b", b"x").index();
+    server.record();
     let got = server
         .query(&json!({"query": {"get": {"key": "b"}}, "consistency": "sequential", "index": 3}));
     let item = json!({
         "key": "b", "value": "x", "encoding": "utf-8", "content_type": "text/plain; \
-            charset=utf-8", "version": 4,
-        "created_index": 4, "ttl_ms": null, "session": null,
+            charset=utf-8", "version": index,
+        "created_index": index, "ttl_ms": null, "session": null,
     });
     assert_eq!(
         (got.status, got.json()),
-        (200, json!({"index": 4, "output": {"get": {"key": "b", "item": item}}}))
+        (200, json!({"index": index, "output": {"get": {"key": "b", "item": item}}}))
     );
     assert_eq!(got.header("copycat-consistency"), Some("sequential"));
-    let read = *server.fake.state().reads.last().expect("a read");
+    let read = server.reads()[0];
     assert_eq!((read.consistency, read.index), (Consistency::Sequential, 3));
     let none = server.query(&json!({"query": {"get": {"key": "none"}}})).json();
     assert_eq!(none["output"], json!({"get": {"key": "none", "item": null}}));
@@ -210,6 +214,7 @@ fn queries_as_json() {
 #[test]
 fn invalid_queries_are_refused() {
     let server = server();
+    server.record();
     for (body, field) in [
         (json!({"query": {"get": {"key": ""}}}), "query.get.key"),
         (json!({"query": {"list": {"limit": 1001}}}), "query.list.limit"),
@@ -229,14 +234,14 @@ fn invalid_queries_are_refused() {
     server
         .post("/v1/queries?consistency=lease&wait=1s", &json!({"query": {"get": {"key": "a"}}}))
         .bad("wait");
-    assert!(server.fake.state().reads.is_empty());
+    assert!(server.reads().is_empty());
     // A query has the outcome of a read, although it is sent by POST.
-    server.fake.state().failure = Some(Refusal::LeaderLost);
+    server.fail(Refusal::LeaderLost);
     let lost = server.query(&json!({"query": {"get": {"key": "a"}}})).problem(504, "timeout");
     assert_eq!((&lost["outcome"], &lost["retryable"]), (&"not_applied".into(), &true.into()));
     let lost = server.command(&put("a", "x")).problem(504, "timeout");
     assert_eq!((&lost["outcome"], &lost["retryable"]), (&"unknown".into(), &false.into()));
-    server.fake.state().failure = Some(Refusal::TooLarge);
+    server.fail(Refusal::TooLarge);
     server.command(&json!([put("a", "x")])).problem(413, "body_too_large");
 }
 
@@ -248,26 +253,27 @@ fn the_log_shows_what_was_sent() {
         "content_type": "a/b",
         "if": {"exists": false},
     }});
-    server.command(&json!({ "command": sent }));
+    let index = server.command(&json!({ "command": sent })).index();
     server.command(&json!([put("b", "1"), {"command": {"delete": {"key": "b"}}}]));
     server.delete("/v1/kv/c");
-    let answer = server.get("/v1/log/entries?from=1&limit=2");
+    let answer = server.get(&format!("/v1/log/entries?from={index}&limit=2"));
     let page = answer.json();
+    let logged = block_on(server.node.entries(index, 1, 0)).expect("the log").remove(0);
     let first = json!({
-        "index": 1, "term": 3, "time_ms": 1_700_000_000_001_u64, "kind": "command",
-        "mode": "release", "bytes": 100,
-        "command": sent,
+        "index": index, "term": logged.term, "time_ms": logged.time, "kind": "command",
+        "mode": "release", "bytes": logged.data.len(), "command": sent,
     });
-    assert_eq!((answer.status, &page["entries"][0], &page["next"]), (200, &first, &3.into()));
+    assert_eq!((answer.status, &page["entries"][0]), (200, &first));
+    assert_eq!(page["next"], index + 2);
     assert_eq!(
         page["entries"][1]["command"][1],
         json!({"delete": {"key": "b"}}),
         "a batch is a list"
     );
-    let rest = server.get("/v1/log/entries?from=3").json();
+    let rest = server.get(&format!("/v1/log/entries?from={}", index + 2)).json();
     assert_eq!(rest["entries"].as_array().expect("entries").len(), 1);
-    server.fake.state().log[2].command = None;
-    assert_eq!(server.get("/v1/log/entries?from=3").json()["entries"][0]["command"], Value::Null);
+    let own = &server.get("/v1/log/entries?from=1").json()["entries"][0];
+    assert_eq!((&own["kind"], &own["command"]), (&json!("initialize"), &Value::Null));
     let empty = server.get("/v1/log/entries?from=99").json();
     assert_eq!(empty, json!({"entries": [], "next": null}));
     assert_eq!(
@@ -278,19 +284,16 @@ fn the_log_shows_what_was_sent() {
     for bad in ["limit=0", "limit=1001", "from=x", "to=3"] {
         server.get(&format!("/v1/log/entries?{bad}")).bad(bad.split('=').next().expect("a name"));
     }
-    let segments = server.get("/v1/log").json();
-    let segment = json!({
-        "file": "0000000000000001-1.segment", "first_index": 1, "last_index": 5, "bytes": 7,
-        "sealed": true, "live": 1,
-        "released": 3, "tombstones": 1, "holes": 1, "generation": 2, "pinned_by": "referred to by \
-            the snapshot",
-    });
-    let expected = json!({
-        "segments": [segment], "first_index": 1, "last_index": 9, "durable_index": 9, "bytes": 10,
-        "live": 1,
-    });
-    assert_eq!(segments, expected);
-    server.fake.state().failure = Some(Refusal::Overloaded(None));
+    let last = index + 2;
+    until("the view has all entries", || server.node.server().log.durable_index == last);
+    let log = server.get("/v1/log").json();
+    assert_eq!([&log["first_index"], &log["last_index"], &log["durable_index"]], [1, last, last]);
+    let files = block_on(server.node.segments()).expect("the files");
+    assert_eq!(log["segments"], json!(files));
+    let file = &log["segments"][0];
+    assert_eq!([&file["first_index"], &file["last_index"]], [1, last]);
+    assert_eq!((&file["sealed"], &file["pinned_by"]), (&json!(false), &json!("active")));
+    server.fail(Refusal::Overloaded(None));
     server.get("/v1/log").problem(503, "overloaded");
     server.get("/v1/log/entries").problem(503, "overloaded");
 }

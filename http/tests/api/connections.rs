@@ -1,10 +1,12 @@
 //! Connections: reuse, time limits, size limits, and shutdown.
 
 use crate::client::{Client, SOON, request, until};
-use crate::fake::{Server, server};
-use copycat_http::HttpConfig;
+use crate::server::{Server, alone, server};
+use copycat_listener::HttpConfig;
+use copycat_protocol::Setting;
+use copycat_protocol::limits::Limit;
+use copycat_server::Settings;
 use serde_json::json;
-use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -155,7 +157,7 @@ fn slow_body_gets_408() {
     assert_eq!((&problem["outcome"], &problem["retryable"]), (&"not_applied".into(), &true.into()));
     assert!((SHORT * 2..SOON).contains(&start.elapsed()), "{:?}", start.elapsed());
     assert!(client.closed());
-    assert_eq!(server.fake.state().index, 0);
+    assert_eq!(server.logged(), 0);
 }
 
 #[test]
@@ -229,7 +231,7 @@ fn malformed_requests_get_400_and_close_connection() {
             assert!(client.closed(), "{}", String::from_utf8_lossy(nonsense));
         }
     }
-    assert_eq!(server.fake.state().index, 0, "nothing was written");
+    assert_eq!(server.logged(), 0, "nothing was written");
 }
 
 /// A value that looks like one of hyper's own error responses reaches the client unchanged.
@@ -267,16 +269,18 @@ fn read_is_answered_after_its_client_has_closed_its_side() {
 #[test]
 fn disconnect_cancels_running_request() {
     let server = server();
+    server.hang();
     let mut client = Client::connect(&server);
     client.send(&request("GET", "/v1/kv/hang?timeout=60s", &[], b""));
-    until("the query begins", || server.fake.waiting.load(Ordering::SeqCst) == 1);
+    server.until_read();
+    assert_eq!(server.used(Limit::HttpRequests), 1);
     drop(client);
-    until("the query is dropped", || server.fake.dropped.load(Ordering::SeqCst) == 1);
+    until("the query is dropped", || server.used(Limit::HttpRequests) == 0);
     let mut client = Client::connect(&server);
     client.send(b"PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\nhal");
     drop(client);
     assert_eq!(server.get("/livez").status, 200);
-    assert_eq!(server.fake.state().index, 0, "half a value is none");
+    assert_eq!(server.logged(), 0, "half a value is none");
 }
 
 #[test]
@@ -328,9 +332,10 @@ fn connections_per_address_are_limited() {
 #[test]
 fn concurrent_requests_are_limited() {
     let server = Server::start(HttpConfig { requests: 1, ..HttpConfig::default() });
+    server.hang();
     let mut busy = Client::connect(&server);
     busy.send(&request("GET", "/v1/kv/hang?timeout=60s", &[], b""));
-    until("the query begins", || server.fake.waiting.load(Ordering::SeqCst) == 1);
+    server.until_read();
     let refused = server.put("/v1/kv/a", b"x");
     assert_eq!(refused.problem(503, "overloaded")["outcome"], "not_applied");
     assert_eq!(refused.header("retry-after"), Some("1"));
@@ -339,7 +344,7 @@ fn concurrent_requests_are_limited() {
         (200, 200),
         "probes are not counted"
     );
-    assert_eq!(server.fake.state().index, 0);
+    assert_eq!(server.logged(), 0);
     drop(busy);
     until("there is room again", || server.put("/v1/kv/a", b"x").status == 201);
 }
@@ -389,11 +394,13 @@ fn long_requests_are_refused_when_memory_is_used_up() {
 #[test]
 fn responses_count_until_clients_accept_them() {
     const MIB: usize = 1 << 20;
-    let config = HttpConfig { value_bytes: 48 * MIB, bytes_out: 48 * MIB, ..HttpConfig::default() };
-    let server = Server::start(config);
-    // Longer than the buffers of both ends, which Linux lets grow to 4 and 32 MiB.
-    assert_eq!(server.put("/v1/kv/a", &vec![b'x'; 48 * MIB]).status, 201);
-    let mut slow = Client::connect(&server);
+    let config = HttpConfig { value_bytes: 7 * MIB, bytes_out: 7 * MIB, ..HttpConfig::default() };
+    let mut settings = Settings { segment_size: 9 << 20, ..alone() };
+    settings.given.set(Setting::LargestEntry, 8 << 20);
+    let server = Server::with(settings, config);
+    // Longer than the server's buffer, which Linux lets grow to 4 MiB.
+    assert_eq!(server.put("/v1/kv/a", &vec![b'x'; 7 * MIB]).status, 201);
+    let mut slow = Client::connect_narrow(&server);
     assert_eq!(server.put("/v1/kv/c", &vec![b'x'; MIB]).status, 201);
     for _ in 0..3 {
         slow.send(&request("GET", "/v1/kv/a", &[], b""));
@@ -405,9 +412,11 @@ fn responses_count_until_clients_accept_them() {
     let transact = |path: &str, operation: serde_json::Value| {
         server.post(path, &json!({ "then": [operation] })).status
     };
-    let (hasty, get) = ("/v1/transactions?timeout=100ms", json!({"get": {"key": "b"}}));
-    assert_eq!(transact(hasty, get.clone()), 503, "its answer may be long");
-    assert_eq!(transact(hasty, json!({"put": {"key": "b", "value": "y".repeat(MIB)}})), 200);
+    let (hasty, get) = ("/v1/transactions?timeout=100ms", json!({"get": {"key": "c"}}));
+    assert_eq!(transact(hasty, get.clone()), 503, "its answer is long");
+    let put = json!({"put": {"key": "b", "value": "y".repeat(MIB)}});
+    assert_eq!(transact("/v1/transactions", put), 200);
+    assert!(server.used(Limit::HttpBytesOut) >= 7 << 20, "the put did not wait for room");
     // These wait until the slow client is shed.
     std::thread::scope(|scope| {
         scope.spawn(|| assert_eq!(transact("/v1/transactions", get), 200));
@@ -430,9 +439,10 @@ fn shutdown_finishes_running_requests() {
     let mut idle = Client::connect(&server);
     idle.send(&request("GET", "/livez", &[], b""));
     assert_eq!(idle.answer("GET").status, 200);
+    server.hang();
     let mut busy = Client::connect(&server);
     busy.send(&request("GET", "/v1/kv/hang?timeout=300ms", &[], b""));
-    until("the query begins", || server.fake.waiting.load(Ordering::SeqCst) == 1);
+    server.until_read();
     let start = Instant::now();
     server.stop();
     assert!(closed_after(&mut idle) < SOON, "idle connections do not wait for the drain");
@@ -448,13 +458,14 @@ fn shutdown_finishes_running_requests() {
 #[test]
 fn shutdown_cuts_off_requests_after_drain() {
     let server = Server::start(HttpConfig { drain: SHORT, ..HttpConfig::default() });
+    server.hang();
     let mut busy = Client::connect(&server);
     busy.send(&request("GET", "/v1/kv/hang?timeout=60s", &[], b""));
-    until("the query begins", || server.fake.waiting.load(Ordering::SeqCst) == 1);
-    let (start, fake) = (Instant::now(), server.fake.clone());
+    server.until_read();
+    let start = Instant::now();
     server.stop();
     server.wait();
     assert!((SHORT..SOON).contains(&start.elapsed()), "{:?}", start.elapsed());
     assert!(busy.closed());
-    assert_eq!(fake.dropped.load(Ordering::SeqCst), 1);
+    assert_eq!(server.node.meter().usage(Limit::HttpRequests).map_or(0, |slots| slots.used), 0);
 }

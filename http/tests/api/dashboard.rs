@@ -1,8 +1,11 @@
 //! The dashboard: its page, its files, its stream, and the request history.
 
+use crate::calls::Call;
 use crate::client::{Client, request};
-use crate::fake::{Server, server};
-use copycat_http::ClusterEvent;
+use crate::server::{Server, alone, founder, server};
+use copycat_listener::HttpConfig;
+use copycat_server::Settings;
+use copycat_transport::LocalNetwork;
 use serde_json::{Value, json};
 use std::io::Read;
 use std::time::{Duration, Instant};
@@ -23,7 +26,7 @@ fn page_runs_only_its_own_files() {
         "default-src 'none'",
         "script-src 'self';",
         "style-src 'self';",
-        "connect-src 'self';",
+        &format!("connect-src 'self' http://{};", server.address),
         "base-uri 'none'",
         "form-action 'none'",
         "frame-ancestors 'none'",
@@ -58,9 +61,9 @@ fn page_runs_only_its_own_files() {
 
 #[test]
 fn page_may_connect_only_to_members() {
-    let server = server();
     let policy = |http: &str| {
-        server.fake.state().http = Some(http.into());
+        let settings = Settings { advertise_http: Some(http.into()), ..alone() };
+        let server = Server::with(settings, HttpConfig::default());
         let page = server.call("GET", "/", &[BROWSER], b"");
         page.header("content-security-policy").expect("a policy").to_string()
     };
@@ -116,41 +119,27 @@ fn message(client: &mut Client) -> Option<(String, Value)> {
     Some((field("event: "), serde_json::from_str(&field("data: ")).expect("JSON")))
 }
 
-fn happened(server: &Server, id: u64) {
-    let (kind, time_ms) = ("leader", 1_700_000_000_000);
-    let (member_type, status, role, reason) = (None, None, None, None);
-    let event = ClusterEvent {
-        id,
-        time_ms,
-        kind,
-        term: 4,
-        member: 2,
-        voter: None,
-        role,
-        member_type,
-        status,
-        reason,
-    };
-    server.fake.state().feed.push(event);
-}
-
 #[test]
 fn stream_sends_snapshot_then_deltas() {
-    let server = server();
-    happened(&server, 1);
+    let network = LocalNetwork::new();
+    let server = Server::unready(founder(1, &network), HttpConfig::default());
     let whole = server.get("/v1/dashboard").json();
-    assert_eq!((&whole["state"]["server"]["id"], &whole["last_event"]), (&json!(1), &json!(1)));
-    assert_eq!(whole["state"]["checks"], json!({"log": "ok", "leader": "ok"}));
+    assert_eq!(whole["state"]["server"]["id"], 1);
+    assert!(whole["last_event"].as_u64() <= Some(server.last_event()));
+    let checks = &whole["state"]["checks"];
+    assert!(checks["log"] == "ok" && checks["leader"] != "ok", "{checks}");
     let mut client = Client::connect(&server);
     client.send(&request("GET", "/v1/dashboard", &[STREAM], b""));
     let head = client.head();
     assert_eq!((head.status, head.header("content-type")), (200, Some("text/event-stream")));
     let (name, snapshot) = message(&mut client).expect("a snapshot");
-    assert_eq!((name.as_str(), &snapshot["state"]), ("snapshot", &whole["state"]));
-    server.fake.state().unready = true;
-    happened(&server, 2);
+    assert_eq!(name, "snapshot");
+    assert_eq!(snapshot["state"]["cluster"]["members"], whole["state"]["cluster"]["members"]);
+    let _other = Server::unready(founder(2, &network), HttpConfig::default());
     let (mut events, mut patches, mut points) = (Vec::new(), Vec::new(), Vec::new());
-    while events.is_empty() || patches.is_empty() || points.is_empty() {
+    let has_leader = |patch: &Value| patch["checks"]["leader"] == "ok";
+    let has_commits = |point: &Value| point["commit_index"].as_u64() > Some(0);
+    while events.is_empty() || !patches.iter().any(has_leader) || !points.iter().any(has_commits) {
         let (name, delta) = message(&mut client).expect("it goes on");
         assert_eq!(name, "delta");
         assert_eq!(
@@ -163,32 +152,29 @@ fn stream_sends_snapshot_then_deltas() {
             found.extend(delta[name].as_array().cloned().unwrap_or_default());
         }
     }
-    assert_eq!(
-        patches[0],
-        json!({"checks": {"leader": "no leader is known"}}),
-        "what changed and no more"
-    );
-    assert_eq!(
-        (events.len(), &events[0]["id"]),
-        (1, &json!(2)),
-        "what was there before is not told again"
-    );
-    assert_eq!(points[0]["commit_index"], 9);
+    for patch in &patches {
+        let unchanged = [&patch["checks"]["log"], &patch["server"]["id"], &patch["keys_and_locks"]];
+        assert!(unchanged.into_iter().all(Value::is_null), "what changed and no more: {patch}");
+    }
+    let seen = snapshot["last_event"].as_u64().expect("a number");
+    for (id, event) in (seen + 1..).zip(&events) {
+        assert_eq!(event["id"], id, "what was there before is not told again");
+    }
 }
 
 #[test]
 fn dashboard_stream_reports_event_gaps() {
     let server = server();
-    happened(&server, 1);
+    let hold = server.hold_if(|call| matches!(call, Call::Wait { after: Some(_), .. }));
     let mut client = Client::connect(&server);
     client.send(&request("GET", "/v1/dashboard", &[STREAM], b""));
     client.head();
     assert_eq!(message(&mut client).expect("a snapshot").0, "snapshot");
-    server.fake.state().feed.clear();
-    happened(&server, 9);
+    server.overflow_feed();
+    drop(hold);
     let gap = std::iter::from_fn(|| message(&mut client)).find(|(_, delta)| delta["gap"] == true);
     assert!(gap.is_some());
-    server.fake.state().failure = Some(copycat_http::Refusal::ShuttingDown);
+    server.stop();
     let end = std::iter::from_fn(|| message(&mut client))
         .find(|(name, _)| name == "error")
         .expect("an end");
@@ -199,9 +185,10 @@ fn dashboard_stream_reports_event_gaps() {
 #[test]
 fn history_counts_requests_per_second() {
     let server = server();
-    assert_eq!(server.get("/v1/server/history").json(), json!({"points": [], "more": false}));
+    let later = server.get(&format!("/v1/server/history?after={}", u64::MAX));
+    assert_eq!(later.json(), json!({"points": [], "more": false}));
     for _ in 0..3 {
-        server.get("/v1/kv/nothing?consistency=lease");
+        server.get("/v1/kv/nothing?consistency=sequential");
     }
     server.call("PUT", "/v1/kv/a", &[], b"x");
     let mut counted = json!({});
@@ -215,7 +202,7 @@ fn history_counts_requests_per_second() {
             after = point["time_ms"].as_u64().expect("a time");
             for of in point["operations"].as_array().expect("operations") {
                 let name = of["operation"].as_str().expect("a name");
-                let consistency = if name == "read" { json!("lease") } else { Value::Null };
+                let consistency = if name == "read" { json!("sequential") } else { Value::Null };
                 assert_eq!(of["consistency"], consistency);
                 assert!(
                     of["p50_us"].as_u64() <= of["p99_us"].as_u64()

@@ -1,9 +1,8 @@
 //! Locks with values, observers of locks, semaphores, and lock requests as commands.
 
 use crate::client::{Client, request, until};
-use crate::fake::{Server, server};
+use crate::server::{Server, server};
 use serde_json::{Value, json};
-use std::sync::atomic::Ordering;
 
 impl Server {
     fn named(&self, name: &str) -> u64 {
@@ -24,15 +23,16 @@ fn a_lock_has_a_value_with_its_type() {
     let kind = [("Content-Type", "application/json")];
     let held = server.call("PUT", &path, &kind, br#"{"at":"10.0.0.7:25"}"#);
     assert_eq!(held.status, 200);
+    let token = held.token();
     let shown = server.get("/v1/locks/mail");
     let holder = &shown.json()["holders"][0];
     let expected = json!({
-        "session": a, "name": "web-1", "token": 3, "mode": "exclusive",
-        "since_ms": 1_700_000_000_003_u64, "value": "{\"at\":\"10.0.0.7:25\"}",
+        "session": a, "name": "web-1", "token": token, "mode": "exclusive",
+        "since_ms": server.time_of(held.index()), "value": "{\"at\":\"10.0.0.7:25\"}",
         "encoding": "utf-8", "content_type": "application/json",
     });
     assert_eq!(holder, &expected);
-    assert_eq!((shown.header("etag"), &shown.json()["version"]), (Some("\"3\""), &json!(3)));
+    assert_eq!((shown.version(), &shown.json()["version"]), (held.index(), &json!(held.index())));
     assert_eq!(server.get("/v1/locks").json()["locks"][0]["holders"][0], expected);
     // Errors describe the holders, too, unless they are kept for repeats.
     let path = format!("/v1/locks/mail?session={b}");
@@ -41,18 +41,18 @@ fn a_lock_has_a_value_with_its_type() {
     let kept = kept.problem(409, "lock_held")["holders"][0].clone();
     assert_eq!(
         (&kept["name"], &kept["value"], &kept["token"]),
-        (&json!(null), &json!(null), &json!(3))
+        (&json!(null), &json!(null), &json!(token))
     );
-    let stale = server.unlock("mail", a, "&token=9").problem(412, "lock_token_stale");
+    let stale = server.unlock("mail", a, "&token=1").problem(412, "lock_token_stale");
     assert_eq!(stale["holders"][0]["name"], "web-1");
 
     let path = format!("/v1/locks/mail/value?session={a}");
-    let changed = server.put(&format!("{path}&token=3"), b"\xff");
-    assert_eq!((changed.status, &changed.json()["token"]), (200, &json!(3)));
+    let changed = server.put(&format!("{path}&token={token}"), b"\xff");
+    assert_eq!((changed.status, &changed.json()["token"]), (200, &json!(token)));
     let holder = server.get("/v1/locks/mail").json()["holders"][0].clone();
     let value = (&holder["value"], &holder["encoding"], &holder["content_type"]);
     assert_eq!(value, (&json!("/w=="), &json!("base64"), &json!("application/octet-stream")));
-    server.put(&format!("{path}&token=9"), b"x").problem(412, "lock_token_stale");
+    server.put(&format!("{path}&token=1"), b"x").problem(412, "lock_token_stale");
     server.put(&format!("/v1/locks/mail/value?session={b}"), b"x").problem(404, "lock_not_found");
     server.put("/v1/locks/mail/value", b"x").bad("session");
     let large = vec![b'x'; 4097];
@@ -66,10 +66,10 @@ fn observers_wait_for_a_lock_to_change_hands() {
     let server = server();
     let session = server.begin();
     let watching = |query: &str| {
-        let before = server.fake.waiting.load(Ordering::SeqCst);
+        let before = server.waiting();
         let mut client = Client::connect(&server);
         client.send(&request("GET", &format!("/v1/locks/l?wait=30s{query}"), &[], b""));
-        until("it waits", || server.fake.waiting.load(Ordering::SeqCst) == before + 1);
+        until("it waits", || server.waiting() == before + 1);
         client
     };
     let mut first = watching("");
@@ -80,7 +80,7 @@ fn observers_wait_for_a_lock_to_change_hands() {
     assert_eq!(server.get("/v1/locks/l?wait=30s").status, 200, "it is held");
     let same = server.call("GET", "/v1/locks/l?wait=50ms", &[("If-None-Match", &tag)], b"");
     assert_eq!((same.status, same.header("etag")), (304, Some(tag.as_str())));
-    let mut next = watching("&after=2");
+    let mut next = watching(&format!("&after={}", found.version()));
     assert_eq!(server.unlock("l", session, "").status, 200);
     let gone = next.answer("GET");
     gone.problem(404, "lock_not_found");
@@ -137,17 +137,18 @@ fn locks_are_requested_by_commands() {
         command
     };
     let held = server.command_of(a, &lock(&json!({"value": "here"})));
-    let expected = json!({"lock": {"granted": true, "token": 3, "mode": "exclusive"}});
+    let token = held.json()["output"]["lock"]["token"].as_u64().expect("a token");
+    let expected = json!({"lock": {"granted": true, "token": token, "mode": "exclusive"}});
     assert_eq!((held.status, &held.json()["output"]), (200, &expected));
     assert_eq!(server.get("/v1/locks/l").json()["holders"][0]["value"], "here");
     server.command_of(b, &lock(&json!({}))).problem(409, "lock_held");
     server.command_of(b, &lock(&json!({"wait": "20ms"}))).problem(409, "lock_held");
     let queued = server.command_of(b, &lock(&json!({"queue": true})));
     assert_eq!(queued.json()["output"], json!({"lock": {"granted": false, "position": 1}}));
-    let set = json!({"set_lock_value": {"lock": "l", "token": 3, "value": "there"}});
+    let set = json!({"set_lock_value": {"lock": "l", "token": token, "value": "there"}});
     assert_eq!(
         server.command_of(a, &set).json()["output"],
-        json!({"set_lock_value": {"token": 3}})
+        json!({"set_lock_value": {"token": token}})
     );
     // In a batch, nobody waits, and what is refused does not stop the others.
     let batch = json!([

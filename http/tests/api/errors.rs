@@ -1,7 +1,8 @@
 //! Errors: their status, their code, and the outcome of the request.
 
-use crate::fake::server;
-use copycat_http::{Consistency, Refusal};
+use crate::calls::Call;
+use crate::server::server;
+use copycat_protocol::{Consistency, Refusal};
 use std::time::Duration;
 
 #[test]
@@ -20,8 +21,8 @@ fn unknown_paths_and_methods_are_problems_too() {
         server.get(path).problem(404, "no_such_endpoint");
     }
     for (path, allow) in [
-        ("/v1/kv/a", "GET, HEAD, PUT, DELETE, POST"),
-        ("/v1/kv", "GET, HEAD, PUT, DELETE, POST"),
+        ("/v1/kv/a", "GET,HEAD,PUT,DELETE,POST"),
+        ("/v1/kv", "GET,HEAD,PUT,DELETE,POST"),
         ("/v1/cluster", "GET,HEAD"),
         ("/livez", "GET,HEAD"),
     ] {
@@ -52,7 +53,7 @@ fn parameters_must_be_known_and_unique() {
             .bad(of_one.split('=').next().expect("a name"));
     }
     server.put("/v1/kv?prefix=a", b"").bad("prefix");
-    assert_eq!(server.fake.state().index, 0, "nothing was carried out");
+    assert_eq!(server.logged(), 0, "nothing was carried out");
 }
 
 #[test]
@@ -63,18 +64,19 @@ fn reads_accept_consistency_and_index() {
     server.get("/v1/kv/a?consistency=sequential&index=-1").bad("index");
     server.call("GET", "/v1/kv/a", &[("Copycat-Index", "x")], b"").bad("Copycat-Index");
     server.call("GET", "/v1/kv/a?index=4", &[("Copycat-Index", "5")], b"").bad("index");
+    server.record();
     server.get("/v1/kv/a");
     server.get("/v1/kv/a?consistency=lease&timeout=1500ms");
-    server.get("/v1/kv/a?consistency=sequential&index=4");
-    server.call("GET", "/v1/kv/a?consistency=sequential", &[("Copycat-Index", "5")], b"");
+    server.get("/v1/kv/a?consistency=sequential&index=1");
+    server.call("GET", "/v1/kv/a?consistency=sequential", &[("Copycat-Index", "2")], b"");
     let reads: Vec<_> =
-        server.fake.state().reads.iter().map(|r| (r.consistency, r.index, r.timeout)).collect();
+        server.reads().iter().map(|r| (r.consistency, r.index, r.timeout)).collect();
     let (ten, short) = (Duration::from_secs(10), Duration::from_millis(1500));
     let expected = [
         (Consistency::Linearizable, 0, ten),
         (Consistency::Lease, 0, short),
-        (Consistency::Sequential, 4, ten),
-        (Consistency::Sequential, 5, ten),
+        (Consistency::Sequential, 1, ten),
+        (Consistency::Sequential, 2, ten),
     ];
     assert_eq!(reads, expected);
 }
@@ -82,12 +84,13 @@ fn reads_accept_consistency_and_index() {
 #[test]
 fn timeouts_are_durations_up_to_a_minute() {
     let server = server();
-    for good in ["1ms", "1500ms", "30s", "60s", "1m"] {
+    server.record();
+    assert!(matches!(server.put("/v1/kv/a?timeout=1ms", b"").status, 201 | 504));
+    for good in ["1500ms", "30s", "60s", "1m"] {
         assert!(server.put(&format!("/v1/kv/a?timeout={good}"), b"").status < 300, "{good}");
     }
     server.put("/v1/kv/a", b"");
-    let taken: Vec<_> = server.fake.state().timeouts.iter().map(Duration::as_millis).collect();
-    assert_eq!(taken, [1, 1500, 30_000, 60_000, 60_000, 10_000]);
+    assert_eq!(server.timeouts_ms(), [1, 1500, 30_000, 60_000, 60_000, 10_000]);
     for bad in ["61s", "2m", "0s", "5", "", "-1s", "1,5s", "soon"] {
         let answer = server.put(&format!("/v1/kv/a?timeout={bad}"), b"");
         assert_eq!(answer.problem(400, "bad_duration")["field"], "timeout", "{bad}");
@@ -110,7 +113,7 @@ fn failures_report_outcome() {
         (Refusal::Internal, 500, "internal", false, "unknown", None),
     ];
     for (failure, status, code, retryable, outcome, retry_after) in cases {
-        server.fake.state().failure = Some(failure.clone());
+        server.fail(failure.clone());
         let answer = server.put("/v1/kv/a", b"");
         let problem = answer.problem(status, code);
         assert_eq!(
@@ -131,10 +134,16 @@ fn failures_report_outcome() {
 #[test]
 fn handler_panic_fails_only_its_request() {
     let server = server();
+    server.set_rule(|call| {
+        let is_put = matches!(call, Call::Request { request, .. } if request.command().is_some());
+        assert!(!is_put && call.query().is_none(), "as asked");
+        None
+    });
     assert_eq!(server.put("/v1/kv/panic", b"").problem(500, "internal")["outcome"], "unknown");
     let query = serde_json::json!({"query": {"get": {"key": "panic"}}});
     for read in [server.get("/v1/kv/panic"), server.post("/v1/queries", &query)] {
         assert_eq!(read.problem(500, "internal")["outcome"], "not_applied", "a read's is known");
     }
+    server.recover();
     assert_eq!(server.put("/v1/kv/a", b"").status, 201);
 }

@@ -1,19 +1,29 @@
 //! Events of sessions, as long polls and as streams.
 
+use crate::calls::{Call, at_rest};
 use crate::client::{Client, Response, SOON, request, until};
-use crate::fake::{Server, server};
 use crate::schema;
-use copycat_http::{EndReason, HttpConfig, Refusal};
+use crate::server::{Server, server};
+use copycat_listener::HttpConfig;
+use copycat_protocol::Refusal;
+use copycat_protocol::sessions::{EndReason, SessionError};
 use serde_json::{Value, json};
-use std::sync::atomic::Ordering;
+use std::cell::Cell;
 use std::time::{Duration, Instant};
+
+/// The size of a value of which a page of events holds two.
+const LARGE: usize = 400_000;
 
 /// Registers a session with a watch for all keys. Returns the ids of both.
 fn watching(server: &Server, values: bool) -> (u64, u64) {
     let session = server.begin();
+    (session, watch_all(server, session, values))
+}
+
+fn watch_all(server: &Server, session: u64, values: bool) -> u64 {
     let watch = json!({"prefix": "", "all": true, "values": values});
     let answer = server.post(&format!("/v1/sessions/{session}/watches"), &watch);
-    (session, answer.json()["watch"].as_u64().expect("an id"))
+    answer.json()["watch"].as_u64().expect("an id")
 }
 
 impl Server {
@@ -25,10 +35,10 @@ impl Server {
 /// Sends a poll, and waits until the server holds it.
 fn held(server: &Server, path: &str) -> Client {
     // Counts polls, not waiting requests: the poll that this one supersedes may end first.
-    let before = server.fake.state().polls.len();
+    server.record();
     let mut client = Client::connect(server);
     client.send(&request("GET", path, &[], b""));
-    until("it is held", || server.fake.state().polls.len() == before + 1);
+    until("it is held", || server.keep_alives().len() == 1);
     client
 }
 
@@ -54,6 +64,11 @@ fn stream(
 
 fn said(client: &mut Client) -> Option<String> {
     Some(String::from_utf8(client.chunk()?).expect("text"))
+}
+
+/// Returns the next messages of a stream that are no comment.
+fn news(client: &mut Client) -> String {
+    std::iter::from_fn(|| said(client)).find(|text| text != ":\n").expect("a message")
 }
 
 /// Returns the id, the name and the data of each message.
@@ -84,46 +99,51 @@ fn every_kind_of_event() {
     let other = server.begin();
     server.put(&format!("/v1/locks/%ff?session={other}"), b"");
     server.put(&format!("/v1/locks/%ff?session={session}&queue&mode=shared"), b"");
-    server.call("PUT", "/v1/kv/a", &[("Content-Type", "a/b")], b"grau");
-    server.put("/v1/kv/%ff", b"\xfe");
-    server.delete("/v1/kv/a");
-    server.fake.state().expire(b"\xff");
-    server.delete(&format!("/v1/locks/%ff?session={other}"));
-    server.delete(&format!("/v1/locks/%ff/holders/{session}"));
-    let first = server.events(session, "");
-    let batch = |index: u64, previous: u64, event: Value| {
-        json!({"index": index,
-        "previous": previous, "events": [event]})
-    };
+    let text = server.call("PUT", "/v1/kv/a", &[("Content-Type", "a/b")], b"grau").index();
+    let deletion = server.delete("/v1/kv/a").index();
+    let binary = server.put("/v1/kv/%ff?ttl=1ms", b"\xfe").index();
+    until("it expires", || server.get("/v1/kv/%ff").status == 404);
+    let release = server.delete(&format!("/v1/locks/%ff?session={other}")).index();
+    let token = server.get("/v1/locks/%ff").json()["holders"][0]["token"].clone();
+    let revocation = server.delete(&format!("/v1/locks/%ff/holders/{session}")).index();
     let put = json!({
-        "type": "put", "watch": watch, "key": "a", "version": 6, "created": true, "value": "grau",
-        "encoding": "utf-8",
-        "content_type": "a/b",
+        "type": "put", "watch": watch, "key": "a", "version": text, "created": true,
+        "value": "grau", "encoding": "utf-8", "content_type": "a/b",
     });
+    let gone = json!({"type": "delete", "watch": watch, "key": "a", "version": text});
     let odd = json!({
-        "type": "put", "watch": watch, "key": "/w==", "key_encoding": "base64", "version": 7,
+        "type": "put", "watch": watch, "key": "/w==", "key_encoding": "base64", "version": binary,
         "created": true,
         "value": "/g==", "encoding": "base64", "content_type": "application/octet-stream",
     });
-    let gone = json!({"type": "delete", "watch": watch, "key": "a", "version": 6});
-    let expected = json!({
-        "batches": [batch(6, 0, put), batch(7, 6, odd), batch(8, 7, gone)], "event_index": 8,
-        "more": true, "session": session,
-    });
-    assert_eq!((first.status, first.json()), (200, expected));
-    assert_eq!((first.header("copycat-index"), first.header("vary")), (Some("8"), Some("Accept")));
     let expired = json!({"type": "expire", "watch": watch, "key": "/w==", "key_encoding": "base64",
-        "version": 7});
+        "version": binary});
     let granted = json!({
-        "type": "lock_acquired", "lock": "/w==", "lock_encoding": "base64", "token": 10,
+        "type": "lock_acquired", "lock": "/w==", "lock_encoding": "base64", "token": token,
         "mode": "shared",
     });
-    let lost = json!({"type": "lock_lost", "lock": "/w==", "lock_encoding": "base64", "token": 10});
-    let rest = server.events(session, "?after=8").json();
-    assert_eq!(
-        rest["batches"],
-        json!([batch(9, 8, expired), batch(10, 9, granted), batch(11, 10, lost)])
-    );
+    let lost =
+        json!({"type": "lock_lost", "lock": "/w==", "lock_encoding": "base64", "token": token});
+    let batch = |index: u64, previous: u64, event: Value| {
+        let events = [event];
+        json!({"index": index, "previous": previous, "events": events})
+    };
+    // The key expires at the next entry, which the leader logs for that.
+    let expiry = binary + 1;
+    let batches = [
+        batch(text, 0, put),
+        batch(deletion, text, gone),
+        batch(binary, deletion, odd),
+        batch(expiry, binary, expired),
+        batch(release, expiry, granted),
+        batch(revocation, release, lost),
+    ];
+    let expected =
+        json!({"batches": batches, "event_index": revocation, "more": false, "session": session});
+    let answer = server.events(session, "");
+    assert_eq!((answer.status, answer.json()), (200, expected));
+    assert!(answer.index() >= revocation);
+    assert_eq!(answer.header("vary"), Some("Accept"));
 }
 
 #[test]
@@ -131,14 +151,14 @@ fn batch_holds_all_events_of_an_index() {
     let server = server();
     let (session, watch) = watching(&server, false);
     let put = |key: &str| json!({"command": {"put": {"key": key, "value": "x"}}});
-    server.post("/v1/commands", &json!([put("a"), put("b"), put("a")]));
+    let index = server.post("/v1/commands", &json!([put("a"), put("b"), put("a")])).index();
     let page = server.events(session, "").json();
     assert_eq!(page["batches"].as_array().expect("batches").len(), 1);
     let events = page["batches"][0]["events"].as_array().expect("events");
     assert_eq!(events.len(), 3);
     let content_type = "text/plain; charset=utf-8";
     let expected = json!({
-        "type": "put", "watch": watch, "key": "a", "version": 3, "created": false,
+        "type": "put", "watch": watch, "key": "a", "version": index, "created": false,
         "content_type": content_type,
     });
     assert_eq!(events[2], expected);
@@ -147,10 +167,9 @@ fn batch_holds_all_events_of_an_index() {
 #[test]
 fn poll_acknowledges_events_up_to_after() {
     let server = server();
-    let (session, _) = watching(&server, false);
-    for _ in 0..5 {
-        server.put("/v1/kv/a", b"x");
-    }
+    let (session, _) = watching(&server, true);
+    let puts = [(); 4].map(|()| server.put("/v1/kv/a", &[b'x'; LARGE]).index());
+    server.record();
     let indexes = |query: &str| -> Vec<u64> {
         let page = server.events(session, query).json();
         page["batches"]
@@ -160,22 +179,22 @@ fn poll_acknowledges_events_up_to_after() {
             .map(|b| b["index"].as_u64().expect("a number"))
             .collect()
     };
-    assert_eq!(indexes(""), [3, 4, 5]);
-    assert_eq!(indexes(""), [3, 4, 5], "nothing was acknowledged");
-    assert_eq!(indexes("?after=5"), [6, 7]);
-    assert_eq!(indexes(""), [6, 7], "from the acknowledged index");
-    let gap = server.events(session, "?after=3").problem(409, "events_gap");
-    assert_eq!((&gap["acknowledged"], &gap["retryable"]), (&5.into(), &false.into()));
-    assert!(indexes("?after=7").is_empty());
+    let after = |index: u64| format!("?after={index}");
+    let cut = server.events(session, "");
+    assert_eq!((&cut.json()["more"], &cut.json()["event_index"]), (&json!(true), &json!(puts[1])));
+    assert_eq!(cut.index(), puts[1], "no index of the response acknowledges more than it has");
+    assert_eq!(indexes(""), puts[..2], "nothing was acknowledged");
+    assert_eq!(indexes(&after(puts[1])), puts[2..]);
+    assert_eq!(indexes(""), puts[2..], "from the acknowledged index");
+    let gap = server.events(session, &after(puts[0])).problem(409, "events_gap");
+    assert_eq!((&gap["acknowledged"], &gap["retryable"]), (&puts[1].into(), &false.into()));
+    assert!(indexes(&after(puts[3])).is_empty());
     let view = server.get(&format!("/v1/sessions/{session}")).json();
-    assert_eq!((&view["acknowledged_index"], &view["queue_depth"]), (&7.into(), &0.into()));
-    let polls = server.fake.state().polls.clone();
-    assert!(
-        polls
-            .iter()
-            .all(|poll| poll.keep_alive && poll.stream.is_none() && poll.acknowledge == poll.after)
-    );
-    assert_eq!(server.fake.state().sessions[&session].keep_alives, 6, "one each");
+    assert_eq!([&view["acknowledged_index"], &view["queue_depth"]], [puts[3], 0]);
+    let keep_alives = server.keep_alives();
+    assert!(keep_alives.iter().all(|item| item.alive && item.poll));
+    let acknowledged: Vec<_> = keep_alives.iter().map(|item| item.event_index).collect();
+    assert_eq!(acknowledged, [0, 0, puts[1], 0, puts[3]], "one for each poll that was admitted");
 }
 
 #[test]
@@ -183,18 +202,18 @@ fn poll_waits_for_events() {
     let server = server();
     let (session, _) = watching(&server, false);
     let mut client = held(&server, &format!("/v1/sessions/{session}/events?wait=10s"));
-    server.put("/v1/kv/a", b"x");
+    let index = server.put("/v1/kv/a", b"x").index();
     let answer = client.answer("GET");
-    assert_eq!((answer.status, &answer.json()["batches"][0]["index"]), (200, &3.into()));
+    assert_eq!((answer.status, &answer.json()["batches"][0]["index"]), (200, &index.into()));
     assert_eq!(answer.header("copycat-wait"), None);
     let start = Instant::now();
-    let empty = server.events(session, "?after=3&wait=150ms");
+    let empty = server.events(session, &format!("?after={index}&wait=150ms"));
     assert_eq!(
         empty.json(),
-        json!({"batches": [], "event_index": 3, "more": false, "session": session})
+        json!({"batches": [], "event_index": index, "more": false, "session": session})
     );
     assert!((Duration::from_millis(150)..SOON).contains(&start.elapsed()));
-    assert_eq!(server.fake.state().polls[1].acknowledge, Some(3));
+    assert_eq!(server.keep_alives()[1].event_index, index);
     for bad in ["301s", "30", "", "soon"] {
         let problem = server.events(session, &format!("?wait={bad}")).problem(400, "bad_duration");
         assert_eq!(problem["field"], "wait", "{bad}");
@@ -207,9 +226,7 @@ fn shortened_event_wait_is_reported() {
         Server::start(HttpConfig { wait: Duration::from_millis(600), ..HttpConfig::default() });
     let session = server.begin();
     assert_eq!(server.events(session, "?wait=5m").header("copycat-wait"), Some("600ms"));
-    let short = server.post("/v1/sessions", &json!({"timeout": "1s"})).json()["session"]
-        .as_u64()
-        .expect("an id");
+    let short = server.begin_for("1s");
     let start = Instant::now();
     let cut = server.events(short, "?wait=5m");
     assert_eq!(cut.header("copycat-wait"), Some("500ms"), "half of its timeout");
@@ -229,7 +246,7 @@ fn the_newest_poll_wins() {
     let (mut stream, _) = stream(&server, session, "", &[]);
     new.answer("GET").problem(409, "superseded");
     assert_eq!(server.events(session, "").status, 200);
-    let (id, event, data) = messages(&said(&mut stream).expect("an end"))[0].clone();
+    let (id, event, data) = messages(&news(&mut stream))[0].clone();
     assert_eq!((id, event.as_str(), &data["status"]), (None, "superseded", &409.into()));
     assert_eq!(said(&mut stream), None);
 }
@@ -241,15 +258,22 @@ fn odd_polls_are_refused() {
     server.events(session, "?after=x").bad("after");
     server.events(session, "?session=1").bad("session");
     server.get("/v1/sessions/x/events").bad("session");
-    server.events(99, "").problem(404, "session_not_found");
+    server.events(session + 99, "").problem(404, "session_not_found");
     let path = format!("/v1/sessions/{session}/events");
     server.call("GET", &path, &[("Copycat-Session", "99")], b"").bad("Copycat-Session");
-    assert_eq!(server.call("GET", &path, &[("Copycat-Session", "1")], b"").status, 200);
+    let id = session.to_string();
+    assert_eq!(server.call("GET", &path, &[("Copycat-Session", &id)], b"").status, 200);
     server.call("GET", &path, &[("Last-Event-ID", "x")], b"").bad("Last-Event-ID");
-    server.fake.state().end(session, EndReason::QueueFull);
+    server.fail(Refusal::Session(SessionError::Ended(EndReason::QueueFull)));
     assert_eq!(
         server.events(session, "?wait=10s").problem(410, "session_expired")["reason"],
         "queue_full"
+    );
+    server.recover();
+    server.delete(&format!("/v1/sessions/{session}"));
+    assert_eq!(
+        server.events(session, "?wait=10s").problem(410, "session_expired")["reason"],
+        "closed"
     );
     // Before it begins, a stream has the same errors as a poll.
     let streamed = |path: &str, more: &[(&str, &str)]| {
@@ -260,7 +284,7 @@ fn odd_polls_are_refused() {
     streamed(&path, &[("Last-Event-ID", "x")]).bad("Last-Event-ID");
     streamed(&format!("{path}?wait=1s"), &[]).bad("wait");
     streamed(&format!("{path}?wait=soon"), &[]).problem(400, "bad_duration");
-    server.fake.state().failure = Some(Refusal::NoLeader);
+    server.fail(Refusal::NoLeader);
     assert_eq!(streamed(&path, &[]).header("retry-after"), Some("1"));
 }
 
@@ -269,71 +293,64 @@ fn disconnect_cancels_wait() {
     let server = server();
     let (session, _) = watching(&server, false);
     let client = held(&server, &format!("/v1/sessions/{session}/events?wait=10s"));
-    until("it waits", || server.fake.waiting.load(Ordering::SeqCst) == 1);
+    until("it waits", || server.waiting() == 1);
     drop(client);
-    until("the poll is dropped", || server.fake.waiting.load(Ordering::SeqCst) == 0);
+    until("the poll is dropped", || server.waiting() == 0);
     let (client, _) = stream(&server, session, "", &[]);
-    until("it waits", || server.fake.waiting.load(Ordering::SeqCst) == 1);
+    until("it waits", || server.waiting() == 1);
     drop(client);
-    until("the stream is dropped", || server.fake.waiting.load(Ordering::SeqCst) == 0);
+    until("the stream is dropped", || server.waiting() == 0);
 }
 
 #[test]
 fn stream_sends_one_message_per_batch() {
     let server = server();
     let (session, watch) = watching(&server, true);
-    server.put("/v1/kv/a", b"one\ntwo");
-    server.put("/v1/kv/b", b"");
+    let early = [server.put("/v1/kv/a", b"one\ntwo").index(), server.put("/v1/kv/b", b"").index()];
+    server.record();
     let (mut client, first) = stream(&server, session, "", &[]);
-    assert_eq!(ids(&first), [3, 4]);
+    assert_eq!(ids(&first), early);
     let (_, event, batch) = messages(&first)[0].clone();
     assert_eq!(event, "events");
     assert_eq!(schema::fault(&json!({"$ref": "#/components/schemas/Batch"}), &batch), None);
     assert_eq!((&batch["previous"], &batch["events"][0]["value"]), (&0.into(), &"one\ntwo".into()));
     assert_eq!(batch["events"][0]["watch"], watch);
-    server.put("/v1/kv/a", b"x");
-    assert_eq!(ids(&said(&mut client).expect("more")), [5]);
-    server.put("/v1/kv/a", b"x");
-    assert_eq!(ids(&said(&mut client).expect("more")), [6]);
-    let polls = server.fake.state().polls.clone();
-    assert!(polls.iter().all(|poll| !poll.keep_alive
-        && poll.stream == polls[0].stream
-        && poll.acknowledge.is_none()));
-    let after: Vec<_> = polls.iter().take(3).map(|poll| poll.after).collect();
-    assert_eq!(after, [None, Some(4), Some(5)], "each step behind the last");
-    let state = server.fake.state();
-    let seen = (state.sessions[&session].acknowledged_index, state.sessions[&session].keep_alives);
-    assert_eq!(seen, (0, 0), "it acknowledges nothing and keeps nothing alive");
+    let third = server.put("/v1/kv/a", b"x").index();
+    assert_eq!(ids(&news(&mut client)), [third]);
+    let fourth = server.put("/v1/kv/a", b"x").index();
+    assert_eq!(ids(&news(&mut client)), [fourth]);
+    let after: Vec<_> = server.waits().into_iter().take(3).map(|(after, _)| after).collect();
+    assert_eq!(after, [None, Some(early[1]), Some(third)], "each step behind the last");
+    let [start] = &server.keep_alives()[..] else { panic!("it takes over only once") };
+    assert_eq!((start.event_index, start.alive), (0, false));
+    let view = server.get(&format!("/v1/sessions/{session}")).json();
+    assert_eq!(view["acknowledged_index"], 0, "it acknowledges nothing");
 }
 
 #[test]
 fn stream_acknowledges_its_start_position() {
     let server = server();
     let (session, _) = watching(&server, false);
-    for _ in 0..8 {
-        server.put("/v1/kv/a", b"x");
-    }
-    let begin = |query: &str, headers: &[(&str, &str)]| {
+    let puts = [(); 6].map(|()| server.put("/v1/kv/a", b"x").index());
+    let id = puts.map(|index| index.to_string());
+    server.record();
+    let check = |query: &str, headers: &[(&str, &str)], seen: usize| {
         let (_client, first) = stream(&server, session, query, headers);
-        (ids(&first), server.fake.state().sessions[&session].acknowledged_index)
+        assert_eq!(ids(&first), puts[seen..], "{query} {headers:?}");
+        let view = server.get(&format!("/v1/sessions/{session}")).json();
+        assert_eq!(view["acknowledged_index"], puts[..seen].last().copied().unwrap_or(0));
     };
-    assert_eq!(begin("", &[]), (vec![3, 4, 5], 0));
-    assert_eq!(begin("?after=4", &[]), (vec![5, 6, 7], 4));
-    assert_eq!(begin("", &[("Last-Event-ID", "5")]), (vec![6, 7, 8], 5));
-    assert_eq!(
-        begin("?after=4", &[("Last-Event-ID", "6")]),
-        (vec![7, 8, 9], 6),
-        "as a browser comes back"
-    );
-    assert_eq!(begin("?after=7", &[("Last-Event-ID", "6")]), (vec![8, 9, 10], 7));
-    let gap = [("Accept", "text/event-stream"), ("Last-Event-ID", "3")];
+    check("", &[], 0);
+    check(&format!("?after={}", id[1]), &[], 2);
+    check("", &[("Last-Event-ID", &id[2])], 3);
+    // As a browser comes back.
+    check(&format!("?after={}", id[1]), &[("Last-Event-ID", &id[3])], 4);
+    check(&format!("?after={}", id[4]), &[("Last-Event-ID", &id[3])], 5);
+    let gap = [("Accept", "text/event-stream"), ("Last-Event-ID", &id[0])];
     let refused = server.call("GET", &format!("/v1/sessions/{session}/events"), &gap, b"");
-    assert_eq!(refused.problem(409, "events_gap")["acknowledged"], 7);
-    let polls = server.fake.state().polls.clone();
-    let mut streams: Vec<_> = polls.iter().filter_map(|poll| poll.stream).collect();
-    streams.sort_unstable();
-    streams.dedup();
-    assert_eq!(streams.len(), 6, "each has its own number");
+    assert_eq!(refused.problem(409, "events_gap")["acknowledged"], puts[4]);
+    let takeovers = server.keep_alives().into_iter().filter(|item| item.poll);
+    assert_eq!(takeovers.count(), 5, "each is a stream of its own");
 }
 
 #[test]
@@ -341,70 +358,70 @@ fn idle_stream_sends_comments() {
     let comment = Duration::from_millis(100);
     let server = Server::start(HttpConfig { comment, ..HttpConfig::default() });
     let (session, _) = watching(&server, false);
+    server.record();
     let start = Instant::now();
     let (mut client, first) = stream(&server, session, "", &[]);
     assert_eq!(first, ":\n");
     assert_eq!(said(&mut client).expect("a comment"), ":\n");
     assert!((comment..SOON).contains(&start.elapsed()));
     assert_eq!(said(&mut client).expect("a comment"), ":\n");
-    server.put("/v1/kv/a", b"x");
-    let next = std::iter::from_fn(|| said(&mut client)).find(|text| text != ":\n");
-    assert_eq!(ids(&next.expect("a message")), [3]);
-    let polls = server.fake.state().polls.clone();
-    assert_eq!((polls[0].wait, polls[1].wait), (Duration::ZERO, comment));
+    let index = server.put("/v1/kv/a", b"x").index();
+    assert_eq!(ids(&news(&mut client)), [index]);
+    assert_eq!(server.waits()[..2], [(None, Duration::ZERO), (None, comment)]);
 }
 
 #[test]
 fn stream_ends_with_error_message() {
-    let end = |happens: &dyn Fn(&Server, u64)| {
+    let end = |timeout: &str, happens: &dyn Fn(&Server, u64)| {
         let server = server();
-        let (session, _) = watching(&server, false);
-        server.put("/v1/kv/a", b"x");
+        let session = server.begin_for(timeout);
+        watch_all(&server, session, false);
+        let index = server.put("/v1/kv/a", b"x").index();
+        let hold = server.hold_if(|call| matches!(call, Call::Wait { after: Some(_), .. }));
         let (mut client, first) = stream(&server, session, "", &[]);
-        assert_eq!(ids(&first), [3]);
+        assert_eq!(ids(&first), [index]);
         happens(&server, session);
-        let text = said(&mut client).expect("an end");
+        drop(hold);
+        let text = news(&mut client);
         let (id, event, problem) = messages(&text)[0].clone();
         assert_eq!(schema::fault(&json!({"$ref": "#/components/schemas/Problem"}), &problem), None);
-        assert_eq!((id, said(&mut client)), (Some(3), None), "the last message");
+        assert_eq!((id, said(&mut client)), (Some(index), None), "the last message");
         (event, problem)
     };
-    let (event, problem) =
-        end(&|server, session| server.fake.state().end(session, EndReason::TimedOut));
+    let (event, problem) = end("2s", &Server::until_expired);
     let told = (event.as_str(), &problem["code"], &problem["status"], &problem["reason"]);
     assert_eq!(
         told,
         ("session_expired", &"session_expired".into(), &410.into(), &"timeout".into())
     );
-    let (event, problem) = end(&|server, session| {
-        server.post(&format!("/v1/sessions/{session}/keep-alive"), &json!({"event_index": 9}));
+    let acknowledged = Cell::new(0);
+    let (event, problem) = end("30s", &|server, session| {
+        acknowledged.set(server.put("/v1/kv/a", b"x").index());
+        let seen = json!({"event_index": acknowledged.get()});
+        server.post(&format!("/v1/sessions/{session}/keep-alive"), &seen);
     });
-    assert_eq!((event.as_str(), &problem["acknowledged"]), ("events_gap", &9.into()));
-    let (event, problem) =
-        end(&|server, _| server.fake.state().failure = Some(Refusal::ShuttingDown));
+    assert_eq!(event, "events_gap");
+    assert_eq!(problem["acknowledged"], acknowledged.get());
+    let (event, problem) = end("30s", &|server, _| server.stop());
     assert_eq!((event.as_str(), &problem["code"]), ("error", &"no_leader".into()));
 }
 
 #[test]
 fn slow_client_limits_event_reads() {
     let server = server();
+    server.configure(json!({"session_event_bytes": 64 << 20}));
     let (session, _) = watching(&server, true);
-    for _ in 0..40 {
+    for _ in 0..20 {
         server.put("/v1/kv/a", &[b'x'; 1024 * 1024]);
     }
-    let mut client = Client::connect(&server);
+    server.record();
+    let mut client = Client::connect_narrow(&server);
     let path = format!("/v1/sessions/{session}/events");
     client.send(&request("GET", &path, &[("Accept", "text/event-stream")], b""));
     assert_eq!(client.head().status, 200);
-    std::thread::sleep(Duration::from_millis(500));
-    let taken = server.fake.state().polls.len();
-    std::thread::sleep(Duration::from_millis(300));
-    let later = server.fake.state().polls.len();
-    assert!(
-        taken == later && taken < 10,
-        "{taken} pages, then {later}, for a client that takes none"
-    );
-    drop(client);
+    let taken = at_rest(|| server.waits().len());
+    assert!(taken < 10, "{taken} pages for a client that takes none");
+    assert_eq!(server.get(&format!("/v1/sessions/{session}")).json()["queue_depth"], 20);
 }
 
 #[test]

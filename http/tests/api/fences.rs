@@ -1,6 +1,6 @@
 //! Writes that only the holder of a lock can make, and ephemeral keys.
 
-use crate::fake::{Server, server};
+use crate::server::{Server, server};
 use serde_json::{Value, json};
 
 /// Registers a session that takes a lock. Returns the session and its token.
@@ -76,7 +76,7 @@ fn lock_and_token_are_required_together() {
     server.delete("/v1/kv?prefix=a&lock=l").bad("token");
     server.post("/v1/transactions?token=1", &json!({})).bad("lock");
     server.get("/v1/kv/a?lock=l&token=1").bad("lock");
-    assert_eq!(server.fake.state().index, 0, "nothing was carried out");
+    assert_eq!(server.logged(), 0, "nothing was carried out");
     assert_eq!(server.put(&format!("/v1/kv/a?lock={}&token=1", "l".repeat(255)), b"").status, 412);
 }
 
@@ -97,7 +97,7 @@ fn commands_name_their_own_locks() {
     let error = |code: &str, version: Value| json!({"error": {"code": code, "version": version}});
     assert_eq!(answer[0]["output"], error("lock_token_stale", Value::Null));
     assert_eq!(answer[1]["output"]["put"]["created"], true);
-    assert_eq!(answer[2]["output"], error("version_mismatch", server.fake.state().index.into()));
+    assert_eq!(answer[2]["output"], error("version_mismatch", answer[1]["index"].clone()));
     server.post("/v1/commands", &guarded("a", a + 9)).problem(412, "lock_token_stale");
     server.post("/v1/commands", &guarded("a", a)).problem(412, "version_mismatch");
     let alone = server.post("/v1/commands", &json!([guarded("a", a + 9)]));
@@ -132,8 +132,7 @@ fn transaction_conditions_check_lock_tokens() {
         holds(json!({"any": [{"key": "a", "exists": true}, {"not": {"lock": "l", "token": 0}}]})),
         true
     );
-    let shown = server.get("/v1/log/entries").json();
-    let last = shown["entries"].as_array().expect("entries")[5]["command"].clone();
+    let last = server.commands_from(1).into_iter().nth_back(1).expect("the last but one");
     assert_eq!(
         last["transaction"]["if"],
         json!({"lock": "/w==", "lock_encoding": "base64", "token": bytes})

@@ -1,8 +1,10 @@
 //! Requests that are not meant for this server, or that come from pages of other sites.
 
-use crate::client::Client;
-use crate::fake::{Server, server};
-use copycat_http::HttpConfig;
+use crate::client::{Client, until};
+use crate::server::{Server, member, server};
+use copycat_listener::HttpConfig;
+use copycat_server::Settings;
+use copycat_transport::LocalNetwork;
 
 #[test]
 fn foreign_hosts_are_refused() {
@@ -37,7 +39,7 @@ fn foreign_hosts_are_refused() {
             server.call("PUT", path, &[("Host", host)], b"x").problem(403, "foreign_host");
         }
     }
-    assert_eq!(server.fake.state().index, 0, "nothing was written");
+    assert_eq!(server.logged(), 0, "nothing was written");
     server
         .call("GET", "/v1/cluster", &[("Host", "localhost"), ("Host", "localhost")], b"")
         .bad("Host");
@@ -55,8 +57,13 @@ fn foreign_hosts_are_refused() {
 #[test]
 fn hosts_of_all_members_are_accepted() {
     let names = vec!["n1.test:8700".to_string()];
-    let server = Server::start(HttpConfig { names, ..HttpConfig::default() });
-    server.fake.state().http = Some("n2.test:8800".into());
+    let network = LocalNetwork::new();
+    let server = Server::with(member(1, &network), HttpConfig { names, ..HttpConfig::default() });
+    let second = Settings { advertise_http: Some("n2.test:8800".into()), ..member(2, &network) };
+    let _second = Server::unready(second, HttpConfig::default());
+    until("it learns the name", || {
+        server.call("GET", "/livez", &[("Host", "n2.test:8800")], b"").status == 200
+    });
     let port = server.address.port();
     for ours in [
         "n1.test:8700",
@@ -99,7 +106,8 @@ fn hosts_of_all_members_are_accepted() {
 #[test]
 fn pages_of_other_sites_cannot_poll() {
     let server = server();
-    let path = format!("/v1/sessions/{}/events?after=0", server.begin());
+    let session = server.begin().to_string();
+    let path = format!("/v1/sessions/{session}/events?after=0");
     let browser = ("User-Agent", "Mozilla/5.0 (X11; Linux x86_64) Firefox/140.0");
     for method in ["GET", "HEAD"] {
         assert_eq!(server.call(method, &path, &[browser], b"").status, 403);
@@ -108,12 +116,12 @@ fn pages_of_other_sites_cannot_poll() {
     server.call("GET", &path, &[browser, password], b"").problem(403, "foreign_origin");
     let refused = server.call("GET", &path, &[browser], b"").problem(403, "foreign_origin");
     assert!(refused["detail"].as_str().expect("text").contains("Copycat-Client"), "{refused}");
-    assert!(server.fake.state().polls.is_empty(), "nothing was acknowledged");
+    assert_eq!(server.logged(), 1, "nothing was acknowledged");
     for proof in [
         ("Sec-Fetch-Site", "same-origin"),
         ("Sec-Fetch-Site", "none"),
         ("Copycat-Client", "1"),
-        ("Copycat-Session", "1"),
+        ("Copycat-Session", &session),
         ("Authorization", "Bearer x"),
     ] {
         let answer = server.call("GET", &path, &[browser, proof], b"");
@@ -139,7 +147,7 @@ fn pages_of_other_sites_cannot_call() {
     }
     let form = [("Origin", "http://evil.example"), ("Content-Type", "text/plain")];
     server.call("PUT", "/v1/kv/a", &form, b"x").problem(403, "foreign_origin");
-    assert_eq!(server.fake.state().index, 0, "nothing was written");
+    assert_eq!(server.logged(), 0, "nothing was written");
     let own = [("Origin", "http://127.0.0.1"), ("Sec-Fetch-Site", "same-origin")];
     assert_eq!(server.call("PUT", "/v1/kv/a", &own, b"x").status, 201);
     assert_eq!(

@@ -1,9 +1,10 @@
 //! The rules of HTTP that browsers, caches and proxies rely on, for every operation.
 
 use crate::client::{Client, request, until};
-use crate::fake::{Server, server};
 use crate::openapi::{document, example};
-use copycat_http::{HttpConfig, Refusal};
+use crate::server::{Server, server};
+use copycat_listener::HttpConfig;
+use copycat_protocol::Refusal;
 use serde_json::Value;
 
 const STREAM: &[(&str, &str)] = &[("Accept", "text/event-stream"), ("Cache-Control", "no-cache")];
@@ -19,7 +20,7 @@ fn operations() -> impl Iterator<Item = (String, String, &'static Value)> {
 #[test]
 fn no_operation_ignores_a_false_precondition() {
     let server = server();
-    server.put("/v1/kv/a", b"1");
+    let version = server.put("/v1/kv/a", b"1").index();
     for (method, path, _) in operations() {
         let query = match (method.as_str(), path.as_str()) {
             ("POST", "/v1/kv/a") => "?add=1",
@@ -39,14 +40,14 @@ fn no_operation_ignores_a_false_precondition() {
             }
         }
     }
-    assert_eq!(server.get("/v1/kv/a").header("etag"), Some("\"1\""));
+    assert_eq!(server.get("/v1/kv/a").version(), version);
 }
 
 #[test]
 fn every_stream_reports_transient_errors_as_events() {
     let (leaderless, busy) =
         (server(), Server::start(HttpConfig { requests: 0, ..HttpConfig::default() }));
-    leaderless.fake.state().failure = Some(Refusal::NoLeader);
+    leaderless.fail_if(Refusal::NoLeader, |_| true);
     let streams: Vec<_> = operations()
         .filter(|(.., told)| told["responses"]["200"]["content"][STREAM[0].1].is_object())
         .collect();

@@ -1,9 +1,9 @@
 //! Lists of keys, page by page and line by line.
 
 use crate::client::{Client, request};
-use crate::fake::{Server, server};
-use copycat_http::Consistency;
-use serde_json::Value;
+use crate::server::{Server, server};
+use copycat_protocol::{Consistency, Refusal};
+use serde_json::{Value, json};
 
 fn keys(page: &Value) -> Vec<&str> {
     page["items"]
@@ -24,14 +24,15 @@ fn filled(keys: &[&str]) -> Server {
 
 #[test]
 fn pages_follow_each_other_without_gaps() {
-    let server = filled(&["a", "app/1", "app/2", "app/3", "app/4", "app/5", "b"]);
+    let server = filled(&["a", "app/1", "app/2", "app/3", "app/4", "app/5"]);
+    let index = server.put("/v1/kv/b", b"x").index();
     let mut found = Vec::new();
     let mut path = "/v1/kv?prefix=app%2F&limit=2".to_string();
     loop {
         let answer = server.get(&path);
         assert_eq!(answer.status, 200);
         let page = answer.json();
-        assert_eq!(page["index"], 7);
+        assert_eq!(page["index"], index);
         found.extend(keys(&page).into_iter().map(str::to_string));
         let Some(next) = page["next"].as_str() else {
             assert_eq!((answer.header("link"), &page["next"]), (None, &Value::Null));
@@ -52,9 +53,9 @@ fn pages_follow_each_other_without_gaps() {
 #[test]
 fn list_is_whole_unless_a_page_is_asked_for() {
     let server = server();
-    for n in 0..2500 {
-        let key = format!("n{n:04}").into_bytes();
-        server.fake.state().put(key, Vec::new(), "a/b".into(), 0, None);
+    let put = |n| json!({"command": {"put": {"key": format!("n{n:04}"), "value": ""}}});
+    for batch in Vec::from_iter((0..2500).map(put)).chunks(500) {
+        assert_eq!(server.post("/v1/commands", &json!(batch)).status, 200);
     }
     for n in 0..4 {
         server.put(&format!("/v1/kv/a{n}"), &[b'x'; 400_000]);
@@ -75,10 +76,8 @@ fn list_is_whole_unless_a_page_is_asked_for() {
 #[test]
 fn lists_of_sessions_and_locks_are_whole() {
     let (server, count) = (server(), 1010);
-    for n in 0..count {
-        let session = server.begin();
-        server.put(&format!("/v1/locks/{n}?session={session}"), b"");
-    }
+    // Each request opens a session for its lock.
+    server.send_many(count, 200, |n| request("PUT", &format!("/v1/locks/{n}?ttl=1h"), &[], b""));
     for kind in ["sessions", "locks"] {
         let all = server.get(&format!("/v1/{kind}")).json();
         assert_eq!((all[kind].as_array().map(Vec::len), &all["next"]), (Some(count), &Value::Null));
@@ -92,8 +91,7 @@ fn interrupted_list_is_not_json() {
     for n in 0..4 {
         server.put(&format!("/v1/kv/a{n}"), &[b'x'; 400_000]);
     }
-    server.fake.state().good_reads = 1;
-    server.fake.state().failure = Some(copycat_http::Refusal::NoLeader);
+    server.fail_pieces(Refusal::NoLeader, 0);
     let mut client = Client::connect(&server);
     client.send(&request("GET", "/v1/kv", &[], b""));
     let (mut byte, mut sent) = ([0], Vec::new());
@@ -108,13 +106,17 @@ fn interrupted_list_is_not_json() {
 fn sequential_pages_never_go_back_in_time() {
     let server = filled(&["a", "b"]);
     let answer = server.get("/v1/kv?limit=1&consistency=sequential&index=1");
+    let index = answer.index();
+    server.record();
     let link = answer.header("link").expect("a link");
-    assert!(link.contains("consistency=sequential&index=2&"), "{link}");
+    assert!(
+        index > 1 && link.contains(&format!("consistency=sequential&index={index}&")),
+        "{link}"
+    );
     let url = link[1..].split_once('>').expect("a link").0;
     assert_eq!(keys(&server.get(url).json()), ["b"]);
-    let state = server.fake.state();
-    let last = state.reads.last().expect("a read");
-    assert_eq!((last.consistency, last.index), (Consistency::Sequential, 2));
+    let last = server.reads()[0];
+    assert_eq!((last.consistency, last.index), (Consistency::Sequential, index));
 }
 
 #[test]
@@ -148,12 +150,9 @@ fn deeper_levels_are_folded() {
     let server = filled(&["a/1", "a/b/1", "a/b/2", "a/c/1", "a/d", "a/e/%ff/x", "z"]);
     let page = server.get("/v1/kv?prefix=a/&separator=/").json();
     assert_eq!(listed(&page), ["k a/1", "p a/b/", "p a/c/", "k a/d", "p a/e/"]);
-    assert_eq!(page["items"][1], serde_json::json!({"prefix": "a/b/"}));
+    assert_eq!(page["items"][1], json!({"prefix": "a/b/"}));
     let odd = server.get("/v1/kv?prefix=a/e/&separator=/").json();
-    assert_eq!(
-        odd["items"][0],
-        serde_json::json!({"prefix": "YS9lL/8v", "prefix_encoding": "base64"})
-    );
+    assert_eq!(odd["items"][0], json!({"prefix": "YS9lL/8v", "prefix_encoding": "base64"}));
     let mut found = Vec::new();
     let mut path =
         "/v1/kv?prefix=a%2F&separator=%2F&limit=1&max_bytes=7&values=none&timeout=3s".to_string();
@@ -174,9 +173,10 @@ fn deeper_levels_are_folded() {
 #[test]
 fn values_can_be_left_out_and_bytes_bounded() {
     let server = filled(&["a", "b", "c"]);
-    let expected = serde_json::json!({
-        "key": "a", "content_type": "text/plain; charset=utf-8", "version": 1, "created_index": 1,
-        "ttl_ms": null,
+    let version = server.get("/v1/kv/a").version();
+    let expected = json!({
+        "key": "a", "content_type": "text/plain; charset=utf-8", "version": version,
+        "created_index": version, "ttl_ms": null,
         "session": null,
     });
     assert_eq!(server.get("/v1/kv?values=none").json()["items"][0], expected);
@@ -204,40 +204,30 @@ fn lines(server: &Server, path: &str) -> Vec<Value> {
 #[test]
 fn a_whole_list_comes_line_by_line() {
     let server = server();
-    for n in 0..250 {
-        server.put(&format!("/v1/kv/n{n:03}"), b"x");
-    }
+    server.send_many(249, 201, |n| request("PUT", &format!("/v1/kv/n{n:03}"), &[], b"x"));
+    let index = server.put("/v1/kv/n249", b"x").index();
+    server.record();
     let all = lines(&server, "/v1/kv?prefix=n&limit=100");
     assert_eq!(all.len(), 251);
     for (n, line) in all[..250].iter().enumerate() {
         assert_eq!((&line["key"], &line["value"]), (&format!("n{n:03}").into(), &"x".into()));
     }
-    assert_eq!(all[250], serde_json::json!({"end": true, "index": 250}));
-    let state = server.fake.state();
-    let reads: Vec<_> = state.reads.iter().map(|read| (read.consistency, read.index)).collect();
-    let later = (Consistency::Sequential, 250);
+    assert_eq!(all[250], json!({"end": true, "index": index}));
+    let reads: Vec<_> = server.reads().iter().map(|read| (read.consistency, read.index)).collect();
     assert_eq!(
         reads,
-        [(Consistency::Linearizable, 0), later, later],
-        "no page is older than the one before"
+        [(Consistency::Linearizable, 0), (Consistency::Sequential, index)],
+        "the view for the further pages is not older than the first"
     );
-    drop(state);
-    assert_eq!(
-        lines(&server, "/v1/kv?prefix=none"),
-        [serde_json::json!({"end": true, "index": 250})]
-    );
+    assert_eq!(lines(&server, "/v1/kv?prefix=none"), [json!({"end": true, "index": index})]);
     let folded = lines(&server, "/v1/kv?separator=0&limit=1&values=none");
-    assert_eq!(
-        (&folded[0], &folded[1]),
-        (&serde_json::json!({"prefix": "n0"}), &serde_json::json!({"prefix": "n10"}))
-    );
+    assert_eq!((&folded[0], &folded[1]), (&json!({"prefix": "n0"}), &json!({"prefix": "n10"})));
 }
 
 #[test]
 fn list_failure_is_reported_in_last_line() {
     let server = filled(&["a", "b", "c"]);
-    server.fake.state().good_reads = 2;
-    server.fake.state().failure = Some(copycat_http::Refusal::NoLeader);
+    server.fail_pieces(Refusal::NoLeader, 1);
     let all = lines(&server, "/v1/kv?limit=1");
     assert_eq!((all.len(), &all[1]["key"]), (3, &"b".into()));
     let error = &all[2]["error"];
@@ -246,6 +236,7 @@ fn list_failure_is_reported_in_last_line() {
         (&"no_leader".into(), &503.into(), &true.into())
     );
     // The first page can still fail with a status of its own.
+    server.fail(Refusal::NoLeader);
     let answer = server.call("GET", "/v1/kv", &[("Accept", "application/x-ndjson")], b"");
     answer.problem(503, "no_leader");
 }
@@ -253,23 +244,17 @@ fn list_failure_is_reported_in_last_line() {
 #[test]
 fn pages_are_read_as_fast_as_client_receives() {
     let server = server();
-    for n in 0..40 {
+    for n in 0..20 {
         server.put(&format!("/v1/kv/n{n:02}"), &[b'x'; 1024 * 1024]);
     }
-    let mut client = Client::connect(&server);
+    server.record();
+    let mut client = Client::connect_narrow(&server);
     client.send(&request("GET", "/v1/kv?limit=1", &[("Accept", "application/x-ndjson")], b""));
     assert_eq!(client.head().status, 200);
     // The server reads as many pages as the buffers of both ends hold, and then no more.
-    let mut taken = 0;
-    loop {
-        std::thread::sleep(std::time::Duration::from_millis(500));
-        let now = server.fake.state().reads.len();
-        if std::mem::replace(&mut taken, now) == now {
-            break;
-        }
-    }
-    assert!(taken < 30, "{taken} pages for a client that takes none");
+    let taken = server.pieces_at_rest();
+    assert!(taken < 10, "{taken} pages for a client that takes none");
     let body = client.chunks();
-    assert_eq!(body.iter().filter(|byte| **byte == b'\n').count(), 41);
-    assert_eq!(server.fake.state().reads.len(), 40);
+    assert_eq!(body.iter().filter(|byte| **byte == b'\n').count(), 21);
+    assert_eq!(server.pieces_at_rest(), 19, "each page after the first is read once");
 }

@@ -1,10 +1,9 @@
 //! Locks: acquiring, waiting, releasing, revoking and reading.
 
 use crate::client::{Client, SOON, request, until};
-use crate::fake::{Server, server};
-use copycat_http::{LockMode, Refusal};
+use crate::server::{Server, server};
+use copycat_protocol::Refusal;
 use serde_json::{Value, json};
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 impl Server {
@@ -17,12 +16,16 @@ impl Server {
     }
 }
 
+fn queue_length(server: &Server, name: &str) -> usize {
+    server.get(&format!("/v1/locks/{name}")).json()["queue"].as_array().expect("a queue").len()
+}
+
 /// Sends a request for a lock, and waits until the server holds it.
 fn waiting(server: &Server, name: &str, session: u64) -> Client {
-    let before = server.fake.waiting.load(Ordering::SeqCst);
+    let before = queue_length(server, name);
     let mut client = Client::connect(server);
     client.send(&request("PUT", &format!("/v1/locks/{name}?session={session}&wait=30s"), &[], b""));
-    until("it waits", || server.fake.waiting.load(Ordering::SeqCst) == before + 1);
+    until("it waits", || queue_length(server, name) == before + 1);
     client
 }
 
@@ -31,46 +34,52 @@ fn a_lock_is_taken_and_released() {
     let server = server();
     let session = server.begin();
     let held = server.lock("l", session, "");
-    let expected = json!({"lock": "l", "session": 1, "token": 2, "mode": "exclusive", "index": 2});
+    let token = held.token();
+    let expected = json!({
+        "lock": "l", "session": session, "token": token, "mode": "exclusive",
+        "index": held.index(),
+    });
     assert_eq!((held.status, held.json()), (200, expected));
-    assert_eq!(
-        (held.header("copycat-index"), held.header("copycat-event-index")),
-        (Some("2"), Some("0"))
-    );
-    assert_eq!(server.lock("l", session, "").json()["token"], 2, "the same again");
-    let by_header = server.call("PUT", "/v1/locks/m?mode=shared", &[("Copycat-Session", "1")], b"");
+    assert_eq!(held.header("copycat-event-index"), Some("0"));
+    assert_eq!(server.lock("l", session, "").json()["token"], token, "the same again");
+    let id = session.to_string();
+    let by_header = server.call("PUT", "/v1/locks/m?mode=shared", &[("Copycat-Session", &id)], b"");
     assert_eq!((by_header.status, &by_header.json()["mode"]), (200, &"shared".into()));
-    let stale = server.unlock("l", session, "&token=9").problem(412, "lock_token_stale");
-    assert_eq!(stale["holders"][0]["token"], 2);
-    let released = server.unlock("l", session, "&token=2");
+    let stale = server.unlock("l", session, "&token=1").problem(412, "lock_token_stale");
+    assert_eq!(stale["holders"][0]["token"], token);
+    let released = server.unlock("l", session, &format!("&token={token}"));
     assert_eq!(
         (released.status, released.json()),
-        (200, json!({"released": true, "held": true, "index": 6}))
+        (200, json!({"released": true, "held": true, "index": released.index()}))
     );
     let again = server.unlock("l", session, "");
     again.problem(404, "lock_not_found");
-    assert_eq!(again.header("copycat-index"), Some("7"));
-    assert!(server.lock("l", session, "").json()["token"].as_u64() > Some(2), "tokens rise");
+    assert_eq!(again.index(), released.index() + 1);
+    assert!(server.lock("l", session, "").json()["token"].as_u64() > Some(token), "tokens rise");
 }
 
 #[test]
 fn held_lock_is_refused_or_queued() {
     let server = server();
     let [a, b, c] = [server.begin(), server.begin(), server.begin()];
-    server.lock("l", a, "");
+    let held = server.lock("l", a, "");
     let refused = server.lock("l", b, "");
     let problem = refused.problem(409, "lock_held");
     assert_eq!((&problem["position"], &problem["queue"]), (&1.into(), &json!([])));
     assert_eq!((&problem["retryable"], &problem["outcome"]), (&true.into(), &"not_applied".into()));
-    let holder =
-        json!({"session": a, "token": 4, "mode": "exclusive", "since_ms": 1_700_000_000_004_u64});
+    let holder = json!({
+        "session": a, "token": held.token(), "mode": "exclusive",
+        "since_ms": server.time_of(held.index()),
+    });
     assert_eq!(problem["holders"], json!([holder]));
-    assert_eq!(refused.header("copycat-index"), Some("5"));
+    assert_eq!(refused.index(), held.index() + 1);
     let queued = server.lock("l", b, "&queue&mode=shared");
+    let index = queued.index();
     let place =
-        json!({"session": b, "mode": "shared", "since_ms": 1_700_000_000_006_u64, "position": 1});
+        json!({"session": b, "mode": "shared", "since_ms": server.time_of(index), "position": 1});
     let expected = json!({
-        "lock": "l", "session": b, "position": 1, "holders": [holder], "queue": [place], "index": 6,
+        "lock": "l", "session": b, "position": 1, "holders": [holder], "queue": [place],
+        "index": index,
     });
     assert_eq!((queued.status, queued.json()), (202, expected));
     assert_eq!(server.lock("l", b, "&queue&mode=shared").json()["position"], 1, "the same place");
@@ -138,14 +147,14 @@ fn disconnect_cancels_lock_wait() {
     server.lock("l", a, "");
     let client = waiting(&server, "l", b);
     drop(client);
-    until("the wait is dropped", || server.fake.dropped.load(Ordering::SeqCst) == 1);
+    until("the wait is dropped", || queue_length(&server, "l") == 0);
 }
 
 #[test]
 fn waits_are_bounded() {
-    let config = copycat_http::HttpConfig {
+    let config = copycat_listener::HttpConfig {
         wait: Duration::from_millis(50),
-        ..copycat_http::HttpConfig::default()
+        ..copycat_listener::HttpConfig::default()
     };
     let server = Server::start(config);
     let [a, b] = [server.begin(), server.begin()];
@@ -183,7 +192,7 @@ fn odd_requests_for_locks_are_refused() {
     server.unlock("l", 99, "").problem(404, "session_not_found");
     assert_eq!(server.get("/v1/locks").json()["locks"], json!([]));
     for failure in [Refusal::Timeout { maybe_applied: true }, Refusal::LeaderLost] {
-        server.fake.state().failure = Some(failure);
+        server.fail(failure);
         let problem = server.lock("l", session, "").problem(504, "timeout");
         assert_eq!((&problem["outcome"], &problem["retryable"]), (&"unknown".into(), &true.into()));
         assert_eq!(server.get("/v1/locks/l").problem(504, "timeout")["outcome"], "not_applied");
@@ -237,19 +246,19 @@ fn names_are_bytes_and_never_normalised() {
 fn tokens_are_verified() {
     let server = server();
     let session = server.begin();
-    let token = server.lock("l", session, "&mode=shared").json()["token"].clone();
-    let answer = server.get(&format!("/v1/locks/l/verify?token={token}&consistency=lease"));
+    let held = server.lock("l", session, "&mode=shared");
+    let token = json!(held.token());
+    let index = held.index();
+    let answer =
+        server.get_by_lease(&format!("/v1/locks/l/verify?token={token}&consistency=lease"));
     let expected =
-        json!({"lock": "l", "token": token, "session": session, "mode": "shared", "index": 2});
+        json!({"lock": "l", "token": token, "session": session, "mode": "shared", "index": index});
     assert_eq!((answer.status, answer.json()), (200, expected));
     assert_eq!(answer.header("copycat-consistency"), Some("lease"));
-    let stale = server.get("/v1/locks/l/verify?token=9");
+    let stale = server.get("/v1/locks/l/verify?token=1");
     let problem = stale.problem(412, "lock_token_stale");
-    assert_eq!(
-        (&problem["holders"][0]["token"], stale.header("copycat-index")),
-        (&token, Some("2"))
-    );
-    let none = server.get("/v1/locks/none/verify?token=9").problem(412, "lock_token_stale");
+    assert_eq!((&problem["holders"][0]["token"], stale.index()), (&token, index));
+    let none = server.get("/v1/locks/none/verify?token=1").problem(412, "lock_token_stale");
     assert_eq!(none["holders"], json!([]));
     server.get("/v1/locks/l/verify").bad("token");
     server.get("/v1/locks/l/verify?token=").bad("token");
@@ -260,12 +269,12 @@ fn tokens_are_verified() {
 fn lock_is_revoked() {
     let server = server();
     let [a, b] = [server.begin(), server.begin()];
-    server.lock("l", a, "");
+    let token = server.lock("l", a, "").token();
     server.lock("l", b, "&queue");
     let revoked = server.delete(&format!("/v1/locks/l/holders/{a}"));
     assert_eq!(
         (revoked.status, revoked.json()),
-        (200, json!({"revoked": true, "token": 3, "index": 5}))
+        (200, json!({"revoked": true, "token": token, "index": revoked.index()}))
     );
     assert_eq!(revoked.header("copycat-event-index"), None, "nobody's command");
     assert_eq!(server.get("/v1/locks/l").json()["holders"][0]["session"], b);
@@ -276,13 +285,13 @@ fn lock_is_revoked() {
     let by = server.delete(&format!("/v1/locks/l/holders/{b}?session={a}"));
     assert_eq!(
         by.header("copycat-event-index"),
-        Some("5"),
+        Some(&*revoked.index().to_string()),
         "a command of the session that it names"
     );
     let events = server.get(&format!("/v1/sessions/{a}/events")).json();
     assert_eq!(
         events["batches"][0]["events"],
-        json!([{"type": "lock_lost", "lock": "l", "token": 3}])
+        json!([{"type": "lock_lost", "lock": "l", "token": token}])
     );
 }
 
@@ -341,24 +350,25 @@ fn locks_are_listed_page_by_page() {
     for name in ["c", "a", "%ff", "b"] {
         assert_eq!(server.lock(name, session, "").status, 200);
     }
+    let index = server.get("/v1/locks/b").version();
     let mut found = Vec::new();
     let mut path = "/v1/locks?limit=1".to_string();
     loop {
         let answer = server.get(&path);
         let page = answer.json();
         found.push(page["locks"][0]["lock"].as_str().expect("a name").to_string());
-        assert!(page["locks"][0].get("index").is_none() && page["index"] == 5);
+        assert!(page["locks"][0].get("index").is_none() && page["index"] == index);
         let Some(link) = answer.header("link") else { break };
         path = link[1..].split_once('>').expect("a link").0.to_string();
     }
     assert_eq!(found, ["a", "b", "c", "/w=="]);
     assert_eq!(server.get("/v1/locks").json()["locks"].as_array().expect("locks").len(), 4);
-    assert_eq!(server.get("/v1/locks/a").json()["index"], 5);
+    assert_eq!(server.get("/v1/locks/a").json()["index"], index);
     let none = server.get("/v1/locks/none");
     none.problem(404, "lock_not_found");
-    assert_eq!(none.header("copycat-index"), Some("5"));
+    assert_eq!(none.index(), index);
     for bad in ["limit=0", "limit=1001", "cursor=x", "prefix=a"] {
         server.get(&format!("/v1/locks?{bad}")).bad(bad.split('=').next().expect("a name"));
     }
-    assert_eq!(server.fake.state().locks.holders(b"a")[0].mode, LockMode::Exclusive);
+    assert_eq!(server.get("/v1/locks/a").json()["holders"][0]["mode"], "exclusive");
 }

@@ -1,30 +1,72 @@
 //! A server with a state machine other than that of keys and locks.
 
-use crate::fake::{Fake, Server};
-use copycat_http::{Consistency, HttpConfig, Refusal};
+use crate::server::Server;
+use copycat_engine::machine::{Commit, Context, Json, Persistence, StateMachine};
+use copycat_protocol::{Consistency, Refusal};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+/// A state machine that adds numbers up.
+#[derive(Default)]
+pub(crate) struct Counter(u64);
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Command {
+    Add(u64),
+}
+
+impl StateMachine for Counter {
+    type Codec = Json;
+    type Command = Command;
+    type Query = Value;
+    type Output = Value;
+    type Answer = Value;
+    type Event = ();
+
+    const PERSISTENCE: Persistence<Self> = Persistence::HELD_ENTRIES;
+
+    fn apply(&mut self, commit: Commit<Command>, context: &mut Context<()>) -> Value {
+        let _held = context.hold();
+        let Command::Add(number) = commit.operation;
+        self.0 += number;
+        json!({"session": commit.session, "sum": self.0})
+    }
+
+    /// Answers with the query itself.
+    fn query(&self, query: Value) -> Value {
+        query
+    }
+
+    fn figures(&self) -> Vec<(&'static str, u64)> {
+        vec![("sum", self.0)]
+    }
+}
+
 fn server() -> Server {
-    Server::over(Fake::keyless(), HttpConfig::default())
+    Server::of_machine::<Counter>()
 }
 
 #[test]
 fn custom_machine_takes_its_own_json() {
     let server = server();
-    let said = json!({"command": {"add": 5}, "session": 4, "sequence": 1});
+    let session = server.begin();
+    let said = json!({"command": {"add": 5}, "session": session, "sequence": 1});
     let answer = server.post("/v1/commands?timeout=3s", &said);
-    let expected = json!({"index": 5, "output": {"session": 4, "sequence": 1}});
-    assert_eq!((answer.status, answer.json()), (200, expected));
-    assert_eq!(answer.header("copycat-index"), Some("5"));
-    let asked = json!({"query": {"what": [1, null]}, "consistency": "sequential", "index": 5});
+    let index = answer.index();
+    let expected = json!({"index": index, "output": {"session": session, "sum": 5}});
+    assert_eq!((answer.status, answer.json()), (200, expected.clone()));
+    assert_eq!(server.post("/v1/commands", &said).json(), expected, "its number is recognised");
+    server.record();
+    let asked = json!({"query": {"what": [1, null]}, "consistency": "sequential", "index": index});
     let answer = server.post("/v1/queries", &asked);
     assert_eq!(
         (answer.status, answer.json()),
-        (200, json!({"index": 5, "output": {"what": [1, null]}}))
+        (200, json!({"index": answer.index(), "output": {"what": [1, null]}}))
     );
     assert_eq!(answer.header("copycat-consistency"), Some("sequential"));
-    let read = server.fake.state().reads[0];
-    assert_eq!((read.consistency, read.index), (Consistency::Sequential, 5));
+    let read = server.reads()[0];
+    assert_eq!((read.consistency, read.index), (Consistency::Sequential, index));
 }
 
 #[test]
@@ -51,7 +93,7 @@ fn invalid_machine_commands_are_refused_with_reason() {
         400
     );
     let maybe = Refusal::Timeout { maybe_applied: true };
-    server.fake.state().failure = Some(maybe);
+    server.fail(maybe);
     let lost = server.post("/v1/commands", &json!({"command": {"add": 5}}));
     assert_eq!((lost.status, &lost.json()["outcome"]), (504, &json!("unknown")));
 }

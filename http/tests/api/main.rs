@@ -1,5 +1,7 @@
-//! The HTTP API over real sockets, with an in-memory backend.
+//! The HTTP API over real sockets, on real servers that keep their data in memory.
 
+mod auth;
+mod calls;
 mod client;
 mod commands;
 mod connections;
@@ -8,11 +10,6 @@ mod docs;
 mod elections;
 mod errors;
 mod events;
-mod fake;
-mod fake_auth;
-mod fake_keys;
-mod fake_locks;
-mod fake_sessions;
 mod feed;
 mod fences;
 mod guard;
@@ -34,9 +31,9 @@ mod removals;
 mod retries;
 mod samples;
 mod schema;
+mod server;
 mod sessions;
 mod snapshots;
-mod state;
 mod transactions;
 mod values;
 mod views;

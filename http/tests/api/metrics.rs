@@ -1,14 +1,21 @@
 //! `/metrics`, the times of a request's stages, slow requests, and the view of the leader.
 
-use crate::client::{Client, Response, request};
-use crate::fake::{Server, server};
-use copycat_http::{HttpConfig, Refusal};
-use copycat_protocol::layout::Layout;
+use crate::client::{Client, PATIENCE, Response, SOON, request, until};
+use crate::machine::Counter;
+use crate::server::{Server, founder, host, pair, server};
+use copycat_backup::archive::{Location, Retention};
+use copycat_listener::HttpConfig;
+use copycat_protocol::Refusal;
+use copycat_protocol::limits::Limit;
+use copycat_server::BackupPlan;
 use copycat_testkit::metrics::{Family, Format, parse, value};
+use copycat_tls::issue::{Authority, Holder};
+use copycat_tls::{Tls, TlsFiles};
+use copycat_transport::LocalNetwork;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant, SystemTime};
 
 fn scrape(server: &Server) -> Vec<Family> {
     let answer = server.get("/metrics");
@@ -16,29 +23,46 @@ fn scrape(server: &Server) -> Vec<Family> {
     parse(&text(&answer), Format::Prometheus).unwrap_or_else(|e| panic!("{e}: {}", text(&answer)))
 }
 
+/// Returns the metrics of a server whose certificate is in this directory, and ends at this time.
+fn scrape_over_tls(directory: &Path, end: SystemTime) -> Vec<Family> {
+    let holder = Holder::server(None, &["127.0.0.1".into()]);
+    let authority = Authority::create(directory).expect("a CA");
+    authority.issue(&holder, end, directory).expect("a certificate");
+    let tls = Tls::server(TlsFiles::server(directory)).expect("it can be read");
+    let server = Server::start(HttpConfig { tls: Some(tls), ..HttpConfig::default() });
+    let trust = copycat_testkit::tls::Tls::new(&directory.join("ca.crt"), None);
+    let mut client = copycat_testkit::http::Client::new(server.address, SOON).with_tls(trust);
+    let answer = client.request("GET", "/metrics", &[], b"").expect("an answer");
+    parse(&answer.text(), Format::Prometheus).expect("metrics")
+}
+
 fn text(answer: &Response) -> String {
     String::from_utf8(answer.body.clone()).expect("text")
 }
 
-/// Makes a server the leader, and sends it a few requests that end in different ways.
+/// Sends a server a few requests that end in different ways.
 fn use_it(server: &Server) {
-    server.fake.state().leader = Some(1);
     for _ in 0..3 {
         server.put("/v1/kv/a", b"x");
     }
-    server.get("/v1/kv/a?consistency=lease");
+    server.get("/v1/kv/a?consistency=sequential");
     server.get("/v1/kv/missing");
-    server.fake.state().failure = Some(Refusal::Timeout { maybe_applied: true });
+    server.fail(Refusal::Timeout { maybe_applied: true });
     server.put("/v1/kv/a", b"x");
-    server.fake.state().failure = Some(Refusal::NoLeader);
+    server.fail(Refusal::NoLeader);
     server.put("/v1/kv/a", b"x");
-    server.fake.state().failure = None;
+    server.recover();
 }
 
 #[test]
 fn requests_are_counted_by_operation_and_outcome() {
-    let server = server();
+    let [server, _follower] = pair(&LocalNetwork::new(), |_| {});
     use_it(&server);
+    until("the figures are current", || {
+        let found = scrape(&server);
+        value(&found, "copycat_keys", &[]) == Some(1.0)
+            && value(&found, "copycat_peer_lag_entries", &[("peer", "2")]) == Some(0.0)
+    });
     let found = scrape(&server);
     let requests = |operation, consistency, outcome| {
         let labels = [("operation", operation), ("consistency", consistency), ("outcome", outcome)];
@@ -48,7 +72,7 @@ fn requests_are_counted_by_operation_and_outcome() {
     assert_eq!(requests("write", "", "unknown"), Some(1.0));
     assert_eq!(requests("write", "", "failed"), Some(1.0));
     assert_eq!(requests("write", "", "refused"), None);
-    assert_eq!(requests("read", "lease", "ok"), Some(1.0));
+    assert_eq!(requests("read", "sequential", "ok"), Some(1.0));
     assert_eq!(requests("read", "linearizable", "refused"), Some(1.0));
     let writes = [("operation", "write"), ("consistency", "")];
     assert_eq!(value(&found, "copycat_request_seconds_count", &writes), Some(5.0));
@@ -56,12 +80,17 @@ fn requests_are_counted_by_operation_and_outcome() {
         assert_eq!(value(&found, "copycat_refused_total", &[("code", code)]), Some(1.0), "{code}");
     }
     let open = |port| value(&found, "copycat_connections", &[("port", port)]);
-    assert_eq!((open("peer"), open("client")), (Some(2.0), Some(3.0)));
+    assert_eq!((open("peer"), open("client")), (Some(1.0), Some(0.0)));
     assert!(open("http") >= Some(1.0), "the one that asks");
-    assert_eq!(value(&found, "copycat_keys", &[]), Some(5.0));
-    assert_eq!(value(&found, "copycat_peer_lag_entries", &[("peer", "2")]), Some(4.0));
-    let file = [("file", "server \"a\".crt")];
-    assert_eq!(value(&found, "copycat_tls_not_after_seconds", &file), Some(2e9));
+}
+
+#[test]
+fn end_of_a_certificate_is_a_metric() {
+    let directory = tempfile::Builder::new().prefix("\"a\"").tempdir().expect("a directory");
+    let end = SystemTime::UNIX_EPOCH + Duration::from_secs(2_000_000_000);
+    let found = scrape_over_tls(directory.path(), end);
+    let file = directory.path().join("server.crt").display().to_string();
+    assert_eq!(value(&found, "copycat_tls_not_after_seconds", &[("file", &file)]), Some(2e9));
 }
 
 #[test]
@@ -98,9 +127,11 @@ fn metrics_are_not_for_other_sites() {
 
 #[test]
 fn other_state_machine_has_figures_of_its_own() {
-    let server = Server::over(crate::fake::Fake::keyless(), HttpConfig::default());
+    let server = Server::of_machine::<Counter>();
+    server.post("/v1/commands", &json!({"command": {"add": 2}}));
+    let sum = || value(&scrape(&server), "copycat_machine", &[("figure", "sum")]);
+    until("the figure is current", || sum() == Some(2.0));
     let found = scrape(&server);
-    assert_eq!(value(&found, "copycat_machine", &[("figure", "open")]), Some(2.0));
     assert!(found.iter().all(|family| family.name != "copycat_keys"));
 }
 
@@ -121,16 +152,48 @@ fn documented() -> BTreeMap<String, (String, BTreeSet<String>)> {
 
 #[test]
 fn table_in_the_docs_has_all_metrics() {
-    let server = server();
-    use_it(&server);
-    let layout = Layout { critical_zones: vec!["east".into()], ..Layout::default() };
-    *server.fake.layout.lock().expect("a layout") = layout.into();
-    let served = scrape(&server).into_iter().map(|family| {
-        let labels = family.samples.iter().flat_map(|sample| sample.labels.keys().cloned());
-        let labels: BTreeSet<String> = labels.filter(|label| label != "le").collect();
-        (family.name, (family.kind, labels))
+    let directory = tempfile::tempdir().expect("a directory");
+    let [server, _follower] = pair(&LocalNetwork::new(), |settings| {
+        let to = Location::Directory(directory.path().join("backups"));
+        let keep = Retention { newest: 1, days: 0 };
+        settings.backups =
+            Some(BackupPlan { to, every: Duration::from_secs(3600), keep, cipher: None });
+        settings.zone = host(settings.id);
     });
-    assert_eq!(documented(), served.collect(), "docs/metrics.md");
+    use_it(&server);
+    for quota in [json!({"bytes": 1 << 20}), json!({"prefix": "a", "keys": 2})] {
+        assert_eq!(server.put("/v1/quotas", quota.to_string().as_bytes()).status, 200);
+    }
+    // As an etcd port does it.
+    let meter = server.node.meter();
+    meter.requests.record_method("Put", "OK", Some(Duration::ZERO));
+    let _slots = [Limit::EtcdStreams, Limit::EtcdWatches].map(|limit| meter.fixed_slots(limit));
+    let admin = server.enable_tokens();
+    let role = br#"{"cluster":"read"}"#;
+    server.call("PUT", "/v1/auth/roles/reader", &[("Authorization", &admin)], role);
+    let token = br#"{"name":"expiring","roles":["reader"],"ttl":"1h"}"#;
+    let token = server.call("POST", "/v1/auth/tokens", &[("Authorization", &admin)], token).json();
+    let expiring = format!("Bearer {}", token["token"].as_str().expect("a secret"));
+    let end = SystemTime::now() + Duration::from_secs(3600);
+    let mut families = scrape_over_tls(&directory.path().join("tls"), end);
+    let documented = documented();
+    let mut served: BTreeMap<String, (String, BTreeSet<String>)> = BTreeMap::new();
+    let start = Instant::now();
+    // Some metrics appear only after the first backup, or the first ping.
+    while served != documented && start.elapsed() < PATIENCE {
+        let answer = server.call("GET", "/metrics", &[("Authorization", &expiring)], b"");
+        families.extend(parse(&text(&answer), Format::Prometheus).expect("metrics"));
+        for family in families.drain(..) {
+            let labels = family.samples.iter().flat_map(|sample| sample.labels.keys().cloned());
+            let (_, known) = served.entry(family.name).or_insert((family.kind, BTreeSet::new()));
+            known.extend(labels.filter(|label| label != "le"));
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    let names = documented.keys().chain(served.keys());
+    let differing: BTreeSet<_> =
+        names.filter(|name| documented.get(*name) != served.get(*name)).collect();
+    assert!(differing.is_empty(), "docs/metrics.md differs in {differing:?}");
 }
 
 /// The board and the alert rules use only metrics that exist, and every alert has a runbook.
@@ -189,10 +252,11 @@ fn stages(answer: &Response) -> Vec<String> {
 
 #[test]
 fn every_response_names_its_stages() {
+    let [leader, follower] = pair(&LocalNetwork::new(), |_| {});
+    leader.put("/v1/kv/a", b"x");
+    assert_eq!(stages(&follower.get("/v1/kv/a")), ["recv", "forward"], "another server answers");
+    // A sole voter commits nothing before its own flush.
     let server = server();
-    server.put("/v1/kv/a", b"x");
-    assert_eq!(stages(&server.get("/v1/kv/a")), ["recv", "forward"], "another server answers");
-    server.fake.state().serves_all = true;
     let command = ["recv", "append", "flush", "replicate", "apply"];
     assert_eq!(stages(&server.put("/v1/kv/a", b"x")), command);
     assert_eq!(stages(&server.get("/v1/kv/a")), ["recv", "replicate"]);
@@ -217,13 +281,14 @@ fn every_response_names_its_stages() {
 
 #[test]
 fn followers_are_shown_on_request() {
-    let server = server();
+    let [server, _follower] = pair(&LocalNetwork::new(), |_| {});
     let traced = ["append-2", "flush-2"];
     for path in ["/v1/kv/a?trace", "/v1/kv?trace=true&key=a", "/v1/kv/a?ttl=1m&trace=&timeout=1s"] {
         let answer = server.put(path, b"x");
         assert!(answer.status < 300 && stages(&answer).ends_with(&traced.map(String::from)));
     }
-    assert_eq!(stages(&server.put("/v1/kv/a?trace=false", b"x")).len(), 5);
+    let untraced = stages(&server.put("/v1/kv/a?trace=false", b"x"));
+    assert_eq!(untraced.last().expect("a stage"), "apply");
     server.put("/v1/kv/a?trace=maybe", b"x").bad("trace");
     server.put("/v1/kv/a?trace&trace", b"x").bad("trace");
     server.get("/v1/kv/a?trace").bad("trace");
@@ -233,15 +298,19 @@ fn followers_are_shown_on_request() {
 
 #[test]
 fn slow_and_failed_requests_are_listed() {
-    let server = server();
+    let slow = Duration::from_secs(60);
+    let server = Server::start(HttpConfig { slow, ..HttpConfig::default() });
     use_it(&server);
     let listed = server.get("/v1/server/slow").json()["requests"].clone();
     let codes: Vec<_> = listed.as_array().expect("a list").iter().map(|r| &r["code"]).collect();
     assert_eq!(codes, ["no_leader", "timeout"], "latest first");
-    server.get("/readyz");
-    server.fake.state().unready = true;
-    server.get("/readyz");
-    assert_eq!(server.get("/v1/server/slow").json()["requests"], listed, "probes are no requests");
+    let network = LocalNetwork::new();
+    let unready = Server::unready(founder(1, &network), HttpConfig::default());
+    unready.get("/readyz").problem(503, "not_ready");
+    let _other = Server::unready(founder(2, &network), HttpConfig::default());
+    until("it is ready", || unready.get("/readyz").status == 200 && unready.node.is_open());
+    let listed = unready.get("/v1/server/slow").json();
+    assert_eq!(listed["requests"], json!([]), "probes are no requests");
 
     let server = Server::start(HttpConfig { slow: Duration::ZERO, ..HttpConfig::default() });
     let headers = [("Request-Id", "r-17")];
@@ -255,7 +324,7 @@ fn slow_and_failed_requests_are_listed() {
     assert_eq!((&put["id"], &put["path"]), (&json!("r-17"), &json!("/v1/kv/a%2Fb%FF")));
     assert_eq!((&put["key"], &put["key_encoding"]), (&json!("YS9i/w=="), &json!("base64")));
     assert_eq!((&put["operation"], &put["status"]), (&json!("write"), &json!(201)));
-    assert_eq!(put["stages"]["replicate_us"], 20);
+    assert!(put["stages"]["replicate_us"].is_u64(), "{put}");
     assert_eq!(server.get("/v1/server/slow?limit=1").json()["requests"], json!([read]));
     server.get("/v1/server/slow?limit=1001").bad("limit");
 }
@@ -280,24 +349,26 @@ fn request_belongs_to_the_trace_that_it_names() {
 
 #[test]
 fn leader_is_asked_for_its_view() {
-    let server = server();
-    server.get("/v1/cluster/view").problem(503, "no_leader");
-    server.fake.state().leader = Some(1);
-    let view = server.get("/v1/cluster/view").json();
-    assert_eq!(
-        (&view["age_ms"], &view["leader"], view.get("servers")),
-        (&json!(1), &json!(1), None)
-    );
+    let leaderless = Server::unready(founder(1, &LocalNetwork::new()), HttpConfig::default());
+    leaderless.get("/v1/cluster/view").problem(503, "no_leader");
+    let network = LocalNetwork::new();
+    let [leader, follower] = pair(&network, |_| {});
+    let view = follower.get("/v1/cluster/view").json();
+    assert!(view["age_ms"].as_u64() >= Some(1), "it is rounded up: {view}");
+    assert_eq!((&view["leader"], view.get("servers")), (&json!(1), None));
     assert_eq!(view["members"].as_array().map(Vec::len), Some(2));
-    let view = server.get("/v1/cluster/view?all").json();
-    assert_eq!(view["servers"][0]["server"]["role"], "follower");
-    assert_eq!(view["servers"][0]["age_ms"], 1);
-    let missing = json!({ "id": 2, "age_ms": null, "server": null,
-        "error": "there is no connection to it" });
-    assert_eq!(view["servers"][1], missing);
-    server.fake.state().is_cut_off = true;
-    let problem = server.get("/v1/cluster/view?timeout=100ms").problem(503, "no_leader");
+    assert!(view["members"][1]["match_index"].is_u64(), "only the leader knows it: {view}");
+    let view = follower.get("/v1/cluster/view?all").json();
+    for (report, role) in [(&view["servers"][0], "leader"), (&view["servers"][1], "follower")] {
+        assert!(report["server"]["role"] == role && report["age_ms"].is_u64(), "{report}");
+    }
+    network.cut(&host(1), &host(2));
+    let problem = follower.get("/v1/cluster/view?timeout=100ms").problem(503, "no_leader");
     assert!(problem["detail"].as_str().is_some_and(|d| d.contains("server 1 leads, but")));
+    let missing = &leader.get("/v1/cluster/view?all").json()["servers"][1];
+    let error = missing["error"].as_str().expect("a reason");
+    assert!(error.starts_with("there is no connection to it"), "{error}");
+    assert_eq!(*missing, json!({"id": 2, "age_ms": null, "server": null, "error": error}));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! `POST /v1/kv/{key}`: numbers that are added to, and new lifetimes.
 
-use crate::fake::server;
+use crate::server::server;
 use serde_json::json;
 
 #[test]
@@ -8,11 +8,12 @@ fn numbers_are_added_up() {
     let server = server();
     let add = |path: &str| server.call("POST", path, &[], b"");
     let first = add("/v1/kv/hits?add=5");
+    let index = first.index();
     assert_eq!(
         (first.status, first.json()),
-        (200, json!({"key": "hits", "value": 5, "version": 1, "index": 1}))
+        (200, json!({"key": "hits", "value": 5, "version": index, "index": index}))
     );
-    assert_eq!(first.header("etag"), Some("\"1\""));
+    assert_eq!(first.version(), index);
     assert_eq!(add("/v1/kv?key=hits&add=-7").json()["value"], -2);
     // A plus sign is a space in a URL.
     assert_eq!(add("/v1/kv/hits?add=+12").json()["value"], 10);
@@ -48,20 +49,21 @@ fn touched_key_keeps_its_version() {
     let server = server();
     let touch = |path: &str| server.call("POST", path, &[], b"");
     touch("/v1/kv/a?touch&ttl=30s").problem(404, "key_not_found");
-    server.put("/v1/kv/a", b"x");
+    let version = server.put("/v1/kv/a", b"x").index();
     let touched = touch("/v1/kv/a?touch&ttl=30s");
     assert_eq!(
         (touched.status, touched.json()),
-        (200, json!({"key": "a", "version": 2, "index": 3}))
+        (200, json!({"key": "a", "version": version, "index": version + 1}))
     );
-    assert_eq!(touched.header("etag"), Some("\"2\""));
+    assert_eq!(touched.version(), version);
     let meta = server.get("/v1/kv/a?meta").json();
-    assert_eq!((&meta["ttl_ms"], &meta["version"]), (&json!(30_000), &json!(2)));
+    assert_eq!((&meta["ttl_ms"], &meta["version"]), (&json!(30_000), &json!(version)));
     let other = server.call("POST", "/v1/kv/a?touch&ttl=1h", &[("If-Match", "\"1\"")], b"");
     other.problem(412, "version_mismatch");
-    let command = json!({"command": {"touch": {"key": "a", "ttl": "1m", "if": {"version": 2}}}});
+    let command =
+        json!({"command": {"touch": {"key": "a", "ttl": "1m", "if": {"version": version}}}});
     let output = &server.post("/v1/commands", &command).json()["output"];
-    assert_eq!(output, &json!({"touch": {"key": "a", "version": 2}}));
+    assert_eq!(output, &json!({"touch": {"key": "a", "version": version}}));
 }
 
 #[test]
@@ -75,7 +77,7 @@ fn a_post_says_what_to_do() {
     post("/v1/kv?key=a&prefix=b", b"").bad("prefix");
     post("/v1/kv?add=1", b"").bad("add");
     post("/v1/kv/a?add=1", b"1").bad("body");
-    assert_eq!(server.fake.state().index, 0, "nothing was done");
+    assert_eq!(server.logged(), 0, "nothing was done");
     let counter = post("/v1/kv/a?add=1&ttl=1m", b"");
     assert_eq!(
         (counter.status, &server.get("/v1/kv/a?meta").json()["ttl_ms"]),

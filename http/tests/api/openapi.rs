@@ -1,8 +1,9 @@
 //! The OpenAPI document, compared with what the server does.
 
+use crate::calls::Call;
 use crate::client::{Client, Response, request};
-use crate::fake::server;
 use crate::schema::fault;
+use crate::server::server;
 use serde_json::Value;
 use std::sync::OnceLock;
 
@@ -178,8 +179,11 @@ fn created_resources_have_a_location() {
     }
     // Each of them creates a resource, which is found at its `Location`.
     let server = server();
-    let session = server.begin();
-    server.call("POST", "/v1/auth", &[], br#"{"enabled":true}"#);
+    let admin = server.enable_tokens();
+    let call = |method: &str, path: &str, body: &[u8]| {
+        server.call(method, path, &[("Authorization", &admin)], body)
+    };
+    let session = call("POST", "/v1/sessions", b"").json()["session"].clone();
     for (method, template) in makers {
         let path = match template.as_str() {
             "/v1/kv" if method == "POST" => "/v1/kv?prefix=jobs/".into(),
@@ -192,12 +196,12 @@ fn created_resources_have_a_location() {
             Some("tokens") => br#"{"name":"a","roles":[]}"#,
             _ => b"",
         };
-        let made = server.call(&method, &path, &[], body);
+        let made = call(&method, &path, body);
         assert_eq!(made.status, 201, "{method} {path}");
         let location = made.header("location").expect("a place");
         // A watch cannot be read.
         let look = if template.ends_with("/watches") { "DELETE" } else { "GET" };
-        assert_eq!(server.call(look, location, &[], b"").status, 200, "{look} {location}");
+        assert_eq!(call(look, location, b"").status, 200, "{look} {location}");
         assert_ne!(location, template, "{method} {path}");
     }
 }
@@ -266,7 +270,7 @@ fn every_read_takes_a_timeout() {
         let path = example(path);
         server.get(&format!("{path}?timeout=soon")).problem(400, "bad_duration");
     }
-    server.fake.state().log_is_silent = true;
+    let _hold = server.hold_if(|call| matches!(call, Call::Local { .. }));
     for path in ["/v1/log", "/v1/log/entries"] {
         let late = server.get(&format!("{path}?timeout=50ms")).problem(504, "timeout");
         assert_eq!(late["outcome"], "not_applied", "{path}");

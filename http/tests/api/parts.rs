@@ -1,19 +1,24 @@
 //! No part of a request is ignored: it has an effect, or it is refused with its cause.
 //!
 //! The requests are drawn from `/openapi.json`, until each parameter, header and field of each
-//! operation has been in one that was accepted. A part has an effect if the calls of the backend or
-//! the response change when it is changed or left out.
+//! operation has been in one that was accepted. A part has an effect if the calls of the node or
+//! the response change when it is changed or left out. All calls that would change the state are
+//! refused, so each request meets the same one.
 
-use crate::client::{Client, request};
-use crate::fake::{Server, server};
+use crate::calls::Call;
+use crate::client::{Client, PATIENCE, request, until};
 use crate::openapi::{document, example};
 use crate::samples::{Part, Sampler, all_parts, request_schema};
 use crate::schema::list;
-use crate::state::State;
+use crate::server::{Server, server};
+use copycat_engine::machine::decode_operation;
+use copycat_protocol::limits::Limit;
+use copycat_protocol::store::{Command, Query, history};
+use copycat_protocol::{Ask, Refusal, Request, Submit};
 use copycat_testkit::Rng;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// The number of requests after which a part counts as never accepted.
 const DRAWN: usize = 50_000;
@@ -22,6 +27,9 @@ const OTHERS: usize = 24;
 /// A character that makes a second key of an object, and is not sent.
 const TWIN: char = '§';
 const STREAM: &str = "text/event-stream";
+/// The texts after which a call or a response has a time, the memory of the process, the number of
+/// a wait, or a new secret.
+const VOLATILE: [&str; 5] = ["_ms\":", "memory_bytes\":", "number: ", "hash: [", "Enable(["];
 
 /// Returns true if a part can have no effect here, because the request already does what it says.
 fn is_satisfied(operation: &str, name: &str, request: &Value, seen: &Seen) -> bool {
@@ -32,7 +40,8 @@ fn is_satisfied(operation: &str, name: &str, request: &Value, seen: &Seen) -> bo
         (_, "Copycat-Client") => true,
         // These answer from memory. The log's own test covers its timer.
         (_, "timeout") if seen.calls.is_empty() => true,
-        ("poll_feed" | "get_dashboard" | "get_settings" | "list_entries", "timeout") => true,
+        ("poll_feed" | "get_dashboard" | "get_settings", "timeout") => true,
+        ("get_log" | "list_entries", "timeout") => true,
         // It permits all keys, and the other parts name fewer.
         (_, "all") => operation != "get_view",
         // It permits a prefix or a body without keys.
@@ -72,6 +81,8 @@ fn needs_cluster(operation: &str, name: &str) -> bool {
     matches!(
         (operation, name),
         (_, "trace")
+            // It is set after the other settings, whose change is refused here.
+            | ("change_settings", "history_bytes")
             | ("get_top" | "get_top_sizes", "limit")
             | ("get_slow", "limit" | "all" | "refused")
             | ("get_history" | "get_frames", "limit" | "after")
@@ -82,7 +93,7 @@ fn needs_cluster(operation: &str, name: &str) -> bool {
 #[derive(Debug, PartialEq)]
 struct Seen {
     status: u16,
-    calls: Vec<String>,
+    calls: BTreeSet<String>,
     body: String,
 }
 
@@ -96,31 +107,55 @@ impl Seen {
     }
 }
 
-/// Returns the state in which every request begins.
-fn state() -> State {
-    let mut state = State::default();
-    let _ = state.register((Duration::from_secs(30), Duration::ZERO), String::new(), None);
-    let mode = copycat_http::LockMode::Exclusive;
-    state.commit(
-        copycat_http::Command::Acquire { lock: "a".into(), mode, wait_ms: 0, queue: false },
-        Some(1),
-    );
+/// Gives a server some keys, and lets it refuse all further changes.
+fn freeze(server: &Server) {
     for key in ["a", "abcd", "bcde"].repeat(3) {
-        let (value, content_type) = (b"1".to_vec(), "a/b".into());
-        let condition = copycat_http::Condition::Always;
-        let put = copycat_http::Command::Put {
-            key: key.into(),
-            value,
-            content_type,
-            ttl_ms: 0,
-            ephemeral: false,
-            keep: false,
-            condition,
-        };
-        state.commit(put, None);
+        server.call("PUT", &format!("/v1/kv/{key}"), &[("Content-Type", "a/b")], b"1");
     }
-    (state.leader, state.calls) = (Some(1), Some(Vec::new()));
-    state
+    server.fail_if(Refusal::NoLeader, |call| match call {
+        Call::Request { request: Request::Query { .. }, .. } => false,
+        Call::Request { .. } => true,
+        Call::Local { event, .. } => {
+            ["Compact", "TakeSnapshot", "Backup"].iter().any(|name| event.starts_with(name))
+        }
+        Call::Wait { .. } | Call::Piece => false,
+    });
+}
+
+/// Removes the numbers that differ between equal requests.
+fn steady(text: &str) -> String {
+    VOLATILE.iter().fold(text.into(), |text: String, label| {
+        let mut parts = text.split(label);
+        let first = parts.next().unwrap_or_default().to_string();
+        let is_of_number = |c: char| c.is_ascii_digit() || c == ',' || c == ' ';
+        parts.fold(first, |text, part| text + label + part.trim_start_matches(is_of_number))
+    })
+}
+
+/// Returns all of a call that does not differ between equal requests.
+fn described(call: &Call) -> String {
+    // A later call of a request has the time that the earlier ones have left.
+    let seconds = |timeout: &Duration| timeout.as_millis().div_ceil(1000);
+    steady(&match call {
+        Call::Request { request, timeout } => {
+            let mut request = request.clone();
+            let mut command = None;
+            if let Request::Submit(Submit::Command { operation, .. }) = &mut request {
+                command = decode_operation::<Command>(&std::mem::take(operation));
+            }
+            // An age arrives as a time.
+            if let Request::Query { ask, .. } = &mut request
+                && let Some(Query::History(history::Query::IndexAt(time_ms))) = call.query()
+                && let Ok(age) = (UNIX_EPOCH + Duration::from_millis(time_ms)).elapsed()
+                && age < PATIENCE
+            {
+                *ask = Ask::Machine(age.as_secs().to_string().into());
+            }
+            format!("{request:?} {command:?} {}", seconds(timeout))
+        }
+        Call::Local { event, timeout } => format!("{event} {}", seconds(timeout)),
+        other => format!("{other:?}"),
+    })
 }
 
 fn text(value: &Value) -> String {
@@ -144,40 +179,45 @@ fn with(request: &Value, at: &str, value: Option<Value>) -> Value {
 }
 
 /// An operation under test.
-struct Trial {
-    server: Server,
+struct Trial<'a> {
+    server: &'a Server,
     connection: Option<Client>,
     method: String,
     path: String,
     operation: &'static Value,
+    /// The last request that [`must_be_steady`](Self::must_be_steady) has checked.
+    steady: Option<Value>,
     faults: BTreeSet<String>,
 }
 
-impl Trial {
+impl Trial<'_> {
     fn id(&self) -> &'static str {
         self.operation["operationId"].as_str().expect("an id")
     }
 
     fn send(&mut self, parts: &Value) -> Seen {
-        *self.server.fake.state() = state();
+        self.server.record();
         let query = pairs(&parts["query"]).into_iter().map(|(name, it)| format!("{name}={it}"));
         let path = format!("{}?{}", self.path, query.collect::<Vec<_>>().join("&"));
         let headers = pairs(&parts["header"]);
         let headers: Vec<_> = headers.iter().map(|(name, it)| (&**name, &**it)).collect();
         let body = parts.get("body").map(text).unwrap_or_default().replace(TWIN, "");
-        let mut client = self.connection.take().unwrap_or_else(|| Client::connect(&self.server));
+        let mut client = self.connection.take().unwrap_or_else(|| Client::connect(self.server));
         client.send(&request(&self.method, &path, &headers, body.as_bytes()));
         let is_endless = parts["header"]["Accept"] == STREAM || self.id() == "get_backup";
         let answer = client.answer_unless(is_endless);
-        let mut calls = self.server.fake.state().calls.clone().expect("they are recorded");
+        let mut calls = self.server.recorded(|call| Some(call.clone()));
         if is_endless && answer.status == 200 {
-            // The stream goes on calling its backend.
-            calls.truncate(1);
-            self.server = server();
+            // The stream goes on with its next wait.
+            let mut waits = (0..calls.len()).filter(|&at| calls[at].is_wait());
+            calls.truncate(waits.nth(1).unwrap_or(usize::MAX));
+            drop(client);
+            until("the stream ends", || self.server.used(Limit::HttpRequests) == 0);
         } else if answer.header("connection").is_none() {
             self.connection = Some(client);
         }
-        Seen { status: answer.status, calls, body: String::from_utf8_lossy(&answer.body).into() }
+        let body = steady(&String::from_utf8_lossy(&answer.body));
+        Seen { status: answer.status, calls: calls.iter().map(described).collect(), body }
     }
 
     fn fault(&mut self, what: &str, request: &Value) {
@@ -191,6 +231,19 @@ impl Trial {
         let request = with(request, at, Some(value));
         if !self.send(&request).names(cause) {
             self.fault(&format!("{at} is not refused with its cause"), &request);
+        }
+    }
+
+    /// Checks that a difference between two requests comes from their parts.
+    fn must_be_steady(&mut self, request: &Value) {
+        if self.steady.as_ref() == Some(request) {
+            return;
+        }
+        self.steady = Some(request.clone());
+        // The server may log an entry of its own between two requests, but not each time.
+        if (0..3).all(|_| self.send(request) != self.send(request)) {
+            let seen = [self.send(request), self.send(request)];
+            self.fault("equal requests differ", &json!([request, format!("{seen:?}")]));
         }
     }
 
@@ -223,8 +276,11 @@ impl Trial {
         let is_excused =
             is_satisfied(operation, name, request, seen) || needs_cluster(operation, name);
         let asks_nothing = matches!(&*text(value), "false" | "[]" | "{}");
-        if !is_excused && !asks_nothing && !self.has_effect(sampler, request, seen, part) {
-            self.fault(&format!("{id} has no effect"), request);
+        if !is_excused && !asks_nothing {
+            if !self.has_effect(sampler, request, seen, part) {
+                self.fault(&format!("{id} has no effect"), request);
+            }
+            self.must_be_steady(request);
         }
         // RFC 7517 lets a set of keys have any further member.
         if value.is_object() && name != "jwks" {
@@ -345,17 +401,28 @@ fn operations() -> impl Iterator<Item = (&'static String, &'static String, &'sta
 #[test]
 fn every_part_of_a_request_has_an_effect_or_is_refused() {
     let seed = std::env::var("COPYCAT_FUZZ_SEED").map_or(1, |it| it.parse().expect("a number"));
-    let mut sampler = Sampler { rng: Rng::new(seed), tested: BTreeSet::new() };
+    let server = server();
+    let sessions = [server.begin_for("24h"), server.begin_for("24h")];
+    let token = server.lock("a", sessions[0], "").token();
+    freeze(&server);
+    let mut sampler = Sampler { rng: Rng::new(seed), tested: BTreeSet::new(), sessions, token };
     let mut all: Vec<_> = operations().flat_map(|it| list(&it.2["parameters"])).collect();
     all.retain(|it| it["in"] != "path");
     all.sort_by_key(|it| text(&it["name"]));
     all.dedup_by_key(|it| text(&it["name"]));
     let mut faults = Vec::new();
     for (method, path, operation) in operations() {
-        let (method, path) = (method.to_ascii_uppercase(), example(path));
-        let (server, connection) = (server(), None);
-        let mut trial =
-            Trial { server, connection, method, path, operation, faults: BTreeSet::new() };
+        let method = method.to_ascii_uppercase();
+        let path = example(&path.replace("{session}", &sessions[0].to_string()));
+        let mut trial = Trial {
+            server: &server,
+            connection: None,
+            method,
+            path,
+            operation,
+            steady: None,
+            faults: BTreeSet::new(),
+        };
         trial.run(&mut sampler, &all);
         faults.extend(trial.faults);
     }

@@ -1,6 +1,6 @@
 //! Keys of their own below a prefix, and writes that return what was there before.
 
-use crate::fake::server;
+use crate::server::server;
 use serde_json::{Value, json};
 
 #[test]
@@ -8,10 +8,11 @@ fn queue_gives_out_its_items_in_order() {
     let server = server();
     let push = |value: &[u8]| server.call("POST", "/v1/kv?prefix=jobs/", &[], value);
     let first = push(b"one");
-    let key = "jobs/00000000000000000001";
-    let expected = json!({"key": key, "version": 1, "created": true, "index": 1});
+    let index = first.index();
+    let key = format!("jobs/{index:020}");
+    let expected = json!({"key": key, "version": index, "created": true, "index": index});
     assert_eq!((first.status, first.json()), (201, expected));
-    assert_eq!(first.header("location"), Some("/v1/kv/jobs/00000000000000000001"));
+    assert_eq!(first.header("location"), Some(&*format!("/v1/kv/{key}")));
     assert_eq!(push(b"two").status, 201);
     let take = || server.delete("/v1/kv?prefix=jobs/&limit=1&return").json();
     let taken = take();
@@ -21,21 +22,22 @@ fn queue_gives_out_its_items_in_order() {
     );
     assert_eq!(taken["items"][0]["key"], key);
     assert_eq!(take()["items"][0]["value"], "two");
-    assert_eq!(take(), json!({"deleted": 0, "more": false, "items": [], "index": 5}));
+    assert_eq!(take(), json!({"deleted": 0, "more": false, "items": [], "index": index + 4}));
     let create = json!({"command": {"create": {"prefix": "jobs/", "value": "three", "ttl": "1m"}}});
     let output = server.post("/v1/commands", &create).json();
-    assert_eq!(output["output"]["create"]["key"], "jobs/00000000000000000006");
+    assert_eq!(output["output"]["create"]["key"], format!("jobs/{:020}", index + 5));
 }
 
 #[test]
 fn previous_value_is_returned() {
     let server = server();
     let put = |value: &[u8]| server.put("/v1/kv/a?return", value).json();
-    assert_eq!(put(b"one").get("previous"), Some(&Value::Null));
+    let first = put(b"one");
+    assert_eq!(first.get("previous"), Some(&Value::Null));
     let before = put(b"two");
     assert_eq!(
         (&before["previous"]["value"], &before["previous"]["version"]),
-        (&json!("one"), &json!(1))
+        (&json!("one"), &first["version"])
     );
     assert_eq!(server.put("/v1/kv/a", b"three").json().get("previous"), None);
     let gone = server.delete("/v1/kv/a?return").json();
@@ -58,11 +60,20 @@ fn previous_value_is_returned() {
 #[test]
 fn returned_value_is_small_with_an_idempotency_key() {
     let server = server();
-    server.put("/v1/kv/a", &[b'x'; 65 * 1024]);
-    let keyed = server.call("PUT", "/v1/kv/a?return", &[("Idempotency-Key", "k")], b"");
-    keyed.problem(413, "body_too_large");
-    assert_eq!(server.get("/v1/kv/a").body.len(), 65 * 1024, "nothing was done");
-    assert_eq!(server.put("/v1/kv/a?return", b"").status, 200);
+    let large = [b'x'; 65 * 1024];
+    for key in ["a", "b"] {
+        server.put(&format!("/v1/kv/{key}"), &large);
+    }
+    let delete = |key| json!({"command": {"delete": {"key": key, "return": true}}});
+    let batch = json!([delete("a"), delete("b")]).to_string();
+    let keyed = server.call("POST", "/v1/commands", &[("Idempotency-Key", "k")], batch.as_bytes());
+    let keyed = keyed.json();
+    assert!(keyed[0]["output"]["delete"]["previous"].is_object(), "a single item may be larger");
+    assert_eq!(keyed[1]["output"]["error"]["code"], "body_too_large");
+    assert_eq!(server.get("/v1/kv/b").body, large, "nothing was done");
+    server.put("/v1/kv/a", &large);
+    let plain = server.call("POST", "/v1/commands", &[], batch.as_bytes()).json();
+    assert!(plain[1]["output"]["delete"]["previous"].is_object());
 }
 
 #[test]
@@ -73,7 +84,7 @@ fn created_keys_are_checked() {
     create(&format!("/v1/kv?prefix={}", "a".repeat(4070)), &[]).bad("prefix");
     create("/v1/kv?prefix=a&ephemeral", &[]).bad("ephemeral");
     create("/v1/kv?prefix=a", &[("If-None-Match", "*")]).bad("If-None-Match");
-    assert_eq!(server.fake.state().index, 0, "nothing was done");
+    assert_eq!(server.logged(), 0, "nothing was done");
     assert_eq!(create(&format!("/v1/kv?prefix={}", "a".repeat(4069)), &[]).status, 201);
     let session = server.begin();
     let made = create(&format!("/v1/kv?prefix=a&ephemeral&session={session}&ttl=1m"), &[]);

@@ -1,25 +1,32 @@
 //! `/v1/quotas`, and the error of a command that exceeds one.
 
-use crate::fake::server;
-use copycat_protocol::store::quotas::{Exceeded, Gauge, Limit, PrefixUsage, Quota};
+use crate::server::server;
 use serde_json::json;
 
 #[test]
 fn each_kind_is_set_logged_and_removed() {
-    let check = |body: serde_json::Value, query: &str, quota: fn(Option<u64>) -> Quota| {
-        let server = server();
-        assert_eq!(server.put("/v1/quotas", body.to_string().as_bytes()).status, 200);
-        assert_eq!(server.call("DELETE", &format!("/v1/quotas?{query}"), &[], b"").status, 200);
-        assert_eq!(server.fake.state().quotas, [quota(Some(7)), quota(None)]);
-        let logged = &server.get("/v1/log/entries").json()["entries"][0]["command"];
-        assert_eq!(*logged, json!({ "name": "set_quota", "arguments": body }));
+    let server = server();
+    let quotas = || {
+        let mut shown = server.get("/v1/quotas").json();
+        shown["index"].take();
+        shown
     };
-    check(json!({ "bytes": 7 }), "bytes", Quota::Bytes);
-    check(json!({ "sessions": 7 }), "sessions", |most| Quota::Sessions { token: None, most });
-    let token = |most| Quota::Sessions { token: Some("web".into()), most };
-    check(json!({ "token": "web", "sessions": 7 }), "token=web", token);
+    let none = quotas();
     let binary = json!({ "prefix": "/w==", "prefix_encoding": "base64", "bytes": null, "keys": 7 });
-    check(binary, "prefix=%FF", |keys| Quota::Prefix { prefix: vec![255], bytes: None, keys });
+    for (body, query, limit) in [
+        (json!({ "bytes": 7 }), "bytes", "/bytes/limit"),
+        (json!({ "sessions": 7 }), "sessions", "/sessions/limit"),
+        (json!({ "token": "web", "sessions": 7 }), "token=web", "/tokens/0/sessions/limit"),
+        (binary, "prefix=%FF", "/prefixes/0/keys/limit"),
+    ] {
+        let set = server.put("/v1/quotas", body.to_string().as_bytes());
+        assert_eq!(set.status, 200);
+        assert_eq!(quotas().pointer(limit), Some(&json!(7)), "{}", quotas());
+        let logged = server.commands_from(set.index());
+        assert_eq!(logged, [json!({ "name": "set_quota", "arguments": body })]);
+        assert_eq!(server.delete(&format!("/v1/quotas?{query}")).status, 200);
+        assert_eq!(quotas(), none, "{query}");
+    }
 }
 
 #[test]
@@ -39,16 +46,17 @@ fn unclear_requests_change_nothing() {
     for path in ["/v1/quotas", "/v1/quotas?bytes&prefix=a"] {
         server.call("DELETE", path, &[], b"").bad("query");
     }
-    assert_eq!(server.fake.state().quotas, []);
+    assert_eq!(server.logged(), 0);
 }
 
 #[test]
 fn usage_and_refusal_name_a_binary_prefix() {
-    let (server, keys) = (server(), Gauge { used: 3, most: Some(2) });
-    let usage = PrefixUsage { prefix: vec![255], bytes: Gauge::default(), keys };
-    server.fake.state().usage.prefixes.push(usage);
-    let limit = Limit::PrefixKeys(vec![255]);
-    server.fake.state().exceeded = Some(Exceeded { limit, most: 2, used: 3 });
+    let server = server();
+    for n in 0..3 {
+        server.put(&format!("/v1/kv/%FF{n}"), b"");
+    }
+    let quota = json!({ "prefix": "/w==", "prefix_encoding": "base64", "keys": 2 });
+    assert_eq!(server.put("/v1/quotas", quota.to_string().as_bytes()).status, 200);
     let problem = server.put("/v1/kv/%FF", b"").problem(507, "storage_full");
     let shown = &server.get("/v1/quotas").json()["prefixes"][0];
     for (named, amounts) in [(&problem, &problem), (shown, &shown["keys"])] {

@@ -1,6 +1,6 @@
 //! Ranges of keys in lists, counts, deletions, transactions and conditions.
 
-use crate::fake::{Server, server};
+use crate::server::{Server, server};
 use serde_json::{Value, json};
 
 fn filled() -> Server {
@@ -56,7 +56,8 @@ fn lists_take_ranges_in_both_orders() {
 #[test]
 fn count_answers_a_number_only() {
     let server = filled();
-    assert_eq!(server.get("/v1/kv?count").json(), json!({"count": 5, "index": 5}));
+    let index = server.get("/v1/kv/c").version();
+    assert_eq!(server.get("/v1/kv?count").json(), json!({"count": 5, "index": index}));
     assert_eq!(server.get("/v1/kv?prefix=a/&end=a/3&count=true").json()["count"], 2);
     for other in ["limit=1", "order=desc", "values=none"] {
         let name = other.split('=').next().expect("a name");
@@ -64,7 +65,7 @@ fn count_answers_a_number_only() {
     }
     let query = json!({"query": {"count": {"start": "b"}}});
     let answer = server.post("/v1/queries", &query).json();
-    assert_eq!(answer, json!({"index": 5, "output": {"count": {"count": 2}}}));
+    assert_eq!(answer, json!({"index": index, "output": {"count": {"count": 2}}}));
     let query = json!({"query": {"list": {"end": "b", "order": "desc", "limit": 1}}});
     let page = server.post("/v1/queries", &query).json()["output"]["list"].clone();
     assert_eq!(keys(&page), ["a/3"]);
@@ -89,10 +90,12 @@ fn ranges_are_deleted() {
 fn transactions_list_delete_and_add() {
     let server = filled();
     let session = server.begin();
+    let second = server.get("/v1/kv/a/2").version();
     let body = json!({
         "if": {"all": [
             {"prefix": "z/", "empty": true}, {"prefix": "a/", "empty": false},
-            {"key": "a/1", "version": {"gt": 0, "lt": 2}}, {"key": "c", "value": {"lt": "y"}},
+            {"key": "a/1", "version": {"gt": 0, "lt": second}},
+            {"key": "c", "value": {"lt": "y"}},
         ]},
         "then": [
             {"list": {"prefix": "a/", "limit": 2, "values": "none"}},
@@ -152,5 +155,5 @@ fn errors_in_ranges_name_the_wrong_field() {
             "{body}: {problem}"
         );
     }
-    assert_eq!(server.fake.state().index, 0, "nothing was carried out");
+    assert_eq!(server.logged(), 0, "nothing was carried out");
 }

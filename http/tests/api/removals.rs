@@ -1,6 +1,6 @@
 //! Deletion of many keys at once.
 
-use crate::fake::{Server, server};
+use crate::server::{Server, server};
 use serde_json::json;
 
 fn filled() -> Server {
@@ -14,15 +14,16 @@ fn filled() -> Server {
 #[test]
 fn prefix_is_deleted_at_one_index() {
     let server = filled();
+    let before = server.get("/v1/kv/b").version();
     let answer = server.delete("/v1/kv?prefix=a/&limit=2");
     assert_eq!(
         (answer.status, answer.json()),
-        (200, json!({"deleted": 2, "more": true, "index": 6}))
+        (200, json!({"deleted": 2, "more": true, "index": before + 1}))
     );
-    assert_eq!(answer.header("copycat-index"), Some("6"));
+    assert_eq!(answer.index(), before + 1);
     assert_eq!(
         server.delete("/v1/kv?prefix=a%2F").json(),
-        json!({"deleted": 1, "more": false, "index": 7})
+        json!({"deleted": 1, "more": false, "index": before + 2})
     );
     assert_eq!((server.get("/v1/kv/a").status, server.get("/v1/kv/b").status), (200, 200));
     assert_eq!(server.delete("/v1/kv?all=true").json()["deleted"], 2);
@@ -45,7 +46,7 @@ fn deleting_all_keys_needs_confirmation() {
     server.delete(&format!("/v1/kv?prefix={}", "a".repeat(4097))).bad("prefix");
     let conditional = server.call("DELETE", "/v1/kv?prefix=a", &[("If-Match", "\"1\"")], b"");
     conditional.bad("If-Match");
-    assert_eq!(server.fake.state().index, 5, "nothing was deleted");
+    assert_eq!(server.logged(), 5, "nothing was deleted");
     assert_eq!(server.delete("/v1/kv?prefix=a&limit=10000").json()["deleted"], 4);
 }
 

@@ -1,8 +1,9 @@
 //! Repeated requests: sequence numbers, idempotency keys, and the places where a session is named.
 
 use crate::client::Response;
-use crate::fake::{Server, server};
-use copycat_http::{EndReason, Refusal, SessionError};
+use crate::server::{Server, server};
+use copycat_protocol::Refusal;
+use copycat_protocol::sessions::{EndReason, SessionError};
 use serde_json::{Value, json};
 
 const SEQUENCE: &str = "Copycat-Sequence";
@@ -23,6 +24,13 @@ fn numbered(
 
 fn keyed(server: &Server, method: &str, path: &str, key: &str, body: &[u8]) -> Response {
     server.call(method, path, &[(KEY, key)], body)
+}
+
+/// Returns the keys with their versions, the locks with their tokens, and the number of sessions.
+fn contents(server: &Server) -> Value {
+    let list = |path: &str, field: &str| server.get(path).json()[field].take();
+    let sessions = list("/v1/sessions", "sessions").as_array().map(Vec::len);
+    json!([list("/v1/kv", "items"), list("/v1/locks", "locks"), sessions])
 }
 
 /// Returns one command of every kind that accepts a sequence number or an idempotency key.
@@ -59,7 +67,7 @@ fn repeated_sequence_number_gets_first_reply() {
         let first = numbered(&server, method, &path, session, n, &body);
         assert!(first.status < 300, "{method} {path}: {}", first.status);
         assert_eq!(first.header("copycat-event-index"), Some("0"), "{method} {path}");
-        let index = server.fake.state().index;
+        let logged = server.logged();
         let again = numbered(&server, method, &path, session, n, &body);
         assert_eq!(
             (again.status, &again.body),
@@ -67,7 +75,7 @@ fn repeated_sequence_number_gets_first_reply() {
             "byte for byte: {method} {path}"
         );
         assert_eq!(again.header("copycat-index"), first.header("copycat-index"));
-        assert_eq!(server.fake.state().index, index, "nothing is done twice: {method} {path}");
+        assert_eq!(server.logged(), logged, "nothing is done twice: {method} {path}");
         let seen = json!({ "sequence": n });
         assert_eq!(server.post(&format!("/v1/sessions/{session}/keep-alive"), &seen).status, 200);
     }
@@ -82,14 +90,14 @@ fn repeated_idempotency_key_gets_first_reply() {
     for (n, (method, path, body)) in (1..).zip(commands(session).into_iter().chain([register])) {
         let first = keyed(&server, method, &path, &format!("key-{n}"), &body);
         assert!(first.status < 300, "{method} {path}: {}", first.status);
-        let index = server.fake.state().index;
+        let before = contents(&server);
         let again = keyed(&server, method, &path, &format!("key-{n}"), &body);
         assert_eq!(
             (again.status, &again.body),
             (first.status, &first.body),
             "byte for byte: {method} {path}"
         );
-        assert_eq!(server.fake.state().index, index, "nothing is done twice: {method} {path}");
+        assert_eq!(contents(&server), before, "nothing is done twice: {method} {path}");
     }
     let other = keyed(&server, "PUT", "/v1/kv/a", "key-1", b"y");
     assert_eq!(other.problem(422, "idempotency_mismatch")["retryable"], false);
@@ -100,6 +108,7 @@ fn repeated_idempotency_key_gets_first_reply() {
 #[test]
 fn sequence_gaps_are_refused() {
     let server = server();
+    server.configure(json!({"session_answers": 4}));
     let session = server.begin();
     let put =
         |number: u64, value: &[u8]| numbered(&server, "PUT", "/v1/kv/a", session, number, value);
@@ -130,12 +139,11 @@ fn sequence_gaps_are_refused() {
 #[test]
 fn committed_error_uses_up_its_sequence_number() {
     let server = server();
-    let (session, other) = (server.begin(), server.begin());
+    let session = server.begin_for("1h");
+    let other = server.begin_for("1h");
     server.put(&format!("/v1/locks/l?session={other}"), b"");
     let watches = format!("/v1/sessions/{session}/watches");
-    for key in ["a", "b", "c"] {
-        assert_eq!(server.post(&watches, &json!({ "key": key })).status, 201);
-    }
+    server.fill_watches(session, 1000);
     for (number, (method, path, body, status, code)) in [
         ("POST", watches, json!({"key": "d"}).to_string(), 429, "too_many_requests"),
         ("PUT", format!("/v1/locks/l?session={session}"), String::new(), 409, "lock_held"),
@@ -203,7 +211,7 @@ fn odd_numbers_and_keys_are_refused() {
     }
     assert_eq!(put(&[(KEY, &"k".repeat(255))]).status, 201);
     assert_eq!(put(&[(KEY, "~!\"{}"), (SESSION, &session)]).status, 200, "also of a session");
-    assert_eq!(server.fake.state().index, 3, "nothing else was carried out");
+    assert_eq!(server.logged(), 3, "nothing else was carried out");
 }
 
 #[test]
@@ -247,9 +255,9 @@ fn a_batch_is_one_command_of_one_session() {
     let batch = json!([first, put, of(session)]);
     let answer = server.post("/v1/commands", &batch);
     assert_eq!((answer.status, answer.header("copycat-event-index")), (200, Some("0")));
-    let index = server.fake.state().index;
+    let logged = server.logged();
     assert_eq!(server.post("/v1/commands", &batch).body, answer.body);
-    assert_eq!(server.fake.state().index, index, "the whole of it is known again");
+    assert_eq!(server.logged(), logged, "the whole of it is known again");
     for (batch, field) in [
         (json!([of(session), of(99)]), "[1].session"),
         (
@@ -286,7 +294,7 @@ fn recognised_repeats_are_retryable_after_unknown_outcome() {
     let server = server();
     let session = server.begin();
     for failure in [Refusal::Timeout { maybe_applied: true }, Refusal::LeaderLost] {
-        server.fake.state().failure = Some(failure);
+        server.fail(failure);
         for (method, path, body) in commands(session) {
             let plain = server.call(method, &path, &[], &body).problem(504, "timeout");
             let harmless = path.contains("/watches")
@@ -309,7 +317,7 @@ fn recognised_repeats_are_retryable_after_unknown_outcome() {
             }
         }
     }
-    server.fake.state().failure = Some(Refusal::Internal);
+    server.fail(Refusal::Internal);
     let fault = keyed(&server, "PUT", "/v1/kv/a", "k", b"").problem(500, "internal");
     assert_eq!(
         (&fault["outcome"], &fault["retryable"]),
@@ -321,8 +329,8 @@ fn recognised_repeats_are_retryable_after_unknown_outcome() {
 #[test]
 fn missing_and_expired_sessions_are_refused() {
     let server = server();
-    let session = server.begin();
-    server.fake.state().end(session, EndReason::TimedOut);
+    let session = server.begin_for("1s");
+    server.until_expired(session);
     for (method, path, body) in commands(session) {
         let gone =
             numbered(&server, method, &path, session, 1, &body).problem(410, "session_expired");
@@ -339,8 +347,10 @@ fn missing_and_expired_sessions_are_refused() {
             .problem(410, "session_expired");
         assert_eq!(gone["outcome"], "not_applied", "{method} {path}");
     }
-    for (method, path, body) in commands(99) {
-        let none = numbered(&server, method, &path, 99, 1, &body).problem(404, "session_not_found");
+    let never = session + 9999;
+    for (method, path, body) in commands(never) {
+        let none =
+            numbered(&server, method, &path, never, 1, &body).problem(404, "session_not_found");
         assert_eq!((&none["retryable"], &none["outcome"]), (&false.into(), &"not_applied".into()));
     }
     for (why, name) in [
@@ -348,7 +358,7 @@ fn missing_and_expired_sessions_are_refused() {
         (EndReason::QueueFull, "queue_full"),
         (EndReason::Forgotten, "unknown"),
     ] {
-        server.fake.state().failure = Some(Refusal::Session(SessionError::Ended(why)));
+        server.fail(Refusal::Session(SessionError::Ended(why)));
         assert_eq!(server.put("/v1/kv/a", b"").problem(410, "session_expired")["reason"], name);
     }
 }
@@ -439,8 +449,7 @@ fn of_no_session() -> Vec<Odd> {
 #[test]
 fn session_0_is_a_bad_request_everywhere() {
     let server = server();
-    assert_eq!(server.begin(), 1);
-    let index = server.fake.state().index;
+    server.record();
     for (method, path, headers, body, field) in of_no_session() {
         let body = if body.is_null() { Vec::new() } else { body.to_string().into() };
         let answer = server.call(method, &path, &headers, &body);
@@ -451,7 +460,7 @@ fn session_0_is_a_bad_request_everywhere() {
             (&"bad_request".into(), &field.into()),
             "{method} {path}"
         );
-        assert_eq!(server.fake.state().index, index, "{method} {path} {headers:?}");
+        assert!(server.recorded(|_| Some(())).is_empty(), "{method} {path} {headers:?}");
     }
 }
 
@@ -498,12 +507,13 @@ fn batch_reports_a_lock_that_it_has_released_itself() {
 #[test]
 fn retried_registration_renews_its_session_or_fails() {
     let server = server();
-    let register = || keyed(&server, "POST", "/v1/sessions", "k", b"");
+    let register = || keyed(&server, "POST", "/v1/sessions", "k", br#"{"timeout":"2s"}"#);
+    server.record();
     let session = register().json()["session"].as_u64().expect("an id");
-    assert_eq!(server.fake.state().sessions[&session].keep_alives, 0);
-    server.fake.state().session_age_ms = 20_000;
+    assert_eq!(server.keep_alives().len(), 0);
+    std::thread::sleep(std::time::Duration::from_millis(50));
     assert_eq!(register().json()["session"], session);
-    assert_eq!(server.fake.state().sessions[&session].keep_alives, 1);
-    server.fake.state().end(session, copycat_http::EndReason::TimedOut);
+    assert_eq!(server.keep_alives().len(), 1);
+    server.until_expired(session);
     register().problem(410, "session_expired");
 }

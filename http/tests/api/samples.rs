@@ -8,6 +8,10 @@ use std::collections::BTreeSet;
 /// The depth of nesting from which a sample gets no optional parts.
 const DEEP: usize = 9;
 
+/// The public keys of the first two test vectors in RFC 8032.
+const PUBLIC_KEYS: [&str; 2] =
+    ["11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo", "PUAXw-hDiVqStwqnTRt-vJyYLM8uxJaMwM1V8Sr0Zgw"];
+
 /// A parameter, a header, a body or one of its fields.
 #[derive(Clone)]
 pub(crate) struct Part {
@@ -61,19 +65,32 @@ pub(crate) fn all_parts(schema: &Value, shape: &str, ids: &mut BTreeSet<String>)
     }
 }
 
+fn is_of_type(schema: &Value, kind: &str) -> bool {
+    schema["type"] == kind || list(&schema["type"]).contains(&json!(kind))
+}
+
 /// Returns valid values of a scalar. Text is also valid base64.
 fn scalars(name: &str, schema: &Value) -> Value {
     let pattern = schema["pattern"].as_str().unwrap_or_default();
-    let is = |kind: &str| schema["type"] == kind || list(&schema["type"]).contains(&json!(kind));
+    let is = |kind: &str| is_of_type(schema, kind);
     match name {
         _ if schema["enum"] == json!(["true", "false", ""]) => json!(["true", "true", "false"]),
         _ if schema["enum"].is_array() => schema["enum"].clone(),
         _ if is("boolean") => json!([true, true, false]),
+        "largest_entry"
+        | "session_answer_bytes"
+        | "session_event_bytes"
+        | "idempotency_key_bytes" => {
+            json!([100_000, 200_000])
+        }
         "configuration" => json!([17, 18]),
         _ if is("integer") => json!([1, 2, 3]),
         "wait" => json!(["1ms", "2ms"]),
         "claims" => json!([{ "sub": "a" }, { "sub": "b" }]),
-        "jwks" => json!([{ "keys": [1] }, { "keys": [2] }]),
+        "jwks" => PUBLIC_KEYS
+            .iter()
+            .map(|x| json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "x": x }] }))
+            .collect(),
         "url" => json!(["https://a.example", "https://b.example"]),
         "ttl" | "grace" | "election_timeout" | "idempotency_window" => json!(["2s", "3s"]),
         _ if pattern.contains("ms|s|") => json!(["2s", "3s"]),
@@ -92,6 +109,10 @@ pub(crate) struct Sampler {
     pub(crate) rng: Rng,
     /// The ids of the parts that have been tested. The others are chosen more often.
     pub(crate) tested: BTreeSet<String>,
+    /// Two sessions that are open.
+    pub(crate) sessions: [u64; 2],
+    /// The fencing token that holds the lock `a`.
+    pub(crate) token: u64,
 }
 
 impl Sampler {
@@ -120,7 +141,12 @@ impl Sampler {
             return (0..count).map(item).collect();
         }
         let Some(fields) = schema["properties"].as_object() else {
-            return self.pick(list(&scalars(&of.name, schema))).clone();
+            let all = match &*of.name {
+                "session" | "Copycat-Session" => json!(self.sessions),
+                "token" if is_of_type(schema, "integer") => json!([self.token, 1, 2]),
+                name => scalars(name, schema),
+            };
+            return self.pick(list(&all)).clone();
         };
         let mut object = Map::new();
         // An import needs so many parameters at once that chance alone would not bring them.

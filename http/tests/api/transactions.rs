@@ -1,8 +1,8 @@
 //! Transactions, and the strict parsing of JSON.
 
 use crate::client::Response;
-use crate::fake::{Server, server};
-use copycat_http::HttpConfig;
+use crate::server::{Server, server};
+use copycat_listener::HttpConfig;
 use serde_json::{Value, json};
 
 impl Server {
@@ -31,9 +31,10 @@ fn refused(answer: &Response, status: u16, code: &str, field: &str) {
 #[test]
 fn transaction_runs_then_or_else() {
     let server = server();
-    server.put("/v1/kv/a", b"one");
+    let version = server.put("/v1/kv/a", b"one").index();
+    let index = version + 1;
     let body = json!({
-        "if": {"all": [{"key": "a", "version": 1}, {"not": {"key": "b", "exists": true}}]},
+        "if": {"all": [{"key": "a", "version": version}, {"not": {"key": "b", "exists": true}}]},
         "then": [
             {"put": {"key": "b", "value": "/w==", "encoding": "base64",
             "content_type": "image/png"}},
@@ -45,26 +46,21 @@ fn transaction_runs_then_or_else() {
     let answer = server.transaction(&body);
     let item = json!({
         "key": "b", "value": "/w==", "encoding": "base64", "content_type": "image/png",
-        "version": 2,
-        "created_index": 2, "ttl_ms": null, "session": null,
+        "version": index,
+        "created_index": index, "ttl_ms": null, "session": null,
     });
-    let expected = json!({"succeeded": true, "index": 2, "results": [
-        {"put": {"key": "b", "version": 2, "created": true}},
+    let expected = json!({"succeeded": true, "index": index, "results": [
+        {"put": {"key": "b", "version": index, "created": true}},
         {"get": {"key": "b", "item": item}},
-        {"delete": {"key": "a", "deleted": true, "version": 1}},
+        {"delete": {"key": "a", "deleted": true, "version": version}},
         {"delete": {"key": "a", "deleted": false, "version": null}},
         {"get": {"key": "a", "item": null}},
     ]});
     assert_eq!((answer.status, answer.json()), (200, expected));
-    assert_eq!(
-        (answer.header("copycat-index"), answer.header("copycat-term")),
-        (Some("2"), Some("3"))
-    );
+    assert_eq!((answer.index(), answer.header("copycat-term")), (index, Some(&*server.term())));
     let again = server.transaction(&body).json();
-    assert_eq!(
-        again,
-        json!({"succeeded": false, "index": 3, "results": [{"get": {"key": "a", "item": null}}]})
-    );
+    let results = json!([{"get": {"key": "a", "item": null}}]);
+    assert_eq!(again, json!({"succeeded": false, "index": index + 1, "results": results}));
 }
 
 #[test]
@@ -88,7 +84,7 @@ fn conditions_are_a_tree() {
         assert!(holds(&yes), "{yes}");
     }
     for no in
-        [json!({"any": []}), json!({"key": "a", "version": 2}), json!({"key": "a", "value": ""})]
+        [json!({"any": []}), json!({"key": "a", "version": 1}), json!({"key": "a", "value": ""})]
     {
         assert!(!holds(&no), "{no}");
     }
@@ -149,7 +145,7 @@ fn errors_name_the_wrong_field() {
     ] {
         refused(&server.transaction(&body), 400, "bad_request", field);
     }
-    assert_eq!(server.fake.state().index, 0, "nothing was carried out");
+    assert_eq!(server.logged(), 0, "nothing was carried out");
 }
 
 #[test]
@@ -191,7 +187,7 @@ fn json_errors_name_line_and_column() {
         post(b"{\"then\": [{\"get\": {\"key\": \"a\"}, \"get\": {\"key\": \"a\"}}]}").status,
         400
     );
-    assert_eq!(server.fake.state().index, 0, "nothing was carried out");
+    assert_eq!(server.logged(), 0, "nothing was carried out");
     // The body is read as JSON, whatever its type is.
     for kind in ["application/x-www-form-urlencoded", "text/plain", "image/png"] {
         assert_eq!(

@@ -1,8 +1,8 @@
 //! Values: any bytes, their media type, and their maximum size.
 
 use crate::client::{Client, request};
-use crate::fake::{Server, server};
-use copycat_http::HttpConfig;
+use crate::server::{Server, server};
+use copycat_listener::HttpConfig;
 
 #[test]
 fn content_type_is_stored_except_curls_form_type() {

@@ -1,17 +1,17 @@
 //! Reads that wait for a change.
 
 use crate::client::{Client, SOON, request, until};
-use crate::fake::{Server, server};
-use copycat_http::{Consistency, HttpConfig, Refusal};
-use std::sync::atomic::Ordering;
+use crate::server::{Server, server};
+use copycat_listener::HttpConfig;
+use copycat_protocol::{Consistency, Refusal};
 use std::time::{Duration, Instant};
 
 /// Sends a read, and waits until the server holds it.
 fn held(server: &Server, path: &str, headers: &[(&str, &str)]) -> Client {
-    let before = server.fake.waiting.load(Ordering::SeqCst);
+    let before = server.waiting();
     let mut client = Client::connect(server);
     client.send(&request("GET", path, headers, b""));
-    until("it is held", || server.fake.waiting.load(Ordering::SeqCst) == before + 1);
+    until("it is held", || server.waiting() == before + 1);
     client
 }
 
@@ -24,7 +24,7 @@ fn read_waits_until_key_changes() {
         ("/v1/kv?key=a&wait=5m", vec![("If-None-Match", "\"VERSION\"")]),
         ("/v1/kv/a?wait=30s&after=VERSION", vec![("If-None-Match", "W/\"VERSION\"")]),
     ] {
-        let version = server.fake.state().index.to_string();
+        let version = server.get("/v1/kv/a").version().to_string();
         let path = path.replace("VERSION", &version);
         let headers: Vec<_> = headers
             .iter()
@@ -33,27 +33,27 @@ fn read_waits_until_key_changes() {
         let headers: Vec<_> = headers.iter().map(|(n, v)| (*n, v.as_str())).collect();
         let mut client = held(&server, &path, &headers);
         server.put("/v1/kv/other", b"x");
-        server.put("/v1/kv/a", b"two");
+        let index = server.put("/v1/kv/a", b"two").index().to_string();
         let answer = client.answer("GET");
-        let index = server.fake.state().index.to_string();
         assert_eq!((answer.status, answer.body.as_slice()), (200, &b"two"[..]), "{path}");
         assert_eq!(answer.header("etag"), Some(format!("\"{index}\"").as_str()));
         assert_eq!(answer.header("copycat-index"), Some(index.as_str()));
-        assert_eq!(
-            (answer.header("copycat-wait"), answer.header("copycat-consistency")),
-            (None, Some("linearizable"))
-        );
+        assert_eq!(answer.header("copycat-wait"), None);
+        // Only the first read asks the leader. It may come after the put.
+        let consistency = answer.header("copycat-consistency");
+        assert!(matches!(consistency, Some("sequential" | "linearizable")), "{consistency:?}");
     }
 }
 
 #[test]
 fn wait_ends_at_once_if_key_has_changed() {
     let server = server();
-    server.put("/v1/kv/a", b"one");
-    server.put("/v1/kv/a", b"two");
-    assert_eq!(server.get("/v1/kv/a?wait=30s&after=1").body, b"two");
-    let meta = server.get("/v1/kv/a?wait=30s&after=1&meta");
-    assert_eq!((&meta.json()["value"], &meta.json()["version"]), (&"two".into(), &2.into()));
+    let old = server.put("/v1/kv/a", b"one").index();
+    let new = server.put("/v1/kv/a", b"two").index();
+    assert_eq!(server.get(&format!("/v1/kv/a?wait=30s&after={old}")).body, b"two");
+    let meta = server.get(&format!("/v1/kv/a?wait=30s&after={old}&meta"));
+    assert_eq!(meta.header("copycat-consistency"), Some("linearizable"));
+    assert_eq!((&meta.json()["value"], &meta.json()["version"]), (&"two".into(), &new.into()));
     assert_eq!(
         server.get("/v1/kv/a?wait=30s").body,
         b"two",
@@ -66,25 +66,26 @@ fn wait_ends_at_once_if_key_has_changed() {
 #[test]
 fn read_waits_until_key_exists() {
     let server = server();
+    server.record();
     for headers in [&[][..], &[("If-None-Match", "\"\"")]] {
         let mut client = held(&server, "/v1/kv/a?wait=30s", headers);
         server.put("/v1/kv/a", b"x");
         assert_eq!(client.answer("GET").status, 200);
         server.delete("/v1/kv/a");
     }
-    assert_eq!(server.fake.state().waits[0], (None, Duration::from_secs(30)));
+    assert_eq!(server.waits(), [(None, Duration::from_secs(30)); 2]);
 }
 
 #[test]
 fn a_deletion_is_a_change() {
     let server = server();
-    server.put("/v1/kv/a", b"x");
-    let mut client = held(&server, "/v1/kv/a?wait=30s&after=1", &[]);
-    server.delete("/v1/kv/a");
+    let put = server.put("/v1/kv/a", b"x").index();
+    let mut client = held(&server, &format!("/v1/kv/a?wait=30s&after={put}"), &[]);
+    let deletion = server.delete("/v1/kv/a").index();
     let answer = client.answer("GET");
     answer.problem(404, "key_not_found");
-    assert_eq!((answer.header("copycat-index"), answer.header("etag")), (Some("2"), None));
-    let mut client = held(&server, "/v1/kv/a?wait=30s&after=2", &[]);
+    assert_eq!((answer.index(), answer.header("etag")), (deletion, None));
+    let mut client = held(&server, &format!("/v1/kv/a?wait=30s&after={deletion}"), &[]);
     server.put("/v1/kv/a", b"y");
     assert_eq!(client.answer("GET").body, b"y", "gone on from there");
 }
@@ -92,53 +93,54 @@ fn a_deletion_is_a_change() {
 #[test]
 fn wait_timeout_for_deleted_key_gets_304() {
     let server = server();
-    server.put("/v1/kv/a", b"x");
-    server.delete("/v1/kv/a");
-    let gone = server.get("/v1/kv/a?wait=30s&after=1");
+    let put = server.put("/v1/kv/a", b"x").index();
+    let deletion = server.delete("/v1/kv/a").index();
+    let read = |wait: &str, after: u64| server.get(&format!("/v1/kv/a?wait={wait}&after={after}"));
+    let gone = read("30s", put);
     gone.problem(404, "key_not_found");
-    assert_eq!(gone.header("copycat-index"), Some("2"), "it was deleted behind 1");
-    let same = server.get("/v1/kv/a?wait=1ms&after=2");
-    assert_eq!(
-        (same.status, same.header("copycat-index"), same.header("etag")),
-        (304, Some("2"), None)
-    );
-    assert_eq!(server.get("/v1/kv/a?wait=0s&after=2").status, 304, "a look without a wait");
+    assert_eq!(gone.index(), deletion, "it was deleted after the put");
+    let same = read("1ms", deletion);
+    assert_eq!((same.status, same.index(), same.header("etag")), (304, deletion, None));
+    assert_eq!(read("0s", deletion).status, 304, "a look without a wait");
     server.get("/v1/kv/a?wait=1ms").problem(404, "key_not_found");
     // A later index than that of the deletion works as well.
-    server.put("/v1/kv/b", b"x");
-    let same = server.get("/v1/kv/a?wait=1ms&after=3");
-    assert_eq!((same.status, same.header("copycat-index")), (304, Some("3")));
+    let later = server.put("/v1/kv/b", b"x").index();
+    let same = read("1ms", later);
+    assert_eq!((same.status, same.index()), (304, later));
 }
 
 #[test]
 fn key_wait_times_out() {
     let server = server();
-    server.put("/v1/kv/a", b"x");
+    let put = server.put("/v1/kv/a", b"x").index();
     let start = Instant::now();
-    let same = server.get("/v1/kv/a?wait=150ms&after=1");
-    assert_eq!(
-        (same.status, same.header("etag"), same.header("copycat-index")),
-        (304, Some("\"1\""), Some("1"))
-    );
+    let same = server.get(&format!("/v1/kv/a?wait=150ms&after={put}"));
+    assert_eq!((same.status, same.version(), same.index()), (304, put, put));
     assert!((Duration::from_millis(150)..SOON).contains(&start.elapsed()));
     server.get("/v1/kv/b?wait=1ms").problem(404, "key_not_found");
-    assert_eq!(server.get("/v1/kv/a?wait=0s&after=1").status, 304, "a look without a wait");
+    assert_eq!(
+        server.get(&format!("/v1/kv/a?wait=0s&after={put}")).status,
+        304,
+        "a look without a wait"
+    );
 }
 
 #[test]
 fn long_key_wait_is_shortened_and_reported() {
     let server =
         Server::start(HttpConfig { wait: Duration::from_millis(50), ..HttpConfig::default() });
+    server.record();
     let answer = server.get("/v1/kv/a?wait=30s");
     answer.problem(404, "key_not_found");
     assert_eq!(answer.header("copycat-wait"), Some("50ms"));
     assert_eq!(server.get("/v1/kv/a?wait=50ms").header("copycat-wait"), None, "not cut");
-    assert_eq!(server.fake.state().waits, [(None, Duration::from_millis(50)); 2]);
+    assert_eq!(server.waits(), [(None, Duration::from_millis(50)); 2]);
 }
 
 #[test]
 fn odd_waits_are_refused() {
     let server = server();
+    server.record();
     for bad in ["301s", "6m", "30", "", "-1s", "soon"] {
         let problem = server.get(&format!("/v1/kv/a?wait={bad}")).problem(400, "bad_duration");
         assert_eq!(problem["field"], "wait", "{bad}");
@@ -152,22 +154,23 @@ fn odd_waits_are_refused() {
     read("/v1/kv/a?wait=1s", "If-None-Match", "*").bad("If-None-Match");
     read("/v1/kv/a?wait=1s", "If-Match", "\"17\"").bad("If-Match");
     server.put("/v1/kv/a?wait=1s", b"").bad("wait");
-    assert!(server.fake.state().waits.is_empty(), "nothing was waited for");
+    assert!(server.waits().is_empty(), "nothing was waited for");
 }
 
 #[test]
 fn first_read_of_wait_uses_requested_consistency() {
     let server = server();
+    server.record();
     let answer = server.get("/v1/kv/a?wait=1ms&consistency=sequential&index=0");
     assert_eq!(answer.header("copycat-consistency"), Some("sequential"));
-    let read = server.fake.state().looks[0];
+    let read = server.reads()[0];
     assert_eq!(
         (read.consistency, read.timeout),
         (Consistency::Sequential, Duration::from_secs(10))
     );
-    server.fake.state().failure = Some(Refusal::LeaderLost);
+    server.fail(Refusal::LeaderLost);
     assert_eq!(server.get("/v1/kv/a?wait=1s").problem(504, "timeout")["outcome"], "not_applied");
-    server.fake.state().failure = Some(Refusal::Overloaded(None));
+    server.fail(Refusal::Overloaded(None));
     assert_eq!(server.get("/v1/kv/a?wait=1s").problem(503, "overloaded")["retryable"], true);
 }
 
@@ -182,7 +185,7 @@ fn connection_timeouts_do_not_end_wait() {
         ..HttpConfig::default()
     });
     let start = Instant::now();
-    server.get("/v1/kv/a?wait=1s&timeout=1ms").problem(404, "key_not_found");
+    server.get("/v1/kv/a?wait=1s&timeout=500ms").problem(404, "key_not_found");
     assert!((Duration::from_secs(1)..SOON).contains(&start.elapsed()));
 }
 
@@ -190,10 +193,8 @@ fn connection_timeouts_do_not_end_wait() {
 fn disconnect_cancels_wait() {
     let server = server();
     let client = held(&server, "/v1/kv/a?wait=5m", &[]);
-    assert_eq!(server.fake.dropped.load(Ordering::SeqCst), 0);
     drop(client);
-    until("the watch is dropped", || server.fake.dropped.load(Ordering::SeqCst) == 1);
-    assert_eq!(server.fake.waiting.load(Ordering::SeqCst), 0);
+    until("the watch is dropped", || server.waiting() == 0);
 }
 
 #[test]
