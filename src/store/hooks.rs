@@ -2,15 +2,17 @@
 
 use crate::command::entry::Entry;
 use crate::history::archive::gaps::Gaps;
-use crate::{Answer, Context, Event, Output, Query, Store, access};
+use crate::{Answer, Context, Event, Output, Query, Store, query_rights};
 use copycat_engine::machine::values::ValueReader;
 use copycat_engine::machine::{
     Capacity, Decoded, Hooks, Notice, QueryContext, decode_operation, encode_operation,
 };
+use copycat_protocol::Refusal;
 use copycat_protocol::access::{AccessError, Rights};
+use copycat_protocol::audit::Subjects;
 use copycat_protocol::format::Feature;
 use copycat_protocol::format::tags::{EXCEEDED, EXTENDED};
-use copycat_protocol::{Refusal, audit::Subjects, limits::Limit};
+use copycat_protocol::limits::Limit;
 
 pub(crate) struct StoreHooks;
 
@@ -37,7 +39,7 @@ impl Hooks<Store> for StoreHooks {
     }
 
     fn add_query_subjects(&self, query: &[u8], subjects: &mut Subjects) {
-        decode_operation(query).inspect(|query| access::add_subjects(query, subjects));
+        decode_operation(query).inspect(|query| query_rights::add_subjects(query, subjects));
     }
 
     fn checks_first_snapshot(&self) -> bool {
@@ -70,7 +72,7 @@ impl Hooks<Store> for StoreHooks {
     }
 
     fn may_read(&self, command: &[u8]) -> bool {
-        crate::values::ahead::may_read(command)
+        crate::command::read_ahead::may_read(command)
     }
 
     fn read_ahead(&self, store: &Store, command: &[u8]) {
@@ -86,7 +88,7 @@ impl Hooks<Store> for StoreHooks {
     }
 
     fn is_forfeit(&self, command: &[u8], entry: u64) -> bool {
-        command == crate::values::lost::lose_command(entry)
+        command == crate::values::damage::lose_command(entry)
     }
 
     fn lost_keys(&self, store: &Store) -> (u64, Vec<Vec<u8>>) {

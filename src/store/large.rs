@@ -3,8 +3,8 @@
 //! The answer is the leader's, with the leader's consistency: a key has the same value on all
 //! servers that have it at the same version.
 
-use super::{Answer, Item, Listed, Listing, Query, Store};
 use crate::keys::sizes;
+use crate::{Answer, Item, Listed, Listing, Query, Store};
 
 /// The size in bytes from which a value no longer fits into one packet with its reply.
 const LONG: usize = 1024;

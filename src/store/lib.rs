@@ -8,25 +8,27 @@
 //! - The session of an ephemeral key is open, and its part has the same record as `keys`.
 //! - A session without keys, watches, locks and a lock delay has no part, unless it has subscribed.
 
-mod access;
 mod command;
-mod coordination;
-mod effort;
+mod cost;
+mod defrag;
 mod etcd;
 mod history;
 mod hooks;
 mod keys;
 pub mod large;
 mod locks;
-mod memory;
+mod memory_limit;
+mod old_values;
 mod queries;
+mod query_rights;
 mod quotas;
-mod replies;
+mod removals;
 pub mod salvage;
 pub mod shipping;
 mod snapshot;
 mod values;
 mod watches;
+mod write;
 
 pub use copycat_protocol::changes::{ChangeKind, Changes, Follow, KeyChange};
 pub use copycat_protocol::locks::{
@@ -40,13 +42,14 @@ pub use copycat_protocol::store::{
     Predicate, Query, Target,
 };
 pub use etcd::EtcdView;
-pub use history::changes::{ANY_KEY, CHANGES_BYTES};
-pub use history::copies::OldValues;
-pub use history::past::RangeView;
-pub use history::window::{Journal, Window};
+pub use history::feed::{Journal, Window};
+pub use history::reads::changes::{ANY_KEY, CHANGES_BYTES};
+pub use history::reads::states::RangeView;
 pub use locks::wait_topic;
+pub use old_values::OldValues;
 pub use snapshot::keys as keys_in_snapshot;
-pub use snapshot::{cut::cut_history, thinning::Uses};
+pub use snapshot::thinning::Uses;
+pub use snapshot::without_history::cut_history;
 
 use command::entry::Entry;
 use copycat_engine::SessionId;
@@ -57,13 +60,13 @@ use copycat_engine::machine::{
 };
 use copycat_protocol::access::Rights;
 use copycat_protocol::format::Feature;
-use history::removed::{Local, Removed};
 use imbl::{OrdMap, OrdSet};
 use keys::batches::Batches;
 use keys::record::{Authors, Expiry, Meta, Record};
 use keys::sizes::Sizes;
 use keys::tree::Keys;
 use locks::Lock;
+use removals::{Local, Removed};
 use serde::{Deserialize, Serialize};
 use snapshot::FrozenStore;
 use std::collections::BTreeMap;
@@ -155,14 +158,14 @@ fn expiry(key: &[u8], ttl_ms: u64, context: &mut Context<Event>) -> Option<Expir
 pub struct Store {
     keys: Keys,
     authors: Local<Authors>,
-    own_memory: Local<memory::OwnMemory>,
+    own_memory: Local<memory_limit::OwnMemory>,
     batches: Batches,
     values: values::Values,
     removed: Removed,
     unversioned: shipping::Unversioned,
     history: history::History,
     journal: Local<Option<Journal>>,
-    defrag: Local<keys::defrag::Defrag>,
+    defrag: Local<defrag::Defrag>,
     locks: OrdMap<Vec<u8>, Lock>,
     /// The locks that nobody has any more.
     freed: Local<Removed>,
@@ -174,8 +177,8 @@ pub struct Store {
     sizes: Sizes,
     waiting: OrdSet<(SessionId, Arc<[u8]>)>,
     nesting: locks::nesting::Nesting,
-    lock_sessions: OrdMap<SessionId, locks::sessions::LockSession>,
-    removals: locks::removals::Removals,
+    lock_sessions: OrdMap<SessionId, locks::lock_sessions::LockSession>,
+    removals: locks::dismissals::Removals,
     /// The memory of all holders, waiters and delays in bytes. It follows from `locks`.
     claim_bytes: u64,
     /// The index of the last configuration in which each member was unavailable.
@@ -215,7 +218,7 @@ impl Store {
     /// Creates an empty store for a process with so many bytes of memory.
     #[must_use]
     pub fn within(bytes: u64) -> Self {
-        Self { own_memory: Local(memory::OwnMemory(bytes)), ..Self::default() }
+        Self { own_memory: Local(memory_limit::OwnMemory(bytes)), ..Self::default() }
     }
 
     fn snapshot_size(&self) -> u64 {

@@ -1,7 +1,6 @@
 //! The dispatch of queries to their subjects.
 
-use crate::LISTED;
-use crate::{Answer, LockView, Query, Record, SessionId, Store, access, keys, locks};
+use crate::{Answer, LISTED, LockView, Query, Record, SessionId, Store, keys, locks, query_rights};
 use copycat_engine::machine::QueryContext;
 use copycat_protocol::access::{AccessError, Right, Space, Visible};
 use std::sync::Arc;
@@ -27,7 +26,7 @@ impl Store {
         query: Query,
         context: &QueryContext<'_>,
     ) -> Result<Option<Answer>, AccessError> {
-        let visible = &access::visible(&query, context.rights)?;
+        let visible = &query_rights::visible(&query, context.rights)?;
         let mut answer = match query {
             Query::Get { key } => match self.keys.get(key.as_slice()) {
                 Some(record) => {
@@ -54,7 +53,7 @@ impl Store {
                 self.list_locks(after.as_deref(), limit.min(keys::list::ITEMS), visible)
             }
             Query::Holdings { session, limit } => {
-                self.holdings(session, limit, access::both(context.rights))
+                self.holdings(session, limit, query_rights::both(context.rights))
             }
             Query::Stays { lock, session } => Answer::Stays(
                 self.locks.get(&lock).is_some_and(|lock| lock.keeps_place_of(session)),
@@ -114,18 +113,19 @@ impl Store {
         &self,
         session: SessionId,
         limit: u64,
-        visible: access::Both<'_>,
+        visible: query_rights::Both<'_>,
     ) -> Answer {
         let limit = usize::try_from(limit.min(keys::list::ITEMS)).unwrap_or(usize::MAX);
         let [keys, locks] = visible.map(|visible| self.parts.get(&session).zip(visible));
         let keys = keys.map(|(part, visible)| {
             let onward = |start: &[u8]| part.keys.between(start, None);
-            let keys = access::only_visible(onward(&[]), onward, |record| record.key(), visible);
+            let keys =
+                query_rights::only_visible(onward(&[]), onward, |record| record.key(), visible);
             keys.take(limit).map(|record| record.key().to_vec()).collect()
         });
         let locks = locks.map(|(part, visible)| {
             let onward = |start: &[u8]| part.locks.range(Arc::<[u8]>::from(start)..);
-            let names = access::only_visible(onward(&[]), onward, |name| name, visible);
+            let names = query_rights::only_visible(onward(&[]), onward, |name| name, visible);
             let holds =
                 |name: &Vec<u8>| self.locks.get(name).is_some_and(|it| it.token(session).is_some());
             names.map(|name| name.to_vec()).filter(holds).take(limit).collect()

@@ -3,7 +3,7 @@
 //! A small value that cannot be read is a mark while the log is replayed. So its key keeps its
 //! version, a later put heals it, and its copies are known in the end.
 
-use crate::keys::{conditions, puts};
+use crate::command::{conditions, puts};
 use crate::{Command, Condition, Record, Store, decode_operation, encode_operation};
 use copycat_engine::Index;
 use copycat_engine::machine::values::Location;
@@ -16,7 +16,7 @@ pub(crate) const UNKNOWN: &[u8] = b"\xff\x00unknown\x8c\x1e\xd5\x47\xb9\x02\x6a\
 /// Returns the command that stands for an unreadable entry which a snapshot refers to.
 #[must_use]
 pub fn stand_in(entry: Index) -> Vec<u8> {
-    crate::values::lost::lose_command(entry)
+    crate::values::damage::lose_command(entry)
 }
 
 /// Returns the keys that a damaged command seems to put, and a command that marks them.

@@ -1,7 +1,7 @@
 //! The effect of each command.
 
 use super::Turn;
-use crate::keys::puts::{self, Guard, Put};
+use super::puts::{self, Guard, Put};
 use crate::locks::LockRequest;
 use crate::{Command, Condition, Context, Event, KeyRange, Lock, Output, Store};
 use copycat_engine::planted_here;

@@ -1,9 +1,8 @@
 //! The way of every entry through the store: it is decoded, checked and applied.
 
 use super::validity::{self, DECODED_BYTES, is_put_small};
-use super::{Turn, space};
+use super::{Turn, conditions, puts, space};
 use crate::etcd::PlainPut;
-use crate::keys::{conditions, puts};
 use crate::quotas::growth::{Execution, Plan};
 use crate::values::incoming::Incoming;
 use crate::{Command, Context, Event, Output, SessionId, Store};
@@ -11,15 +10,14 @@ use copycat_engine::machine::values::LOGGED;
 use copycat_engine::machine::{
     Capacity, Commit, CompactionMode, Decoded, GREAT_EFFORT, Principal, Traits,
 };
-use copycat_protocol::OLDEST_LEVEL;
 use copycat_protocol::access::{AccessError, Need, Right};
+use copycat_protocol::audit::Subjects;
 use copycat_protocol::format::Feature;
 use copycat_protocol::format::tags::{BorrowedPut, EXTENDED};
-use copycat_protocol::store::quotas::MEMORY_SHARES;
-use copycat_protocol::store::quotas::{Exceeded, Limit, disk_share_of, share_of};
+use copycat_protocol::store::quotas::{Exceeded, Limit, MEMORY_SHARES, disk_share_of, share_of};
 use copycat_protocol::store::values::Command::{Adopt, Move, Rescue};
 use copycat_protocol::store::{etcd, history};
-use copycat_protocol::{audit::Subjects, limited};
+use copycat_protocol::{OLDEST_LEVEL, limited};
 
 /// The size in bytes from which a command with parts is not decoded for an estimate. It counts
 /// as a great effort for each so many bytes.

@@ -1,7 +1,7 @@
 //! What a command would store, as the quotas check it.
 
+use super::puts::Put;
 use super::validity::DELETED_KEYS;
-use crate::keys::puts::Put;
 use crate::quotas::Weight;
 use crate::quotas::growth::{Execution, Plan};
 use crate::{Command, Condition, KeyRange, Operation};

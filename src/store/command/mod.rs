@@ -4,11 +4,13 @@
 //! The rights, the growth and the effect of a logged command never change.
 
 mod apply;
-pub(crate) mod cost;
+pub(crate) mod conditions;
 pub(crate) mod entry;
 mod growth;
+pub(crate) mod puts;
+pub(crate) mod read_ahead;
 pub(crate) mod space;
-mod turn;
+mod state;
 pub(crate) mod validity;
 
-pub(crate) use turn::{Allowance, Turn};
+pub(crate) use state::{Allowance, Turn};

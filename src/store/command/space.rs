@@ -1,6 +1,6 @@
 //! The effect of a command on the space of the log.
 
-use crate::keys::puts;
+use super::puts;
 use crate::{Command, Operation};
 use copycat_engine::machine::CompactionMode::{self, Release, Snapshot, Tombstone};
 use copycat_protocol::store::{etcd, history};

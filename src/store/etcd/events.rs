@@ -1,7 +1,7 @@
 //! Pages of events for watches.
 
 use super::{FRAMING, read_rows, row};
-use crate::history::log::Log;
+use crate::history::recent::log::Log;
 use crate::values::reader::Reader;
 use crate::{Record, Store};
 use copycat_engine::Index;

@@ -48,7 +48,7 @@ impl Leases {
         if id == 0 { Ok(0) } else { Ok(self.get(id)?.0) }
     }
 
-    pub(super) fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.ids.len() as u64
     }
 
@@ -119,7 +119,7 @@ impl Leases {
 }
 
 impl Store {
-    pub(super) fn keys_of_lease(&self, id: i64) -> Option<&Keys> {
+    pub(crate) fn keys_of_lease(&self, id: i64) -> Option<&Keys> {
         Some(&self.parts.get(&self.leases.get(id).ok()?.0)?.keys)
     }
 

@@ -1,14 +1,13 @@
 //! The etcd v3 API over the store's keys, history and sessions.
 
 mod alarms;
-pub(crate) mod command;
-mod effort;
+mod command;
 pub(crate) mod events;
 mod leases;
-mod moving;
+mod migration;
 mod plan;
 mod puts;
-mod ranges;
+pub(crate) mod ranges;
 mod rights;
 mod sorting;
 mod writes;
@@ -19,7 +18,7 @@ pub(crate) use puts::{PUT, change_values, each_put, load, operation_in};
 pub(crate) use ranges::{is_backwards, reads_all, select};
 pub(crate) use writes::PlainPut;
 
-use crate::history::hidden::Needs;
+use crate::history::horizons::Needs;
 use crate::{Record, Store};
 use copycat_engine::machine::values::{self, Lack, Reading};
 use copycat_engine::machine::{GREAT_EFFORT, QueryContext};

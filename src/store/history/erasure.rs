@@ -3,9 +3,9 @@
 //! A live value keeps its whole batch in the log. So after a compact, the leader first empties the
 //! batches that may have a dead value. Then the servers rewrite their files.
 //!
-//! The changes of a single compacted key stay in the history, [hidden](super::hidden). Before those
+//! The changes of a single compacted key stay in the history, [hidden](super::horizons). Before those
 //! steps, the leader has their values emptied. It names them by number, because a server that has
-//! [shed](super::shed) a change does not know its key.
+//! [shed](super::recent::stubs) a change does not know its key.
 
 use super::{History, Totals};
 use crate::keys::record::Contents;

@@ -9,36 +9,24 @@
 //!   Large values have [rules of their own](crate::values).
 
 pub(crate) mod archive;
-pub(crate) mod changes;
-mod chunks;
-pub(crate) mod command;
-pub(crate) mod copies;
-mod defaults;
+mod command;
 pub(crate) mod erasure;
-mod forecast;
-pub(crate) mod hidden;
-pub(crate) mod log;
-mod old;
-pub(crate) mod past;
-pub(crate) mod queries;
-mod quiet;
-pub(crate) mod removed;
+pub(crate) mod feed;
+pub(crate) mod horizons;
+mod logged_values;
+pub(crate) mod reads;
+pub(crate) mod recent;
 pub(crate) mod retention;
 mod revisions;
-pub(crate) mod shed;
 pub(crate) mod snapshot;
-mod touches;
 pub(crate) mod undo;
-mod uses;
-mod versions;
-pub(crate) mod window;
 
 use crate::keys::record::Author;
 use crate::{ANY_KEY, CHANGES_BYTES, ChangeKind, Context, Event, Meta, Record, Store};
-use chunks::Chunks;
 use copycat_engine::Index;
 use copycat_protocol::store::history::Error;
-use log::Log;
+use recent::chunks::Chunks;
+use recent::log::Log;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -174,11 +162,11 @@ pub(crate) struct History {
     pub(crate) erasures: erasure::KeyErasures,
     extent: Extent,
     pub(crate) archive: archive::Archive,
-    pub(crate) shed: shed::Shed,
+    pub(crate) shed: recent::stubs::Shed,
     pub(crate) kept: Log,
     /// The sum of [`Kept::growth`] over `kept`.
     growth: i64,
-    touches: Chunks<touches::Touch>,
+    touches: Chunks<recent::touches::Touch>,
     /// True from feature level 6 on: see [`Kept::totals`].
     counts_once: bool,
     /// An index since which no restore has taken changes back. Below feature level 6, snapshots
@@ -225,7 +213,7 @@ impl History {
             erasures: erasure::KeyErasures::default(),
             extent: Extent { floor, default_budget: CHANGES_BYTES, ..Extent::default() },
             archive: archive::Archive::default(),
-            shed: shed::Shed::default(),
+            shed: recent::stubs::Shed::default(),
             kept: Log::default(),
             growth: 0,
             touches: Chunks::default(),
@@ -253,7 +241,7 @@ impl History {
 
     /// Moves the oldest change from `kept` into an archive of so many bytes. It still counts in the
     /// totals.
-    fn pop(&mut self, archived: u64) -> Option<shed::Stub> {
+    fn pop(&mut self, archived: u64) -> Option<recent::stubs::Stub> {
         let change = self.kept.pop()?;
         self.growth -= change.growth();
         self.unlogged -= change.unlogged();

@@ -3,18 +3,19 @@
 //! The record that a change has put is left out. It is the next replaced record of its key, or else
 //! the current one.
 
-use super::chunks::Chunks;
-use super::log::{FrozenLog, bulk::Unlinked};
-use super::shed::Shed;
-use super::touches::Touch;
+use super::recent::chunks::Chunks;
+use super::recent::log::FrozenLog;
+use super::recent::log::bulk_load::Unlinked;
+use super::recent::stubs::Shed;
+use super::recent::touches::Touch;
 use super::{Extent, History, Kept};
 use crate::keys::record::{Author, Authors};
 use crate::snapshot::records;
 use crate::values::reader::Moves;
 use crate::{ChangeKind, Record, Store};
-use copycat_engine::Index;
+use copycat_engine::machine::skim::Cutter;
 use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter};
-use copycat_engine::{DecodeError, machine::skim::Cutter};
+use copycat_engine::{DecodeError, Index};
 use copycat_protocol::format::Feature;
 use serde_bytes::Bytes;
 

@@ -2,7 +2,7 @@
 //! once more than half of an entry is dead, the leader moves its other values into the snapshots,
 //! by [`Command::Inline`].
 
-use super::puts::{self, Load};
+use crate::command::puts::{self, Load};
 use crate::{Command, Context, Event, Meta, Output, Record, Store};
 use copycat_engine::machine::Upkeep;
 use serde_bytes::ByteBuf;

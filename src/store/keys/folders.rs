@@ -1,8 +1,7 @@
 //! The largest folders.
 
 use crate::Record;
-use copycat_protocol::traffic::FolderSize;
-use copycat_protocol::traffic::folders;
+use copycat_protocol::traffic::{FolderSize, folders};
 use std::collections::BTreeSet;
 
 /// Returns the largest folders of records in the order of their keys, the largest first. A folder

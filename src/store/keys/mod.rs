@@ -1,21 +1,11 @@
 //! Keys: their records, the tree that orders them, and their reads and writes.
 
-pub(super) mod batches;
-pub(crate) mod conditions;
-pub(super) mod defrag;
-pub(super) mod folders;
-mod import;
-pub(super) mod list;
-pub(super) mod puts;
+pub(crate) mod batches;
+pub(crate) mod folders;
+pub(crate) mod list;
+mod media_types;
 mod queues;
-pub(super) mod record;
-mod rehearsal;
-mod removals;
-pub(super) mod returning;
-pub(super) mod sizes;
-pub(super) mod transaction;
-pub(super) mod tree;
-mod types;
-pub(super) mod updates;
-pub(crate) mod whole;
-pub(super) mod writes;
+pub(crate) mod range_budget;
+pub(crate) mod record;
+pub(crate) mod sizes;
+pub(crate) mod tree;

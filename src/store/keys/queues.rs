@@ -4,8 +4,8 @@
 //! have higher numbers. While they or their successors are there, a new name is the last item's
 //! number, a dot and the index. So it sorts last, and is still never given out twice.
 
-use super::puts;
 use crate::Store;
+use crate::command::puts;
 use copycat_protocol::store::limits::KEY_BYTES;
 
 /// The length of an index in a name, and of the number of a put in its entry.
@@ -25,7 +25,7 @@ fn is_item(name: &[u8]) -> bool {
 
 impl Store {
     /// Returns the key for a new item if `plain`, from [`puts::created`], would not sort last.
-    pub(super) fn key_behind_imported(&self, prefix: &[u8], plain: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn key_behind_imported(&self, prefix: &[u8], plain: &[u8]) -> Option<Vec<u8>> {
         if !self.is_extended {
             return None;
         }

@@ -2,7 +2,7 @@
 //! its client may not know yet that the session has ended.
 
 use super::{Local, Lock, LockMode};
-use crate::coordination::claim_bytes;
+use crate::quotas::coordination::claim_bytes;
 use crate::{DelayState, Event, Output, Part, Store, TimerData};
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Context, TimerId, decode_operation, encode_operation};

@@ -4,7 +4,8 @@ use super::requests::{Request, covers};
 use super::{Claim, Holder, Local, Lock, Wait, Waiter, tell};
 use crate::{Context, Event, LockMode, Output, SessionId, Store};
 use copycat_protocol::access::{Right, Space};
-use copycat_protocol::{format::Feature, ids::number_by_time};
+use copycat_protocol::format::Feature;
+use copycat_protocol::ids::number_by_time;
 use std::sync::Arc;
 
 /// The number of unacknowledged events from which a session without watches gets none for its waits

@@ -2,7 +2,7 @@
 
 use super::{Claim, Lock, Request};
 use crate::Store;
-use crate::coordination::claim_bytes;
+use crate::quotas::coordination::claim_bytes;
 
 /// The bytes of the handle to a kept answer, which may contain an idempotency key.
 const LATER: u64 = 320;

@@ -19,32 +19,30 @@
 //! - `part` of a session names exactly the locks that it holds or waits for, and `waiting` those
 //!   that it waits for.
 
-mod circles;
+mod deadlocks;
 pub(crate) mod delays;
+pub(crate) mod dismissals;
 mod downgrade;
+mod extensions;
 mod grants;
-mod hosts;
+mod hosted_waits;
+pub(crate) mod lock_sessions;
 mod memory;
-mod more;
 pub(crate) mod nesting;
+mod queries;
 mod releases;
-pub(crate) mod removals;
 mod requests;
-pub(crate) mod sessions;
-mod state;
 
-pub(super) use more::More;
-pub(super) use state::add_names;
+pub(super) use extensions::More;
+pub(super) use queries::add_names;
 
-use super::{
-    Event, LockHolder, LockMode, LockPlace, LockValue, LockView, LockWaiter, Output, Permits,
+use crate::removals::Local;
+use crate::{
+    Command, Event, LockHolder, LockMode, LockPlace, LockValue, LockView, LockWaiter, Output,
+    Permits, Store, TimerData,
 };
-use super::{Store, TimerData};
-use crate::Command;
-use crate::history::removed::Local;
-use copycat_engine::SessionId;
 use copycat_engine::machine::{Context, Later, TimerId, encode_operation};
-use copycat_engine::planted_here;
+use copycat_engine::{SessionId, planted_here};
 use delays::Delayed;
 use requests::Request;
 use serde::{Deserialize, Serialize};

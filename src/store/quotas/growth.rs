@@ -1,7 +1,9 @@
 //! The growth that a command would cause. It decides outcomes, so a change of these rules or
 //! constants needs a new feature level.
 
-use crate::keys::{list, record::type_bytes, updates};
+use crate::keys::list;
+use crate::keys::record::type_bytes;
+use crate::write::updates;
 use crate::{Condition, KeyRange, Record, Store};
 use copycat_engine::machine::values::LOGGED;
 use copycat_protocol::store::quotas::{Exceeded, Gauge, Limit, share_of};

@@ -3,13 +3,15 @@
 //! A command is declined as a whole, and only if it makes something grow that then exceeds its
 //! limit. So data above a limit can still be overwritten and deleted.
 
+pub(crate) mod coordination;
 pub(crate) mod growth;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use growth::Weight;
+
 use crate::keys::list;
-use crate::{Command, Output};
-use crate::{KeyRange, Keys, Record, Store};
+use crate::{Command, KeyRange, Keys, Output, Record, Store};
 use copycat_engine::machine::{QueryContext, Upkeep};
 use copycat_protocol::format::Feature;
 use copycat_protocol::limits;
@@ -17,7 +19,6 @@ use copycat_protocol::store::limits::KEY_BYTES;
 use copycat_protocol::store::quotas::{
     Exceeded, Gauge, Limit, MOST, PrefixUsage, Quota, Usage, share_of,
 };
-pub(crate) use growth::Weight;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

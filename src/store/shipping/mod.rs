@@ -7,15 +7,15 @@
 //!
 //! Invariant: the changes after an index turn every state from that index on into the present one.
 
-mod amend;
 mod delta;
+mod restore;
 
 pub use crate::locks::delays::Delays;
 pub use delta::Delta;
 
-use crate::history::removed::{Local, Removed};
 use crate::history::retention::Lasting;
 use crate::quotas::Quotas;
+use crate::removals::{Local, Removed};
 use crate::{Context, Event, Store, encode_operation};
 use copycat_engine::Index;
 use copycat_engine::machine::Executor;

@@ -7,22 +7,26 @@
 //!
 //! The parts of sessions are written only as far as they do not follow from the keys and locks.
 
-pub(crate) mod cut;
 pub(crate) mod records;
 pub(crate) mod thinning;
+pub(crate) mod without_history;
 
-use super::Target;
-use super::locks::{Lock, More, Wait, nesting::Nesting, sessions::LockSession};
-use super::{Keys, Part, Record, Store};
 use crate::etcd::{Alarms, Leases};
-use crate::history::archive::{Archive, gaps::Gaps, stored::Locations};
+use crate::history::archive::Archive;
+use crate::history::archive::gaps::Gaps;
+use crate::history::archive::snapshot::Locations;
 use crate::history::erasure::KeyErasures;
-use crate::history::removed::{FrozenRemoved, Local, Removed};
-use crate::history::shed::Shed;
+use crate::history::recent::stubs::Shed;
 use crate::history::snapshot::FrozenHistory;
+use crate::locks::lock_sessions::LockSession;
+use crate::locks::nesting::Nesting;
+use crate::locks::{Lock, More, Wait};
 use crate::quotas::Quotas;
+use crate::removals::{FrozenRemoved, Local, Removed};
 use crate::shipping::Unversioned;
-use crate::values::{FrozenValues, StoredValues, given_up::StoredLost};
+use crate::values::lost::StoredLost;
+use crate::values::{FrozenValues, StoredValues};
+use crate::{Keys, Part, Record, Store, Target};
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Frozen, SnapshotError, SnapshotReader, SnapshotWriter};
 use imbl::OrdMap;

@@ -1,6 +1,6 @@
 //! The encoding of records in a snapshot.
 
-use crate::keys::puts::{self, single};
+use crate::command::puts::{self, single};
 use crate::keys::record::{Author, Authors, Contents};
 use crate::quotas::Weight;
 use crate::values::reader::Moves;
@@ -11,7 +11,8 @@ use copycat_engine::{Payload, SessionId};
 use serde_bytes::Bytes;
 use std::collections::BTreeMap;
 use std::mem::take;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The version of the snapshot from which records have authors.
 const AUTHORS: u8 = 4;
@@ -78,7 +79,7 @@ pub(crate) fn logged(
         return Ok(Contents::Logged(at, None));
     }
     let (command, first) = (reader.operation(&Held::at(at.index))?, at.offset as usize);
-    if crate::values::lost::is_lose_command(&command) {
+    if crate::values::damage::is_lose_command(&command) {
         return Ok(Contents::Logged(at, Some(at.stand_in().into())));
     }
     let value = command.get(first..first + at.length as usize);

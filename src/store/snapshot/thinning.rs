@@ -6,8 +6,10 @@
 //! snapshot.
 
 use super::records::Skipped;
-use crate::keys::puts;
-use crate::values::{StoredValues, given_up::StoredLost, incoming::find};
+use crate::command::puts;
+use crate::values::StoredValues;
+use crate::values::incoming::find;
+use crate::values::lost::StoredLost;
 use copycat_engine::Index;
 use std::collections::{BTreeSet, HashSet};
 

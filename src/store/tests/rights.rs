@@ -1,6 +1,6 @@
 //! Watches and waits whose rights change.
 
-use super::queues::wait;
+use super::lock_queues::wait;
 use super::*;
 use copycat_engine::encode;
 use copycat_engine::sessions::Limits;

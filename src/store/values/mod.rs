@@ -8,17 +8,16 @@
 //! - A moved value has an entry of its own. A [lost](lost) one is in the entry that gave it up.
 //! - No outcome depends on the uses, which differ with the archive between servers.
 
-pub(crate) mod ahead;
 mod batches;
-pub(crate) mod command;
-pub(crate) mod given_up;
+pub(crate) mod damage;
 pub(crate) mod incoming;
 pub(crate) mod lost;
 pub(crate) mod reader;
-pub(crate) mod upkeep;
+mod relocation;
+mod upkeep;
 
-use crate::history::removed::Local;
 use crate::keys::record::Contents;
+use crate::removals::Local;
 use crate::{Context, Event, Record};
 use batches::{Batches, Shape, Shapes};
 use copycat_engine::Index;
@@ -54,7 +53,7 @@ pub(crate) struct FrozenValues {
     pub(crate) moves: Moves,
     batches: Shapes,
     erasing: Option<Index>,
-    pub(crate) lost: given_up::Lost,
+    pub(crate) lost: lost::Lost,
 }
 
 impl FrozenValues {
@@ -180,7 +179,7 @@ impl Values {
     pub(crate) fn thaw(
         &mut self,
         stored: StoredValues,
-        lost: given_up::StoredLost,
+        lost: lost::StoredLost,
         uses: impl Iterator<Item = Location>,
     ) {
         (self.erasing, self.reader.0.lost) = (stored.erasing, lost.into());

@@ -36,7 +36,7 @@ pub(crate) struct Reader {
     /// `None` if there is no log, so that records keep their values.
     pub(super) log: Option<ValueReader>,
     pub(crate) moves: Moves,
-    pub(super) lost: super::given_up::Lost,
+    pub(super) lost: super::lost::Lost,
     /// The store's moves as of its last one, for copies that have outlived their files.
     latest: Arc<Mutex<Moves>>,
     is_copy: bool,

@@ -3,13 +3,12 @@
 //! Invariants: a session has at most one watch per key and one per prefix. `part` of a session
 //! names exactly its watches. `lengths` counts the watched prefixes by their length.
 
-mod deletes;
-pub(super) mod resync;
+mod bulk_deletes;
+mod resync;
 mod rights;
 
-use super::{Event, Output, Target};
-use super::{Record, Store};
-use crate::coordination::watch_bytes;
+use crate::quotas::coordination::watch_bytes;
+use crate::{Event, Output, Record, Store, Target};
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Context, GREAT_EFFORT};
 use copycat_protocol::access::{Right, Space};

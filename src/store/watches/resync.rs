@@ -6,7 +6,7 @@
 //! [`Command::Resync`]. That comes too late for one entry that changes many keys of many watchers.
 //! So the leader logs [`Command::BoundEvents`] as soon as there are many watches.
 
-use crate::history::removed::Local;
+use crate::removals::Local;
 use crate::{Command, Context, Event, Output, Part, SessionId, Store};
 use copycat_engine::machine::Upkeep;
 use copycat_protocol::limited;

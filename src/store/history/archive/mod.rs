@@ -4,10 +4,10 @@
 //! earlier than the others.
 
 pub(crate) mod gaps;
-pub(crate) mod stored;
+pub(crate) mod snapshot;
 mod trie;
 
-use super::uses::Ledger;
+use super::logged_values::Ledger;
 use super::{History, Kept, OVERHEAD};
 use crate::keys::record::Author;
 use crate::{ChangeKind, Meta, Record, Store};

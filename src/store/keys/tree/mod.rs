@@ -11,13 +11,15 @@ mod sorted;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use sorted::Keyed;
+
 use super::record::Record;
 use copycat_engine::machine::SnapshotReader;
 use copycat_protocol::ranges::Span;
-pub(crate) use sorted::Keyed;
 use sorted::Sorted;
-// Unlike that of the standard library, its `make_mut` needs no atomic write.
 use triomphe::Arc;
+
+// Unlike that of the standard library, its `make_mut` needs no atomic write.
 
 /// Maximum number of items in a node. Tests have few keys, and must fill nodes, too.
 const WIDTH: usize = if cfg!(any(test, feature = "planted-bugs")) { 4 } else { 32 };

@@ -1,7 +1,7 @@
 //! Which past values a caller does not get, against a model that forgets nothing.
 
 use super::*;
-use crate::history::hidden::Needs;
+use crate::history::horizons::Needs;
 use copycat_protocol::access::{ClusterRight, Visible};
 use copycat_protocol::store::etcd;
 use copycat_testkit::Rng;

@@ -1,19 +1,19 @@
 //! The replicated history.
 
-mod ageing;
 mod archive;
-mod cases;
+mod default_budget;
+mod edge_cases;
 mod etcd;
 mod forecast;
 mod horizons;
 mod import_plans;
 mod imports;
 mod index;
-mod keys;
+mod key_erasure;
 mod model;
 mod pages;
-mod rules;
-mod shed;
+mod retention;
+mod stubs;
 
 use crate::Output;
 use crate::{Answer as KeyAnswer, Command as KeyCommand, Query as KeyQuery};

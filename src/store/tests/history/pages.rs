@@ -1,7 +1,7 @@
 //! Pages of the history lose nothing, and stay within their bounds.
 
 use super::*;
-use crate::history::window::Window;
+use crate::history::feed::Window;
 use crate::{Changes, Follow};
 use copycat_protocol::access::Visible;
 

@@ -1,18 +1,18 @@
 //! Safety rules of the store and its executor, tested with random entries. The seeds are fixed, and
 //! the tests use only encoded entries and queries.
 
+mod commands;
 mod dice;
 mod entries;
 mod etcd_rights;
-mod extended;
+mod extended_commands;
 mod growth;
-mod lean;
-mod logged;
+mod logged_values;
 mod permits;
 mod pinned;
-mod released;
 mod rights;
 mod shipping;
+mod short_history;
 mod snapshots;
 mod undo;
 mod variants;

@@ -1,8 +1,8 @@
 //! Holders never have more permits than the limit, and an exclusive holder is alone. The test
 //! counts what the sessions asked for, and keeps its own list of lock delays.
 
+use super::commands::permits_of;
 use super::entries::registration;
-use super::released::permits_of;
 use super::*;
 use crate::{HolderState, LockMode};
 use copycat_engine::sessions::{EndReason, Unregister};

@@ -1,0 +1,163 @@
+//! The values that a command will probably read, so that the engine can have them read first. A
+//! wrong guess only costs time.
+
+use super::entry::Entry;
+use crate::keys::list;
+use crate::values::reader::Comparer;
+use crate::{Command, KeyRange, Operation, Predicate, Record, Store, etcd};
+use copycat_protocol::store::etcd as api;
+use copycat_protocol::store::etcd::{SortTarget, Target};
+use copycat_protocol::store::history::{self, Undo};
+
+/// The number of records after which a guess ends, which takes a few milliseconds.
+const EXAMINED: usize = 32 * 1024;
+
+/// Returns false if a command reads no large value in any state. It does not decode the command.
+pub(crate) fn may_read(command: &[u8]) -> bool {
+    Entry::borrowed(command).is_none()
+}
+
+struct Guess<'a> {
+    store: &'a Store,
+    /// The number of records that it may still examine.
+    left: usize,
+}
+
+impl<'a> Guess<'a> {
+    fn records(&mut self, records: impl IntoIterator<Item = &'a Record>) {
+        for record in records.into_iter().take(self.left) {
+            self.left -= 1;
+            if !self.store.values.reader().touch(record) {
+                self.left = 0;
+                break;
+            }
+        }
+    }
+
+    fn key(&mut self, key: &[u8]) {
+        self.records(self.store.keys.get(key));
+    }
+
+    /// Touches the first records, up to a limit on their number and one on their bytes.
+    fn page(&mut self, records: impl Iterator<Item = &'a Record>, limit: u64, mut bytes: u64) {
+        self.records((0..limit).zip(records).map_while(|(_, record)| {
+            let fits = bytes > 0;
+            bytes = bytes.saturating_sub(record.bytes());
+            fits.then_some(record)
+        }));
+    }
+
+    fn predicate(&mut self, predicate: &Predicate) {
+        match predicate {
+            Predicate::All(all) | Predicate::Any(all) => {
+                all.iter().for_each(|it| self.predicate(it));
+            }
+            Predicate::Not(not) => self.predicate(not),
+            Predicate::Value { key, .. } | Predicate::ValueBetween { key, .. } => self.key(key),
+            _ => {}
+        }
+    }
+
+    fn operation(&mut self, operation: &Operation) {
+        match operation {
+            Operation::Get { key } => self.key(key),
+            Operation::List(scan) | Operation::ListAll(scan) if scan.values => {
+                let records = list::between(&self.store.keys, &list::span_of(scan));
+                self.page(list::directed(records, scan.descending), scan.limit, scan.max_bytes);
+            }
+            _ => {}
+        }
+    }
+
+    fn command(&mut self, command: &Command) {
+        let keys = &self.store.keys;
+        match command {
+            Command::Batch(all) => all.iter().for_each(|it| self.command(it)),
+            Command::Guarded { command, .. } => self.command(command),
+            Command::Import(import) => {
+                let compared = import.each_put().filter(|(_, only_creates)| !only_creates);
+                let is_alike = |it: &Record, value: &[u8]| {
+                    let checksum = || crc32c::crc32c(value);
+                    it.location().is_some_and(|at| at.checksum == checksum())
+                        && !self.store.values.reader().is_lost(it)
+                };
+                let alike = compared
+                    .filter_map(|(put, _)| keys.get(put.key).filter(|it| is_alike(it, put.value)));
+                self.records(Vec::from_iter(alike));
+            }
+            Command::Etcd(api::Command::Kv(operation)) => self.etcd(operation),
+            Command::History(history::Command::Undo(undo)) => self.undo(undo),
+            Command::Transaction { condition, then, otherwise, .. } => {
+                self.predicate(condition);
+                then.iter().chain(otherwise).for_each(|it| self.operation(it));
+            }
+            Command::Returning { command, max_bytes } => match &**command {
+                Command::Put { key, .. } | Command::Delete { key, .. } => self.key(key),
+                Command::DeleteRange { range, limit } => {
+                    self.page(list::within(keys, range), *limit, *max_bytes);
+                }
+                Command::DeletePrefix { prefix, limit } => {
+                    let range = KeyRange::of_prefix(prefix.clone());
+                    self.page(list::within(keys, &range), *limit, *max_bytes);
+                }
+                _ => {}
+            },
+            _ => {}
+        }
+    }
+
+    fn etcd_range(&mut self, range: &api::Range) {
+        if range.count_only || range.keys_only && range.sort_target != SortTarget::Value {
+            return;
+        }
+        let is_limited = range.limit > 0 && !etcd::reads_all(range);
+        let limit = if is_limited { range.limit.cast_unsigned() + 1 } else { u64::MAX };
+        let at = if range.revision > 0 { range.revision.cast_unsigned() } else { u64::MAX };
+        let span = range.keys.range().span();
+        self.page(self.store.records_at(&span, at, etcd::is_backwards(range)), limit, u64::MAX);
+    }
+
+    fn etcd(&mut self, whole: &api::Operation) {
+        let all = &self.store.keys;
+        whole.visit(&mut |operation| match operation {
+            api::Operation::Range(range) => self.etcd_range(range),
+            api::Operation::Put(put) if put.prev_kv || put.ignore_value => self.key(&put.key),
+            api::Operation::Delete { keys, prev_kv: true } => self.records(etcd::select(all, keys)),
+            api::Operation::Txn { compare, .. } => {
+                for it in compare.iter().filter(|it| matches!(it.target, Target::Value(_))) {
+                    self.records(etcd::select(all, &it.keys));
+                }
+            }
+            api::Operation::Put(_) | api::Operation::Delete { .. } => {}
+        });
+    }
+
+    /// An undo compares values, and watches may want those that it restores.
+    fn undo(&mut self, undo: &Undo) {
+        let (store, last) = (self.store, undo.scope.indexes().last().copied().unwrap_or(0));
+        let last = if matches!(undo.scope, history::Scope::To { .. }) { u64::MAX } else { last };
+        let changes = store.history.after(crate::history::undo::base(&undo.scope));
+        let changes = changes.take(EXAMINED).take_while(|it| it.index <= last);
+        let comparer = Comparer::new(store.values.reader(), 0);
+        for old in changes.filter_map(|it| it.before.as_ref()) {
+            if old.location().is_none() || !undo.range.contains(old.key()) {
+                continue;
+            }
+            let alike = store.keys.get(old.key()).filter(|it| comparer.known([old, it]).is_none());
+            let is_lost = store.values.reader().is_lost(old);
+            if alike.is_some() || is_lost || store.watches.effort(old.key()) > 0 {
+                self.records([old].into_iter().chain(alike));
+            }
+        }
+    }
+}
+
+impl Store {
+    /// Touches the values that an encoded command would probably read if it came next.
+    pub(crate) fn read_ahead(&self, command: &[u8]) {
+        let mut guess = Guess { store: self, left: EXAMINED };
+        if let Some(Entry::Other(command)) = Entry::new(command) {
+            guess.command(&command);
+        }
+    }
+}

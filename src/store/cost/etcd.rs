@@ -1,0 +1,71 @@
+//! Estimates of the costs of etcd's operations.
+
+use super::read_cost;
+use crate::Store;
+use crate::etcd::ranges::{reads_all, select};
+use copycat_engine::machine::{GREAT_EFFORT, total_effort};
+use copycat_protocol::store::etcd::{Keys, Operation, Query, Range};
+
+/// The number of changes that are searched in a step.
+const SEARCHED: u64 = 32;
+
+impl Store {
+    pub(crate) fn effort_of_etcd_query(&self, query: &Query) -> u64 {
+        match query {
+            Query::Kv(operation) => self.of_etcd_operation(operation),
+            Query::Events { start: 0, .. }
+            | Query::Events { bytes: 0, .. }
+            | Query::TimeToLive { keys: false, .. }
+            | Query::Status => 1,
+            Query::Events { keys, start, .. } => match (*start).max(1).cast_unsigned() {
+                start if start == self.history.revisions().lost => self.of_keys(keys, u64::MAX),
+                start => 1 + self.history.count_after(start - 1) / 4,
+            },
+            Query::TimeToLive { id, .. } => self.keys_of_lease(*id).map_or(1, |it| it.len() as u64),
+            Query::Leases => 1 + self.leases.count(),
+        }
+    }
+
+    /// Returns the cost of reading up to `limit` of some keys.
+    fn of_keys(&self, keys: &Keys, limit: u64) -> u64 {
+        total_effort((0..limit).zip(select(&self.keys, keys)).map(|(_, it)| read_cost(it))).max(1)
+    }
+
+    fn of_etcd_range(&self, range: &Range) -> u64 {
+        let limit = match range.limit {
+            _ if range.count_only => 0,
+            1.. if !reads_all(range) => range.limit.cast_unsigned(),
+            _ => u64::MAX,
+        };
+        let later = match range.revision {
+            at @ 1.. => self.history.count_after(at.cast_unsigned()),
+            _ => 0,
+        };
+        let restored = if range.keys.range_end.is_empty() { 0 } else { later.min(limit) };
+        self.of_keys(&range.keys, limit) + later / SEARCHED + restored
+    }
+
+    pub(crate) fn of_etcd_operation(&self, operation: &Operation) -> u64 {
+        // A range may also return all that the transaction has put before it.
+        let (mut sum, mut written) = (0, 0);
+        operation.visit(&mut |part| {
+            sum += match part {
+                _ if sum >= GREAT_EFFORT => 0,
+                Operation::Range(range) => self.of_etcd_range(range) + written,
+                Operation::Put(put) => {
+                    written += 1 + put.value.len() as u64 / 1024;
+                    let previous = put.prev_kv.then(|| self.keys.get(&put.key)).flatten();
+                    self.key_cost(&put.key) + previous.map_or(0, read_cost)
+                }
+                Operation::Delete { keys, prev_kv } => {
+                    let read = if *prev_kv { self.of_keys(keys, u64::MAX) } else { 0 };
+                    read + self.range_cost(&keys.range(), u64::MAX)
+                }
+                Operation::Txn { compare, .. } => {
+                    total_effort(compare.iter().map(|it| self.of_keys(&it.keys, u64::MAX))).max(1)
+                }
+            };
+        });
+        sum
+    }
+}

@@ -1,0 +1,120 @@
+//! Estimates of the keys that a task changes or reads, and of the events that it sends.
+
+mod commands;
+mod etcd;
+mod replies;
+
+use crate::command::entry::LONG;
+use crate::keys::list;
+use crate::{KeyRange, Query, Record, SessionId, Store, TimerData, query_rights};
+use copycat_engine::machine::{GREAT_EFFORT, decode_operation, total_effort};
+use copycat_protocol::access::Rights;
+use copycat_protocol::format::tags::{GET, IMPORT};
+
+/// The number of keys from which a range is taken to have as many as its query allows.
+const FEW: u64 = 32;
+/// The number of keys, holders or waiters that are counted in a step.
+const COUNTED: u64 = 64;
+/// The number of holders, waiters or changes that are listed or searched in a step.
+pub(super) const LISTED: u64 = 8;
+
+/// Returns the effort of copying a record into an answer.
+pub(super) fn read_cost(record: &Record) -> u64 {
+    1 + record.value_len() as u64 / 1024
+}
+
+impl Store {
+    pub(super) fn close_cost(&self, session: SessionId) -> u64 {
+        let Some(part) = self.parts.get(&session) else { return 0 };
+        let locks = part.locks.iter().map(|name| self.release_cost(name));
+        let others = total_effort(locks) + part.watches.len() as u64;
+        total_effort(part.keys.iter().map(|it| self.key_cost(it.key())).chain([others]))
+    }
+
+    pub(super) fn timer_cost(&self, data: &[u8]) -> u64 {
+        decode_operation(data).map_or(1, |timer| match timer {
+            TimerData::Key(key) => self.key_cost(&key),
+            TimerData::EndSession(session) => self.close_cost(session),
+            TimerData::GiveUp { lock, .. } | TimerData::EndDelay { lock, .. } => {
+                self.release_cost(&lock)
+            }
+        })
+    }
+
+    pub(super) fn estimate_as(&self, query: &[u8], rights: Rights<'_>) -> u64 {
+        if let [GET, ..] = query {
+            return 1;
+        }
+        if query.len() >= LONG && query[0] == IMPORT {
+            return query.len() as u64 * GREAT_EFFORT / LONG as u64;
+        }
+        let Some(query) = decode_operation(query) else { return 0 };
+        let Ok(visible) = query_rights::visible(&query, rights) else { return 0 };
+        let hidden = match &query {
+            // Each change is looked up among the gaps. Lists seek past each gap.
+            Query::Changes(follow) if visible.gaps() > 0 => {
+                follow.after.map_or(0, |after| self.history.count_after(after) / LISTED)
+            }
+            Query::Holdings { .. } => {
+                query_rights::both(rights).iter().flatten().map(|it| it.gaps() as u64).sum()
+            }
+            _ => visible.gaps() as u64,
+        };
+        self.query_cost(query).saturating_add(hidden)
+    }
+
+    pub(super) fn query_cost(&self, query: Query) -> u64 {
+        let of_list = |range: &KeyRange, limit: u64, from: Option<Vec<u8>>| {
+            let first = (0..limit.min(FEW)).zip(list::within(&self.keys, range));
+            let effort = total_effort(first.map(|(_, record)| read_cost(record)));
+            // A later page may have larger values.
+            if effort < FEW && from.is_none() { effort } else { effort.max(limit).max(FEW) }
+        };
+        match query {
+            Query::List(it) => of_list(&KeyRange::of_prefix(it.prefix), it.limit, it.start),
+            Query::Scan(it) => of_list(&it.range, it.limit, it.from),
+            Query::Count { range, .. } => {
+                let is_long = (0..FEW).zip(list::within(&self.keys, &range)).count() as u64 == FEW;
+                if is_long { self.keys.len() as u64 / COUNTED } else { 1 }
+            }
+            Query::Locks { limit, .. } | Query::LockStates { limit, .. } => {
+                limit.min(self.locks.len() as u64) + self.waiting.len() as u64 / LISTED
+            }
+            Query::LockState { lock, most } => self.locks.get(&lock).map_or(1, |lock| {
+                let steps = if most > 1 { self.search_steps(lock, false) } else { 0 };
+                (most.min(lock.claims()) + steps) / LISTED + 1
+            }),
+            Query::Changes(follow) => follow.after.map_or(1, |after| {
+                let count = self.history.count_after(after);
+                count.min(follow.limit) + count / COUNTED
+            }),
+            Query::Holdings { session, limit } => {
+                let part = self.parts.get(&session);
+                part.map_or(1, |it| limit.min((it.keys.len() + it.locks.len()) as u64))
+            }
+            Query::Import(import) => self.import_cost(&import),
+            Query::History(query) => self.effort_of_history_query(query),
+            Query::Etcd(query) => self.effort_of_etcd_query(&query),
+            _ => 1,
+        }
+    }
+
+    /// Returns the effort of finding a session at a lock.
+    pub(super) fn lock_cost(&self, name: &[u8]) -> u64 {
+        1 + self.locks.get(name).map_or(0, |lock| lock.claims() / COUNTED)
+    }
+
+    pub(super) fn release_cost(&self, name: &[u8]) -> u64 {
+        let grants = self.locks.get(name).map(|lock| total_effort(lock.sharing_next().map(|_| 1)));
+        self.lock_cost(name) + grants.unwrap_or(0)
+    }
+
+    pub(super) fn key_cost(&self, key: &[u8]) -> u64 {
+        1 + self.watches.effort(key) + self.copies_per_change()
+    }
+
+    pub(super) fn range_cost(&self, range: &KeyRange, limit: u64) -> u64 {
+        let records = (0..limit).zip(list::within(&self.keys, range));
+        1 + total_effort(records.map(|(_, record)| self.key_cost(record.key())))
+    }
+}

@@ -1,0 +1,151 @@
+//! The changes that a server's change feed gets from the store, and its own window of them. They
+//! are no part of the state, so a connected watch does not depend on the history.
+
+use super::recent::log::Log;
+use super::{Kept, OVERHEAD};
+use crate::etcd::events::{self, Wanted};
+use crate::values::reader::Reader;
+use crate::{Changes, Follow, KeyChange, Record, Store};
+use copycat_engine::Index;
+use copycat_protocol::access::Visible;
+use copycat_protocol::ranges::Span;
+use copycat_protocol::store::etcd::{Error, Found};
+use std::collections::VecDeque;
+
+/// Consecutive changes.
+#[derive(Clone, Debug, Default)]
+pub struct Journal {
+    changes: VecDeque<Kept>,
+    bytes: u64,
+    /// The part of those that is memory, and the most that it may be.
+    memory: u64,
+    most_memory: u64,
+    /// The reader from before its first change, and whether a change needs it.
+    reader: Reader,
+    lacks_values: bool,
+}
+
+impl Journal {
+    /// Creates a journal that names the changed keys, and has nothing to read.
+    #[must_use]
+    pub fn of_keys(changes: &[KeyChange]) -> Self {
+        let mut journal = Self::default();
+        for &KeyChange { index, kind, ref key, .. } in changes {
+            let before = Some(Record::bare(key, &[]));
+            let (time, replaced, after, remover) = Default::default();
+            journal.push(Kept { index, time, kind, replaced, before, after, remover });
+        }
+        journal
+    }
+
+    pub(super) fn push(&mut self, change: Kept) {
+        let records = change.before.iter().chain(&change.after);
+        self.lacks_values |= records.clone().any(|record| record.resident().is_none());
+        self.bytes += OVERHEAD + records.clone().map(Record::bytes).sum::<u64>();
+        let resident = |record: &Record| record.bytes() - record.large_len();
+        self.memory += OVERHEAD + records.map(resident).sum::<u64>();
+        self.changes.push_back(change);
+    }
+
+    /// Returns whether it has more changes than its owner has memory for.
+    pub(super) fn has_overflowed(&self) -> bool {
+        self.memory > self.most_memory
+    }
+
+    /// Returns the most memory that all of its changes have kept alive, in bytes.
+    #[must_use]
+    pub fn memory(&self) -> u64 {
+        self.memory
+    }
+
+    /// Returns the most memory and disk that all of its changes have kept alive, in bytes.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Returns the key and the index of the first change that is left.
+    #[must_use]
+    pub fn first(&self) -> Option<(&[u8], Index)> {
+        self.changes.front().map(|change| (change.key(), change.index))
+    }
+}
+
+impl Store {
+    /// Returns the changes since the last call, and records further ones if there is a bound for
+    /// their memory. Returns `None` if they were not recorded or have exceeded that, or if a
+    /// snapshot has replaced the state.
+    pub fn take_journal(&mut self, most_memory: Option<u64>) -> Option<Journal> {
+        let reader = self.values.reader();
+        let next = most_memory.map(|most_memory| Journal {
+            changes: VecDeque::new(),
+            bytes: 0,
+            memory: 0,
+            most_memory,
+            reader: reader.pinned(),
+            lacks_values: false,
+        });
+        std::mem::replace(&mut self.journal.0, next)
+    }
+}
+
+/// Recent changes. Its owner knows of which indexes it has all. Cloning is cheap.
+#[derive(Clone, Debug, Default)]
+pub struct Window {
+    log: Log,
+    /// Each reader finds the values of the changes after those of the one before it, and of later
+    /// ones. The index is that of the last change which needs it.
+    readers: VecDeque<(Index, Reader)>,
+    /// The reader for changes that lack no value.
+    none: Reader,
+}
+
+impl Window {
+    /// Moves the first change of a journal here.
+    pub fn take_from(&mut self, journal: &mut Journal) {
+        if let Some(change) = journal.changes.pop_front() {
+            match self.readers.back_mut() {
+                _ if !journal.lacks_values => {}
+                Some((last, reader)) if reader.covers(&journal.reader) => *last = change.index,
+                _ => self.readers.push_back((change.index, journal.reader.clone())),
+            }
+            self.log.push(change);
+        }
+    }
+
+    fn reader(&self, after: Index) -> &Reader {
+        self.readers.iter().find(|(last, _)| *last > after).map_or(&self.none, |(_, it)| it)
+    }
+
+    /// Drops the oldest change, unless it lies after an index. Returns whether it did.
+    pub fn drop_through(&mut self, index: Index) -> bool {
+        self.readers.pop_front_if(|(last, _)| *last <= index);
+        self.log.first().is_some_and(|first| first.index <= index) && self.log.pop().is_some()
+    }
+
+    /// Returns a page of changes up to the index `last`. It may read the log, so the caller makes
+    /// an [attempt](copycat_engine::machine::values::attempt).
+    #[must_use]
+    pub fn changes(&self, follow: &Follow, last: Index, visible: &Visible<'_>) -> Changes {
+        let after = follow.after.unwrap_or(last);
+        self.log.page(follow, (after, last), visible, self.reader(after))
+    }
+
+    /// Returns a page of about `bytes` with the events after one index, up to another.
+    ///
+    /// # Errors
+    /// If a single revision has more than `room` bytes.
+    pub fn events(
+        &self,
+        (span, prev_kv): (&Span, bool),
+        (after, last): (Index, Index),
+        (bytes, room): (u64, u64),
+    ) -> Result<Found, Error> {
+        let prev_kv_after = if prev_kv { 0 } else { Index::MAX };
+        events::page(
+            &self.log,
+            self.reader(after),
+            &Wanted { span, after, last, prev_kv_after, bytes, room },
+        )
+    }
+}

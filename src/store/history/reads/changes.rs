@@ -1,0 +1,122 @@
+//! Pages of changes, for clients that follow them.
+
+use crate::history::horizons::Needs;
+use crate::history::recent::log::Log;
+use crate::history::{History, Kept, OVERHEAD};
+use crate::values::reader::Reader;
+use crate::{Changes, Follow, KeyChange, Store};
+use copycat_engine::Index;
+use copycat_protocol::access::{Rights, Visible};
+
+/// The least default size of the history in bytes. The default rises with the memory of the voters.
+pub const CHANGES_BYTES: u64 = 64 * 1024 * 1024;
+
+/// The name of the topic that each entry touches which changes a key.
+pub const ANY_KEY: &[u8] = b"c";
+
+/// Size in bytes after which a page ends.
+const PAGE_BYTES: u64 = 1024 * 1024;
+/// Maximum size of a page in bytes, so that it fits into a message between servers. An index with
+/// more changes in the range counts as trimmed.
+const LARGEST_PAGE: u64 = 16 * 1024 * 1024;
+/// Number of changes, in the range or not, after which a page ends. They take about a millisecond.
+const EXAMINED: usize = 32 * 1024;
+
+impl Kept {
+    fn bytes(&self, values: bool) -> u64 {
+        let record = self.after.as_ref().filter(|_| values);
+        let value = record.map_or(0, |record| record.value_len() + record.content_type().len());
+        OVERHEAD + (self.key().len() + value) as u64
+    }
+
+    fn change(&self, values: Option<&Reader>) -> KeyChange {
+        let Self { index, kind, replaced, .. } = *self;
+        let version = if self.after.is_some() { index } else { replaced };
+        let value = self.after.as_ref().zip(values).map(|(record, values)| {
+            (values.value(record).into_owned().into(), record.content_type().to_string())
+        });
+        KeyChange { index, kind, key: self.key().to_vec(), version, value }
+    }
+}
+
+impl Log {
+    /// Returns a page of the changes after one index, up to another.
+    pub(in crate::history) fn page(
+        &self,
+        follow: &Follow,
+        (after, end): (Index, Index),
+        visible: &Visible<'_>,
+        values: &Reader,
+    ) -> Changes {
+        let (span, among) =
+            (follow.range.span(), self.position_after(after)..self.position_after(end));
+        let (mut changes, mut bytes, mut last) = (Vec::<&Kept>::new(), 0, after);
+        let page = |changes: Vec<&Kept>, through| {
+            let changes = changes.iter().map(|it| it.change(follow.values.then_some(values)));
+            Changes::Page { changes: changes.collect(), through }
+        };
+        for (examined, kept) in self.candidates(&span, among, false).map(|at| &self[at]).enumerate()
+        {
+            let is_full = changes.len() as u64 >= follow.limit.max(1)
+                || bytes >= PAGE_BYTES
+                || examined >= EXAMINED;
+            if is_full && kept.index > last {
+                return page(changes, Some(last));
+            }
+            last = kept.index;
+            if !follow.range.contains(kept.key()) || !visible.has(kept.key()) {
+                continue;
+            }
+            bytes += kept.bytes(follow.values);
+            if bytes > LARGEST_PAGE {
+                changes.retain(|change| change.index < last);
+                return match changes.is_empty() {
+                    true => Changes::Trimmed { oldest: last },
+                    false => page(changes, Some(last - 1)),
+                };
+            }
+            changes.push(kept);
+        }
+        page(changes, None)
+    }
+}
+
+impl Store {
+    /// Answers a query of changes, unless one of them has a value that is hidden from the caller.
+    pub(crate) fn changes_for(
+        &self,
+        follow: &Follow,
+        visible: &Visible<'_>,
+        rights: Rights<'_>,
+    ) -> Changes {
+        let (horizons, span) = (self.history.horizons(rights), follow.range.span());
+        match follow.after.and_then(|after| horizons.hides((&span, visible), after, Needs::Puts)) {
+            Some(oldest) => Changes::Trimmed { oldest },
+            None => self.changes(follow, visible),
+        }
+    }
+
+    /// Returns a page of the changes that the history has.
+    pub(crate) fn changes(&self, follow: &Follow, visible: &Visible<'_>) -> Changes {
+        let (after, oldest) = (follow.after.unwrap_or(Index::MAX), self.history.floor());
+        // With gaps, the answer would tell whether hidden keys have changed.
+        let is_quiet =
+            || visible.gaps() == 0 && self.quiet_until(&follow.range.span(), after).is_some();
+        if after < oldest && !is_quiet() {
+            return Changes::Trimmed { oldest };
+        }
+        self.history.kept.page(
+            follow,
+            (after.max(oldest), Index::MAX),
+            visible,
+            self.values.reader(),
+        )
+    }
+
+    /// Creates an empty store that keeps up to `bytes` of history, instead of the default.
+    /// The leader's value applies to all servers, unless an operator has set one for the cluster.
+    #[must_use]
+    pub fn with_changes(bytes: u64) -> Self {
+        Self { history: History::local(Some(bytes), 0), ..Self::default() }
+    }
+}

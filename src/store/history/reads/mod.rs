@@ -1,0 +1,172 @@
+//! The queries of the history, with their rights and costs.
+
+mod archived_states;
+pub(crate) mod changes;
+pub(crate) mod states;
+mod unchanged;
+mod versions;
+
+use super::undo::base;
+use crate::{KeyRange, Query as KeyQuery, Store, query_rights};
+use copycat_engine::Index;
+use copycat_engine::machine::QueryContext;
+use copycat_protocol::access::{AccessError, ClusterRight, Right, Space, Visible};
+use copycat_protocol::store::history::{Answer, Diff, Error, Query, Scope, Undo, Versions};
+
+/// The number of changes that are searched in a step of cost.
+const SEARCHED: u64 = 32;
+
+/// Returns the key of a query that reads only one.
+fn single_key(query: &KeyQuery) -> Option<&[u8]> {
+    match query {
+        KeyQuery::Get { key } | KeyQuery::Meta { key } | KeyQuery::Details { key, .. } => Some(key),
+        _ => None,
+    }
+}
+
+impl Store {
+    /// Checks that a query of keys can be answered from the state at an index, or an old version.
+    fn check_past(
+        &self,
+        (query, at): (&KeyQuery, Index),
+        &QueryContext { index: latest, level, rights, .. }: &QueryContext<'_>,
+        visible: &Visible<'_>,
+    ) -> Result<(), Error> {
+        let (history, horizons) = (&self.history, self.history.horizons(rights));
+        let hidden = match single_key(query) {
+            Some(key)
+                if history.archive_budget(level) > 0 && self.old_version(key, at).is_some() =>
+            {
+                let is_gone = |&horizon: &Index| {
+                    self.end_of_old_version(key, at).is_some_and(|end| end <= horizon)
+                };
+                Some(horizons.of(key)).filter(is_gone)
+            }
+            key => {
+                history.check(at, latest)?;
+                let range = match query {
+                    KeyQuery::List(listing) => KeyRange::of_prefix(listing.prefix.clone()),
+                    KeyQuery::Scan(scan) => scan.range.clone(),
+                    KeyQuery::Count { range, .. } => range.clone(),
+                    _ => KeyRange::of_key(key.unwrap_or_default().to_vec()),
+                };
+                horizons.hides_state(&range, at, visible)
+            }
+        };
+        hidden.map_or(Ok(()), |oldest| Err(Error::Trimmed { oldest }))
+    }
+
+    pub(crate) fn effort_of_history_query(&self, query: Query) -> u64 {
+        let search = |after| 1 + self.history.count_after(after) / SEARCHED;
+        match query {
+            Query::Past(_, query) if single_key(&query).is_some() => 1,
+            Query::Summary | Query::IndexAt(_) => 1,
+            Query::Past(at, query) => search(at).saturating_add(self.query_cost(*query)),
+            Query::VersionsBy(versions, _) => {
+                self.effort_of_history_query(Query::Versions(versions))
+            }
+            Query::Versions(Versions { limit, only_deleted: true, .. }) => {
+                let archived = self.history.archive.len();
+                search(0) + archived / SEARCHED + limit.min(self.history.count_after(0) + archived)
+            }
+            Query::Versions(Versions { limit, .. }) | Query::Diff(Diff { limit, .. }) => {
+                search(0) + limit.min(self.history.count_after(0))
+            }
+            Query::Preview(undo, _) => self.effort_of_undo(&undo),
+            Query::Reversal(undo) if base(&undo.scope) >= self.history.floor() => 1,
+            Query::Reversal(_) => search(0) + self.keys.len() as u64 + self.history.archive.len(),
+            Query::Undoable(range, _) => self.query_cost(KeyQuery::Count { range, from: None }),
+        }
+    }
+
+    /// Answers a query with the caller's current rights. Returns `None` if it is malformed.
+    pub(crate) fn query_history(
+        &self,
+        query: Query,
+        context @ &QueryContext { rights, .. }: &QueryContext<'_>,
+    ) -> Result<Option<Result<Answer, Error>>, AccessError> {
+        let visible = match &query {
+            Query::Past(_, query) => query_rights::visible(query, rights)?,
+            Query::Versions(Versions { range, .. })
+            | Query::VersionsBy(Versions { range, .. }, _)
+            | Query::Diff(Diff { range, .. }) => rights.visible(Space::Keys, range)?,
+            Query::Undoable(range, _) => {
+                rights.check_range(range, Right::Read).map(|()| Visible::ALL)?
+            }
+            Query::Preview(undo, _) if !undo.scope.is_valid() => return Ok(None),
+            Query::Preview(undo, _) => self.authorize_undo(undo, rights).map(|()| Visible::ALL)?,
+            Query::Reversal(undo) if !undo.scope.is_valid() => return Ok(None),
+            Query::Reversal(_) | Query::IndexAt(_) => {
+                rights.visible(Space::Keys, &KeyRange::default())?
+            }
+            Query::Summary => rights.check_cluster(ClusterRight::Read).map(|()| Visible::ALL)?,
+        };
+        let whole = match &query {
+            Query::Reversal(Undo { range, scope: Scope::To { .. } }) => Some(range.clone()),
+            _ => None,
+        };
+        let answer = self.answer_history(query, context, &visible).transpose();
+        // It takes the rights of the undo that it stands for.
+        if let Some(Ok(Answer::Reversal(Some(all)))) = &answer {
+            whole.map_or(Ok(()), |range| rights.check_range(&range, Right::Write))?;
+            all.iter().try_for_each(|it| rights.check(Space::Keys, &it.key, Right::Write))?;
+        }
+        Ok(answer)
+    }
+
+    fn answer_history(
+        &self,
+        query: Query,
+        context @ &QueryContext { index: latest, level, rights, .. }: &QueryContext<'_>,
+        visible: &Visible<'_>,
+    ) -> Result<Option<Answer>, Error> {
+        let (history, horizons) = (&self.history, self.history.horizons(rights));
+        if !history.is_replicated {
+            return Err(Error::NotFinalized);
+        }
+        Ok(Some(match query {
+            Query::Past(at, query) => {
+                self.check_past((&query, at), context, visible)?;
+                return Ok(self.past(*query, at, visible).map(|it| Answer::Past(it.into())));
+            }
+            Query::Summary => Answer::Summary(history.summary()),
+            Query::IndexAt(time) => {
+                let oldest = history.floor();
+                if oldest > 0 && time < history.summary().oldest_time {
+                    return Err(Error::Trimmed { oldest });
+                }
+                let later = history.kept.partition_point(|change| history.time_of(change) <= time);
+                let change = history.kept.from(later).map(|it| it.index).take(1);
+                let later = history.touches.partition_point(|it| {
+                    it.time.saturating_add_signed(history.lag(it.index)) <= time
+                });
+                let next =
+                    change.chain(history.touches.from(later).map(|it| it.index).take(1)).min();
+                Answer::IndexAt(next.map_or(latest, |next| oldest.max(next - 1)))
+            }
+            Query::Versions(versions) => self.versions(&versions, None, (visible, horizons)),
+            Query::VersionsBy(versions, author) => {
+                self.versions(&versions, Some(&author), (visible, horizons))
+            }
+            Query::Diff(diff) => {
+                let to = diff.to.unwrap_or(latest);
+                match history.check(diff.from, latest).and(history.check(to, latest)) {
+                    Ok(()) => {
+                        let hides = |at| horizons.hides_state(&diff.range, at, visible);
+                        match hides(diff.from).max(hides(to)) {
+                            Some(oldest) => return Err(Error::Trimmed { oldest }),
+                            None => self.diff(&diff, to, visible),
+                        }
+                    }
+                    Err(error) if diff.from.max(to) > latest => return Err(error),
+                    Err(error) => {
+                        self.old_diff(&diff, (to, level), (visible, horizons)).ok_or(error)?
+                    }
+                }
+            }
+            Query::Preview(undo, limit) => self.preview(&undo, limit, context)?,
+            Query::Undoable(range, limit) => self.undoable(&range, limit, level),
+            Query::Reversal(undo) => Answer::Reversal(self.reversals(&undo, level)),
+        }))
+    }
+}

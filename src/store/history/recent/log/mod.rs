@@ -1,0 +1,295 @@
+//! A queue of changes with an index by key. Cloning is cheap.
+//!
+//! A tree has the last change of each key, and each change links to the one before it. Links are
+//! numbers, which count all changes from 1 and so outlast a pop. A position counts from the oldest
+//! change that is kept.
+
+pub(crate) mod bulk_load;
+mod defrag;
+
+use super::chunks::Chunks;
+use crate::Record;
+use crate::history::Kept;
+use crate::keys::tree::{Keyed, Stamped, Stamps, Tree};
+use copycat_engine::Index;
+use copycat_protocol::ranges::Span;
+use std::ops::Range;
+
+/// Tests have few changes.
+const IS_TEST: bool = cfg!(any(test, feature = "planted-bugs"));
+/// The number of changes that a long link can pass.
+const BLOCK: u64 = if IS_TEST { 8 } else { 1024 };
+/// The number of changes that cost less to scan than to look up.
+const FEW: usize = if IS_TEST { 2 } else { 16 };
+/// The places of the two stamps of a [`Latest`].
+const CHANGED: usize = 0;
+const RESHAPED: usize = 1;
+
+#[derive(Clone, Debug)]
+struct Linked {
+    change: Kept,
+    /// The number of the key's previous change, and of its last one in an earlier block.
+    previous: u64,
+    far: u64,
+}
+
+/// A key with a kept change.
+#[derive(Clone, Debug)]
+struct Latest {
+    record: Record,
+    /// The number of its last change, and of the last one that created or removed it.
+    stamps: Stamps,
+}
+
+impl Keyed for Latest {
+    const UNORDERED: usize = 0;
+
+    fn key(&self) -> &[u8] {
+        self.record.key()
+    }
+}
+
+impl Stamped for Latest {
+    fn stamps(&self) -> Stamps {
+        self.stamps
+    }
+
+    fn inherit(&mut self, replaced: &Self) {
+        self.stamps[RESHAPED] = self.stamps[RESHAPED].max(replaced.stamps[RESHAPED]);
+    }
+}
+
+/// Changes in the order of their indexes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Log {
+    changes: Chunks<Linked>,
+    popped: u64,
+    keys: Tree<Latest>,
+}
+
+/// The changes of a [`Log`] without its index, whose nodes writes would otherwise have to copy.
+#[derive(Clone)]
+pub(in crate::history) struct FrozenLog(Chunks<Linked>);
+
+impl FrozenLog {
+    pub(in crate::history) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns the records that the changes have replaced or removed.
+    pub(in crate::history) fn replaced(&self) -> impl Iterator<Item = &Record> {
+        self.0.from(0).filter_map(|it| it.change.before.as_ref())
+    }
+
+    /// Visits the changes in order, and frees them on the way.
+    pub(in crate::history) fn consume(self, mut visit: impl FnMut(&Kept)) {
+        self.0.consume(|it| visit(&it.change));
+    }
+}
+
+impl Log {
+    pub(in crate::history) fn freeze(&self) -> FrozenLog {
+        FrozenLog(self.changes.clone())
+    }
+
+    fn number(&self, position: usize) -> u64 {
+        self.popped + 1 + position as u64
+    }
+
+    fn position(&self, number: u64) -> Option<usize> {
+        usize::try_from(number.checked_sub(self.popped + 1)?).ok()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.changes.len()
+    }
+
+    pub(crate) fn first(&self) -> Option<&Kept> {
+        self.changes.first().map(|it| &it.change)
+    }
+
+    pub(crate) fn last(&self) -> Option<&Kept> {
+        self.changes.last().map(|it| &it.change)
+    }
+
+    /// Returns the changes from a position on.
+    pub(crate) fn from(&self, first: usize) -> impl Iterator<Item = &Kept> + Clone {
+        self.changes.from(first).map(|it| &it.change)
+    }
+
+    /// Works like [`slice::partition_point`].
+    pub(crate) fn partition_point(&self, is_before: impl Fn(&Kept) -> bool) -> usize {
+        self.changes.partition_point(|it| is_before(&it.change))
+    }
+
+    /// Returns the position of the first change after an index.
+    pub(crate) fn position_after(&self, index: Index) -> usize {
+        self.partition_point(|change| change.index <= index)
+    }
+
+    pub(crate) fn push(&mut self, change: Kept) {
+        let number = self.number(self.len());
+        let reshaped = if change.before.is_some() == change.after.is_some() { 0 } else { number };
+        let latest = Latest { record: change.record().clone(), stamps: [number, reshaped] };
+        let latest = self.keys.insert(latest);
+        let previous = latest.as_ref().map_or(0, |it| it.stamps[CHANGED]);
+        let mut far = previous;
+        if let Some((at, latest)) = self.position(previous).zip(latest) {
+            // The store may have copied the record meanwhile. The budget counts only one of them.
+            if change.before.as_ref().is_some_and(|before| {
+                !before.is(&latest.record) && before.version() == latest.record.version()
+            }) {
+                self.changes[at].change.after.clone_from(&change.before);
+            }
+            if previous / BLOCK == number / BLOCK {
+                far = self.changes[at].far;
+            }
+        }
+        self.changes.push(Linked { change, previous, far });
+    }
+
+    /// Gives a change the same replaced record with its value in another place.
+    pub(in crate::history) fn replace_before(&mut self, at: usize, record: Record) {
+        if let Some(previous) = self.previous(at) {
+            self.replace_after(previous, &record);
+        }
+        self.changes[at].change.before = Some(record);
+        self.refresh(at);
+    }
+
+    /// Does the same with the new record of the last change of a key.
+    pub(crate) fn replace_latest(&mut self, like: &Record) {
+        if let Some(at) = self.keys.get(like.key()).and_then(|it| self.position(it.stamps[CHANGED]))
+        {
+            self.replace_after(at, like);
+            self.refresh(at);
+        }
+    }
+
+    fn replace_after(&mut self, at: usize, like: &Record) {
+        let after = &mut self.changes[at].change.after;
+        *after = after.take().map(|it| it.with_value(like.contents(), it.meta()));
+    }
+
+    /// Makes the index drop an earlier record of a change.
+    fn refresh(&mut self, at: usize) {
+        let (record, number) = (self[at].record().clone(), self.number(at));
+        if let Some(&Latest { stamps, .. }) = self.keys.get(record.key())
+            && stamps[CHANGED] == number
+        {
+            self.keys.insert(Latest { record, stamps });
+        }
+    }
+
+    /// Removes the oldest change.
+    pub(crate) fn pop(&mut self) -> Option<Kept> {
+        let Linked { change, .. } = self.changes.pop()?;
+        self.popped += 1;
+        if self.keys.get(change.key()).is_some_and(|it| it.stamps[CHANGED] == self.popped) {
+            self.keys.remove(change.key());
+        }
+        Some(change)
+    }
+
+    /// Returns the position of the change before this one to the same key.
+    pub(crate) fn previous(&self, at: usize) -> Option<usize> {
+        self.position(self.changes[at].previous)
+    }
+
+    /// Goes back from a change to the first one of its key from the position `start` on.
+    pub(crate) fn rewind(&self, mut at: usize, start: usize) -> usize {
+        loop {
+            let Linked { previous, far, .. } = self.changes[at];
+            let mut links = [far, previous].into_iter().filter_map(|it| self.position(it));
+            let Some(earlier) = links.find(|&it| it >= start) else { return at };
+            at = earlier;
+        }
+    }
+
+    /// Returns the first and the last change of a key from a position on.
+    fn ends(&self, latest: &Latest, start: usize) -> Option<[&Kept; 2]> {
+        let last = self.position(latest.stamps[CHANGED]).filter(|&last| last >= start)?;
+        Some([&self[self.rewind(last, start)], &self[last]])
+    }
+
+    /// Returns the position of a key's last change through an index.
+    pub(crate) fn last_through(&self, key: &[u8], index: Index) -> Option<usize> {
+        let last = self.position(self.keys.get(key)?.stamps[CHANGED])?;
+        let later = self.position_after(index);
+        if last < later { Some(last) } else { self.previous(self.rewind(last, later)) }
+    }
+
+    /// Returns the first change of a key after an index.
+    pub(crate) fn next_change(&self, key: &[u8], index: Index) -> Option<&Kept> {
+        Some(self.ends(self.keys.get(key)?, self.position_after(index))?[0])
+    }
+
+    /// Returns the first change of each key in a span after an index, in the order of the keys.
+    pub(crate) fn next_changes(
+        &self,
+        span: &Span,
+        index: Index,
+    ) -> impl DoubleEndedIterator<Item = &Kept> + use<'_> {
+        let start = self.position_after(index);
+        let keys = self.keys.stamped(span, CHANGED, self.number(start));
+        keys.filter_map(move |latest| Some(self.ends(latest, start)?[0]))
+    }
+
+    /// Returns the first and the last change after an index, of each key in a span that was created
+    /// or removed since.
+    pub(crate) fn reshaped(&self, span: &Span, index: Index) -> impl Iterator<Item = [&Kept; 2]> {
+        let start = self.position_after(index);
+        let keys = self.keys.stamped(span, RESHAPED, self.number(start));
+        keys.filter_map(move |latest| self.ends(latest, start))
+    }
+
+    /// Looks up the changes of a span among some positions, unless that takes more than `steps`.
+    fn search(&self, span: &Span, among: &Range<usize>, mut steps: usize) -> Option<Vec<usize>> {
+        let mut found = Vec::new();
+        for latest in self.keys.stamped(span, CHANGED, self.number(among.start)) {
+            let mut next = self.position(latest.stamps[CHANGED]);
+            while let Some(at) = next.filter(|&at| at >= among.start) {
+                steps = steps.checked_sub(1)?;
+                found.extend((at < among.end).then_some(at));
+                next = self.previous(self.rewind(at, among.end));
+            }
+        }
+        found.sort_unstable();
+        Some(found)
+    }
+
+    /// Returns some of the positions in order, among them all changes within a span.
+    ///
+    /// A scan is the faster way to a page of a busy span, and the index to that of a quiet one. So
+    /// the two take turns, each with twice as many steps as before.
+    pub(crate) fn candidates(
+        &self,
+        span: &Span,
+        mut rest: Range<usize>,
+        backwards: bool,
+    ) -> impl Iterator<Item = usize> {
+        let mut steps = FEW / 2;
+        let turns = std::iter::from_fn(move || {
+            steps *= 2;
+            let found = (rest.len() > steps).then(|| self.search(span, &rest, steps)).flatten();
+            let Some(mut found) = found else {
+                let scanned = crate::keys::list::directed(&mut rest, backwards).take(steps);
+                return Some(Vec::from_iter(scanned)).filter(|some| !some.is_empty());
+            };
+            rest = 0..0;
+            if backwards {
+                found.reverse();
+            }
+            Some(found)
+        });
+        turns.flatten()
+    }
+}
+
+impl std::ops::Index<usize> for Log {
+    type Output = Kept;
+
+    fn index(&self, at: usize) -> &Kept {
+        &self.changes[at].change
+    }
+}

@@ -1,0 +1,6 @@
+//! The latest changes of keys.
+
+pub(super) mod chunks;
+pub(crate) mod log;
+pub(crate) mod stubs;
+pub(super) mod touches;

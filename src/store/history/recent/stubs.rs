@@ -1,0 +1,197 @@
+//! The oldest part of a history that does not fit into this server's memory.
+//!
+//! The history is replicated, so no server may shorten it by itself. One with less memory than the
+//! history was sized for keeps only a [`Stub`] of each old change, with which it trims exactly as
+//! the others do. On a voter, the stubs are gone once the leader has logged its memory.
+//!
+//! # Invariants
+//! - The stubs are of whole indexes, and the newest change is never one.
+//! - Queries take those changes for trimmed. An entry that needs them stops the server.
+
+use crate::history::{History, Kept, OVERHEAD, Totals};
+use crate::values::reader::Moves;
+use copycat_engine::Index;
+use copycat_engine::machine::Held;
+use copycat_engine::machine::values::Location;
+use copycat_protocol::store::history::Scope;
+use integer_encoding::VarInt;
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+
+/// All that a trim needs of a change.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::history) struct Stub {
+    pub(in crate::history) index: Index,
+    pub(in crate::history) time: u64,
+    pub(in crate::history) totals: Totals,
+    /// The entry that the replaced record holds.
+    pub(in crate::history) held: Option<Index>,
+    /// The large value that it uses.
+    pub(in crate::history) logged: Option<Location>,
+}
+
+impl Kept {
+    pub(in crate::history) fn stub(&self, counts_once: bool) -> Stub {
+        let held = self.before.as_ref().filter(|it| it.is_in_log()).map(crate::Record::version);
+        let logged = self.before.as_ref().and_then(crate::Record::location);
+        Stub { index: self.index, time: self.time, totals: self.totals(counts_once), held, logged }
+    }
+}
+
+/// A queue of stubs, about ten bytes each. Snapshots contain this type.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Shed {
+    /// Seven numbers in LEB128 for each, and five for a location. Indexes and times are
+    /// differences.
+    packed: VecDeque<u8>,
+    /// The index and time before the first stub, and those of the last.
+    base: (Index, u64),
+    pub(in crate::history) last: (Index, u64),
+    pub(crate) count: u64,
+    /// The size of the changes as the budget counts it, and that of their large values.
+    bytes: u64,
+    large: u64,
+}
+
+fn numbers<const N: usize>(bytes: &mut impl Iterator<Item = u8>) -> Option<[u64; N]> {
+    let mut numbers = [0; N];
+    for number in &mut numbers {
+        for shift in (0..64).step_by(7) {
+            let byte = bytes.next()?;
+            *number |= u64::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                break;
+            }
+        }
+    }
+    Some(numbers)
+}
+
+fn unpack(bytes: &mut impl Iterator<Item = u8>, base: &mut (Index, u64)) -> Option<Stub> {
+    let [step, passed, stored, beside, unheld, back, large] = numbers(bytes)?;
+    let mut logged = None;
+    if large % 2 == 1 {
+        let [index, rest @ ..] = numbers::<5>(bytes)?;
+        let [start, offset, length, checksum] = rest.map(|it| u32::try_from(it).unwrap_or(0));
+        logged = Some(Location { index, start, offset, length, checksum });
+    }
+    *base = (base.0 + step, base.1 + passed);
+    let (bytes, large) = (OVERHEAD + stored + beside, large / 2);
+    let totals = Totals { bytes, stored, held: stored - unheld, large };
+    let held = (back > 0).then(|| base.0 + 1 - back);
+    Some(Stub { index: base.0, time: base.1, totals, held, logged })
+}
+
+impl Shed {
+    pub(in crate::history) fn push(&mut self, Stub { index, time, totals, held, logged }: Stub) {
+        let (step, passed) = (index - self.last.0, time - self.last.1);
+        let (beside, unheld) =
+            (totals.bytes - OVERHEAD - totals.stored, totals.stored - totals.held);
+        let back = held.map_or(0, |it| index + 1 - it);
+        let large = totals.large * 2 + u64::from(logged.is_some());
+        let location = logged.into_iter().flat_map(|at| {
+            [at.index, at.start.into(), at.offset.into(), at.length.into(), at.checksum.into()]
+        });
+        self.large += totals.large;
+        for number in
+            [step, passed, totals.stored, beside, unheld, back, large].into_iter().chain(location)
+        {
+            let mut bytes = [0; 10];
+            let length = number.encode_var(&mut bytes);
+            self.packed.extend(&bytes[..length]);
+        }
+        (self.last, self.count, self.bytes) =
+            ((index, time), self.count + 1, self.bytes + totals.bytes);
+    }
+
+    pub(in crate::history) fn pop(&mut self) -> Option<Stub> {
+        let stub = unpack(&mut std::iter::from_fn(|| self.packed.pop_front()), &mut self.base)?;
+        (self.count, self.bytes) = (self.count - 1, self.bytes - stub.totals.bytes);
+        self.large -= stub.totals.large;
+        if self.count == 0 {
+            *self = Self::default();
+        }
+        Some(stub)
+    }
+
+    /// Returns the entries that the stubs hold, once for each hold.
+    pub(crate) fn held(&self) -> impl Iterator<Item = Held> {
+        let logged = self.uses().map(|at| at.index);
+        self.stubs().filter_map(|stub| stub.held).chain(logged).map(Held::at)
+    }
+
+    pub(in crate::history) fn uses(&self) -> impl Iterator<Item = Location> {
+        self.stubs().filter_map(|stub| stub.logged)
+    }
+
+    /// Returns the memory that the changes would take, where large values are `logged` or are not.
+    pub(in crate::history) fn memory(&self, logged: bool) -> u64 {
+        self.bytes - if logged { self.large } else { 0 }
+    }
+
+    /// Returns the same stubs with the present locations of their values.
+    pub(crate) fn resolved(&self, moves: &Moves) -> Self {
+        self.changed(|stub| Stub { logged: stub.logged.map(|at| moves.resolve(at)), ..stub })
+    }
+
+    pub(in crate::history) fn changed(&self, change: impl FnMut(Stub) -> Stub) -> Self {
+        let mut all = Self { base: self.base, last: self.base, ..Self::default() };
+        self.stubs().map(change).for_each(|stub| all.push(stub));
+        all
+    }
+
+    pub(in crate::history) fn stubs(&self) -> impl Iterator<Item = Stub> {
+        let (mut bytes, mut base) = (self.packed.iter().copied(), self.base);
+        std::iter::from_fn(move || unpack(&mut bytes, &mut base))
+    }
+}
+
+impl History {
+    /// Returns the oldest index that this server can read.
+    pub(crate) fn floor(&self) -> Index {
+        self.extent.floor.max(self.shed.last.0)
+    }
+
+    /// Returns the memory of the changes that are here, and that which the others would take.
+    pub(crate) fn memory_kept_and_shed(&self, logged: bool) -> (u64, u64) {
+        (self.totals.memory(logged) - self.shed.memory(logged), self.shed.memory(logged))
+    }
+
+    /// Turns the oldest changes into stubs until the others fit into so many bytes.
+    pub(in crate::history) fn shed_to(&mut self, (room, logged): (u64, bool), archived: u64) {
+        while self.counts_once
+            && let Some((first, last)) = self.kept.first().zip(self.kept.last())
+            && (first.index == self.shed.last.0
+                || first.index < last.index && self.memory_kept_and_shed(logged).0 > room)
+            && let Some(stub) = self.pop(archived)
+        {
+            self.shed.push(stub);
+        }
+    }
+
+    /// Adds stubs that are older than all that it has.
+    pub(crate) fn prepend(&mut self, mut older: Shed) {
+        older.stubs().for_each(|stub| self.totals.combine(stub.totals, u64::strict_add));
+        if older.count > 0 {
+            self.shed.stubs().for_each(|stub| older.push(stub));
+            self.shed = older;
+        }
+    }
+
+    /// Returns whether the outcome of an undo depends on changes that are stubs here.
+    pub(crate) fn lacks_for_undo(&self, scope: &Scope) -> bool {
+        let (floor, last) = (self.extent.floor, self.shed.last.0);
+        match *scope {
+            Scope::To { index, unchanged_since } => {
+                index >= floor && index.min(unchanged_since.unwrap_or(index)) < last
+            }
+            _ => scope.indexes().iter().any(|index| (floor + 1..=last).contains(index)),
+        }
+    }
+
+    /// Returns the same for a read at a revision of the etcd API.
+    pub(crate) fn lacks_revision(&self, revision: i64) -> bool {
+        let lacking = self.extent.revisions.lost.max(1)..self.shed.last.0;
+        u64::try_from(revision).is_ok_and(|it| lacking.contains(&it))
+    }
+}

@@ -1,0 +1,283 @@
+//! Undo: a new write that gives keys the values which they had before.
+
+mod forecast;
+
+use super::Kept;
+use super::horizons::Needs;
+use super::recent::touches::Touch;
+use crate::keys::list::{ITEMS, PAGE_BYTES};
+use crate::quotas::Weight;
+use crate::values::reader::Comparer;
+use crate::{ChangeKind, Context, Event, Expiry, Meta, Record, SessionId, Store};
+use copycat_engine::Index;
+use copycat_engine::machine::{QueryContext, total_effort};
+use copycat_protocol::access::{AccessError, Right, Rights, Space};
+use copycat_protocol::format::Feature;
+use copycat_protocol::store::history::{Answer, Error, Scope, Step, Undo, Undone};
+use copycat_protocol::store::quotas::Exceeded;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The bytes of the log that an undo reads to find keys that have their old value already. It
+/// restores the others all the same. This decides outcomes, so a change needs a new feature level.
+const COMPARED: u64 = 16 << 20;
+
+/// The steps of an undo in key order, each with the record that is restored, deleted or skipped.
+type Plan = Vec<(Step, Record)>;
+
+fn count(plan: &Plan) -> Undone {
+    let of = |kind| plan.iter().filter(|(step, _)| *step == kind).count() as u64;
+    Undone { restored: of(Step::Restore), deleted: of(Step::Delete), skipped: of(Step::Skip) }
+}
+
+/// Returns the step that takes a key from its current record back to an old one, if it needs any.
+pub(super) fn step(
+    [old, current]: [Option<&Record>; 2],
+    level: u32,
+    values: &mut Comparer<'_>,
+) -> Option<(Step, Record)> {
+    // A key that a live session has created may be its lock, or its place in a lock's queue.
+    if let Some(current) =
+        current.filter(|it| Feature::AtomicUndo.is_in(level) && it.meta().session != 0)
+        && old.is_none_or(|old| old.meta().created_index != current.meta().created_index)
+    {
+        return Some((Step::Skip, current.clone()));
+    }
+    let Some(record) = old else { return Some((Step::Delete, current?.clone())) };
+    let [then, now] = [old, current].map(|record| {
+        let meta = record.map(Record::meta).unwrap_or_default();
+        (meta.session, meta.expiry.map(|it| it.ttl_ms))
+    });
+    if then.0 != 0 && then.0 != now.0 {
+        return Some((Step::Skip, record.clone()));
+    }
+    (then != now || !values.is_same([old, current])).then(|| (Step::Restore, record.clone()))
+}
+
+/// Returns the index of the last state that has none of the reverted changes.
+pub(crate) fn base(scope: &Scope) -> Index {
+    let first = scope.indexes().first().copied().unwrap_or(0);
+    first.saturating_sub(u64::from(!matches!(scope, Scope::To { .. })))
+}
+
+/// A key before its first reverted change or touch.
+struct Earlier<'a> {
+    /// The index of that change.
+    index: Index,
+    record: Option<&'a Record>,
+    /// The record's TTL, if a reverted touch has changed it.
+    ttl_ms: Option<u64>,
+}
+
+impl Earlier<'_> {
+    fn record(&self) -> Option<Record> {
+        let (Some(record), Some(ttl_ms)) = (self.record, self.ttl_ms) else {
+            return self.record.cloned();
+        };
+        let expiry = (ttl_ms > 0).then_some(Expiry { ttl_ms, timer: 0 });
+        Some(record.with(Meta { expiry, ..record.meta() }))
+    }
+}
+
+impl Store {
+    /// Returns the changes and the touches that an undo reverts, in order. Timers fire with
+    /// whatever entry comes next, so the expiries of a named index count only if it did nothing
+    /// else.
+    fn reverted(&self, Undo { range, scope }: &Undo) -> (Vec<&Kept>, Vec<&Touch>) {
+        let (mut changes, mut touches) = (Vec::new(), Vec::new());
+        let is_all = matches!(scope, Scope::To { .. });
+        for &index in scope.indexes() {
+            let (after, last) =
+                if is_all { (index, Index::MAX) } else { (index.saturating_sub(1), index) };
+            let own = self.history.touches_after(after).take_while(|it| it.index <= last);
+            touches.extend(own.filter(|touch| range.contains(&touch.key)));
+            let own = self.history.after(after).take_while(|it| it.index <= last);
+            let mut own = own.filter(|change| range.contains(change.key())).peekable();
+            let only_expiries = touches.last().is_none_or(|touch: &&Touch| touch.index < index)
+                && own.peek().is_some_and(|first| first.kind == ChangeKind::Expired);
+            changes
+                .extend(own.filter(|it| is_all || only_expiries || it.kind != ChangeKind::Expired));
+        }
+        (changes, touches)
+    }
+
+    /// Returns the keys that an undo concerns.
+    fn earlier(&self, undo: &Undo) -> BTreeMap<&[u8], Earlier<'_>> {
+        let ((changes, touches), mut all) = (self.reverted(undo), BTreeMap::new());
+        for change in changes {
+            let (index, record) = (change.index, change.before.as_ref());
+            all.entry(change.key()).or_insert(Earlier { index, record, ttl_ms: None });
+        }
+        for &Touch { index, ref key, version, ttl_ms, .. } in touches {
+            let earlier = all.entry(key).or_insert_with(|| {
+                // A key that is skipped may have another record by now.
+                let later = self.history.kept.next_change(key, index).filter(|change| {
+                    matches!(undo.scope, Scope::Unchanged(_))
+                        && undo.scope.indexes().binary_search(&change.index).is_err()
+                });
+                let record = later.map_or(self.keys.get(key), |change| change.before.as_ref());
+                Earlier { index, record, ttl_ms: None }
+            });
+            earlier.index = earlier.index.min(index);
+            if earlier.record.is_some_and(|record| record.version() == version) {
+                earlier.ttl_ms.get_or_insert(ttl_ms);
+            }
+        }
+        all
+    }
+
+    pub(crate) fn authorize_undo(
+        &self,
+        undo: &Undo,
+        rights: Rights<'_>,
+    ) -> Result<(), AccessError> {
+        match (rights.check_range(&undo.range, Right::Write), &undo.scope) {
+            (Err(_), scope) if !matches!(scope, Scope::To { .. }) => {
+                rights.visible(Space::Keys, &undo.range)?;
+                let (changes, touches) = self.reverted(undo);
+                let mut keys =
+                    changes.iter().map(|it| it.key()).chain(touches.iter().map(|it| &it.key[..]));
+                keys.try_for_each(|key| rights.check(Space::Keys, key, Right::Write))
+            }
+            (verdict, _) => verdict,
+        }
+    }
+
+    /// Returns the key and index of each change after an index, and then those of each touch.
+    pub(crate) fn changed_after(&self, index: Index) -> impl Iterator<Item = (&[u8], Index)> {
+        let touches = self.history.touches_after(index).map(|it| (&it.key[..], it.index));
+        self.history.after(index).map(|it| (it.key(), it.index)).chain(touches)
+    }
+
+    /// Returns whether an index in the history has changed no key, and so is probably mistyped.
+    fn is_idle(&self, index: Index) -> bool {
+        let before = index.saturating_sub(1);
+        self.history.after(before).next().is_none_or(|it| it.index > index)
+            && self.history.touches_after(before).next().is_none_or(|it| it.index > index)
+    }
+
+    pub(crate) fn effort_of_undo(&self, undo: &Undo) -> u64 {
+        let changed = self.changed_after(base(&undo.scope));
+        let searches = undo.scope.indexes().len() as u64;
+        total_effort(changed.map(|(key, _)| self.key_cost(key)).chain([searches]))
+    }
+
+    fn plan_undo(
+        &self,
+        undo: &Undo,
+        (latest, level): (Index, u32),
+        is_open: &dyn Fn(SessionId) -> bool,
+    ) -> Result<Plan, Error> {
+        let (indexes, base) = (undo.scope.indexes(), base(&undo.scope));
+        indexes
+            .iter()
+            .chain([&base])
+            .try_for_each(|&index| self.history.check_replicated(index, latest))?;
+        let all = self.earlier(undo);
+        let erased = |(key, earlier): (&&[u8], &Earlier<'_>)| {
+            let needs =
+                if matches!(undo.scope, Scope::To { .. }) { Needs::State } else { Needs::Both };
+            self.history.horizons(Rights::ALL).hides_key(key, earlier.index - 1, needs)
+        };
+        let skips = matches!(undo.scope, Scope::Unchanged(_));
+        if let Some(oldest) = all.iter().filter(|_| !skips).filter_map(erased).max() {
+            return Err(Error::Trimmed { oldest });
+        }
+        let mut later = self.changed_after(base).filter(|(key, index)| {
+            indexes.binary_search(index).is_err()
+                && all.get(key).is_some_and(|earlier| earlier.index < *index)
+        });
+        let conflict = match undo.scope {
+            Scope::To { unchanged_since, .. } => {
+                let mut unseen = self.changed_after(unchanged_since.unwrap_or(latest));
+                unseen.find(|(key, _)| all.contains_key(key))
+            }
+            _ if all.is_empty() || indexes.iter().any(|&index| self.is_idle(index)) => {
+                return Err(Error::NothingToUndo);
+            }
+            Scope::Unchanged(_) => None,
+            _ => later.next(),
+        };
+        if let Some((key, index)) = conflict {
+            return Err(Error::Conflict { key: key.to_vec(), index });
+        }
+        let changed = BTreeSet::from_iter(later.take_while(|_| skips).map(|(key, _)| key));
+        let unchanged = all.iter().filter(|(key, _)| skips && !changed.contains(*key));
+        if let Some(oldest) = unchanged.filter_map(erased).max() {
+            return Err(Error::Trimmed { oldest });
+        }
+        let revives = matches!(undo.scope, Scope::Revive(_));
+        let mut values = Comparer::new(self.values.reader(), COMPARED);
+        let steps = all.iter().filter_map(|(&key, earlier)| {
+            let (step, record) = match (earlier.record(), self.keys.get(key)) {
+                (Some(old), None) if revives && is_open(old.meta().session) => {
+                    Some((Step::Restore, old))
+                }
+                (old, current) => step([old.as_ref(), current], level, &mut values),
+            }?;
+            Some((if changed.contains(key) { Step::Skip } else { step }, record))
+        });
+        Ok(steps.collect())
+    }
+
+    fn check_plan(&self, plan: &Plan) -> Result<(), Exceeded> {
+        let writes = plan.iter().filter_map(|(step, record)| match step {
+            Step::Restore => Some((record.key(), Weight::of(record))),
+            Step::Delete => Some((record.key(), Weight::default())),
+            Step::Skip => None,
+        });
+        self.check_writes(writes, self.quotas.memory)
+    }
+
+    pub(super) fn preview(
+        &self,
+        undo: &Undo,
+        limit: u64,
+        &QueryContext { index: latest, level, sessions, .. }: &QueryContext<'_>,
+    ) -> Result<Answer, Error> {
+        if self.history.lacks_for_undo(&undo.scope) {
+            return Err(Error::Trimmed { oldest: self.history.floor() });
+        }
+        let (mut plan, mut bytes) =
+            (self.plan_undo(undo, (latest, level), &|session| sessions.is_open(session))?, 0);
+        let has_several = matches!(undo.scope, Scope::Indexes(_));
+        // Otherwise, the query may come from a server that cannot read this error.
+        if Feature::AtomicUndo.is_in(level) || has_several {
+            self.check_plan(&plan).map_err(Error::Exceeded)?;
+        }
+        if !Feature::AtomicUndo.is_in(level) && has_several {
+            let one_by_one = self.outlasts_undo(base(&undo.scope), undo.scope.indexes(), level);
+            return Err(Error::NotAtomic { one_by_one });
+        }
+        if matches!(undo.scope, Scope::Unchanged(_)) {
+            plan.sort_by_key(|(step, _)| *step != Step::Skip);
+        }
+        let first = (0..limit.min(ITEMS)).zip(&plan).map_while(|(_, (step, record))| {
+            bytes += record.key().len() as u64;
+            (bytes <= PAGE_BYTES).then(|| (record.key().to_vec(), *step))
+        });
+        Ok(Answer::Preview(count(&plan), first.collect()))
+    }
+
+    /// Applies an undo, or declines it if that would exceed a quota.
+    pub(super) fn undo(
+        &mut self,
+        undo: &Undo,
+        context: &mut Context<Event>,
+    ) -> Result<crate::Output, Error> {
+        let at = (context.index() - 1, context.level());
+        let plan = self.plan_undo(undo, at, &|session| context.is_open(session))?;
+        if let Err(exceeded) = self.check_plan(&plan) {
+            return Ok(crate::Output::Exceeded(exceeded));
+        }
+        self.keeping(plan.iter().map(|(_, record)| record), context, |store, context| {
+            for (step, record) in &plan {
+                match step {
+                    Step::Restore => store.put_again(record, record.meta().session, context),
+                    Step::Delete => drop(store.remove(record.key(), context)),
+                    Step::Skip => {}
+                }
+            }
+        });
+        Ok(crate::Output::Undone(count(&plan)))
+    }
+}

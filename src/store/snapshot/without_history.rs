@@ -1,0 +1,70 @@
+//! The state of a backup: an encoded store without its history.
+
+use super::thinning::Uses;
+use super::{StoreFields, VERSION, read_coordination, read_leases, records};
+use crate::Store;
+use copycat_engine::DecodeError;
+use copycat_engine::machine::Held;
+use copycat_engine::machine::skim::Cutter;
+use std::mem::take;
+
+/// The bytes of keys from which a new piece begins. One copy of them all would double as it grows.
+const PIECE: u64 = 900 << 10;
+
+/// Cuts the history out of an encoded store, which is then only fit for a restore. A function can
+/// also [thin](Uses::thin) the entries that remain.
+pub fn cut_history(
+    state: &mut Cutter<'_, '_>,
+    thin: Option<&mut dyn FnMut(&mut Uses)>,
+) -> Result<Uses, DecodeError> {
+    let (mut uses, mut last) = (Uses::default(), None);
+    let (version, _, _, keys): (u8, u64, u64, u64) = state.take()?;
+    if !(6..=VERSION).contains(&version) {
+        return Ok(uses);
+    }
+    let mut piece_begin = 0;
+    for _ in 0..keys {
+        let begin = state.bytes.offset();
+        if begin - piece_begin >= PIECE {
+            state.bytes.split();
+            piece_begin = begin;
+        }
+        let record = state.read(|it| records::skip(it, version))?;
+        if thin.is_some() {
+            uses.add(&record, begin);
+        }
+    }
+    state.read(|it| read_coordination(it, version, &mut Store::default()))?;
+    crate::history::snapshot::cut(state, version, |state| {
+        if version < 9 {
+            return Ok(0);
+        }
+        state.read(|it| read_leases(it, version, &mut Store::default()))?;
+        let place = state.bytes.split();
+        let mut fields: StoreFields = state.take()?;
+        let (shed, archive) = (take(&mut fields.shed), take(&mut fields.archive));
+        fields.archived_times.clear();
+        let archived = take(&mut fields.archived).into_iter().map(|(_, at)| Held::at(at.index));
+        shed.held().chain(archived).for_each(|held| state.release(&held));
+        match shed.count + archive.len() {
+            0 => drop(state.bytes.split()),
+            _ => state.bytes.cut(false),
+        }
+        uses.values = take(&mut fields.values);
+        uses.note_lost(&fields.lost);
+        last = Some((place, fields));
+        Ok(shed.count)
+    })?;
+    if let Some(thin) = thin {
+        uses.sort();
+        thin(&mut uses);
+        if uses.finish() {
+            state.bytes.cut(false);
+        }
+    }
+    if let Some((place, fields)) = last {
+        let fields = StoreFields { values: take(&mut uses.values), ..fields };
+        state.bytes.replace(place, copycat_engine::encode(&fields));
+    }
+    Ok(uses)
+}

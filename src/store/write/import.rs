@@ -1,0 +1,134 @@
+//! Imports. One plan serves both the command and its preview.
+
+use crate::command::Turn;
+use crate::command::puts::Put;
+use crate::keys::list::{self, ITEMS, PAGE_BYTES};
+use crate::keys::range_budget::Whole;
+use crate::quotas::Weight;
+use crate::{Context, Event, Item, Record, Store};
+use copycat_engine::Index;
+use copycat_protocol::store::history::Difference;
+use copycat_protocol::store::import::{Import, Imported, Obstacle, Preview};
+
+/// The change of one key.
+enum Step<'a> {
+    /// A put, its number in the import, and the record that it replaces.
+    Put(Put<'a>, u32, Option<Record>),
+    Delete(Record),
+}
+
+impl Step<'_> {
+    fn key(&self) -> &[u8] {
+        match self {
+            Self::Put(put, ..) => put.key,
+            Self::Delete(record) => record.key(),
+        }
+    }
+
+    /// Returns the weight of the key afterwards.
+    fn weight(&self) -> Weight {
+        match self {
+            Self::Put(put, ..) => Weight::new(put.key, put.value.len(), put.content_type),
+            Self::Delete(_) => Weight::default(),
+        }
+    }
+}
+
+fn item_of(Put { key, value, content_type, ttl_ms, .. }: Put<'_>) -> Item {
+    let (key, value, content_type) = (key.into(), value.into(), content_type.into());
+    Item { key, value, content_type, version: 0, created_index: 0, ttl_ms, session: 0 }
+}
+
+impl Store {
+    /// Returns whether a put would change nothing but the version, and the start of a TTL.
+    fn has_already(&self, record: &Record, put: Put<'_>) -> bool {
+        let values = self.values.reader();
+        record.content_type() == put.content_type
+            && record.meta().expiry.map_or(0, |it| it.ttl_ms) == put.ttl_ms
+            && !values.is_lost(record)
+            && values.equals(record, put.value)
+    }
+
+    /// Returns the records that an import deletes.
+    pub(crate) fn pruned<'a>(&'a self, import: &'a Import) -> impl Iterator<Item = &'a Record> {
+        let all = import.prune.then(|| list::within(&self.keys, &import.range));
+        all.into_iter().flatten().filter(|it| it.meta().session == 0 && !import.names(it.key()))
+    }
+
+    /// Returns the steps in key order. `latest` is the last applied index.
+    fn plan_import<'a>(
+        &self,
+        import: &'a Import,
+        latest: Index,
+        whole: &mut Whole,
+    ) -> Result<(Imported, Vec<Step<'a>>), Obstacle> {
+        if let Some(since) = import.unchanged_since {
+            self.check_unchanged(&import.range.span(), since, latest)?;
+        }
+        if import.prune {
+            whole.count(&self.keys, &import.range).map_err(|_| Obstacle::TooManyKeys)?;
+        }
+        let (mut imported, mut steps) = (Imported::default(), Vec::new());
+        for (place, (put, only_creates)) in (0..).zip(import.each_put()) {
+            let there = self.keys.get(put.key);
+            match there {
+                Some(record) if !only_creates && record.meta().session != 0 => {
+                    return Err(Obstacle::Ephemeral(put.key.into()));
+                }
+                Some(record) if only_creates || self.has_already(record, put) => {
+                    imported.unchanged += 1;
+                    continue;
+                }
+                Some(_) => imported.changed += 1,
+                None => imported.created += 1,
+            }
+            steps.push(Step::Put(put, place, there.cloned()));
+        }
+        steps.extend(self.pruned(import).cloned().map(Step::Delete));
+        imported.deleted = steps.len() as u64 - imported.created - imported.changed;
+        steps.sort_by(|a, b| a.key().cmp(b.key()));
+        Ok((imported, steps))
+    }
+
+    pub(crate) fn import(
+        &mut self,
+        import: &Import,
+        turn: &mut Turn,
+        context: &mut Context<Event>,
+    ) -> Result<Imported, Obstacle> {
+        let (imported, steps) = self.plan_import(import, context.index() - 1, &mut turn.whole)?;
+        for step in steps {
+            match step {
+                Step::Put(put, place, _) => {
+                    self.put(put.key, self.value_to_put(put, 0, turn.place + place), context);
+                }
+                Step::Delete(record) => _ = self.remove(record.key(), context),
+            }
+        }
+        Ok(imported)
+    }
+
+    pub(crate) fn preview_import(&self, import: &Import, at: Index) -> Result<Preview, Obstacle> {
+        let since = import.unchanged_since;
+        if since.is_some_and(|since| self.lacks_to_check(since)) {
+            return Err(Obstacle::Unproven { oldest: self.history.floor() });
+        }
+        let (imported, steps) = self.plan_import(import, at, &mut Whole::default())?;
+        let writes = steps.iter().map(|step| (step.key(), step.weight()));
+        let exceeded = self.check_writes(writes, self.quotas.memory).err();
+        let (mut differences, mut bytes) = (Vec::new(), 0);
+        for step in &steps {
+            if differences.len() as u64 >= ITEMS || bytes >= PAGE_BYTES {
+                let next = Some(step.key().into());
+                return Ok(Preview { imported, exceeded, differences, next });
+            }
+            let (from, to) = match step {
+                Step::Put(put, _, record) => (record.as_ref(), Some(item_of(*put))),
+                Step::Delete(record) => (Some(record), None),
+            };
+            bytes += from.map_or(0, Record::bytes) + step.weight().bytes;
+            differences.push(Difference { from: from.map(|it| self.item(it)), to });
+        }
+        Ok(Preview { imported, exceeded, differences, next: None })
+    }
+}
