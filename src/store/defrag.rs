@@ -7,7 +7,9 @@
 //!
 //! Servers do this at different times, so it must not change the state.
 
-use crate::{Record, Store};
+use crate::history::History;
+use crate::keys::Keys;
+use crate::keys::record::Record;
 use copycat_engine::machine::GREAT_EFFORT;
 
 /// The number of short records that a dropped change copies.
@@ -50,43 +52,51 @@ impl Defrag {
     fn is_due(&self, population: u64) -> bool {
         self.peak.saturating_sub(population) >= FEW.max(self.peak / 4)
     }
+
+    /// Returns the number of records that a change may copy. That includes a pass which begins
+    /// within an entry of less than great effort.
+    pub(crate) fn copies_per_change(&self, keys: &Keys, history: &History) -> u64 {
+        let is_near = self.is_due(population(keys, history).saturating_sub(AHEAD));
+        if self.next.is_some() || is_near { PACE } else { 0 }
+    }
 }
 
 fn weight(record: &Record) -> u64 {
     (1 + record.size() / SHORT) as u64
 }
 
-impl Store {
-    fn population(&self) -> u64 {
-        (self.keys.len() + self.history.kept.len()) as u64
-    }
+fn population(keys: &Keys, history: &History) -> u64 {
+    (keys.len() + history.log().len()) as u64
+}
 
-    /// Returns the number of records that a change may copy. That includes a pass which begins
-    /// within an entry of less than great effort.
-    pub(crate) fn copies_per_change(&self) -> u64 {
-        let is_near = self.defrag.0.is_due(self.population().saturating_sub(AHEAD));
-        if self.defrag.0.next.is_some() || is_near { PACE } else { 0 }
-    }
+/// Copies the records of the keys and of the history.
+pub(crate) struct Defragmenter<'a> {
+    pub(crate) progress: &'a mut Defrag,
+    pub(crate) keys: &'a mut Keys,
+    pub(crate) history: &'a mut History,
+}
 
+impl Defragmenter<'_> {
     /// Copies the records that are owed. The store's invariants must hold.
     pub(crate) fn defragment(&mut self) {
-        let (population, dropped) = (self.population(), self.history.kept.popped());
-        let defrag = &mut self.defrag.0;
+        let (population, dropped) =
+            (population(self.keys, self.history), self.history.log().popped());
+        let defrag = &mut *self.progress;
         defrag.peak = defrag.peak.max(population);
         if defrag.next.is_none() && defrag.is_due(population) {
             (defrag.peak, defrag.next, defrag.owed) = (population, Some(Place::Key(Vec::new())), 0);
         }
         let paid = dropped.saturating_sub(std::mem::replace(&mut defrag.dropped, dropped));
         defrag.owed = defrag.owed.saturating_add(PACE * paid);
-        while self.defrag.0.owed >= STEP
-            && let Some(place) = self.defrag.0.next.take()
+        while self.progress.owed >= STEP
+            && let Some(place) = self.progress.next.take()
         {
-            self.defrag.0.owed -= STEP;
-            self.defrag.0.next = match place {
+            self.progress.owed -= STEP;
+            self.progress.next = match place {
                 Place::Key(first) => Some(self.copy_keys(&first)),
                 Place::Change(passed) => Some(self.copy_changes(passed)),
                 Place::Version(passed) => {
-                    self.history.archive.renew(passed, STEP).map(Place::Version)
+                    self.history.copy_archived(passed, STEP).map(Place::Version)
                 }
             };
         }
@@ -94,14 +104,14 @@ impl Store {
 
     fn copy_keys(&mut self, first: &[u8]) -> Place {
         // While this clone exists, the nodes that change are copied, too.
-        let before = self.keys.clone();
+        let before = self.keys.records().clone();
         let (mut rest, mut copied) = (before.between(first, None), 0);
         while copied < STEP
             && let Some(record) = rest.next()
         {
             let copy = record.with(record.meta());
-            self.history.kept.follow(record, &copy);
-            self.insert(copy, record.meta().session);
+            self.history.follow_copy(record, &copy);
+            self.keys.replace(copy, record.meta().session);
             copied += weight(record);
         }
         rest.next().map_or(Place::Change(0), |record| Place::Key(record.key().to_vec()))
@@ -110,7 +120,7 @@ impl Store {
     fn copy_changes(&mut self, mut passed: u64) -> Place {
         let mut copied = 0;
         while copied < STEP {
-            let Some((next, copy)) = self.history.kept.renew(passed) else {
+            let Some((next, copy)) = self.history.copy_replaced(passed) else {
                 return Place::Version(0);
             };
             (passed, copied) = (next, copied + copy.map_or(1, weight));

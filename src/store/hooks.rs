@@ -1,11 +1,11 @@
 //! The store's side of the engine's [`Hooks`].
 
 use crate::command::entry::Entry;
-use crate::history::archive::gaps::Gaps;
-use crate::{Answer, Context, Event, Output, Query, Store, query_rights};
+use crate::command::read_ahead;
+use crate::{Answer, Event, Output, Query, Store, query_rights};
 use copycat_engine::machine::values::ValueReader;
 use copycat_engine::machine::{
-    Capacity, Decoded, Hooks, Notice, QueryContext, decode_operation, encode_operation,
+    Capacity, Context, Decoded, Hooks, Notice, QueryContext, decode_operation, encode_operation,
 };
 use copycat_protocol::Refusal;
 use copycat_protocol::access::{AccessError, Rights};
@@ -35,7 +35,7 @@ impl Hooks<Store> for StoreHooks {
     }
 
     fn query_effort(&self, store: &Store, query: &[u8], rights: Rights<'_>) -> u64 {
-        store.estimate_as(query, rights)
+        store.costs().estimate_as(query, rights)
     }
 
     fn add_query_subjects(&self, query: &[u8], subjects: &mut Subjects) {
@@ -72,19 +72,19 @@ impl Hooks<Store> for StoreHooks {
     }
 
     fn may_read(&self, command: &[u8]) -> bool {
-        crate::command::read_ahead::may_read(command)
+        read_ahead::may_read(command)
     }
 
     fn read_ahead(&self, store: &Store, command: &[u8]) {
-        store.read_ahead(command);
+        read_ahead::read_ahead(&store.keys, &store.history, &store.values, &store.watches, command);
     }
 
     fn keys_in(&self, store: &Store, entry: u64) -> Vec<Vec<u8>> {
-        store.keys_in(entry)
+        store.values.keys_in(&store.keys, entry)
     }
 
     fn forfeit(&self, store: &Store, entry: u64, copies: &[&[u8]]) -> Vec<Vec<u8>> {
-        store.forfeit(entry, copies)
+        store.values.forfeit(&store.keys, &store.history, entry, copies)
     }
 
     fn is_forfeit(&self, command: &[u8], entry: u64) -> bool {
@@ -92,7 +92,7 @@ impl Hooks<Store> for StoreHooks {
     }
 
     fn lost_keys(&self, store: &Store) -> (u64, Vec<Vec<u8>>) {
-        store.lost_keys()
+        store.values.lost_keys(&store.keys)
     }
 
     fn shortage(&self, store: &Store, command: &dyn Fn() -> Option<Vec<u8>>) -> Option<String> {
@@ -103,39 +103,33 @@ impl Hooks<Store> for StoreHooks {
         match (notice, store.is_extended) {
             (Notice::Upgraded, false) => {
                 store.is_extended = true;
-                store.convert_waiters();
-                store.replicate_history(context);
+                store.locks.convert_waiters();
+                let never_had_keys = store.keys.len() == 0 && store.keys.removals().is_empty();
+                store.history.replicate(never_had_keys, context);
             }
             (Notice::Members(members), true) => {
-                store.end_waits_of_absent(members, context);
+                store.lock_writer().end_waits_of_absent(members, context);
                 // A restored cluster begins with a configuration, and without its history.
-                store.trim_history(context);
+                store.key_writer().trim_history(context);
             }
-            (Notice::Access(tables), true) => store.resync_widened(tables, context),
+            (Notice::Access([old, new]), true) => store.watches.resync_widened(old, new, context),
             (Notice::Registered(session, within), _) => {
-                store.nesting.register(session, within, context);
+                store.locks.nest(session, within, context);
             }
             _ => {}
         }
         match notice {
             // A new cluster's log time begins at the wall clock.
-            Notice::Upgraded => store.raise_fences(context.time(), context.level()),
+            Notice::Upgraded => store.locks.raise_fences(context.time(), context.level()),
             Notice::Clock(wall_ms) => {
-                store.raise_fences(wall_ms, context.level());
+                store.locks.raise_fences(wall_ms, context.level());
                 store.unversioned.note_clock(wall_ms, context);
                 store.history.date_restore(wall_ms);
             }
             _ => {}
         }
-        store.values.is_on = Feature::LoggedValues.is_in(context.level());
-        store.history.is_guarded = Feature::GuardedPast.is_in(context.level());
-        if Feature::ArchiveGaps.is_in(context.level()) && !store.history.stores_gaps {
-            store.history.stores_gaps = true;
-            store.history.archive.gaps = Gaps::through(store.history.floor());
-        }
-        if Feature::LongHistory.is_in(context.level()) {
-            store.history.upgrade();
-        }
+        store.values.set_on(Feature::LoggedValues.is_in(context.level()));
+        store.history.set_level(context.level());
     }
 
     fn decline_command(

@@ -1,9 +1,5 @@
-//! The state on a server with less memory than the quotas assume: after its limit was lowered, or
-//! while it has no vote. It sheds old history, and stops with an error before it would crash.
-
-use crate::Store;
-use copycat_protocol::store::etcd::{self, Operation};
-use copycat_protocol::store::{Command, history};
+//! The memory of a server, which may be less than the quotas assume: after its limit was lowered, or
+//! while it has no vote. It then sheds old history, and stops with an error before it would crash.
 
 /// The memory limit of this server in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -35,36 +31,5 @@ impl OwnMemory {
              it {} MiB, or set --available-memory if it has more",
             takes * 4
         )
-    }
-}
-
-impl Store {
-    fn lacks_for_imports(&self, command: &Command) -> bool {
-        match command {
-            Command::Import(it) => it.unchanged_since.is_some_and(|it| self.lacks_to_check(it)),
-            other => other.parts().iter().any(|part| self.lacks_for_imports(part)),
-        }
-    }
-
-    /// Returns the reason why this server cannot go on with an entry that has this command.
-    pub(crate) fn shortage(&self, command: &dyn Fn() -> Option<Vec<u8>>) -> Option<String> {
-        let (own, data) = (self.own_memory.0, self.memory());
-        let (kept, shed) = self.history.memory_kept_and_shed(self.values.is_on);
-        if data > own.ceiling() {
-            return Some(own.too_little("keys, locks and watches", data));
-        }
-        let mut lacks = false;
-        match crate::decode_operation(&(shed > 0).then(command)??)? {
-            Command::History(history::Command::Undo(it)) => {
-                lacks = self.history.lacks_for_undo(&it.scope);
-            }
-            Command::Etcd(etcd::Command::Kv(whole)) => whole.visit(&mut |operation| {
-                if let Operation::Range(range) = operation {
-                    lacks |= self.history.lacks_revision(range.revision);
-                }
-            }),
-            other => lacks = self.lacks_for_imports(&other),
-        }
-        lacks.then(|| own.too_little("keys and history that this entry reads", data + kept + shed))
     }
 }

@@ -1,7 +1,8 @@
 //! The earlier values of a key in outputs and events, where a compact cannot erase them.
 
-use crate::{Event, Item, Listed, OperationOutput, Output, Store, decode_operation};
+use crate::{Event, Item, Listed, OperationOutput, Output};
 use copycat_engine::Index;
+use copycat_engine::machine::decode_operation;
 use memchr::memmem;
 
 /// The values that a key had before an index, and has no more.
@@ -12,15 +13,11 @@ pub struct OldValues {
     current: Option<Index>,
 }
 
-impl Store {
-    /// Returns the values that a compact of a key at an index erases.
-    #[must_use]
-    pub fn old_values(&self, key: &[u8], before: Index) -> OldValues {
-        OldValues { key: key.into(), before, current: self.version(key) }
-    }
-}
-
 impl OldValues {
+    pub(crate) fn new(key: &[u8], before: Index, current: Option<Index>) -> Self {
+        Self { key: key.into(), before, current }
+    }
+
     fn has(&self, key: &[u8], version: Index, value: &[u8]) -> bool {
         key == self.key
             && !value.is_empty()

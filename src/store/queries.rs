@@ -1,25 +1,13 @@
-//! The dispatch of queries to their subjects.
+//! The dispatch of each query to the parts that it reads.
 
-use crate::{Answer, LISTED, LockView, Query, Record, SessionId, Store, keys, locks, query_rights};
+use crate::keys::record::Record;
+use crate::write::import::ImportPlanner;
+use crate::{Answer, Query, Store, keys, locks, query_rights};
+use copycat_engine::SessionId;
 use copycat_engine::machine::QueryContext;
-use copycat_protocol::access::{AccessError, Right, Space, Visible};
-use std::sync::Arc;
+use copycat_protocol::access::{AccessError, Right, Space};
 
 impl Store {
-    /// Returns a key with its value, for an answer.
-    pub(crate) fn item(&self, record: &Record) -> crate::Item {
-        record.item(Some(self.values.reader()))
-    }
-
-    /// Answers a [`Query::Details`] with the record of its key.
-    pub(crate) fn details(&self, record: Option<&Record>, value: bool) -> Answer {
-        Answer::Details {
-            item: record.map(|record| record.item(value.then_some(self.values.reader()))),
-            changed_by: record.and_then(Record::author).map(String::from),
-            changed_at_ms: record.and_then(|record| self.history.time_of_put(record)),
-        }
-    }
-
     /// Answers a query with the caller's rights. Returns `None` if it is not valid.
     pub(crate) fn answer(
         &self,
@@ -29,28 +17,33 @@ impl Store {
         let visible = &query_rights::visible(&query, context.rights)?;
         let mut answer = match query {
             Query::Get { key } => match self.keys.get(key.as_slice()) {
-                Some(record) => {
-                    Answer::Value { item: Some(self.item(record)), changed: record.version() }
-                }
-                None => Answer::Value { item: None, changed: self.removed.last(&key) },
+                Some(record) => Answer::Value {
+                    item: Some(self.values.item(record)),
+                    changed: record.version(),
+                },
+                None => Answer::Value { item: None, changed: self.keys.removals().last(&key) },
             },
             Query::Meta { key } => {
                 let record = self.keys.get(key.as_slice());
                 let changed_by = record.and_then(Record::author).map(String::from);
-                Answer::Meta { item: record.map(|record| self.item(record)), changed_by }
+                Answer::Meta { item: record.map(|record| self.values.item(record)), changed_by }
             }
-            Query::Details { key, value } => self.details(self.keys.get(key.as_slice()), value),
-            Query::List(listing) => self.scan(keys::list::scan_of(listing), visible),
+            Query::Details { key, value } => {
+                self.history_reader().details(self.keys.get(key.as_slice()), value)
+            }
+            Query::List(listing) => {
+                self.keys.scan(keys::list::scan_of(listing), self.values.reader(), visible)
+            }
             Query::Changes(follow) => {
-                Answer::Changes(self.changes_for(&follow, visible, context.rights))
+                Answer::Changes(self.history_reader().changes_for(&follow, visible, context.rights))
             }
-            Query::Scan(scan) => self.scan(scan, visible),
-            Query::Count { range, from } => self.count(&range, from, visible),
+            Query::Scan(scan) => self.keys.scan(scan, self.values.reader(), visible),
+            Query::Count { range, from } => self.keys.count_visible(&range, from, visible),
             Query::Lock { lock } => {
                 Answer::Lock(self.locks.get(&lock).map(|found| found.view(&lock)))
             }
             Query::Locks { after, limit } => {
-                self.list_locks(after.as_deref(), limit.min(keys::list::ITEMS), visible)
+                self.locks.list_locks(after.as_deref(), limit.min(keys::list::ITEMS), visible)
             }
             Query::Holdings { session, limit } => {
                 self.holdings(session, limit, query_rights::both(context.rights))
@@ -59,53 +52,43 @@ impl Store {
                 self.locks.get(&lock).is_some_and(|lock| lock.keeps_place_of(session)),
             ),
             Query::Place { lock, session, mode, view } => {
-                Answer::Place(self.place(&lock, session, mode, view))
+                Answer::Place(self.locks.place(&lock, session, mode, view))
             }
-            Query::LockState { lock, most } => self.lock_state(&lock, most),
+            Query::LockState { lock, most } => self.locks.lock_state(&lock, most),
             Query::LockStates { after, limit } => {
-                self.list_lock_states(after.as_deref(), limit.min(keys::list::ITEMS), visible)
+                self.locks.list_lock_states(after.as_deref(), limit.min(keys::list::ITEMS), visible)
             }
-            Query::LockDelay { session } => {
-                Answer::LockDelay(self.parts.get(&session).map_or(0, |part| part.lock_delay_ms))
-            }
+            Query::LockDelay { session } => Answer::LockDelay(self.locks.delay_ms(session)),
             Query::Wait { lock, session, mode, index, server, is_due } => Answer::Wait {
-                place: self.place_of_wait(&lock, (session, mode), index, is_due),
-                was_absent: self.absences.get(&server).is_some_and(|&at| at > index),
+                place: self.locks.place_of_wait(&lock, (session, mode), index, is_due),
+                was_absent: self.locks.was_absent(server, index),
             },
-            Query::Waited { lock, session } => Answer::Waited(self.waited_ms(&lock, session)),
+            Query::Waited { lock, session } => Answer::Waited(self.locks.waited_ms(&lock, session)),
             Query::OwnLock { session } => {
                 let may = |it: &&[u8]| context.rights.check(Space::Locks, it, Right::Read).is_ok();
-                Answer::OwnLock(self.own_lock(session).filter(may).map(<[u8]>::to_vec))
+                Answer::OwnLock(self.locks.own_lock(session).filter(may).map(<[u8]>::to_vec))
             }
             Query::HasOrphans(host) => {
-                Answer::HasOrphans(!self.hosted(|other| host.replaces(other)).is_empty())
+                Answer::HasOrphans(!self.locks.hosted(|other| host.replaces(other)).is_empty())
             }
             Query::Import(import) if !import.is_valid() => return Ok(None),
-            Query::Import(import) => Answer::Import(self.preview_import(&import, context.index)),
-            Query::Quotas => Answer::Quotas(self.usage(context)),
-            Query::History(query) => {
-                return Ok(self.query_history(query, context)?.map(Answer::History));
+            Query::Import(import) => {
+                let planner = ImportPlanner::new(&self.keys, &self.history, &self.values);
+                Answer::Import(planner.preview_import(&import, context.index, self.meter()))
             }
-            Query::Etcd(query) => return Ok(self.query_etcd(&query, context)?.map(Answer::Etcd)),
+            Query::Quotas => Answer::Quotas(self.meter().usage(context)),
+            Query::History(query) => {
+                let answer =
+                    self.history_reader().query_history(query, &self.undo_planner(), context)?;
+                return Ok(answer.map(Answer::History));
+            }
+            Query::Etcd(query) => {
+                let reply = self.etcd_reader().query_etcd(&query, self.meter(), context)?;
+                return Ok(reply.map(Answer::Etcd));
+            }
         };
         locks::add_names(&mut answer, context.sessions);
         Ok(Some(answer))
-    }
-
-    fn list_locks(&self, after: Option<&[u8]>, limit: u64, visible: &Visible<'_>) -> Answer {
-        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        let mut rest = self.visible_locks(after, visible);
-        let (mut locks, mut listed) = (Vec::<LockView>::new(), 0);
-        while locks.len() < limit
-            && listed < LISTED
-            && let Some((name, lock)) = rest.next()
-        {
-            let view = lock.view(name);
-            listed += view.holders.len() + view.queue.len();
-            locks.push(view);
-        }
-        let next = rest.next().and_then(|_| locks.last().map(|view| view.lock.clone()));
-        Answer::Locks { locks, next }
     }
 
     /// Returns the first visible keys of a session, and the first visible locks that it holds.
@@ -116,20 +99,14 @@ impl Store {
         visible: query_rights::Both<'_>,
     ) -> Answer {
         let limit = usize::try_from(limit.min(keys::list::ITEMS)).unwrap_or(usize::MAX);
-        let [keys, locks] = visible.map(|visible| self.parts.get(&session).zip(visible));
-        let keys = keys.map(|(part, visible)| {
-            let onward = |start: &[u8]| part.keys.between(start, None);
+        let [visible_keys, visible_locks] = visible;
+        let keys = self.keys.of_session(session).zip(visible_keys).map(|(owned, visible)| {
+            let onward = |start: &[u8]| owned.between(start, None);
             let keys =
                 query_rights::only_visible(onward(&[]), onward, |record| record.key(), visible);
             keys.take(limit).map(|record| record.key().to_vec()).collect()
         });
-        let locks = locks.map(|(part, visible)| {
-            let onward = |start: &[u8]| part.locks.range(Arc::<[u8]>::from(start)..);
-            let names = query_rights::only_visible(onward(&[]), onward, |name| name, visible);
-            let holds =
-                |name: &Vec<u8>| self.locks.get(name).is_some_and(|it| it.token(session).is_some());
-            names.map(|name| name.to_vec()).filter(holds).take(limit).collect()
-        });
+        let locks = visible_locks.map(|visible| self.locks.held_by(session, limit, visible));
         Answer::Holdings { locks: locks.unwrap_or_default(), keys: keys.unwrap_or_default() }
     }
 }

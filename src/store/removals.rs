@@ -5,7 +5,9 @@
 //! Invariants: the latest removals are remembered, at most [`REMEMBERED`] of them. Any other was at
 //! or below `floor`.
 
+use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter};
 use copycat_protocol::ranges::Span;
+use serde_bytes::{ByteBuf, Bytes};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Bound, RangeInclusive};
@@ -25,22 +27,28 @@ pub(crate) struct Removed {
 /// The part of [`Removed`] that a snapshot keeps: the removals in order, and the floor.
 #[derive(Clone, Debug)]
 pub(crate) struct FrozenRemoved {
-    pub(crate) order: VecDeque<(u64, Arc<[u8]>)>,
-    pub(crate) floor: u64,
+    order: VecDeque<(u64, Arc<[u8]>)>,
+    floor: u64,
 }
 
-/// State that is not replicated. It may differ between servers, so only answers to queries depend
-/// on it, and it counts as equal.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Local<T>(pub(crate) T);
+impl FrozenRemoved {
+    pub(crate) fn write(&self, writer: &mut SnapshotWriter) {
+        writer.write(&(self.floor, self.order.len() as u64));
+        for (index, key) in &self.order {
+            writer.write(&(index, Bytes::new(key)));
+        }
+    }
 
-impl<T> PartialEq for Local<T> {
-    fn eq(&self, _: &Self) -> bool {
-        true
+    pub(crate) fn read(reader: &mut SnapshotReader<'_>) -> Result<Self, SnapshotError> {
+        let (floor, count): (u64, u64) = reader.read()?;
+        let mut order = VecDeque::new();
+        for _ in 0..count {
+            let (index, key): (u64, ByteBuf) = reader.read()?;
+            order.push_back((index, key.into_vec().into()));
+        }
+        Ok(Self { order, floor })
     }
 }
-
-impl<T> Eq for Local<T> {}
 
 impl Removed {
     /// Creates a memory of removals that knows none up to an index.

@@ -4,9 +4,11 @@
 //! version, a later put heals it, and its copies are known in the end.
 
 use crate::command::{conditions, puts};
-use crate::{Command, Condition, Record, Store, decode_operation, encode_operation};
+use crate::keys::record::Record;
+use crate::{Command, Condition, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::values::Location;
+use copycat_engine::machine::{decode_operation, encode_operation};
 use memchr::memmem;
 use std::collections::BTreeSet;
 
@@ -63,7 +65,7 @@ impl Store {
     ) -> Vec<Vec<u8>> {
         let places = self.keys.iter().filter_map(|it| self.place_of(it));
         let places = BTreeSet::from_iter(places.filter(|at| damaged.contains(&at.index)));
-        places.into_iter().filter_map(|at| Some(self.relog(at, read(&at)?))).collect()
+        places.into_iter().filter_map(|at| Some(self.values.relog(at, read(&at)?))).collect()
     }
 
     /// Returns the keys whose values are marked, were given up, or are in `damaged` entries.

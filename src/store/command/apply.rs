@@ -1,18 +1,19 @@
-//! The effect of each command.
+//! The dispatch of each command to the parts that it changes.
 
 use super::Turn;
 use super::puts::{self, Guard, Put};
+use crate::etcd::Applied;
 use crate::locks::LockRequest;
-use crate::{Command, Condition, Context, Event, KeyRange, Lock, Output, Store};
-use copycat_engine::planted_here;
+use crate::locks::lock::Lock;
+use crate::write::{returning, unmet};
+use crate::{Command, Event, KeyRange, Output, Store};
+use copycat_engine::machine::Context;
+use copycat_engine::{SessionId, planted_here};
+use copycat_protocol::format::Feature;
+use copycat_protocol::store::{etcd, history};
+use std::ops::ControlFlow;
 
 impl Store {
-    /// Returns the output of a command whose condition on a key does not hold.
-    fn unmet(&self, key: &[u8], condition: &Condition) -> Option<Output> {
-        let version = (*condition != Condition::Always).then(|| self.version(key))?;
-        (!condition.holds(version)).then_some(Output::ConditionFailed { version })
-    }
-
     /// Returns the output of a command whose token does not hold its lock.
     #[cfg_attr(not(feature = "planted-bugs"), allow(unused_variables))]
     pub(super) fn unless_held(
@@ -20,31 +21,10 @@ impl Store {
         (lock, token): Guard<'_>,
         context: &Context<Event>,
     ) -> Option<Output> {
-        let holds = self.token_holds(lock, token)
-            || planted_here!(context, GuardWithoutToken) && self.locks.contains_key(lock);
+        let holds = self.locks.token_holds(lock, token)
+            || planted_here!(context, GuardWithoutToken) && self.locks.get(lock).is_some();
         let holders = || self.locks.get(lock).map_or_else(Vec::new, Lock::holders);
         (!holds).then(|| Output::TokenStale { holders: holders() })
-    }
-
-    pub(super) fn put_if(
-        &mut self,
-        put: Put<'_>,
-        condition: &Condition,
-        turn: &Turn,
-        context: &mut Context<Event>,
-    ) -> Output {
-        if let Some(output) = self.unmet(put.key, condition) {
-            return output;
-        }
-        if put.ephemeral && turn.session == 0 {
-            return Output::NoSession;
-        }
-        let content_type = match self.type_to_put(put, context.level()) {
-            Ok(content_type) => content_type,
-            Err(kind) => return Output::TypeMismatch(kind),
-        };
-        let value = self.value_to_put(Put { content_type, ..put }, turn.session, turn.place);
-        Output::Put { created: self.put(put.key, value, context) }
     }
 
     pub(super) fn execute(
@@ -66,29 +46,38 @@ impl Store {
                 ref condition,
             } => {
                 let put = Put { key, value, content_type, ttl_ms, ephemeral, keep };
-                self.put_if(put, condition, turn, context)
+                self.key_writer().put_if(put, condition, turn, context)
             }
             C::Create { ephemeral: true, .. } if session == 0 => Output::NoSession,
             C::Create { prefix: ref key, ref value, ref content_type, ttl_ms, ephemeral } => {
                 let put = Put { key, value, content_type, ttl_ms, ephemeral, keep: false };
-                self.create(key, self.value_to_put(put, session, turn.place), context)
+                let mut writer = self.key_writer();
+                writer.create(key, writer.value_to_put(put, session, turn.place), context)
             }
             C::Add { ref key, ref condition, .. }
             | C::Touch { ref key, ref condition, .. }
             | C::Delete { ref key, ref condition }
-                if let Some(output) = self.unmet(key, condition) =>
+                if let Some(output) = unmet(&self.keys, key, condition) =>
             {
                 output
             }
-            C::Add { ref key, by, ttl_ms, .. } => self.add(key, by, ttl_ms, context),
-            C::Touch { ref key, ttl_ms, .. } => self.touch(key, ttl_ms, context),
-            C::Delete { ref key, .. } => Output::Deleted { version: self.remove(key, context) },
+            C::Add { ref key, by, ttl_ms, .. } => self.key_writer().add(key, by, ttl_ms, context),
+            C::Touch { ref key, ttl_ms, .. } => {
+                let output = self.key_writer().touch(key, ttl_ms, context);
+                if let Output::Touched { .. } = output {
+                    self.unversioned.note_touch(key, context);
+                }
+                output
+            }
+            C::Delete { ref key, .. } => {
+                Output::Deleted { version: self.key_writer().remove(key, context) }
+            }
             C::DeletePrefix { ref prefix, limit } => {
                 let range = KeyRange::of_prefix(prefix.clone());
                 self.execute(&C::DeleteRange { range, limit }, turn, context)
             }
             C::DeleteRange { ref range, limit } => {
-                let (deleted, more) = self.remove_range(range, limit, context);
+                let (deleted, more) = self.key_writer().remove_range(range, limit, context);
                 Output::DeletedMany { deleted, more }
             }
             C::DeleteAll { ref range } => match turn.whole.count(&self.keys, range) {
@@ -97,10 +86,16 @@ impl Store {
                 }
                 Err(output) => output,
             },
-            C::Import(ref import) => Output::Imported(self.import(import, turn, context)),
-            C::Inline { ref keys } => self.inline(keys, context),
+            C::Import(ref import) => {
+                Output::Imported(self.key_writer().import(import, turn, context))
+            }
+            C::Inline { ref keys } => {
+                self.relocator().inline(keys, context);
+                Output::UpkeepDone
+            }
             C::Transaction { ref condition, ref then, ref otherwise, max_bytes } => {
-                self.transaction(condition, [then, otherwise], max_bytes, turn, context)
+                let succeeded = self.predicates().holds(condition);
+                self.key_writer().transaction(succeeded, then, otherwise, max_bytes, turn, context)
             }
             C::Batch(ref parts) => Output::Batch(context.in_part(|context| {
                 let each = |part| {
@@ -115,60 +110,67 @@ impl Store {
                 .unless_held((lock, token), context)
                 .unwrap_or_else(|| self.execute(command, turn, context)),
             C::Returning { ref command, max_bytes } => {
-                let own = &mut Turn { allowance: self.allowance(command), ..*turn };
-                self.returning(
-                    command,
-                    max_bytes,
-                    &mut turn.allowance,
-                    context,
-                    |store, context| store.execute(command, own, context),
-                )
+                self.execute_returning(command, max_bytes, turn, context)
             }
             C::Watch { ref target, values, limit } | C::Subscribe { ref target, values, limit } => {
-                let output = self.watch(session, target.clone(), values, limit, context.index());
+                let output =
+                    self.watches.watch(session, target.clone(), values, limit, context.index());
                 if let (C::Subscribe { .. }, Output::Watching { .. }) = (command, &output) {
-                    self.part(session).resyncs = true;
+                    self.watches.subscribe(session);
                 }
                 output
             }
-            C::Unwatch { watch } => self.unwatch(session, watch),
-            C::Resync { ref sessions } => self.resync(sessions, context),
+            C::Unwatch { watch } => self.watches.unwatch(session, watch),
+            C::Resync { ref sessions } => self.watches.resync(sessions, context),
             C::BoundEvents { bytes } => {
-                self.watches.resyncs.bound = Some(bytes);
+                self.watches.set_event_bound(Some(bytes));
                 Output::UpkeepDone
             }
             C::Lock { .. } | C::Acquire { .. } | C::Claim { .. } => {
                 let (lock, request) = LockRequest::of(command);
-                self.lock(lock, session, request, context)
+                self.lock_writer().lock(lock, session, request, context)
             }
             C::Wait { ticket, ref request } => {
                 let (lock, request) = LockRequest::of(request);
-                let output = self.lock(lock, session, request, context);
+                let output = self.lock_writer().lock(lock, session, request, context);
                 if let Output::Queued { position, .. } = output {
-                    self.host_wait(lock, position, context.index(), ticket);
+                    self.lock_writer().host_wait(lock, position, context.index(), ticket);
                 }
                 output
             }
             C::LockInNewSession { ref session, ticket, ref request } => {
-                self.lock_in_new_session(LockRequest::of(request), ticket, session, context)
+                let (lock, request) = LockRequest::of(request);
+                let token = context.author().map(|name| name.as_str());
+                if let Err(exceeded) = self.quotas.check_session(token, context.own_sessions()) {
+                    return Output::Exceeded(exceeded);
+                }
+                self.lock_writer().lock_in_new_session(lock, request, ticket, session, context)
             }
             C::SetLockValue { ref lock, token, ref value } => {
-                self.set_lock_value(lock, session, (token, value.clone()), context)
+                self.lock_writer().set_lock_value(lock, session, (token, value.clone()), context)
             }
-            C::Downgrade { ref lock, token } => self.downgrade(lock, session, token, context),
-            C::Unlock { ref lock, token } => self.unlock(lock, session, token, context),
-            C::Revoke { ref lock, session } => self.revoke(lock, session, context),
-            C::Dismiss { ref lock, session, wait } => self.dismiss(lock, session, wait, context),
+            C::Downgrade { ref lock, token } => {
+                self.lock_writer().downgrade(lock, session, token, context)
+            }
+            C::Unlock { ref lock, token } => {
+                self.lock_writer().unlock(lock, session, token, context)
+            }
+            C::Revoke { ref lock, session } => self.lock_writer().revoke(lock, session, context),
+            C::Dismiss { ref lock, session, wait } => {
+                self.lock_writer().dismiss(lock, session, wait, context)
+            }
             C::EndWait { ref lock, session, ticket } => {
-                self.end_wait(lock, session, ticket, context);
+                self.lock_writer().end_wait(lock, session, ticket, context);
                 Output::Done
             }
             C::Abandon { ref lock, ticket } => {
-                self.abandon(lock, ticket, context);
+                if let Some(ended) = self.lock_writer().abandon(lock, ticket, context) {
+                    self.close_session(ended, context);
+                }
                 Output::Done
             }
             C::EndOrphans(host) => {
-                self.end_hosted(|other| host.replaces(other), context);
+                self.lock_writer().end_hosted(|other| host.replaces(other), context);
                 Output::Done
             }
             C::SetQuota(ref quota) => {
@@ -176,7 +178,7 @@ impl Store {
                 self.quotas.set(quota.clone(), &self.keys)
             }
             C::SetMemory { bytes } => {
-                self.quotas.memory = Some(bytes);
+                self.quotas.set_voter_memory(bytes);
                 Output::Done
             }
             C::Acknowledge { ref keys } => {
@@ -186,9 +188,114 @@ impl Store {
             C::History(ref command) => self.apply_history(command, context),
             C::Etcd(ref command) => self.apply_etcd(command, context),
             C::Values(ref command) => {
-                self.apply_values(command, context);
+                self.relocator().apply_values(command, context);
                 Output::Done
             }
         }
+    }
+
+    /// Executes a command that changes or removes keys, and returns these as they were before.
+    fn execute_returning(
+        &mut self,
+        command: &Command,
+        max_bytes: u64,
+        turn: &mut Turn,
+        context: &mut Context<Event>,
+    ) -> Output {
+        let own = &mut Turn { allowance: returning::allowance(command, self.is_extended), ..*turn };
+        match self.key_writer().begin_returning(command, max_bytes, &mut turn.allowance, context) {
+            ControlFlow::Break(output) => output,
+            ControlFlow::Continue(before) => {
+                let output = self.execute(command, own, context);
+                self.key_writer().end_returning(command, before.as_ref(), output, context)
+            }
+        }
+    }
+
+    fn apply_history(
+        &mut self,
+        command: &history::Command,
+        context: &mut Context<Event>,
+    ) -> Output {
+        use history::Command as C;
+        if matches!(command, C::SetBudget(_) | C::SetLag { .. }) {
+            self.unversioned.note_limits(context);
+        }
+        let latest = context.index() - 1;
+        match *command {
+            C::Undo(ref undo) => {
+                return self.key_writer().undo(undo, context).unwrap_or_else(Output::HistoryError);
+            }
+            C::Compact(index) | C::CompactKey { oldest: index, .. } if index > latest => {
+                return Output::HistoryError(history::Error::Future { latest });
+            }
+            C::Compact(index) => self.relocator().compact(index, context),
+            C::CompactKey { ref key, oldest } => {
+                self.history.compact_key(key, oldest, context.index());
+                self.history.settle_uses(&mut self.values, context);
+            }
+            C::Blank { ref changes, key_bytes } => {
+                self.history.blank(changes, key_bytes, context);
+                self.history.settle_uses(&mut self.values, context);
+            }
+            C::Blanked(compact) => self.relocator().end_blanks(compact, context),
+            C::Clear => self.history.clear(latest, context),
+            C::Forget(index) => self.history.raise_floor(index.min(latest)),
+            C::SetBudget(bytes) => self.history.set_budget(bytes),
+            C::SetDefaultBudget(bytes) => self.history.set_default_budget(bytes),
+            C::SetLag { from, ms } => {
+                self.history.set_lag(from, ms, Feature::DatedKeys.is_in(context.level()));
+            }
+        }
+        Output::Done
+    }
+
+    fn apply_etcd(&mut self, command: &etcd::Command, context: &mut Context<Event>) -> Output {
+        let applied = self.execute_etcd(command, context);
+        self.etcd_reader().output(applied)
+    }
+
+    fn execute_etcd(&mut self, command: &etcd::Command, context: &mut Context<Event>) -> Applied {
+        use etcd::{Command as C, Response};
+        self.etcd.alarms().check(command)?;
+        let response = match *command {
+            C::Kv(ref operation) => return self.etcd_writer().transact(operation, context),
+            C::Grant { id, ttl } => return self.etcd.grant_lease(id, ttl, &self.quotas, context),
+            C::Compact(at) => {
+                self.etcd_reader().check_compact(at)?;
+                self.history.compact_revisions(at.cast_unsigned(), context.level());
+                Response::Done
+            }
+            C::Revoke(id) => {
+                let session = self.etcd.revoke_lease(id, context)?;
+                self.close_session(session, context);
+                Response::Done
+            }
+            C::KeepAlive(id) => Response::Lease { id, ttl: self.etcd.leases().renew(id, context)? },
+            C::KeepAlives(ref ids) => {
+                let ttls = ids.iter().map(|&id| self.etcd.leases().renew(id, context).ok());
+                Response::Renewed(ttls.collect())
+            }
+            C::Alarm { alarm, is_raised } => self.etcd.set_alarm(alarm, is_raised)?,
+        };
+        Ok(Ok(response))
+    }
+
+    /// Removes everything that a session had. Its watches go first, so that it gets no events about
+    /// the rest.
+    pub(crate) fn close_session(&mut self, session: SessionId, context: &mut Context<Event>) {
+        self.etcd.forget_session(session);
+        self.lock_writer().forget_session(session, context);
+        let keys = self.keys.take_session(session);
+        if keys.is_none() && !self.locks.has_session(session) && !self.watches.has_session(session)
+        {
+            return;
+        }
+        self.watches.close(session);
+        if let Some(keys) = keys {
+            self.key_writer().remove_owned(keys, context);
+        }
+        self.lock_writer().release_all(session, context);
+        self.defragment();
     }
 }

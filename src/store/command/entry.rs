@@ -5,16 +5,18 @@ use super::{Turn, conditions, puts, space};
 use crate::etcd::PlainPut;
 use crate::quotas::growth::{Execution, Plan};
 use crate::values::incoming::Incoming;
-use crate::{Command, Context, Event, Output, SessionId, Store};
+use crate::write::returning;
+use crate::{Command, Event, Exceeded, Output, QuotaLimit as Limit, Store};
+use copycat_engine::SessionId;
 use copycat_engine::machine::values::LOGGED;
 use copycat_engine::machine::{
-    Capacity, Commit, CompactionMode, Decoded, GREAT_EFFORT, Principal, Traits,
+    Capacity, Commit, CompactionMode, Context, Decoded, GREAT_EFFORT, Principal, Traits,
 };
 use copycat_protocol::access::{AccessError, Need, Right};
 use copycat_protocol::audit::Subjects;
 use copycat_protocol::format::Feature;
 use copycat_protocol::format::tags::{BorrowedPut, EXTENDED};
-use copycat_protocol::store::quotas::{Exceeded, Limit, MEMORY_SHARES, disk_share_of, share_of};
+use copycat_protocol::store::quotas::{MEMORY_SHARES, disk_share_of, share_of};
 use copycat_protocol::store::values::Command::{Adopt, Move, Rescue};
 use copycat_protocol::store::{etcd, history};
 use copycat_protocol::{OLDEST_LEVEL, limited};
@@ -77,25 +79,25 @@ impl<'a> Entry<'a> {
 
     fn plan<'s>(&'s self, store: &'s Store, index: Option<u64>, level: u32) -> Plan<'s> {
         let puts = if let Self::Other(command) = self { puts::puts(command) } else { 0 };
-        let mut plan = Plan::new(store, index, puts, level);
+        let mut plan = Plan::new(store.meter(), index, puts, level);
         match self {
             Self::Put(BorrowedPut { guard, put, condition }) => {
-                if guard.is_none_or(|(lock, token)| store.token_holds(lock, token)) {
-                    plan.add_put(*put, condition, Execution::OnlyCommand);
+                if guard.is_none_or(|(lock, token)| store.locks.token_holds(lock, token)) {
+                    plan.add_put(store, *put, condition, Execution::OnlyCommand);
                 }
             }
-            Self::EtcdPut(put) => plan.add_plain_put(*put),
+            Self::EtcdPut(put) => plan.add_plain_put(store, *put),
             Self::Other(command) if space::frees(command) => {}
-            Self::Other(command) => plan.add_command(command, Execution::OnlyCommand),
+            Self::Other(command) => plan.add_command(store, command, Execution::OnlyCommand),
         }
         plan
     }
 
     fn cost(&self, store: &Store) -> u64 {
         match self {
-            Self::Put(it) => store.key_cost(it.put.key),
-            Self::EtcdPut(put) => store.key_cost(put.key),
-            Self::Other(command) => store.command_cost(command),
+            Self::Put(it) => store.costs().key_cost(it.put.key),
+            Self::EtcdPut(put) => store.costs().key_cost(put.key),
+            Self::Other(command) => store.costs().command_cost(command),
         }
     }
 
@@ -122,26 +124,28 @@ impl<'a> Entry<'a> {
         context: &mut Context<Event>,
     ) -> Output {
         let mut incoming = Incoming::default();
-        if store.values.is_on && bytes.len() >= LOGGED {
+        if store.values.is_on() && bytes.len() >= LOGGED {
             self.each_value(&mut |value| incoming.add(bytes, value));
         }
         incoming.compares = Feature::ErasedConditions.is_in(context.level())
             && matches!(self, Self::Other(command) if conditions::has_values(command));
         store.values.expect(incoming);
         let (index, turn) = (context.index(), &mut Turn { session, ..Turn::default() });
-        if let Err(why) = self.check(store, Some(index), store.quotas.memory, context.level()) {
+        if let Err(why) =
+            self.check(store, Some(index), store.quotas.voter_memory(), context.level())
+        {
             return Output::Exceeded(why);
         }
         let output = match self {
             Self::Put(BorrowedPut { guard, put, condition }) => guard
                 .and_then(|guard| store.unless_held(guard, context))
-                .unwrap_or_else(|| store.put_if(*put, condition, turn, context)),
-            Self::EtcdPut(put) => store.apply_plain_put(*put, context),
+                .unwrap_or_else(|| store.key_writer().put_if(*put, condition, turn, context)),
+            Self::EtcdPut(put) => store.etcd_writer().apply_plain_put(*put, context),
             Self::Other(command) if command.is_composable() => {
-                turn.allowance = store.allowance(command);
-                store.batches.begin(index, puts::load(command));
+                turn.allowance = returning::allowance(command, store.is_extended);
+                store.keys.begin_batch(index, puts::load(command));
                 let output = store.execute(command, turn, context);
-                store.batches.end(index);
+                store.keys.end_batch(index);
                 output
             }
             Self::Other(command @ (Command::Wait { .. } | Command::LockInNewSession { .. })) => {
@@ -150,7 +154,7 @@ impl<'a> Entry<'a> {
             Self::Other(command) => {
                 let output = store.execute(command, turn, context);
                 // These may change a bound of the history without changing a key.
-                store.trim_history(context);
+                store.key_writer().trim_history(context);
                 output
             }
         };
@@ -186,7 +190,7 @@ impl Decoded<Store> for Entry<'_> {
     }
 
     fn returns_much(&self, store: &Store, session: SessionId, context: &Context<Event>) -> bool {
-        matches!(self, Self::Other(command) if store.returns_much(command, session, context))
+        matches!(self, Self::Other(command) if returning::returns_much(store.predicates(), command, session, context))
     }
 
     fn authorize(&self, store: &Store, caller: &Principal<'_>) -> Result<(), AccessError> {
@@ -194,17 +198,17 @@ impl Decoded<Store> for Entry<'_> {
             Self::Put(put) => caller.check_all(|need| put_needs(put, need)),
             Self::EtcdPut(put) => {
                 caller.check_all(|need| need(Need::Key(put.key, Right::Write)))?;
-                store.check_lease(put.lease, Right::Write, caller.rights)
+                store.etcd_reader().check_lease(put.lease, Right::Write, caller.rights)
             }
             Self::Other(Command::Etcd(command)) => {
-                store.authorize_etcd(command, caller.rights)?;
+                store.etcd_reader().authorize_etcd(command, caller.rights)?;
                 match caller.is_logged() {
                     true => Ok(()),
-                    false => store.authorize_past_reads(command, caller.rights),
+                    false => store.etcd_reader().authorize_past_reads(command, caller.rights),
                 }
             }
             Self::Other(Command::History(history::Command::Undo(undo))) => {
-                store.authorize_undo(undo, caller.rights)
+                store.undo_planner().authorize_undo(undo, caller.rights)
             }
             Self::Other(command) => caller.check_all(|need| command.needs(need)),
         }
@@ -232,7 +236,8 @@ impl Store {
     /// Checks that the large values of an encoded command fit on the disks. Only a leader does.
     /// The memory quota bounds all other data.
     pub(crate) fn check_disk(&self, command: &[u8], room: Capacity) -> Result<(), Exceeded> {
-        let Some(disk) = room.disk.filter(|_| self.values.is_on && command.len() >= LOGGED) else {
+        let Some(disk) = room.disk.filter(|_| self.values.is_on() && command.len() >= LOGGED)
+        else {
             return Ok(());
         };
         let (most, used) = (disk_share_of(disk, room.memory), self.disk_bytes());
@@ -260,8 +265,8 @@ impl Store {
         memory: u64,
         level: u32,
     ) -> Result<(), Exceeded> {
-        let batches = self.batch_memory(level);
-        if self.memory() + batches + command.len() as u64 * EXPANSION <= share_of(memory) {
+        let batches = self.meter().batch_memory(level);
+        if self.meter().memory() + batches + command.len() as u64 * EXPANSION <= share_of(memory) {
             return Ok(());
         }
         // What a lower level forbids is declined when it is applied.

@@ -2,15 +2,25 @@
 
 use super::puts::Put;
 use super::validity::DELETED_KEYS;
+use crate::etcd::PlainPut;
 use crate::quotas::Weight;
 use crate::quotas::growth::{Execution, Plan};
-use crate::{Command, Condition, KeyRange, Operation};
+use crate::write::import::pruned;
+use crate::{Command, Condition, KeyRange, Operation, Store};
+use copycat_engine::machine::GREAT_EFFORT;
+use copycat_protocol::store::etcd;
 use copycat_protocol::store::import::Import;
 use copycat_protocol::store::limits::default_type;
 
 impl<'a> Plan<'a> {
-    pub(super) fn add_put(&mut self, put: Put<'a>, condition: &Condition, execution: Execution) {
-        let content_type = match self.store.type_to_put(put, self.level) {
+    pub(super) fn add_put(
+        &mut self,
+        store: &'a Store,
+        put: Put<'a>,
+        condition: &Condition,
+        execution: Execution,
+    ) {
+        let content_type = match store.keys.type_to_put(put, self.level) {
             Ok(content_type) => content_type,
             Err(_) if execution == Execution::OnlyCommand => return,
             // An earlier part may replace the scalar.
@@ -22,7 +32,12 @@ impl<'a> Plan<'a> {
         self.write_if(put.key, condition, weight, is_certain);
     }
 
-    pub(super) fn add_command(&mut self, command: &'a Command, execution: Execution) {
+    pub(super) fn add_command(
+        &mut self,
+        store: &'a Store,
+        command: &'a Command,
+        execution: Execution,
+    ) {
         use Command as C;
         let is_certain = execution >= Execution::Certain;
         match command {
@@ -36,10 +51,10 @@ impl<'a> Plan<'a> {
                 ref condition,
             } => {
                 let put = Put { key, value, content_type, ttl_ms, ephemeral, keep };
-                self.add_put(put, condition, execution);
+                self.add_put(store, put, condition, execution);
             }
             C::Create { prefix, value, content_type, .. } => {
-                self.create(prefix, value.len(), content_type);
+                self.create(prefix, value.len(), content_type, store.is_extended);
             }
             C::Add { key, by, condition, .. } => {
                 self.write_if(key, condition, self.of_sum(key, *by), false);
@@ -53,11 +68,13 @@ impl<'a> Plan<'a> {
             C::DeleteRange { range, limit } => self.remove_range(range, *limit, is_certain),
             // It may be refused, while the other parts of its batch are executed.
             C::DeleteAll { .. } => {}
-            C::Import(import) => self.add_import(import, execution == Execution::OnlyCommand),
+            C::Import(import) => {
+                self.add_import(store, import, execution == Execution::OnlyCommand)
+            }
             C::Transaction { condition, then, otherwise, .. } => {
                 let is_known = execution == Execution::OnlyCommand;
                 let branches: [&[_]; 2] = match is_known {
-                    true if self.store.holds(condition) => [then, &[]],
+                    true if store.predicates().holds(condition) => [then, &[]],
                     true => [otherwise, &[]],
                     false => [then, otherwise],
                 };
@@ -65,15 +82,15 @@ impl<'a> Plan<'a> {
             }
             C::Batch(parts) => {
                 let execution = execution.min(Execution::Certain);
-                parts.iter().for_each(|part| self.add_command(part, execution));
+                parts.iter().for_each(|part| self.add_command(store, part, execution));
             }
             C::Guarded { lock, token, command } if execution == Execution::OnlyCommand => {
-                if self.store.token_holds(lock, *token) {
-                    self.add_command(command, execution);
+                if store.locks.token_holds(lock, *token) {
+                    self.add_command(store, command, execution);
                 }
             }
             C::Guarded { command, .. } | C::Returning { command, .. } => {
-                self.add_command(command, Execution::Possible);
+                self.add_command(store, command, Execution::Possible);
             }
             C::Watch { .. }
             | C::Subscribe { .. }
@@ -83,7 +100,7 @@ impl<'a> Plan<'a> {
             | C::Wait { .. }
             | C::LockInNewSession { .. }
             | C::SetLockValue { .. } => self.claims += 1,
-            C::Etcd(command) => self.add_etcd(command),
+            C::Etcd(command) => self.add_etcd(store, command),
             // Finding the keys of an undo is costly, so it checks the quotas itself.
             C::History(_)
             | C::Touch { .. }
@@ -106,17 +123,16 @@ impl<'a> Plan<'a> {
     }
 
     /// Only as the whole command is an import certain to have either all its effects or none.
-    fn add_import(&mut self, import: &'a Import, is_certain: bool) {
-        let store = self.store;
+    fn add_import(&mut self, store: &'a Store, import: &'a Import, is_certain: bool) {
         for (put, only_creates) in import.each_put() {
-            if !(is_certain && only_creates && store.version(put.key).is_some()) {
+            if !(is_certain && only_creates && store.keys.version(put.key).is_some()) {
                 let weight = Weight::new(put.key, put.value.len(), put.content_type);
                 self.write(put.key.into(), weight, is_certain);
             }
         }
         // It hardly adds more than it has puts, so this check stays quick.
         let freed = if is_certain { DELETED_KEYS + import.puts.len() as u64 } else { 0 };
-        for (_, record) in (0..freed).zip(store.pruned(import)) {
+        for (_, record) in (0..freed).zip(pruned(&store.keys, import)) {
             self.write(record.key().into(), Weight::default(), true);
         }
     }
@@ -134,6 +150,30 @@ impl<'a> Plan<'a> {
             // Only the first keys count as freed, so that this check stays quick.
             Operation::DeleteAll { range } => self.remove_range(range, DELETED_KEYS, is_certain),
             Operation::Get { .. } | Operation::List(_) | Operation::ListAll(_) => {}
+        }
+    }
+}
+
+/// A logged write checks the quotas itself, because etcd's other errors come first. So these plans
+/// are only those of a leader, before the log.
+impl<'a> Plan<'a> {
+    pub(crate) fn add_plain_put(
+        &mut self,
+        store: &Store,
+        PlainPut { key, value, lease }: PlainPut<'a>,
+    ) {
+        if self.index.is_none() && store.etcd.leases().session_of(lease).is_ok() {
+            self.write(key.into(), Weight::new(key, value.len(), ""), true);
+        }
+    }
+
+    pub(crate) fn add_etcd(&mut self, store: &Store, command: &etcd::Command) {
+        // A costly operation must not hold up the leader.
+        if let (etcd::Command::Kv(operation), None) = (command, self.index)
+            && store.costs().etcd_cost(command) <= GREAT_EFFORT
+        {
+            let write = |key: &[u8], weight| self.write(key.to_vec().into(), weight, true);
+            store.etcd_reader().planned_weights(operation, write);
         }
     }
 }

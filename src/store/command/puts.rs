@@ -4,8 +4,9 @@
 pub(crate) use copycat_protocol::format::tags::Guard;
 pub(crate) use copycat_protocol::store::Put;
 
-use crate::{Command, Operation, decode_operation, etcd};
-use copycat_engine::machine::CompactionMode;
+use crate::keys::PutTotals;
+use crate::{Command, Operation, etcd};
+use copycat_engine::machine::{CompactionMode, decode_operation, encode_operation};
 use copycat_protocol::format::tags::{PUT, rewritten};
 use copycat_protocol::limited;
 use copycat_protocol::store::etcd::Command::Kv;
@@ -88,18 +89,15 @@ fn put_bytes(command: &Command) -> u64 {
     }
 }
 
-/// The number of a command's puts, and the size of their keys and values in bytes.
-pub(crate) type Load = (u32, u64);
-
-pub(crate) fn load(command: &Command) -> Load {
-    (puts(command), put_bytes(command))
+pub(crate) fn load(command: &Command) -> PutTotals {
+    PutTotals { count: puts(command), bytes: put_bytes(command) }
 }
 
 /// Keys with their values.
 type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// Returns the puts of the encoded command at an index, in the order of their numbers.
-pub(crate) fn carried(operation: &[u8], index: u64) -> Option<(Load, Pairs)> {
+pub(crate) fn carried(operation: &[u8], index: u64) -> Option<(PutTotals, Pairs)> {
     let mut pairs = Vec::new();
     if let Some(operation) = etcd::operation_in(operation) {
         etcd::each_put(&operation, |put| pairs.push((put.key.clone(), put.value.clone())));
@@ -126,7 +124,7 @@ pub(crate) fn emptied(operation: &[u8], is_live: impl Fn(u32, &[u8]) -> bool) ->
         other => change_values(other, &mut empty),
     }
     super::conditions::remove(&mut command);
-    Some(crate::encode_operation(&command))
+    Some(encode_operation(&command))
 }
 
 /// Works like [`each_value`], with the right to change them.
@@ -183,7 +181,6 @@ fn values(command: Command, index: u64, to: &mut Pairs) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::encode_operation;
 
     #[test]
     fn only_a_put_is_a_single_put() {

@@ -2,9 +2,14 @@
 //! wrong guess only costs time.
 
 use super::entry::Entry;
-use crate::keys::list;
+use crate::history::History;
+use crate::history::reads::HistoryReader;
+use crate::keys::record::Record;
+use crate::keys::{Keys, list};
+use crate::values::Values;
 use crate::values::reader::Comparer;
-use crate::{Command, KeyRange, Operation, Predicate, Record, Store, etcd};
+use crate::watches::Watches;
+use crate::{Command, KeyRange, Operation, Predicate, etcd};
 use copycat_protocol::store::etcd as api;
 use copycat_protocol::store::etcd::{SortTarget, Target};
 use copycat_protocol::store::history::{self, Undo};
@@ -18,7 +23,10 @@ pub(crate) fn may_read(command: &[u8]) -> bool {
 }
 
 struct Guess<'a> {
-    store: &'a Store,
+    keys: &'a Keys,
+    history: &'a History,
+    values: &'a Values,
+    watches: &'a Watches,
     /// The number of records that it may still examine.
     left: usize,
 }
@@ -27,7 +35,7 @@ impl<'a> Guess<'a> {
     fn records(&mut self, records: impl IntoIterator<Item = &'a Record>) {
         for record in records.into_iter().take(self.left) {
             self.left -= 1;
-            if !self.store.values.reader().touch(record) {
+            if !self.values.reader().touch(record) {
                 self.left = 0;
                 break;
             }
@@ -35,7 +43,7 @@ impl<'a> Guess<'a> {
     }
 
     fn key(&mut self, key: &[u8]) {
-        self.records(self.store.keys.get(key));
+        self.records(self.keys.get(key));
     }
 
     /// Touches the first records, up to a limit on their number and one on their bytes.
@@ -62,7 +70,7 @@ impl<'a> Guess<'a> {
         match operation {
             Operation::Get { key } => self.key(key),
             Operation::List(scan) | Operation::ListAll(scan) if scan.values => {
-                let records = list::between(&self.store.keys, &list::span_of(scan));
+                let records = list::between(self.keys, &list::span_of(scan));
                 self.page(list::directed(records, scan.descending), scan.limit, scan.max_bytes);
             }
             _ => {}
@@ -70,7 +78,7 @@ impl<'a> Guess<'a> {
     }
 
     fn command(&mut self, command: &Command) {
-        let keys = &self.store.keys;
+        let keys = self.keys;
         match command {
             Command::Batch(all) => all.iter().for_each(|it| self.command(it)),
             Command::Guarded { command, .. } => self.command(command),
@@ -79,7 +87,7 @@ impl<'a> Guess<'a> {
                 let is_alike = |it: &Record, value: &[u8]| {
                     let checksum = || crc32c::crc32c(value);
                     it.location().is_some_and(|at| at.checksum == checksum())
-                        && !self.store.values.reader().is_lost(it)
+                        && !self.values.reader().is_lost(it)
                 };
                 let alike = compared
                     .filter_map(|(put, _)| keys.get(put.key).filter(|it| is_alike(it, put.value)));
@@ -114,11 +122,12 @@ impl<'a> Guess<'a> {
         let limit = if is_limited { range.limit.cast_unsigned() + 1 } else { u64::MAX };
         let at = if range.revision > 0 { range.revision.cast_unsigned() } else { u64::MAX };
         let span = range.keys.range().span();
-        self.page(self.store.records_at(&span, at, etcd::is_backwards(range)), limit, u64::MAX);
+        let past = HistoryReader::new(self.keys, self.history, self.values);
+        self.page(past.records_at(&span, at, etcd::is_backwards(range)), limit, u64::MAX);
     }
 
     fn etcd(&mut self, whole: &api::Operation) {
-        let all = &self.store.keys;
+        let all = self.keys;
         whole.visit(&mut |operation| match operation {
             api::Operation::Range(range) => self.etcd_range(range),
             api::Operation::Put(put) if put.prev_kv || put.ignore_value => self.key(&put.key),
@@ -134,30 +143,34 @@ impl<'a> Guess<'a> {
 
     /// An undo compares values, and watches may want those that it restores.
     fn undo(&mut self, undo: &Undo) {
-        let (store, last) = (self.store, undo.scope.indexes().last().copied().unwrap_or(0));
+        let last = undo.scope.indexes().last().copied().unwrap_or(0);
         let last = if matches!(undo.scope, history::Scope::To { .. }) { u64::MAX } else { last };
-        let changes = store.history.after(crate::history::undo::base(&undo.scope));
+        let changes = self.history.after(crate::history::undo::base(&undo.scope));
         let changes = changes.take(EXAMINED).take_while(|it| it.index <= last);
-        let comparer = Comparer::new(store.values.reader(), 0);
+        let comparer = Comparer::new(self.values.reader(), 0);
         for old in changes.filter_map(|it| it.before.as_ref()) {
             if old.location().is_none() || !undo.range.contains(old.key()) {
                 continue;
             }
-            let alike = store.keys.get(old.key()).filter(|it| comparer.known([old, it]).is_none());
-            let is_lost = store.values.reader().is_lost(old);
-            if alike.is_some() || is_lost || store.watches.effort(old.key()) > 0 {
+            let alike = self.keys.get(old.key()).filter(|it| comparer.known([old, it]).is_none());
+            let is_lost = self.values.reader().is_lost(old);
+            if alike.is_some() || is_lost || self.watches.effort(old.key()) > 0 {
                 self.records([old].into_iter().chain(alike));
             }
         }
     }
 }
 
-impl Store {
-    /// Touches the values that an encoded command would probably read if it came next.
-    pub(crate) fn read_ahead(&self, command: &[u8]) {
-        let mut guess = Guess { store: self, left: EXAMINED };
-        if let Some(Entry::Other(command)) = Entry::new(command) {
-            guess.command(&command);
-        }
+/// Touches the values that an encoded command would probably read if it came next.
+pub(crate) fn read_ahead(
+    keys: &Keys,
+    history: &History,
+    values: &Values,
+    watches: &Watches,
+    command: &[u8],
+) {
+    let mut guess = Guess { keys, history, values, watches, left: EXAMINED };
+    if let Some(Entry::Other(command)) = Entry::new(command) {
+        guess.command(&command);
     }
 }

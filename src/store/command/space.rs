@@ -62,7 +62,7 @@ pub(crate) fn frees(command: &Command) -> bool {
         }
         C::Import(import) => import.prune && import.puts.is_empty(),
         C::Etcd(etcd::Command::Kv(operation)) => {
-            deletes(operation) && crate::etcd::load(operation).0 == 0
+            deletes(operation) && crate::etcd::load(operation).count == 0
         }
         C::Put { .. }
         | C::Create { .. }

@@ -1,7 +1,7 @@
 //! The state of an entry that is being applied.
 
-use crate::SessionId;
 use crate::keys::range_budget::Whole;
+use copycat_engine::SessionId;
 
 /// The bytes by which a transaction may exceed its limit: the largest value of the APIs, and a key.
 const ONE_ITEM: u64 = (1024 + 4) * 1024;

@@ -5,11 +5,10 @@
 //! keeps its effect. The HTTP API has bounds of its own, which are tighter.
 
 use super::puts;
-use crate::{Command, LockValue, Operation, Permits, Target};
+use crate::{Command, LockValue, Operation, Permits, Quota, Target};
 use copycat_protocol::access::is_token_name;
 use copycat_protocol::locks::{LOCK_PERMITS, LOCK_VALUE_BYTES};
 use copycat_protocol::store::limits::{KEY_BYTES, WHOLE_RANGES, is_content_type};
-use copycat_protocol::store::quotas::Quota;
 use copycat_protocol::store::{ACKNOWLEDGED_KEYS, etcd, history};
 
 /// Maximum total size of the values that a command reads, in bytes. The limits of its transactions

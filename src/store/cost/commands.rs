@@ -1,15 +1,14 @@
 //! Estimates of the keys that a command changes or reads, and of the events that it sends.
 
-use super::{LISTED, read_cost};
+use super::{CostEstimator, LISTED, read_cost};
 use crate::keys::list;
-use crate::{Command, KeyRange, Operation, Store};
+use crate::{Command, KeyRange, Operation, Quota};
 use copycat_engine::machine::{GREAT_EFFORT, total_effort};
 use copycat_protocol::store::import::Import;
 use copycat_protocol::store::limits::WHOLE_KEYS;
-use copycat_protocol::store::quotas::Quota;
-use copycat_protocol::store::{history, values};
+use copycat_protocol::store::values;
 
-impl Store {
+impl CostEstimator<'_> {
     pub(crate) fn command_cost(&self, command: &Command) -> u64 {
         Interplay::default().after(command).effort(self.cost_alone(command))
     }
@@ -38,7 +37,7 @@ impl Store {
             | C::Wait { request: command, .. }
             | C::LockInNewSession { request: command, .. } => self.cost_alone(command),
             C::Claim { lock, refuse_deadlock: true, .. } => {
-                let steps = self.locks.get(lock).map_or(0, |it| self.search_steps(it, true));
+                let steps = self.locks.get(lock).map_or(0, |it| self.locks.search_steps(it, true));
                 self.lock_cost(lock) + steps / LISTED
             }
             C::Lock { lock, .. }
@@ -51,16 +50,16 @@ impl Store {
             | C::Dismiss { lock, .. }
             | C::EndWait { lock, .. }
             | C::Abandon { lock, .. } => self.release_cost(lock) + self.lock_sessions_cost(lock),
-            C::EndOrphans(_) => self.waiting.len() as u64,
+            C::EndOrphans(_) => self.locks.waiter_count() as u64,
             // It counts the keys with its prefix.
-            C::SetQuota(Quota::Prefix { .. }) => GREAT_EFFORT.min(self.len() as u64),
+            C::SetQuota(Quota::Prefix { .. }) => GREAT_EFFORT.min(self.keys.len() as u64),
             C::Acknowledge { keys } => keys.len() as u64,
             C::History(command) => 1 + self.history_cost(command),
             C::Etcd(command) => self.etcd_cost(command),
             C::Values(values::Command::Rescue { .. } | values::Command::Lose(_)) => {
                 1 + self.keys.len() as u64 / 8
             }
-            C::Values(values::Command::Moved(_)) => 1 + self.history.archive.len() / 8,
+            C::Values(values::Command::Moved(_)) => 1 + self.history.archive().len() / 8,
             C::Touch { .. }
             | C::Watch { .. }
             | C::Subscribe { .. }
@@ -93,34 +92,14 @@ impl Store {
             Operation::DeleteRange { range, limit } => self.range_cost(range, *limit),
             Operation::DeleteAll { range } => self.range_cost(range, WHOLE_KEYS),
             Operation::List(scan) | Operation::ListAll(scan) => {
-                let records = (0..scan.limit).zip(list::within(&self.keys, &scan.range));
+                let records = (0..scan.limit).zip(list::within(self.keys, &scan.range));
                 let first = records.map(|(_, it)| if scan.values { read_cost(it) } else { 1 });
                 // The page may have other keys than the first ones, with larger values.
                 let skips = scan.descending || scan.from.is_some() || scan.separator.is_some();
-                let most = scan.max_bytes.min(self.sizes.all) / 1024;
+                let most = scan.max_bytes.min(self.keys.sizes().all) / 1024;
                 1 + total_effort(first.chain((skips && scan.values).then_some(most)))
             }
             Operation::Get { key } => self.keys.get(key).map_or(1, read_cost),
-        }
-    }
-
-    fn history_cost(&self, command: &history::Command) -> u64 {
-        use history::Command as C;
-        let history = &self.history;
-        match command {
-            C::Undo(undo) => self.effort_of_undo(undo),
-            C::SetLag { .. } => 0,
-            // Each dropped change may begin a defragmentation.
-            C::Forget(index) => history.count_after(0) - history.count_after(*index),
-            C::Blank { changes, .. } => changes.len() as u64 + history.shed.count / 8,
-            C::Compact(_)
-            | C::CompactKey { .. }
-            | C::Blanked(_)
-            | C::SetBudget(_)
-            | C::SetDefaultBudget(_)
-            | C::Clear => {
-                (history.count_after(0) + history.archive.len() + self.values.batches()) / 8
-            }
         }
     }
 }

@@ -1,15 +1,26 @@
 //! Estimates of the costs of etcd's operations.
 
-use super::read_cost;
-use crate::Store;
+use super::{CostEstimator, read_cost};
 use crate::etcd::ranges::{reads_all, select};
 use copycat_engine::machine::{GREAT_EFFORT, total_effort};
-use copycat_protocol::store::etcd::{Keys, Operation, Query, Range};
+use copycat_protocol::store::etcd::{Command, Keys, Operation, Query, Range};
 
 /// The number of changes that are searched in a step.
 const SEARCHED: u64 = 32;
 
-impl Store {
+impl CostEstimator<'_> {
+    pub(crate) fn etcd_cost(&self, command: &Command) -> u64 {
+        let after = |index| self.history.count_after(index);
+        1 + match command {
+            Command::Kv(operation) => self.of_etcd_operation(operation),
+            Command::Compact(at) => (after(0) - after(at.cast_unsigned())) / 8,
+            Command::Revoke(id) => self.leases.session_of(*id).map_or(0, |it| self.close_cost(it)),
+            Command::Grant { .. } | Command::KeepAlive(_) | Command::Alarm { .. } => 0,
+            // A costly command waits behind others, which a renewal must not.
+            Command::KeepAlives(ids) => ids.len() as u64 / 64,
+        }
+    }
+
     pub(crate) fn effort_of_etcd_query(&self, query: &Query) -> u64 {
         match query {
             Query::Kv(operation) => self.of_etcd_operation(operation),
@@ -21,14 +32,17 @@ impl Store {
                 start if start == self.history.revisions().lost => self.of_keys(keys, u64::MAX),
                 start => 1 + self.history.count_after(start - 1) / 4,
             },
-            Query::TimeToLive { id, .. } => self.keys_of_lease(*id).map_or(1, |it| it.len() as u64),
+            Query::TimeToLive { id, .. } => {
+                let keys = self.leases.session(*id).and_then(|session| self.key_count(session));
+                keys.map_or(1, |keys| keys as u64)
+            }
             Query::Leases => 1 + self.leases.count(),
         }
     }
 
     /// Returns the cost of reading up to `limit` of some keys.
     fn of_keys(&self, keys: &Keys, limit: u64) -> u64 {
-        total_effort((0..limit).zip(select(&self.keys, keys)).map(|(_, it)| read_cost(it))).max(1)
+        total_effort((0..limit).zip(select(self.keys, keys)).map(|(_, it)| read_cost(it))).max(1)
     }
 
     fn of_etcd_range(&self, range: &Range) -> u64 {

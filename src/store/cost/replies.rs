@@ -2,7 +2,9 @@
 //! They decide no outcome.
 
 use crate::keys::list;
-use crate::{Command, KeyRange, Operation, Record, Store};
+use crate::keys::record::Record;
+use crate::keys::tree::RecordTree;
+use crate::{Command, KeyRange, Operation};
 use copycat_protocol::store::etcd;
 
 /// The number of keys after which an estimate assumes the worst for the others.
@@ -13,18 +15,18 @@ const FRAMING: u64 = 256;
 const MOST: u64 = 16 << 20;
 
 struct Estimate<'a> {
-    store: &'a Store,
+    keys: &'a RecordTree,
     examined: u64,
 }
 
 impl Estimate<'_> {
     fn key(&self, key: &[u8]) -> u64 {
-        self.store.keys.get(key).map_or(0, Record::bytes)
+        self.keys.get(key).map_or(0, Record::bytes)
     }
 
     fn range(&mut self, range: &KeyRange, limit: u64) -> u64 {
         let mut bytes = 0;
-        for (_, record) in (0..limit).zip(list::within(&self.store.keys, range)) {
+        for (_, record) in (0..limit).zip(list::within(self.keys, range)) {
             (self.examined, bytes) = (self.examined + 1, bytes + record.bytes() + FRAMING);
             if self.examined > EXAMINED {
                 return MOST;
@@ -62,30 +64,26 @@ impl Estimate<'_> {
     }
 }
 
-impl Store {
-    /// Estimates the bytes of the keys and values that a command would return, without its limits.
-    #[must_use]
-    pub fn reply_bytes(&self, command: &Command) -> u64 {
-        Estimate { store: self, examined: 0 }.command(command)
-    }
+/// Estimates the bytes of the keys and values that a command would return, without its limits.
+pub(crate) fn of_command(keys: &RecordTree, command: &Command) -> u64 {
+    Estimate { keys, examined: 0 }.command(command)
+}
 
-    /// Does the same for an operation of the etcd API.
-    #[must_use]
-    pub fn etcd_reply_bytes(&self, operation: &etcd::Operation) -> u64 {
-        let (mut estimate, mut bytes) = (Estimate { store: self, examined: 0 }, 0);
-        operation.visit(&mut |part| {
-            bytes += match part {
-                etcd::Operation::Put(put) if put.prev_kv => estimate.key(&put.key),
-                etcd::Operation::Delete { keys, prev_kv: true } => {
-                    estimate.range(&keys.range(), u64::MAX)
-                }
-                etcd::Operation::Range(range) if !range.count_only => {
-                    let limit = u64::try_from(range.limit).ok().filter(|&it| it > 0);
-                    estimate.range(&range.keys.range(), limit.unwrap_or(u64::MAX))
-                }
-                _ => 0,
-            };
-        });
-        bytes.min(MOST)
-    }
+/// Does the same for an operation of the etcd API.
+pub(crate) fn of_etcd_operation(keys: &RecordTree, operation: &etcd::Operation) -> u64 {
+    let (mut estimate, mut bytes) = (Estimate { keys, examined: 0 }, 0);
+    operation.visit(&mut |part| {
+        bytes += match part {
+            etcd::Operation::Put(put) if put.prev_kv => estimate.key(&put.key),
+            etcd::Operation::Delete { keys, prev_kv: true } => {
+                estimate.range(&keys.range(), u64::MAX)
+            }
+            etcd::Operation::Range(range) if !range.count_only => {
+                let limit = u64::try_from(range.limit).ok().filter(|&it| it > 0);
+                estimate.range(&range.keys.range(), limit.unwrap_or(u64::MAX))
+            }
+            _ => 0,
+        };
+    });
+    bytes.min(MOST)
 }

@@ -27,12 +27,12 @@ impl Alarms {
         self.0.last().map_or(Ok(()), |alarm| Err(Error::Alarmed(alarm.kind)))
     }
 
-    pub(super) fn check(&self, command: &Command) -> Result<(), Error> {
+    pub(crate) fn check(&self, command: &Command) -> Result<(), Error> {
         let Some(&Alarm { kind, .. }) = self.0.last() else { return Ok(()) };
         let is_forbidden = match command {
             Command::KeepAlive(_) | Command::KeepAlives(_) | Command::Alarm { .. } => false,
             Command::Grant { .. } => true,
-            Command::Kv(operation) if load(operation).0 > 0 => true,
+            Command::Kv(operation) if load(operation).count > 0 => true,
             Command::Kv(_) | Command::Compact(_) | Command::Revoke(_) => kind == AlarmKind::Corrupt,
         };
         if is_forbidden { Err(Error::Alarmed(kind)) } else { Ok(()) }

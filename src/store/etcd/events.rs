@@ -1,9 +1,9 @@
 //! Pages of events for watches.
 
-use super::{FRAMING, read_rows, row};
+use super::{EtcdReader, FRAMING, read_rows, row};
 use crate::history::recent::log::Log;
+use crate::keys::record::Record;
 use crate::values::reader::Reader;
-use crate::{Record, Store};
 use copycat_engine::Index;
 use copycat_protocol::ranges::Span;
 use copycat_protocol::store::etcd::{Error, Found, Lacking, Row, Rows, Unread};
@@ -153,7 +153,7 @@ pub(crate) fn page(log: &Log, values: &Reader, wanted: &Wanted<'_>) -> Result<Fo
     Ok(events.through(last))
 }
 
-impl Store {
+impl EtcdReader<'_> {
     /// Returns whether a compaction hides events from `start` on. Revisions have gaps, so the one
     /// after a client's last event may lie below a compaction that has spared its next event.
     pub(super) fn misses_compacted(&self, start: i64) -> bool {
@@ -180,15 +180,20 @@ impl Store {
     /// Returns the first revision whose events are known, if the changes up to `lost` are not.
     fn oldest_events(&self, lost: Index) -> Index {
         let is_derivable =
-            lost == self.history.revisions().latest && self.removed.since(lost).is_some();
+            lost == self.history.revisions().latest && self.keys.removals().since(lost).is_some();
         lost + u64::from(!is_derivable)
     }
 
     /// Derives the changes of the latest revision from the keys, since clients watch from a
     /// header's revision whatever the history keeps.
     fn latest_changes(&self, span: &Span, revision: Index) -> Events {
-        let gone =
-            self.removed.since(revision).into_iter().flatten().filter(|it| span.contains(it));
+        let gone = self
+            .keys
+            .removals()
+            .since(revision)
+            .into_iter()
+            .flatten()
+            .filter(|it| span.contains(it));
         let mut all: BTreeMap<_, _> = gone.map(|key| (key, None)).collect();
         all.extend(self.keys.stamped(span, 0, revision).map(|it| (it.key(), Some(it))));
         let mut events = Events::default();
@@ -213,7 +218,7 @@ impl Store {
         let (revisions, last) = (self.history.revisions(), self.revision().cast_unsigned());
         let mut after = if start == 0 { last } else { start.max(1).cast_unsigned() - 1 };
         if after + 1 < self.oldest_events(revisions.lost) {
-            after = self.quiet_until(span, after).ok_or_else(|| self.compacted_events())?;
+            after = self.past().quiet_until(span, after).ok_or_else(|| self.compacted_events())?;
         }
         if bytes == 0 {
             return Ok(Events::default().through(after.min(last)));
@@ -232,7 +237,7 @@ impl Store {
             false => Index::MAX,
         };
         page(
-            &self.history.kept,
+            self.history.log(),
             self.values.reader(),
             &Wanted { span, after, last, prev_kv_after, bytes, room },
         )

@@ -1,8 +1,12 @@
 //! Leases. Each is a session of the engine, which keeps its deadline and expires it.
 
-use super::{Alarms, Applied, FRAMING, RESPONSE_BYTES};
-use crate::{Context, Event, Keys, Meta, SessionId, StateMachine, Store};
-use copycat_engine::machine::{Sessions, SnapshotError, SnapshotReader, SnapshotWriter};
+use super::{Alarms, Applied, EtcdReader, EtcdState, FRAMING, RESPONSE_BYTES};
+use crate::Event;
+use crate::keys::record::Meta;
+use crate::keys::tree::RecordTree;
+use crate::quotas::Quotas;
+use copycat_engine::SessionId;
+use copycat_engine::machine::{Context, Sessions, SnapshotError, SnapshotReader, SnapshotWriter};
 use copycat_protocol::format::legacy;
 use copycat_protocol::sessions::EndReason;
 use copycat_protocol::store::etcd::{Error, Response};
@@ -44,8 +48,13 @@ impl Leases {
     }
 
     /// Returns the session for a put with this lease. Both are 0 if there is none.
-    pub(super) fn session_of(&self, id: i64) -> Result<SessionId, Error> {
+    pub(crate) fn session_of(&self, id: i64) -> Result<SessionId, Error> {
         if id == 0 { Ok(0) } else { Ok(self.get(id)?.0) }
+    }
+
+    /// Returns the session of a lease that exists.
+    pub(crate) fn session(&self, id: i64) -> Option<SessionId> {
+        self.by_id.get(&id).map(|&(session, _)| session)
     }
 
     pub(crate) fn count(&self) -> u64 {
@@ -67,7 +76,7 @@ impl Leases {
     }
 
     /// Removes the lease of a session that has ended.
-    pub(crate) fn forget(&mut self, session: SessionId) {
+    pub(super) fn forget(&mut self, session: SessionId) {
         if let Some(id) = self.ids.remove(&session) {
             self.by_id.remove(&id);
         }
@@ -84,7 +93,7 @@ impl Leases {
     }
 
     /// Renews a lease, and returns its TTL.
-    pub(super) fn renew(&self, id: i64, context: &mut Context<Event>) -> Result<i64, Error> {
+    pub(crate) fn renew(&self, id: i64, context: &mut Context<Event>) -> Result<i64, Error> {
         let (session, ttl) = self.get(id)?;
         context.renew_session(session);
         Ok(ttl)
@@ -118,15 +127,12 @@ impl Leases {
     }
 }
 
-impl Store {
-    pub(crate) fn keys_of_lease(&self, id: i64) -> Option<&Keys> {
-        Some(&self.parts.get(&self.leases.get(id).ok()?.0)?.keys)
-    }
-
-    pub(super) fn grant_lease(
+impl EtcdState {
+    pub(crate) fn grant_lease(
         &mut self,
         id: i64,
         ttl: i64,
+        quotas: &Quotas,
         context: &mut Context<Event>,
     ) -> Applied {
         if ttl > LONGEST {
@@ -138,7 +144,7 @@ impl Store {
             return Err(Error::LeaseExists);
         }
         let token = context.author().map(|name| name.as_str());
-        if let Err(why) = self.quotas.check_session(token, context.own_sessions()) {
+        if let Err(why) = quotas.check_session(token, context.own_sessions()) {
             return Ok(Err(why));
         }
         let id = if id == 0 { self.leases.assign(context.next_session()) } else { id };
@@ -148,15 +154,21 @@ impl Store {
         Ok(Ok(Response::Lease { id, ttl }))
     }
 
-    pub(super) fn revoke_lease(
-        &mut self,
+    /// Ends the session of a lease, and returns it. The caller removes all that it had.
+    pub(crate) fn revoke_lease(
+        &self,
         id: i64,
         context: &mut Context<Event>,
-    ) -> Result<Response, Error> {
+    ) -> Result<SessionId, Error> {
         let (session, _) = self.leases.get(id)?;
         context.end_session(session, EndReason::Closed);
-        self.close(session, context);
-        Ok(Response::Done)
+        Ok(session)
+    }
+}
+
+impl EtcdReader<'_> {
+    pub(crate) fn keys_of_lease(&self, id: i64) -> Option<&RecordTree> {
+        self.keys.of_session(self.leases.session(id)?)
     }
 
     pub(super) fn time_to_live(
@@ -167,7 +179,7 @@ impl Store {
     ) -> Result<Response, Error> {
         let (session, granted_ttl) = self.leases.get(id)?;
         let listed = self.keys_of_lease(id).filter(|_| lists_keys);
-        let records = || listed.into_iter().flat_map(Keys::iter);
+        let records = || listed.into_iter().flat_map(RecordTree::iter);
         if records().map(|it| FRAMING + it.key().len() as u64).sum::<u64>() > RESPONSE_BYTES {
             return Err(Error::ResponseTooLarge);
         }

@@ -1,12 +1,13 @@
 //! The keys of a whole store, on their way from etcd or to it.
 
-use super::leases::shown;
+use super::EtcdReader;
+use super::leases::{Leases, shown};
 use super::ranges::Selected;
-use crate::keys::record::Contents;
-use crate::quotas::Weight;
-use crate::{Meta, Record, Store};
-use copycat_engine::Payload;
-use copycat_engine::machine::Executor;
+use crate::history::entry::Kept;
+use crate::keys::Keys;
+use crate::keys::record::{Contents, Meta, Record};
+use copycat_engine::machine::TimerId;
+use copycat_engine::{Payload, SessionId};
 use copycat_protocol::store::etcd::{Export, Row};
 use std::collections::BTreeMap;
 
@@ -20,42 +21,42 @@ fn lease_ttl(left_ms: u64) -> i64 {
     seconds.next_multiple_of(1 << seconds.ilog2().saturating_sub(6)).cast_signed()
 }
 
-impl Store {
-    /// Returns the bytes of the memory quota that a key of etcd takes.
-    #[must_use]
-    pub fn memory_of(row: Row<'_>) -> u64 {
-        Weight::new(row.key, row.value.len(), "").memory_without_large_values
-    }
+/// See [`Store::import_etcd`](crate::Store::import_etcd).
+pub(crate) fn import(keys: &mut Keys, leases: &Leases, row: Row<'_>) {
+    let session = leases.session_of(row.lease).unwrap_or(0);
+    let meta = Meta {
+        version: row.mod_revision.cast_unsigned(),
+        created_index: row.create_revision.cast_unsigned(),
+        rewrites: row.version.cast_unsigned() - 1,
+        session,
+        lease: leases.id_of(session),
+        ..Meta::default()
+    };
+    let record =
+        Record::new(row.key, Contents::new(row.value.into(), Payload::copied), "", meta, None);
+    keys.add(record, session);
+}
 
-    /// Adds a new key with etcd's revisions to the state of a cluster that has not begun. If its
-    /// lease was not granted, it never expires, as in etcd.
-    pub fn import_etcd(&mut self, row: Row<'_>) {
-        let session = self.leases.session_of(row.lease).unwrap_or(0);
-        let meta = Meta {
-            version: row.mod_revision.cast_unsigned(),
-            created_index: row.create_revision.cast_unsigned(),
-            rewrites: row.version.cast_unsigned() - 1,
-            session,
-            lease: self.leases.id_of(session),
-            ..Meta::default()
-        };
-        let record =
-            Record::new(row.key, Contents::new(row.value.into(), Payload::copied), "", meta, None);
-        self.sizes.add(&record);
-        self.insert(record, session);
-    }
+impl EtcdReader<'_> {
+    /// See [`Store::export_etcd`](crate::Store::export_etcd). The functions return the time that is left of
+    /// a timer, and the timeout of a session.
+    pub(crate) fn export<L, T>(
+        &self,
+        left_ms: L,
+        timeout_ms: T,
+    ) -> impl FnOnce() -> Export + Send + use<L, T>
+    where
+        L: Fn(TimerId) -> u64 + Send,
+        T: Fn(SessionId) -> u64 + Send,
+    {
+        let (keys, leases, revision) =
+            (self.keys.records().clone(), self.leases.clone(), self.revision());
 
-    /// Returns a function that lists all keys and leases of a frozen copy. The native session of an
-    /// ephemeral key counts as a lease, and so does a TTL, or the key would stay in etcd for ever.
-    pub fn export_etcd(state: &Executor<Self>) -> impl FnOnce() -> Export + Send + use<> {
-        let (store, left_ms) = (state.machine(), state.times_left());
-        let (keys, leases, revision) = (store.keys.clone(), store.leases.clone(), store.revision());
-        let timeout_ms = state.sessions().timeouts();
-        let (history, last) = (store.history.clone(), revision.cast_unsigned());
+        let (history, last) = (self.history.clone(), revision.cast_unsigned());
         let removed: Option<Vec<_>> =
-            store.removed.since(last).map(|all| all.map(<[u8]>::to_vec).collect());
-        let bytes = usize::try_from(store.sizes.weight.bytes).unwrap_or(usize::MAX);
-        let values = store.values.any_unread().then(|| store.values.reader().pinned());
+            self.keys.removals().since(last).map(|all| all.map(<[u8]>::to_vec).collect());
+        let bytes = usize::try_from(self.keys.sizes().weight.bytes).unwrap_or(usize::MAX);
+        let values = self.values.any_unread().then(|| self.values.reader().pinned());
         move || {
             let mut records: Vec<Record> = keys.iter().cloned().collect();
             records.sort_by_cached_key(Record::version);
@@ -77,7 +78,7 @@ impl Store {
             };
             let given = records.iter().map(&mut lease_of).collect();
             let of_history = || {
-                let changed = history.after(last - 1).map(crate::history::Kept::key);
+                let changed = history.after(last - 1).map(Kept::key);
                 changed.filter(|&key| !keys.contains_key(key)).map(<[u8]>::to_vec).collect()
             };
             let deleted = removed.or_else(|| (history.revisions().lost < last).then(of_history));

@@ -1,16 +1,21 @@
 //! The etcd v3 API over the store's keys, history and sessions.
+//!
+//! Its own state is [`EtcdState`]: the leases and the alarms. [`EtcdReader`] answers queries and plans
+//! writes, and [`EtcdWriter`](writes::EtcdWriter) carries a plan out through the writer of keys.
+//!
+//! Invariant: an operation is planned as a whole before anything changes, so one that fails has no
+//! effect.
 
 mod alarms;
-mod command;
 pub(crate) mod events;
-mod leases;
-mod migration;
+pub(crate) mod leases;
+pub(crate) mod migration;
 mod plan;
 mod puts;
 pub(crate) mod ranges;
 mod rights;
 mod sorting;
-mod writes;
+pub(crate) mod writes;
 
 pub(crate) use alarms::Alarms;
 pub(crate) use leases::Leases;
@@ -18,20 +23,27 @@ pub(crate) use puts::{PUT, change_values, each_put, load, operation_in};
 pub(crate) use ranges::{is_backwards, reads_all, select};
 pub(crate) use writes::PlainPut;
 
+use crate::history::History;
 use crate::history::horizons::Needs;
-use crate::{Record, Store};
+use crate::history::reads::HistoryReader;
+use crate::keys::Keys;
+use crate::keys::record::Record;
+use crate::quotas::{QuotaMeter, Weight};
+use crate::values::Values;
+use crate::{Exceeded, Output};
+use copycat_engine::SessionId;
 use copycat_engine::machine::values::{self, Lack, Reading};
 use copycat_engine::machine::{GREAT_EFFORT, QueryContext};
 use copycat_protocol::access::{AccessError, Rights, Visible};
 use copycat_protocol::store::etcd::{
-    Error, Found, Lacking, Operation, Query, Reply, Response, Row, Rows, SortTarget, Target, Unread,
+    Alarm, Error, Found, Lacking, Operation, Query, Reply, Response, Row, Rows, SortTarget, Target,
+    Unread,
 };
-use copycat_protocol::store::quotas::Exceeded;
 use plan::Plan;
 use std::ops::Range;
 
 /// The result of a command, unless a quota declines it.
-type Applied = Result<Result<Response, Exceeded>, Error>;
+pub(crate) type Applied = Result<Result<Response, Exceeded>, Error>;
 
 /// The maximum size of a response in bytes, so that it fits into a message between servers. It
 /// decides outcomes, so a change needs a new feature level.
@@ -69,10 +81,50 @@ fn read_rows(all: &impl Rows, rows: Range<usize>, waits: bool) -> Result<Vec<Lac
     }
 }
 
+/// The state that only the etcd API has.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct EtcdState {
+    leases: Leases,
+    alarms: Alarms,
+}
+
+impl EtcdState {
+    pub(crate) fn new(leases: Leases, alarms: Alarms) -> Self {
+        Self { leases, alarms }
+    }
+
+    pub(crate) fn leases(&self) -> &Leases {
+        &self.leases
+    }
+
+    pub(crate) fn alarms(&self) -> &Alarms {
+        &self.alarms
+    }
+
+    pub(crate) fn set_alarm(&mut self, alarm: Alarm, is_raised: bool) -> Result<Response, Error> {
+        self.alarms.set(alarm, is_raised)
+    }
+
+    /// Removes the lease of a session that has ended.
+    pub(crate) fn forget_session(&mut self, session: SessionId) {
+        self.leases.forget(session);
+    }
+}
+
+/// The parts that an [`EtcdView`] reads.
+#[derive(Debug)]
+struct CopiedParts {
+    keys: Keys,
+    history: History,
+    values: Values,
+    /// It is empty, because keys know their leases.
+    state: EtcdState,
+}
+
 /// The part of a store that one query needs, for a large read on another thread.
 #[derive(Debug)]
 pub struct EtcdView {
-    store: Box<Store>,
+    parts: Box<CopiedParts>,
     /// The maximum size of a transaction's response in bytes.
     transaction_room: u64,
 }
@@ -91,7 +143,7 @@ impl EtcdView {
                 Operation::Put(_) | Operation::Delete { .. } => false,
             };
         });
-        found && self.store.values.any_unread()
+        found && self.parts.values.any_unread()
     }
 
     /// Answers the query with at most `room` bytes. If that compares values, it may read the log,
@@ -102,26 +154,48 @@ impl EtcdView {
             Query::Kv(Operation::Txn { .. }) => room.min(self.transaction_room),
             _ => room,
         };
-        self.store.reply(self.store.read_keys(query, room).unwrap_or(Err(Error::ResponseTooLarge)))
+        let CopiedParts { keys, history, values, state } = &*self.parts;
+        let reader = EtcdReader::new(keys, history, values, state);
+        reader.reply(reader.read_keys(query, room).unwrap_or(Err(Error::ResponseTooLarge)))
     }
 }
 
-impl Store {
-    /// Answers a query of keys or events without copying them, or returns a view if that would take
-    /// long. Events are for a running watch, which a compaction does not end.
-    ///
-    /// # Errors
-    /// Returns the right that the caller lacks.
-    pub fn read_etcd(
+/// Answers the queries of the etcd API, and checks its rights.
+#[derive(Clone, Copy)]
+pub(crate) struct EtcdReader<'a> {
+    keys: &'a Keys,
+    history: &'a History,
+    values: &'a Values,
+    leases: &'a Leases,
+    alarms: &'a Alarms,
+}
+
+impl<'a> EtcdReader<'a> {
+    pub(crate) fn new(
+        keys: &'a Keys,
+        history: &'a History,
+        values: &'a Values,
+        state: &'a EtcdState,
+    ) -> Self {
+        Self { keys, history, values, leases: &state.leases, alarms: &state.alarms }
+    }
+
+    fn past(&self) -> HistoryReader<'a> {
+        HistoryReader::new(self.keys, self.history, self.values)
+    }
+
+    /// See [`Store::read_etcd`](crate::Store::read_etcd).
+    pub(crate) fn read_or_view(
         &self,
         query: &Query,
         rights: Rights<'_>,
+        cost: impl Fn(&Operation) -> u64,
     ) -> Result<Result<Reply<Found>, EtcdView>, AccessError> {
         self.authorize_etcd_query(query, rights)?;
         if let Some(error) = self.hidden_from(query, rights) {
             return Ok(Ok(self.reply(Err(error))));
         }
-        let is_short = |it: &Operation| self.of_etcd_operation(it) < GREAT_EFFORT;
+        let is_short = |it: &Operation| cost(it) < GREAT_EFFORT;
         let of_events = matches!(query, Query::Events { .. });
         if (of_events || matches!(query, Query::Kv(operation) if is_short(operation)))
             && let Some(Some(result)) = values::if_cached(|| self.read_keys(query, READ_BYTES))
@@ -129,21 +203,50 @@ impl Store {
         {
             return Ok(Ok(self.reply(result)));
         }
-        let store = Box::new(Self {
-            keys: self.keys.clone(),
+        let parts = Box::new(CopiedParts {
+            keys: self.keys.view(of_events),
             history: self.history.clone(),
-            removed: if of_events { self.removed.clone() } else { Default::default() },
-            is_extended: self.is_extended,
             values: self.values.view(),
-            ..Self::default()
+            state: EtcdState::default(),
         });
-        let all_keys = self.sizes.weight.bytes + FRAMING * self.keys.len() as u64;
-        Ok(Err(EtcdView { store, transaction_room: TRANSACTION_BYTES.max(2 * all_keys) }))
+        let all_keys = self.keys.sizes().weight.bytes + FRAMING * self.keys.len() as u64;
+        Ok(Err(EtcdView { parts, transaction_room: TRANSACTION_BYTES.max(2 * all_keys) }))
+    }
+
+    pub(crate) fn output(&self, applied: Applied) -> Output {
+        match applied {
+            Ok(Err(exceeded)) => Output::Exceeded(exceeded),
+            Ok(Ok(response)) => Output::Etcd(self.reply(Ok(response))),
+            Err(error) => Output::Etcd(self.reply(Err(error))),
+        }
+    }
+
+    /// Checks that the keys can be compacted at a revision.
+    pub(crate) fn check_compact(&self, at: i64) -> Result<(), Error> {
+        if at <= self.compacted() {
+            Err(self.compacted_error())
+        } else if at > self.revision() {
+            Err(Error::FutureRevision)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Visits the keys that an operation would write at the next revision, with their weights.
+    pub(crate) fn planned_weights(
+        &self,
+        operation: &Operation,
+        mut visit: impl FnMut(&[u8], Weight),
+    ) {
+        let next = self.history.revisions().latest + 1;
+        let Ok((_, writes)) = Plan::make(self, operation, next, RESPONSE_BYTES) else { return };
+        for (key, weight) in writes.iter().map(plan::Write::weight) {
+            visit(key, weight);
+        }
     }
 
     /// Returns the revision for a response's header.
-    #[must_use]
-    pub fn revision(&self) -> i64 {
+    pub(crate) fn revision(&self) -> i64 {
         self.history.revisions().latest.max(1).cast_signed()
     }
 
@@ -159,7 +262,7 @@ impl Store {
     /// Returns the error for a query that needs a value which is hidden from the caller.
     fn hidden_from(&self, query: &Query, rights: Rights<'_>) -> Option<Error> {
         let horizon = match *query {
-            Query::Kv(ref operation) => self.hides_revision(operation, rights),
+            Query::Kv(ref operation) => self.history.hides_revision(operation, rights),
             Query::Events { ref keys, start, prev_kv, .. } if start != 0 => {
                 let needs = if prev_kv { Needs::Both } else { Needs::Puts };
                 let (span, after) = (keys.range().span(), start.max(1).cast_unsigned() - 1);
@@ -179,6 +282,7 @@ impl Store {
     pub(crate) fn query_etcd(
         &self,
         query: &Query,
+        meter: QuotaMeter<'_>,
         context: &QueryContext<'_>,
     ) -> Result<Option<Reply>, AccessError> {
         self.authorize_etcd_query(query, context.rights)?;
@@ -195,8 +299,8 @@ impl Store {
             Query::TimeToLive { id, keys } => Some(self.time_to_live(id, keys, context.sessions)),
             Query::Leases => Some(self.leases.list(context.sessions)),
             Query::Status => {
-                let bytes = self.sizes.weight.bytes;
-                let is_full = self.is_full();
+                let bytes = self.keys.sizes().weight.bytes;
+                let is_full = meter.is_full();
                 let alarms = self.alarms.0.iter().copied().collect();
                 Some(Ok(Response::Status { bytes, is_full, alarms }))
             }
@@ -207,7 +311,7 @@ impl Store {
     /// Answers a query with at most `room` bytes, if it only reads keys or events.
     fn read_keys(&self, query: &Query, room: u64) -> Option<Result<Found, Error>> {
         Some(match query {
-            _ if !self.is_extended => Err(Error::NotFinalized),
+            _ if !self.history.is_replicated() => Err(Error::NotFinalized),
             Query::Kv(operation) if operation.is_read_only() => operation
                 .validate()
                 .and_then(|()| Plan::make(self, operation, 0, room))

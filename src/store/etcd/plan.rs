@@ -1,11 +1,11 @@
 //! The outcome and the writes of an operation. They are worked out before anything changes, so an
 //! operation that fails has no effect.
 
-use super::load;
 use super::ranges::{Reader, select};
-use crate::keys::record::Contents;
-use crate::{Keys as Tree, Meta, Record, SessionId, Store};
-use copycat_engine::{Index, Payload};
+use super::{EtcdReader, load};
+use crate::keys::record::{Contents, Meta, Record};
+use crate::keys::tree::RecordTree;
+use copycat_engine::{Index, Payload, SessionId};
 use copycat_protocol::store::etcd::{Error, Keys, List, Operation, Outcome, Put, Range};
 use std::borrow::Cow;
 
@@ -43,12 +43,12 @@ impl Step<'_> {
 }
 
 pub(super) struct Plan<'s, 'a> {
-    store: &'s Store,
+    state: &'s EtcdReader<'s>,
     reader: Reader<'s>,
     index: Index,
     writes: Vec<Write<'a>>,
     /// The keys after the first `drafted` writes. They are copied only if a read follows a write.
-    draft: Cow<'s, Tree>,
+    draft: Cow<'s, RecordTree>,
     drafted: usize,
 }
 
@@ -56,14 +56,14 @@ impl<'s, 'a> Plan<'s, 'a> {
     /// Plans the operation of the entry at an index, or a query for 0. Its response may have `room`
     /// bytes.
     pub(super) fn make(
-        store: &'s Store,
+        state: &'s EtcdReader<'s>,
         operation: &'a Operation,
         index: Index,
         room: u64,
     ) -> Result<(Outcome<List>, Vec<Write<'a>>), Error> {
-        let reader = Reader::new(store, room, if index == 0 { room } else { u64::MAX });
-        let draft = Cow::Borrowed(&store.keys);
-        let mut plan = Self { store, reader, index, writes: Vec::new(), draft, drafted: 0 };
+        let reader = Reader::new(state, room, if index == 0 { room } else { u64::MAX });
+        let draft = Cow::Borrowed(state.keys.records());
+        let mut plan = Self { state, reader, index, writes: Vec::new(), draft, drafted: 0 };
         let step = plan.decide(operation, &mut 0)?;
         if let Step::Txn(..) = step {
             plan.check_transaction(&step)?;
@@ -83,7 +83,7 @@ impl<'s, 'a> Plan<'s, 'a> {
                     if (at < success.len()) == succeeded {
                         steps.push(self.decide(operation, place)?);
                     } else {
-                        *place += load(operation).0;
+                        *place += load(operation).count;
                     }
                 }
                 Step::Txn(succeeded, steps)
@@ -94,13 +94,13 @@ impl<'s, 'a> Plan<'s, 'a> {
     /// Finds the error that etcd reports for a transaction: one of a put comes before one of a
     /// range. Only here does a negative revision count as compacted.
     fn check_transaction(&self, whole: &Step<'_>) -> Result<(), Error> {
-        let store = self.store;
+        let state = self.state;
         whole.check(&|step| {
             let Step::Put(put, _) = step else { return Ok(()) };
-            if (put.ignore_value || put.ignore_lease) && !store.keys.contains_key(&put.key) {
+            if (put.ignore_value || put.ignore_lease) && !state.keys.contains_key(&put.key) {
                 return Err(Error::KeyNotFound);
             }
-            store.leases.session_of(put.lease).map(drop)
+            state.leases.session_of(put.lease).map(drop)
         })?;
         whole.check(&|step| match step {
             Step::Range(range) if range.revision != 0 => self.check_revision(range.revision),
@@ -109,18 +109,18 @@ impl<'s, 'a> Plan<'s, 'a> {
     }
 
     fn check_revision(&self, at: i64) -> Result<(), Error> {
-        let lost = self.store.history.revisions().lost.cast_signed();
-        if at > self.store.revision() {
+        let lost = self.state.history.revisions().lost.cast_signed();
+        if at > self.state.revision() {
             Err(Error::FutureRevision)
-        } else if at < self.store.compacted() || (1..lost).contains(&at) {
-            Err(self.store.compacted_error())
+        } else if at < self.state.compacted() || (1..lost).contains(&at) {
+            Err(self.state.compacted_error())
         } else {
             Ok(())
         }
     }
 
     fn revision(&self) -> i64 {
-        if self.writes.is_empty() { self.store.revision() } else { self.index.cast_signed() }
+        if self.writes.is_empty() { self.state.revision() } else { self.index.cast_signed() }
     }
 
     fn run(&mut self, step: &Step<'a>) -> Result<Outcome<List>, Error> {
@@ -145,7 +145,7 @@ impl<'s, 'a> Plan<'s, 'a> {
     }
 
     fn put(&mut self, put: &'a Put, place: u32) -> Result<Outcome<List>, Error> {
-        let mut session = self.store.leases.session_of(put.lease)?;
+        let mut session = self.state.leases.session_of(put.lease)?;
         let (mut prev_kv, mut kept) = (None, None);
         if put.prev_kv || put.ignore_value || put.ignore_lease {
             self.update_draft();
@@ -189,7 +189,7 @@ impl<'s, 'a> Plan<'s, 'a> {
                         created_index: before.map_or(self.index, |it| it.created_index),
                         rewrites: before.map_or(0, |it| it.rewrites + 1),
                         session: *session,
-                        lease: self.store.leases.id_of(*session),
+                        lease: self.state.leases.id_of(*session),
                         ..Meta::default()
                     };
                     let own = || Contents::new(put.value[..].into(), Payload::copied);

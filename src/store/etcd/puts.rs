@@ -1,5 +1,7 @@
 //! The puts inside of an etcd command, whose values may stay in the log.
 
+use crate::keys::PutTotals;
+use copycat_engine::machine::decode_operation;
 use copycat_protocol::store::etcd::{Command, Operation, Put};
 
 /// The first bytes of an encoded command that is a single put.
@@ -7,7 +9,7 @@ pub(crate) const PUT: &[u8] = &[0xf0, 6, 0, 1];
 
 /// Decodes a command, if it is an etcd operation on keys.
 pub(crate) fn operation_in(command: &[u8]) -> Option<Operation> {
-    match crate::decode_operation(command.starts_with(&PUT[..2]).then_some(command)?)? {
+    match decode_operation(command.starts_with(&PUT[..2]).then_some(command)?)? {
         crate::Command::Etcd(Command::Kv(operation)) => Some(operation),
         _ => None,
     }
@@ -34,11 +36,11 @@ pub(crate) fn change_values(operation: &mut Operation, change: &mut dyn FnMut(&m
 }
 
 /// Returns the number of puts, and the size of their keys and values in bytes.
-pub(crate) fn load(operation: &Operation) -> (u32, u64) {
+pub(crate) fn load(operation: &Operation) -> PutTotals {
     let (mut count, mut bytes) = (0, 0);
     each_put(operation, |put| {
         count += 1;
         bytes += (put.key.len() + put.value.len()) as u64;
     });
-    (count, bytes)
+    PutTotals { count, bytes }
 }

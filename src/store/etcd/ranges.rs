@@ -1,9 +1,10 @@
 //! Ranges and comparisons, within the budget of their request.
 
-use super::{FRAMING, read_rows, row, sorting};
+use super::{EtcdReader, FRAMING, read_rows, row, sorting};
 use crate::keys::list::directed;
+use crate::keys::record::Record;
+use crate::keys::tree::RecordTree;
 use crate::values::reader::Reader as Values;
-use crate::{Keys as Tree, Record, Store};
 use copycat_engine::Index;
 use copycat_protocol::access::Visible;
 use copycat_protocol::store::etcd::{
@@ -65,7 +66,7 @@ impl Rows for Selected {
 
 /// Returns the records of some keys.
 pub(crate) fn select<'a>(
-    tree: &'a Tree,
+    tree: &'a RecordTree,
     Keys { key, range_end }: &Keys,
 ) -> impl DoubleEndedIterator<Item = &'a Record> + use<'a> {
     let (one, many) = match &range_end[..] {
@@ -141,7 +142,7 @@ fn satisfies(compare: &Compare, record: Option<&Record>, values: &Values) -> boo
 
 /// Reads for one request, and bounds its work and its response.
 pub(super) struct Reader<'a> {
-    store: &'a Store,
+    state: &'a EtcdReader<'a>,
     /// The bytes that are left for the response.
     room: u64,
     examined: u64,
@@ -150,13 +151,13 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(store: &'a Store, room: u64, comparable: u64) -> Self {
-        Self { store, room, examined: 0, comparable }
+    pub(super) fn new(state: &'a EtcdReader<'a>, room: u64, comparable: u64) -> Self {
+        Self { state, room, examined: 0, comparable }
     }
 
     fn examine(&mut self, count: u64) -> Result<(), Error> {
         self.examined += count;
-        let all = || self.store.len() as u64 + self.store.history.count_after(0);
+        let all = || self.state.keys.len() as u64 + self.state.history.count_after(0);
         match self.examined.checked_sub(EXAMINED) {
             Some(more) if more > PASSES * all() => Err(Error::TooManyKeys),
             _ => Ok(()),
@@ -172,8 +173,8 @@ impl<'a> Reader<'a> {
         }
         let (records, bytes) = (all.iter().copied().cloned().collect(), before - self.room);
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-        let lacks = values && self.store.values.any_unread();
-        let reader = lacks.then(|| self.store.values.reader().pinned());
+        let lacks = values && self.state.values.any_unread();
+        let reader = lacks.then(|| self.state.values.reader().pinned());
         Ok(Box::new(Selected {
             records,
             has_values: values,
@@ -194,8 +195,8 @@ impl<'a> Reader<'a> {
     /// Returns whether all comparisons hold in the state before the request.
     pub(super) fn holds(&mut self, all: &[Compare]) -> Result<bool, Error> {
         for compare in all {
-            let (mut count, mut holds, values) = (0, true, self.store.values.reader());
-            let mut records = select(&self.store.keys, &compare.keys);
+            let (mut count, mut holds, values) = (0, true, self.state.values.reader());
+            let mut records = select(self.state.keys.records(), &compare.keys);
             while holds && let Some(record) = records.next() {
                 if let Target::Value(_) = compare.target {
                     self.compare(record)?;
@@ -211,7 +212,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a range from these keys.
-    pub(super) fn current(&mut self, range: &Range, tree: &Tree) -> Result<Page, Error> {
+    pub(super) fn current(&mut self, range: &Range, tree: &RecordTree) -> Result<Page, Error> {
         if range.keys.range_end.is_empty() {
             return self.single(range, tree.get(&range.keys.key));
         }
@@ -223,16 +224,16 @@ impl<'a> Reader<'a> {
 
     /// Reads a range at a revision that is kept.
     pub(super) fn past(&mut self, range: &Range, at: Index) -> Result<Page, Error> {
-        let (store, later) = (self.store, self.store.history.count_after(at));
+        let (state, later) = (self.state, self.state.history.count_after(at));
         if range.keys.range_end.is_empty() {
             self.examine(later / 64)?;
-            return self.single(range, store.record_at(&range.keys.key, at));
+            return self.single(range, state.past().record_at(&range.keys.key, at));
         }
         let (span, backwards) = (range.keys.range().span(), is_backwards(range));
-        let present = store.keys.count(&span) as u64;
+        let present = state.keys.count(&span) as u64;
         self.examine(present + later)?;
-        let count = present.cast_signed() + store.surplus_at(&span, at, &Visible::ALL);
-        self.page(range, store.records_at(&span, at, backwards), count)
+        let count = present.cast_signed() + state.past().surplus_at(&span, at, &Visible::ALL);
+        self.page(range, state.past().records_at(&span, at, backwards), count)
     }
 
     fn single(&mut self, range: &Range, record: Option<&Record>) -> Result<Page, Error> {
@@ -276,7 +277,7 @@ impl<'a> Reader<'a> {
             && records.iter().any(|it| it.location().is_some())
         {
             records.iter().try_for_each(|record| self.compare(record))?;
-            ranks = sorting::ranks(&records, self.store.values.reader()).into_iter();
+            ranks = sorting::ranks(&records, self.state.values.reader()).into_iter();
         }
         let mut all: Vec<_> = records.into_iter().map(|record| (record, ranks.next())).collect();
         if all.len() > limit {

@@ -1,8 +1,8 @@
 //! The rights that the etcd API needs. As in etcd, a range needs the right to all of its keys, and
 //! a lease belongs to whoever may write the keys that it has.
 
-use super::each_put;
-use crate::{KeyRange, Store};
+use super::{EtcdReader, each_put};
+use crate::KeyRange;
 use copycat_protocol::access::{AccessError, ClusterRight, Need, Right, Rights, Space};
 use copycat_protocol::store::etcd::{Command, Operation, Query};
 use std::collections::BTreeSet;
@@ -19,7 +19,7 @@ fn check_keys(operation: &Operation, rights: Rights<'_>) -> Result<(), AccessErr
     verdict
 }
 
-impl Store {
+impl EtcdReader<'_> {
     /// Checks a right to all keys of a lease.
     pub(crate) fn check_lease(
         &self,
@@ -77,7 +77,8 @@ impl Store {
     ) -> Result<(), AccessError> {
         match command {
             Command::Kv(it)
-                if self.hides_revision(it, rights) > self.hides_revision(it, Rights::ALL) =>
+                if self.history.hides_revision(it, rights)
+                    > self.history.hides_revision(it, Rights::ALL) =>
             {
                 Err(AccessError::Keys(Right::Write))
             }

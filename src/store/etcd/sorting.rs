@@ -1,6 +1,6 @@
 //! The order of records by their values, of which only a part fits into memory.
 
-use crate::Record;
+use crate::keys::record::Record;
 use crate::values::reader::Reader;
 
 /// The bytes of values that are in memory at a time, and the least of each.

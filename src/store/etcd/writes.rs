@@ -2,13 +2,14 @@
 
 use super::plan::{Plan, Write};
 use super::puts::{PUT, load};
-use super::{Applied, RESPONSE_BYTES};
+use super::{Applied, EtcdReader, EtcdState, RESPONSE_BYTES};
 use crate::quotas::Weight;
-use crate::{Context, Event, Life, Store, Value};
+use crate::write::{KeyWriter, Life, Value};
+use crate::{Event, Exceeded, Output};
+use copycat_engine::machine::Context;
 use copycat_protocol::access::Rights;
 use copycat_protocol::limited;
 use copycat_protocol::store::etcd::{Operation, Outcome, Response};
-use copycat_protocol::store::quotas::Exceeded;
 use std::collections::BTreeMap;
 
 /// A valid put without options, which stays in the bytes of its entry.
@@ -40,57 +41,48 @@ impl Write<'_> {
     }
 }
 
-impl Store {
+/// Plans the writes of the etcd API, and carries them out.
+pub(crate) struct EtcdWriter<'a> {
+    pub(crate) writer: KeyWriter<'a>,
+    pub(crate) state: &'a EtcdState,
+}
+
+impl EtcdWriter<'_> {
+    fn reader(&self) -> EtcdReader<'_> {
+        EtcdReader::new(self.writer.keys, self.writer.history, self.writer.values, self.state)
+    }
+
     fn check_planned(&self, writes: &[Write<'_>]) -> Result<(), Exceeded> {
         if writes.iter().all(|write| matches!(write, Write::Delete(_))) {
             return Ok(());
         }
         let mut last = BTreeMap::new();
         last.extend(writes.iter().map(Write::weight));
-        self.check_writes(last.iter().map(|(&key, &weight)| (key, weight)), self.quotas.memory)
+        self.writer.meter().check(last.iter().map(|(&key, &weight)| (key, weight)))
     }
 
-    pub(super) fn transact(
+    pub(crate) fn transact(
         &mut self,
         operation: &Operation,
         context: &mut Context<Event>,
     ) -> Applied {
-        if let Some(horizon) = self.hides_revision(operation, Rights::ALL) {
-            return Err(self.compacted_at(horizon));
+        if let Some(horizon) = self.writer.history.hides_revision(operation, Rights::ALL) {
+            return Err(self.reader().compacted_at(horizon));
         }
-        let (outcome, writes) = Plan::make(self, operation, context.index(), RESPONSE_BYTES)?;
+        let (outcome, writes) =
+            Plan::make(&self.reader(), operation, context.index(), RESPONSE_BYTES)?;
         if let Err(why) = self.check_planned(&writes) {
             return Ok(Err(why));
         }
         let outcome = outcome.map(&|kvs| kvs.copied());
-        self.batches.begin(context.index(), load(operation));
+        self.writer.keys.begin_batch(context.index(), load(operation));
         let kept = writes.iter().filter_map(|write| match write {
             Write::Put { kept, .. } => kept.as_ref(),
             Write::Delete(_) => None,
         });
-        self.keeping(kept, context, |store, context| store.carry_out(&writes, context));
-        self.batches.end(context.index());
+        self.writer.keeping(kept, context, |writer, context| carry_out(writer, &writes, context));
+        self.writer.keys.end_batch(context.index());
         Ok(Ok(Response::Kv(outcome)))
-    }
-
-    fn carry_out(&mut self, writes: &[Write<'_>], context: &mut Context<Event>) {
-        for write in writes {
-            match *write {
-                Write::Put { kept: Some(ref record), session, .. } => {
-                    self.put_again(record, session, context);
-                }
-                Write::Put { put, place, session, kept: None } => {
-                    let life = if put.ignore_lease { Life::Kept } else { Life::New(0) };
-                    let (value, content_type) = (&put.value[..], "");
-                    self.put(
-                        &put.key,
-                        Value { value, content_type, life, session, place },
-                        context,
-                    );
-                }
-                Write::Delete(ref record) => drop(self.remove(record.key(), context)),
-            }
-        }
     }
 
     /// Has the effect of [`transact`](Self::transact), without decoding and planning.
@@ -98,15 +90,36 @@ impl Store {
         &mut self,
         PlainPut { key, value, lease }: PlainPut<'_>,
         context: &mut Context<Event>,
-    ) -> crate::Output {
-        let session = self.alarms.check_put().and_then(|()| self.leases.session_of(lease));
+    ) -> Output {
+        let session =
+            self.state.alarms.check_put().and_then(|()| self.state.leases.session_of(lease));
         let applied = session.map(|session| {
             let write = (key, Weight::new(key, value.len(), ""));
-            self.check_writes([write].into_iter(), self.quotas.memory)?;
+            self.writer.meter().check([write].into_iter())?;
             let life = Life::New(0);
-            self.put(key, Value { value, content_type: "", life, session, place: 0 }, context);
-            Ok(Response::Kv(Outcome::Put { revision: self.revision(), prev_kv: None }))
+            self.writer.put(
+                key,
+                Value { value, content_type: "", life, session, place: 0 },
+                context,
+            );
+            Ok(Response::Kv(Outcome::Put { revision: self.reader().revision(), prev_kv: None }))
         });
-        self.etcd_output(applied)
+        self.reader().output(applied)
+    }
+}
+
+fn carry_out(writer: &mut KeyWriter<'_>, writes: &[Write<'_>], context: &mut Context<Event>) {
+    for write in writes {
+        match *write {
+            Write::Put { kept: Some(ref record), session, .. } => {
+                writer.put_again(record, session, context);
+            }
+            Write::Put { put, place, session, kept: None } => {
+                let life = if put.ignore_lease { Life::Kept } else { Life::New(0) };
+                let (value, content_type) = (&put.value[..], "");
+                writer.put(&put.key, Value { value, content_type, life, session, place }, context);
+            }
+            Write::Delete(ref record) => drop(writer.remove(record.key(), context)),
+        }
     }
 }

@@ -7,11 +7,10 @@
 //! steps, the leader has their values emptied. It names them by number, because a server that has
 //! [shed](super::recent::stubs) a change does not know its key.
 
-use super::{History, Totals};
-use crate::keys::record::Contents;
-use crate::{Context, Event, Meta, Store};
+use super::History;
+use crate::Event;
 use copycat_engine::Index;
-use copycat_engine::machine::{Held, Upkeep};
+use copycat_engine::machine::{Context, Upkeep};
 use copycat_protocol::ranges::Span;
 use copycat_protocol::store::history::Command;
 use serde::{Deserialize, Serialize};
@@ -65,12 +64,12 @@ impl History {
     /// Returns the next command for the compacts of single keys. A leader that has shed changes
     /// waits: the history shrinks to fit its memory.
     pub(super) fn wanted_blanks(&self, upkeep: &Upkeep<'_>) -> Option<Command> {
-        let compact = self.erasures.blanking.filter(|_| self.shed.count == 0)?;
+        let compact = self.erasures.blanking.filter(|_| self.recent.stubs().count == 0)?;
         let most = (upkeep.largest_command / NUMBER).saturating_sub(4).clamp(1, BLANKS);
         let blanks = self.erasures.oldest.iter().find_map(|(key, &oldest)| {
-            let last = self.kept.last_through(key, oldest);
-            let all = std::iter::successors(last, |&at| self.kept.previous(at));
-            let left = all.filter(|&at| self.kept[at].before.iter().any(|it| it.value_len() > 0));
+            let last = self.log().last_through(key, oldest);
+            let all = std::iter::successors(last, |&at| self.log().previous(at));
+            let left = all.filter(|&at| self.log()[at].before.iter().any(|it| it.value_len() > 0));
             let numbers = (0..most).zip(left).map(|(_, at)| self.first_number() + at as u64);
             let (changes, key_bytes) = (Vec::from_iter(numbers), key.len() as u64);
             (!changes.is_empty()).then_some(Command::Blank { changes, key_bytes })
@@ -79,84 +78,46 @@ impl History {
     }
 
     /// Empties the values that the changes with these numbers have replaced.
-    pub(super) fn blank(&mut self, numbers: &[u64], key_bytes: u64, context: &mut Context<Event>) {
-        for at in numbers.iter().filter_map(|&it| self.position_of(it)).collect::<Vec<_>>() {
-            let Some(old) = self.kept.from(at).next().and_then(|it| it.before.clone()) else {
-                continue;
-            };
-            let affected = [Some(at), self.kept.previous(at)].into_iter().flatten();
-            self.growth -= affected.clone().map(|at| self.kept[at].growth()).sum::<i64>();
-            self.unlogged -= self.kept[at].unlogged();
-            self.totals.combine(self.kept[at].totals(self.counts_once), u64::strict_sub);
-            let meta = Meta { in_log: false, ..old.meta() };
-            self.kept.replace_before(at, old.with_value(Contents::Small((&[]).into()), meta));
-            self.totals.combine(self.kept[at].totals(self.counts_once), u64::strict_add);
-            self.growth += affected.map(|at| self.kept[at].growth()).sum::<i64>();
-            old.meta().held().into_iter().for_each(|held| context.release(held));
-            self.archive.ledger.ended.extend(old.location());
-        }
-        let mut number = self.extent.dropped;
-        self.shed = self.shed.changed(|mut stub| {
-            number += 1;
-            // They are in descending order.
-            if stub.totals.stored > 0 && numbers.binary_search_by(|it| number.cmp(it)).is_ok() {
-                self.totals.combine(stub.totals, u64::strict_sub);
-                let bytes = stub.totals.bytes - stub.totals.stored + key_bytes;
-                stub.totals = Totals { bytes, stored: key_bytes, held: 0, large: 0 };
-                self.totals.combine(stub.totals, u64::strict_add);
-                stub.held.take().into_iter().for_each(|index| context.release(Held::at(index)));
-                self.archive.ledger.ended.extend(stub.logged.take());
-            }
-            stub
-        });
-        self.oldest = (0, 0);
+    pub(crate) fn blank(&mut self, numbers: &[u64], key_bytes: u64, context: &mut Context<Event>) {
+        let ended = &mut self.archive.ledger.ended;
+        self.recent.blank(numbers, key_bytes, self.extent.dropped, ended, context);
     }
-}
 
-impl Store {
     /// Forgets the states before `oldest`.
-    pub(super) fn compact(&mut self, oldest: Index, context: &mut Context<Event>) {
-        let had_large = self.values.is_on && (self.sizes.loggable > 0 || self.history.has_large());
-        self.history.erase(oldest, context);
-        self.settle_uses(context);
-        self.history.extent.erasing = Some(self.history.extent.floor);
-        self.begin_moves(had_large, context);
+    pub(crate) fn compact(&mut self, oldest: Index, context: &mut Context<Event>) {
+        self.erase(oldest, context);
+        self.extent.erasing = Some(self.extent.floor);
     }
 
-    /// Forgets the states of one key before `oldest`.
-    pub(super) fn compact_key(&mut self, key: &[u8], oldest: Index, context: &mut Context<Event>) {
-        let (floor, erasures) = (self.history.extent.floor, &mut self.history.erasures);
-        let (oldest, all) = (oldest.max(erasures.of(key)), Arc::make_mut(&mut erasures.oldest));
-        all.retain(|_, &mut through| through > floor);
+    /// Forgets the states of one key before `oldest`, by the entry at an index.
+    pub(crate) fn compact_key(&mut self, key: &[u8], oldest: Index, index: Index) {
+        let oldest = oldest.max(self.erasures.of(key));
+        let all = Arc::make_mut(&mut self.erasures.oldest);
+        all.retain(|_, &mut through| through > self.extent.floor);
         all.insert(key.into(), oldest);
-        erasures.blanking = Some(context.index());
-        self.history.archive.erase_key(key, oldest);
-        self.settle_uses(context);
+        self.erasures.blanking = Some(index);
+        self.archive.erase_key(key, oldest);
     }
 
-    /// Goes on with the batches, unless another compact has come after the one at an index.
-    pub(super) fn end_blanks(&mut self, compact: Index, context: &mut Context<Event>) {
-        if self.history.erasures.blanking.take_if(|last| *last == compact).is_some() {
-            self.history.erasures.erasing = Some(context.index());
-            // Without moves, the old versions of other keys in those batches would be dropped.
-            self.begin_moves(true, context);
+    /// Goes on with the batches from an index on. Returns false instead if another compact has come
+    /// after the one at the index `compact`.
+    pub(crate) fn end_blanks(&mut self, compact: Index, index: Index) -> bool {
+        let is_last = self.erasures.blanking.take_if(|last| *last == compact).is_some();
+        if is_last {
+            self.erasures.erasing = Some(index);
         }
+        is_last
     }
 
-    /// Returns whether a compact waits although no batch is left to inline.
-    pub(crate) fn can_erase(&self) -> bool {
-        let is_done = |last| self.batches.partial(last).next().is_none();
-        self.history.erasing().is_some_and(is_done)
-            && !self.awaits_moves()
-            && self.history.erasures.blanking.is_none()
+    /// Returns whether a compact of a key waits for its values to be emptied.
+    pub(crate) fn is_blanking(&self) -> bool {
+        self.erasures.blanking.is_some()
     }
 
-    /// Lets the servers rewrite their files up to the current entry, if that is due.
-    pub(crate) fn try_erasure(&mut self, index: Index) {
-        if self.can_erase() {
-            let History { extent, erasures, .. } = &mut self.history;
-            extent.erased = extent.erasing.take().map_or(extent.erased, |_| index);
-            erasures.erased = erasures.erasing.take().map_or(erasures.erased, |_| index);
-        }
+    /// Lets the servers rewrite their files up to an index.
+    pub(crate) fn end_erasure(&mut self, index: Index) {
+        let Self { extent, erasures, .. } = self;
+        extent.erased = extent.erasing.take().map_or(extent.erased, |_| index);
+        erasures.erased = erasures.erasing.take().map_or(erasures.erased, |_| index);
     }
 }

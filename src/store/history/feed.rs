@@ -1,11 +1,13 @@
 //! The changes that a server's change feed gets from the store, and its own window of them. They
 //! are no part of the state, so a connected watch does not depend on the history.
 
+use super::entry::{Kept, OVERHEAD};
 use super::recent::log::Log;
-use super::{Kept, OVERHEAD};
 use crate::etcd::events::{self, Wanted};
+use crate::keys::record::Record;
+use crate::local::Local;
 use crate::values::reader::Reader;
-use crate::{Changes, Follow, KeyChange, Record, Store};
+use crate::{Changes, Follow, KeyChange};
 use copycat_engine::Index;
 use copycat_protocol::access::Visible;
 use copycat_protocol::ranges::Span;
@@ -71,12 +73,22 @@ impl Journal {
     }
 }
 
-impl Store {
-    /// Returns the changes since the last call, and records further ones if there is a bound for
-    /// their memory. Returns `None` if they were not recorded or have exceeded that, or if a
-    /// snapshot has replaced the state.
-    pub fn take_journal(&mut self, most_memory: Option<u64>) -> Option<Journal> {
-        let reader = self.values.reader();
+/// The journal that the store is writing, if the server has asked for one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Feed(Local<Option<Journal>>);
+
+impl Feed {
+    /// Adds a change. A journal that exceeds its memory is dropped.
+    pub(crate) fn record(&mut self, change: &Kept) {
+        let Local(slot) = &mut self.0;
+        if let Some(journal) = slot {
+            journal.push(change.clone());
+        }
+        slot.take_if(|journal| journal.has_overflowed());
+    }
+
+    /// See [`Store::take_journal`](crate::Store::take_journal).
+    pub(crate) fn take(&mut self, most_memory: Option<u64>, reader: &Reader) -> Option<Journal> {
         let next = most_memory.map(|most_memory| Journal {
             changes: VecDeque::new(),
             bytes: 0,
@@ -85,7 +97,13 @@ impl Store {
             reader: reader.pinned(),
             lacks_values: false,
         });
-        std::mem::replace(&mut self.journal.0, next)
+        let Local(slot) = &mut self.0;
+        std::mem::replace(slot, next)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn journal(&self) -> Option<&Journal> {
+        self.0.0.as_ref()
     }
 }
 

@@ -5,7 +5,7 @@
 //! key, it is at least the index at which the token was created.
 
 use super::History;
-use crate::{KeyRange, Store};
+use crate::KeyRange;
 use copycat_engine::Index;
 use copycat_protocol::access::{Right, Rights, Space, Visible};
 use copycat_protocol::ranges::Span;
@@ -48,7 +48,7 @@ impl Horizons<'_> {
     /// Returns whether the change at a position is hidden. The put that was current at the horizon
     /// is not.
     pub(super) fn hides_change(&self, at: usize) -> bool {
-        let (kept, change) = (&self.history.kept, &self.history.kept[at]);
+        let (kept, change) = (self.history.log(), &self.history.log()[at]);
         let horizon = self.of(change.key());
         change.index <= horizon
             && (change.after.is_none() || kept.last_through(change.key(), horizon) != Some(at))
@@ -56,7 +56,7 @@ impl Horizons<'_> {
 
     /// Returns the horizon of a key, if a read from an index on needs a value that is hidden.
     pub(super) fn hides_key(&self, key: &[u8], from: Index, needs: Needs) -> Option<Index> {
-        let (kept, horizon) = (&self.history.kept, self.of(key));
+        let (kept, horizon) = (self.history.log(), self.of(key));
         let last = kept.last_through(key, horizon).filter(|&at| kept[at].index > from)?;
         let first = kept.rewind(last, kept.position_after(from));
         let of_state = kept[first].before.is_some();
@@ -81,7 +81,7 @@ impl Horizons<'_> {
         let hides = |key: &[u8]| visible.has(key).then(|| self.hides_key(key, from, needs))?;
         let erased = self.history.erasures.within(span, from).filter_map(hides).max();
         let of_reader = (from < self.of_reader).then(|| {
-            let changes = self.history.kept.next_changes(span, from);
+            let changes = self.history.log().next_changes(span, from);
             changes.filter(|it| it.index <= self.of_reader).find_map(|it| hides(it.key()))
         });
         erased.max(of_reader.flatten())
@@ -98,14 +98,14 @@ impl Horizons<'_> {
     }
 }
 
-impl Store {
+impl History {
     /// Returns the highest horizon that a past read in an operation of the etcd API comes before.
     pub(crate) fn hides_revision(&self, whole: &Operation, rights: Rights<'_>) -> Option<Index> {
-        let (horizons, mut found) = (self.history.horizons(rights), None);
+        let (horizons, mut found) = (self.horizons(rights), None);
         whole.visit(&mut |operation| {
             if let Operation::Range(read) = operation
                 && let Ok(at @ 1..) = Index::try_from(read.revision)
-                && at >= self.history.replicated_revisions().lost
+                && at >= self.replicated_revisions().lost
             {
                 found = found.max(horizons.hides_state(&read.keys.range(), at, &Visible::ALL));
             }

@@ -1,15 +1,30 @@
-//! The latest changes of keys, each with the record that it replaced.
+//! The earlier states of the keys.
 //!
-//! From feature level 5 on, this is replicated state. Below it, each server keeps only a window for
-//! [`changes`], without the replaced values, and starts again when it installs a snapshot.
+//! | Place | Job |
+//! |---|---|
+//! | [`recent`] | all changes above the floor, each with the record that it replaced |
+//! | [`archive`] | the last versions of each key that have left the recent changes |
+//! | [`retention`] | the bounds on both |
+//! | [`reads`] | past states, versions, differences and pages of changes |
+//! | [`undo`] | the plan of an undo |
+//! | [`erasure`], [`horizons`] | the values that are erased, or hidden from a caller |
+//! | [`feed`] | the changes for this server's change feed |
+//!
+//! The latest [removals](crate::removals) are remembered with the keys, whatever the history keeps.
+//!
+//! From feature level 5 on, this is replicated state. Below it, each server keeps only a window of
+//! changes, without the replaced values, and starts again when it installs a snapshot.
+//!
+//! The history changes no key. It releases the entries that it holds, and reports its uses of large
+//! values to [`Values`](crate::values::Values).
 //!
 //! # Invariants
-//! - `shed`, `kept` and `touches` have all changes above the floor. Older ones go at the next trim.
+//! - `recent` has all changes above the floor. Older ones go at the next trim.
 //! - A replaced record whose value is in the log keeps holding its entry, which has no other put.
 //!   Large values have [rules of their own](crate::values).
 
 pub(crate) mod archive;
-mod command;
+pub(crate) mod entry;
 pub(crate) mod erasure;
 pub(crate) mod feed;
 pub(crate) mod horizons;
@@ -21,116 +36,19 @@ mod revisions;
 pub(crate) mod snapshot;
 pub(crate) mod undo;
 
-use crate::keys::record::Author;
-use crate::{ANY_KEY, CHANGES_BYTES, ChangeKind, Context, Event, Meta, Record, Store};
+use crate::keys::record::{Author, Record};
+use crate::{ChangeKind, Event};
 use copycat_engine::Index;
+use copycat_engine::machine::Context;
+use copycat_protocol::format::Feature;
 use copycat_protocol::store::history::Error;
-use recent::chunks::Chunks;
+use entry::Kept;
+use reads::changes::{ANY_KEY, CHANGES_BYTES};
+use recent::RecentChanges;
 use recent::log::Log;
+use recent::touches::Touch;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// The approximate memory of a change beside its key and values, in bytes.
-const OVERHEAD: u64 = 256;
-
-/// One change of a key.
-#[derive(Clone, Debug)]
-pub(crate) struct Kept {
-    pub(crate) index: Index,
-    /// Log time in milliseconds.
-    time: u64,
-    kind: ChangeKind,
-    /// The version that was replaced or removed; 0 if the key is new.
-    replaced: Index,
-    pub(crate) before: Option<Record>,
-    /// The new record. Its TTL may be that of a later touch, and it holds no entry.
-    pub(crate) after: Option<Record>,
-    /// The token that deleted the key.
-    remover: Option<Author>,
-}
-
-impl Kept {
-    /// Returns the record that was put, or else the one that was removed.
-    pub(crate) fn record(&self) -> &Record {
-        self.after.as_ref().or(self.before.as_ref()).expect("a change has a record")
-    }
-
-    pub(crate) fn key(&self) -> &[u8] {
-        self.record().key()
-    }
-
-    fn author(&self) -> Option<&str> {
-        match &self.after {
-            Some(record) => record.author(),
-            None => self.remover.as_ref().and_then(Author::name),
-        }
-    }
-
-    /// Returns the bytes by which it made the data grow, counted like those of the history.
-    fn growth(&self) -> i64 {
-        let size = |it: &Option<Record>| it.as_ref().map_or(0, |it| OVERHEAD + it.bytes());
-        size(&self.after).cast_signed() - size(&self.before).cast_signed()
-    }
-
-    fn unlogged(&self) -> u64 {
-        self.before.as_ref().is_some_and(Record::is_unlogged).into()
-    }
-
-    /// With `counts_once`, the new value counts as data, or else for the change that replaces it.
-    fn totals(&self, counts_once: bool) -> Totals {
-        let records = self.before.iter().chain(self.after.iter().filter(|_| !counts_once));
-        let values: usize = records.map(|it| it.value_len() + it.content_type().len()).sum();
-        Totals {
-            bytes: OVERHEAD + (self.key().len() + values) as u64,
-            stored: self.before.as_ref().map_or(0, Record::bytes),
-            held: self.before.as_ref().map_or(0, Record::held_len),
-            large: self.before.as_ref().map_or(0, Record::large_len),
-        }
-    }
-}
-
-impl PartialEq for Kept {
-    fn eq(&self, other: &Self) -> bool {
-        let [this, that] = [self, other].map(|it| {
-            (
-                it.index,
-                it.time,
-                it.kind,
-                &it.before,
-                it.key(),
-                it.record().value_mark(),
-                it.author(),
-            )
-        });
-        this == that
-    }
-}
-
-/// The sizes of some changes in bytes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Totals {
-    /// The size that counts towards the budget.
-    bytes: u64,
-    /// The replaced keys and values.
-    stored: u64,
-    /// The replaced values that are in the log.
-    held: u64,
-    /// The replaced values that belong into the log.
-    large: u64,
-}
-
-impl Totals {
-    fn combine(&mut self, other: Self, by: fn(u64, u64) -> u64) {
-        let (bytes, stored) = (by(self.bytes, other.bytes), by(self.stored, other.stored));
-        let (held, large) = (by(self.held, other.held), by(self.large, other.large));
-        *self = Self { bytes, stored, held, large };
-    }
-
-    /// Returns the memory, where large values are `logged` or are not.
-    fn memory(self, logged: bool) -> u64 {
-        self.bytes - if logged { self.large } else { 0 }
-    }
-}
 
 /// The state of a history beside its changes. Snapshots contain this type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -151,34 +69,23 @@ struct Extent {
     revisions: revisions::Revisions,
 }
 
-/// The latest changes.
+/// The recent changes, the old versions, and their bounds. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub(crate) struct History {
     is_replicated: bool,
-    /// True from feature level 8 on: see [`hidden`].
-    pub(crate) is_guarded: bool,
+    /// True from feature level 8 on: see [`horizons`].
+    is_guarded: bool,
     /// True from level 9 on, when the gaps of the archive count, and snapshots have them.
-    pub(crate) stores_gaps: bool,
-    pub(crate) erasures: erasure::KeyErasures,
+    stores_gaps: bool,
+    erasures: erasure::KeyErasures,
     extent: Extent,
-    pub(crate) archive: archive::Archive,
-    pub(crate) shed: recent::stubs::Shed,
-    pub(crate) kept: Log,
-    /// The sum of [`Kept::growth`] over `kept`.
-    growth: i64,
-    touches: Chunks<recent::touches::Touch>,
-    /// True from feature level 6 on: see [`Kept::totals`].
-    counts_once: bool,
+    recent: RecentChanges,
+    archive: archive::Archive,
     /// An index since which no restore has taken changes back. Below feature level 6, snapshots
     /// lack it, so it may differ between servers.
     began: Index,
     /// The last index that this server has seen dropped for lack of space.
     cut: Option<Index>,
-    totals: Totals,
-    /// The number of replaced records whose values belong into the log, and are not there.
-    pub(crate) unlogged: u64,
-    /// The oldest index and the bytes of its changes, if they have been added up.
-    oldest: (Index, u64),
     /// The budget in this server's options, in bytes. Without one, it follows the memory.
     own_budget: Option<u64>,
 }
@@ -192,12 +99,11 @@ impl Default for History {
 impl PartialEq for History {
     fn eq(&self, other: &Self) -> bool {
         !self.is_replicated && !other.is_replicated
-            || (&self.extent, self.totals, self.growth)
-                == (&other.extent, other.totals, other.growth)
-                && self.kept.from(0).eq(other.kept.from(0))
-                && self.touches.from(0).eq(other.touches.from(0))
+            || self.extent == other.extent
+                && self.recent == other.recent
                 && self.archive == other.archive
-                && (self.is_guarded, &self.erasures) == (other.is_guarded, &other.erasures)
+                && self.is_guarded == other.is_guarded
+                && self.erasures == other.erasures
     }
 }
 
@@ -212,17 +118,10 @@ impl History {
             stores_gaps: false,
             erasures: erasure::KeyErasures::default(),
             extent: Extent { floor, default_budget: CHANGES_BYTES, ..Extent::default() },
+            recent: RecentChanges::default(),
             archive: archive::Archive::default(),
-            shed: recent::stubs::Shed::default(),
-            kept: Log::default(),
-            growth: 0,
-            touches: Chunks::default(),
-            counts_once: false,
             began: floor,
             cut: None,
-            totals: Totals::default(),
-            unlogged: 0,
-            oldest: (0, 0),
             own_budget,
         }
     }
@@ -232,31 +131,120 @@ impl History {
         Self::local(self.own_budget, floor)
     }
 
-    fn push(&mut self, change: Kept) {
-        self.totals.combine(change.totals(self.counts_once), u64::strict_add);
-        self.growth += change.growth();
-        self.unlogged += change.unlogged();
-        self.kept.push(change);
+    /// Begins the replicated history at the current entry.
+    pub(crate) fn replicate(&mut self, never_had_keys: bool, context: &Context<Event>) {
+        *self = self.restarted(if never_had_keys { 0 } else { context.index() });
+        self.is_replicated = true;
+        self.restart_revisions();
+        self.extent.floor_time = context.time();
     }
 
-    /// Moves the oldest change from `kept` into an archive of so many bytes. It still counts in the
-    /// totals.
-    fn pop(&mut self, archived: u64) -> Option<recent::stubs::Stub> {
-        let change = self.kept.pop()?;
-        self.growth -= change.growth();
-        self.unlogged -= change.unlogged();
-        let stub = change.stub(self.counts_once);
-        self.archive_change(change, self.extent.dropped + self.shed.count + 1, archived);
-        Some(stub)
-    }
-
-    /// Puts the rules of feature level 6 in force.
-    pub(crate) fn upgrade(&mut self) {
-        if !std::mem::replace(&mut self.counts_once, true) {
-            let twice = self.kept.from(0).map(|it| it.totals(false).bytes - it.totals(true).bytes);
-            self.totals.bytes -= twice.sum::<u64>();
-            (self.oldest, self.began) = ((0, 0), self.extent.floor);
+    /// Puts the rules of a feature level in force.
+    pub(crate) fn set_level(&mut self, level: u32) {
+        self.is_guarded = Feature::GuardedPast.is_in(level);
+        if Feature::ArchiveGaps.is_in(level) && !self.stores_gaps {
+            self.stores_gaps = true;
+            self.archive.reset_gaps(self.floor());
         }
+        if Feature::LongHistory.is_in(level) && self.recent.begin_counting_once() {
+            self.began = self.extent.floor;
+        }
+    }
+
+    /// Returns whether feature level 5 is in use.
+    pub(crate) fn is_replicated(&self) -> bool {
+        self.is_replicated
+    }
+
+    /// Returns the recent puts and removals.
+    pub(crate) fn log(&self) -> &Log {
+        self.recent.log()
+    }
+
+    pub(crate) fn archive(&self) -> &archive::Archive {
+        &self.archive
+    }
+
+    /// Returns the number of changes of which this server has only stubs.
+    pub(crate) fn stub_count(&self) -> u64 {
+        self.recent.stubs().count
+    }
+
+    /// Returns the memory of the changes that are here, and that which the stubs' would take.
+    pub(crate) fn memory_kept_and_shed(&self, logged: bool) -> (u64, u64) {
+        self.recent.memory_kept_and_shed(logged)
+    }
+
+    /// Returns the oldest index that this server can read.
+    pub(crate) fn floor(&self) -> Index {
+        self.extent.floor.max(self.recent.stubs().last.0)
+    }
+
+    /// Describes a change by the current entry, which the caller must [`push`](Self::push).
+    pub(crate) fn begin_change(
+        &mut self,
+        kind: ChangeKind,
+        mut before: Option<Record>,
+        after: Option<Record>,
+        remover: Option<Author>,
+        context: &mut Context<Event>,
+    ) -> Kept {
+        let index = context.index();
+        // A dropped touch may have raised the floor to this index.
+        let announced = self.extent.floor.min(self.extent.revisions.latest);
+        if self.log().last().map_or(announced, |last| last.index) < index {
+            context.touch(&[ANY_KEY]);
+        }
+        let replaced = before.as_ref().map_or(0, Record::version);
+        if !self.is_replicated {
+            before =
+                before.filter(|_| after.is_none()).map(|record| Record::bare(record.key(), &[]));
+        }
+        self.extent.revisions.latest = index;
+        Kept { index, time: context.time(), kind, replaced, before, after, remover }
+    }
+
+    /// Adds a change. A [`trim`](Self::trim) must follow.
+    pub(crate) fn push(&mut self, change: Kept) {
+        self.recent.push(change);
+    }
+
+    /// Records that the current entry gives a record a TTL. A mere renewal takes no space.
+    /// Returns whether the history has grown.
+    pub(crate) fn record_touch(
+        &mut self,
+        before: &Record,
+        new_ttl_ms: u64,
+        context: &Context<Event>,
+    ) -> bool {
+        let ttl_ms = before.meta().expiry.map_or(0, |expiry| expiry.ttl_ms);
+        let is_recorded = ttl_ms != new_ttl_ms && Feature::AtomicUndo.is_in(context.level());
+        if is_recorded {
+            let (index, time, key) = (context.index(), context.time(), before.key().to_vec());
+            self.recent.push_touch(Touch { index, time, key, version: before.version(), ttl_ms });
+        }
+        is_recorded
+    }
+
+    /// Follows a current record to its copy, for defragmentation.
+    pub(crate) fn follow_copy(&mut self, record: &Record, copy: &Record) {
+        self.recent.follow_copy(record, copy);
+    }
+
+    /// See [`Log::renew`].
+    pub(crate) fn copy_replaced(&mut self, passed: u64) -> Option<(u64, Option<&Record>)> {
+        self.recent.copy_replaced(passed)
+    }
+
+    /// See [`Archive::renew`](archive::Archive::renew).
+    pub(crate) fn copy_archived(&mut self, passed: u64, count: u64) -> Option<u64> {
+        self.archive.renew(passed, count)
+    }
+
+    /// Returns the key and index of each change after an index, and then those of each touch.
+    pub(crate) fn changed_after(&self, index: Index) -> impl Iterator<Item = (&[u8], Index)> {
+        let touches = self.recent.touches_after(index).map(|it| (&it.key[..], it.index));
+        self.after(index).map(|it| (it.key(), it.index)).chain(touches)
     }
 
     /// Gives a restored state the time of its new cluster's founding. At any earlier time, the old
@@ -269,12 +257,12 @@ impl History {
 
     /// Returns the changes after an index, in order.
     pub(crate) fn after(&self, index: Index) -> impl Iterator<Item = &Kept> + use<'_> {
-        self.kept.from(self.kept.position_after(index))
+        self.log().from(self.log().position_after(index))
     }
 
     /// Returns the number of changes after an index.
     pub(crate) fn count_after(&self, index: Index) -> u64 {
-        (self.kept.len() - self.kept.position_after(index)) as u64
+        (self.log().len() - self.log().position_after(index)) as u64
     }
 
     /// Checks that the state at an index can be read. `latest` is the last applied index.
@@ -313,13 +301,13 @@ impl History {
     /// Returns the keys that were removed or given another TTL after an index.
     pub(crate) fn unversioned_after(&self, index: Index) -> impl Iterator<Item = &[u8]> {
         let removed = self.after(index).filter(|change| change.after.is_none()).map(Kept::key);
-        removed.chain(self.touches_after(index).map(|touch| &touch.key[..]))
+        removed.chain(self.recent.touches_after(index).map(|touch| &touch.key[..]))
     }
 
     /// Returns the wall-clock time of the first change after an index, if that is known.
     pub(crate) fn time_after(&self, index: Index) -> Option<u64> {
         let change = self.after(index).next().map(|change| (change.index, change.time));
-        let touch = self.touches_after(index).next().map(|touch| (touch.index, touch.time));
+        let touch = self.recent.touches_after(index).next().map(|touch| (touch.index, touch.time));
         let (first, time) = change.into_iter().chain(touch).min()?;
         self.reaches(index).then(|| time.saturating_add_signed(self.lag(first)))
     }
@@ -336,69 +324,6 @@ impl History {
 
     /// Returns the bytes of the log's values that only the history needs.
     pub(crate) fn held_bytes(&self) -> u64 {
-        self.totals.held
-    }
-}
-
-impl Store {
-    /// Begins the replicated history at the current entry.
-    pub(crate) fn replicate_history(&mut self, context: &Context<Event>) {
-        let never_had_keys = self.keys.len() == 0 && self.removed.is_empty();
-        self.history = self.history.restarted(if never_had_keys { 0 } else { context.index() });
-        self.history.is_replicated = true;
-        self.history.restart_revisions();
-        self.history.extent.floor_time = context.time();
-    }
-
-    /// Returns a replaced record as the history keeps it, and releases its entry unless that stays
-    /// held. A single value must not keep a whole batch in the log.
-    pub(crate) fn retire(&self, record: &Record, context: &mut Context<Event>) -> Record {
-        let meta = record.meta();
-        match meta.held() {
-            Some(held) if !self.history.is_replicated => context.release(held),
-            Some(held) if self.batches.has(meta.version) => {
-                context.release(held);
-                return record.with(Meta { in_log: false, ..meta });
-            }
-            _ => {}
-        }
-        record.clone()
-    }
-
-    /// Records a change by the current entry. `before` is [retired](Self::retire).
-    pub(crate) fn record_change(
-        &mut self,
-        kind: ChangeKind,
-        mut before: Option<Record>,
-        after: Option<Record>,
-        context: &mut Context<Event>,
-    ) {
-        let (history, index, time) = (&mut self.history, context.index(), context.time());
-        // A dropped touch may have raised the floor to this index.
-        let told = history.extent.floor.min(history.extent.revisions.latest);
-        if history.kept.last().map_or(told, |last| last.index) < index {
-            context.touch(&[ANY_KEY]);
-        }
-        let replaced = before.as_ref().map_or(0, Record::version);
-        if !history.is_replicated {
-            before = before.filter(|_| after.is_none()).map(|it| Record::bare(it.key(), &[]));
-        }
-        let remover = context.author().filter(|_| kind == ChangeKind::Deleted);
-        let remover = remover.map(|name| self.authors.0.named(name));
-        history.extent.revisions.latest = index;
-        let change = Kept { index, time, kind, replaced, before, after, remover };
-        if let Some(journal) = &mut self.journal.0 {
-            journal.push(change.clone());
-        }
-        self.journal.0.take_if(|journal| journal.has_overflowed());
-        history.push(change);
-        self.trim_history(context);
-    }
-}
-
-#[cfg(test)]
-impl History {
-    pub(crate) fn set_budget(&mut self, bytes: u64) {
-        self.extent.budget = Some(bytes);
+        self.recent.totals().held
     }
 }

@@ -3,24 +3,27 @@
 //! The record that a change has put is left out. It is the next replaced record of its key, or else
 //! the current one.
 
+use super::archive::Archive;
+use super::archive::gaps::Gaps;
+use super::entry::{FRAMING, Kept};
+use super::erasure::KeyErasures;
+use super::recent::RecentChanges;
 use super::recent::chunks::Chunks;
 use super::recent::log::FrozenLog;
 use super::recent::log::bulk_load::Unlinked;
 use super::recent::stubs::Shed;
 use super::recent::touches::Touch;
-use super::{Extent, History, Kept};
-use crate::keys::record::{Author, Authors};
-use crate::snapshot::records;
+use super::{Extent, History};
+use crate::ChangeKind;
+use crate::keys::record::{Author, Authors, Record};
+use crate::snapshot::records::{self, RecordLoader};
 use crate::values::reader::Moves;
-use crate::{ChangeKind, Record, Store};
 use copycat_engine::machine::skim::Cutter;
 use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter};
 use copycat_engine::{DecodeError, Index};
 use copycat_protocol::format::Feature;
 use serde_bytes::Bytes;
 
-/// The approximate size of a change in a snapshot, beside the replaced key and value.
-pub(super) const FRAMING: u64 = 32;
 /// The version of the snapshot at feature level 6, in which the touches follow the changes.
 const TOUCHES: u8 = 8;
 /// The version at feature level 7, whose numbered fields have the archive.
@@ -35,20 +38,58 @@ pub(crate) struct FrozenHistory {
     began: Index,
 }
 
+/// The parts of the history that are among the numbered fields of a snapshot.
+pub(crate) struct HistoryFields {
+    pub(crate) shed: Shed,
+    pub(crate) archive: Archive,
+    pub(crate) is_guarded: bool,
+    pub(crate) erasures: KeyErasures,
+    pub(crate) gaps: Option<Gaps>,
+}
+
 impl History {
     /// Returns the history for a snapshot.
     pub(crate) fn freeze(&self) -> FrozenHistory {
         FrozenHistory {
             extent: self.extent.clone(),
-            kept: self.kept.freeze(),
-            touches: self.touches.clone(),
+            kept: self.log().freeze(),
+            touches: self.recent.touches().clone(),
             began: self.began,
         }
     }
 
+    /// Returns its numbered fields for a snapshot.
+    pub(crate) fn fields(&self) -> HistoryFields {
+        HistoryFields {
+            shed: self.recent.stubs().clone(),
+            archive: self.archive.clone(),
+            is_guarded: self.is_guarded,
+            erasures: self.erasures.clone(),
+            gaps: self.stores_gaps.then(|| self.archive.gaps.clone()),
+        }
+    }
+
+    /// Takes over the numbered fields of a snapshot, after its changes were read.
+    pub(crate) fn restore_fields(&mut self, fields: HistoryFields) {
+        let HistoryFields { shed, mut archive, is_guarded, erasures, gaps } = fields;
+        self.stores_gaps = gaps.is_some();
+        archive.gaps = gaps.unwrap_or_default();
+        self.is_guarded = is_guarded;
+        self.erasures = erasures;
+        self.prepend_archive(archive, shed.count);
+        self.recent.prepend(shed);
+    }
+
+    /// Drops the old versions of the cluster from whose backup a state was restored at an index.
+    pub(crate) fn drop_restored_archive(&mut self, index: Index) {
+        self.archive.erase(u64::MAX);
+        self.archive.reset_gaps(index);
+    }
+
     /// Estimates its size there in bytes.
     pub(crate) fn snapshot_size(&self) -> u64 {
-        let bytes = self.totals.stored - self.totals.held + self.kept.len() as u64 * FRAMING;
+        let bytes = self.recent.totals().stored - self.recent.totals().held
+            + self.log().len() as u64 * FRAMING;
         if self.is_replicated { bytes + self.archive.snapshot_size() } else { 0 }
     }
 }
@@ -85,7 +126,17 @@ fn missing() -> SnapshotError {
     SnapshotError::Malformed("a change in the history lacks a record".into())
 }
 
-impl Store {
+/// Reads a history from a snapshot.
+pub(crate) struct HistoryLoader<'a> {
+    pub(crate) history: &'a mut History,
+    pub(crate) records: RecordLoader<'a>,
+    /// True if large values stay in the log.
+    pub(crate) logs_values: bool,
+    /// The logged memory limit of the smallest voter in bytes.
+    pub(crate) voter_memory: Option<u64>,
+}
+
+impl HistoryLoader<'_> {
     /// Reads the change after the one at an index and a time. Returns it without its new record,
     /// and its key if that is new.
     fn read_change<'a>(
@@ -96,9 +147,10 @@ impl Store {
     ) -> Result<(Kept, &'a [u8]), SnapshotError> {
         let (step, passed, kind, new_key, remover): Stored<'a> = reader.read()?;
         (*index, *time) = (index.saturating_add(step), time.saturating_add(passed));
-        let before =
-            (kind != ChangeKind::Created).then(|| replaced(&mut self.authors.0)).transpose()?;
-        let remover = remover.map(|name| self.authors.0.named(name));
+        let before = (kind != ChangeKind::Created)
+            .then(|| replaced(self.records.keys.authors()))
+            .transpose()?;
+        let remover = remover.map(|name| self.records.keys.authors().named(name));
         let replaced = before.as_ref().map_or(0, Record::version);
         Ok((
             Kept { index: *index, time: *time, kind, replaced, before, after: None, remover },
@@ -116,7 +168,7 @@ impl Store {
     ) -> Result<(Shed, u64), SnapshotError> {
         let (mut changes, mut all, mut at) = (records.clone(), Shed::default(), (0, 0));
         (0..replaced).try_for_each(|_| records::skip(&mut changes, format).map(drop))?;
-        let logged = self.values.is_on;
+        let logged = self.logs_values;
         let mut again = (records.clone(), changes.clone(), at);
         for _ in 0..count {
             let record = |authors: &mut _| records::read_one(&mut records, format, authors);
@@ -125,7 +177,7 @@ impl Store {
             all.push(change.stub(true));
         }
         let (room, mut shed, mut replaced) =
-            (self.own_memory.0.history_room(self.memory()), Shed::default(), 0);
+            (self.records.own_memory.history_room(self.records.used), Shed::default(), 0);
         let level = if format >= FIELDS { Feature::OldVersions.level() } else { 0 };
         let (archived, dropped) = (self.history.archive_budget(level), self.history.extent.dropped);
         for stub in all.stubs() {
@@ -153,14 +205,14 @@ impl Store {
         let (counts_once, history) = (format >= TOUCHES, &mut self.history);
         (history.is_replicated, history.began, history.extent) = (true, extent.floor, extent);
         // The quota of a voter with about as much memory has kept the history small enough.
-        let fits = self.quotas.memory.is_some_and(|all| all - all / 8 <= self.own_memory.0.0);
+        let fits = self.voter_memory.is_some_and(|all| all - all / 8 <= self.records.own_memory.0);
         let (shed, skipped) = match counts_once && !fits {
             true => self.excess(reader.clone(), (replaced, count), format)?,
             false => Default::default(),
         };
         (0..skipped).try_for_each(|_| records::skip(reader, format).map(drop))?;
         let replaced = replaced.checked_sub(skipped).ok_or_else(missing)?;
-        let (replaced, _) = records::read(reader, replaced, format, self, "keys and history")?;
+        let (replaced, _) = self.records.read(reader, replaced, format, "keys and history")?;
         (0..shed.count).try_for_each(|_| reader.read::<Stored<'_>>().map(drop))?;
         let (mut rest, mut changes, mut at) = (replaced.iter(), Unlinked::default(), shed.last);
         for _ in shed.count..count {
@@ -172,17 +224,12 @@ impl Store {
                 change,
             );
         }
-        let history = &mut self.history;
-        (history.kept, history.growth) = changes.link(&self.keys, reader).ok_or_else(missing)?;
-        for change in history.kept.from(0) {
-            history.totals.combine(change.totals(counts_once), u64::strict_add);
-            history.unlogged += change.unlogged();
-        }
-        history.prepend(shed);
-        history.counts_once = counts_once;
+        let (log, growth) = changes.link(self.records.keys, reader).ok_or_else(missing)?;
+        self.history.recent = RecentChanges::of(log, growth, counts_once);
+        self.history.recent.prepend(shed);
         if format >= TOUCHES {
             for _ in 0..reader.read::<u64>()? {
-                self.history.push_touch(reader.read()?);
+                self.history.recent.push_touch(reader.read()?);
             }
             self.history.began = reader.read()?;
         }

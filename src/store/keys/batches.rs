@@ -2,9 +2,11 @@
 //! once more than half of an entry is dead, the leader moves its other values into the snapshots,
 //! by [`Command::Inline`].
 
-use crate::command::puts::{self, Load};
-use crate::{Command, Context, Event, Meta, Output, Record, Store};
-use copycat_engine::machine::Upkeep;
+use super::record::{Meta, Record};
+use super::{Keys, PutTotals};
+use crate::command::puts;
+use crate::{Command, Event};
+use copycat_engine::machine::{Context, Upkeep};
 use serde_bytes::ByteBuf;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,9 +47,9 @@ pub(crate) struct Batches {
 
 impl Batches {
     /// Begins the command of an entry. It counts as live until [`end`](Self::end).
-    pub(crate) fn begin(&mut self, index: u64, (others, all): Load) {
-        if others > 1 {
-            self.fills.insert(index, Fill { all, live: all, others });
+    pub(crate) fn begin(&mut self, index: u64, PutTotals { count, bytes }: PutTotals) {
+        if count > 1 {
+            self.fills.insert(index, Fill { all: bytes, live: bytes, others: count });
         }
     }
 
@@ -108,15 +110,12 @@ impl Batches {
     }
 }
 
-impl Store {
-    /// Returns the commands that release the entries for which a compact waits, and the oldest
-    /// sparse ones if there is too much waste. A command without keys ends that wait.
-    pub(crate) fn wanted_inlines(&self, upkeep: &Upkeep<'_>) -> Vec<Command> {
-        if self.can_erase() {
-            return vec![Command::Inline { keys: Vec::new() }];
-        }
+impl Keys {
+    /// Returns the commands that release the oldest sparse entries if there is too much waste, and
+    /// those through the index `erasing`, for which a compact waits.
+    pub(crate) fn wanted_inlines(&self, erasing: Option<u64>, upkeep: &Upkeep<'_>) -> Vec<Command> {
         let (mut keys, mut read) = (Vec::new(), 0);
-        let last = self.history.erasing().filter(|_| !upkeep.is_full).unwrap_or(0);
+        let last = erasing.filter(|_| !upkeep.is_full).unwrap_or(0);
         let sparse = self.batches.sparse.range(last + 1..).copied();
         let sparse = sparse.take_while(|_| self.batches.waste > upkeep.dead_bytes);
         for index in self.batches.partial(last).chain(sparse) {
@@ -130,7 +129,7 @@ impl Store {
                 record.is_in_log() && (record.version(), record.meta().place) == (index, place)
             };
             let live = (0..).zip(puts).filter_map(|(place, (key, _))| {
-                self.keys.get(&key).is_some_and(|record| holds(record, place)).then_some(key)
+                self.get(&key).is_some_and(|record| holds(record, place)).then_some(key)
             });
             keys.extend(live.take(KEYS * COMMANDS - keys.len()));
         }
@@ -152,21 +151,14 @@ impl Store {
     }
 
     /// Releases the entries that these keys hold.
-    pub(crate) fn inline(&mut self, keys: &[ByteBuf], context: &mut Context<Event>) -> Output {
-        if keys.is_empty() {
-            self.try_erasure(context.index());
-        }
+    pub(crate) fn inline(&mut self, keys: &[ByteBuf], context: &mut Context<Event>) {
         for key in keys {
-            let Some(record) = self.keys.get(key).cloned() else { continue };
+            let Some(record) = self.get(key).cloned() else { continue };
             let meta = record.meta();
             let Some(held) = meta.held() else { continue };
             context.release(held);
             let inlined = record.with(Meta { in_log: false, ..meta });
-            self.sizes.remove(&record);
-            self.sizes.add(&inlined);
-            self.batches.remove(&record);
-            self.insert(inlined, meta.session);
+            self.replace_released(&record, inlined, meta.session);
         }
-        Output::UpkeepDone
     }
 }

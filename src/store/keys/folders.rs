@@ -1,6 +1,6 @@
 //! The largest folders.
 
-use crate::Record;
+use super::record::Record;
 use copycat_protocol::traffic::{FolderSize, folders};
 use std::collections::BTreeSet;
 

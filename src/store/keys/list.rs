@@ -1,8 +1,10 @@
 //! Ranges of keys: paginated lists in both directions, and counts.
 
-use super::tree::Records;
+use super::Keys;
+use super::record::Record;
+use super::tree::{RecordTree, Records};
 use crate::values::reader::Reader;
-use crate::{Answer, KeyRange, Keys, Listed, Listing, Record, Scan, Store};
+use crate::{Answer, KeyRange, Listed, Listing, Scan};
 use copycat_protocol::access::{Names, Visible};
 use copycat_protocol::ranges::{Span, behind};
 
@@ -15,12 +17,12 @@ pub(crate) const PAGE_BYTES: u64 = 4 * 1024 * 1024;
 const COUNTED: u64 = 1_000_000;
 
 /// Returns the records between two bounds.
-pub(crate) fn between<'a>(keys: &'a Keys, span: &Span) -> Records<'a> {
+pub(crate) fn between<'a>(keys: &'a RecordTree, span: &Span) -> Records<'a> {
     keys.between(&span.first, span.behind.as_deref())
 }
 
 /// Returns the records in a range, in order.
-pub(crate) fn within<'a>(keys: &'a Keys, range: &KeyRange) -> Records<'a> {
+pub(crate) fn within<'a>(keys: &'a RecordTree, range: &KeyRange) -> Records<'a> {
     between(keys, &range.span())
 }
 
@@ -61,7 +63,7 @@ pub(crate) fn span_of(scan: &Scan) -> Span {
 /// Returns a page of keys, and the key at which the next one begins. Transactions contain lists, so
 /// no other bounds than those of `scan` apply here.
 pub(crate) fn page(
-    keys: &Keys,
+    keys: &RecordTree,
     values: &Reader,
     scan: &Scan,
     visible: &Visible<'_>,
@@ -95,7 +97,7 @@ pub(crate) struct Measured {
 }
 
 /// Returns the size of a page without copying it.
-pub(crate) fn measure(keys: &Keys, scan: &Scan) -> Measured {
+pub(crate) fn measure(keys: &RecordTree, scan: &Scan) -> Measured {
     let (open, mut items) = (|span: &Span| directed(between(keys, span), scan.descending), 0);
     let (bytes, next) = walk(open, scan, &Visible::ALL, |_, _| items += 1);
     Measured { items, bytes, is_cut: next.is_some() }
@@ -149,31 +151,31 @@ fn walk<'a, I: Iterator<Item = &'a Record>>(
     (bytes, None)
 }
 
-impl Store {
+impl Keys {
     /// Answers a query for the keys in a range.
-    pub(crate) fn scan(&self, scan: Scan, visible: &Visible<'_>) -> Answer {
-        let (items, next) = page(&self.keys, self.values.reader(), &bounded(scan), visible);
+    pub(crate) fn scan(&self, scan: Scan, values: &Reader, visible: &Visible<'_>) -> Answer {
+        let (items, next) = page(self, values, &bounded(scan), visible);
         Answer::Page { items, next }
     }
 
     /// Counts the keys in a range from this one on.
-    pub(crate) fn count(
+    pub(crate) fn count_visible(
         &self,
         range: &KeyRange,
         from: Option<Vec<u8>>,
         visible: &Visible<'_>,
     ) -> Answer {
         if *range == KeyRange::default() && from.is_none() && visible.gaps() == 0 {
-            return Answer::Count { count: self.keys.len() as u64, next: None };
+            return Answer::Count { count: self.len() as u64, next: None };
         }
         let mut span = range.span();
         span.first = span.first.max(from.unwrap_or_default());
         let mut count = 0;
-        while let Some(key) = between(&self.keys, &span).next().map(Record::key) {
+        while let Some(key) = between(self, &span).next().map(Record::key) {
             let (is_visible, Names { behind, .. }) = visible.around(key);
             if is_visible {
                 let end = behind.into_iter().chain(span.behind.as_deref()).min();
-                let mut rest = self.keys.between(key, end);
+                let mut rest = self.between(key, end);
                 // This reads no record, which would be a cache miss each.
                 count += (count..COUNTED).zip(&mut rest).count() as u64;
                 if let Some(next) = rest.next() {

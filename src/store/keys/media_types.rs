@@ -4,7 +4,7 @@
 //! programs that read it from a document. These rules decide the effect of logged entries, so they
 //! change only with a new feature level.
 
-use crate::Store;
+use super::Keys;
 use crate::command::puts::Put;
 use copycat_protocol::format::Feature;
 use copycat_protocol::store::ScalarKind::{self, Boolean, Number};
@@ -91,13 +91,13 @@ fn replacing(old: &[u8], old_type: &str, new: &[u8]) -> Result<&'static str, Sca
     unquoted_type.filter(|_| unquoted_scalar(new).is_some_and(is_alike)).ok_or(old.kind)
 }
 
-impl Store {
+impl Keys {
     /// Returns the media type that a put stores, or the kind of scalar that its value fails to be.
     pub(crate) fn type_to_put<'a>(&self, put: Put<'a>, level: u32) -> Result<&'a str, ScalarKind> {
         if !put.content_type.is_empty() || !Feature::KeptTypes.is_in(level) {
             return Ok(put.content_type);
         }
-        let old = self.keys.get(put.key);
+        let old = self.get(put.key);
         match old.and_then(|record| Some((record.resident()?, record.content_type()))) {
             Some((old, old_type)) => replacing(old, old_type, put.value),
             None => Ok(default_type(put.value)),

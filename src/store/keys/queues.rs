@@ -4,7 +4,7 @@
 //! have higher numbers. While they or their successors are there, a new name is the last item's
 //! number, a dot and the index. So it sorts last, and is still never given out twice.
 
-use crate::Store;
+use super::Keys;
 use crate::command::puts;
 use copycat_protocol::store::limits::KEY_BYTES;
 
@@ -23,16 +23,14 @@ fn is_item(name: &[u8]) -> bool {
         && halves.all(|place| is_number(place, PLACE))
 }
 
-impl Store {
+impl Keys {
     /// Returns the key for a new item if `plain`, from [`puts::created`], would not sort last.
+    /// Below feature level 5, all items have their plain names.
     pub(crate) fn key_behind_imported(&self, prefix: &[u8], plain: &[u8]) -> Option<Vec<u8>> {
-        if !self.is_extended {
-            return None;
-        }
         // The first bound is above all 64-bit numbers, the second above all realistic indexes.
         let last = [&b"2"[..], b"0001"].into_iter().find_map(|bound| {
             let end = Some([prefix, bound].concat()).filter(|end| plain < end.as_slice())?;
-            let later = self.keys.between(plain, Some(&end)).rev().take(SEARCHED);
+            let later = self.between(plain, Some(&end)).rev().take(SEARCHED);
             later.map(|record| &record.key()[prefix.len()..]).find(|name| is_item(name))
         })?;
         let (own, mut key, mut rest) = (&plain[prefix.len()..], prefix.to_vec(), last);
@@ -46,8 +44,14 @@ impl Store {
     }
 
     /// Returns the key that a put of the entry at an index would create below a prefix.
-    pub(crate) fn next_item(&self, prefix: &[u8], index: u64, place: u32) -> Vec<u8> {
+    pub(crate) fn next_item(
+        &self,
+        prefix: &[u8],
+        index: u64,
+        place: u32,
+        is_extended: bool,
+    ) -> Vec<u8> {
         let plain = puts::created(prefix, index, place);
-        self.key_behind_imported(prefix, &plain).unwrap_or(plain)
+        is_extended.then(|| self.key_behind_imported(prefix, &plain)).flatten().unwrap_or(plain)
     }
 }

@@ -1,7 +1,8 @@
 //! Ranges that a command takes whole or not at all.
 
 use super::list;
-use crate::{KeyRange, Keys, Output, Scan};
+use super::tree::RecordTree;
+use crate::{KeyRange, Output, Scan};
 use copycat_protocol::store::limits::{WHOLE_ITEMS, WHOLE_KEYS};
 
 /// The keys that an item of a list counts as.
@@ -22,7 +23,7 @@ impl Default for Whole {
 
 impl Whole {
     /// Takes the keys of a range, and returns their number.
-    pub(crate) fn count(&mut self, keys: &Keys, range: &KeyRange) -> Result<u64, Output> {
+    pub(crate) fn count(&mut self, keys: &RecordTree, range: &KeyRange) -> Result<u64, Output> {
         let found = (0..=self.left).zip(list::within(keys, range)).count() as u64;
         let rest = self.left.checked_sub(found);
         self.left = rest.unwrap_or(0);
@@ -30,7 +31,7 @@ impl Whole {
     }
 
     /// Takes the items of a list, and returns their size in bytes.
-    pub(crate) fn list(&mut self, keys: &Keys, scan: &Scan) -> Result<u64, Output> {
+    pub(crate) fn list(&mut self, keys: &RecordTree, scan: &Scan) -> Result<u64, Output> {
         let most = self.left / ITEM;
         let page = list::measure(keys, &Scan { limit: scan.limit.min(most + 1), ..scan.clone() });
         self.left = self.left.saturating_sub(page.items * ITEM);
@@ -41,10 +42,10 @@ impl Whole {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Record;
+    use crate::keys::record::Record;
 
-    fn keys() -> Keys {
-        let mut keys = Keys::default();
+    fn keys() -> RecordTree {
+        let mut keys = RecordTree::default();
         for key in [b"a", b"b", b"c"] {
             keys.insert(Record::bare(key, b"v"));
         }

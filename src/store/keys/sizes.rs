@@ -1,6 +1,6 @@
 //! Sums over all values, which are kept up to date with each change.
 
-use crate::Record;
+use super::record::Record;
 use crate::quotas::Weight;
 
 /// Size in bytes from which a value costs more to pass between servers than to look up twice.

@@ -5,8 +5,9 @@
 //! permits alone leave too few for the waiter or for one ahead of it. A circle that any of several
 //! holders could break is not reported. Reports also follow [nested](super::nesting) sessions.
 
-use super::{Holder, Lock};
-use crate::{SessionId, Store};
+use super::Locks;
+use super::lock::{Holder, Lock};
+use copycat_engine::SessionId;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -33,22 +34,23 @@ impl Lock {
     }
 }
 
-impl Store {
+impl Locks {
     /// Returns a search for up to `most` deadlocks, each a circle of sessions from its lowest id
     /// on. The search works on a cheap copy, so it need not hold up the state machine.
-    pub fn deadlocks(&self, most: usize) -> impl FnOnce() -> Vec<Vec<SessionId>> + use<> {
+    pub(crate) fn deadlocks(&self, most: usize) -> impl FnOnce() -> Vec<Vec<SessionId>> + use<> {
         let copy = (self.waiting.len() + self.nesting.len() > 1).then(|| Self {
-            locks: self.locks.clone(),
+            by_name: self.by_name.clone(),
             waiting: self.waiting.clone(),
             nesting: self.nesting.clone(),
             ..Self::default()
         });
         move || {
             let (mut found, mut left) = (Vec::new(), 4 * STEPS);
-            let Some(store) = copy else { return found };
-            let awaited: BTreeSet<_> = store.waiting.iter().map(|(_, name)| &**name).collect();
-            for (name, lock) in awaited.into_iter().filter_map(|it| store.locks.get_key_value(it)) {
-                let mut circle = store.circle(name, lock, &mut left);
+            let Some(locks) = copy else { return found };
+            let awaited: BTreeSet<_> = locks.waiting.iter().map(|(_, name)| &**name).collect();
+            for (name, lock) in awaited.into_iter().filter_map(|it| locks.by_name.get_key_value(it))
+            {
+                let mut circle = locks.circle(name, lock, &mut left);
                 let Some(first) = (0..circle.len()).min_by_key(|&at| circle[at]) else { continue };
                 circle.rotate_left(first);
                 if found.len() < most && !found.contains(&circle) {
@@ -77,7 +79,7 @@ impl Store {
         };
         let goes_on = lock.holders.len() >= FEW || lock.holders.values().any(waits);
         let further =
-            self.waiting.len() + if is_command { self.locks.len() } else { self.nesting.len() };
+            self.waiting.len() + if is_command { self.by_name.len() } else { self.nesting.len() };
         (lock.holders.len() + if goes_on { further.min(STEPS) } else { 0 }) as u64
     }
 
@@ -99,7 +101,7 @@ impl Store {
             *steps = steps.checked_sub(inner().take(*steps + 1).count())?;
             let waiters = std::iter::once(session).chain(inner());
             for (waiter, name) in waiters.flat_map(|it| locks_of(it).map(move |name| (it, name))) {
-                let Some(lock) = self.locks.get(&**name) else { continue };
+                let Some(lock) = self.by_name.get(&**name) else { continue };
                 *steps = steps.checked_sub(lock.holders.len() + lock.queue.len())?;
                 let Some(needed) = lock.needed_by(waiter) else { continue };
                 for holder in lock.blockers(waiter, needed) {
@@ -121,12 +123,12 @@ impl Store {
 
     /// Returns whether a session would wait for itself if it joined the queue of a lock.
     pub(super) fn would_close_circle(&self, name: &[u8], session: SessionId, permits: u64) -> bool {
-        let Some(lock) = self.locks.get(name) else { return false };
+        let Some(lock) = self.by_name.get(name) else { return false };
         let needed = lock.queue.iter().map(|waiter| waiter.claim.permits).fold(permits, u64::max);
         let (from, goal) = (|| lock.blockers(session, needed), (session, None));
         // Older releases also spend steps on the locks that a session holds, and all servers must
         // give up alike. That search finds no circle that the quick one misses.
-        let all = |it| self.parts.get(&it).into_iter().flat_map(|part| &part.locks);
+        let all = |it| self.of_session(it).into_iter().flatten();
         self.path(|it| self.awaited_by(it), from(), goal, &mut { STEPS }).is_some()
             && self.path(all, from(), goal, &mut { STEPS }).is_some()
     }

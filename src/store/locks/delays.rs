@@ -1,9 +1,12 @@
 //! Lock delays: what an expired session had of its locks is given to nobody for some time, since
 //! its client may not know yet that the session has ended.
 
-use super::{Local, Lock, LockMode};
-use crate::quotas::coordination::claim_bytes;
-use crate::{DelayState, Event, Output, Part, Store, TimerData};
+use super::lock::{Delayed, Lock};
+use super::memory::claim_bytes;
+use super::{LockWriter, Locks};
+use crate::local::Local;
+use crate::timers::TimerData;
+use crate::{DelayState, Event, LockMode, Output};
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Context, TimerId, decode_operation, encode_operation};
 use imbl::OrdMap;
@@ -11,17 +14,6 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// What an expired session had of a lock. Part of the snapshot format.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Delayed {
-    pub(super) session: SessionId,
-    pub(super) mode: LockMode,
-    pub(super) permits: u64,
-    until: u64,
-    /// The timer that ends the delay.
-    timer: TimerId,
-}
 
 impl Delayed {
     pub(super) fn state(&self) -> DelayState {
@@ -66,20 +58,14 @@ pub(crate) struct ChangedLocks {
     /// The locks whose delays have changed, or `None` if any may have.
     names: Option<Vec<Arc<[u8]>>>,
     locks: OrdMap<Vec<u8>, Lock>,
-    parts: OrdMap<SessionId, Part>,
+    delays_ms: OrdMap<SessionId, u64>,
 }
 
 impl ChangedLocks {
     fn restored(&self, lock: &Lock) -> Restored {
         let held = lock.holders.iter().filter_map(|(&token, holder)| {
-            let ms = self.parts.get(&holder.session)?.lock_delay_ms;
-            (ms > 0).then_some((
-                token,
-                holder.session,
-                holder.mode,
-                holder.claim.permits,
-                End::After(ms),
-            ))
+            let ms = *self.delays_ms.get(&holder.session)?;
+            Some((token, holder.session, holder.mode, holder.claim.permits, End::After(ms)))
         });
         let running = lock.delayed.iter().map(|(&token, delay)| {
             (token, delay.session, delay.mode, delay.permits, End::At(delay.until))
@@ -104,13 +90,15 @@ impl ChangedLocks {
     }
 }
 
-impl Store {
+impl Locks {
     pub(crate) fn changed_locks(&self, names: Option<Vec<Arc<[u8]>>>) -> ChangedLocks {
-        ChangedLocks { names, locks: self.locks.clone(), parts: self.parts.clone() }
+        ChangedLocks { names, locks: self.by_name.clone(), delays_ms: self.delays_ms.clone() }
     }
+}
 
+impl LockWriter<'_> {
     /// Replaces locks in the state of a backup by the delays that they had later.
-    pub fn restore_delays(&mut self, delays: Delays, context: &mut Context<Event>) {
+    pub(crate) fn restore_delays(&mut self, delays: Delays, context: &mut Context<Event>) {
         for (name, Restored { limit, delays }) in delays.0 {
             self.vacate(&name, context);
             for (token, session, mode, permits, end) in delays {
@@ -120,11 +108,11 @@ impl Store {
                 };
                 let data = TimerData::EndDelay { lock: name.to_vec(), token };
                 let timer = context.schedule(until, encode_operation(&data));
-                let lock = self.locks.entry(name.to_vec()).or_default();
+                let lock = self.locks.by_name.entry(name.to_vec()).or_default();
                 lock.limit = limit;
                 lock.delayed.insert(token, Delayed { session, mode, permits, until, timer });
-                self.claim_bytes += claim_bytes(&name, None);
-                self.last_token = self.last_token.max(token);
+                self.locks.claim_bytes += claim_bytes(&name, None);
+                self.locks.last_token = self.locks.last_token.max(token);
             }
         }
     }
@@ -147,15 +135,14 @@ impl Store {
     /// Begins the lock delay of a session that expires. Its locks have one holder less, but nobody
     /// gets what it had.
     pub(crate) fn delay_locks(&mut self, session: SessionId, context: &mut Context<Event>) {
-        let Some(part) = self.parts.get(&session).filter(|part| part.lock_delay_ms > 0) else {
-            return;
-        };
-        let until = context.time().saturating_add(part.lock_delay_ms);
-        for name in part.locks.clone() {
-            let Some(lock) = self.locks.get_mut(&*name) else { continue };
+        let Some(&delay_ms) = self.locks.delays_ms.get(&session) else { return };
+        let Some(names) = self.locks.of_session(session).cloned() else { return };
+        let until = context.time().saturating_add(delay_ms);
+        for name in names {
+            let Some(lock) = self.locks.by_name.get_mut(&*name) else { continue };
             let Some((token, _)) = lock.token(session) else { continue };
             let Some(holder) = lock.holders.remove(&token) else { continue };
-            self.claim_bytes -= holder.claim.bytes(&name) - claim_bytes(&name, None);
+            self.locks.claim_bytes -= holder.claim.bytes(&name) - claim_bytes(&name, None);
             let data = TimerData::EndDelay { lock: name.to_vec(), token };
             let timer = context.schedule(until, encode_operation(&data));
             let (mode, permits) = (holder.mode, holder.claim.permits);
@@ -177,8 +164,8 @@ impl Store {
             let is_this = lock.delayed.get(&token).is_some_and(|delayed| delayed.timer == timer);
             is_this.then(|| lock.delayed.remove(&token))
         };
-        if self.locks.get_mut(name).and_then(delayed).is_some() {
-            self.claim_bytes -= claim_bytes(name, None);
+        if self.locks.by_name.get_mut(name).and_then(delayed).is_some() {
+            self.locks.claim_bytes -= claim_bytes(name, None);
             self.promote(name, context);
         }
     }
@@ -194,11 +181,11 @@ impl Store {
             let (&token, _) = lock.delayed.iter().find(|(_, had)| had.session == session)?;
             lock.delayed.remove(&token).map(|delayed| (token, delayed.timer))
         };
-        let Some((token, timer)) = self.locks.get_mut(name).and_then(delayed) else {
+        let Some((token, timer)) = self.locks.by_name.get_mut(name).and_then(delayed) else {
             return Output::LockNotFound;
         };
         context.cancel(timer);
-        self.claim_bytes -= claim_bytes(name, None);
+        self.locks.claim_bytes -= claim_bytes(name, None);
         self.promote(name, context);
         Output::Revoked { token }
     }

@@ -5,12 +5,14 @@
 //! until the session releases the lock, or asks for it in another way.
 
 use super::LockRequest;
-use crate::{Context, Event, SessionId, Store};
+use crate::Event;
+use copycat_engine::SessionId;
+use copycat_engine::machine::Context;
 use copycat_protocol::format::Feature;
 use imbl::OrdSet;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Removals(pub(crate) OrdSet<(SessionId, Vec<u8>)>);
+pub(super) struct Removals(pub(super) OrdSet<(SessionId, Vec<u8>)>);
 
 impl Removals {
     pub(super) fn add(&mut self, name: &[u8], session: SessionId, context: &Context<Event>) {
@@ -28,16 +30,14 @@ impl Removals {
         !self.0.is_empty() && self.0.remove(&(session, name.to_vec())).is_some()
     }
 
-    pub(crate) fn forget(&mut self, session: SessionId) {
+    pub(super) fn forget(&mut self, session: SessionId) {
         while let Some(own) =
             self.0.get_next(&(session, Vec::new())).filter(|it| it.0 == session).cloned()
         {
             self.0.remove(&own);
         }
     }
-}
 
-impl Store {
     /// Returns whether a request would continue a wait that an operator has ended.
     pub(super) fn was_removed(
         &mut self,
@@ -46,8 +46,8 @@ impl Store {
         of: &LockRequest,
     ) -> bool {
         if !of.queue || of.wait_ms == 0 {
-            self.removals.take(name, session);
+            self.take(name, session);
         }
-        self.removals.has(name, session)
+        self.has(name, session)
     }
 }

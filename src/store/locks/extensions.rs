@@ -6,7 +6,9 @@
 //! without any of these parts. Such a lock gets the index of the snapshot instead, which is an
 //! upper bound: whoever waits for a change may then be answered although there was none.
 
-use super::{Claim, Delayed, Local, Lock, LockValue};
+use super::lock::{Claim, Delayed, Lock};
+use crate::LockValue;
+use crate::local::Local;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

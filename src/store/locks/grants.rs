@@ -1,8 +1,12 @@
 //! Grants of locks, at once or from the queue.
 
-use super::requests::{Request, covers};
-use super::{Claim, Holder, Local, Lock, Wait, Waiter, tell};
-use crate::{Context, Event, LockMode, Output, SessionId, Store};
+use super::lock::{Claim, Holder, Lock, Request, Wait, Waiter};
+use super::requests::covers;
+use super::{LockWriter, Locks, tell};
+use crate::local::Local;
+use crate::{Event, LockMode, Output};
+use copycat_engine::SessionId;
+use copycat_engine::machine::Context;
 use copycat_protocol::access::{Right, Space};
 use copycat_protocol::format::Feature;
 use copycat_protocol::ids::number_by_time;
@@ -22,14 +26,16 @@ impl Lock {
     }
 }
 
-impl Store {
+impl Locks {
     /// Lets fencing tokens go on from a Unix time in milliseconds. They then exceed those of a
     /// cluster that this one replaces, and those of a later state that it has lost.
     pub(crate) fn raise_fences(&mut self, wall_ms: u64, level: u32) {
         let least = number_by_time(wall_ms).filter(|_| Feature::TimedFences.is_in(level));
         self.last_token = self.last_token.max(least.unwrap_or(0));
     }
+}
 
+impl LockWriter<'_> {
     /// Grants a lock. Returns the fencing token.
     pub(super) fn grant(
         &mut self,
@@ -37,22 +43,22 @@ impl Store {
         (session, mode, mut claim): (SessionId, LockMode, Claim),
         context: &mut Context<Event>,
     ) -> u64 {
-        let token = context.index().max(self.last_token + 1);
-        self.last_token = token;
+        let token = context.index().max(self.locks.last_token + 1);
+        self.locks.last_token = token;
         let since = context.time();
-        let lock = self.locks.entry(name.to_vec()).or_default();
+        let lock = self.locks.by_name.entry(name.to_vec()).or_default();
         if mode == LockMode::Exclusive {
             // Only this session is left, which has shared the lock.
             let shared = std::mem::take(&mut lock.holders).into_values().next();
-            self.claim_bytes -= shared.as_ref().map_or(0, |it| it.claim.bytes(name));
+            self.locks.claim_bytes -= shared.as_ref().map_or(0, |it| it.claim.bytes(name));
             claim.value = claim.value.or(shared.and_then(|shared| shared.claim.value));
         }
-        self.claim_bytes += claim.bytes(name);
+        self.locks.claim_bytes += claim.bytes(name);
         lock.holders.insert(token, Holder { session, mode, since, claim });
         lock.changed = Local(context.index());
         Self::touch_lock(name, context);
-        self.part(session).locks.insert(name.into());
-        if self.part(session).lock_delay_ms > 0 {
+        self.locks.note_claim(name, session);
+        if self.locks.delay_ms(session) > 0 {
             self.unversioned.note_delay(name, context);
         }
         self.start_ttl(name, (session, token, mode), context);
@@ -78,7 +84,11 @@ impl Store {
             let is_whole = mode == first.mode;
             if context.is_open(session) && !context.may(session, Right::Write, Space::Locks, name) {
                 self.leave_queue(name, session, context);
-                self.notify(session, Event::LockLost { lock: name.to_vec(), token: 0 }, context);
+                self.watches.notify(
+                    session,
+                    Event::LockLost { lock: name.to_vec(), token: 0 },
+                    context,
+                );
                 continue;
             }
             let (claim, wait, stays) = self.take_turn(name, mode, is_whole, context);
@@ -91,12 +101,12 @@ impl Store {
             tell(wait, &Output::Granted { token, mode }, context);
             if stays || self.is_extended && self.reads_events(session, context) {
                 let event = Event::LockAcquired { lock: name.to_vec(), token, mode };
-                self.notify(session, event, context);
+                self.watches.notify(session, event, context);
             }
         }
         if self.locks.get(name).is_some_and(Lock::is_free) {
-            self.locks.remove(name);
-            self.freed.0.note(name.into(), context.index());
+            self.locks.by_name.remove(name);
+            self.locks.freed.0.note(name.into(), context.index());
             self.unversioned.note_free_lock(name, context);
         }
         // A change of the queue ends the wait of no observer.
@@ -133,7 +143,6 @@ impl Store {
     }
 
     fn reads_events(&self, session: SessionId, context: &Context<Event>) -> bool {
-        self.parts.get(&session).is_some_and(|part| !part.watches.is_empty())
-            || !context.has_backlog(session, BACKLOG)
+        self.watches.count_of(session) > 0 || !context.has_backlog(session, BACKLOG)
     }
 }

@@ -1,8 +1,11 @@
 //! Waits that end with their client's connection to a server. A server that crashes or is cut off
 //! cannot withdraw them, so each names its server.
 
-use super::Request;
-use crate::{Context, Event, SessionId, Store};
+use super::lock::Request;
+use super::{LockWriter, Locks};
+use crate::Event;
+use copycat_engine::SessionId;
+use copycat_engine::machine::Context;
 use copycat_protocol::store::waits::{Host, Ticket};
 use std::sync::Arc;
 
@@ -12,7 +15,20 @@ impl Request {
     }
 }
 
-impl Store {
+impl Locks {
+    /// Returns the locks and sessions that have waits at these hosts, in the order of the queues.
+    pub(crate) fn hosted(&self, hosts: impl Fn(Host) -> bool) -> Vec<(Arc<[u8]>, SessionId)> {
+        let mut found = Vec::new();
+        for name in self.awaited() {
+            let waiters = self.by_name.get(&*name).into_iter().flat_map(|lock| &lock.queue);
+            let there = waiters.filter(|waiter| waiter.requests.iter().any(|it| it.is_at(&hosts)));
+            found.extend(there.map(|waiter| (name.clone(), waiter.session)));
+        }
+        found
+    }
+}
+
+impl LockWriter<'_> {
     /// Gives a ticket to the wait that the entry at an index began. `position` counts from 1.
     pub(crate) fn host_wait(&mut self, name: &[u8], position: u64, index: u64, ticket: Ticket) {
         let Ok(at) = usize::try_from(position - 1) else { return };
@@ -35,24 +51,13 @@ impl Store {
         }
     }
 
-    /// Returns the locks and sessions that have waits at these hosts, in the order of the queues.
-    pub(crate) fn hosted(&self, hosts: impl Fn(Host) -> bool) -> Vec<(Arc<[u8]>, SessionId)> {
-        let mut found = Vec::new();
-        for name in self.awaited() {
-            let waiters = self.locks.get(&*name).into_iter().flat_map(|lock| &lock.queue);
-            let there = waiters.filter(|waiter| waiter.requests.iter().any(|it| it.is_at(&hosts)));
-            found.extend(there.map(|waiter| (name.clone(), waiter.session)));
-        }
-        found
-    }
-
     /// Ends all waits at these hosts. None of them gets a lock through the end of another.
     pub(crate) fn end_hosted(
         &mut self,
         hosts: impl Fn(Host) -> bool,
         context: &mut Context<Event>,
     ) {
-        for queue in self.hosted(&hosts).chunk_by(|a, b| a.0 == b.0) {
+        for queue in self.locks.hosted(&hosts).chunk_by(|a, b| a.0 == b.0) {
             for (name, session) in queue {
                 self.end_requests(name, *session, |it| it.is_at(&hosts), context);
             }
@@ -66,9 +71,9 @@ impl Store {
         members: &[(u64, bool)],
         context: &mut Context<Event>,
     ) {
-        self.absences.retain(|&server, _| members.contains(&(server, true)));
+        self.locks.absences.retain(|&server, _| members.contains(&(server, true)));
         let absent = members.iter().filter(|(_, is_available)| !is_available);
-        self.absences.extend(absent.map(|&(server, _)| (server, context.index())));
+        self.locks.absences.extend(absent.map(|&(server, _)| (server, context.index())));
         self.end_hosted(|host| !members.contains(&(host.server, true)), context);
     }
 }

@@ -4,9 +4,12 @@
 //! - After each entry, a lock session holds its lock or waits for it.
 //! - While it waits, its timeout is the wait plus the TTL, so the wait ends first.
 
-use super::{Lock, LockRequest};
-use crate::{Context, Event, LockMode, Output, SessionId, Store, TimerData};
-use copycat_engine::machine::{Later, StateMachine, encode_operation, total_effort};
+use super::lock::{Lock, TOLD};
+use super::{LockRequest, LockWriter, Locks};
+use crate::timers::TimerData;
+use crate::{Event, LockMode, Output};
+use copycat_engine::SessionId;
+use copycat_engine::machine::{Context, Later, encode_operation};
 use copycat_protocol::access::{Right, Space};
 use copycat_protocol::locks::NewSession;
 use copycat_protocol::sessions::EndReason;
@@ -29,19 +32,51 @@ pub(crate) struct LockSession {
     ticket: Option<Ticket>,
 }
 
-impl Store {
+impl Locks {
+    fn session_of(&self, name: &[u8], session: SessionId) -> Option<&LockSession> {
+        self.lock_sessions.get(&session).filter(|it| it.lock == name)
+    }
+
+    /// Returns the first holders of a lock that end when they release it.
+    pub(crate) fn ending_with_release<'a>(
+        &'a self,
+        name: &'a [u8],
+    ) -> impl Iterator<Item = SessionId> + 'a {
+        let holders = self.get(name).into_iter().flat_map(|lock| lock.holders.values());
+        let sessions = holders.take(TOLD).map(|holder| holder.session);
+        sessions.filter(move |&session| self.session_of(name, session).is_some())
+    }
+
+    /// Returns the lock that a lock session was opened for.
+    pub(crate) fn own_lock(&self, session: SessionId) -> Option<&[u8]> {
+        self.lock_sessions.get(&session).map(|it| it.lock.as_slice())
+    }
+
+    /// Returns how long a lock session has waited for its grant.
+    pub(crate) fn waited_ms(&self, name: &[u8], session: SessionId) -> Option<u64> {
+        self.session_of(name, session)?.waited_ms
+    }
+
+    /// Lets a lock session that has left its lock end with this entry. Ending it at once would
+    /// change other locks in the middle of this one's handover.
+    pub(super) fn note_left(&self, name: &[u8], session: SessionId, context: &mut Context<Event>) {
+        if self.session_of(name, session).is_some() {
+            context.schedule(context.time(), encode_operation(&TimerData::EndSession(session)));
+        }
+    }
+}
+
+impl LockWriter<'_> {
     /// Requests a lock for a new session, which is opened only if it gets the lock or waits.
+    /// The caller has checked the quota of sessions.
     pub(crate) fn lock_in_new_session(
         &mut self,
-        (name, request): (&[u8], LockRequest),
+        name: &[u8],
+        request: LockRequest,
         ticket: Option<Ticket>,
         new: &NewSession,
         context: &mut Context<Event>,
     ) -> Output {
-        let token = context.author().map(|name| name.as_str());
-        if let Err(exceeded) = self.quotas.check_session(token, context.own_sessions()) {
-            return Output::Exceeded(exceeded);
-        }
         if !context.may_open_session() {
             return Output::TooManySessions;
         }
@@ -61,29 +96,16 @@ impl Store {
             _ => return Output::Locked(Box::new(Locked { session: None, waited_ms: 0, output })),
         };
         context.open_session(new.name.clone(), timeout_ms);
-        self.part(session).lock_delay_ms = new.lock_delay_ms;
+        self.locks.set_delay(session, new.lock_delay_ms);
         if new.lock_delay_ms > 0 {
             self.unversioned.note_delay(name, context);
         }
-        self.nesting.register(session, &new.within, context);
+        self.locks.nesting.register(session, &new.within, context);
         let (lock, ttl_ms, asked_at) = (name.to_vec(), new.ttl_ms, context.time());
-        self.lock_sessions
+        self.locks
+            .lock_sessions
             .insert(session, LockSession { lock, ttl_ms, asked_at, waited_ms, later, ticket });
         Output::Locked(Box::new(Locked { session: Some(session), waited_ms: 0, output }))
-    }
-
-    fn session_of(&self, name: &[u8], session: SessionId) -> Option<&LockSession> {
-        self.lock_sessions.get(&session).filter(|it| it.lock == name)
-    }
-
-    /// Returns the lock that a lock session was opened for.
-    pub(crate) fn own_lock(&self, session: SessionId) -> Option<&[u8]> {
-        self.lock_sessions.get(&session).map(|it| it.lock.as_slice())
-    }
-
-    /// Returns how long a lock session has waited for its grant.
-    pub(crate) fn waited_ms(&self, name: &[u8], session: SessionId) -> Option<u64> {
-        self.session_of(name, session)?.waited_ms
     }
 
     /// Starts the TTL, if a grant ends the wait of a lock session.
@@ -93,7 +115,7 @@ impl Store {
         (session, token, mode): (SessionId, u64, LockMode),
         context: &mut Context<Event>,
     ) {
-        let found = self.lock_sessions.get_mut(&session);
+        let found = self.locks.lock_sessions.get_mut(&session);
         let Some(own) = found.filter(|it| it.lock == name && it.waited_ms.is_none()) else {
             return;
         };
@@ -108,51 +130,59 @@ impl Store {
         }
     }
 
-    /// Lets a lock session that has left its lock end with this entry. Ending it at once would
-    /// change other locks in the middle of this one's handover.
-    pub(super) fn note_left(&self, name: &[u8], session: SessionId, context: &mut Context<Event>) {
-        if self.session_of(name, session).is_some() {
-            context.schedule(context.time(), encode_operation(&TimerData::EndSession(session)));
-        }
-    }
-
     /// Ends a lock session, unless a later command of the same batch has asked for the lock again.
-    pub(crate) fn end_if_left(&mut self, session: SessionId, context: &mut Context<Event>) {
-        let Some(LockSession { lock, .. }) = self.lock_sessions.get(&session) else { return };
-        if !self.parts.get(&session).is_some_and(|part| part.locks.contains(lock.as_slice())) {
-            self.end_lock_session(session, context);
+    /// Returns the session if it has ended. The caller then removes all that it had.
+    #[must_use]
+    pub(crate) fn end_if_left(
+        &mut self,
+        session: SessionId,
+        context: &mut Context<Event>,
+    ) -> Option<SessionId> {
+        let LockSession { lock, .. } = self.locks.lock_sessions.get(&session)?;
+        if self.locks.of_session(session).is_some_and(|names| names.contains(lock.as_slice())) {
+            return None;
         }
+        self.end_lock_session(session, context);
+        Some(session)
     }
 
-    /// Ends the lock session with a ticket, even if it has got the lock.
-    pub(crate) fn abandon(&mut self, name: &[u8], ticket: Ticket, context: &mut Context<Event>) {
-        let has_it =
-            |&id: &SessionId| self.session_of(name, id).is_some_and(|it| it.ticket == Some(ticket));
-        if let Some(session) = self.locks.get(name).and_then(|lock| lock.sessions().find(has_it)) {
-            self.end_lock_session(session, context);
-        }
+    /// Ends the lock session with a ticket, even if it has got the lock. Returns it like
+    /// [`end_if_left`](Self::end_if_left).
+    #[must_use]
+    pub(crate) fn abandon(
+        &mut self,
+        name: &[u8],
+        ticket: Ticket,
+        context: &mut Context<Event>,
+    ) -> Option<SessionId> {
+        let has_it = |&id: &SessionId| {
+            self.locks.session_of(name, id).is_some_and(|it| it.ticket == Some(ticket))
+        };
+        let session = self.locks.get(name)?.sessions().find(has_it)?;
+        self.end_lock_session(session, context);
+        Some(session)
     }
 
     fn end_lock_session(&mut self, session: SessionId, context: &mut Context<Event>) {
-        let is_revoked = self.own_lock(session).is_some_and(|it| self.removals.has(it, session));
+        let is_revoked =
+            self.locks.own_lock(session).is_some_and(|it| self.locks.removals.has(it, session));
         // Its rights are known only while it is open.
         self.forget_lock_session(session, context);
         context
             .end_session(session, if is_revoked { EndReason::Revoked } else { EndReason::Closed });
-        self.close(session, context);
     }
 
     /// Forgets a session that ends. Repeats of a request that still waits learn that it has failed.
-    pub(crate) fn forget_lock_session(&mut self, session: SessionId, context: &mut Context<Event>) {
+    pub(super) fn forget_lock_session(&mut self, session: SessionId, context: &mut Context<Event>) {
         let Some(LockSession { lock: name, later: Some(later), .. }) =
-            self.lock_sessions.remove(&session)
+            self.locks.lock_sessions.remove(&session)
         else {
             return;
         };
         let (nobody, may_read) =
             (Lock::default(), context.may(session, Right::Read, Space::Locks, &name));
         let lock = self.locks.get(&name).filter(|_| may_read).unwrap_or(&nobody);
-        let output = match self.removals.has(&name, session) {
+        let output = match self.locks.removals.has(&name, session) {
             true => Output::WaiterRemoved,
             false => {
                 Output::Held { position: lock.queue.len() as u64 + 1, view: lock.brief(&name) }
@@ -166,15 +196,5 @@ impl Store {
                 output,
             }))),
         );
-    }
-
-    /// Estimates the cost of the ephemeral keys that may end with a release of this lock.
-    pub(crate) fn lock_sessions_cost(&self, name: &[u8]) -> u64 {
-        let holders = self.locks.get(name).into_iter().flat_map(|it| it.holders.values());
-        let ending =
-            holders.take(super::TOLD).filter(|it| self.session_of(name, it.session).is_some());
-        let keys =
-            ending.filter_map(|it| self.parts.get(&it.session)).flat_map(|it| it.keys.iter());
-        total_effort(keys.map(|it| self.key_cost(it.key())))
     }
 }

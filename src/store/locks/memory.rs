@@ -1,11 +1,24 @@
-//! The memory of the parts of a lock.
+//! The memory of locks. Quotas depend on these estimates, so a change of them needs a new feature
+//! level.
 
-use super::{Claim, Lock, Request};
-use crate::Store;
-use crate::quotas::coordination::claim_bytes;
+use super::Locks;
+use super::lock::{Claim, Lock, Request};
+use crate::LockValue;
+
+/// The bytes of a lock without its claims. Most are the first node of its holders' tree.
+const LOCK: u64 = 1024;
+
+/// The bytes of a holder, waiter, delay or request, with its entries in indexes and its timer.
+const CLAIM: u64 = 256;
 
 /// The bytes of the handle to a kept answer, which may contain an idempotency key.
 const LATER: u64 = 320;
+
+/// Returns the memory of a holder, waiter, delay or request. Indexes and timers copy the name.
+pub(super) fn claim_bytes(lock: &[u8], value: Option<&LockValue>) -> u64 {
+    let value = value.map_or(0, |it| it.bytes.len() + it.content_type.len());
+    CLAIM + (2 * lock.len() + value) as u64
+}
 
 impl Claim {
     pub(super) fn bytes(&self, name: &[u8]) -> u64 {
@@ -29,9 +42,16 @@ impl Lock {
     }
 }
 
-impl Store {
+impl Locks {
+    /// Estimates the memory of all locks in bytes. It follows from the replicated state.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.by_name.len() as u64 * LOCK
+            + (self.lock_sessions.len() + self.removals.0.len()) as u64 * CLAIM
+            + self.claim_bytes
+    }
+
     /// Computes the sum that each change of a lock keeps up to date.
     pub(crate) fn recount_claims(&mut self) {
-        self.claim_bytes = self.locks.iter().map(|(name, lock)| lock.bytes(name)).sum();
+        self.claim_bytes = self.by_name.iter().map(|(name, lock)| lock.bytes(name)).sum();
     }
 }

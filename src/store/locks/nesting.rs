@@ -3,8 +3,9 @@
 //! A client with one session for each lock names the sessions of its outer locks when it opens
 //! another. They then count as waiting whenever that one waits. No command depends on this.
 
-use crate::{Context, Event, SessionId};
-use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter};
+use crate::Event;
+use copycat_engine::SessionId;
+use copycat_engine::machine::{Context, SnapshotError, SnapshotReader, SnapshotWriter};
 use copycat_protocol::format::Feature;
 use imbl::{OrdMap, OrdSet};
 use std::collections::BTreeSet;

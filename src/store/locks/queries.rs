@@ -1,12 +1,22 @@
-//! Answers to queries that contain everything about locks.
+//! Answers to queries about locks.
 
+use super::Locks;
 use super::deadlocks::STEPS;
-use super::{Holder, Lock, Waiter};
+use super::lock::{Delayed, Holder, Lock, Waiter};
+use super::requests::covers;
 use crate::query_rights::only_visible;
-use crate::{Answer, HolderState, LISTED, LockState, LockValue, Store, WaiterState};
+use crate::{
+    Answer, HolderState, LockMode, LockPlace, LockState, LockValue, LockView, WaiterState,
+};
+use copycat_engine::SessionId;
 use copycat_engine::machine::Sessions;
 use copycat_protocol::access::Visible;
 use std::ops::Bound;
+use std::sync::Arc;
+
+/// Number of holders and waiters after which a page of locks ends, so that an answer has a bounded
+/// size. The last lock of a page is complete.
+pub(crate) const LISTED: usize = 4096;
 
 /// Maximum total size of the values in the state of a lock, in bytes. Further values are left out.
 /// A page of locks ends after this many bytes.
@@ -54,28 +64,124 @@ impl Lock {
             limit: self.limit,
             holders: self.holders.iter().take(most).map(holder).collect(),
             queue: self.queue.iter().take(most).map(waiter).collect(),
-            delays: self.delayed.values().take(most).map(super::Delayed::state).collect(),
+            delays: self.delayed.values().take(most).map(Delayed::state).collect(),
             deadlock: Vec::new(),
         };
         (state, bytes)
     }
 }
 
-impl Store {
+impl Locks {
+    /// Returns the place of a session at a lock. All waiting sessions may ask at each change of the
+    /// lock, so their answers contain its state only if `view` is set.
+    pub(crate) fn place(
+        &self,
+        name: &[u8],
+        session: SessionId,
+        mode: LockMode,
+        view: bool,
+    ) -> LockPlace {
+        let nobody = Lock::default();
+        let lock = self.by_name.get(name).unwrap_or(&nobody);
+        // The queue is checked first, because a session that waits for an exclusive lock may hold
+        // it in shared mode meanwhile.
+        if let Some(place) = lock.position(session) {
+            let view = view.then(|| lock.brief(name));
+            return LockPlace::Waits { position: place as u64 + 1, view };
+        }
+        match lock.token(session) {
+            Some((token, held)) if held == mode || held == LockMode::Exclusive => {
+                LockPlace::Holds { token, mode: held }
+            }
+            // A session that has waited in vain for an exclusive lock may still share it.
+            _ => LockPlace::Neither { view: lock.brief(name) },
+        }
+    }
+
+    /// Returns the state of the wait that began at an index. See [`crate::Answer::Wait`].
+    pub(crate) fn place_of_wait(
+        &self,
+        name: &[u8],
+        (session, mode): (SessionId, LockMode),
+        index: u64,
+        is_due: bool,
+    ) -> LockPlace {
+        let nobody = Lock::default();
+        let lock = self.by_name.get(name).unwrap_or(&nobody);
+        if let Some((token, mode)) = lock.token(session).filter(|&(_, held)| covers(held, mode)) {
+            return LockPlace::Holds { token, mode };
+        }
+        if let Some((place, waiter)) = lock.waiter(session) {
+            let position = place as u64 + 1;
+            let is_pending = waiter.requests.iter().any(|it| it.is_wait_of(index));
+            if waiter.stays_for(mode) && (is_due || !is_pending) {
+                return LockPlace::Waits { position, view: Some(lock.brief(name)) };
+            }
+            if is_pending {
+                return LockPlace::Waits { position, view: None };
+            }
+        }
+        match self.removals.has(name, session) {
+            true => LockPlace::Removed,
+            false => LockPlace::Neither { view: lock.brief(name) },
+        }
+    }
+
+    pub(crate) fn list_locks(
+        &self,
+        after: Option<&[u8]>,
+        limit: u64,
+        visible: &Visible<'_>,
+    ) -> Answer {
+        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+        let mut rest = self.visible_locks(after, visible);
+        let (mut locks, mut listed) = (Vec::<LockView>::new(), 0);
+        while locks.len() < limit
+            && listed < LISTED
+            && let Some((name, lock)) = rest.next()
+        {
+            let view = lock.view(name);
+            listed += view.holders.len() + view.queue.len();
+            locks.push(view);
+        }
+        let next = rest.next().and_then(|_| locks.last().map(|view| view.lock.clone()));
+        Answer::Locks { locks, next }
+    }
+
+    /// Returns whether a server was unavailable in a configuration after an index.
+    pub(crate) fn was_absent(&self, server: u64, index: u64) -> bool {
+        self.absences.get(&server).is_some_and(|&at| at > index)
+    }
+
+    /// Returns the first visible locks that a session holds.
+    pub(crate) fn held_by(
+        &self,
+        session: SessionId,
+        limit: usize,
+        visible: Visible<'_>,
+    ) -> Vec<Vec<u8>> {
+        let Some(own) = self.by_session.get(&session) else { return Vec::new() };
+        let onward = |start: &[u8]| own.range(Arc::<[u8]>::from(start)..);
+        let names = only_visible(onward(&[]), onward, |name| name, visible);
+        let holds =
+            |name: &Vec<u8>| self.get(name).is_some_and(|lock| lock.token(session).is_some());
+        names.map(|name| name.to_vec()).filter(holds).take(limit).collect()
+    }
+
     /// Returns the visible locks after a name.
     pub(crate) fn visible_locks<'a>(
         &'a self,
         after: Option<&'a [u8]>,
         visible: &'a Visible<'_>,
     ) -> impl Iterator<Item = (&'a Vec<u8>, &'a Lock)> {
-        let from = |start: Bound<&[u8]>| self.locks.range::<_, [u8]>((start, Bound::Unbounded));
+        let from = |start: Bound<&[u8]>| self.by_name.range::<_, [u8]>((start, Bound::Unbounded));
         let rest = from(after.map_or(Bound::Unbounded, Bound::Excluded));
         only_visible(rest, move |start| from(Bound::Included(start)), |(name, _)| name, *visible)
     }
 
     pub(crate) fn lock_state(&self, name: &[u8], most: u64) -> Answer {
         let most = usize::try_from(most).unwrap_or(usize::MAX);
-        match self.locks.get(name) {
+        match self.by_name.get(name) {
             Some(lock) => {
                 let (mut state, _) = lock.state(name, most);
                 // Observers ask for one holder at each change, and need no search.

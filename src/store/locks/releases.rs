@@ -1,11 +1,14 @@
-//! Releases of locks, changes of their values, and the ends of waits without a grant.
+//! Releases and downgrades of locks, changes of their values, and the ends of waits without a grant.
 
-use super::{Local, Lock, Request, tell};
-use crate::{Context, Event, LockValue, Output, SessionId, Store, TimerId};
-use imbl::OrdSet;
+use super::lock::{Lock, Request};
+use super::{LockWriter, tell};
+use crate::local::Local;
+use crate::{Event, LockMode, LockValue, Output};
+use copycat_engine::SessionId;
+use copycat_engine::machine::{Context, TimerId};
 use std::sync::Arc;
 
-impl Store {
+impl LockWriter<'_> {
     /// Returns the output for a command whose token is not the one that its session holds.
     pub(super) fn stale(
         &self,
@@ -28,12 +31,38 @@ impl Store {
         if let Some(stale) = self.stale(name, session, token) {
             return stale;
         }
-        let was_removed = self.removals.take(name, session).then_some(false);
+        let was_removed = self.locks.removals.take(name, session).then_some(false);
         let Some(held) = self.leave(name, session, context).or(was_removed) else {
             return Output::LockNotFound;
         };
         self.promote(name, context);
         Output::Unlocked { held }
+    }
+
+    /// Makes a holder share its lock, without a moment in which another session has it alone.
+    /// It gets a new token, so that late writes with the exclusive
+    /// one fail. Nothing changes for a session that shares the lock already.
+    pub(crate) fn downgrade(
+        &mut self,
+        name: &[u8],
+        session: SessionId,
+        token: Option<u64>,
+        context: &mut Context<Event>,
+    ) -> Output {
+        if let Some(stale) = self.stale(name, session, token) {
+            return stale;
+        }
+        let held = self.locks.get(name).and_then(|lock| lock.token(session));
+        let Some((mut token, mode)) = held else { return Output::LockNotFound };
+        if mode == LockMode::Exclusive
+            && let Some(holder) =
+                self.locks.by_name.get_mut(name).and_then(|l| l.holders.remove(&token))
+        {
+            self.locks.claim_bytes -= holder.claim.bytes(name);
+            token = self.grant(name, (session, LockMode::Shared, holder.claim), context);
+            self.promote(name, context);
+        }
+        Output::Granted { token, mode: LockMode::Shared }
     }
 
     /// Changes the value that a session gives a lock.
@@ -44,7 +73,7 @@ impl Store {
         (token, value): (Option<u64>, LockValue),
         context: &mut Context<Event>,
     ) -> Output {
-        let Some(lock) = self.locks.get_mut(name) else {
+        let Some(lock) = self.locks.by_name.get_mut(name) else {
             return match token {
                 Some(_) => Output::TokenStale { holders: Vec::new() },
                 None => Output::LockNotFound,
@@ -68,12 +97,12 @@ impl Store {
         value: LockValue,
         context: &mut Context<Event>,
     ) {
-        let Some(lock) = self.locks.get_mut(name) else { return };
+        let Some(lock) = self.locks.by_name.get_mut(name) else { return };
         let Some(holder) = lock.holders.get_mut(&token) else { return };
         if holder.claim.value.as_deref() != Some(&value) {
-            self.claim_bytes -= holder.claim.bytes(name);
+            self.locks.claim_bytes -= holder.claim.bytes(name);
             holder.claim.value = Some(Arc::new(value));
-            self.claim_bytes += holder.claim.bytes(name);
+            self.locks.claim_bytes += holder.claim.bytes(name);
             lock.changed = Local(context.index());
             Self::touch_lock(name, context);
         }
@@ -93,11 +122,11 @@ impl Store {
         let Some((token, _)) = self.locks.get(name).and_then(|lock| lock.token(session)) else {
             return self.revoke_delay(name, session, context);
         };
-        if self.own_lock(session) == Some(name) {
-            self.removals.add(name, session, context);
+        if self.locks.own_lock(session) == Some(name) {
+            self.locks.removals.add(name, session, context);
         }
         self.leave(name, session, context);
-        self.notify(session, Event::LockLost { lock: name.to_vec(), token }, context);
+        self.watches.notify(session, Event::LockLost { lock: name.to_vec(), token }, context);
         self.promote(name, context);
         Output::Revoked { token }
     }
@@ -125,11 +154,15 @@ impl Store {
             return Output::LockNotFound;
         }
         if wait.is_none() {
-            self.removals.add(name, session, context);
+            self.locks.removals.add(name, session, context);
         }
         self.leave_queue(name, session, context);
         if wait.is_none() {
-            self.notify(session, Event::LockLost { lock: name.to_vec(), token: 0 }, context);
+            self.watches.notify(
+                session,
+                Event::LockLost { lock: name.to_vec(), token: 0 },
+                context,
+            );
         }
         self.promote(name, context);
         Output::Dismissed
@@ -161,7 +194,7 @@ impl Store {
         timer: TimerId,
         context: &mut Context<Event>,
     ) -> bool {
-        let Some(lock) = self.locks.get_mut(name) else { return false };
+        let Some(lock) = self.locks.by_name.get_mut(name) else { return false };
         let Some(waiter) =
             lock.queue.iter_mut().find(|w| w.session == session && w.timer == Some(timer))
         else {
@@ -185,13 +218,10 @@ impl Store {
     }
 
     /// Releases all locks of a session that has ended, and removes it from all queues.
-    pub(crate) fn release_all(
-        &mut self,
-        session: SessionId,
-        names: &OrdSet<Arc<[u8]>>,
-        context: &mut Context<Event>,
-    ) {
-        for name in names {
+    pub(crate) fn release_all(&mut self, session: SessionId, context: &mut Context<Event>) {
+        self.locks.delays_ms.remove(&session);
+        let Some(names) = self.locks.by_session.remove(&session) else { return };
+        for name in &names {
             self.leave(name, session, context);
             self.promote(name, context);
         }

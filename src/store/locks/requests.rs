@@ -6,14 +6,13 @@
 //! - Its `mode` is the strongest of their modes, and it `stays` if any of them has no deadline.
 //! - No request has a value that is older than the one which its session has as a holder.
 
-use super::{Lock, LockRequest, Waiter, wait_topic};
-use crate::{Context, Event, LockMode, LockPlace, LockValue, Output, SessionId, Store, TimerData};
-use copycat_engine::machine::{
-    Later, SnapshotError, SnapshotReader, SnapshotWriter, TimerId, encode_operation,
-};
+use super::lock::{Deadline, Lock, Request, Waiter};
+use super::{LockRequest, LockWriter, Locks, wait_topic};
+use crate::timers::TimerData;
+use crate::{Event, LockMode, LockValue, Output};
+use copycat_engine::SessionId;
+use copycat_engine::machine::{Context, SnapshotWriter, encode_operation};
 use copycat_protocol::access::{Right, Space};
-use copycat_protocol::store::waits::Ticket;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::mem::take;
 use std::sync::Arc;
@@ -21,27 +20,6 @@ use std::sync::Arc;
 /// The number of requests at one place from which further waits end at once. Part of the replicated
 /// state.
 const REQUESTS: usize = 1024;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Deadline {
-    /// The log time from which the request is over.
-    pub(super) due: u64,
-    pub(super) timer: TimerId,
-}
-
-/// A pending request. A command that both waits and stays in the queue makes two. The serialized
-/// form is part of the snapshot format.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Request {
-    /// The index of its entry, or of the last repeat that brought a value.
-    pub(super) index: u64,
-    pub(super) mode: LockMode,
-    pub(super) value: Option<LockValue>,
-    pub(super) deadline: Option<Deadline>,
-    /// The commands whose repeats will learn how it ended.
-    pub(super) later: Vec<Later>,
-    pub(super) ticket: Option<Ticket>,
-}
 
 impl Request {
     fn new(index: u64, mode: LockMode, value: Option<LockValue>) -> Self {
@@ -69,7 +47,7 @@ pub(super) fn length(wait_ms: u64, context: &Context<Event>) -> u64 {
 
 impl Waiter {
     /// Returns whether the session stays in the queue until it has the lock in at least this mode.
-    fn stays_for(&self, mode: LockMode) -> bool {
+    pub(super) fn stays_for(&self, mode: LockMode) -> bool {
         self.requests.iter().any(|it| it.deadline.is_none() && covers(it.mode, mode))
     }
 
@@ -98,7 +76,7 @@ impl Waiter {
 }
 
 impl Lock {
-    fn waiter(&self, session: SessionId) -> Option<(usize, &Waiter)> {
+    pub(super) fn waiter(&self, session: SessionId) -> Option<(usize, &Waiter)> {
         self.queue.iter().enumerate().find(|(_, waiter)| waiter.session == session)
     }
 
@@ -107,33 +85,50 @@ impl Lock {
     }
 }
 
-impl Store {
+impl Locks {
     /// Returns the names of the locks that have waiters.
     pub(super) fn awaited(&self) -> BTreeSet<Arc<[u8]>> {
         self.waiting.iter().map(|(_, name)| name.clone()).collect()
     }
 
-    pub(crate) fn read_requests(
-        &mut self,
-        reader: &mut SnapshotReader<'_>,
-    ) -> Result<(), SnapshotError> {
-        for name in self.awaited() {
-            for waiter in self.locks.get_mut(&*name).into_iter().flat_map(|it| &mut it.queue) {
-                waiter.requests = reader.read()?;
-            }
-        }
-        Ok(())
-    }
-
     /// Gives all waiters their requests when feature level 5 comes into use.
     pub(crate) fn convert_waiters(&mut self) {
         for name in self.awaited() {
-            let waiters = self.locks.get_mut(&*name).into_iter().flat_map(|it| &mut it.queue);
+            let waiters = self.by_name.get_mut(&*name).into_iter().flat_map(|it| &mut it.queue);
             waiters.for_each(Waiter::convert);
         }
         self.recount_claims();
     }
 
+    /// Sets the answers to the repeats of requests that were not granted.
+    pub(super) fn tell_ended(
+        &self,
+        name: &[u8],
+        (session, place): (SessionId, usize),
+        ended: Vec<Request>,
+        context: &mut Context<Event>,
+    ) {
+        let Some(lock) = self.by_name.get(name) else { return };
+        let waiter = lock.queue.get(place).filter(|waiter| waiter.session == session);
+        for Request { mode, later, .. } in ended.into_iter().filter(|it| !it.later.is_empty()) {
+            // A repeat gets its answer without a check of rights.
+            let (position, view) = match context.may(session, Right::Read, Space::Locks, name) {
+                true => (place as u64 + 1, lock.brief(name)),
+                false => (1, lock.some(name, 0)),
+            };
+            let output = match waiter.is_some_and(|waiter| waiter.stays_for(mode)) {
+                true => Output::Stays { position, view },
+                false if self.removals.has(name, session) => Output::WaiterRemoved,
+                false => Output::Held { position, view },
+            };
+            for command in later {
+                context.answer(command, encode_operation(&output));
+            }
+        }
+    }
+}
+
+impl LockWriter<'_> {
     /// Changes the requests of the waiter at a place, and updates all that follows from them. Does
     /// nothing below feature level 5.
     pub(super) fn change_requests<T: Default>(
@@ -142,12 +137,12 @@ impl Store {
         place: usize,
         change: impl FnOnce(&mut Waiter) -> T,
     ) -> T {
-        let lock = self.locks.get_mut(name).filter(|_| self.is_extended);
+        let lock = self.locks.by_name.get_mut(name).filter(|_| self.is_extended);
         let Some(waiter) = lock.and_then(|it| it.queue.get_mut(place)) else { return T::default() };
         let bytes = |waiter: &Waiter| waiter.requests.iter().map(|it| it.bytes(name)).sum::<u64>();
-        self.claim_bytes -= bytes(waiter);
+        self.locks.claim_bytes -= bytes(waiter);
         let result = change(waiter);
-        self.claim_bytes += bytes(waiter);
+        self.locks.claim_bytes += bytes(waiter);
         let shares = waiter.requests.iter().all(|it| it.mode == LockMode::Shared);
         waiter.mode = if shares { LockMode::Shared } else { LockMode::Exclusive };
         waiter.stays = waiter.stays_for(LockMode::Shared);
@@ -226,35 +221,8 @@ impl Store {
             return self.leave_queue(name, session, context);
         }
         let ended = self.take_requests(name, place, which, context);
-        self.tell_ended(name, (session, place), ended, context);
+        self.locks.tell_ended(name, (session, place), ended, context);
         true
-    }
-
-    /// Sets the answers to the repeats of requests that were not granted.
-    pub(super) fn tell_ended(
-        &self,
-        name: &[u8],
-        (session, place): (SessionId, usize),
-        ended: Vec<Request>,
-        context: &mut Context<Event>,
-    ) {
-        let Some(lock) = self.locks.get(name) else { return };
-        let waiter = lock.queue.get(place).filter(|waiter| waiter.session == session);
-        for Request { mode, later, .. } in ended.into_iter().filter(|it| !it.later.is_empty()) {
-            // A repeat gets its answer without a check of rights.
-            let (position, view) = match context.may(session, Right::Read, Space::Locks, name) {
-                true => (place as u64 + 1, lock.brief(name)),
-                false => (1, lock.some(name, 0)),
-            };
-            let output = match waiter.is_some_and(|waiter| waiter.stays_for(mode)) {
-                true => Output::Stays { position, view },
-                false if self.removals.has(name, session) => Output::WaiterRemoved,
-                false => Output::Held { position, view },
-            };
-            for command in later {
-                context.answer(command, encode_operation(&output));
-            }
-        }
     }
 
     /// Drops the values that the first waiter has requested through an index.
@@ -263,34 +231,5 @@ impl Store {
             let earlier = waiter.requests.iter_mut().filter(|it| it.index <= index);
             earlier.for_each(|it| it.value = None);
         });
-    }
-
-    /// Returns the state of the wait that began at an index. See [`crate::Answer::Wait`].
-    pub(crate) fn place_of_wait(
-        &self,
-        name: &[u8],
-        (session, mode): (SessionId, LockMode),
-        index: u64,
-        is_due: bool,
-    ) -> LockPlace {
-        let nobody = Lock::default();
-        let lock = self.locks.get(name).unwrap_or(&nobody);
-        if let Some((token, mode)) = lock.token(session).filter(|&(_, held)| covers(held, mode)) {
-            return LockPlace::Holds { token, mode };
-        }
-        if let Some((place, waiter)) = lock.waiter(session) {
-            let position = place as u64 + 1;
-            let is_pending = waiter.requests.iter().any(|it| it.is_wait_of(index));
-            if waiter.stays_for(mode) && (is_due || !is_pending) {
-                return LockPlace::Waits { position, view: Some(lock.brief(name)) };
-            }
-            if is_pending {
-                return LockPlace::Waits { position, view: None };
-            }
-        }
-        match self.removals.has(name, session) {
-            true => LockPlace::Removed,
-            false => LockPlace::Neither { view: lock.brief(name) },
-        }
     }
 }

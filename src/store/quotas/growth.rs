@@ -1,12 +1,12 @@
 //! The growth that a command would cause. It decides outcomes, so a change of these rules or
 //! constants needs a new feature level.
 
-use crate::keys::list;
-use crate::keys::record::type_bytes;
-use crate::write::updates;
-use crate::{Condition, KeyRange, Record, Store};
+use super::QuotaMeter;
+use crate::keys::record::{Record, type_bytes};
+use crate::keys::{list, numbers};
+use crate::{Condition, Exceeded, KeyRange, QuotaLimit as Limit};
 use copycat_engine::machine::values::LOGGED;
-use copycat_protocol::store::quotas::{Exceeded, Gauge, Limit, share_of};
+use copycat_protocol::store::quotas::{Gauge, share_of};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::{AddAssign, SubAssign};
@@ -124,7 +124,7 @@ pub(crate) enum Execution {
 /// The weight of each key that a command writes. It is exact for a single command or transaction.
 /// If a condition depends on earlier commands of a batch, the heavier outcome counts.
 pub(crate) struct Plan<'a> {
-    pub(crate) store: &'a Store,
+    meter: QuotaMeter<'a>,
     /// The index of the entry, or `None` before it is logged.
     pub(crate) index: Option<u64>,
     pub(crate) level: u32,
@@ -137,9 +137,9 @@ pub(crate) struct Plan<'a> {
 
 impl<'a> Plan<'a> {
     /// Begins the plan of a command that has this many puts.
-    pub(crate) fn new(store: &'a Store, index: Option<u64>, puts: u32, level: u32) -> Self {
+    pub(crate) fn new(meter: QuotaMeter<'a>, index: Option<u64>, puts: u32, level: u32) -> Self {
         Self {
-            store,
+            meter,
             index,
             level,
             writes: BTreeMap::new(),
@@ -150,7 +150,7 @@ impl<'a> Plan<'a> {
 
     pub(crate) fn write(&mut self, key: Cow<'a, [u8]>, mut weight: Weight, is_certain: bool) {
         if !is_certain {
-            let now = self.writes.get(&key).copied().unwrap_or_else(|| self.store.weight(&key));
+            let now = self.writes.get(&key).copied().unwrap_or_else(|| self.meter.weight(&key));
             weight = weight.combine(now, u64::max);
         }
         self.writes.insert(key, weight);
@@ -167,34 +167,41 @@ impl<'a> Plan<'a> {
             self.write(key.into(), weight, is_certain);
         } else if !self.writes.is_empty() {
             self.write(key.into(), weight, false);
-        } else if condition.holds(self.store.version(key)) {
+        } else if condition.holds(self.meter.keys.version(key)) {
             self.write(key.into(), weight, is_certain);
         }
     }
 
     /// Returns the weight of a key after an addition.
     pub(crate) fn of_sum(&self, key: &[u8], by: i64) -> Weight {
-        let record = self.store.keys.get(key);
-        let length = match updates::sum(&self.store.keys, key, by) {
+        let record = self.meter.keys.get(key);
+        let length = match numbers::sum(self.meter.keys, key, by) {
             _ if self.writes.contains_key(key) => LONGEST_NUMBER,
             Ok(sum) => sum.to_string().len(),
-            Err(_) => return self.store.weight(key),
+            Err(_) => return self.meter.weight(key),
         };
-        Weight::new(key, length, record.map_or(updates::NUMBER, Record::content_type))
+        Weight::new(key, length, record.map_or(numbers::NUMBER, Record::content_type))
     }
 
     pub(crate) fn remove_range(&mut self, range: &KeyRange, limit: u64, is_certain: bool) {
         // Keys that the command has written may use up a part of the limit.
         let certain = if is_certain { limit.saturating_sub(self.writes.len() as u64) } else { 0 };
-        for (place, record) in (0..limit).zip(list::within(&self.store.keys, range)) {
+        for (place, record) in (0..limit).zip(list::within(self.meter.keys, range)) {
             self.write(record.key().into(), Weight::default(), place < certain);
         }
     }
 
-    pub(crate) fn create(&mut self, prefix: &[u8], value: usize, content_type: &str) {
-        let key = self.store.next_item(prefix, self.index.unwrap_or(0), self.created);
+    pub(crate) fn create(
+        &mut self,
+        prefix: &[u8],
+        value: usize,
+        content_type: &str,
+        is_extended: bool,
+    ) {
+        let key =
+            self.meter.keys.next_item(prefix, self.index.unwrap_or(0), self.created, is_extended);
         self.created += 1;
-        let mut weight = self.store.weight(&key);
+        let mut weight = self.meter.weight(&key);
         weight += Weight::new(&key, value, content_type);
         self.write(key.into(), weight, false);
     }
@@ -208,7 +215,7 @@ impl<'a> Plan<'a> {
         let is_lease =
             |key: &[u8], bytes| key.starts_with(LEASES) && bytes <= key.len() as u64 + LEASE_BYTES;
         let range = KeyRange::of_prefix(LEASES.to_vec());
-        let mut all = list::within(&self.store.keys, &range)
+        let mut all = list::within(self.meter.keys, &range)
             .map(Weight::of)
             .chain(self.writes.values().copied());
         is_total
@@ -220,34 +227,42 @@ impl<'a> Plan<'a> {
     /// Returns the bytes by which the keys and values grow.
     pub(crate) fn grown_bytes(&self) -> u64 {
         let mut total = Balance::default();
-        self.writes.iter().for_each(|(key, &after)| total.add(self.store.weight(key), after));
+        self.writes.iter().for_each(|(key, &after)| total.add(self.meter.weight(key), after));
         total.growth().bytes
     }
 
     /// Checks the plan against all quotas. `memory` is the limit of the smallest voter.
     pub(crate) fn check(&self, memory: Option<u64>) -> Result<(), Exceeded> {
-        let (store, most, claimed) = (self.store, memory.map(share_of), self.claims * OVERHEAD);
-        if most.is_some_and(|it| store.coordination_bytes() + claimed > it / COORDINATION_SHARE) {
-            check(Gauge { used: store.memory(), most }, claimed, || Limit::Memory)?;
+        let (meter, most, claimed) = (self.meter, memory.map(share_of), self.claims * OVERHEAD);
+        if most.is_some_and(|it| meter.coordination_bytes + claimed > it / COORDINATION_SHARE) {
+            check(Gauge { used: meter.memory(), most }, claimed, || Limit::Memory)?;
         }
-        store.check_writes(self.writes.iter().map(|(key, weight)| (&**key, *weight)), memory)
+        meter.check_writes(self.writes.iter().map(|(key, weight)| (&**key, *weight)), memory)
     }
 }
 
-impl Store {
+impl QuotaMeter<'_> {
     fn weight(&self, key: &[u8]) -> Weight {
         self.keys.get(key).map(Weight::of).unwrap_or_default()
     }
 
     fn check_totals(&self, growth: Weight, memory: Option<u64>) -> Result<(), Exceeded> {
-        let bytes = Gauge { used: self.sizes.weight.bytes, most: self.quotas.bytes };
+        let bytes = Gauge { used: self.keys.sizes().weight.bytes, most: self.quotas.bytes };
         check(bytes, growth.bytes, || Limit::Bytes)?;
         let memory = Gauge { used: self.memory(), most: memory.map(share_of) };
-        check(memory, growth.memory(self.values.is_on), || Limit::Memory)
+        check(memory, growth.memory(self.values.is_on()), || Limit::Memory)
     }
 
-    /// Checks the new weights of distinct keys. `memory` is the limit of the smallest voter.
-    pub(crate) fn check_writes<'a>(
+    /// Checks the new weights of distinct keys against the logged quotas.
+    pub(crate) fn check<'a>(
+        &self,
+        writes: impl Iterator<Item = (&'a [u8], Weight)> + Clone,
+    ) -> Result<(), Exceeded> {
+        self.check_writes(writes, self.quotas.memory)
+    }
+
+    /// Does the same, with `memory` as the limit of the smallest voter.
+    fn check_writes<'a>(
         &self,
         writes: impl Iterator<Item = (&'a [u8], Weight)> + Clone,
         memory: Option<u64>,
@@ -278,23 +293,26 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::keys::Keys;
 
     #[test]
     fn sum_weighs_its_digits_unless_an_earlier_part_may_change_it() {
-        let store = Store::default();
-        let mut plan = Plan::new(&store, Some(1), 2, copycat_engine::LEVEL);
+        let store = crate::Store::default();
+        let mut plan = Plan::new(store.meter(), Some(1), 2, copycat_engine::LEVEL);
         plan.write(b"b".into(), Weight::default(), true);
         assert_eq!([b"a", b"b"].map(|key| plan.of_sum(key, -50).bytes), [1 + 3, 1 + 20]);
-        (0..2).for_each(|_| plan.create(b"q/", 1, ""));
+        (0..2).for_each(|_| plan.create(b"q/", 1, "", false));
         assert_eq!(plan.writes.len(), 3);
     }
 
     #[test]
     fn full_store_still_takes_claims_up_to_their_share() {
-        let mut store = Store::default();
-        store.sizes.weight.memory = u64::from(u32::MAX);
+        let store = crate::Store::default();
+        let mut keys = Keys::default();
+        keys.sizes_mut().weight.memory = u64::from(u32::MAX);
+        let meter = QuotaMeter { keys: &keys, ..store.meter() };
         let fits = |claims| {
-            Plan { claims, ..Plan::new(&store, None, 0, copycat_engine::LEVEL) }
+            Plan { claims, ..Plan::new(meter, None, 0, copycat_engine::LEVEL) }
                 .check(Some(20_480))
                 .is_ok()
         };

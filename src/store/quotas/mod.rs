@@ -1,24 +1,26 @@
 //! Quotas: their values, their usage, and the check of a command against them.
 //!
-//! A command is declined as a whole, and only if it makes something grow that then exceeds its
-//! limit. So data above a limit can still be overwritten and deleted.
+//! [`Quotas`] has the limits, and counts the usage of each prefix, for which a writer tells it of each
+//! record. The other parts know their own sizes, and [`QuotaMeter`] reads them. It changes nothing.
+//!
+//! Invariant: a command is declined as a whole, and only if it makes something grow that then exceeds
+//! its limit. So data above a limit can still be overwritten and deleted.
 
-pub(crate) mod coordination;
 pub(crate) mod growth;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use growth::Weight;
 
-use crate::keys::list;
-use crate::{Command, KeyRange, Keys, Output, Record, Store};
+use crate::keys::record::Record;
+use crate::keys::tree::RecordTree;
+use crate::keys::{Keys, list};
+use crate::values::Values;
+use crate::{Command, Exceeded, KeyRange, Output, Quota, QuotaLimit as Limit};
 use copycat_engine::machine::{QueryContext, Upkeep};
 use copycat_protocol::format::Feature;
-use copycat_protocol::limits;
 use copycat_protocol::store::limits::KEY_BYTES;
-use copycat_protocol::store::quotas::{
-    Exceeded, Gauge, Limit, MOST, PrefixUsage, Quota, Usage, share_of,
-};
+use copycat_protocol::store::quotas::{Gauge, MOST, PrefixUsage, Usage, share_of};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -28,12 +30,15 @@ const LOGGED_FROM: u64 = 1024 * 1024;
 /// The memory in bytes for an entry in which a large value has neighbours.
 const BATCH: u64 = 192;
 
+/// The history yields to data down to this fraction of a quota, so that watchers can keep up.
+const LEAST_SHARE: u64 = 16;
+
 /// The quotas in force. Snapshots contain this type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Quotas {
-    pub(crate) bytes: Option<u64>,
+    bytes: Option<u64>,
     /// The memory limit of the smallest voter in bytes.
-    pub(crate) memory: Option<u64>,
+    memory: Option<u64>,
     /// Sorted by prefix.
     prefixes: Vec<PrefixUsage>,
     sessions: Option<u64>,
@@ -41,7 +46,16 @@ pub(crate) struct Quotas {
 }
 
 impl Quotas {
-    pub(crate) fn set(&mut self, quota: Quota, keys: &Keys) -> Output {
+    /// Returns the logged memory limit of the smallest voter in bytes.
+    pub(crate) fn voter_memory(&self) -> Option<u64> {
+        self.memory
+    }
+
+    pub(crate) fn set_voter_memory(&mut self, bytes: u64) {
+        self.memory = Some(bytes);
+    }
+
+    pub(crate) fn set(&mut self, quota: Quota, keys: &RecordTree) -> Output {
         match quota {
             Quota::Bytes(most) => self.bytes = most,
             Quota::Prefix { prefix, bytes, keys: count } => {
@@ -73,7 +87,7 @@ impl Quotas {
     }
 
     /// Returns the same limits with the usage of these keys.
-    pub(crate) fn recounted(mut self, keys: &Keys) -> Self {
+    pub(crate) fn recounted(mut self, keys: &RecordTree) -> Self {
         for PrefixUsage { prefix, bytes, keys: count } in std::mem::take(&mut self.prefixes) {
             self.set(Quota::Prefix { prefix, bytes: bytes.most, keys: count.most }, keys);
         }
@@ -122,10 +136,55 @@ impl Quotas {
     }
 }
 
-impl Store {
+/// The bytes that the quotas leave to the history.
+#[derive(Clone, Copy)]
+pub(crate) struct HistoryRoom {
+    /// In memory.
+    pub(crate) bytes: u64,
+    /// For the replaced keys and values.
+    pub(crate) stored: u64,
+}
+
+/// Measures the data against the quotas.
+#[derive(Clone, Copy)]
+pub(crate) struct QuotaMeter<'a> {
+    quotas: &'a Quotas,
+    keys: &'a Keys,
+    values: &'a Values,
+    /// The memory of all locks and watches in bytes.
+    coordination_bytes: u64,
+}
+
+impl<'a> QuotaMeter<'a> {
+    pub(crate) fn new(
+        quotas: &'a Quotas,
+        keys: &'a Keys,
+        values: &'a Values,
+        coordination_bytes: u64,
+    ) -> Self {
+        Self { quotas, keys, values, coordination_bytes }
+    }
+
+    /// Returns the sizes that the quotas leave to the history, once some keys are `freed`.
+    pub(crate) fn history_room(&self, freed: Weight, level: u32) -> HistoryRoom {
+        let left = |quota: Option<u64>, used| match quota {
+            None => u64::MAX,
+            Some(most) if !Feature::LongHistory.is_in(level) => {
+                most.saturating_sub(used).max(most / LEAST_SHARE)
+            }
+            // Deleted keys take the space that they leave, and later changes need some beside it.
+            Some(most) => most.saturating_sub(used).saturating_add(most / LEAST_SHARE),
+        };
+        let (stored, freed) = (freed.bytes, freed.memory(self.values.is_on()));
+        HistoryRoom {
+            bytes: left(self.quotas.memory.map(share_of), self.memory() - freed),
+            stored: left(self.quotas.bytes, self.keys.sizes().weight.bytes - stored),
+        }
+    }
+
     /// Estimates the memory of the keys, locks and watches in bytes.
     pub(crate) fn memory(&self) -> u64 {
-        self.sizes.weight.memory(self.values.is_on) + self.coordination_bytes()
+        self.keys.sizes().weight.memory(self.values.is_on()) + self.coordination_bytes
     }
 
     /// Estimates the memory of the batches in bytes. Only a leader counts it against the quota,
@@ -145,7 +204,7 @@ impl Store {
             gauge.used = gauge.used.max(open);
         }
         Usage {
-            bytes: Gauge { used: self.sizes.weight.bytes, most: bytes },
+            bytes: Gauge { used: self.keys.sizes().weight.bytes, most: bytes },
             memory: Gauge {
                 used: self.memory() + self.batch_memory(context.level),
                 most: memory.map(share_of),
@@ -162,20 +221,14 @@ impl Store {
             let small = (most / 16).clamp(64, KEY_BYTES as u64).min(most / 2);
             used + small >= most
         };
-        self.quotas.bytes.is_some_and(|most| lacks(self.sizes.weight.bytes, most))
+        self.quotas.bytes.is_some_and(|most| lacks(self.keys.sizes().weight.bytes, most))
             || self.quotas.memory.is_some_and(|all| lacks(self.memory(), share_of(all)))
-    }
-
-    /// Returns a function that finds the session with the most watches, in a frozen copy.
-    pub fn watch_limit(&self) -> impl FnOnce() -> limits::Usage + Send + use<> {
-        let (parts, limit) = (self.parts.clone(), limits::Limit::SessionWatches);
-        move || limit.fixed(parts.values().map(|part| part.watches.len()).max().unwrap_or(0))
     }
 
     /// Returns the figures for monitoring. A limit that is not set has none.
     pub(crate) fn quota_figures(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let figures = [
-            ("stored_bytes", Some(self.sizes.weight.bytes)),
+            ("stored_bytes", Some(self.keys.sizes().weight.bytes)),
             ("stored_quota_bytes", self.quotas.bytes),
             ("memory_bytes", Some(self.memory() + self.batch_memory(copycat_engine::LEVEL))),
             ("memory_quota_bytes", self.quotas.memory.map(share_of)),
@@ -186,11 +239,11 @@ impl Store {
 
     /// Returns the command that records the smallest voter's memory, if that has changed. The
     /// limit rises only if all members have reported theirs: the smallest one may be down.
-    pub(crate) fn wanted_memory(&self, upkeep: &Upkeep<'_>) -> Option<Command> {
+    pub(crate) fn wanted_memory(&self, history_bytes: u64, upkeep: &Upkeep<'_>) -> Option<Command> {
         let bytes = upkeep.memory?;
         let is_wanted = match self.quotas.memory {
             Some(logged) => bytes < logged || bytes > logged && upkeep.knows_all_memory,
-            None => self.memory() + self.history.summary().bytes >= LOGGED_FROM,
+            None => self.memory() + history_bytes >= LOGGED_FROM,
         };
         is_wanted.then_some(Command::SetMemory { bytes })
     }

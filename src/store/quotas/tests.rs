@@ -1,4 +1,5 @@
 use super::*;
+use crate::Store;
 use crate::tests::exceeded;
 use crate::{Command, Condition, Operation, Predicate};
 use copycat_engine::Kind;

@@ -1,10 +1,12 @@
 //! The reading of changes from a copy of the store, on any thread.
 
 use super::{Effect, Version};
+use crate::Store;
 use crate::history::History;
+use crate::keys::record::{Meta, Record};
+use crate::keys::tree::RecordTree;
 use crate::locks::delays::ChangedLocks;
 use crate::values::reader::Reader;
-use crate::{Keys, Meta, Record, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::{Executor, SnapshotWriter, TimerId};
 use copycat_protocol::format::Feature;
@@ -18,7 +20,7 @@ const PAGE: usize = if cfg!(any(test, feature = "planted-bugs")) { 16 } else { 2
 /// The changes after an index. Each page has pairs of a key and its [`Effect`], and keys rise.
 pub struct Delta {
     after: Index,
-    keys: Keys,
+    keys: RecordTree,
     /// The keys that were removed or touched. `None` if some of them are forgotten.
     unversioned: Option<Vec<Arc<[u8]>>>,
     /// The source of those that the list still lacks.
@@ -40,7 +42,7 @@ impl Delta {
     pub fn of(state: &Executor<Store>, after: Index) -> Self {
         let store = state.machine();
         let [removed, touched, delayed] =
-            [&store.removed, &store.unversioned.touched.0, &store.unversioned.delayed.0]
+            [store.keys.removals(), &store.unversioned.touched.0, &store.unversioned.delayed.0]
                 .map(|remembered| remembered.keys_after(after).map(Vec::from_iter));
         let (lacks_renewals, is_complete) =
             (touched.is_none(), removed.is_some() && touched.is_some());
@@ -49,11 +51,11 @@ impl Delta {
         let has_locks = Feature::CompletePieces.is_in(state.settings_and_level().1);
         Self {
             after,
-            keys: store.keys.clone(),
+            keys: store.keys.records().clone(),
             unversioned: (is_complete || history.is_some()).then(|| remembered.collect()),
             history,
             lacks_renewals,
-            locks: has_locks.then(|| store.changed_locks(delayed)),
+            locks: has_locks.then(|| store.locks.changed_locks(delayed)),
             values: store.values.reader().pinned(),
             time: state.time(),
             left_ms: Box::new(state.times_left()),

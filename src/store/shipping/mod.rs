@@ -9,21 +9,21 @@
 
 mod delta;
 mod restore;
+pub(crate) mod unversioned;
 
 pub use crate::locks::delays::Delays;
 pub use delta::Delta;
 
 use crate::history::retention::Lasting;
 use crate::quotas::Quotas;
-use crate::removals::{Local, Removed};
-use crate::{Context, Event, Store, encode_operation};
+use crate::{Event, Store};
 use copycat_engine::Index;
-use copycat_engine::machine::Executor;
-use copycat_protocol::format::Feature;
+use copycat_engine::machine::{Context, Executor, decode_operation, encode_operation};
+use restore::Restorer;
 use serde::{Deserialize, Serialize};
 
 /// A TTL in milliseconds, and the log time at which it runs out.
-type Life = Option<(u64, u64)>;
+pub(crate) type Life = Option<(u64, u64)>;
 
 /// The last state of a key. Pieces contain this type: only ever add variants at the end.
 #[derive(Debug, Serialize, Deserialize)]
@@ -60,59 +60,6 @@ struct Limits {
     history: Lasting,
 }
 
-/// The changes that leave no version behind, apart from removals.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Unversioned {
-    touched: Local<Removed>,
-    /// The index of the last touch at feature level 8. It spares a restarted server a list of all
-    /// keys.
-    pub(crate) last_touch: Index,
-    /// An index after which the [`Limits`] have not changed.
-    limits: Local<Index>,
-    /// The locks that a session with a lock delay has got, or that have become free after that.
-    delayed: Local<Removed>,
-    /// The index of the last leader's first entry, and how far its clock was ahead of log time.
-    lead: Local<(Index, i64)>,
-}
-
-impl Unversioned {
-    /// Creates the knowledge of a server that has loaded a snapshot.
-    pub(crate) fn at(index: Index, last_touch: Option<Index>) -> Self {
-        let touched = Local(Removed::after(last_touch.unwrap_or(index)));
-        let (last_touch, delayed) = (last_touch.unwrap_or(0), Local(Removed::after(index)));
-        Self { touched, last_touch, limits: Local(index), delayed, lead: Local((0, 0)) }
-    }
-
-    pub(crate) fn note_clock(&mut self, wall_ms: u64, context: &Context<Event>) {
-        self.lead.0 = (context.index(), wall_ms.checked_signed_diff(context.time()).unwrap_or(0));
-    }
-
-    /// Notes that a session with a lock delay holds a lock.
-    pub(crate) fn note_delay(&mut self, lock: &[u8], context: &Context<Event>) {
-        if Feature::CompletePieces.is_in(context.level()) {
-            self.delayed.0.note(lock.into(), context.index());
-        }
-    }
-
-    pub(crate) fn note_free_lock(&mut self, lock: &[u8], context: &Context<Event>) {
-        if self.delayed.0.has(lock) {
-            self.note_delay(lock, context);
-            self.delayed.0.forget(lock);
-        }
-    }
-
-    pub(crate) fn note_touch(&mut self, key: &[u8], context: &Context<Event>) {
-        self.touched.0.note(key.into(), context.index());
-        if Feature::GuardedPast.is_in(context.level()) {
-            self.last_touch = context.index();
-        }
-    }
-
-    pub(crate) fn note_limits(&mut self, context: &Context<Event>) {
-        self.limits.0 = context.index();
-    }
-}
-
 /// Returns an index after which the tokens, the settings and the limits have not changed.
 #[must_use]
 pub fn rules_changed(state: &Executor<Store>) -> Index {
@@ -122,8 +69,9 @@ pub fn rules_changed(state: &Executor<Store>) -> Index {
 /// Returns an index after which nothing has changed that a restore keeps.
 #[must_use]
 pub fn changed(state: &Executor<Store>) -> Index {
-    let Store { keys, removed, unversioned, .. } = state.machine();
-    let of_keys = keys.highest_version().max(removed.latest()).max(unversioned.touched.0.latest());
+    let Store { keys, unversioned, .. } = state.machine();
+    let of_keys =
+        keys.highest_version().max(keys.removals().latest()).max(unversioned.touched.0.latest());
     of_keys.max(rules_changed(state)).max(unversioned.delayed.0.latest())
 }
 
@@ -143,6 +91,48 @@ pub fn time_after(state: &Executor<Store>, index: Index) -> Option<u64> {
 }
 
 impl Store {
+    fn restorer(&mut self) -> Restorer<'_> {
+        Restorer { keys: &mut self.keys, values: &mut self.values, quotas: &mut self.quotas }
+    }
+
+    /// Gives a key its last state. Its value stays in memory. Returns `None` if it lacks the value:
+    /// it is to be kept and does not exist, or its value was lost before any file had it.
+    pub fn amend(
+        &mut self,
+        key: &[u8],
+        effect: &Effect<'_>,
+        context: &mut Context<Event>,
+    ) -> Option<()> {
+        self.restorer().amend(key, effect, context)
+    }
+
+    /// Removes the keys after one key and before another. `None` is no bound.
+    pub fn discard_between(
+        &mut self,
+        (after, before): (Option<&[u8]>, Option<&[u8]>),
+        context: &mut Context<Event>,
+    ) {
+        self.restorer().discard_between(after, before, context);
+    }
+
+    /// Lets a wait from before the current index know that any key may have been removed since.
+    pub fn forget_removals(&mut self, context: &Context<Event>) {
+        self.keys.forget_removals(context.index());
+    }
+
+    /// Takes over the result of [`limits`](Self::limits). Returns `None` if it is malformed.
+    pub fn set_limits(&mut self, bytes: &[u8]) -> Option<()> {
+        let Limits { quotas, history } = decode_operation(bytes)?;
+        self.quotas = quotas.recounted(&self.keys);
+        self.history.set_lasting(history);
+        Some(())
+    }
+
+    /// Replaces locks in the state of a backup by the delays that they had later.
+    pub fn restore_delays(&mut self, delays: Delays, context: &mut Context<Event>) {
+        self.lock_writer().restore_delays(delays, context);
+    }
+
     /// Encodes the quotas, and the part of the history that a restore keeps.
     #[must_use]
     pub fn limits(&self) -> Vec<u8> {

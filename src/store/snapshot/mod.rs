@@ -5,33 +5,35 @@
 //! number of the put: puts are numbered from 0 in the order in which they stand in the command,
 //! whether they are executed or not.
 //!
-//! The parts of sessions are written only as far as they do not follow from the keys and locks.
+//! Each part encodes its own state. This file has the order of the sections, which never changes.
 
 pub(crate) mod records;
 pub(crate) mod thinning;
 pub(crate) mod without_history;
 
-use crate::etcd::{Alarms, Leases};
+use crate::Store;
+use crate::etcd::{Alarms, EtcdState, Leases};
 use crate::history::archive::Archive;
 use crate::history::archive::gaps::Gaps;
 use crate::history::archive::snapshot::Locations;
 use crate::history::erasure::KeyErasures;
 use crate::history::recent::stubs::Shed;
-use crate::history::snapshot::FrozenHistory;
+use crate::history::snapshot::{FrozenHistory, HistoryFields, HistoryLoader};
+use crate::keys::record::Record;
+use crate::keys::tree::RecordTree;
+use crate::locks::Locks;
 use crate::locks::lock_sessions::LockSession;
-use crate::locks::nesting::Nesting;
-use crate::locks::{Lock, More, Wait};
+use crate::locks::snapshot::FrozenLocks;
 use crate::quotas::Quotas;
-use crate::removals::{FrozenRemoved, Local, Removed};
-use crate::shipping::Unversioned;
+use crate::removals::FrozenRemoved;
+use crate::shipping::unversioned::Unversioned;
 use crate::values::lost::StoredLost;
 use crate::values::{FrozenValues, StoredValues};
-use crate::{Keys, Part, Record, Store, Target};
+use crate::watches::Watches;
+use crate::watches::snapshot::FrozenWatches;
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Frozen, SnapshotError, SnapshotReader, SnapshotWriter};
-use imbl::OrdMap;
-use serde_bytes::{ByteBuf, Bytes};
-use std::collections::{BTreeMap, VecDeque};
+use records::RecordLoader;
 use std::mem::take;
 
 /// Version of the encoding, in the first byte. Snapshots of version 0.1.0 have a 1 here and end
@@ -67,72 +69,44 @@ copycat_protocol::numbered_fields! {
 
 /// The store at the time of a snapshot.
 #[derive(Clone)]
-pub(super) struct FrozenStore {
-    keys: Keys,
-    event_bound: Option<u64>,
-    locks: OrdMap<Vec<u8>, Lock>,
-    parts: OrdMap<SessionId, Part>,
+pub(crate) struct FrozenStore {
+    keys: RecordTree,
     removed: FrozenRemoved,
-    last_token: u64,
-    last_watch: u64,
+    history: FrozenHistory,
     values: FrozenValues,
-    fields: StoreFields,
+    locks: FrozenLocks,
+    watches: FrozenWatches,
     quotas: Quotas,
     leases: Leases,
-    nesting: Nesting,
-    lock_sessions: OrdMap<SessionId, LockSession>,
-    history: FrozenHistory,
-    absences: BTreeMap<u64, u64>,
+    fields: StoreFields,
 }
 
 impl FrozenStore {
-    pub(super) fn of(store: &Store) -> Self {
-        Self {
-            keys: store.keys.clone(),
-            event_bound: store.watches.resyncs.bound,
-            locks: store.locks.clone(),
-            parts: store.parts.clone(),
-            removed: store.removed.freeze(),
-            last_token: store.last_token,
-            last_watch: store.last_watch,
-            values: store.values.freeze(),
-            fields: StoreFields {
-                alarms: store.alarms.clone(),
-                shed: store.history.shed.clone(),
-                archive: store.history.archive.clone(),
-                removals: store.removals.0.iter().cloned().collect(),
-                is_guarded: store.history.is_guarded,
-                erasures: store.history.erasures.clone(),
-                last_touch: store.unversioned.last_touch,
-                gaps: store.history.stores_gaps.then(|| store.history.archive.gaps.clone()),
-                ..StoreFields::default()
-            },
-            history: store.history.freeze(),
-            quotas: store.quotas.clone(),
-            leases: store.leases.clone(),
-            nesting: store.nesting.clone(),
-            lock_sessions: store.lock_sessions.clone(),
-            absences: store.absences.clone(),
-        }
-    }
-
-    fn write_more(&self, writer: &mut SnapshotWriter) {
-        let locks = || self.locks.iter().filter(|(_, lock)| lock.has_more());
-        writer.write(&(locks().count() as u64));
-        for (name, lock) in locks() {
-            writer.write(&(Bytes::new(name), lock.more()));
-        }
-        let delays = || {
-            let all = self.parts.iter().map(|(session, part)| (session, part.lock_delay_ms));
-            all.filter(|(_, delay)| *delay > 0)
+    pub(crate) fn of(store: &Store) -> Self {
+        let HistoryFields { shed, archive, is_guarded, erasures, gaps } = store.history.fields();
+        let locks = store.locks.freeze();
+        let fields = StoreFields {
+            alarms: store.etcd.alarms().clone(),
+            shed,
+            archive,
+            removals: locks.removals(),
+            is_guarded,
+            erasures,
+            last_touch: store.unversioned.last_touch(),
+            gaps,
+            ..StoreFields::default()
         };
-        writer.write(&(delays().count() as u64));
-        for delay in delays() {
-            writer.write(&delay);
+        Self {
+            keys: store.keys.records().clone(),
+            removed: store.keys.removals().freeze(),
+            history: store.history.freeze(),
+            values: store.values.freeze(),
+            locks,
+            watches: store.watches.freeze(),
+            quotas: store.quotas.clone(),
+            leases: store.etcd.leases().clone(),
+            fields,
         }
-        let resyncing = || self.parts.iter().filter(|(_, part)| part.resyncs);
-        writer.write(&(resyncing().count() as u64));
-        resyncing().for_each(|(session, _)| writer.write(session));
     }
 }
 
@@ -142,45 +116,27 @@ impl Frozen for FrozenStore {
     }
 
     fn write_and_drop(mut self: Box<Self>, writer: &mut SnapshotWriter) {
-        self.fields.lock_sessions = take(&mut self.lock_sessions).into_iter().collect();
+        self.fields.lock_sessions = self.locks.take_lock_sessions();
         let moves = self.values.moves.clone();
         self.fields.shed = self.fields.shed.resolved(&moves);
         self.fields.archived = self.fields.archive.locations(&moves);
         self.fields.archived_times = self.fields.archive.times();
         (self.fields.values, self.fields.lost) = (self.values.stored(), self.values.lost.stored());
-        writer.write(&(VERSION, self.last_token, self.last_watch, self.keys.len() as u64));
+        let key_count = self.keys.len() as u64;
+        writer.write(&(VERSION, self.locks.last_token, self.watches.last_watch, key_count));
         take(&mut self.keys).consume(|record| {
             records::write(record, &moves, writer);
         });
-        writer.write(&(self.locks.len() as u64));
-        for (name, lock) in &self.locks {
-            writer.write(&(Bytes::new(name), lock));
-        }
-        let watches = || {
-            self.parts
-                .iter()
-                .flat_map(|(session, part)| part.watches.iter().map(move |w| (session, w)))
-        };
-        writer.write(&(watches().count() as u64));
-        for (session, (watch, (target, values))) in watches() {
-            writer.write(&(session, watch, target, values));
-        }
-        writer.write(&(self.removed.floor, self.removed.order.len() as u64));
-        for (index, key) in &self.removed.order {
-            writer.write(&(index, Bytes::new(key)));
-        }
-        let waits = || {
-            self.locks.iter().flat_map(|(name, lock)| lock.waits().map(move |wait| (name, wait)))
-        };
-        writer.write(&(waits().count() as u64));
-        for (name, (place, wait)) in waits() {
-            writer.write(&(Bytes::new(name), place, wait));
-        }
-        self.write_more(writer);
-        writer.write(&(self.event_bound, &self.quotas, &self.absences));
-        self.locks.values().for_each(|lock| lock.write_requests(writer));
+        self.locks.write(writer);
+        self.watches.write(writer);
+        self.removed.write(writer);
+        self.locks.write_waits(writer);
+        self.locks.write_extensions(writer);
+        self.watches.write_subscribers(writer);
+        writer.write(&(self.watches.event_bound, &self.quotas, &self.locks.absences));
+        self.locks.write_requests(writer);
         self.history.write(&moves, writer);
-        self.nesting.write(writer);
+        self.locks.write_nesting(writer);
         self.leases.write(writer);
         writer.write(&self.fields);
     }
@@ -189,128 +145,153 @@ impl Frozen for FrozenStore {
 /// Returns the number of keys in an encoded store, or `None` if it cannot be read.
 pub fn keys(bytes: &[u8]) -> Option<u64> {
     let nothing = |_| None;
-    let (version, _, _, keys): (u8, u64, u64, u64) =
-        SnapshotReader::new(bytes, &nothing).read().ok()?;
+    let Header { version, keys, .. } = SnapshotReader::new(bytes, &nothing).read().ok()?;
     (1..=VERSION).contains(&version).then_some(keys)
 }
 
-/// Decodes a store. `empty` has this server's options.
-pub(super) fn read(reader: &mut SnapshotReader<'_>, empty: Store) -> Result<Store, SnapshotError> {
-    let (version, last_token, last_watch, count): (u8, u64, u64, u64) = reader.read()?;
-    if !(1..=VERSION).contains(&version) {
-        return Err(SnapshotError::Version(version));
+/// The numbers with which a snapshot begins.
+#[derive(Clone, Copy, serde::Deserialize)]
+struct Header {
+    version: u8,
+    last_token: u64,
+    last_watch: u64,
+    keys: u64,
+}
+
+impl Store {
+    /// Decodes a snapshot into an empty store, which has this server's options.
+    pub(crate) fn load(&mut self, reader: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
+        let header: Header = reader.read()?;
+        let version = header.version;
+        if !(1..=VERSION).contains(&version) {
+            return Err(SnapshotError::Version(version));
+        }
+        self.values.set_on(version >= 10);
+        self.unversioned = Unversioned::at(reader.index(), None);
+        self.read_keys(reader, header)?;
+        self.read_coordination(reader, header)?;
+        self.locks.recount_claims();
+        if version >= 6 {
+            self.read_history(reader, version)?;
+            self.read_leases(reader, version)?;
+        }
+        if version >= 9 {
+            self.read_fields(reader)?;
+        }
+        Ok(())
     }
-    let mut store = Store { last_token, last_watch, ..empty };
-    store.values.is_on = version >= 10;
-    store.unversioned = Unversioned::at(reader.index(), None);
-    let (records, tallies) = records::read(reader, count, version, &mut store, "keys")?;
-    if tallies.iter().any(|tally| tally.is_unsorted) {
-        return Err(SnapshotError::Malformed("keys out of order".into()));
+
+    fn read_keys(
+        &mut self,
+        reader: &mut SnapshotReader<'_>,
+        header: Header,
+    ) -> Result<(), SnapshotError> {
+        let mut loader = RecordLoader {
+            used: self.meter().memory(),
+            keys: &mut self.keys,
+            own_memory: self.own_memory.0,
+            keeps_copies: self.values.keeps_copies(),
+        };
+        let (records, tallies) = loader.read(reader, header.keys, header.version, "keys")?;
+        if tallies.iter().any(|tally| tally.is_unsorted) {
+            return Err(SnapshotError::Malformed("keys out of order".into()));
+        }
+        self.keys.load(records, tallies, reader);
+        Ok(())
     }
-    tallies.into_iter().for_each(|tally| tally.add_to(&mut store));
-    store.keys = Keys::of_sorted(records, reader);
-    read_coordination(reader, version, &mut store)?;
-    store.recount_claims();
-    if version >= 6 {
-        store.read_history(version, reader)?;
-        read_leases(reader, version, &mut store)?;
+
+    /// Reads all between the keys and the history.
+    fn read_coordination(
+        &mut self,
+        reader: &mut SnapshotReader<'_>,
+        header: Header,
+    ) -> Result<(), SnapshotError> {
+        let Header { version, last_token, last_watch, .. } = header;
+        self.locks = Locks::read(reader, last_token)?;
+        self.watches = Watches::read(reader, last_watch)?;
+        self.keys.read_removals(reader)?;
+        if version >= 2 {
+            self.locks.read_waits(reader)?;
+        }
+        if version >= 3 {
+            self.locks.read_extensions(reader)?;
+            self.watches.read_subscribers(reader)?;
+        }
+        if version >= 6 {
+            self.is_extended = true;
+            let (event_bound, quotas, absences) = reader.read()?;
+            self.watches.set_event_bound(event_bound);
+            self.quotas = quotas;
+            self.locks.restore_absences(absences);
+            self.locks.read_requests(reader)?;
+        } else if version == 5 {
+            self.watches.set_event_bound(Some(reader.read()?));
+        }
+        Ok(())
     }
-    if version >= 9 {
-        let fields: StoreFields = reader.read()?;
-        let StoreFields { alarms, shed, lock_sessions, values, lost, removals, .. } = fields;
-        let parts = (fields.archived, fields.archived_times);
-        let mut archive = fields.archive.completed(parts, reader, store.values.keeps_copies())?;
-        store.history.stores_gaps = fields.gaps.is_some();
-        archive.gaps = fields.gaps.unwrap_or_default();
-        (store.history.is_guarded, store.history.erasures) = (fields.is_guarded, fields.erasures);
-        let last_touch = fields.is_guarded.then_some(fields.last_touch);
-        store.unversioned = Unversioned::at(reader.index(), last_touch);
-        store.lock_sessions = lock_sessions.into_iter().collect();
-        store.removals.0 = removals.into_iter().collect();
-        store.alarms = alarms;
-        store.history.prepend_archive(archive, shed.count);
-        store.history.prepend(shed);
-        let has_large = store.sizes.loggable > 0;
-        let keys = store.keys.iter().take_while(|_| has_large).filter_map(Record::location);
-        store.values.thaw(values, lost, keys.chain(store.history.uses()));
+
+    fn read_history(
+        &mut self,
+        reader: &mut SnapshotReader<'_>,
+        version: u8,
+    ) -> Result<(), SnapshotError> {
+        let records = RecordLoader {
+            used: self.meter().memory(),
+            keys: &mut self.keys,
+            own_memory: self.own_memory.0,
+            keeps_copies: self.values.keeps_copies(),
+        };
+        let mut loader = HistoryLoader {
+            history: &mut self.history,
+            records,
+            logs_values: self.values.is_on(),
+            voter_memory: self.quotas.voter_memory(),
+        };
+        loader.read_history(version, reader)
+    }
+
+    /// Reads all between the history and the numbered fields.
+    fn read_leases(
+        &mut self,
+        reader: &mut SnapshotReader<'_>,
+        version: u8,
+    ) -> Result<(), SnapshotError> {
+        if version >= 7 {
+            self.locks.read_nesting(reader)?;
+        }
+        let (leases, alarms) = Leases::read(reader)?;
+        self.etcd = EtcdState::new(leases, alarms);
+        Ok(())
+    }
+
+    fn read_fields(&mut self, reader: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
+        let StoreFields {
+            alarms,
+            shed,
+            lock_sessions,
+            archive,
+            archived,
+            values,
+            lost,
+            removals,
+            archived_times,
+            is_guarded,
+            erasures,
+            last_touch,
+            gaps,
+        } = reader.read()?;
+        let archive =
+            archive.completed(archived, archived_times, reader, self.values.keeps_copies())?;
+        self.history.restore_fields(HistoryFields { shed, archive, is_guarded, erasures, gaps });
+        self.unversioned = Unversioned::at(reader.index(), is_guarded.then_some(last_touch));
+        self.locks.restore_fields(lock_sessions, removals);
+        self.etcd = EtcdState::new(self.etcd.leases().clone(), alarms);
+        let has_large = self.keys.sizes().loggable > 0;
+        let of_keys = self.keys.iter().take_while(|_| has_large).filter_map(Record::location);
+        self.values.thaw(values, lost, of_keys.chain(self.history.uses()));
         if reader.is_restored() {
-            store.history.archive.erase(u64::MAX);
-            store.history.archive.gaps = Gaps::through(reader.index());
+            self.history.drop_restored_archive(reader.index());
         }
+        Ok(())
     }
-    store.freed = Local(Removed::after(reader.index()));
-    Ok(store)
-}
-
-/// Reads all between the history and the numbered fields.
-fn read_leases(
-    reader: &mut SnapshotReader<'_>,
-    version: u8,
-    store: &mut Store,
-) -> Result<(), SnapshotError> {
-    if version >= 7 {
-        store.nesting = Nesting::read(reader)?;
-    }
-    (store.leases, store.alarms) = Leases::read(reader)?;
-    Ok(())
-}
-
-/// Reads all between the keys and the history.
-fn read_coordination(
-    reader: &mut SnapshotReader<'_>,
-    version: u8,
-    store: &mut Store,
-) -> Result<(), SnapshotError> {
-    for _ in 0..reader.read::<u64>()? {
-        let (name, mut lock): (ByteBuf, Lock) = reader.read()?;
-        lock.restored_at(reader.index());
-        for session in lock.sessions() {
-            store.part(session).locks.insert(name.as_slice().into());
-        }
-        store.waiting.extend(lock.waiters().map(|session| (session, name.as_slice().into())));
-        store.locks.insert(name.into_vec(), lock);
-    }
-    for _ in 0..reader.read::<u64>()? {
-        let (session, watch, target, values): (SessionId, u64, Target, bool) = reader.read()?;
-        store.watches.restore(session, watch, &target, values);
-        store.part(session).watches.insert(watch, (target, values));
-    }
-    let (floor, count): (u64, u64) = reader.read()?;
-    let mut order = VecDeque::new();
-    for _ in 0..count {
-        let (index, key): (u64, ByteBuf) = reader.read()?;
-        order.push_back((index, key.into_vec().into()));
-    }
-    let removed = FrozenRemoved { order, floor };
-    store.removed = Removed::thaw(removed, |key| store.keys.contains_key(key));
-    let waits = if version == 1 { 0 } else { reader.read::<u64>()? };
-    for _ in 0..waits {
-        let (name, place, wait): (ByteBuf, u64, Wait) = reader.read()?;
-        if let Some(lock) = store.locks.get_mut(name.as_slice()) {
-            lock.restore_wait(place, wait);
-        }
-    }
-    if version >= 3 {
-        for _ in 0..reader.read::<u64>()? {
-            let (name, more): (ByteBuf, More) = reader.read()?;
-            if let Some(lock) = store.locks.get_mut(name.as_slice()) {
-                lock.restore_more(more);
-            }
-        }
-        for _ in 0..reader.read::<u64>()? {
-            let (session, delay): (SessionId, u64) = reader.read()?;
-            store.part(session).lock_delay_ms = delay;
-        }
-        for _ in 0..reader.read::<u64>()? {
-            store.part(reader.read()?).resyncs = true;
-        }
-    }
-    if version >= 6 {
-        store.is_extended = true;
-        (store.watches.resyncs.bound, store.quotas, store.absences) = reader.read()?;
-        store.read_requests(reader)?;
-    } else if version == 5 {
-        store.watches.resyncs.bound = Some(reader.read()?);
-    }
-    Ok(())
 }

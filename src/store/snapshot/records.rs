@@ -1,10 +1,13 @@
 //! The encoding of records in a snapshot.
 
 use crate::command::puts::{self, single};
-use crate::keys::record::{Author, Authors, Contents};
+use crate::keys::Keys;
+use crate::keys::record::{Author, Authors, Contents, Expiry, Meta, Record};
+use crate::keys::snapshot::Tally;
+use crate::keys::tree::RecordTree;
+use crate::memory_limit::OwnMemory;
 use crate::quotas::Weight;
 use crate::values::reader::Moves;
-use crate::{Batches, Expiry, Keys, Meta, Record, Sizes, Store};
 use copycat_engine::machine::values::Location;
 use copycat_engine::machine::{Held, SnapshotError, SnapshotReader, SnapshotWriter, TimerId};
 use copycat_engine::{Payload, SessionId};
@@ -90,7 +93,7 @@ pub(crate) fn logged(
 }
 
 /// The live keys, and the authors of the records that are being read.
-type Known<'a> = (&'a Keys, &'a BTreeMap<&'a str, Author>);
+type Known<'a> = (&'a RecordTree, &'a BTreeMap<&'a str, Author>);
 
 impl<'a> Stored<'a> {
     /// Reads a record and its value, which is empty if it is in the log.
@@ -155,27 +158,6 @@ impl<'a> Stored<'a> {
     }
 }
 
-/// The part of a store that follows from some of its records.
-#[derive(Default)]
-pub(crate) struct Tally {
-    sizes: Sizes,
-    batches: Batches,
-    /// The records that are bound to a session.
-    bound: Vec<Record>,
-    /// True if their keys do not rise.
-    pub(super) is_unsorted: bool,
-}
-
-impl Tally {
-    pub(super) fn add_to(self, store: &mut Store) {
-        store.sizes.merge(self.sizes);
-        store.batches.merge(self.batches);
-        for record in self.bound {
-            store.part(record.meta().session).keys.insert(record);
-        }
-    }
-}
-
 /// The number of consecutive entries whose records are created together. They fit into the cache of
 /// a core, and the next records take the memory that they leave. Tests have short logs.
 const PIECE: u64 = if cfg!(any(test, feature = "planted-bugs")) { 4 } else { 4096 };
@@ -229,7 +211,7 @@ pub(crate) fn read_one(
 ) -> Result<Record, SnapshotError> {
     let ((stored, value), mut record) = (Stored::read(reader, format)?, None);
     let author = BTreeMap::from_iter(stored.author.map(|name| (name, authors.named(name))));
-    let known = (&Keys::default(), &author);
+    let known = (&RecordTree::default(), &author);
     if stored.meta.in_log && stored.location.is_none() {
         fetch(reader, known, vec![(0, stored)], |_, fetched| record = Some(fetched))?;
     }
@@ -237,51 +219,65 @@ pub(crate) fn read_one(
     Ok(record.unwrap_or_else(|| stored.restore(value, known, &mut Tally::default())))
 }
 
-/// Reads the records. Those with small values in the log are created afterwards, a piece of the log
-/// at a time, so that each entry is read once and each record is allocated once. Those beyond the
-/// server's memory are only counted, for an error that calls the state `what`.
-pub(crate) fn read(
-    reader: &mut SnapshotReader<'_>,
-    count: u64,
-    format: u8,
-    store: &mut Store,
-    what: &str,
-) -> Result<(Vec<Record>, Vec<Tally>), SnapshotError> {
-    let (own, used) = (store.own_memory.0, AtomicU64::new(store.memory()));
-    let memory = |record: &Record| Weight::of(record).memory(record.resident().is_none());
-    let fits = |record: &Record| used.fetch_add(memory(record), Relaxed) < own.ceiling();
-    let (mut records, mut last, mut authors) = (Vec::new(), None, BTreeMap::new());
-    let (mut pieces, mut tally) = (BTreeMap::<u64, Placed<&[u8]>>::new(), Tally::default());
-    for _ in 0..count {
-        let (bytes, (stored, value)) = (reader.rest(), Stored::read(reader, format)?);
-        tally.is_unsorted |= last.replace(stored.key).is_some_and(|last| last >= stored.key);
-        if let Some(name) = stored.author {
-            authors.entry(name).or_insert_with(|| store.authors.0.named(name));
+/// Reads many records from a snapshot.
+pub(crate) struct RecordLoader<'a> {
+    /// The keys that have been read before. Records share their authors and their large values.
+    pub(crate) keys: &'a mut Keys,
+    pub(crate) own_memory: OwnMemory,
+    /// The memory of all that has been read before, in bytes.
+    pub(crate) used: u64,
+    /// True if records need copies of the values in the log.
+    pub(crate) keeps_copies: bool,
+}
+
+impl RecordLoader<'_> {
+    /// Reads the records. Those with small values in the log are created afterwards, a piece of the log
+    /// at a time, so that each entry is read once and each record is allocated once. Those beyond the
+    /// server's memory are only counted, for an error that calls the state `what`.
+    pub(crate) fn read(
+        &mut self,
+        reader: &mut SnapshotReader<'_>,
+        count: u64,
+        format: u8,
+
+        what: &str,
+    ) -> Result<(Vec<Record>, Vec<Tally>), SnapshotError> {
+        let (own, used) = (self.own_memory, AtomicU64::new(self.used));
+        let memory = |record: &Record| Weight::of(record).memory(record.resident().is_none());
+        let fits = |record: &Record| used.fetch_add(memory(record), Relaxed) < own.ceiling();
+        let (mut records, mut last, mut authors) = (Vec::new(), None, BTreeMap::new());
+        let (mut pieces, mut tally) = (BTreeMap::<u64, Placed<&[u8]>>::new(), Tally::default());
+        for _ in 0..count {
+            let (bytes, (stored, value)) = (reader.rest(), Stored::read(reader, format)?);
+            tally.is_unsorted |= last.replace(stored.key).is_some_and(|last| last >= stored.key);
+            if let Some(name) = stored.author {
+                authors.entry(name).or_insert_with(|| self.keys.authors().named(name));
+            }
+            if let Some(held) = stored.meta.held().filter(|_| stored.location.is_none()) {
+                pieces.entry(held.index() / PIECE).or_default().push((records.len(), bytes));
+                records.push(None);
+            } else {
+                let value = stored.contents(value, reader, self.keeps_copies)?;
+                let record = stored.restore(value, (self.keys.records(), &authors), &mut tally);
+                records.push(Some(record).filter(fits));
+            }
         }
-        if let Some(held) = stored.meta.held().filter(|_| stored.location.is_none()) {
-            pieces.entry(held.index() / PIECE).or_default().push((records.len(), bytes));
-            records.push(None);
-        } else {
-            let value = stored.contents(value, reader, store.values.keeps_copies())?;
-            let record = stored.restore(value, (&store.keys, &authors), &mut tally);
-            records.push(Some(record).filter(fits));
+        let (mut tallies, known) = (vec![tally], (self.keys.records(), &authors));
+        let create = |piece: Placed<&[u8]>| {
+            let mut placed = Vec::with_capacity(piece.len());
+            let again = |(at, bytes)| Ok((at, Stored::read(&mut reader.resumed(bytes), format)?.0));
+            let piece = piece.into_iter().map(again).collect::<Result<_, SnapshotError>>()?;
+            let place = |at, record| placed.push((at, Some(record).filter(fits)));
+            fetch(reader, known, piece, place).map(|tally| (placed, tally))
+        };
+        for fetched in reader.in_parallel(pieces.into_values(), create) {
+            let (placed, tally) = fetched?;
+            placed.into_iter().for_each(|(at, record)| records[at] = record);
+            tallies.push(tally);
         }
+        let too_large = || SnapshotError::Malformed(own.too_little(what, used.load(Relaxed)));
+        Ok((records.into_iter().collect::<Option<_>>().ok_or_else(too_large)?, tallies))
     }
-    let (mut tallies, known) = (vec![tally], (&store.keys, &authors));
-    let create = |piece: Placed<&[u8]>| {
-        let mut placed = Vec::with_capacity(piece.len());
-        let again = |(at, bytes)| Ok((at, Stored::read(&mut reader.resumed(bytes), format)?.0));
-        let piece = piece.into_iter().map(again).collect::<Result<_, SnapshotError>>()?;
-        let place = |at, record| placed.push((at, Some(record).filter(fits)));
-        fetch(reader, known, piece, place).map(|tally| (placed, tally))
-    };
-    for fetched in reader.in_parallel(pieces.into_values(), create) {
-        let (placed, tally) = fetched?;
-        placed.into_iter().for_each(|(at, record)| records[at] = record);
-        tallies.push(tally);
-    }
-    let too_large = || SnapshotError::Malformed(own.too_little(what, used.load(Relaxed)));
-    Ok((records.into_iter().collect::<Option<_>>().ok_or_else(too_large)?, tallies))
 }
 
 /// Creates the records of a piece, with the values from the log.

@@ -1,7 +1,7 @@
 //! The state of a backup: an encoded store without its history.
 
 use super::thinning::Uses;
-use super::{StoreFields, VERSION, read_coordination, read_leases, records};
+use super::{Header, StoreFields, VERSION, records};
 use crate::Store;
 use copycat_engine::DecodeError;
 use copycat_engine::machine::Held;
@@ -18,7 +18,7 @@ pub fn cut_history(
     thin: Option<&mut dyn FnMut(&mut Uses)>,
 ) -> Result<Uses, DecodeError> {
     let (mut uses, mut last) = (Uses::default(), None);
-    let (version, _, _, keys): (u8, u64, u64, u64) = state.take()?;
+    let header @ Header { version, keys, .. } = state.take()?;
     if !(6..=VERSION).contains(&version) {
         return Ok(uses);
     }
@@ -34,12 +34,12 @@ pub fn cut_history(
             uses.add(&record, begin);
         }
     }
-    state.read(|it| read_coordination(it, version, &mut Store::default()))?;
+    state.read(|it| Store::default().read_coordination(it, header))?;
     crate::history::snapshot::cut(state, version, |state| {
         if version < 9 {
             return Ok(0);
         }
-        state.read(|it| read_leases(it, version, &mut Store::default()))?;
+        state.read(|it| Store::default().read_leases(it, version))?;
         let place = state.bytes.split();
         let mut fields: StoreFields = state.take()?;
         let (shed, archive) = (take(&mut fields.shed), take(&mut fields.archive));

@@ -48,7 +48,7 @@ proptest! {
             if let Some(bytes) = bound {
                 apply(&mut m, Command::BoundEvents { bytes });
             }
-            assert_eq!((m.0.machine().len(), m.0.machine().watches.resyncs.bound), (30, bound));
+            assert_eq!((m.0.machine().len(), m.0.machine().watches.freeze().event_bound), (30, bound));
             apply(&mut m, delete);
             assert!(m.0.machine().is_empty());
             let (sessions, at) = (m.0.sessions(), m.0.applied());

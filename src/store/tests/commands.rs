@@ -1,6 +1,7 @@
 //! Puts, deletes, lists, batches and TTLs, and the entries that they hold.
 
 use super::*;
+use crate::write::INLINE;
 
 #[test]
 fn the_version_is_the_index_of_the_last_change_and_never_comes_back() {

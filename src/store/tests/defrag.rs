@@ -1,13 +1,15 @@
 //! Changes that leave the history move the other records, and change nothing else.
 
 use super::*;
+use crate::timers::TimerData;
+use copycat_engine::machine::Timer;
 
 /// Keeps the records, so that no other gets the address of one.
-fn records(keys: &Keys) -> Vec<Record> {
+fn records(keys: &RecordTree) -> Vec<Record> {
     keys.between(b"stays", Some(b"stayt")).cloned().collect()
 }
 
-fn moved(before: &[Record], keys: &Keys) -> usize {
+fn moved(before: &[Record], keys: &RecordTree) -> usize {
     let now = records(keys);
     assert_eq!(before, now);
     before.iter().zip(&now).filter(|(a, b)| a.key().as_ptr() != b.key().as_ptr()).count()
@@ -42,7 +44,7 @@ fn records_move_once_a_quarter_of_the_keys_is_gone() {
             end(&mut m, session);
             let store = m.0.machine();
             assert_eq!((store.len(), moved(&before, &store.keys)), (50, expected));
-            assert_eq!(moved(&records(&store.keys), &store.parts[&owner].keys), 0);
+            assert_eq!(moved(&records(&store.keys), store.keys.of_session(owner).unwrap()), 0);
         }
     }
 }
@@ -74,7 +76,7 @@ fn session_keeps_no_older_record_of_its_key() {
     for command in [inline, Command::Touch { key, ttl_ms: 5, condition: Condition::Always }] {
         m.apply(&command);
         let store = m.0.machine();
-        assert_eq!(moved(&records(&store.keys), &store.parts[&owner].keys), 0);
+        assert_eq!(moved(&records(&store.keys), store.keys.of_session(owner).unwrap()), 0);
     }
 }
 

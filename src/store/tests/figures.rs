@@ -42,7 +42,7 @@ fn large_values_are_known_while_they_exist() {
     let are_large = [b"a", b"b", b"c"].map(|key| machine.0.machine().has_large_value(key));
     assert_eq!(are_large, [true, false, false]);
     machine.put("a", "small", Condition::Always);
-    assert_eq!(machine.0.machine().sizes.large, 0);
+    assert_eq!(machine.0.machine().keys.sizes().large, 0);
     let by_version = [2, 3, 4].map(|version| machine.0.machine().value_of(b"a", version));
     assert_eq!(by_version, [None, Some(b"small".to_vec()), None]);
 }

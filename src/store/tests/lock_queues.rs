@@ -57,7 +57,7 @@ impl Machine {
     fn step(&mut self, session: SessionId, command: &Command) -> Output {
         let output = self.apply_of(session, command);
         // Levels that are only replayed have no snapshots.
-        if self.0.machine().values.is_on {
+        if self.0.machine().values.is_on() {
             *self = self.again();
         }
         output

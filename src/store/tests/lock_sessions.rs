@@ -202,7 +202,7 @@ fn release_costs_the_ephemeral_keys_of_the_session_that_it_ends() {
             m.apply_of(session, &put);
         }
     }
-    assert_eq!(m.0.machine().lock_sessions_cost(b"l"), 3);
+    assert_eq!(m.0.machine().costs().lock_sessions_cost(b"l"), 3);
 }
 
 /// A repeat after the window would be a new request for the lock.

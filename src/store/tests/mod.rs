@@ -26,8 +26,12 @@ mod values;
 mod visibility;
 
 use super::*;
-use crate::LISTED;
+use crate::keys::record::Record;
+use crate::keys::tree::RecordTree;
+use crate::locks::queries::LISTED;
 use copycat_engine::Kind;
+use copycat_engine::SessionId;
+use copycat_engine::machine::{CompactionMode, StateMachine, Task};
 use copycat_engine::machine::{
     Executor, MachineType, Outcome, Topic, Traits, decode_operation, decode_output,
     decode_query_output, encode_operation,
@@ -59,6 +63,15 @@ const LARGE: [&str; 3] = [
     "three, more than sixty-four bytes of it, so that a snapshot refers to its entry",
 ];
 
+impl Store {
+    /// Returns whether no part has anything of a session.
+    fn has_no_sessions(&self) -> bool {
+        self.keys.has_no_sessions()
+            && self.locks.has_no_sessions()
+            && self.watches.has_no_sessions()
+    }
+}
+
 /// A store in its executor, and the log time, which stands still unless a test moves it.
 struct Machine(Executor<Store>, u64);
 
@@ -70,7 +83,7 @@ impl Machine {
     /// Returns a store whose history takes so many bytes. With 0, it holds no replaced value.
     fn with_history(bytes: u64) -> Self {
         let mut m = Self::new();
-        m.0.machine_to_fill().history.set_budget(bytes);
+        m.0.machine_to_fill().history.set_budget(Some(bytes));
         m
     }
 

@@ -3,6 +3,7 @@
 use super::sessions::registration;
 use super::*;
 use crate::command::entry::Entry;
+use copycat_engine::machine::{Bincode, Commit, Context};
 use copycat_engine::machine::{Codec, Decoded, Hooks, Persistence, Principal};
 use copycat_engine::sessions::Limits;
 use copycat_protocol::access::{AccessChange, AccessError, NewToken, Role, Rule};

@@ -93,8 +93,9 @@ fn session_stays_subscribed_without_watches() {
     let mut m = Machine::new();
     let (session, target) = (m.session(), Target::Key("k".into()));
     m.apply_of(session, &Command::Subscribe { target, values: false, limit: 9 });
-    let watch = m.0.machine().last_watch;
+    let watch = m.0.machine().watches.freeze().last_watch;
     m.apply_of(session, &Command::Unwatch { watch });
-    let part = &m.0.machine().parts[&session];
-    assert!(part.watches.is_empty() && part.resyncs);
+    // Without watches, only a session that has subscribed is known.
+    let watches = &m.0.machine().watches;
+    assert!(watches.count_of(session) == 0 && watches.has_session(session));
 }

@@ -167,7 +167,7 @@ fn lock_of_an_expired_session_is_given_to_nobody_for_its_delay() {
     m.pass(1);
     assert_eq!(m.has(), [(b, 0)]);
     m.release(b);
-    assert!(m.0.machine().locks.is_empty() && m.0.machine().parts.is_empty(), "nothing is left");
+    assert!(m.0.machine().locks.len() == 0 && m.0.machine().has_no_sessions(), "nothing is left");
 }
 
 #[test]

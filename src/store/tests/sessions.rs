@@ -132,7 +132,7 @@ fn a_lock_is_fair_and_its_tokens_rise() {
     assert_eq!(m.unlock(late), Output::LockNotFound);
     m.unlock(c);
     m.unlock(a);
-    assert!(m.0.machine().locks.is_empty() && m.0.machine().parts.is_empty(), "nothing is left");
+    assert!(m.0.machine().locks.len() == 0 && m.0.machine().has_no_sessions(), "nothing is left");
 }
 
 #[test]
@@ -322,10 +322,7 @@ fn a_watch_tells_of_its_keys_until_it_is_gone() {
     m.put("a/1", "two", Condition::Always);
     assert_eq!(m.told(s).last().map(|(_, events)| events.len()), Some(1));
     m.close(&[s]);
-    assert!(
-        m.0.machine().watches == Watches::default() && m.0.machine().parts.is_empty(),
-        "nothing is left"
-    );
+    assert!(m.0.machine().watches.is_empty() && m.0.machine().has_no_sessions(), "nothing is left");
 }
 
 /// Each session gets a copy of the value, so the copies of one put have a maximum total size.
@@ -431,7 +428,7 @@ fn an_ephemeral_key_goes_with_its_session_unless_another_takes_it() {
     assert!(matches!(&m.told(b)[0].1[..], [Event::Delete { key, .. }] if key == b"mine"));
     m.close(&[b]);
     assert_eq!(m.get("taken"), None);
-    assert!(m.0.machine().parts.is_empty());
+    assert!(m.0.machine().has_no_sessions());
     let late = Command::Put {
         key: b"late".to_vec(),
         value: vec![],

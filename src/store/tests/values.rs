@@ -100,7 +100,7 @@ impl Member {
     }
 
     fn value(&self, key: &str) -> Vec<u8> {
-        self.store().item(&self.record(key)).value
+        self.store().values.item(&self.record(key)).value
     }
 
     fn held(&self) -> Vec<u64> {
@@ -156,7 +156,8 @@ impl Member {
             sessions,
             resolve: &resolve,
         };
-        self.store().wanted_values(&upkeep)
+        let store = self.store();
+        store.values.wanted_values(&store.keys, &store.history, &upkeep)
     }
 
     /// Logs those until there are none.
@@ -317,7 +318,7 @@ fn erasure_waits_until_no_dead_value_is_beside_a_live_one() {
     let compact = m.history(history::Command::Compact(m.executor.applied()));
     m.restart();
     m.values(Values::Moved(compact - 1));
-    assert_eq!((m.store().history.erased(), m.store().awaits_moves()), (0, true));
+    assert_eq!((m.store().history.erased(), m.store().values.awaits_moves()), (0, true));
     let moved = m.relocate("k", &large(2));
     let end = m.values(Values::Moved(compact));
     assert_eq!((m.store().history.erased(), m.held()), (end, vec![whole, moved]));
@@ -336,10 +337,10 @@ fn erasure_takes_the_old_versions_that_were_not_moved() {
     let live = m.write(&put_of("live", &large(4)));
     m.history(history::Command::Forget(live));
     m.restart();
-    assert_eq!((m.store().history.archive.len(), m.held().len()), (3, 3));
+    assert_eq!((m.store().history.archive().len(), m.held().len()), (3, 3));
     let compact = m.history(history::Command::Compact(deleted));
     m.values(Values::Moved(compact));
-    assert_eq!((m.store().history.archive.len(), m.held()), (1, vec![single, live]));
+    assert_eq!((m.store().history.archive().len(), m.held()), (1, vec![single, live]));
 }
 
 #[test]
@@ -400,7 +401,7 @@ fn erasure_waits_for_a_large_value_that_only_the_history_has() {
     let deleted = m.executor.applied();
     m.delete("k");
     m.history(history::Command::Compact(deleted));
-    assert_eq!((m.store().awaits_moves(), m.store().history.erased()), (true, 0));
+    assert_eq!((m.store().values.awaits_moves(), m.store().history.erased()), (true, 0));
     m.keep_up(false);
     assert!(m.store().history.erased() > 0 && !m.held().contains(&entry));
 }
@@ -414,7 +415,7 @@ fn each_replaced_value_of_an_earlier_release_is_adopted_as_its_own() {
     m.keep_up(false);
     m.restart();
     let replaced = m.store().history.replaced_from(0).map(|(number, record)| {
-        (number, record.location().is_some(), m.store().item(record).value)
+        (number, record.location().is_some(), m.store().values.item(record).value)
     });
     assert!(replaced.eq([2, 3, 4].map(|byte| (u64::from(byte) + 1, true, large(byte)))));
     assert!(m.record("k").location().is_some() && m.value("k") == large(5));

@@ -62,7 +62,9 @@ fn hidden_spans_and_filtered_changes_add_to_the_effort() {
     ];
     let added = all.map(|query| {
         let query = encode_operation(&query);
-        with(|it, rights| it.estimate_as(&query, rights) - it.estimate_as(&query, Rights::ALL))
+        with(|it, rights| {
+            it.costs().estimate_as(&query, rights) - it.costs().estimate_as(&query, Rights::ALL)
+        })
     });
     assert_eq!(added, [0, 0, 3, 3, 1, 6]);
 }

@@ -3,9 +3,12 @@
 //! A record has the location at which its value was first logged. Each record among the keys, the
 //! replaced ones of the history, its stubs and its archive is one *use* of that value.
 //!
+//! [`Values`] counts the uses, and knows no record. To find the records of a value, it is handed the
+//! keys and the history. Only [`Relocator`](relocation::Relocator) changes those.
+//!
 //! # Invariants
 //! - Each use retains the entry in which the value now is, once.
-//! - A moved value has an entry of its own. A [lost](lost) one is in the entry that gave it up.
+//! - A moved value has an entry of its own. A [lost](damage) one is in the entry that gave it up.
 //! - No outcome depends on the uses, which differ with the archive between servers.
 
 mod batches;
@@ -13,14 +16,15 @@ pub(crate) mod damage;
 pub(crate) mod incoming;
 pub(crate) mod lost;
 pub(crate) mod reader;
-mod relocation;
+pub(crate) mod relocation;
 mod upkeep;
 
-use crate::keys::record::Contents;
-use crate::removals::Local;
-use crate::{Context, Event, Record};
+use crate::keys::record::{Contents, Record};
+use crate::local::Local;
+use crate::{Event, Item};
 use batches::{Batches, Shape, Shapes};
 use copycat_engine::Index;
+use copycat_engine::machine::Context;
 use copycat_engine::machine::values::{Location, ValueReader};
 use incoming::Incoming;
 use reader::{Moves, Reader};
@@ -30,7 +34,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Values {
     /// True once the feature level is in use.
-    pub(crate) is_on: bool,
+    is_on: bool,
     reader: Local<Reader>,
     uses: u64,
     batches: Batches,
@@ -63,6 +67,25 @@ impl FrozenValues {
 }
 
 impl Values {
+    /// Returns whether large values stay in the log.
+    pub(crate) fn is_on(&self) -> bool {
+        self.is_on
+    }
+
+    pub(crate) fn set_on(&mut self, is_on: bool) {
+        self.is_on = is_on;
+    }
+
+    /// Returns whether a compact waits for moves.
+    pub(crate) fn awaits_moves(&self) -> bool {
+        self.erasing.is_some()
+    }
+
+    /// Returns a key with its value, for an answer.
+    pub(crate) fn item(&self, record: &Record) -> Item {
+        record.item(Some(self.reader()))
+    }
+
     /// Returns an empty state with this one's log.
     pub(crate) fn restarted(&self) -> Self {
         let mut empty = Self::default();

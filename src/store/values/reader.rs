@@ -1,6 +1,7 @@
 //! The way from a record to its value in the log.
 
-use crate::{Item, Meta, Record};
+use crate::Item;
+use crate::keys::record::{Meta, Record};
 use copycat_engine::Index;
 use copycat_engine::machine::values::{self, Location, ValueReader};
 use imbl::OrdMap;

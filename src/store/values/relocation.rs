@@ -1,11 +1,66 @@
-//! The commands by which a leader logs large values again.
+//! The commands that take values out of entries of the log, so that those can be dropped.
+//!
+//! A leader logs large values again, and has small ones inlined into the snapshots. A compact waits
+//! for both, since no entry with an [erased](crate::history::erasure) value may stay.
 
+use super::Values;
 use super::reader::Forward;
-use crate::{Context, Event, Meta, Record, Store};
+use crate::Event;
+use crate::history::History;
+use crate::keys::Keys;
+use crate::keys::record::{Meta, Record};
 use copycat_engine::Index;
+use copycat_engine::machine::Context;
+use copycat_engine::machine::values::Location;
 use copycat_protocol::store::values::{Command, Owner};
+use serde_bytes::ByteBuf;
 
-impl Store {
+/// Returns whether a compact waits although no batch is left to inline.
+pub(crate) fn can_erase(keys: &Keys, history: &History, values: &Values) -> bool {
+    let is_done = |last| keys.batches().partial(last).next().is_none();
+    history.erasing().is_some_and(is_done) && !values.awaits_moves() && !history.is_blanking()
+}
+
+/// Gives the values of keys and of the history other places.
+pub(crate) struct Relocator<'a> {
+    pub(crate) keys: &'a mut Keys,
+    pub(crate) history: &'a mut History,
+    pub(crate) values: &'a mut Values,
+}
+
+impl Relocator<'_> {
+    /// Releases the entries that these keys hold. Without keys, it ends the wait of a compact.
+    pub(crate) fn inline(&mut self, keys: &[ByteBuf], context: &mut Context<Event>) {
+        if keys.is_empty() {
+            self.try_erasure(context.index());
+        }
+        self.keys.inline(keys, context);
+    }
+
+    /// Forgets the states before `oldest`, and begins to erase their values.
+    pub(crate) fn compact(&mut self, oldest: Index, context: &mut Context<Event>) {
+        let had_large =
+            self.values.is_on && (self.keys.sizes().loggable > 0 || self.history.has_large());
+        self.history.compact(oldest, context);
+        self.history.settle_uses(self.values, context);
+        self.begin_moves(had_large, context);
+    }
+
+    /// Goes on with the batches, unless another compact of a key has come after the one at an index.
+    pub(crate) fn end_blanks(&mut self, compact: Index, context: &mut Context<Event>) {
+        if self.history.end_blanks(compact, context.index()) {
+            // Without moves, the old versions of other keys in those batches would be dropped.
+            self.begin_moves(true, context);
+        }
+    }
+
+    /// Lets the servers rewrite their files up to the current entry, if that is due.
+    fn try_erasure(&mut self, index: Index) {
+        if can_erase(self.keys, self.history, self.values) {
+            self.history.end_erasure(index);
+        }
+    }
+
     pub(crate) fn apply_values(&mut self, command: &Command, context: &mut Context<Event>) {
         match *command {
             Command::Move { from, offset, ref value } => {
@@ -23,7 +78,7 @@ impl Store {
 
     /// Makes the current entry the place of a value in a batch.
     fn move_here(&mut self, old: (Index, u32), value: &[u8], context: &mut Context<Event>) {
-        let values = &mut self.values;
+        let values = &mut *self.values;
         let Some(new) = values.locate(0, value, context).filter(|it| it.start == 0) else { return };
         let Some(uses) = values.batches.take(old, new) else { return };
         for _ in 0..uses {
@@ -48,17 +103,14 @@ impl Store {
             Owner::Key(_) => {
                 let new = old.with_value(contents, Meta { in_log: false, ..meta });
                 meta.held().into_iter().for_each(|held| context.release(held));
-                self.sizes.remove(&old);
-                self.sizes.add(&new);
-                self.batches.remove(&old);
-                self.history.kept.replace_latest(&new);
-                self.insert(new.clone(), meta.session);
+                self.history.adopt_latest(&new);
+                self.keys.replace_released(&old, new.clone(), meta.session);
                 new
             }
             // It keeps its hold, which a server with only a stub releases at the trim, too.
             Owner::Change(number) => {
                 let new = old.with_value(contents, meta);
-                self.history.replace(number, new.clone());
+                self.history.adopt_replaced(number, new.clone());
                 new
             }
         };
@@ -67,7 +119,7 @@ impl Store {
 
     /// Lets the current compact wait until no batch has a dead value. `had_large` says whether the
     /// keys or the history had a large value before it, which is the same on all servers.
-    pub(crate) fn begin_moves(&mut self, had_large: bool, context: &mut Context<Event>) {
+    fn begin_moves(&mut self, had_large: bool, context: &mut Context<Event>) {
         self.values.batches.doom();
         self.values.erasing = Some(context.index());
         if !had_large {
@@ -79,15 +131,52 @@ impl Store {
     fn end_moves(&mut self, context: &mut Context<Event>) {
         let (batches, moves) = (&self.values.batches, &self.values.reader.0.moves);
         if batches.has_doomed() {
-            self.history.archive.erase_values(&|at| batches.is_doomed(moves.resolve(at).index));
-            self.settle_uses(context);
+            self.history.erase_archived_values(&|at| batches.is_doomed(moves.resolve(at).index));
+            self.history.settle_uses(self.values, context);
         }
         self.values.erasing = None;
         self.try_erasure(context.index());
     }
 
-    /// Returns whether a compact waits for moves.
-    pub(crate) fn awaits_moves(&self) -> bool {
-        self.values.erasing.is_some()
+    /// Makes the current entry the place of a value, which was first logged `at`.
+    fn forward(&mut self, (at, uses): (Location, u32), offset: u32, context: &mut Context<Event>) {
+        let (values, index) = (&mut *self.values, context.index());
+        let old = values.reader.0.moves.resolve(at);
+        values.batches.take((old.index, old.offset), old);
+        for _ in 0..uses {
+            context.retain(index);
+            context.let_go(old.index);
+        }
+        values.reader.0.moves.0.insert((at.index, at.offset), Forward { index, offset, uses });
+    }
+
+    fn rescue(&mut self, from: Index, value: &[u8], context: &mut Context<Event>) {
+        self.history.settle_uses(self.values, context);
+        let new = self.values.locate(0, value, context).filter(|it| it.start == 0);
+        let Some(new) = new.filter(|_| !self.values.reader().lost.has(from)) else { return };
+        for found @ (at, _) in self.values.values_in(self.keys, self.history, from) {
+            if (at.length, at.checksum) == (new.length, new.checksum) {
+                self.forward(found, new.offset, context);
+            }
+        }
+        self.values.reader.0.publish();
+    }
+
+    fn lose(&mut self, entry: Index, context: &mut Context<Event>) {
+        self.history.settle_uses(self.values, context);
+        let named = |it: &Record| ByteBuf::from(it.key());
+        let small = self.keys.iter().filter(|it| it.is_in_log() && it.version() == entry);
+        let small: Vec<_> = small.map(named).collect();
+        let large = self.keys.iter().filter(|it| self.values.is_in(it, entry)).map(named).collect();
+        if !small.is_empty() {
+            self.keys.inline(&small, context);
+        }
+        self.history.release_entry(entry, context);
+        let values = self.values.values_in(self.keys, self.history, entry);
+        let uses = values.values().map(|&uses| u64::from(uses)).sum();
+        values.into_iter().for_each(|found| self.forward(found, 0, context));
+        let lost = &mut self.values.reader.0.lost.0;
+        lost.remove(&entry);
+        lost.extend((uses > 0).then_some((context.index(), (large, uses))));
     }
 }

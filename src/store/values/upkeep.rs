@@ -1,7 +1,10 @@
 //! A leader's choice of the values that it logs again.
 
+use super::Values;
 use super::batches::Urge;
-use crate::{Record, Store};
+use crate::history::History;
+use crate::keys::Keys;
+use crate::keys::record::Record;
 use copycat_engine::machine::Upkeep;
 use copycat_protocol::store::values::{Command, Owner};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -50,23 +53,27 @@ impl Room {
     }
 }
 
-impl Store {
+impl Values {
     /// Returns the commands that a leader should log for the large values.
-    pub(crate) fn wanted_values(&self, upkeep: &Upkeep<'_>) -> Vec<Command> {
-        let values = &self.values;
-        if let Some(compact) = values.erasing.filter(|_| !values.batches.has_doomed()) {
+    pub(crate) fn wanted_values(
+        &self,
+        keys: &Keys,
+        history: &History,
+        upkeep: &Upkeep<'_>,
+    ) -> Vec<Command> {
+        if let Some(compact) = self.erasing.filter(|_| !self.batches.has_doomed()) {
             return vec![Command::Moved(compact)];
         }
         let mut room = Room { bytes: upkeep.move_bytes, values: VALUES };
         let mut commands = self.wanted_moves(upkeep, &mut room);
-        if values.is_on && !upkeep.is_full && self.sizes.unlogged + self.history.unlogged > 0 {
-            self.adopt_some(upkeep, &mut room, &mut commands);
+        if self.is_on && !upkeep.is_full && keys.sizes().unlogged + history.unlogged() > 0 {
+            self.adopt_some(keys, history, upkeep, &mut room, &mut commands);
         }
         commands
     }
 
     fn wanted_moves(&self, upkeep: &Upkeep<'_>, room: &mut Room) -> Vec<Command> {
-        let (batches, log) = (&self.values.batches, &self.values.reader.0.log);
+        let (batches, log) = (&self.batches, &self.reader.0.log);
         let least = match batches.waste > upkeep.dead_bytes {
             _ if upkeep.is_full => Urge::Worn,
             true => Urge::Sparse,
@@ -87,8 +94,15 @@ impl Store {
     }
 
     /// Goes on with the search for the values that an earlier release has kept in memory.
-    fn adopt_some(&self, upkeep: &Upkeep<'_>, room: &mut Room, commands: &mut Vec<Command>) {
-        let search = &mut *self.values.adoption.0.0.lock().unwrap_or_else(PoisonError::into_inner);
+    fn adopt_some(
+        &self,
+        keys: &Keys,
+        history: &History,
+        upkeep: &Upkeep<'_>,
+        room: &mut Room,
+        commands: &mut Vec<Command>,
+    ) {
+        let search = &mut *self.adoption.0.0.lock().unwrap_or_else(PoisonError::into_inner);
         if upkeep.time < search.at {
             return;
         }
@@ -96,12 +110,12 @@ impl Store {
             Owner::Key(key) => (Some(key.clone()), 0),
             Owner::Change(number) => (None, *number),
         };
-        let keys = key.iter().flat_map(|key| self.keys.between(key, None)).map(|it| (None, it));
-        let changes = self.history.replaced_from(number).map(|(number, it)| (Some(number), it));
+        let current = key.iter().flat_map(|key| keys.between(key, None)).map(|it| (None, it));
+        let changes = history.replaced_from(number).map(|(number, it)| (Some(number), it));
         let owner = |number: Option<u64>, record: &Record| {
             number.map_or_else(|| Owner::Key(record.key().to_vec()), Owner::Change)
         };
-        for (searched, (number, record)) in keys.chain(changes).enumerate() {
+        for (searched, (number, record)) in current.chain(changes).enumerate() {
             let fits = record.bytes() + FRAMING <= upkeep.largest_command;
             let value = record.resident().filter(|_| record.is_unlogged() && fits);
             if searched >= SEARCHED || value.is_some_and(|value| !room.take(value.len())) {

@@ -2,8 +2,11 @@
 //! do not affect each other. So each gets its events in one go, joined from parts that are encoded
 //! once per watch and once per key.
 
-use super::{Change, Parts, Watchers, Watches};
-use crate::{Context, Event, Record, SessionId, encode_operation};
+use super::{Change, Watchers, Watches};
+use crate::Event;
+use crate::keys::record::Record;
+use copycat_engine::SessionId;
+use copycat_engine::machine::{Context, encode_operation};
 use serde_bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ptr::from_ref;
@@ -21,37 +24,26 @@ impl Watches {
     }
 
     /// Has the effect of [`tell`](Self::tell) for the delete of each record.
-    pub(crate) fn tell_deleted(
-        &mut self,
-        mut records: &[Record],
-        parts: &Parts,
-        context: &mut Context<Event>,
-    ) {
+    pub(crate) fn tell_deleted(&mut self, mut records: &[Record], context: &mut Context<Event>) {
         while let [first, rest @ ..] = records {
             let of = |record| self.matching(Record::key(record)).map(from_ref);
             let watchers: Vec<_> = of(first).collect();
             let others = rest.iter().take_while(|&it| of(it).eq(watchers.iter().copied())).count();
             let alike;
             (alike, records) = records.split_at(1 + others);
-            if watchers.is_empty() || alike.len() >= MANY && self.tell_alike(alike, parts, context)
-            {
+            if watchers.is_empty() || alike.len() >= MANY && self.tell_alike(alike, context) {
                 continue;
             }
             for record in alike {
                 let change = Change::Delete { version: record.version() };
-                self.tell(record.key(), &change, parts, context);
+                self.tell(record.key(), &change, context);
             }
         }
     }
 
     /// Tells of the deletes of keys that have the same watches. Returns false, and sends nothing,
     /// unless all events are certain to fit.
-    fn tell_alike(
-        &mut self,
-        records: &[Record],
-        parts: &Parts,
-        context: &mut Context<Event>,
-    ) -> bool {
+    fn tell_alike(&mut self, records: &[Record], context: &mut Context<Event>) -> bool {
         let mut heads = BTreeMap::<SessionId, Vec<_>>::new();
         for watchers in self.matching(records[0].key()) {
             let watches = watchers.iter().map(|(&session, it)| (session, it.watch));
@@ -75,7 +67,7 @@ impl Watches {
         }
         for (session, heads) in heads {
             let sent = context.publish_joined(session, &heads, &tails);
-            if parts.get(&session).is_some_and(|part| part.resyncs) {
+            if self.by_session.get(&session).is_some_and(|own| own.resyncs) {
                 self.resyncs.count(sent, context.index());
             }
         }

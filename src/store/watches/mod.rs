@@ -1,18 +1,25 @@
 //! Watches: the sessions that get events about a key.
 //!
-//! Invariants: a session has at most one watch per key and one per prefix. `part` of a session
-//! names exactly its watches. `lengths` counts the watched prefixes by their length.
+//! This part touches no other. A writer tells it of each change, and locks send their events through
+//! it, since both share the queue of a session.
+//!
+//! # Invariants
+//! - A session has at most one watch per key and one per prefix. `by_session` names exactly these.
+//! - `lengths` counts the watched prefixes by their length.
+//! - A session without watches is in `by_session` only if it has subscribed.
 
 mod bulk_deletes;
 mod resync;
 mod rights;
+pub(crate) mod snapshot;
 
-use crate::quotas::coordination::watch_bytes;
-use crate::{Event, Output, Record, Store, Target};
+use crate::keys::record::Record;
+use crate::{Event, Output, Target};
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Context, GREAT_EFFORT};
 use copycat_protocol::access::{Right, Space};
-use resync::{Parts, Resyncs};
+use imbl::OrdMap;
+use resync::Resyncs;
 use std::collections::BTreeMap;
 
 /// Maximum total size of the events of one entry, in bytes, up to which they carry values. Each
@@ -22,6 +29,15 @@ const VALUE_BYTES: u64 = 64 * 1024 * 1024;
 /// The number of prefixes that are looked up in a step of effort, and at most for an estimate.
 const LOOKUPS: (u64, usize) = (4, 256);
 
+/// The bytes of a watch. Most are the first node of its target's tree of watchers. Quotas depend on
+/// this estimate, so a change needs a new feature level.
+const WATCH: u64 = 512;
+
+/// Returns the memory of a watch. Both its session and the index of watches have the target.
+fn watch_bytes((Target::Key(name) | Target::Prefix(name)): &Target) -> u64 {
+    WATCH + 2 * name.len() as u64
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Watcher {
     watch: u64,
@@ -30,18 +46,41 @@ struct Watcher {
 
 type Watchers = BTreeMap<SessionId, Watcher>;
 
+/// A watch as its session has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Watch {
+    target: Target,
+    /// True if its events carry values.
+    values: bool,
+}
+
+/// The watches of one session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Watches {
+struct SessionWatches {
+    /// By their numbers.
+    watches: OrdMap<u64, Watch>,
+    /// True once the session has subscribed: see [`resync`].
+    resyncs: bool,
+}
+
+type BySession = OrdMap<SessionId, SessionWatches>;
+
+/// All watches, by their targets and by their sessions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Watches {
     by_key: BTreeMap<Vec<u8>, Watchers>,
     by_prefix: BTreeMap<Vec<u8>, Watchers>,
     lengths: BTreeMap<usize, usize>,
-    pub(super) resyncs: Resyncs,
+    by_session: BySession,
+    /// The number of the latest watch.
+    last_watch: u64,
+    resyncs: Resyncs,
     /// The memory of all watches in bytes.
-    pub(super) bytes: u64,
+    bytes: u64,
 }
 
 /// A change of a key.
-pub(super) enum Change<'a> {
+pub(crate) enum Change<'a> {
     /// `value` may read the log, so it is called only for a watch that wants it. A lost value
     /// is `None`.
     Put {
@@ -83,7 +122,7 @@ impl Change<'_> {
 
 impl Watches {
     /// Returns the effort of finding the watches of a key, and of telling them of a change.
-    pub(super) fn effort(&self, key: &[u8]) -> u64 {
+    pub(crate) fn effort(&self, key: &[u8]) -> u64 {
         let prefixes = self.lengths.keys().map_while(|&length| key.get(..length));
         let lookups = prefixes.clone().take(LOOKUPS.1).count();
         if lookups == LOOKUPS.1 {
@@ -95,19 +134,13 @@ impl Watches {
     }
 
     /// Returns whether there are more watches than this.
-    pub(super) fn exceed(&self, count: u64) -> bool {
+    pub(crate) fn exceed(&self, count: u64) -> bool {
         let mut all = self.by_prefix.values().chain(self.by_key.values());
         all.try_fold(count, |left, watchers| left.checked_sub(watchers.len() as u64)).is_none()
     }
 
     /// Sends an event to each session that watches this key.
-    pub(super) fn tell(
-        &mut self,
-        key: &[u8],
-        change: &Change<'_>,
-        parts: &Parts,
-        context: &mut Context<Event>,
-    ) {
+    pub(crate) fn tell(&mut self, key: &[u8], change: &Change<'_>, context: &mut Context<Event>) {
         let is_old = context.settings().is_none();
         let mut tell = |watchers: &Watchers| {
             if self.resyncs.cover(watchers.values().map(|it| it.watch), context.index()) {
@@ -120,26 +153,14 @@ impl Watches {
                 let fits = context.event_bytes() + change.value_bytes() <= VALUE_BYTES;
                 let values = watcher.values && (fits || is_old);
                 let watcher = Watcher { values, ..watcher };
-                let to = (session, Some(watcher.watch));
-                self.resyncs.send(parts, to, || change.event(watcher, key), context);
+                let event = || change.event(watcher, key);
+                self.resyncs.send(&self.by_session, session, Some(watcher.watch), event, context);
             }
         };
         self.by_key.get(key).into_iter().for_each(&mut tell);
         for &length in self.lengths.keys().take_while(|&&length| length <= key.len()) {
             self.by_prefix.get(&key[..length]).into_iter().for_each(&mut tell);
         }
-    }
-
-    /// Restores a watch from a snapshot.
-    pub(super) fn restore(
-        &mut self,
-        session: SessionId,
-        watch: u64,
-        target: &Target,
-        values: bool,
-    ) {
-        self.bytes += watch_bytes(target);
-        self.of(target).insert(session, Watcher { watch, values });
     }
 
     fn of(&mut self, target: &Target) -> &mut Watchers {
@@ -174,20 +195,18 @@ impl Watches {
             }
         }
     }
-}
 
-impl Store {
     /// Sends a session an event about a lock, for which the events of its watches make room.
-    pub(super) fn notify(
+    pub(crate) fn notify(
         &mut self,
         session: SessionId,
         event: Event,
         context: &mut Context<Event>,
     ) {
-        self.watches.resyncs.send(&self.parts, (session, None), || event, context);
+        self.resyncs.send(&self.by_session, session, None, || event, context);
     }
 
-    pub(super) fn watch(
+    pub(crate) fn watch(
         &mut self,
         session: SessionId,
         target: Target,
@@ -198,46 +217,88 @@ impl Store {
         if session == 0 {
             return Output::NoSession;
         }
-        let had = self.parts.get(&session).map_or(0, |part| part.watches.len() as u64);
+        let had = self.count_of(session);
         let known = match &target {
-            Target::Key(key) => self.watches.by_key.get(key),
-            Target::Prefix(prefix) => self.watches.by_prefix.get(prefix),
+            Target::Key(key) => self.by_key.get(key),
+            Target::Prefix(prefix) => self.by_prefix.get(prefix),
         };
         if known.is_none_or(|watchers| !watchers.contains_key(&session)) && had >= limit {
             return Output::TooManyWatches;
         }
-        let watcher =
-            self.watches.of(&target).entry(session).or_insert(Watcher { watch: 0, values });
+        // Several watches of one batch have the same index, but each needs its own number.
+        let next = index.max(self.last_watch + 1);
+        let watcher = self.of(&target).entry(session).or_insert(Watcher { watch: 0, values });
         watcher.values = values;
         let created = watcher.watch == 0;
         if created {
-            // Several watches of one batch have the same index, but each needs its own number.
-            watcher.watch = index.max(self.last_watch + 1);
-            self.last_watch = watcher.watch;
+            watcher.watch = next;
         }
         let watch = watcher.watch;
-        self.watches.bytes += if created { watch_bytes(&target) } else { 0 };
-        self.watches.resyncs.note_watch();
-        self.part(session).watches.insert(watch, (target, values));
+        if created {
+            self.last_watch = watch;
+            self.bytes += watch_bytes(&target);
+        }
+        self.resyncs.note_watch();
+        self.by_session.entry(session).or_default().watches.insert(watch, Watch { target, values });
         Output::Watching { watch, created }
     }
 
-    pub(super) fn unwatch(&mut self, session: SessionId, watch: u64) -> Output {
-        let target = self.parts.get_mut(&session).and_then(|part| part.watches.remove(&watch));
-        if let Some((target, _)) = &target {
-            self.watches.remove(session, target);
-            self.forget_empty_part(session);
+    pub(crate) fn unwatch(&mut self, session: SessionId, watch: u64) -> Output {
+        let Some(own) = self.by_session.get_mut(&session) else {
+            return Output::Unwatched { existed: false };
+        };
+        let removed = own.watches.remove(&watch);
+        if own.watches.is_empty() && !own.resyncs {
+            self.by_session.remove(&session);
         }
-        Output::Unwatched { existed: target.is_some() }
+        if let Some(Watch { target, .. }) = &removed {
+            self.remove(session, target);
+        }
+        Output::Unwatched { existed: removed.is_some() }
     }
 
-    pub(super) fn unwatch_all<'a>(
-        &mut self,
-        session: SessionId,
-        targets: impl IntoIterator<Item = &'a Target>,
-    ) {
-        for target in targets {
-            self.watches.remove(session, target);
+    /// Lets the watches of a session get resyncs when its queue is full.
+    pub(crate) fn subscribe(&mut self, session: SessionId) {
+        self.by_session.entry(session).or_default().resyncs = true;
+    }
+
+    /// Removes the watches of a session that has ended.
+    pub(crate) fn close(&mut self, session: SessionId) {
+        let Some(own) = self.by_session.remove(&session) else { return };
+        for Watch { target, .. } in own.watches.values() {
+            self.remove(session, target);
         }
+    }
+
+    /// Returns whether a session has a watch, or has subscribed.
+    pub(crate) fn has_session(&self, session: SessionId) -> bool {
+        self.by_session.contains_key(&session)
+    }
+
+    /// Returns the number of a session's watches.
+    pub(crate) fn count_of(&self, session: SessionId) -> u64 {
+        self.by_session.get(&session).map_or(0, |own| own.watches.len() as u64)
+    }
+
+    /// Returns the memory of all watches in bytes.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// See [`Command::BoundEvents`](crate::Command::BoundEvents).
+    pub(crate) fn set_event_bound(&mut self, bytes: Option<u64>) {
+        self.resyncs.bound = bytes;
+    }
+}
+
+#[cfg(test)]
+impl Watches {
+    pub(crate) fn has_no_sessions(&self) -> bool {
+        self.by_session.is_empty()
+    }
+
+    /// Returns whether it is as new, apart from the number of the latest watch.
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self { last_watch: self.last_watch, ..Self::default() }
     }
 }

@@ -6,11 +6,12 @@
 //! [`Command::Resync`]. That comes too late for one entry that changes many keys of many watchers.
 //! So the leader logs [`Command::BoundEvents`] as soon as there are many watches.
 
-use crate::removals::Local;
-use crate::{Command, Context, Event, Output, Part, SessionId, Store};
-use copycat_engine::machine::Upkeep;
+use super::{BySession, Watches};
+use crate::local::Local;
+use crate::{Command, Event, Output};
+use copycat_engine::SessionId;
+use copycat_engine::machine::{Context, Upkeep};
 use copycat_protocol::limited;
-use imbl::OrdMap;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -23,8 +24,6 @@ const ID_BYTES: u64 = 16;
 const EVENT_BYTES: u64 = 64;
 /// The weight in bytes of a queue that is full of short events, with the default settings.
 const FULL_QUEUE: u64 = 1 << 20;
-
-pub(crate) type Parts = OrdMap<SessionId, Part>;
 
 /// Returns the watch of an encoded event, without decoding its key and value.
 fn watch_of(event: &[u8]) -> Option<u64> {
@@ -57,16 +56,16 @@ impl Sent {
 
 /// The state that decides between an event and a resync.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Resyncs {
+pub(super) struct Resyncs {
     /// See [`Command::BoundEvents`].
-    pub(crate) bound: Option<u64>,
+    pub(super) bound: Option<u64>,
     sent: Local<Sent>,
 }
 
 impl Resyncs {
     /// Returns whether all watches of a key or prefix get a resync at this index. A yes is
     /// remembered, so that further keys cost nothing for each watch.
-    pub(crate) fn cover(&mut self, mut watches: impl Iterator<Item = u64>, at: u64) -> bool {
+    pub(super) fn cover(&mut self, mut watches: impl Iterator<Item = u64>, at: u64) -> bool {
         let Sent { index, covered, finished, .. } = &mut self.sent.0;
         let Some(first) = watches.next() else { return false };
         if *index != at || !covered.contains(&first) {
@@ -102,19 +101,20 @@ impl Resyncs {
     }
 
     /// Must be called when a watch is added.
-    pub(crate) fn note_watch(&mut self) {
+    pub(super) fn note_watch(&mut self) {
         self.sent.0.finished.clear();
     }
 
     /// Sends an event of a watch, or of a lock if `watch` is `None`.
-    pub(crate) fn send(
+    pub(super) fn send(
         &mut self,
-        parts: &Parts,
-        (session, watch): (SessionId, Option<u64>),
+        by_session: &BySession,
+        session: SessionId,
+        watch: Option<u64>,
         event: impl FnOnce() -> Event,
         context: &mut Context<Event>,
     ) {
-        let Some(part) = parts.get(&session).filter(|part| part.resyncs) else {
+        let Some(own) = by_session.get(&session).filter(|own| own.resyncs) else {
             return context.publish_with(session, event);
         };
         let Sent { events, covered, .. } = self.sent.0.at(context.index());
@@ -129,7 +129,7 @@ impl Resyncs {
         }
         context.condense(session, watch, watch_of, |watch| {
             covered.insert(watch);
-            part.watches.contains_key(&watch).then_some(Event::Resync { watch })
+            own.watches.contains_key(&watch).then_some(Event::Resync { watch })
         });
         if watch.is_none() {
             context.publish(session, event);
@@ -137,11 +137,11 @@ impl Resyncs {
     }
 }
 
-impl Store {
+impl Watches {
     /// Returns the command that bounds the events of an entry, once the watches could pass that.
     pub(crate) fn wanted_bound(&self, upkeep: &Upkeep<'_>) -> Option<Command> {
-        let (bytes, watches) = (upkeep.event_bytes, &self.watches);
-        let is_wanted = watches.resyncs.bound != Some(bytes) && watches.exceed(bytes / FULL_QUEUE);
+        let bytes = upkeep.event_bytes;
+        let is_wanted = self.resyncs.bound != Some(bytes) && self.exceed(bytes / FULL_QUEUE);
         is_wanted.then_some(Command::BoundEvents { bytes })
     }
 
@@ -151,7 +151,7 @@ impl Store {
         if upkeep.sessions.queued_weight() <= upkeep.event_bytes {
             return Vec::new();
         }
-        let resyncs = |session| self.parts.get(&session).is_some_and(|part| part.resyncs);
+        let resyncs = |session| self.by_session.get(&session).is_some_and(|own| own.resyncs);
         let queues = upkeep.sessions.grown_queues().filter(|&(session, _)| resyncs(session));
         let mut queues: Vec<_> = queues.map(|(session, depth)| (depth.weight(), session)).collect();
         // The other queues cannot be condensed, and are no reason to take these.
@@ -185,10 +185,12 @@ impl Store {
     /// Replaces the events of these sessions' watches.
     pub(crate) fn resync(&self, sessions: &[SessionId], context: &mut Context<Event>) -> Output {
         for &session in sessions {
-            let Some(part) = self.parts.get(&session).filter(|part| part.resyncs) else { continue };
+            let Some(own) = self.by_session.get(&session).filter(|own| own.resyncs) else {
+                continue;
+            };
             // Events of removed watches stay. Nothing would take their place, and a client may wait
             // for the last of them.
-            let subject = |event: &[u8]| watch_of(event).filter(|it| part.watches.contains_key(it));
+            let subject = |event: &[u8]| watch_of(event).filter(|it| own.watches.contains_key(it));
             context.condense(session, None, subject, |watch| Some(Event::Resync { watch }));
         }
         Output::UpkeepDone
@@ -198,7 +200,8 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::{Event, watch_of};
-    use crate::{LockMode, encode_operation};
+    use crate::LockMode;
+    use copycat_engine::machine::encode_operation;
 
     #[test]
     fn watch_is_found_in_the_bytes_of_each_event() {

@@ -1,7 +1,9 @@
 //! A watch leaves out the keys that its session may not read. When it gains the right to some, it
 //! gets [`Event::Resync`]. That does not depend on whether they changed, which would reveal it.
 
-use crate::{Context, Event, KeyRange, Store, Target};
+use super::{Watch, Watches};
+use crate::{Event, KeyRange, Target};
+use copycat_engine::machine::Context;
 use copycat_protocol::access::{Access, Right, Rights, Space};
 
 /// Returns whether a target has a name that may be read with the rights `after`, but not `before`.
@@ -27,20 +29,26 @@ fn widens(target: &Target, before: Rights<'_>, after: Rights<'_>) -> bool {
     false
 }
 
-impl Store {
-    /// Sends a resync to each watch that sees more with the second table than with the first.
-    pub(crate) fn resync_widened(&mut self, tables: [&Access; 2], context: &mut Context<Event>) {
+impl Watches {
+    /// Sends a resync to each watch that sees more with the `new` table than with the `old` one.
+    pub(crate) fn resync_widened(
+        &mut self,
+        old: &Access,
+        new: &Access,
+        context: &mut Context<Event>,
+    ) {
         // A token never changes its list of roles.
-        if tables[0].roles().eq(tables[1].roles()) {
+        if old.roles().eq(new.roles()) {
             return;
         }
-        for (&session, part) in self.parts.iter().filter(|(_, part)| part.resyncs) {
-            let rights = tables.map(|table| table.rights(context.owner(session), context.time()));
+        for (&session, own) in self.by_session.iter().filter(|(_, own)| own.resyncs) {
+            let rights =
+                [old, new].map(|table| table.rights(context.owner(session), context.time()));
             let [before, Ok(after)] = rights else { continue };
-            for (&watch, (target, _)) in &part.watches {
+            for (&watch, Watch { target, .. }) in &own.watches {
                 if before.ok().is_none_or(|before| widens(target, before, after)) {
-                    let (to, event) = ((session, Some(watch)), || Event::Resync { watch });
-                    self.watches.resyncs.send(&self.parts, to, event, context);
+                    let event = || Event::Resync { watch };
+                    self.resyncs.send(&self.by_session, session, Some(watch), event, context);
                 }
             }
         }

@@ -1,15 +1,37 @@
 //! The removal of many keys, with the same effect as if they were removed one by one.
 
-use crate::{ChangeKind, Context, Event, Keys, Record, Store};
+use super::KeyWriter;
+use crate::keys::list;
+use crate::keys::record::Record;
+use crate::keys::tree::RecordTree;
+use crate::{ChangeKind, Event, KeyRange};
+use copycat_engine::machine::Context;
 
 /// The number of records that are removed together, while they are in the processor's cache. Tests
 /// have few keys.
 const RUN: usize = if cfg!(any(test, feature = "planted-bugs")) { 7 } else { 256 };
 
-impl Store {
+impl KeyWriter<'_> {
+    /// Removes the first keys in a range. Returns how many it removed, and whether there are more.
+    pub(crate) fn remove_range(
+        &mut self,
+        range: &KeyRange,
+        limit: u64,
+        context: &mut Context<Event>,
+    ) -> (u64, bool) {
+        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+        let mut matching = list::within(self.keys, range).cloned();
+        let records: Vec<Record> = matching.by_ref().take(limit).collect();
+        let more = matching.next().is_some();
+        drop(matching);
+        let count = records.len() as u64;
+        self.remove_all(records, context);
+        (count, more)
+    }
+
     /// Removes the keys of these current records. Where the history takes copies, they reuse the
     /// memory of earlier runs.
-    pub(crate) fn remove_all(&mut self, records: Vec<Record>, context: &mut Context<Event>) {
+    fn remove_all(&mut self, records: Vec<Record>, context: &mut Context<Event>) {
         let (mut left, mut rest) = (records.len(), records.into_iter());
         while left > 0 {
             self.remove_run(&Vec::from_iter(rest.by_ref().take(RUN)), &mut left, context);
@@ -17,7 +39,7 @@ impl Store {
     }
 
     /// Removes the keys of a session that has ended.
-    pub(crate) fn remove_owned(&mut self, keys: Keys, context: &mut Context<Event>) {
+    pub(crate) fn remove_owned(&mut self, keys: RecordTree, context: &mut Context<Event>) {
         let (mut left, mut run) = (keys.len(), Vec::new());
         keys.consume(|record| {
             run.push(record.clone());
@@ -30,12 +52,12 @@ impl Store {
 
     /// Removes some of the keys that are `left` to remove, and counts them off.
     fn remove_run(&mut self, run: &[Record], left: &mut usize, context: &mut Context<Event>) {
-        self.watches.tell_deleted(run, &self.parts, context);
+        self.watches.tell_deleted(run, context);
         self.keys.remove_all(run);
         for record in run {
             *left -= 1;
             self.record_removal(record, ChangeKind::Deleted, context);
-            self.removed.note_before(*left, record.key(), context.index());
+            self.keys.note_removal(record.key(), context.index(), *left);
         }
     }
 }

@@ -1,12 +1,20 @@
 //! Imports. One plan serves both the command and its preview.
 
+use super::KeyWriter;
 use crate::command::Turn;
 use crate::command::puts::Put;
+use crate::history::History;
+use crate::history::reads::HistoryReader;
+use crate::keys::Keys;
 use crate::keys::list::{self, ITEMS, PAGE_BYTES};
 use crate::keys::range_budget::Whole;
-use crate::quotas::Weight;
-use crate::{Context, Event, Item, Record, Store};
+use crate::keys::record::Record;
+use crate::keys::tree::RecordTree;
+use crate::quotas::{QuotaMeter, Weight};
+use crate::values::Values;
+use crate::{Event, Item};
 use copycat_engine::Index;
+use copycat_engine::machine::Context;
 use copycat_protocol::store::history::Difference;
 use copycat_protocol::store::import::{Import, Imported, Obstacle, Preview};
 
@@ -39,7 +47,31 @@ fn item_of(Put { key, value, content_type, ttl_ms, .. }: Put<'_>) -> Item {
     Item { key, value, content_type, version: 0, created_index: 0, ttl_ms, session: 0 }
 }
 
-impl Store {
+/// Returns the records that an import deletes.
+pub(crate) fn pruned<'a>(
+    keys: &'a RecordTree,
+    import: &'a Import,
+) -> impl Iterator<Item = &'a Record> {
+    let all = import.prune.then(|| list::within(keys, &import.range));
+    all.into_iter().flatten().filter(|it| it.meta().session == 0 && !import.names(it.key()))
+}
+
+/// Works out what an import changes.
+pub(crate) struct ImportPlanner<'a> {
+    keys: &'a Keys,
+    history: &'a History,
+    values: &'a Values,
+}
+
+impl<'a> ImportPlanner<'a> {
+    pub(crate) fn new(keys: &'a Keys, history: &'a History, values: &'a Values) -> Self {
+        Self { keys, history, values }
+    }
+
+    fn past(&self) -> HistoryReader<'a> {
+        HistoryReader::new(self.keys, self.history, self.values)
+    }
+
     /// Returns whether a put would change nothing but the version, and the start of a TTL.
     fn has_already(&self, record: &Record, put: Put<'_>) -> bool {
         let values = self.values.reader();
@@ -49,24 +81,18 @@ impl Store {
             && values.equals(record, put.value)
     }
 
-    /// Returns the records that an import deletes.
-    pub(crate) fn pruned<'a>(&'a self, import: &'a Import) -> impl Iterator<Item = &'a Record> {
-        let all = import.prune.then(|| list::within(&self.keys, &import.range));
-        all.into_iter().flatten().filter(|it| it.meta().session == 0 && !import.names(it.key()))
-    }
-
     /// Returns the steps in key order. `latest` is the last applied index.
-    fn plan_import<'a>(
+    fn plan_import<'i>(
         &self,
-        import: &'a Import,
+        import: &'i Import,
         latest: Index,
         whole: &mut Whole,
-    ) -> Result<(Imported, Vec<Step<'a>>), Obstacle> {
+    ) -> Result<(Imported, Vec<Step<'i>>), Obstacle> {
         if let Some(since) = import.unchanged_since {
-            self.check_unchanged(&import.range.span(), since, latest)?;
+            self.past().check_unchanged(&import.range.span(), since, latest)?;
         }
         if import.prune {
-            whole.count(&self.keys, &import.range).map_err(|_| Obstacle::TooManyKeys)?;
+            whole.count(self.keys, &import.range).map_err(|_| Obstacle::TooManyKeys)?;
         }
         let (mut imported, mut steps) = (Imported::default(), Vec::new());
         for (place, (put, only_creates)) in (0..).zip(import.each_put()) {
@@ -84,38 +110,25 @@ impl Store {
             }
             steps.push(Step::Put(put, place, there.cloned()));
         }
-        steps.extend(self.pruned(import).cloned().map(Step::Delete));
+        steps.extend(pruned(self.keys, import).cloned().map(Step::Delete));
         imported.deleted = steps.len() as u64 - imported.created - imported.changed;
         steps.sort_by(|a, b| a.key().cmp(b.key()));
         Ok((imported, steps))
     }
 
-    pub(crate) fn import(
-        &mut self,
+    pub(crate) fn preview_import(
+        &self,
         import: &Import,
-        turn: &mut Turn,
-        context: &mut Context<Event>,
-    ) -> Result<Imported, Obstacle> {
-        let (imported, steps) = self.plan_import(import, context.index() - 1, &mut turn.whole)?;
-        for step in steps {
-            match step {
-                Step::Put(put, place, _) => {
-                    self.put(put.key, self.value_to_put(put, 0, turn.place + place), context);
-                }
-                Step::Delete(record) => _ = self.remove(record.key(), context),
-            }
-        }
-        Ok(imported)
-    }
-
-    pub(crate) fn preview_import(&self, import: &Import, at: Index) -> Result<Preview, Obstacle> {
+        at: Index,
+        meter: QuotaMeter<'_>,
+    ) -> Result<Preview, Obstacle> {
         let since = import.unchanged_since;
-        if since.is_some_and(|since| self.lacks_to_check(since)) {
+        if since.is_some_and(|since| self.past().lacks_to_check(since)) {
             return Err(Obstacle::Unproven { oldest: self.history.floor() });
         }
         let (imported, steps) = self.plan_import(import, at, &mut Whole::default())?;
         let writes = steps.iter().map(|step| (step.key(), step.weight()));
-        let exceeded = self.check_writes(writes, self.quotas.memory).err();
+        let exceeded = meter.check(writes).err();
         let (mut differences, mut bytes) = (Vec::new(), 0);
         for step in &steps {
             if differences.len() as u64 >= ITEMS || bytes >= PAGE_BYTES {
@@ -127,8 +140,30 @@ impl Store {
                 Step::Delete(record) => (Some(record), None),
             };
             bytes += from.map_or(0, Record::bytes) + step.weight().bytes;
-            differences.push(Difference { from: from.map(|it| self.item(it)), to });
+            differences.push(Difference { from: from.map(|it| self.values.item(it)), to });
         }
         Ok(Preview { imported, exceeded, differences, next: None })
+    }
+}
+
+impl KeyWriter<'_> {
+    pub(crate) fn import(
+        &mut self,
+        import: &Import,
+        turn: &mut Turn,
+        context: &mut Context<Event>,
+    ) -> Result<Imported, Obstacle> {
+        let planner = ImportPlanner::new(self.keys, self.history, self.values);
+        let (imported, steps) =
+            planner.plan_import(import, context.index() - 1, &mut turn.whole)?;
+        for step in steps {
+            match step {
+                Step::Put(put, place, _) => {
+                    self.put(put.key, self.value_to_put(put, 0, turn.place + place), context);
+                }
+                Step::Delete(record) => _ = self.remove(record.key(), context),
+            }
+        }
+        Ok(imported)
     }
 }

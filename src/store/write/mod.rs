@@ -1,21 +1,104 @@
-//! The changes of a single key, with all that follows from its record.
+//! Writes of keys. Each changes the keys, enters the history, is sent to watches, counts for the
+//! quotas and may leave its value in the log. [`KeyWriter`] borrows these parts, and has no state.
+//!
+//! It checks no quota, since an entry is admitted as a whole before. It touches no lock.
+//!
+//! Invariant: after each change of a key, the history is within its bounds.
 
 mod bulk_deletes;
 mod dry_run;
-mod import;
-mod returning;
+pub(crate) mod import;
+pub(crate) mod returning;
 mod transaction;
-pub(crate) mod updates;
+mod undo;
+mod updates;
 
+use crate::command::Turn;
 use crate::command::puts::Put;
-use crate::keys::record::Contents;
-use crate::{
-    Change, ChangeKind, Context, Event, INLINE, Life, Meta, Record, SessionId, Store, Value, expiry,
-};
+use crate::etcd::leases::Leases;
+use crate::history::History;
+use crate::history::feed::Feed;
+use crate::keys::Keys;
+use crate::keys::record::{Contents, Meta, Record};
+use crate::memory_limit::OwnMemory;
+use crate::quotas::{QuotaMeter, Quotas, Weight};
+use crate::timers::expiry;
+use crate::values::Values;
+use crate::watches::{Change, Watches};
+use crate::{ChangeKind, Condition, Event, Output};
+use copycat_engine::SessionId;
+use copycat_engine::machine::Context;
 use copycat_protocol::format::Feature;
 use std::cell::OnceCell;
 
-impl Store {
+/// Maximum size in bytes of a value that is written into each snapshot, which costs less than
+/// keeping its log entry. A larger value stays in the log, and a snapshot refers to it there. Part
+/// of the replicated state: never change it without a new feature level.
+pub(crate) const INLINE: usize = 64;
+
+/// The lifetime that a put gives its key.
+#[derive(Clone, Copy)]
+pub(crate) enum Life {
+    /// A lifetime from now on, in milliseconds; 0 if the key does not expire.
+    New(u64),
+    /// What is left of the key's lifetime.
+    Kept,
+}
+
+/// The arguments of a put.
+#[derive(Clone, Copy)]
+pub(crate) struct Value<'a> {
+    pub(crate) value: &'a [u8],
+    pub(crate) content_type: &'a str,
+    pub(crate) life: Life,
+    /// 0 if there is none.
+    pub(crate) session: SessionId,
+    /// Number of this put among the puts of its entry.
+    pub(crate) place: u32,
+}
+
+/// Changes keys, and tells the parts that follow them.
+pub(crate) struct KeyWriter<'a> {
+    pub(crate) keys: &'a mut Keys,
+    pub(crate) history: &'a mut History,
+    pub(crate) feed: &'a mut Feed,
+    pub(crate) values: &'a mut Values,
+    pub(crate) watches: &'a mut Watches,
+    pub(crate) quotas: &'a mut Quotas,
+    pub(crate) leases: &'a Leases,
+    /// The memory of all locks and watches in bytes, which no write of a key changes.
+    pub(crate) coordination_bytes: u64,
+    pub(crate) own_memory: OwnMemory,
+    /// True once feature level 5 is in use.
+    pub(crate) is_extended: bool,
+}
+
+impl KeyWriter<'_> {
+    pub(crate) fn meter(&self) -> QuotaMeter<'_> {
+        QuotaMeter::new(self.quotas, self.keys, self.values, self.coordination_bytes)
+    }
+
+    pub(crate) fn put_if(
+        &mut self,
+        put: Put<'_>,
+        condition: &Condition,
+        turn: &Turn,
+        context: &mut Context<Event>,
+    ) -> Output {
+        if let Some(output) = unmet(self.keys, put.key, condition) {
+            return output;
+        }
+        if put.ephemeral && turn.session == 0 {
+            return Output::NoSession;
+        }
+        let content_type = match self.keys.type_to_put(put, context.level()) {
+            Ok(content_type) => content_type,
+            Err(kind) => return Output::TypeMismatch(kind),
+        };
+        let value = self.value_to_put(Put { content_type, ..put }, turn.session, turn.place);
+        Output::Put { created: self.put(put.key, value, context) }
+    }
+
     /// Returns what a put stores. `session` owns the key if it is ephemeral.
     pub(crate) fn value_to_put<'a>(
         &self,
@@ -83,20 +166,21 @@ impl Store {
         let time = if Feature::DatedKeys.is_in(context.level()) { context.time() } else { 0 };
         let meta =
             Meta { version, created_index, time, in_log, place, session, expiry, rewrites, lease };
-        let author = context.author().map(|name| self.authors.0.named(name));
+        let author = context.author().map(|name| self.keys.authors().named(name));
         let record = Record::new(key, value, content_type, meta, author);
         self.values.add(&record, context);
         let (reader, read) = (self.values.reader(), OnceCell::new());
         let logged = || &**read.get_or_init(|| reader.decisive(&record));
         let value = || (!reader.is_lost(&record)).then(|| bytes.unwrap_or_else(logged));
         let change = Change::Put { record: &record, value: &value, created: there.is_none() };
-        self.watches.tell(key, &change, &self.parts, context);
-        self.sizes.add(&record);
+        self.watches.tell(key, &change, context);
+
         self.quotas.add(&record);
-        self.batches.add(&record);
-        let before = self.insert(record.clone(), session).map(|it| self.forget(&it, meta, context));
+
+        let before =
+            self.keys.add(record.clone(), session).map(|it| self.forget(&it, meta, context));
         if before.is_none() {
-            self.removed.forget(key);
+            self.keys.note_creation(key);
         }
         let kind = if before.is_none() { ChangeKind::Created } else { ChangeKind::Replaced };
         self.record_change(kind, before, Some(record), context);
@@ -116,44 +200,18 @@ impl Store {
         records.for_each(|record| self.values.remove(record, context));
     }
 
-    /// Puts a record among the keys, and among those of its session. Returns the one that it
-    /// replaces.
-    pub(crate) fn insert(&mut self, record: Record, session: SessionId) -> Option<Record> {
-        if session != 0 {
-            self.part(session).keys.insert(record.clone());
-        }
-        self.keys.insert(record)
-    }
-
-    /// Releases what a replaced or removed record had: its bytes, and its timer and its place in
-    /// its session's part unless the key has them `now`, too. Returns the record for the history.
+    /// Releases what a replaced or removed record had, except for what the key has `now`, too.
+    /// Returns the record for the history.
     fn forget(&mut self, record: &Record, now: Meta, context: &mut Context<Event>) -> Record {
         let retired = self.retire(record, context);
-        self.uncount(record, now, context);
-        retired
-    }
-
-    /// Does the same, except for the record's entries.
-    pub(crate) fn uncount(&mut self, record: &Record, now: Meta, context: &mut Context<Event>) {
-        self.sizes.remove(record);
         self.quotas.remove(record);
-        self.batches.remove(record);
-        let before = record.meta();
-        if let Some(expiry) = before.expiry.filter(|_| before.expiry != now.expiry) {
-            context.cancel(expiry.timer);
-        }
-        if before.session != 0
-            && before.session != now.session
-            && let Some(part) = self.parts.get_mut(&before.session)
-        {
-            part.keys.remove(record.key());
-            self.forget_empty_part(before.session);
-        }
+        self.keys.uncount(record, now, context);
+        retired
     }
 
     /// Removes a key. Returns the version that it had.
     pub(crate) fn remove(&mut self, key: &[u8], context: &mut Context<Event>) -> Option<u64> {
-        let version = self.version(key)?;
+        let version = self.keys.version(key)?;
         self.remove_telling(key, &Change::Delete { version }, context);
         Some(version)
     }
@@ -165,13 +223,13 @@ impl Store {
         context: &mut Context<Event>,
     ) {
         let Some(record) = self.keys.remove(key) else { return };
-        self.watches.tell(key, change, &self.parts, context);
+        self.watches.tell(key, change, context);
         let kind = match change {
             Change::Expire { .. } => ChangeKind::Expired,
             _ => ChangeKind::Deleted,
         };
         self.record_removal(&record, kind, context);
-        self.removed.note(key.into(), context.index());
+        self.keys.note_removal(key, context.index(), 0);
     }
 
     /// Moves a record that has left the keys into the history.
@@ -185,4 +243,49 @@ impl Store {
         let before = self.forget(record, Meta::default(), context);
         self.record_change(kind, Some(before), None, context);
     }
+
+    /// Returns a replaced record as the history keeps it, and releases its entry unless that stays
+    /// held. A single value must not keep a whole batch in the log.
+    fn retire(&self, record: &Record, context: &mut Context<Event>) -> Record {
+        let meta = record.meta();
+        match meta.held() {
+            Some(held) if !self.history.is_replicated() => context.release(held),
+            Some(held) if self.keys.batches().has(meta.version) => {
+                context.release(held);
+                return record.with(Meta { in_log: false, ..meta });
+            }
+            _ => {}
+        }
+        record.clone()
+    }
+
+    /// Records a change by the current entry. `before` is [retired](Self::retire).
+    fn record_change(
+        &mut self,
+        kind: ChangeKind,
+        before: Option<Record>,
+        after: Option<Record>,
+        context: &mut Context<Event>,
+    ) {
+        let remover = context.author().filter(|_| kind == ChangeKind::Deleted);
+        let remover = remover.map(|name| self.keys.authors().named(name));
+        let change = self.history.begin_change(kind, before, after, remover, context);
+        self.feed.record(&change);
+        self.history.push(change);
+        self.trim_history(context);
+    }
+
+    /// Drops the oldest indexes until the history is within its bounds.
+    pub(crate) fn trim_history(&mut self, context: &mut Context<Event>) {
+        let meter = self.meter();
+        let room = meter.history_room(Weight::default(), context.level());
+        let own_room = self.own_memory.history_room(meter.memory());
+        self.history.trim(room, own_room, self.values, context);
+    }
+}
+
+/// Returns the output of a command whose condition on a key does not hold.
+pub(crate) fn unmet(keys: &Keys, key: &[u8], condition: &Condition) -> Option<Output> {
+    let version = (*condition != Condition::Always).then(|| keys.version(key))?;
+    (!condition.holds(version)).then_some(Output::ConditionFailed { version })
 }

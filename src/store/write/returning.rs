@@ -1,8 +1,14 @@
-//! Removals of many keys, and commands that return what the keys were before.
+//! Commands that return what their keys were before.
 
+use super::KeyWriter;
+use crate::command::predicates::PredicateCheck;
 use crate::command::{Allowance, Turn};
 use crate::keys::list;
-use crate::{Command, Context, Event, KeyRange, Output, Record, SessionId, Store};
+use crate::keys::record::Record;
+use crate::{Command, Event, KeyRange, Output};
+use copycat_engine::SessionId;
+use copycat_engine::machine::Context;
+use std::ops::ControlFlow;
 
 /// Returns the size of a returned key, in bytes. It decides how many keys a command removes, so it
 /// never changes without a new feature level.
@@ -26,62 +32,47 @@ fn limits(command: &Command) -> u64 {
     }
 }
 
-impl Store {
-    pub(crate) fn allowance(&self, command: &Command) -> Allowance {
-        Allowance(self.is_extended && limits(command) >= GENEROUS)
-    }
+/// Returns whether a command may return one item above its limit.
+pub(crate) fn allowance(command: &Command, is_extended: bool) -> Allowance {
+    Allowance(is_extended && limits(command) >= GENEROUS)
+}
 
-    /// Returns whether the answer to a command may be large if it is applied next.
-    pub(crate) fn returns_much(
-        &self,
-        command: &Command,
-        session: SessionId,
-        context: &Context<Event>,
-    ) -> bool {
-        let has_much = |range: &KeyRange, limit: u64| {
-            let mut sizes = (0..limit).zip(list::within(&self.keys, range)).map(|it| size(it.1));
-            sizes.try_fold(LARGE_ANSWER, u64::checked_sub).is_none()
-        };
-        match command {
-            Command::Guarded { command, .. } => self.returns_much(command, session, context),
-            Command::Returning { command, .. } => match &**command {
-                Command::DeletePrefix { prefix, limit } => {
-                    has_much(&KeyRange::of_prefix(prefix.clone()), *limit)
-                }
-                Command::DeleteRange { range, limit } => has_much(range, *limit),
-                Command::Put { key, .. } | Command::Delete { key, .. } => {
-                    self.keys.get(key).is_some_and(|record| size(record) > LARGE_ANSWER)
-                }
-                _ => false,
-            },
-            Command::Transaction { condition, then, otherwise, .. } => {
-                let operations = if self.holds(condition) { then } else { otherwise };
-                let turn = &mut Turn { session, ..Turn::default() };
-                let rehearsed = self.rehearse(operations, turn, LARGE_ANSWER, context);
-                rehearsed == Err(Output::ResultTooLarge)
+/// Returns whether the answer to a command may be large if it is applied next.
+pub(crate) fn returns_much(
+    state: PredicateCheck<'_>,
+    command: &Command,
+    session: SessionId,
+    context: &Context<Event>,
+) -> bool {
+    let has_much = |range: &KeyRange, limit: u64| {
+        let mut sizes = (0..limit).zip(list::within(state.keys, range)).map(|it| size(it.1));
+        sizes.try_fold(LARGE_ANSWER, u64::checked_sub).is_none()
+    };
+    match command {
+        Command::Guarded { command, .. } => returns_much(state, command, session, context),
+        Command::Returning { command, .. } => match &**command {
+            Command::DeletePrefix { prefix, limit } => {
+                has_much(&KeyRange::of_prefix(prefix.clone()), *limit)
             }
-            // A part of a batch may read what the parts before it have left.
-            _ => limits(command) > LARGE_ANSWER,
+            Command::DeleteRange { range, limit } => has_much(range, *limit),
+            Command::Put { key, .. } | Command::Delete { key, .. } => {
+                state.keys.get(key).is_some_and(|record| size(record) > LARGE_ANSWER)
+            }
+            _ => false,
+        },
+        Command::Transaction { condition, then, otherwise, .. } => {
+            let operations = if state.holds(condition) { then } else { otherwise };
+            let turn = &mut Turn { session, ..Turn::default() };
+            let rehearsed =
+                super::dry_run::rehearse(state.keys, operations, turn, LARGE_ANSWER, context);
+            rehearsed == Err(Output::ResultTooLarge)
         }
+        // A part of a batch may read what the parts before it have left.
+        _ => limits(command) > LARGE_ANSWER,
     }
+}
 
-    /// Removes the first keys in a range. Returns how many it removed, and whether there are more.
-    pub(crate) fn remove_range(
-        &mut self,
-        range: &KeyRange,
-        limit: u64,
-        context: &mut Context<Event>,
-    ) -> (u64, bool) {
-        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        let mut matching = list::within(&self.keys, range).cloned();
-        let records: Vec<Record> = matching.by_ref().take(limit).collect();
-        let more = matching.next().is_some();
-        drop(matching);
-        let count = records.len() as u64;
-        self.remove_all(records, context);
-        (count, more)
-    }
-
+impl KeyWriter<'_> {
     /// Removes the first keys in a range and returns them. It removes no more than it may return.
     fn take_range(
         &mut self,
@@ -92,14 +83,14 @@ impl Store {
         context: &mut Context<Event>,
     ) -> Output {
         let (mut items, mut room) = (Vec::new(), max_bytes);
-        let mut matching = list::within(&self.keys, range).peekable();
+        let mut matching = list::within(self.keys, range).peekable();
         while (items.len() as u64) < limit
             && let Some(record) = matching.peek()
             && let Some(left) = room
                 .checked_sub(size(record))
                 .or_else(|| (items.is_empty() && allowance.spend()).then_some(0))
         {
-            items.push(self.item(record));
+            items.push(self.values.item(record));
             room = left;
             matching.next();
         }
@@ -115,22 +106,22 @@ impl Store {
         Output::Returned { output, items }
     }
 
-    /// Executes a command that changes or removes keys, and returns these as they were before.
-    pub(crate) fn returning(
+    /// Begins a command that returns its keys as they were before. Breaks with the output if that is
+    /// all. Otherwise, the caller executes the command, and then [ends](Self::end_returning) it.
+    pub(crate) fn begin_returning(
         &mut self,
         command: &Command,
         max_bytes: u64,
         allowance: &mut Allowance,
         context: &mut Context<Event>,
-        apply: impl FnOnce(&mut Self, &mut Context<Event>) -> Output,
-    ) -> Output {
-        let before = match command {
+    ) -> ControlFlow<Output, Option<Record>> {
+        match command {
             Command::DeletePrefix { prefix, limit } => {
                 let range = KeyRange::of_prefix(prefix.clone());
-                return self.take_range(&range, *limit, max_bytes, allowance, context);
+                ControlFlow::Break(self.take_range(&range, *limit, max_bytes, allowance, context))
             }
             Command::DeleteRange { range, limit } => {
-                return self.take_range(range, *limit, max_bytes, allowance, context);
+                ControlFlow::Break(self.take_range(range, *limit, max_bytes, allowance, context))
             }
             Command::Put { key, condition, .. } | Command::Delete { key, condition } => {
                 let there = self.keys.get(key.as_slice());
@@ -138,17 +129,27 @@ impl Store {
                     size(record) > max_bytes && condition.holds(Some(record.version()))
                 });
                 if is_large && !allowance.spend() {
-                    return Output::ResultTooLarge;
+                    return ControlFlow::Break(Output::ResultTooLarge);
                 }
                 // Not yet copied: `max_bytes` does not bound it if the command fails.
-                there.cloned()
+                ControlFlow::Continue(there.cloned())
             }
-            _ => None,
-        };
-        match apply(self, context) {
+            _ => ControlFlow::Continue(None),
+        }
+    }
+
+    /// Adds the record from `before` a command to its output.
+    pub(crate) fn end_returning(
+        &self,
+        command: &Command,
+        before: Option<&Record>,
+        output: Output,
+        context: &Context<Event>,
+    ) -> Output {
+        match output {
             output @ (Output::Put { .. } | Output::Deleted { .. }) => Output::Returned {
                 output: Box::new(output),
-                items: before.iter().map(|it| self.item(it)).collect(),
+                items: before.into_iter().map(|it| self.values.item(it)).collect(),
             },
             Output::Added { value }
                 if let Command::Add { key, .. } = command

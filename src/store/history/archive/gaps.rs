@@ -7,7 +7,8 @@
 //!
 //! Invariant: the gaps do not overlap.
 
-use crate::{ChangeKind, Record};
+use crate::ChangeKind;
+use crate::keys::record::Record;
 use copycat_engine::Index;
 use copycat_protocol::ranges::Span;
 use serde::{Deserialize, Serialize};

@@ -7,10 +7,11 @@ pub(crate) mod gaps;
 pub(crate) mod snapshot;
 mod trie;
 
+use super::History;
+use super::entry::{FRAMING, Kept, OVERHEAD};
 use super::logged_values::Ledger;
-use super::{History, Kept, OVERHEAD};
-use crate::keys::record::Author;
-use crate::{ChangeKind, Meta, Record, Store};
+use crate::ChangeKind;
+use crate::keys::record::{Author, Meta, Record};
 use copycat_engine::Index;
 use copycat_engine::machine::values::Location;
 use copycat_protocol::format::Feature;
@@ -53,7 +54,7 @@ pub(crate) struct Archive {
     trie: Trie,
     /// The changes of its uses and of those of the history. Each trim empties it.
     pub(super) ledger: Ledger,
-    pub(crate) gaps: Gaps,
+    pub(super) gaps: Gaps,
 }
 
 /// Returns the function that accounts for a version which leaves the archive.
@@ -65,6 +66,11 @@ fn leaving<'a>(ledger: &'a mut Ledger, gaps: &'a mut Gaps) -> impl FnMut(Old) + 
 }
 
 impl Archive {
+    /// Forgets its gaps: any removal through an index may be missing.
+    pub(super) fn reset_gaps(&mut self, floor: Index) {
+        self.gaps = Gaps::through(floor);
+    }
+
     /// Returns the size that counts towards its budget.
     pub(crate) fn bytes(&self) -> u64 {
         self.trie.bytes
@@ -76,7 +82,7 @@ impl Archive {
 
     /// Returns the approximate size in a snapshot and in the log.
     pub(super) fn snapshot_size(&self) -> u64 {
-        self.bytes() - self.len() * (OVERHEAD - super::snapshot::FRAMING)
+        self.bytes() - self.len() * (OVERHEAD - FRAMING)
     }
 
     /// Returns the versions of a key, the oldest first.
@@ -190,7 +196,7 @@ impl History {
     /// it leaves out those with large values, and evicts none before the next trim.
     pub(crate) fn prepend_archive(&mut self, older: Archive, stubs: u64) {
         let later = std::mem::replace(&mut self.archive, older);
-        self.archive.gaps.raise_floor(self.shed.last.0);
+        self.archive.gaps.raise_floor(self.recent.stubs().last.0);
         for old in later.all().filter(|old| old.record.location().is_none()) {
             if !self.outlives(&old.record, old.index) {
                 continue;
@@ -204,20 +210,10 @@ impl History {
     }
 }
 
-impl Store {
-    /// Returns the version of a key that was put at an index before the history's floor.
-    pub(super) fn old_version(&self, key: &[u8], index: Index) -> Option<&Record> {
-        let floor = Some(self.history.floor()).filter(|&floor| index < floor)?;
-        let archived = self.history.archive.of(key).map(|old| &old.record);
-        archived.chain(self.record_at(key, floor)).find(|record| record.version() == index)
-    }
-
-    /// Returns the index at which such a version has ended, if it has.
-    pub(super) fn end_of_old_version(&self, key: &[u8], index: Index) -> Option<Index> {
-        let archived = self.history.archive.of(key).find(|old| old.record.version() == index);
-        archived
-            .map(|old| old.index)
-            .or_else(|| Some(self.history.kept.next_change(key, index)?.index))
+#[cfg(test)]
+impl History {
+    pub(crate) fn clear_archive(&mut self) {
+        self.archive = Archive::default();
     }
 }
 

@@ -2,10 +2,10 @@
 //! locations of the large ones, and one of the times at which they were put.
 
 use super::{Archive, Old};
-use crate::keys::record::{Author, Authors, Contents};
+use crate::ChangeKind;
+use crate::keys::record::{Author, Authors, Contents, Expiry, Meta, Record};
 use crate::snapshot::records::logged;
 use crate::values::reader::Moves;
-use crate::{ChangeKind, Expiry, Meta, Record};
 use copycat_engine::machine::values::Location;
 use copycat_engine::machine::{SnapshotError, SnapshotReader};
 use copycat_engine::{Index, Payload};
@@ -113,7 +113,8 @@ impl Archive {
     /// `copy`.
     pub(crate) fn completed(
         self,
-        (locations, times): (Locations, Vec<u64>),
+        locations: Locations,
+        times: Vec<u64>,
         reader: &SnapshotReader<'_>,
         copy: bool,
     ) -> Result<Self, SnapshotError> {

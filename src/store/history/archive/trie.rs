@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// The number of bytes at the beginning of a key that place it. A checksum of the whole key
-/// follows, which bounds the depth. Keys that agree in both share a leaf.
+/// follows, which bounds the depth. RecordTree that agree in both share a leaf.
 const PLACED: usize = 60;
 const BITS: usize = (PLACED + 4) * 8;
 

@@ -1,12 +1,14 @@
 //! States from before the history, as far as the old versions of keys and the known removals
 //! prove them. Where they leave a doubt about one key, there is no answer.
 
+use super::HistoryReader;
 use super::versions::item;
 use crate::history::horizons::Horizons;
 use crate::history::undo::base;
 use crate::keys::list::{ITEMS, PAGE_BYTES};
+use crate::keys::record::Record;
 use crate::values::reader::Comparer;
-use crate::{ChangeKind, KeyRange, Record, Store};
+use crate::{ChangeKind, KeyRange};
 use copycat_engine::Index;
 use copycat_protocol::access::{Rights, Visible};
 use copycat_protocol::format::Feature;
@@ -18,7 +20,7 @@ const REVERTED: u64 = 4 << 20;
 
 /// The states of a range from an index on.
 struct Past<'a> {
-    store: &'a Store,
+    reader: &'a HistoryReader<'a>,
     range: &'a KeyRange,
     since: Index,
     /// `None` if some that matter are not known.
@@ -46,7 +48,7 @@ impl<'a> Past<'a> {
             None => vec![is_one.then_some(&self.range.prefix[..])?],
         };
         let mut removed = removed.into_iter().peekable();
-        let put = self.store.keys.stamped(&self.range.span(), 0, self.since + 1);
+        let put = self.reader.keys.stamped(&self.range.span(), 0, self.since + 1);
         let mut put = put.map(Record::key).peekable();
         Some(std::iter::from_fn(move || {
             let next = put.peek().into_iter().chain(removed.peek()).min().copied()?;
@@ -60,15 +62,15 @@ impl<'a> Past<'a> {
     fn last_removal(&self, key: &[u8]) -> Index {
         match &self.removals {
             Some(all) => all.get(key).and_then(|indexes| indexes.last()).copied().unwrap_or(0),
-            None => self.store.removed.last(key),
+            None => self.reader.keys.removals().last(key),
         }
     }
 
     /// Returns whether the version with which a record's key was created is still kept.
     fn has_creation(&self, record: &Record) -> bool {
         let created = record.meta().created_index;
-        created >= self.store.history.floor()
-            || self.store.old_version(record.key(), created).is_some()
+        created >= self.reader.history.floor()
+            || self.reader.old_version(record.key(), created).is_some()
     }
 
     /// Works like [`record`](Self::record), and takes a hidden value for one that is not known.
@@ -88,12 +90,12 @@ impl<'a> Past<'a> {
 
     /// Returns the record of a key at an index, or `Err` if that is not known.
     fn record(&self, key: &[u8], at: Index) -> Result<Option<&'a Record>, ()> {
-        let (store, floor) = (self.store, self.store.history.floor());
-        let later = store.record_at(key, at.max(floor));
+        let (reader, floor) = (self.reader, self.reader.history.floor());
+        let later = reader.record_at(key, at.max(floor));
         if at >= floor || later.is_some_and(|it| it.version() <= at) {
             return Ok(later);
         }
-        let archived = || store.history.archive.of(key).map(|old| (old.index, &old.record));
+        let archived = || reader.history.archive.of(key).map(|old| (old.index, &old.record));
         if let Some((_, it)) = archived().find(|(end, it)| (it.version()..*end).contains(&at)) {
             return Ok(Some(it));
         }
@@ -107,7 +109,22 @@ impl<'a> Past<'a> {
     }
 }
 
-impl Store {
+impl HistoryReader<'_> {
+    /// Returns the version of a key that was put at an index before the history's floor.
+    pub(super) fn old_version(&self, key: &[u8], index: Index) -> Option<&Record> {
+        let floor = Some(self.history.floor()).filter(|&floor| index < floor)?;
+        let archived = self.history.archive.of(key).map(|old| &old.record);
+        archived.chain(self.record_at(key, floor)).find(|record| record.version() == index)
+    }
+
+    /// Returns the index at which such a version has ended, if it has.
+    pub(super) fn end_of_old_version(&self, key: &[u8], index: Index) -> Option<Index> {
+        let archived = self.history.archive.of(key).find(|old| old.record.version() == index);
+        archived
+            .map(|old| old.index)
+            .or_else(|| Some(self.history.log().next_change(key, index)?.index))
+    }
+
     /// Returns `None` if a restore or an erasure has come after the index, or no versions are kept.
     fn past_since<'a>(
         &'a self,
@@ -116,7 +133,7 @@ impl Store {
         needed: Needed,
         level: u32,
     ) -> Option<Past<'a>> {
-        let history = &self.history;
+        let history = self.history;
         let first =
             history.began.max(history.extent.erased).max(history.extent.erasing.unwrap_or(0));
         if since < first || !Feature::Imports.is_in(level) || history.archive_budget(level) == 0 {
@@ -128,13 +145,13 @@ impl Store {
             true => Some(self.kept_removals(range, since)),
             false => self.remembered_removals(range, since),
         };
-        Some(Past { store: self, range, since, removals })
+        Some(Past { reader: self, range, since, removals })
     }
 
     /// Returns the removals after an index that the archive and the history have. It also lists the
     /// other keys with old versions, since they may have expired.
     fn kept_removals(&self, range: &KeyRange, since: Index) -> Removals<'_> {
-        let (history, mut removals) = (&self.history, Removals::new());
+        let (history, mut removals) = (self.history, Removals::new());
         for old in history.archive.all() {
             if old.index > since && range.contains(old.record.key()) {
                 let indexes = removals.entry(old.record.key()).or_default();
@@ -142,8 +159,9 @@ impl Store {
             }
         }
         let (span, positions) =
-            (range.span(), history.kept.position_after(since)..history.kept.len());
-        for change in history.kept.candidates(&span, positions, false).map(|at| &history.kept[at]) {
+            (range.span(), history.log().position_after(since)..history.log().len());
+        for change in history.log().candidates(&span, positions, false).map(|at| &history.log()[at])
+        {
             if change.after.is_none() && range.contains(change.key()) {
                 removals.entry(change.key()).or_default().push(change.index);
             }
@@ -154,7 +172,8 @@ impl Store {
     /// Returns the removals after an index, if they are among the latest of all keys.
     fn remembered_removals(&self, range: &KeyRange, since: Index) -> Option<Removals<'_>> {
         let mut removals = Removals::new();
-        for (key, index) in self.removed.after_index(since)?.filter(|(key, _)| range.contains(key))
+        for (key, index) in
+            self.keys.removals().after_index(since)?.filter(|(key, _)| range.contains(key))
         {
             removals.entry(key).or_default().push(index);
         }
@@ -228,7 +247,7 @@ impl Store {
             if bytes > REVERTED {
                 return None;
             }
-            let item = restored.map(|it| self.item(it));
+            let item = restored.map(|it| self.values.item(it));
             all.push(Reversal { key: key.into(), step, item, version, conflict });
         }
         Some(all)

@@ -1,10 +1,11 @@
 //! Pages of changes, for clients that follow them.
 
+use super::HistoryReader;
+use crate::history::entry::{Kept, OVERHEAD};
 use crate::history::horizons::Needs;
 use crate::history::recent::log::Log;
-use crate::history::{History, Kept, OVERHEAD};
 use crate::values::reader::Reader;
-use crate::{Changes, Follow, KeyChange, Store};
+use crate::{Changes, Follow, KeyChange};
 use copycat_engine::Index;
 use copycat_protocol::access::{Rights, Visible};
 
@@ -81,7 +82,7 @@ impl Log {
     }
 }
 
-impl Store {
+impl HistoryReader<'_> {
     /// Answers a query of changes, unless one of them has a value that is hidden from the caller.
     pub(crate) fn changes_for(
         &self,
@@ -105,18 +106,11 @@ impl Store {
         if after < oldest && !is_quiet() {
             return Changes::Trimmed { oldest };
         }
-        self.history.kept.page(
+        self.history.log().page(
             follow,
             (after.max(oldest), Index::MAX),
             visible,
             self.values.reader(),
         )
-    }
-
-    /// Creates an empty store that keeps up to `bytes` of history, instead of the default.
-    /// The leader's value applies to all servers, unless an operator has set one for the cluster.
-    #[must_use]
-    pub fn with_changes(bytes: u64) -> Self {
-        Self { history: History::local(Some(bytes), 0), ..Self::default() }
     }
 }

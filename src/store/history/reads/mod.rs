@@ -1,4 +1,4 @@
-//! The queries of the history, with their rights and costs.
+//! Reads of the history, with their rights. They change nothing.
 
 mod archived_states;
 pub(crate) mod changes;
@@ -6,25 +6,47 @@ pub(crate) mod states;
 mod unchanged;
 mod versions;
 
-use super::undo::base;
-use crate::{KeyRange, Query as KeyQuery, Store, query_rights};
+use super::History;
+use super::undo::UndoPlanner;
+use crate::keys::Keys;
+use crate::keys::record::Record;
+use crate::values::Values;
+use crate::{KeyRange, Query as KeyQuery, query_rights};
 use copycat_engine::Index;
 use copycat_engine::machine::QueryContext;
 use copycat_protocol::access::{AccessError, ClusterRight, Right, Space, Visible};
 use copycat_protocol::store::history::{Answer, Diff, Error, Query, Scope, Undo, Versions};
 
-/// The number of changes that are searched in a step of cost.
-const SEARCHED: u64 = 32;
-
 /// Returns the key of a query that reads only one.
-fn single_key(query: &KeyQuery) -> Option<&[u8]> {
+pub(crate) fn single_key(query: &KeyQuery) -> Option<&[u8]> {
     match query {
         KeyQuery::Get { key } | KeyQuery::Meta { key } | KeyQuery::Details { key, .. } => Some(key),
         _ => None,
     }
 }
 
-impl Store {
+/// Reads earlier states. They follow from the current keys and from the changes since.
+#[derive(Clone, Copy)]
+pub(crate) struct HistoryReader<'a> {
+    keys: &'a Keys,
+    history: &'a History,
+    values: &'a Values,
+}
+
+impl<'a> HistoryReader<'a> {
+    pub(crate) fn new(keys: &'a Keys, history: &'a History, values: &'a Values) -> Self {
+        Self { keys, history, values }
+    }
+
+    /// crate::Answers a [`KeyQuery::Details`] with the record of its key.
+    pub(crate) fn details(&self, record: Option<&Record>, value: bool) -> crate::Answer {
+        crate::Answer::Details {
+            item: record.map(|record| record.item(value.then_some(self.values.reader()))),
+            changed_by: record.and_then(Record::author).map(String::from),
+            changed_at_ms: record.and_then(|record| self.history.time_of_put(record)),
+        }
+    }
+
     /// Checks that a query of keys can be answered from the state at an index, or an old version.
     fn check_past(
         &self,
@@ -32,7 +54,7 @@ impl Store {
         &QueryContext { index: latest, level, rights, .. }: &QueryContext<'_>,
         visible: &Visible<'_>,
     ) -> Result<(), Error> {
-        let (history, horizons) = (&self.history, self.history.horizons(rights));
+        let (history, horizons) = (self.history, self.history.horizons(rights));
         let hidden = match single_key(query) {
             Some(key)
                 if history.archive_budget(level) > 0 && self.old_version(key, at).is_some() =>
@@ -56,33 +78,11 @@ impl Store {
         hidden.map_or(Ok(()), |oldest| Err(Error::Trimmed { oldest }))
     }
 
-    pub(crate) fn effort_of_history_query(&self, query: Query) -> u64 {
-        let search = |after| 1 + self.history.count_after(after) / SEARCHED;
-        match query {
-            Query::Past(_, query) if single_key(&query).is_some() => 1,
-            Query::Summary | Query::IndexAt(_) => 1,
-            Query::Past(at, query) => search(at).saturating_add(self.query_cost(*query)),
-            Query::VersionsBy(versions, _) => {
-                self.effort_of_history_query(Query::Versions(versions))
-            }
-            Query::Versions(Versions { limit, only_deleted: true, .. }) => {
-                let archived = self.history.archive.len();
-                search(0) + archived / SEARCHED + limit.min(self.history.count_after(0) + archived)
-            }
-            Query::Versions(Versions { limit, .. }) | Query::Diff(Diff { limit, .. }) => {
-                search(0) + limit.min(self.history.count_after(0))
-            }
-            Query::Preview(undo, _) => self.effort_of_undo(&undo),
-            Query::Reversal(undo) if base(&undo.scope) >= self.history.floor() => 1,
-            Query::Reversal(_) => search(0) + self.keys.len() as u64 + self.history.archive.len(),
-            Query::Undoable(range, _) => self.query_cost(KeyQuery::Count { range, from: None }),
-        }
-    }
-
     /// Answers a query with the caller's current rights. Returns `None` if it is malformed.
     pub(crate) fn query_history(
         &self,
         query: Query,
+        planner: &UndoPlanner<'_>,
         context @ &QueryContext { rights, .. }: &QueryContext<'_>,
     ) -> Result<Option<Result<Answer, Error>>, AccessError> {
         let visible = match &query {
@@ -94,7 +94,9 @@ impl Store {
                 rights.check_range(range, Right::Read).map(|()| Visible::ALL)?
             }
             Query::Preview(undo, _) if !undo.scope.is_valid() => return Ok(None),
-            Query::Preview(undo, _) => self.authorize_undo(undo, rights).map(|()| Visible::ALL)?,
+            Query::Preview(undo, _) => {
+                planner.authorize_undo(undo, rights).map(|()| Visible::ALL)?
+            }
             Query::Reversal(undo) if !undo.scope.is_valid() => return Ok(None),
             Query::Reversal(_) | Query::IndexAt(_) => {
                 rights.visible(Space::Keys, &KeyRange::default())?
@@ -105,7 +107,7 @@ impl Store {
             Query::Reversal(Undo { range, scope: Scope::To { .. } }) => Some(range.clone()),
             _ => None,
         };
-        let answer = self.answer_history(query, context, &visible).transpose();
+        let answer = self.answer_history(query, planner, context, &visible).transpose();
         // It takes the rights of the undo that it stands for.
         if let Some(Ok(Answer::Reversal(Some(all)))) = &answer {
             whole.map_or(Ok(()), |range| rights.check_range(&range, Right::Write))?;
@@ -117,10 +119,11 @@ impl Store {
     fn answer_history(
         &self,
         query: Query,
+        planner: &UndoPlanner<'_>,
         context @ &QueryContext { index: latest, level, rights, .. }: &QueryContext<'_>,
         visible: &Visible<'_>,
     ) -> Result<Option<Answer>, Error> {
-        let (history, horizons) = (&self.history, self.history.horizons(rights));
+        let (history, horizons) = (self.history, self.history.horizons(rights));
         if !history.is_replicated {
             return Err(Error::NotFinalized);
         }
@@ -135,13 +138,14 @@ impl Store {
                 if oldest > 0 && time < history.summary().oldest_time {
                     return Err(Error::Trimmed { oldest });
                 }
-                let later = history.kept.partition_point(|change| history.time_of(change) <= time);
-                let change = history.kept.from(later).map(|it| it.index).take(1);
-                let later = history.touches.partition_point(|it| {
+                let later = history.log().partition_point(|change| history.time_of(change) <= time);
+                let change = history.log().from(later).map(|it| it.index).take(1);
+                let later = history.recent.touches().partition_point(|it| {
                     it.time.saturating_add_signed(history.lag(it.index)) <= time
                 });
-                let next =
-                    change.chain(history.touches.from(later).map(|it| it.index).take(1)).min();
+                let next = change
+                    .chain(history.recent.touches().from(later).map(|it| it.index).take(1))
+                    .min();
                 Answer::IndexAt(next.map_or(latest, |next| oldest.max(next - 1)))
             }
             Query::Versions(versions) => self.versions(&versions, None, (visible, horizons)),
@@ -164,8 +168,8 @@ impl Store {
                     }
                 }
             }
-            Query::Preview(undo, limit) => self.preview(&undo, limit, context)?,
-            Query::Undoable(range, limit) => self.undoable(&range, limit, level),
+            Query::Preview(undo, limit) => planner.preview(&undo, limit, context)?,
+            Query::Undoable(range, limit) => planner.undoable(&range, limit, level),
             Query::Reversal(undo) => Answer::Reversal(self.reversals(&undo, level)),
         }))
     }

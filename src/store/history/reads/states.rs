@@ -2,9 +2,12 @@
 //!
 //! At an index, a key had the record that its next change has replaced, or else its current one.
 
+use super::HistoryReader;
+use crate::keys::record::Record;
+use crate::keys::tree::RecordTree;
 use crate::keys::{folders, list};
 use crate::values::reader::Reader;
-use crate::{Answer, KeyRange, Keys, Query, Record, Scan, Store};
+use crate::{Answer, KeyRange, Query, Scan};
 use copycat_engine::Index;
 use copycat_protocol::access::{AccessError, Rights, Space, Visible};
 use copycat_protocol::ranges::Span;
@@ -14,7 +17,7 @@ use copycat_protocol::traffic::FolderSize;
 /// A range of keys as it was at one index. It keeps all replaced records in memory, and
 /// their values in the log for a while.
 #[derive(Debug)]
-pub struct RangeView(Keys, Reader);
+pub struct RangeView(RecordTree, Reader);
 
 impl RangeView {
     /// Returns a page, as for [`Query::Scan`]. Its range must lie within that of the view. It may
@@ -38,22 +41,13 @@ impl RangeView {
     }
 }
 
-impl Store {
-    /// Returns the number of kept changes after an index, which a [view](Self::view) may revert.
-    #[must_use]
-    pub fn changes_after(&self, at: Index) -> u64 {
-        self.history.count_after(at)
-    }
-
-    /// Returns a view of a range at an index. `latest` is the last applied index, at which this
-    /// needs no history.
-    ///
-    /// # Errors
-    /// If the state at that index is not kept, or a part of it is hidden from the caller.
-    pub fn view(
+impl<'a> HistoryReader<'a> {
+    /// See [`Store::view`](crate::Store::view).
+    pub(crate) fn view(
         &self,
         range: &KeyRange,
-        (at, latest): (Index, Index),
+        at: Index,
+        latest: Index,
         rights: Rights<'_>,
     ) -> Result<RangeView, Error> {
         if at < latest && !self.history.is_replicated {
@@ -64,8 +58,8 @@ impl Store {
         if let Some(oldest) = self.history.horizons(rights).hides_state(range, at, &visible) {
             return Err(Error::Trimmed { oldest });
         }
-        let mut keys = self.keys.clone();
-        for change in self.history.kept.next_changes(&range.span(), at) {
+        let mut keys = self.keys.records().clone();
+        for change in self.history.log().next_changes(&range.span(), at) {
             match &change.before {
                 Some(record) => keys.insert(record.clone()),
                 None => keys.remove(change.key()),
@@ -80,10 +74,10 @@ impl Store {
         span: &Span,
         at: Index,
         descending: bool,
-    ) -> impl Iterator<Item = &Record> + use<'_> {
-        let changes = self.history.kept.next_changes(span, at);
+    ) -> impl Iterator<Item = &'a Record> + use<'a> {
+        let changes = self.history.log().next_changes(span, at);
         let mut changes = list::directed(changes, descending).peekable();
-        let mut current = list::directed(list::between(&self.keys, span), descending).peekable();
+        let mut current = list::directed(list::between(self.keys, span), descending).peekable();
         let keys = std::iter::from_fn(move || {
             let Some(changed) = changes.peek().map(|it| it.key()) else {
                 return current.next().map(Some);
@@ -99,14 +93,14 @@ impl Store {
     }
 
     /// Returns the record that a key had at a readable index.
-    pub(crate) fn record_at(&self, key: &[u8], at: Index) -> Option<&Record> {
+    pub(crate) fn record_at(&self, key: &[u8], at: Index) -> Option<&'a Record> {
         let current = self.keys.get(key).filter(|record| record.version() <= at);
-        current.or_else(|| self.history.kept.next_change(key, at)?.before.as_ref())
+        current.or_else(|| self.history.log().next_change(key, at)?.before.as_ref())
     }
 
     /// Returns how many more visible keys were between two bounds at an index than at present.
     pub(crate) fn surplus_at(&self, span: &Span, at: Index, visible: &Visible<'_>) -> i64 {
-        let counted = self.history.kept.reshaped(span, at).filter(|[it, _]| visible.has(it.key()));
+        let counted = self.history.log().reshaped(span, at).filter(|[it, _]| visible.has(it.key()));
         counted
             .map(|[first, last]| {
                 i64::from(first.before.is_some()) - i64::from(last.after.is_some())
@@ -125,13 +119,13 @@ impl Store {
         let record = |key: &[u8]| self.old_version(key, at).or_else(|| self.record_at(key, at));
         Some(match query {
             Query::Get { key } => {
-                let item = record(&key).map(|record| self.item(record));
+                let item = record(&key).map(|record| self.values.item(record));
                 Answer::Value { changed: item.as_ref().map_or(at, |it| it.version), item }
             }
             Query::Meta { key } => {
                 let record = record(&key);
                 let changed_by = record.and_then(Record::author).map(String::from);
-                Answer::Meta { item: record.map(|record| self.item(record)), changed_by }
+                Answer::Meta { item: record.map(|record| self.values.item(record)), changed_by }
             }
             Query::Details { key, value } => self.details(record(&key), value),
             Query::List(listing) => self.past(Query::Scan(list::scan_of(listing)), at, visible)?,
@@ -144,7 +138,8 @@ impl Store {
             Query::Count { range, from } => {
                 let Span { first, behind } = range.span();
                 let first = first.max(from.clone().unwrap_or_default());
-                let Answer::Count { count, next } = self.count(&range, from, visible) else {
+                let Answer::Count { count, next } = self.keys.count_visible(&range, from, visible)
+                else {
                     return None;
                 };
                 let counted = Span { first, behind: next.clone().or(behind) };

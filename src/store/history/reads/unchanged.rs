@@ -1,16 +1,16 @@
 //! Proofs that no key in a span has changed, even if the history no longer reaches back that far.
 
-use crate::Store;
+use super::HistoryReader;
 use crate::keys::list;
 use copycat_engine::Index;
 use copycat_protocol::ranges::Span;
 use copycat_protocol::store::import::Obstacle;
 
-impl Store {
+impl HistoryReader<'_> {
     /// Returns the history's floor, if it is certain that no key in a span has changed between an
     /// earlier index and there. A put shows in a key's version, and removals are remembered apart.
     pub(crate) fn quiet_until(&self, span: &Span, after: Index) -> Option<Index> {
-        let (history, floor) = (&self.history, self.history.floor());
+        let (history, floor) = (self.history, self.history.floor());
         if !history.is_replicated || after < history.began {
             return None;
         }
@@ -21,11 +21,12 @@ impl Store {
         }
         let mut has_new_keys = false;
         let was_put = self.keys.stamped(span, 0, after + 1).any(|it| it.version() <= floor)
-            || history.kept.next_changes(span, floor).any(|change| {
+            || history.log().next_changes(span, floor).any(|change| {
                 has_new_keys |= change.before.is_none();
                 change.replaced > after
             });
-        (!was_put && self.removed.spared(span, after + 1..=floor, has_new_keys)).then_some(floor)
+        (!was_put && self.keys.removals().spared(span, after + 1..=floor, has_new_keys))
+            .then_some(floor)
     }
 
     /// Checks that no key in a span was put, removed or given another TTL after an index. All
@@ -39,23 +40,24 @@ impl Store {
         if since > latest {
             return Err(Obstacle::Future { latest });
         }
-        let (history, oldest) = (&self.history, self.history.extent.floor);
-        let removals = self.removed.after_index(since);
+        let (history, oldest) = (self.history, self.history.extent.floor);
+        let removals = self.keys.removals().after_index(since);
         let knows_removals = removals.is_some() || since >= oldest;
         let is_within = |(key, _): &(&[u8], Index)| span.contains(key);
         let removal = || match removals {
             Some(mut all) => all.find(is_within),
             None if since < oldest => None,
-            None => history.kept.next_changes(span, since).next().map(|it| (it.key(), it.index)),
+            None => history.log().next_changes(span, since).next().map(|it| (it.key(), it.index)),
         };
-        let touch =
-            || history.touches_after(since).map(|it| (&it.key[..], it.index)).find(is_within);
+        let touch = || {
+            history.recent.touches_after(since).map(|it| (&it.key[..], it.index)).find(is_within)
+        };
         let put = self.keys.stamped(span, 0, since + 1).next().map(|it| (it.key(), it.version()));
         if let Some((key, index)) = put.or_else(removal).or_else(touch) {
             return Err(Obstacle::Changed { key: key.into(), index });
         }
         // Only the history has the touches.
-        let has_ttls = || list::between(&self.keys, span).any(|it| it.meta().expiry.is_some());
+        let has_ttls = || list::between(self.keys, span).any(|it| it.meta().expiry.is_some());
         match since >= history.began && knows_removals && (since >= oldest || !has_ttls()) {
             true => Ok(()),
             false => Err(Obstacle::Unproven { oldest }),
@@ -64,7 +66,7 @@ impl Store {
 
     /// Returns whether that check needs changes that this server has [shed](crate::history::recent::stubs).
     pub(crate) fn lacks_to_check(&self, since: Index) -> bool {
-        self.removed.after_index(since).is_none()
+        self.keys.removals().after_index(since).is_none()
             && (self.history.extent.floor..self.history.floor()).contains(&since)
     }
 }

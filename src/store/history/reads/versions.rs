@@ -1,11 +1,14 @@
 //! Lists of a key's versions, and the differences between two states.
 
+use super::HistoryReader;
+use crate::history::History;
 use crate::history::archive::Old;
+use crate::history::entry::Kept;
 use crate::history::horizons::{Horizons, Needs};
-use crate::history::{History, Kept};
 use crate::keys::list::{ITEMS, PAGE_BYTES};
+use crate::keys::record::Record;
 use crate::values::reader::{Comparer, Reader};
-use crate::{ChangeKind, Item, KeyRange, Record, Store};
+use crate::{ChangeKind, Item, KeyRange};
 use copycat_engine::Index;
 use copycat_protocol::access::Visible;
 use copycat_protocol::store::history::{Answer, Diff, Difference, Version, Versions};
@@ -75,7 +78,7 @@ impl Earlier<'_> {
     }
 }
 
-impl Store {
+impl HistoryReader<'_> {
     /// Returns the changes of a key that the archive has, and the put of its version at the floor.
     fn earlier_of(&self, key: &[u8], horizons: Horizons<'_>) -> Vec<Earlier<'_>> {
         let (mut all, mut before, floor) = (Vec::new(), None, self.history.floor());
@@ -120,15 +123,16 @@ impl Store {
     ) -> Answer {
         let is_by_author = |name: Option<&str>| author.is_none() || name == author;
         let &Versions { ref range, cursor, limit, values, only_deleted } = query;
-        let (history, values) = (&self.history, values.then_some(self.values.reader()));
-        let (oldest, dropped) = (history.floor(), history.extent.dropped + history.shed.count);
+        let (history, values) = (self.history, values.then_some(self.values.reader()));
+        let (oldest, dropped) =
+            (history.floor(), history.extent.dropped + history.recent.stubs().count);
         let end = cursor.and_then(|it| usize::try_from(it.saturating_sub(dropped)).ok());
-        let end = end.unwrap_or(usize::MAX).min(history.kept.len());
+        let end = end.unwrap_or(usize::MAX).min(history.log().len());
         let key = Some(&range.prefix).filter(|&key| *range == KeyRange::of_key(key.clone()));
-        let (span, start) = (range.span(), history.kept.position_after(oldest));
-        let positions = history.kept.candidates(&span, start..end, true);
+        let (span, start) = (range.span(), history.log().position_after(oldest));
+        let positions = history.log().candidates(&span, start..end, true);
         let changes = positions.filter_map(|at| {
-            let change = &history.kept[at];
+            let change = &history.log()[at];
             let is_gone = || change.after.is_none() && !self.keys.contains_key(change.key());
             let is_wanted = (!only_deleted || is_gone())
                 && range.contains(change.key())
@@ -174,7 +178,7 @@ impl Store {
         visible: &Visible<'_>,
     ) -> Answer {
         let (from, limit) = (query.from, query.limit.clamp(1, ITEMS));
-        let changes = self.history.kept.next_changes(&query.range.span(), from.min(to));
+        let changes = self.history.log().next_changes(&query.range.span(), from.min(to));
         let (mut differences, mut bytes, mut count) = (Vec::new(), 0, 0);
         let mut comparer = Comparer::new(self.values.reader(), u64::MAX);
         let values = query.values.then_some(self.values.reader());

@@ -8,12 +8,12 @@
 //! - The stubs are of whole indexes, and the newest change is never one.
 //! - Queries take those changes for trimmed. An entry that needs them stops the server.
 
-use crate::history::{History, Kept, OVERHEAD, Totals};
+use crate::history::entry::{Kept, OVERHEAD, Totals};
+use crate::keys::record::Record;
 use crate::values::reader::Moves;
 use copycat_engine::Index;
 use copycat_engine::machine::Held;
 use copycat_engine::machine::values::Location;
-use copycat_protocol::store::history::Scope;
 use integer_encoding::VarInt;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -32,8 +32,8 @@ pub(in crate::history) struct Stub {
 
 impl Kept {
     pub(in crate::history) fn stub(&self, counts_once: bool) -> Stub {
-        let held = self.before.as_ref().filter(|it| it.is_in_log()).map(crate::Record::version);
-        let logged = self.before.as_ref().and_then(crate::Record::location);
+        let held = self.before.as_ref().filter(|it| it.is_in_log()).map(Record::version);
+        let logged = self.before.as_ref().and_then(Record::location);
         Stub { index: self.index, time: self.time, totals: self.totals(counts_once), held, logged }
     }
 }
@@ -143,55 +143,5 @@ impl Shed {
     pub(in crate::history) fn stubs(&self) -> impl Iterator<Item = Stub> {
         let (mut bytes, mut base) = (self.packed.iter().copied(), self.base);
         std::iter::from_fn(move || unpack(&mut bytes, &mut base))
-    }
-}
-
-impl History {
-    /// Returns the oldest index that this server can read.
-    pub(crate) fn floor(&self) -> Index {
-        self.extent.floor.max(self.shed.last.0)
-    }
-
-    /// Returns the memory of the changes that are here, and that which the others would take.
-    pub(crate) fn memory_kept_and_shed(&self, logged: bool) -> (u64, u64) {
-        (self.totals.memory(logged) - self.shed.memory(logged), self.shed.memory(logged))
-    }
-
-    /// Turns the oldest changes into stubs until the others fit into so many bytes.
-    pub(in crate::history) fn shed_to(&mut self, (room, logged): (u64, bool), archived: u64) {
-        while self.counts_once
-            && let Some((first, last)) = self.kept.first().zip(self.kept.last())
-            && (first.index == self.shed.last.0
-                || first.index < last.index && self.memory_kept_and_shed(logged).0 > room)
-            && let Some(stub) = self.pop(archived)
-        {
-            self.shed.push(stub);
-        }
-    }
-
-    /// Adds stubs that are older than all that it has.
-    pub(crate) fn prepend(&mut self, mut older: Shed) {
-        older.stubs().for_each(|stub| self.totals.combine(stub.totals, u64::strict_add));
-        if older.count > 0 {
-            self.shed.stubs().for_each(|stub| older.push(stub));
-            self.shed = older;
-        }
-    }
-
-    /// Returns whether the outcome of an undo depends on changes that are stubs here.
-    pub(crate) fn lacks_for_undo(&self, scope: &Scope) -> bool {
-        let (floor, last) = (self.extent.floor, self.shed.last.0);
-        match *scope {
-            Scope::To { index, unchanged_since } => {
-                index >= floor && index.min(unchanged_since.unwrap_or(index)) < last
-            }
-            _ => scope.indexes().iter().any(|index| (floor + 1..=last).contains(index)),
-        }
-    }
-
-    /// Returns the same for a read at a revision of the etcd API.
-    pub(crate) fn lacks_revision(&self, revision: i64) -> bool {
-        let lacking = self.extent.revisions.lost.max(1)..self.shed.last.0;
-        u64::try_from(revision).is_ok_and(|it| lacking.contains(&it))
     }
 }

@@ -3,8 +3,10 @@
 //! Memory and disk set a ceiling, which is the budget. Below it, all recent changes stay, and older
 //! ones only as far as the size of the data warrants.
 
-use crate::history::OVERHEAD;
-use crate::{CHANGES_BYTES, Store};
+use crate::history::History;
+use crate::history::entry::OVERHEAD;
+use crate::history::reads::changes::CHANGES_BYTES;
+use crate::keys::Keys;
 use copycat_engine::Index;
 use copycat_engine::machine::Upkeep;
 use copycat_protocol::store::history::Command;
@@ -42,7 +44,7 @@ fn allowance(now: u64, then: u64) -> u64 {
     CHANGES_BYTES.max(now).max(then) + then.saturating_sub(now)
 }
 
-impl crate::history::History {
+impl History {
     /// Returns the command that keeps a history of level 5 or 6 whole in its migration. Its default
     /// budget followed only the memory, and later defaults would forget most of it.
     pub(crate) fn pinned_budget(&self) -> Option<Command> {
@@ -50,40 +52,39 @@ impl crate::history::History {
         (self.is_replicated && is_default)
             .then_some(Command::SetBudget(Some(self.extent.default_budget)))
     }
-}
 
-impl Store {
     /// Returns the command that a leader should log for this, if any.
-    pub(crate) fn wanted_history(&self, upkeep: &Upkeep<'_>) -> Option<Command> {
-        let history = Some(&self.history).filter(|it| it.extent.budget.is_none())?;
-        let budget = history.own_budget.unwrap_or_else(|| self.ceiling(upkeep));
-        if budget != history.extent.default_budget {
+    pub(crate) fn wanted_history(&self, keys: &Keys, upkeep: &Upkeep<'_>) -> Option<Command> {
+        if self.extent.budget.is_some() {
+            return None;
+        }
+        let budget = self.own_budget.unwrap_or_else(|| self.ceiling(keys, upkeep));
+        if budget != self.extent.default_budget {
             return Some(Command::SetDefaultBudget(budget));
         }
-        history.own_budget.is_none().then(|| self.outdated(upkeep.time))?.map(Command::Forget)
+        self.own_budget.is_none().then(|| self.outdated(keys, upkeep.time))?.map(Command::Forget)
     }
 
-    fn ceiling(&self, upkeep: &Upkeep<'_>) -> u64 {
-        let logged = self.history.extent.default_budget;
+    fn ceiling(&self, keys: &Keys, upkeep: &Upkeep<'_>) -> u64 {
+        let logged = self.extent.default_budget;
         let memory =
             upkeep.memory.map_or(CHANGES_BYTES, |it| (it / MEMORY.0).clamp(LEAST, MEMORY.1));
-        let disk = upkeep.disk.map(|it| on_disk(it, self.disk_bytes()));
+        let disk = upkeep.disk.map(|it| on_disk(it, keys.disk_bytes()));
         let knows_all = (upkeep.knows_all_memory || upkeep.memory.is_none())
             && (upkeep.knows_all_disks || disk.is_none());
         next_ceiling(logged, memory, disk, knows_all)
     }
 
     /// Returns an index through which the changes are old at a log time, and exceed the allowance.
-    pub(crate) fn outdated(&self, time: u64) -> Option<Index> {
-        let history = &self.history;
-        let now = self.sizes.weight.bytes + self.len() as u64 * OVERHEAD;
+    pub(crate) fn outdated(&self, keys: &Keys, time: u64) -> Option<Index> {
+        let now = keys.sizes().weight.bytes + keys.len() as u64 * OVERHEAD;
         let (mut bytes, mut then) =
-            (history.totals.bytes, now.saturating_add_signed(-history.growth));
-        let changes = history.kept.from(0);
+            (self.recent.totals().bytes, now.saturating_add_signed(-self.recent.growth()));
+        let changes = self.log().from(0);
         let mut changes =
             changes.map(|it| (it.index, it.time, it.totals(true).bytes, it.growth())).peekable();
         let mut touches =
-            history.touches.from(0).map(|it| (it.index, it.time, it.bytes(), 0)).peekable();
+            self.recent.touches().from(0).map(|it| (it.index, it.time, it.bytes(), 0)).peekable();
         let all = std::iter::from_fn(|| {
             let touch = touches.next_if(|it| changes.peek().is_none_or(|change| it.0 < change.0));
             touch.or_else(|| changes.next())

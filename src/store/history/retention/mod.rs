@@ -2,18 +2,18 @@
 
 mod default_budget;
 
-use super::recent::touches::Touch;
-use super::{History, Totals};
-use crate::quotas::Weight;
-use crate::{CHANGES_BYTES, Context, Event, Store};
+use super::History;
+use super::entry::Totals;
+use super::reads::changes::CHANGES_BYTES;
+use super::recent::stubs::Stub;
+use crate::Event;
+use crate::quotas::HistoryRoom;
+use crate::values::Values;
 use copycat_engine::Index;
-use copycat_engine::machine::{Held, Upkeep};
+use copycat_engine::machine::{Context, Held, Upkeep};
 use copycat_protocol::format::Feature;
-use copycat_protocol::store::history::{Command, Summary};
-use copycat_protocol::store::quotas::share_of;
+use copycat_protocol::store::history::{Command, Scope, Summary};
 
-/// The history yields to data down to this fraction of a quota, so that watchers can keep up.
-const LEAST_SHARE: u64 = 16;
 /// The stored bytes that are not worth clearing for a full disk.
 const LITTLE: u64 = 64 * 1024;
 /// The error of wall-clock times that is not worth an entry, in milliseconds.
@@ -32,54 +32,27 @@ impl History {
         }
     }
 
-    /// Returns the bytes of the changes at the oldest index, which must be complete.
-    fn bytes_of_oldest(&mut self, index: Index) -> u64 {
-        if self.oldest.0 != index {
-            let changes = self.kept.from(0).take_while(|change| change.index == index);
-            let touches = self.touches.from(0).take_while(|touch| touch.index == index);
-            let stubs = self.shed.stubs().take_while(|stub| stub.index == index);
-            let sizes = changes
-                .map(|it| it.totals(self.counts_once).bytes)
-                .chain(stubs.map(|it| it.totals.bytes))
-                .chain(touches.map(Touch::bytes));
-            self.oldest = (index, sizes.sum());
-        }
-        self.oldest.1
-    }
-
     /// Returns whether the oldest index has to go. However large it is, it stays until newer
     /// changes take half of the budget: a huge delete is the one that most needs an undo.
-    fn is_over(&mut self, oldest: Index, room: Totals, logged: bool) -> bool {
-        let (Totals { bytes, stored, .. }, budget) = (self.totals, self.budget());
+    fn is_over(&mut self, oldest: Index, room: HistoryRoom, logged: bool) -> bool {
+        let (Totals { bytes, stored, .. }, budget) = (self.recent.totals(), self.budget());
         if !self.is_replicated || budget == 0 {
             return bytes > budget;
         }
-        self.newest_index() > Some(oldest)
-            && (self.totals.memory(logged) > room.bytes
+        self.recent.newest_index() > Some(oldest)
+            && (self.recent.totals().memory(logged) > room.bytes
                 || stored > room.stored
-                || bytes > budget && bytes > self.bytes_of_oldest(oldest) + budget / 2)
-    }
-
-    fn newest_index(&self) -> Option<Index> {
-        self.kept.last().map(|it| it.index).max(self.touches.last().map(|it| it.index))
-    }
-
-    fn oldest_index(&self) -> Option<Index> {
-        let change =
-            self.shed.stubs().next().map(|it| it.index).or(self.kept.first().map(|it| it.index));
-        change.into_iter().chain(self.touches.first().map(|it| it.index)).min()
+                || bytes > budget && bytes > self.recent.bytes_of_oldest(oldest) + budget / 2)
     }
 
     /// Drops one change or touch of the oldest index. The archive may have so many bytes.
     fn drop_oldest(&mut self, oldest: Index, archived: u64, context: &mut Context<Event>) {
-        if let Some(touch) = self.touches.first().filter(|touch| touch.index == oldest) {
-            self.totals.bytes -= touch.bytes();
-            self.date_floor(oldest, touch.time);
-            self.touches.pop();
+        if let Some(time) = self.recent.pop_touch(oldest) {
+            self.date_floor(oldest, time);
             return self.raise_floor(oldest);
         }
-        let Some(change) = self.shed.pop().or_else(|| self.pop(archived)) else { return };
-        self.totals.combine(change.totals, u64::strict_sub);
+        let Some(change) = self.recent.pop_stub().or_else(|| self.pop(archived)) else { return };
+        self.recent.uncount(&change);
         if let Some(index) = change.held {
             context.release(Held::at(index));
         }
@@ -88,6 +61,82 @@ impl History {
         self.date_floor(change.index, change.time);
         self.extent.revisions.lost = self.extent.revisions.lost.max(change.index);
         self.extent.dropped += 1;
+    }
+
+    /// Moves the oldest change of the log into an archive of so many bytes. It still counts in the
+    /// totals.
+    fn pop(&mut self, archived: u64) -> Option<Stub> {
+        let (change, stub) = self.recent.pop()?;
+        self.archive_change(change, self.first_number(), archived);
+        Some(stub)
+    }
+
+    /// Turns the oldest changes into stubs until the others fit into so many bytes.
+    fn shed_to(&mut self, room: u64, logged: bool, archived: u64) {
+        while self.recent.counts_once()
+            && let Some((first, last)) = self.log().first().zip(self.log().last())
+            && (first.index == self.recent.stubs().last.0
+                || first.index < last.index && self.memory_kept_and_shed(logged).0 > room)
+            && let Some(stub) = self.pop(archived)
+        {
+            self.recent.push_stub(stub);
+        }
+    }
+
+    /// Drops the oldest indexes until the history is within its budget and the `room` of the quotas.
+    /// Of the rest, this server has memory for `own_room` bytes.
+    pub(crate) fn trim(
+        &mut self,
+        room: HistoryRoom,
+        own_room: u64,
+        values: &mut Values,
+        context: &mut Context<Event>,
+    ) {
+        let logged = values.is_on();
+        let archived = self.archive_budget(context.level());
+        while let Some(oldest) = self.recent.oldest_index()
+            && (oldest <= self.extent.floor || self.is_over(oldest, room, logged))
+        {
+            if oldest > self.extent.floor {
+                self.cut = Some(oldest);
+            }
+            self.drop_oldest(oldest, archived, context);
+        }
+        self.shed_to(own_room, logged, archived);
+        self.archive.trim(archived, context.time());
+        self.settle_uses(values, context);
+    }
+
+    /// Returns whether the outcome of an undo depends on changes that are stubs here.
+    pub(crate) fn lacks_for_undo(&self, scope: &Scope) -> bool {
+        let (floor, last) = (self.extent.floor, self.recent.stubs().last.0);
+        match *scope {
+            Scope::To { index, unchanged_since } => {
+                index >= floor && index.min(unchanged_since.unwrap_or(index)) < last
+            }
+            _ => scope.indexes().iter().any(|index| (floor + 1..=last).contains(index)),
+        }
+    }
+
+    /// Returns the same for a read at a revision of the etcd API.
+    pub(crate) fn lacks_revision(&self, revision: i64) -> bool {
+        let lacking = self.extent.revisions.lost.max(1)..self.recent.stubs().last.0;
+        u64::try_from(revision).is_ok_and(|it| lacking.contains(&it))
+    }
+
+    /// Drops all changes and old versions. `latest` is the last applied index.
+    pub(crate) fn clear(&mut self, latest: Index, context: &mut Context<Event>) {
+        self.erase(self.log().last().map_or(0, |last| last.index), context);
+        self.archive.erase(latest);
+    }
+
+    /// Sets the budget of an operator, in bytes.
+    pub(crate) fn set_budget(&mut self, bytes: Option<u64>) {
+        self.extent.budget = bytes;
+    }
+
+    pub(crate) fn set_default_budget(&mut self, bytes: u64) {
+        self.extent.default_budget = bytes;
     }
 
     /// Dates the oldest state by a dropped change, unless a restore has cut that change off.
@@ -105,7 +154,7 @@ impl History {
     /// Drops the changes through an index, and leaves nothing of them in the archive.
     pub(super) fn erase(&mut self, through: Index, context: &mut Context<Event>) {
         self.raise_floor(through);
-        while let Some(oldest) = self.oldest_index().filter(|&it| it <= through) {
+        while let Some(oldest) = self.recent.oldest_index().filter(|&it| it <= through) {
             self.drop_oldest(oldest, 0, context);
         }
         self.archive.erase(through);
@@ -121,7 +170,7 @@ impl History {
     }
 
     /// Records a lag. Those below the floor stay if keys `are_dated`.
-    pub(super) fn set_lag(&mut self, from: Index, ms: i64, are_dated: bool) {
+    pub(crate) fn set_lag(&mut self, from: Index, ms: i64, are_dated: bool) {
         if are_dated {
             let lags = &mut self.extent.lags;
             lags.split_off(&from);
@@ -138,13 +187,14 @@ impl History {
     }
 
     pub(crate) fn summary(&self) -> Summary {
-        let (oldest, since) = (self.floor(), self.extent.floor_time.max(self.shed.last.1));
+        let (oldest, since) =
+            (self.floor(), self.extent.floor_time.max(self.recent.stubs().last.1));
         Summary {
             oldest,
             oldest_time: since.saturating_add_signed(self.lag(oldest.max(1))),
             changes: self.count_after(oldest),
-            bytes: self.totals.bytes,
-            stored_bytes: self.totals.stored,
+            bytes: self.recent.totals().bytes,
+            stored_bytes: self.recent.totals().stored,
             budget: self.budget(),
             is_set: self.extent.budget.is_some(),
         }
@@ -169,58 +219,20 @@ impl History {
     pub(crate) fn upkeep(&self, upkeep: &Upkeep<'_>) -> impl Iterator<Item = Command> {
         // Older changes keep their times, since log time also falls behind while a leader sleeps.
         let from = upkeep.first_new;
-        let newest = self.newest_index().unwrap_or(self.extent.floor);
+        let newest = self.recent.newest_index().unwrap_or(self.extent.floor);
         // The time of a key must be right from its put on, so the lag comes before the first.
         let newest = if Feature::DatedKeys.is_in(upkeep.level) { Index::MAX } else { newest };
         let is_misdated =
             |&ms: &i64| newest >= from && self.lag(newest).abs_diff(ms) > LAG_TOLERANCE;
         let wanted = [
             upkeep.lag_ms.filter(is_misdated).map(|ms| Command::SetLag { from, ms }),
-            (upkeep.lacks_space && self.totals.stored + self.archive.snapshot_size() > LITTLE)
+            (upkeep.lacks_space
+                && self.recent.totals().stored + self.archive.snapshot_size() > LITTLE)
                 .then_some(Command::Clear),
             self.wanted_blanks(upkeep),
             // Any command trims the archive.
             self.archive.is_due(upkeep.time).then_some(Command::Forget(0)),
         ];
         wanted.into_iter().flatten()
-    }
-}
-
-impl Store {
-    /// Returns the sizes that the quotas leave to the history, once some keys are `freed`.
-    pub(super) fn history_room(&self, freed: Weight, level: u32) -> Totals {
-        let left = |quota: Option<u64>, used| match quota {
-            None => u64::MAX,
-            Some(most) if !Feature::LongHistory.is_in(level) => {
-                most.saturating_sub(used).max(most / LEAST_SHARE)
-            }
-            // Deleted keys take the space that they leave, and later changes need some beside it.
-            Some(most) => most.saturating_sub(used).saturating_add(most / LEAST_SHARE),
-        };
-        let (stored, freed) = (freed.bytes, freed.memory(self.values.is_on));
-        Totals {
-            bytes: left(self.quotas.memory.map(share_of), self.memory() - freed),
-            stored: left(self.quotas.bytes, self.sizes.weight.bytes - stored),
-            ..Totals::default()
-        }
-    }
-
-    /// Drops the oldest indexes until the history is within its bounds.
-    pub(crate) fn trim_history(&mut self, context: &mut Context<Event>) {
-        let room = self.history_room(Weight::default(), context.level());
-        let own_room = self.own_memory.0.history_room(self.memory());
-        let (history, logged) = (&mut self.history, self.values.is_on);
-        let archived = history.archive_budget(context.level());
-        while let Some(oldest) = history.oldest_index()
-            && (oldest <= history.extent.floor || history.is_over(oldest, room, logged))
-        {
-            if oldest > history.extent.floor {
-                history.cut = Some(oldest);
-            }
-            history.drop_oldest(oldest, archived, context);
-        }
-        history.shed_to((own_room, logged), archived);
-        history.archive.trim(archived, context.time());
-        self.settle_uses(context);
     }
 }

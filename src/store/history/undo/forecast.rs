@@ -1,10 +1,11 @@
 //! Whether writes will fit into the history, by the rules of its retention.
 
+use super::UndoPlanner;
+use crate::KeyRange;
 use crate::command::validity::DELETED_KEYS;
-use crate::history::{OVERHEAD, Totals};
+use crate::history::entry::OVERHEAD;
 use crate::keys::list;
-use crate::quotas::Weight;
-use crate::{KeyRange, Store};
+use crate::quotas::{HistoryRoom, Weight};
 use copycat_engine::Index;
 use copycat_protocol::store::history::Answer;
 
@@ -15,19 +16,19 @@ fn is_within(bytes: u64, most: u64) -> bool {
     bytes <= most - most / SPARE_SHARE
 }
 
-impl Store {
+impl UndoPlanner<'_> {
     /// Counts the keys of a range whose delete could be undone. With a limit below the maximum,
     /// that takes steps of the greatest size, and otherwise one write.
     pub(in crate::history) fn undoable(&self, range: &KeyRange, limit: u64, level: u32) -> Answer {
         let (budget, mut freed) = (self.history.budget(), Weight::default());
         let (mut keys, mut bytes, mut spared, mut later_steps) = (0, 0, 0, 0);
-        let is_whole = (0..limit).zip(list::within(&self.keys, range)).all(|(number, record)| {
+        let is_whole = (0..limit).zip(list::within(self.keys, range)).all(|(number, record)| {
             let size = OVERHEAD + record.bytes() + record.content_type().len() as u64;
             bytes += size;
             later_steps += if number < DELETED_KEYS || limit == u64::MAX { 0 } else { size };
             freed += Weight::of(record);
-            spared += if self.values.is_on { record.large_len() } else { 0 };
-            let room = self.history_room(freed, level);
+            spared += if self.values.is_on() { record.large_len() } else { 0 };
+            let room = self.meter.history_room(freed, level);
             let fits = budget > 0
                 && (is_within(bytes, budget) || is_within(later_steps, budget / 2))
                 && is_within(bytes - spared, room.bytes)
@@ -48,10 +49,11 @@ impl Store {
     ) -> bool {
         let (mut kept, mut added) = (0, 0);
         for change in self.history.after(base) {
-            kept += change.totals(self.history.counts_once).bytes;
+            kept += change.totals(self.history.recent.counts_once()).bytes;
             added += indexes.binary_search(&change.index).map_or(0, |_| change.totals(false).bytes);
         }
-        let Totals { bytes: memory, stored, .. } = self.history_room(Weight::default(), level);
+        let HistoryRoom { bytes: memory, stored } =
+            self.meter.history_room(Weight::default(), level);
         is_within(kept + added, self.history.budget())
             && is_within(kept + 2 * added, memory.min(stored))
     }

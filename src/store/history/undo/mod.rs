@@ -2,19 +2,22 @@
 
 mod forecast;
 
-use super::Kept;
+use super::History;
+use super::entry::Kept;
 use super::horizons::Needs;
 use super::recent::touches::Touch;
+use crate::keys::Keys;
 use crate::keys::list::{ITEMS, PAGE_BYTES};
-use crate::quotas::Weight;
+use crate::keys::record::{Expiry, Meta, Record};
+use crate::quotas::{QuotaMeter, Weight};
+use crate::values::Values;
 use crate::values::reader::Comparer;
-use crate::{ChangeKind, Context, Event, Expiry, Meta, Record, SessionId, Store};
-use copycat_engine::Index;
-use copycat_engine::machine::{QueryContext, total_effort};
+use crate::{ChangeKind, Exceeded};
+use copycat_engine::machine::QueryContext;
+use copycat_engine::{Index, SessionId};
 use copycat_protocol::access::{AccessError, Right, Rights, Space};
 use copycat_protocol::format::Feature;
 use copycat_protocol::store::history::{Answer, Error, Scope, Step, Undo, Undone};
-use copycat_protocol::store::quotas::Exceeded;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The bytes of the log that an undo reads to find keys that have their old value already. It
@@ -22,9 +25,9 @@ use std::collections::{BTreeMap, BTreeSet};
 const COMPARED: u64 = 16 << 20;
 
 /// The steps of an undo in key order, each with the record that is restored, deleted or skipped.
-type Plan = Vec<(Step, Record)>;
+pub(crate) type Plan = Vec<(Step, Record)>;
 
-fn count(plan: &Plan) -> Undone {
+pub(crate) fn count(plan: &Plan) -> Undone {
     let of = |kind| plan.iter().filter(|(step, _)| *step == kind).count() as u64;
     Undone { restored: of(Step::Restore), deleted: of(Step::Delete), skipped: of(Step::Skip) }
 }
@@ -78,7 +81,24 @@ impl Earlier<'_> {
     }
 }
 
-impl Store {
+/// Works out what an undo does. [`KeyWriter`](crate::write::KeyWriter) carries that out.
+pub(crate) struct UndoPlanner<'a> {
+    history: &'a History,
+    keys: &'a Keys,
+    values: &'a Values,
+    meter: QuotaMeter<'a>,
+}
+
+impl<'a> UndoPlanner<'a> {
+    pub(crate) fn new(
+        history: &'a History,
+        keys: &'a Keys,
+        values: &'a Values,
+        meter: QuotaMeter<'a>,
+    ) -> Self {
+        Self { history, keys, values, meter }
+    }
+
     /// Returns the changes and the touches that an undo reverts, in order. Timers fire with
     /// whatever entry comes next, so the expiries of a named index count only if it did nothing
     /// else.
@@ -88,7 +108,7 @@ impl Store {
         for &index in scope.indexes() {
             let (after, last) =
                 if is_all { (index, Index::MAX) } else { (index.saturating_sub(1), index) };
-            let own = self.history.touches_after(after).take_while(|it| it.index <= last);
+            let own = self.history.recent.touches_after(after).take_while(|it| it.index <= last);
             touches.extend(own.filter(|touch| range.contains(&touch.key)));
             let own = self.history.after(after).take_while(|it| it.index <= last);
             let mut own = own.filter(|change| range.contains(change.key())).peekable();
@@ -110,7 +130,7 @@ impl Store {
         for &Touch { index, ref key, version, ttl_ms, .. } in touches {
             let earlier = all.entry(key).or_insert_with(|| {
                 // A key that is skipped may have another record by now.
-                let later = self.history.kept.next_change(key, index).filter(|change| {
+                let later = self.history.log().next_change(key, index).filter(|change| {
                     matches!(undo.scope, Scope::Unchanged(_))
                         && undo.scope.indexes().binary_search(&change.index).is_err()
                 });
@@ -142,29 +162,18 @@ impl Store {
         }
     }
 
-    /// Returns the key and index of each change after an index, and then those of each touch.
-    pub(crate) fn changed_after(&self, index: Index) -> impl Iterator<Item = (&[u8], Index)> {
-        let touches = self.history.touches_after(index).map(|it| (&it.key[..], it.index));
-        self.history.after(index).map(|it| (it.key(), it.index)).chain(touches)
-    }
-
     /// Returns whether an index in the history has changed no key, and so is probably mistyped.
     fn is_idle(&self, index: Index) -> bool {
         let before = index.saturating_sub(1);
         self.history.after(before).next().is_none_or(|it| it.index > index)
-            && self.history.touches_after(before).next().is_none_or(|it| it.index > index)
+            && self.history.recent.touches_after(before).next().is_none_or(|it| it.index > index)
     }
 
-    pub(crate) fn effort_of_undo(&self, undo: &Undo) -> u64 {
-        let changed = self.changed_after(base(&undo.scope));
-        let searches = undo.scope.indexes().len() as u64;
-        total_effort(changed.map(|(key, _)| self.key_cost(key)).chain([searches]))
-    }
-
-    fn plan_undo(
+    pub(crate) fn plan_undo(
         &self,
         undo: &Undo,
-        (latest, level): (Index, u32),
+        latest: Index,
+        level: u32,
         is_open: &dyn Fn(SessionId) -> bool,
     ) -> Result<Plan, Error> {
         let (indexes, base) = (undo.scope.indexes(), base(&undo.scope));
@@ -182,13 +191,13 @@ impl Store {
         if let Some(oldest) = all.iter().filter(|_| !skips).filter_map(erased).max() {
             return Err(Error::Trimmed { oldest });
         }
-        let mut later = self.changed_after(base).filter(|(key, index)| {
+        let mut later = self.history.changed_after(base).filter(|(key, index)| {
             indexes.binary_search(index).is_err()
                 && all.get(key).is_some_and(|earlier| earlier.index < *index)
         });
         let conflict = match undo.scope {
             Scope::To { unchanged_since, .. } => {
-                let mut unseen = self.changed_after(unchanged_since.unwrap_or(latest));
+                let mut unseen = self.history.changed_after(unchanged_since.unwrap_or(latest));
                 unseen.find(|(key, _)| all.contains_key(key))
             }
             _ if all.is_empty() || indexes.iter().any(|&index| self.is_idle(index)) => {
@@ -219,13 +228,13 @@ impl Store {
         Ok(steps.collect())
     }
 
-    fn check_plan(&self, plan: &Plan) -> Result<(), Exceeded> {
+    pub(crate) fn check_plan(&self, plan: &Plan) -> Result<(), Exceeded> {
         let writes = plan.iter().filter_map(|(step, record)| match step {
             Step::Restore => Some((record.key(), Weight::of(record))),
             Step::Delete => Some((record.key(), Weight::default())),
             Step::Skip => None,
         });
-        self.check_writes(writes, self.quotas.memory)
+        self.meter.check(writes)
     }
 
     pub(super) fn preview(
@@ -238,7 +247,7 @@ impl Store {
             return Err(Error::Trimmed { oldest: self.history.floor() });
         }
         let (mut plan, mut bytes) =
-            (self.plan_undo(undo, (latest, level), &|session| sessions.is_open(session))?, 0);
+            (self.plan_undo(undo, latest, level, &|session| sessions.is_open(session))?, 0);
         let has_several = matches!(undo.scope, Scope::Indexes(_));
         // Otherwise, the query may come from a server that cannot read this error.
         if Feature::AtomicUndo.is_in(level) || has_several {
@@ -256,28 +265,5 @@ impl Store {
             (bytes <= PAGE_BYTES).then(|| (record.key().to_vec(), *step))
         });
         Ok(Answer::Preview(count(&plan), first.collect()))
-    }
-
-    /// Applies an undo, or declines it if that would exceed a quota.
-    pub(super) fn undo(
-        &mut self,
-        undo: &Undo,
-        context: &mut Context<Event>,
-    ) -> Result<crate::Output, Error> {
-        let at = (context.index() - 1, context.level());
-        let plan = self.plan_undo(undo, at, &|session| context.is_open(session))?;
-        if let Err(exceeded) = self.check_plan(&plan) {
-            return Ok(crate::Output::Exceeded(exceeded));
-        }
-        self.keeping(plan.iter().map(|(_, record)| record), context, |store, context| {
-            for (step, record) in &plan {
-                match step {
-                    Step::Restore => store.put_again(record, record.meta().session, context),
-                    Step::Delete => drop(store.remove(record.key(), context)),
-                    Step::Skip => {}
-                }
-            }
-        });
-        Ok(crate::Output::Undone(count(&plan)))
     }
 }

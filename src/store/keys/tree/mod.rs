@@ -273,8 +273,8 @@ pub(crate) struct Tree<T> {
     len: usize,
 }
 
-/// The keys and their records.
-pub(crate) type Keys = Tree<Record>;
+/// Records by their keys.
+pub(crate) type RecordTree = Tree<Record>;
 
 impl<T: Keyed> Default for Tree<T> {
     fn default() -> Self {
@@ -283,13 +283,13 @@ impl<T: Keyed> Default for Tree<T> {
 }
 
 /// The shape of the tree depends on the order of changes, and is not part of the state.
-impl PartialEq for Keys {
+impl PartialEq for RecordTree {
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other.iter())
     }
 }
 
-impl Eq for Keys {}
+impl Eq for RecordTree {}
 
 impl<T: Stamped + Send + Sync> Tree<T> {
     /// Builds a tree of items whose keys rise, on the threads of a snapshot's reader.
@@ -305,7 +305,7 @@ impl<T: Stamped + Send + Sync> Tree<T> {
     }
 }
 
-impl Keys {
+impl RecordTree {
     /// Returns a number that no version of its keys exceeds.
     pub(crate) fn highest_version(&self) -> u64 {
         self.root.summary().1[0]

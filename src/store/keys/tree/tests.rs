@@ -1,11 +1,11 @@
 use super::*;
-use crate::Meta;
+use crate::keys::record::Meta;
 use copycat_testkit::cases;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
-fn of_sorted(records: impl Iterator<Item = Record>) -> Keys {
-    Keys::of_sorted(records.collect(), &SnapshotReader::new(&[], &|_| None))
+fn of_sorted(records: impl Iterator<Item = Record>) -> RecordTree {
+    RecordTree::of_sorted(records.collect(), &SnapshotReader::new(&[], &|_| None))
 }
 
 /// Returns keys that differ before, within and behind the bytes that a node keeps of them.
@@ -56,7 +56,7 @@ proptest! {
     fn keys_match_btreemap_model(
         steps in prop::collection::vec((any::<u8>(), key(), prop::option::of(key())), 1..300),
     ) {
-        let (mut keys, mut plain) = (Keys::default(), BTreeMap::<_, Record>::new());
+        let (mut keys, mut plain) = (RecordTree::default(), BTreeMap::<_, Record>::new());
         let mut frozen = (keys.clone(), plain.clone());
         for (step, key, behind) in steps {
             prop_assert_eq!(keys.get(&key), plain.get(&key));

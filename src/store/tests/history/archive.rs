@@ -31,7 +31,7 @@ impl Logged {
     }
 
     fn archive(&self) -> &Archive {
-        &self.executor.machine().history.archive
+        self.executor.machine().history.archive()
     }
 }
 

@@ -5,7 +5,9 @@ use super::*;
 const LATER: u64 = 3_600_000;
 
 fn forget_old(m: &mut Logged) {
-    while let Some(index) = m.executor.machine().outdated(m.time + LATER) {
+    while let Some(index) =
+        m.executor.machine().history.outdated(&m.executor.machine().keys, m.time + LATER)
+    {
         m.run(Command::Forget(index));
     }
 }
@@ -33,6 +35,8 @@ fn changes_of_the_last_ten_minutes_stay_however_large() {
     let mut m = Logged::new();
     m.run(Command::SetDefaultBudget(1 << 30));
     (0..70).for_each(|_| _ = m.write(&put("hot", 1 << 20)));
-    let forgets = |ms| m.executor.machine().outdated(m.time + ms).is_some();
+    let forgets = |ms| {
+        m.executor.machine().history.outdated(&m.executor.machine().keys, m.time + ms).is_some()
+    };
     assert_eq!([0, 600_000, 604_999, 605_000].map(forgets), [false, false, false, true]);
 }

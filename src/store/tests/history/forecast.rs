@@ -49,7 +49,7 @@ fn forecast_knows_the_memory_quota() {
         // Large values take memory only below level 7.
         let mut m = Logged::at_level(6);
         fill(&mut m, 100, bytes);
-        let bytes = (m.executor.machine().memory() + 200) * 4;
+        let bytes = (m.executor.machine().meter().memory() + 200) * 4;
         m.extended(&KeyCommand::SetMemory { bytes });
         assert_eq!(delete_and_undo(&mut m, 1), due);
     }

@@ -169,7 +169,8 @@ fn past_read_in_the_etcd_api_has_the_same_horizons() {
             let rights = executor.access().rights(token, run.m.time).unwrap();
             let keys = etcd::Keys { key: KEYS[1].into(), ..Default::default() };
             let read = etcd::Range { keys, revision: at.cast_signed(), ..Default::default() };
-            let found = executor.machine().hides_revision(&etcd::Operation::Range(read), rights);
+            let found =
+                executor.machine().history.hides_revision(&etcd::Operation::Range(read), rights);
             assert_eq!(found, run.refusal(token, KEYS[1], at, Needs::State), "seed {seed}: {at}");
         }
     }

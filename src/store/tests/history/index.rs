@@ -9,7 +9,7 @@ use proptest::prelude::*;
 impl Logged {
     fn changes(&self, range: &KeyRange, after: u64) -> Changes {
         let follow = Follow { range: range.clone(), after: Some(after), limit: 999, values: true };
-        self.executor.machine().changes(&follow, &Visible::ALL)
+        self.executor.machine().history_reader().changes(&follow, &Visible::ALL)
     }
 }
 
@@ -19,7 +19,7 @@ fn quiet_range_costs_only_its_own_changes() {
     for n in 0..3000 {
         m.write(&put(&if n % 1000 == 500 { "5/x".into() } else { n.to_string() }, 1));
     }
-    let (log, span) = (&m.executor.machine().history.kept, KeyRange::of_prefix("5/".into()).span());
+    let (log, span) = (m.executor.machine().history.log(), KeyRange::of_prefix("5/".into()).span());
     for backwards in [false, true] {
         let examined: Vec<_> = log.candidates(&span, 0..3000, backwards).collect();
         assert!(examined.len() < 10 && [500, 1500, 2500].iter().all(|at| examined.contains(at)));

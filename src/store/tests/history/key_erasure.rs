@@ -1,7 +1,7 @@
 //! The compacts of single keys, and the times of keys.
 
 use super::*;
-use crate::{memory_limit::OwnMemory, removals::Local};
+use crate::{local::Local, memory_limit::OwnMemory};
 
 fn compact(key: &str, oldest: u64) -> Command {
     Command::CompactKey { key: key.into(), oldest }
@@ -37,7 +37,7 @@ fn only_what_needs_an_erased_value_is_refused() {
 #[test]
 fn emptied_value_is_not_looked_for_in_its_released_entry() {
     let mut m = Logged::new();
-    let secret = m.write(&put("k", crate::INLINE + 1));
+    let secret = m.write(&put("k", crate::write::INLINE + 1));
     let current = m.write(&put("k", 1));
     m.run(compact("k", current));
     m.run(Command::Blank { changes: (1..=2).rev().collect(), key_bytes: 1 });

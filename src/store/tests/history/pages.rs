@@ -53,7 +53,8 @@ fn index_that_fits_no_page_is_never_delivered_in_part() {
     (0..17).for_each(|key| _ = m.write(&put(&key.to_string(), 1 << 20)));
     let deleted = m.write(&delete(""));
     m.undo(deleted);
-    let changes = |after| m.executor.machine().changes(&follow(after), &Visible::ALL);
+    let changes =
+        |after| m.executor.machine().history_reader().changes(&follow(after), &Visible::ALL);
     let Changes::Page { changes: deletes, through } = changes(deleted - 1) else { panic!() };
     assert_eq!((deletes.len(), through), (17, Some(deleted)));
     assert!(matches!(changes(deleted), Changes::Trimmed { oldest } if oldest == deleted + 1));
@@ -66,11 +67,11 @@ fn window_gets_each_change_of_the_journal() {
     assert!(store.take_journal(Some(u64::MAX)).is_none());
     let mut m = Logged::of(store, 7);
     let [a, b] = ["a", "b"].map(|key| m.write(&put(key, 9)));
-    let mut journal = m.executor.machine().journal.0.clone().unwrap();
+    let mut journal = m.executor.machine().feed.journal().cloned().unwrap();
     assert_eq!((journal.first(), journal.bytes()), (Some((&b"a"[..], a)), 2 * (256 + 10)));
     (0..2).for_each(|_| window.take_from(&mut journal));
     assert_eq!([a - 1, a, a].map(|it| window.drop_through(it)), [false, true, false]);
-    let all = m.executor.machine().changes(&follow(a), &Visible::ALL);
+    let all = m.executor.machine().history_reader().changes(&follow(a), &Visible::ALL);
     assert_eq!(window.changes(&follow(0), b, &Visible::ALL), all);
 }
 
@@ -81,6 +82,6 @@ fn journal_is_given_up_when_it_outgrows_its_memory() {
         store.take_journal(Some(4000));
         let mut m = Logged::of(store, 9);
         m.write(&KeyCommand::Batch((0..keys).map(|n| put(&format!("{n}"), 1)).collect()));
-        assert_eq!(m.executor.machine().journal.0.is_some(), is_kept);
+        assert_eq!(m.executor.machine().feed.journal().is_some(), is_kept);
     }
 }

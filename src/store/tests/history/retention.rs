@@ -67,7 +67,8 @@ fn at_level_5_history_yields_to_the_quotas() {
     let mut m = Logged::at_level(5);
     m.overwrite(50);
     m.extended(&KeyCommand::SetMemory { bytes: 100_000 });
-    let (used, most) = (m.summary().bytes + m.executor.machine().memory(), share_of(100_000));
+    let (used, most) =
+        (m.summary().bytes + m.executor.machine().meter().memory(), share_of(100_000));
     assert!((most - 2257..=most).contains(&used), "{used} of {most}");
 }
 

@@ -1,7 +1,7 @@
 //! A server that has only stubs of the older changes.
 
 use super::*;
-use crate::{memory_limit::OwnMemory, removals::Local};
+use crate::{local::Local, memory_limit::OwnMemory};
 
 fn with_memory(bytes: u64) -> Store {
     Store { own_memory: Local(OwnMemory(bytes)), ..Store::default() }

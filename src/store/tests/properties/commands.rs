@@ -2,7 +2,8 @@
 
 use super::Dice;
 use crate::{Command, Condition, Follow, LockMode, LockValue, Operation, Permits};
-use crate::{Predicate, Query, Scan, SessionId, Target};
+use crate::{Predicate, Query, Scan, Target};
+use copycat_engine::SessionId;
 
 /// Returns the permits that a session asks for, at any semaphore.
 pub(super) fn permits_of(session: SessionId) -> Permits {

@@ -1,7 +1,8 @@
 //! Random choices among so few names and values that operations often meet.
 
 use super::World;
-use crate::{KeyRange, SessionId};
+use crate::KeyRange;
+use copycat_engine::SessionId;
 
 /// The names of both keys and locks.
 pub(super) const NAMES: [&str; 4] = ["a", "b", "b/1", "c"];

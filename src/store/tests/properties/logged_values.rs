@@ -49,7 +49,7 @@ fn extended(command: &Command) -> Entry {
 fn upkeep(store: &Store) -> Vec<values::Command> {
     let keys = store.keys.iter().map(|it| (Owner::Key(it.key().into()), it));
     let old = store.history.replaced_from(0).map(|(number, it)| (Owner::Change(number), it));
-    let command = |(owner, record): (Owner, &crate::Record)| {
+    let command = |(owner, record): (Owner, &crate::keys::record::Record)| {
         let value = record.resident().filter(|it| it.len() >= 1024)?.to_vec();
         Some(match record.location().map(|at| store.values.reader().moves.resolve(at)) {
             Some(at) => values::Command::Move { from: at.index, offset: at.offset, value },

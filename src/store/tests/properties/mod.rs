@@ -18,7 +18,8 @@ mod undo;
 mod variants;
 
 use super::{exceeded, traits};
-use crate::{Answer, LockState, Query, SessionId, Store};
+use crate::{Answer, LockState, Query, Store};
+use copycat_engine::SessionId;
 use copycat_engine::machine::{Applied, Ask, Executor, Outcome};
 use copycat_engine::machine::{decode_operation, decode_query_output, encode_operation, operation};
 use copycat_engine::{Kind, LEVEL, OLDEST_LEVEL, encode};

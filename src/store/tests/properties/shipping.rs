@@ -12,7 +12,7 @@ type State = BTreeMap<Vec<u8>, Kept>;
 
 fn lasting(world: &World) -> State {
     let (state, store) = (&world.executor, world.executor.machine());
-    let kept = |record: &crate::Record| {
+    let kept = |record: &crate::keys::record::Record| {
         let life = record.meta().expiry.map(|it| (it.ttl_ms, state.due(it.timer).unwrap()));
         (record.key().to_vec(), (record.resident().unwrap().to_vec(), record.version(), life))
     };

@@ -65,7 +65,7 @@ fn small_server_applies_like_the_others_or_stops() {
                 // A small server archives changes earlier, under the budget of that time.
                 let [small, large] = [&small, large].map(|world| {
                     let mut history = world.executor.machine().history.clone();
-                    history.archive = Default::default();
+                    history.clear_archive();
                     history
                 });
                 assert_eq!(small, large);

@@ -70,7 +70,7 @@ impl Model {
                 let skips = matches!(undo.scope, Scope::Unchanged(_));
                 assert!(is_own || skips, "{undo:?} overwrites a later change of {key:?}");
                 // States do not show a renewal, or a key that one entry creates and deletes.
-                let mut later = self.world.executor.machine().changed_after(first);
+                let mut later = self.world.executor.machine().history.changed_after(first);
                 let is_foreign = |(it, at)| it == key && at <= now && !indexes.contains(&at);
                 (first - 1, !is_own || later.any(is_foreign))
             }),

@@ -1,8 +1,11 @@
 //! The building of a log from a snapshot. One sort finds the neighbours of all changes, where each
 //! push would search the tree.
 
-use super::{BLOCK, Chunks, Kept, Latest, Linked, Log, Tree};
-use crate::{ChangeKind, Keys};
+use super::{BLOCK, Latest, Linked, Log};
+use crate::ChangeKind;
+use crate::history::entry::Kept;
+use crate::history::recent::chunks::Chunks;
+use crate::keys::tree::{RecordTree, Tree};
 use copycat_engine::machine::SnapshotReader;
 
 /// The number of keys that cost less to compare than to split by their next bytes.
@@ -48,7 +51,7 @@ impl<'a> Unlinked<'a> {
     /// log and the growth of the data, or `None` if there is no such record.
     pub(in crate::history) fn link(
         self,
-        live: &Keys,
+        live: &RecordTree,
         reader: &SnapshotReader<'_>,
     ) -> Option<(Log, i64)> {
         let Self { mut changes, keys } = self;

@@ -1,7 +1,7 @@
 //! The part of a log in defragmentation. Records that were one allocation stay one.
 
 use super::{CHANGED, Log};
-use crate::Record;
+use crate::keys::record::Record;
 
 impl Log {
     /// Returns the number of changes that were removed.

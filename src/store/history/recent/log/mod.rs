@@ -8,8 +8,8 @@ pub(crate) mod bulk_load;
 mod defrag;
 
 use super::chunks::Chunks;
-use crate::Record;
-use crate::history::Kept;
+use crate::history::entry::Kept;
+use crate::keys::record::Record;
 use crate::keys::tree::{Keyed, Stamped, Stamps, Tree};
 use copycat_engine::Index;
 use copycat_protocol::ranges::Span;

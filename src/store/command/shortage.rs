@@ -1,0 +1,39 @@
+//! The entries that a server with too little memory cannot apply. It stops with an error instead.
+
+use crate::{Command, Store};
+use copycat_engine::machine::decode_operation;
+use copycat_protocol::store::etcd::{self, Operation};
+use copycat_protocol::store::history;
+
+impl Store {
+    fn lacks_for_imports(&self, command: &Command) -> bool {
+        match command {
+            Command::Import(it) => {
+                it.unchanged_since.is_some_and(|it| self.history_reader().lacks_to_check(it))
+            }
+            other => other.parts().iter().any(|part| self.lacks_for_imports(part)),
+        }
+    }
+
+    /// Returns the reason why this server cannot go on with an entry that has this command.
+    pub(crate) fn shortage(&self, command: &dyn Fn() -> Option<Vec<u8>>) -> Option<String> {
+        let (own, data) = (self.own_memory.0, self.meter().memory());
+        let (kept, shed) = self.history.memory_kept_and_shed(self.values.is_on());
+        if data > own.ceiling() {
+            return Some(own.too_little("keys, locks and watches", data));
+        }
+        let mut lacks = false;
+        match decode_operation(&(shed > 0).then(command)??)? {
+            Command::History(history::Command::Undo(it)) => {
+                lacks = self.history.lacks_for_undo(&it.scope);
+            }
+            Command::Etcd(etcd::Command::Kv(whole)) => whole.visit(&mut |operation| {
+                if let Operation::Range(range) = operation {
+                    lacks |= self.history.lacks_revision(range.revision);
+                }
+            }),
+            other => lacks = self.lacks_for_imports(&other),
+        }
+        lacks.then(|| own.too_little("keys and history that this entry reads", data + kept + shed))
+    }
+}

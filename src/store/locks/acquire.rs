@@ -1,0 +1,144 @@
+//! Requests for a lock: they are granted at once, refused, or put into its queue.
+
+use super::lock::{Claim, Wait, Waiter};
+use super::{LockRequest, LockWriter};
+use crate::local::Local;
+use crate::timers::TimerData;
+use crate::{Event, LockMode, Output, Permits};
+use copycat_engine::machine::{Context, encode_operation};
+use copycat_engine::{SessionId, planted_here};
+use std::sync::Arc;
+
+/// Maximum number of waits of one session for one lock whose repeats learn how they ended. The
+/// latest waits count. Part of the replicated state.
+const TOLD_LATER: usize = 16;
+
+impl LockWriter<'_> {
+    pub(crate) fn lock(
+        &mut self,
+        name: &[u8],
+        session: SessionId,
+        wanted: LockRequest,
+        context: &mut Context<Event>,
+    ) -> Output {
+        if session == 0 {
+            return Output::NoSession;
+        }
+        if self.locks.removals.was_removed(name, session, &wanted) {
+            return Output::WaiterRemoved;
+        }
+        let (limit, permits) = wanted.permits.map_or((0, 0), |Permits { limit, count }| {
+            // Larger ones are refused before they are logged, and would wait forever.
+            (limit, count.min(limit))
+        });
+        let mode = if limit > 0 { LockMode::Shared } else { wanted.mode };
+        let lock = self.locks.by_name.entry(name.to_vec()).or_default();
+        if lock.is_free() {
+            lock.limit = limit;
+        }
+        let own = lock.permits(session);
+        if lock.limit != limit || own.is_some_and(|own| own != permits) {
+            return Output::LimitMismatch { limit: lock.limit, permits: own.unwrap_or(0) };
+        }
+        let held = lock.token(session);
+        if let Some((token, held)) = held {
+            if held == mode || held == LockMode::Exclusive {
+                if let Some(value) = wanted.value {
+                    self.set_value(name, token, value, context);
+                }
+                return Output::Granted { token, mode: held };
+            }
+            if wanted.old {
+                return Output::Held {
+                    position: lock.queue.len() as u64 + 1,
+                    view: lock.brief(name),
+                };
+            }
+            // Each would wait forever for the other to leave.
+            if lock.upgrading().is_some_and(|other| other != session) {
+                return Output::WouldDeadlock { view: lock.brief(name) };
+            }
+        }
+        let shares = held.is_some();
+        let place = lock.position(session);
+        let its_turn = shares || lock.queue.is_empty() || planted_here!(context, LockOvertakes);
+        if place.is_none()
+            && its_turn
+            && lock.admits(session, mode)
+            && permits <= lock.free_permits()
+        {
+            let claim = Claim { permits, value: wanted.value.map(Arc::new) };
+            let token = self.grant(name, (session, mode, claim), context);
+            return Output::Granted { token, mode };
+        }
+        let last = if shares { 0 } else { lock.queue.len() };
+        if place.is_none() && wanted.wait_ms == 0 && !wanted.queue {
+            return Output::Held { position: last as u64 + 1, view: lock.brief(name) };
+        }
+        let closes = place.is_none()
+            && wanted.refuse_deadlock
+            && self.locks.would_close_circle(name, session, permits);
+        let lock = self.locks.by_name.entry(name.to_vec()).or_default();
+        if closes {
+            return Output::WouldDeadlock { view: lock.brief(name) };
+        }
+        let place = place.unwrap_or_else(|| {
+            let (since, wait) = (context.time(), Wait::default());
+            let claim = Claim { permits, value: None };
+            let (stays, timer, requests) = (false, None, Vec::new());
+            self.locks.claim_bytes += claim.bytes(name);
+            let waiter = Waiter { session, mode, since, stays, timer, wait, claim, requests };
+            lock.queue.insert(last, waiter);
+            self.locks.waiting.insert((session, name.into()));
+            last
+        });
+        self.locks.note_claim(name, session);
+        let wanted = LockRequest { mode, ..wanted };
+        match self.is_extended {
+            true => self.add_request(name, place, wanted, context),
+            false => self.merge_request(name, place, wanted, context),
+        }
+    }
+
+    /// Merges a request into the waiter at a place, below feature level 5.
+    fn merge_request(
+        &mut self,
+        name: &[u8],
+        place: usize,
+        wanted: LockRequest,
+        context: &mut Context<Event>,
+    ) -> Output {
+        let Some(lock) = self.locks.by_name.get_mut(name) else { return Output::LockNotFound };
+        // From now on, snapshots contain the index of the last change, which must be the same on
+        // all servers.
+        if wanted.value.is_some() && !lock.has_more() {
+            lock.changed = Local(context.index());
+            Self::touch_lock(name, context);
+        }
+        let waiter = &mut lock.queue[place];
+        waiter.stays |= wanted.queue;
+        self.locks.claim_bytes -= waiter.claim.bytes(name);
+        waiter.claim.value = wanted.value.map(Arc::new).or(waiter.claim.value.take());
+        self.locks.claim_bytes += waiter.claim.bytes(name);
+        // A session that has asked for a shared lock and now wants it exclusively must not get less
+        // than that.
+        if wanted.mode == LockMode::Exclusive {
+            waiter.mode = LockMode::Exclusive;
+        }
+        if wanted.wait_ms > 0 {
+            if let Some(timer) = waiter.timer.take() {
+                context.cancel(timer);
+            }
+            let due = context.time().saturating_add(wanted.wait_ms);
+            let data = TimerData::GiveUp { lock: name.to_vec(), session: waiter.session };
+            waiter.timer = Some(context.schedule(due, encode_operation(&data)));
+            if !wanted.old {
+                waiter.wait.index = context.index();
+                waiter.wait.later.extend(context.later());
+                let forgotten = waiter.wait.later.len().saturating_sub(TOLD_LATER);
+                waiter.wait.later.drain(..forgotten);
+            }
+        }
+        Output::Queued { position: place as u64 + 1, view: lock.brief(name) }
+    }
+}

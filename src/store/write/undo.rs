@@ -1,0 +1,34 @@
+//! The writes of an undo.
+
+use super::KeyWriter;
+use crate::history::undo::{UndoPlanner, count};
+use crate::{Event, Output};
+use copycat_engine::machine::Context;
+use copycat_protocol::store::history::{Error, Step, Undo};
+
+impl KeyWriter<'_> {
+    /// Applies an undo, or declines it if that would exceed a quota.
+    pub(crate) fn undo(
+        &mut self,
+        undo: &Undo,
+        context: &mut Context<Event>,
+    ) -> Result<Output, Error> {
+        let planner = UndoPlanner::new(self.history, self.keys, self.values, self.meter());
+        let plan = planner.plan_undo(undo, context.index() - 1, context.level(), &|session| {
+            context.is_open(session)
+        })?;
+        if let Err(exceeded) = planner.check_plan(&plan) {
+            return Ok(Output::Exceeded(exceeded));
+        }
+        self.keeping(plan.iter().map(|(_, record)| record), context, |writer, context| {
+            for (step, record) in &plan {
+                match step {
+                    Step::Restore => writer.put_again(record, record.meta().session, context),
+                    Step::Delete => drop(writer.remove(record.key(), context)),
+                    Step::Skip => {}
+                }
+            }
+        });
+        Ok(Output::Undone(count(&plan)))
+    }
+}
