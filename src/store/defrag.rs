@@ -79,12 +79,14 @@ pub(crate) struct Defragmenter<'a> {
 impl Defragmenter<'_> {
     /// Copies the records that are owed. The store's invariants must hold.
     pub(crate) fn defragment(&mut self) {
-        let (population, dropped) =
-            (population(self.keys, self.history), self.history.log().popped());
+        let population = population(self.keys, self.history);
+        let dropped = self.history.log().popped();
         let defrag = &mut *self.progress;
         defrag.peak = defrag.peak.max(population);
         if defrag.next.is_none() && defrag.is_due(population) {
-            (defrag.peak, defrag.next, defrag.owed) = (population, Some(Place::Key(Vec::new())), 0);
+            defrag.peak = population;
+            defrag.next = Some(Place::Key(Vec::new()));
+            defrag.owed = 0;
         }
         let paid = dropped.saturating_sub(std::mem::replace(&mut defrag.dropped, dropped));
         defrag.owed = defrag.owed.saturating_add(PACE * paid);
@@ -105,7 +107,8 @@ impl Defragmenter<'_> {
     fn copy_keys(&mut self, first: &[u8]) -> Place {
         // While this clone exists, the nodes that change are copied, too.
         let before = self.keys.records().clone();
-        let (mut rest, mut copied) = (before.between(first, None), 0);
+        let mut rest = before.between(first, None);
+        let mut copied = 0;
         while copied < STEP
             && let Some(record) = rest.next()
         {
@@ -123,7 +126,8 @@ impl Defragmenter<'_> {
             let Some((next, copy)) = self.history.copy_replaced(passed) else {
                 return Place::Version(0);
             };
-            (passed, copied) = (next, copied + copy.map_or(1, weight));
+            passed = next;
+            copied = copied + copy.map_or(1, weight);
         }
         Place::Change(passed)
     }

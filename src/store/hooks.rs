@@ -2,6 +2,7 @@
 
 use crate::command::entry::Entry;
 use crate::command::read_ahead;
+use crate::memory_limit::OwnMemory;
 use crate::{Answer, Event, Output, Query, Store, query_rights};
 use copycat_engine::machine::values::ValueReader;
 use copycat_engine::machine::{
@@ -60,7 +61,7 @@ impl Hooks<Store> for StoreHooks {
     }
 
     fn limit_memory(&self, store: &mut Store, bytes: u64) {
-        store.own_memory.0.0 = bytes;
+        *store.own_memory = OwnMemory::new(bytes);
     }
 
     fn read_from(&self, store: &mut Store, reader: ValueReader) {

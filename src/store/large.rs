@@ -9,7 +9,9 @@ use crate::{Answer, Item, Listed, Listing, Query};
 /// know it.
 #[must_use]
 pub fn without_value(key: &[u8]) -> Query {
-    let (prefix, start, separator) = (key.to_vec(), None, None);
+    let prefix = key.to_vec();
+    let start = None;
+    let separator = None;
     Query::List(Listing { prefix, start, limit: 1, max_bytes: 0, separator, values: false })
 }
 
@@ -24,7 +26,8 @@ pub fn joined(
     match items.pop()? {
         // If the key is gone, the page may have a longer one that was put in the same entry.
         Listed::Key(item) if item.key == key => {
-            let (value, changed) = (own(item.version)?, item.version);
+            let value = own(item.version)?;
+            let changed = item.version;
             Some(Answer::Value { item: Some(Item { value, ..item }), changed })
         }
         _ => None,

@@ -114,7 +114,7 @@ impl Store {
     /// Creates an empty store for a process with so many bytes of memory.
     #[must_use]
     pub fn within(bytes: u64) -> Self {
-        Self { own_memory: Local(OwnMemory(bytes)), ..Self::default() }
+        Self { own_memory: Local(OwnMemory::new(bytes)), ..Self::default() }
     }
 
     /// Creates an empty store that keeps up to `bytes` of history, instead of the default.
@@ -147,7 +147,7 @@ impl Store {
             watches: &mut self.watches,
             quotas: &mut self.quotas,
             leases: self.etcd.leases(),
-            own_memory: self.own_memory.0,
+            own_memory: *self.own_memory,
             is_extended: self.is_extended,
         };
         EtcdWriter { writer, state: &self.etcd }
@@ -163,7 +163,7 @@ impl Store {
 
     fn defragment(&mut self) {
         Defragmenter {
-            progress: &mut self.defrag.0,
+            progress: &mut self.defrag,
             keys: &mut self.keys,
             history: &mut self.history,
         }
@@ -198,7 +198,7 @@ impl Store {
             watches: &self.watches,
             values: &self.values,
             leases: self.etcd.leases(),
-            copies_per_change: self.defrag.0.copies_per_change(&self.keys, &self.history),
+            copies_per_change: self.defrag.copies_per_change(&self.keys, &self.history),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! State that is not replicated.
 
+use std::ops::{Deref, DerefMut};
+
 /// State that is not replicated. It may differ between servers, so only answers to queries depend
 /// on it, and it counts as equal.
 #[derive(Clone, Debug, Default)]
@@ -12,3 +14,17 @@ impl<T> PartialEq for Local<T> {
 }
 
 impl<T> Eq for Local<T> {}
+
+impl<T> Deref for Local<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
+impl<T> DerefMut for Local<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.0
+    }
+}

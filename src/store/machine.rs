@@ -35,7 +35,7 @@ impl StateMachine for Store {
 
     fn apply(&mut self, commit: Commit<Command>, context: &mut Context<Event>) -> Output {
         let bytes = encode_operation(&commit.operation);
-        Entry::Other(commit.operation).run(self, (commit.session, &bytes), context)
+        Entry::Other(commit.operation).run(self, commit.session, &bytes, context)
     }
 
     fn effort(&self, task: Task<'_>) -> u64 {
@@ -131,8 +131,8 @@ impl StateMachine for Store {
     }
 
     fn install(&mut self, reader: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
-        let (history, own_memory) =
-            (self.history.restarted(reader.index()), self.own_memory.clone());
+        let history = self.history.restarted(reader.index());
+        let own_memory = self.own_memory.clone();
         let values = self.values.restarted();
         // The memory need not have room for two states.
         *self = Self::default();

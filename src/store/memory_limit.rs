@@ -3,29 +3,39 @@
 
 /// The memory limit of this server in bytes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct OwnMemory(pub(crate) u64);
+pub(crate) struct OwnMemory {
+    bytes: u64,
+}
 
 impl Default for OwnMemory {
     fn default() -> Self {
-        Self(u64::MAX)
+        Self::new(u64::MAX)
     }
 }
 
 impl OwnMemory {
+    pub(crate) fn new(bytes: u64) -> Self {
+        Self { bytes }
+    }
+
+    pub(crate) fn bytes(self) -> u64 {
+        self.bytes
+    }
+
     /// Returns the bytes, as the quota counts them, above which the process would not fit.
     pub(crate) fn ceiling(self) -> u64 {
-        self.0 / 5 * 3
+        self.bytes / 5 * 3
     }
 
     /// Returns the bytes of history that stay in memory beside the data. That is more than the
     /// quota of a voter with this memory allows.
     pub(crate) fn history_room(self, data: u64) -> u64 {
-        (self.0 / 16 * 5).saturating_sub(data).max(self.0 / 32)
+        (self.bytes / 16 * 5).saturating_sub(data).max(self.bytes / 32)
     }
 
     /// Returns the error for a state that takes so many bytes.
     pub(crate) fn too_little(self, what: &str, bytes: u64) -> String {
-        let [has, takes] = [self.0, bytes].map(|it| it.div_ceil(1 << 20));
+        let [has, takes] = [self.bytes, bytes].map(|size| size.div_ceil(1 << 20));
         format!(
             "this server has {has} MiB of memory, too little for the {takes} MiB of {what}: give \
              it {} MiB, or set --available-memory if it has more",

@@ -60,12 +60,13 @@ impl Store {
             }
             Query::LockDelay { session } => Answer::LockDelay(self.locks.delay_ms(session)),
             Query::Wait { lock, session, mode, index, server, is_due } => Answer::Wait {
-                place: self.locks.place_of_wait(&lock, (session, mode), index, is_due),
+                place: self.locks.place_of_wait(&lock, session, mode, index, is_due),
                 was_absent: self.locks.was_absent(server, index),
             },
             Query::Waited { lock, session } => Answer::Waited(self.locks.waited_ms(&lock, session)),
             Query::OwnLock { session } => {
-                let may = |it: &&[u8]| context.rights.check(Space::Locks, it, Right::Read).is_ok();
+                let may =
+                    |name: &&[u8]| context.rights.check(Space::Locks, name, Right::Read).is_ok();
                 Answer::OwnLock(self.locks.own_lock(session).filter(may).map(<[u8]>::to_vec))
             }
             Query::HasOrphans(host) => {

@@ -42,7 +42,7 @@ pub fn marking(damaged: &[u8], index: Index) -> Option<(Vec<Vec<u8>>, Vec<u8>)> 
 #[must_use]
 pub fn compares(command: &[u8], keys: &BTreeSet<Vec<u8>>) -> bool {
     !keys.is_empty()
-        && decode_operation(command).is_some_and(|it| conditions::has_values(&it))
+        && decode_operation(command).is_some_and(|decoded| conditions::has_values(&decoded))
         && keys.iter().any(|key| memmem::find(command, key).is_some())
 }
 
@@ -63,7 +63,7 @@ impl Store {
         damaged: &BTreeSet<Index>,
         read: impl Fn(&Location) -> Option<Vec<u8>>,
     ) -> Vec<Vec<u8>> {
-        let places = self.keys.iter().filter_map(|it| self.place_of(it));
+        let places = self.keys.iter().filter_map(|record| self.place_of(record));
         let places = BTreeSet::from_iter(places.filter(|at| damaged.contains(&at.index)));
         places.into_iter().filter_map(|at| Some(self.values.relog(at, read(&at)?))).collect()
     }
@@ -71,10 +71,10 @@ impl Store {
     /// Returns the keys whose values are marked, were given up, or are in `damaged` entries.
     #[must_use]
     pub fn unknown_keys(&self, damaged: &BTreeSet<Index>) -> BTreeSet<Vec<u8>> {
-        let is_unknown = |it: &&Record| match self.place_of(it) {
-            Some(at) => damaged.contains(&at.index) || self.values.reader().is_lost(it),
-            None => it.resident() == Some(UNKNOWN),
+        let is_unknown = |record: &&Record| match self.place_of(record) {
+            Some(at) => damaged.contains(&at.index) || self.values.reader().is_lost(record),
+            None => record.resident() == Some(UNKNOWN),
         };
-        self.keys.iter().filter(is_unknown).map(|it| it.key().to_vec()).collect()
+        self.keys.iter().filter(is_unknown).map(|record| record.key().to_vec()).collect()
     }
 }

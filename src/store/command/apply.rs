@@ -147,7 +147,7 @@ impl Store {
                 self.lock_writer().lock_in_new_session(lock, request, ticket, session, context)
             }
             C::SetLockValue { ref lock, token, ref value } => {
-                self.lock_writer().set_lock_value(lock, session, (token, value.clone()), context)
+                self.lock_writer().set_lock_value(lock, session, token, value.clone(), context)
             }
             C::Downgrade { ref lock, token } => {
                 self.lock_writer().downgrade(lock, session, token, context)

@@ -25,7 +25,7 @@ pub(crate) fn has_values(command: &Command) -> bool {
             let mut found = false;
             whole.visit(&mut |operation| {
                 found |= matches!(operation, Operation::Txn { compare, .. }
-                    if compare.iter().any(|it| matches!(it.target, Target::Value(_))));
+                    if compare.iter().any(|check| matches!(check.target, Target::Value(_))));
             });
             found
         }
@@ -48,7 +48,7 @@ pub(crate) fn remove(command: &mut Command) {
 
 fn remove_compares(operation: &mut Operation) {
     if let Operation::Txn { compare, success, failure } = operation {
-        compare.retain(|it| !matches!(it.target, Target::Value(_)));
+        compare.retain(|check| !matches!(check.target, Target::Value(_)));
         success.iter_mut().chain(failure).for_each(remove_compares);
     }
 }

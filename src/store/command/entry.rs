@@ -95,7 +95,7 @@ impl<'a> Entry<'a> {
 
     fn cost(&self, store: &Store) -> u64 {
         match self {
-            Self::Put(it) => store.costs().key_cost(it.put.key),
+            Self::Put(BorrowedPut { put, .. }) => store.costs().key_cost(put.key),
             Self::EtcdPut(put) => store.costs().key_cost(put.key),
             Self::Other(command) => store.costs().command_cost(command),
         }
@@ -104,7 +104,7 @@ impl<'a> Entry<'a> {
     /// Visits the value of each put, in the order of their numbers.
     pub(crate) fn each_value(&self, visit: &mut dyn FnMut(&[u8])) {
         match self {
-            Self::Put(it) => visit(it.put.value),
+            Self::Put(BorrowedPut { put, .. }) => visit(put.value),
             Self::EtcdPut(put) => visit(put.value),
             Self::Other(Command::Etcd(etcd::Command::Kv(operation))) => {
                 crate::etcd::each_put(operation, |put| visit(&put.value));
@@ -120,7 +120,8 @@ impl<'a> Entry<'a> {
     pub(crate) fn run(
         &self,
         store: &mut Store,
-        (session, bytes): (SessionId, &[u8]),
+        session: SessionId,
+        bytes: &[u8],
         context: &mut Context<Event>,
     ) -> Output {
         let mut incoming = Incoming::default();
@@ -130,7 +131,8 @@ impl<'a> Entry<'a> {
         incoming.compares = Feature::ErasedConditions.is_in(context.level())
             && matches!(self, Self::Other(command) if conditions::has_values(command));
         store.values.expect(incoming);
-        let (index, turn) = (context.index(), &mut Turn { session, ..Turn::default() });
+        let index = context.index();
+        let turn = &mut Turn { session, ..Turn::default() };
         if let Err(why) =
             self.check(store, Some(index), store.quotas.voter_memory(), context.level())
         {
@@ -220,7 +222,7 @@ impl Decoded<Store> for Entry<'_> {
         commit: Commit<&[u8]>,
         context: &mut Context<Event>,
     ) -> Output {
-        self.run(store, (commit.session, commit.operation), context)
+        self.run(store, commit.session, commit.operation, context)
     }
 }
 
@@ -240,14 +242,17 @@ impl Store {
         else {
             return Ok(());
         };
-        let (most, used) = (disk_share_of(disk, room.memory), self.disk_bytes());
+        let most = disk_share_of(disk, room.memory);
+        let used = self.disk_bytes();
         let Some(entry) =
             (used + command.len() as u64 > most).then(|| Entry::new(command)).flatten()
         else {
             return Ok(());
         };
         let mut growth = 0;
-        entry.each_value(&mut |it| growth += if it.len() >= LOGGED { it.len() as u64 } else { 0 });
+        entry.each_value(&mut |value| {
+            growth += if value.len() >= LOGGED { value.len() as u64 } else { 0 }
+        });
         // A costly operation of the etcd API has no plan.
         if command[0] != EXTENDED || entry.cost(self) <= GREAT_EFFORT {
             growth = growth.min(entry.plan(self, None, copycat_engine::LEVEL).grown_bytes());

@@ -78,7 +78,10 @@ impl<'a> Plan<'a> {
                     true => [otherwise, &[]],
                     false => [then, otherwise],
                 };
-                branches.into_iter().flatten().for_each(|it| self.add_operation(it, is_known));
+                branches
+                    .into_iter()
+                    .flatten()
+                    .for_each(|operation| self.add_operation(operation, is_known));
             }
             C::Batch(parts) => {
                 let execution = execution.min(Execution::Certain);

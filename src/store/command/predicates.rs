@@ -21,9 +21,10 @@ impl PredicateCheck<'_> {
             Predicate::Not(not) => !self.holds(not),
             Predicate::Version { key, version } => self.keys.version(key).unwrap_or(0) == *version,
             Predicate::Exists { key, exists } => self.keys.contains_key(key.as_slice()) == *exists,
-            Predicate::Value { key, value } => {
-                self.keys.get(key.as_slice()).is_some_and(|r| self.values.reader().equals(r, value))
-            }
+            Predicate::Value { key, value } => self
+                .keys
+                .get(key.as_slice())
+                .is_some_and(|record| self.values.reader().equals(record, value)),
             Predicate::Lock { lock, token } => self.locks.token_holds(lock, *token),
             Predicate::VersionBetween { key, above, below } => numbers::is_between(
                 &self.keys.version(key).unwrap_or(0),
@@ -33,12 +34,15 @@ impl PredicateCheck<'_> {
             Predicate::ValueBetween { key, above, below } => {
                 let there = self.keys.get(key.as_slice());
                 let value = there.map(|record| self.values.reader().decisive(record));
-                value
-                    .is_some_and(|it| numbers::is_between(&*it, above.as_deref(), below.as_deref()))
+                value.is_some_and(|value| {
+                    numbers::is_between(&*value, above.as_deref(), below.as_deref())
+                })
             }
             Predicate::NumberBetween { key, above, below } => {
-                let number =
-                    self.keys.get(key.as_slice()).and_then(|r| numbers::number(r.resident()?));
+                let number = self
+                    .keys
+                    .get(key.as_slice())
+                    .and_then(|record| numbers::number(record.resident()?));
                 number.is_some_and(|n| numbers::is_between(&n, above.as_ref(), below.as_ref()))
             }
             Predicate::Empty { range, empty } => {

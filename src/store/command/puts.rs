@@ -59,10 +59,13 @@ pub(crate) fn each_value(command: &Command, visit: &mut dyn FnMut(&[u8])) {
     match command {
         Command::Put { value, .. } | Command::Create { value, .. } => visit(value),
         Command::Transaction { then, otherwise, .. } => {
-            then.iter().chain(otherwise).filter_map(Operation::put).for_each(|it| visit(it.value));
+            then.iter()
+                .chain(otherwise)
+                .filter_map(Operation::put)
+                .for_each(|put| visit(put.value));
         }
         Command::Batch(commands) | Command::Import(Import { puts: commands, .. }) => {
-            commands.iter().for_each(|it| each_value(it, visit));
+            commands.iter().for_each(|part| each_value(part, visit));
         }
         Command::Guarded { command, .. } | Command::Returning { command, .. } => {
             each_value(command, visit);
@@ -142,7 +145,7 @@ fn change_values(command: &mut Command, change: &mut dyn FnMut(&mut Vec<u8>)) {
             }
         }
         Command::Batch(commands) | Command::Import(Import { puts: commands, .. }) => {
-            commands.iter_mut().for_each(|it| change_values(it, change));
+            commands.iter_mut().for_each(|part| change_values(part, change));
         }
         Command::Guarded { command, .. } | Command::Returning { command, .. } => {
             change_values(command, change);

@@ -58,7 +58,7 @@ impl<'a> Guess<'a> {
     fn predicate(&mut self, predicate: &Predicate) {
         match predicate {
             Predicate::All(all) | Predicate::Any(all) => {
-                all.iter().for_each(|it| self.predicate(it));
+                all.iter().for_each(|inner| self.predicate(inner));
             }
             Predicate::Not(not) => self.predicate(not),
             Predicate::Value { key, .. } | Predicate::ValueBetween { key, .. } => self.key(key),
@@ -80,24 +80,25 @@ impl<'a> Guess<'a> {
     fn command(&mut self, command: &Command) {
         let keys = self.keys;
         match command {
-            Command::Batch(all) => all.iter().for_each(|it| self.command(it)),
+            Command::Batch(all) => all.iter().for_each(|part| self.command(part)),
             Command::Guarded { command, .. } => self.command(command),
             Command::Import(import) => {
                 let compared = import.each_put().filter(|(_, only_creates)| !only_creates);
-                let is_alike = |it: &Record, value: &[u8]| {
+                let is_alike = |record: &Record, value: &[u8]| {
                     let checksum = || crc32c::crc32c(value);
-                    it.location().is_some_and(|at| at.checksum == checksum())
-                        && !self.values.reader().is_lost(it)
+                    record.location().is_some_and(|at| at.checksum == checksum())
+                        && !self.values.reader().is_lost(record)
                 };
-                let alike = compared
-                    .filter_map(|(put, _)| keys.get(put.key).filter(|it| is_alike(it, put.value)));
+                let alike = compared.filter_map(|(put, _)| {
+                    keys.get(put.key).filter(|record| is_alike(record, put.value))
+                });
                 self.records(Vec::from_iter(alike));
             }
             Command::Etcd(api::Command::Kv(operation)) => self.etcd(operation),
             Command::History(history::Command::Undo(undo)) => self.undo(undo),
             Command::Transaction { condition, then, otherwise, .. } => {
                 self.predicate(condition);
-                then.iter().chain(otherwise).for_each(|it| self.operation(it));
+                then.iter().chain(otherwise).for_each(|operation| self.operation(operation));
             }
             Command::Returning { command, max_bytes } => match &**command {
                 Command::Put { key, .. } | Command::Delete { key, .. } => self.key(key),
@@ -133,8 +134,9 @@ impl<'a> Guess<'a> {
             api::Operation::Put(put) if put.prev_kv || put.ignore_value => self.key(&put.key),
             api::Operation::Delete { keys, prev_kv: true } => self.records(etcd::select(all, keys)),
             api::Operation::Txn { compare, .. } => {
-                for it in compare.iter().filter(|it| matches!(it.target, Target::Value(_))) {
-                    self.records(etcd::select(all, &it.keys));
+                for check in compare.iter().filter(|check| matches!(check.target, Target::Value(_)))
+                {
+                    self.records(etcd::select(all, &check.keys));
                 }
             }
             api::Operation::Put(_) | api::Operation::Delete { .. } => {}
@@ -146,13 +148,14 @@ impl<'a> Guess<'a> {
         let last = undo.scope.indexes().last().copied().unwrap_or(0);
         let last = if matches!(undo.scope, history::Scope::To { .. }) { u64::MAX } else { last };
         let changes = self.history.after(crate::history::undo::base(&undo.scope));
-        let changes = changes.take(EXAMINED).take_while(|it| it.index <= last);
+        let changes = changes.take(EXAMINED).take_while(|change| change.index <= last);
         let comparer = Comparer::new(self.values.reader(), 0);
-        for old in changes.filter_map(|it| it.before.as_ref()) {
+        for old in changes.filter_map(|change| change.before.as_ref()) {
             if old.location().is_none() || !undo.range.contains(old.key()) {
                 continue;
             }
-            let alike = self.keys.get(old.key()).filter(|it| comparer.known([old, it]).is_none());
+            let alike =
+                self.keys.get(old.key()).filter(|record| comparer.known([old, record]).is_none());
             let is_lost = self.values.reader().is_lost(old);
             if alike.is_some() || is_lost || self.watches.effort(old.key()) > 0 {
                 self.records([old].into_iter().chain(alike));

@@ -8,24 +8,28 @@ use copycat_protocol::store::history;
 impl Store {
     fn lacks_for_imports(&self, command: &Command) -> bool {
         match command {
-            Command::Import(it) => {
-                it.unchanged_since.is_some_and(|it| self.history_reader().lacks_to_check(it))
-            }
+            Command::Import(import) => import
+                .unchanged_since
+                .is_some_and(|since| self.history_reader().lacks_to_check(since)),
             other => other.parts().iter().any(|part| self.lacks_for_imports(part)),
         }
     }
 
     /// Returns the reason why this server cannot go on with an entry that has this command.
     pub(crate) fn shortage(&self, command: &dyn Fn() -> Option<Vec<u8>>) -> Option<String> {
-        let (own, data) = (self.own_memory.0, self.meter().memory());
+        let own = *self.own_memory;
+        let data = self.meter().memory();
         let (kept, shed) = self.history.memory_kept_and_shed(self.values.is_on());
         if data > own.ceiling() {
             return Some(own.too_little("keys, locks and watches", data));
         }
+        if shed == 0 {
+            return None;
+        }
         let mut lacks = false;
-        match decode_operation(&(shed > 0).then(command)??)? {
-            Command::History(history::Command::Undo(it)) => {
-                lacks = self.history.lacks_for_undo(&it.scope);
+        match decode_operation(&command()?)? {
+            Command::History(history::Command::Undo(undo)) => {
+                lacks = self.history.lacks_for_undo(&undo.scope);
             }
             Command::Etcd(etcd::Command::Kv(whole)) => whole.visit(&mut |operation| {
                 if let Operation::Range(range) = operation {

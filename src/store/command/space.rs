@@ -12,7 +12,7 @@ fn last_dropped(modes: impl Iterator<Item = CompactionMode>) -> CompactionMode {
 
 fn deletes(operation: &etcd::Operation) -> bool {
     let mut found = false;
-    operation.visit(&mut |it| found |= matches!(it, etcd::Operation::Delete { .. }));
+    operation.visit(&mut |part| found |= matches!(part, etcd::Operation::Delete { .. }));
     found
 }
 
@@ -35,9 +35,9 @@ pub(crate) fn mode(command: &Command) -> CompactionMode {
         C::Etcd(etcd::Command::Kv(operation)) if deletes(operation) => Tombstone,
         C::Etcd(etcd::Command::Kv(_)) | C::Acknowledge { .. } => Release,
         C::Transaction { then, otherwise, .. } => {
-            last_dropped(then.iter().chain(otherwise).map(|it| match it.put() {
+            last_dropped(then.iter().chain(otherwise).map(|operation| match operation.put() {
                 Some(put) => puts::mode(put.ttl_ms),
-                None if it.deletes() => Tombstone,
+                None if operation.deletes() => Tombstone,
                 None => Release,
             }))
         }
@@ -55,7 +55,8 @@ pub(crate) fn frees(command: &Command) -> bool {
     match command {
         C::Transaction { then, otherwise, .. } => {
             let mut all = then.iter().chain(otherwise);
-            all.clone().any(Operation::deletes) && all.all(|it| it.deletes() || it.reads())
+            all.clone().any(Operation::deletes)
+                && all.all(|operation| operation.deletes() || operation.reads())
         }
         C::Batch(_) | C::Guarded { .. } | C::Returning { .. } => {
             !command.parts().is_empty() && command.parts().iter().all(frees)

@@ -20,12 +20,14 @@ pub(crate) struct Turn {
 /// The right of an entry to return one item above its limit. Without it, a large item would block
 /// its queue for all consumers with that limit.
 #[derive(Default)]
-pub(crate) struct Allowance(pub(crate) bool);
+pub(crate) struct Allowance {
+    pub(crate) is_unspent: bool,
+}
 
 impl Allowance {
     /// Uses it up. Returns false if there is none.
     pub(crate) fn spend(&mut self) -> bool {
-        std::mem::take(&mut self.0)
+        std::mem::take(&mut self.is_unspent)
     }
 
     /// Returns a higher limit for a transaction that takes an item.

@@ -142,7 +142,8 @@ impl Sums {
                 token.as_deref().is_none_or(is_token_name)
             }
             C::Acknowledge { keys } => {
-                keys.len() <= ACKNOWLEDGED_KEYS && keys.iter().all(|it| it.len() <= IDEMPOTENCY_KEY)
+                keys.len() <= ACKNOWLEDGED_KEYS
+                    && keys.iter().all(|key| key.len() <= IDEMPOTENCY_KEY)
             }
             C::History(history::Command::Undo(undo)) => undo.scope.is_valid(),
             C::History(history::Command::CompactKey { key, .. }) => key.len() <= KEY_BYTES,

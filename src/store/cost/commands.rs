@@ -28,16 +28,17 @@ impl CostEstimator<'_> {
             C::DeleteAll { range } => self.range_cost(range, WHOLE_KEYS),
             C::Import(import) => self.import_cost(import),
             C::Inline { keys } => keys.len() as u64,
-            C::Transaction { then, otherwise, .. } => {
-                total_effort(then.iter().chain(otherwise).map(|it| self.operation_cost(it)))
-            }
+            C::Transaction { then, otherwise, .. } => total_effort(
+                then.iter().chain(otherwise).map(|operation| self.operation_cost(operation)),
+            ),
             C::Batch(parts) => total_effort(parts.iter().map(|part| self.cost_alone(part))),
             C::Guarded { command, .. }
             | C::Returning { command, .. }
             | C::Wait { request: command, .. }
             | C::LockInNewSession { request: command, .. } => self.cost_alone(command),
             C::Claim { lock, refuse_deadlock: true, .. } => {
-                let steps = self.locks.get(lock).map_or(0, |it| self.locks.search_steps(it, true));
+                let steps =
+                    self.locks.get(lock).map_or(0, |found| self.locks.search_steps(found, true));
                 self.lock_cost(lock) + steps / LISTED
             }
             C::Lock { lock, .. }
@@ -93,7 +94,8 @@ impl CostEstimator<'_> {
             Operation::DeleteAll { range } => self.range_cost(range, WHOLE_KEYS),
             Operation::List(scan) | Operation::ListAll(scan) => {
                 let records = (0..scan.limit).zip(list::within(self.keys, &scan.range));
-                let first = records.map(|(_, it)| if scan.values { read_cost(it) } else { 1 });
+                let first =
+                    records.map(|(_, record)| if scan.values { read_cost(record) } else { 1 });
                 // The page may have other keys than the first ones, with larger values.
                 let skips = scan.descending || scan.from.is_some() || scan.separator.is_some();
                 let most = scan.max_bytes.min(self.keys.sizes().all) / 1024;

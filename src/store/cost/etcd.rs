@@ -14,7 +14,9 @@ impl CostEstimator<'_> {
         1 + match command {
             Command::Kv(operation) => self.of_etcd_operation(operation),
             Command::Compact(at) => (after(0) - after(at.cast_unsigned())) / 8,
-            Command::Revoke(id) => self.leases.session_of(*id).map_or(0, |it| self.close_cost(it)),
+            Command::Revoke(id) => {
+                self.leases.session_of(*id).map_or(0, |session| self.close_cost(session))
+            }
             Command::Grant { .. } | Command::KeepAlive(_) | Command::Alarm { .. } => 0,
             // A costly command waits behind others, which a renewal must not.
             Command::KeepAlives(ids) => ids.len() as u64 / 64,
@@ -42,7 +44,8 @@ impl CostEstimator<'_> {
 
     /// Returns the cost of reading up to `limit` of some keys.
     fn of_keys(&self, keys: &Keys, limit: u64) -> u64 {
-        total_effort((0..limit).zip(select(self.keys, keys)).map(|(_, it)| read_cost(it))).max(1)
+        total_effort((0..limit).zip(select(self.keys, keys)).map(|(_, record)| read_cost(record)))
+            .max(1)
     }
 
     fn of_etcd_range(&self, range: &Range) -> u64 {
@@ -61,7 +64,8 @@ impl CostEstimator<'_> {
 
     pub(crate) fn of_etcd_operation(&self, operation: &Operation) -> u64 {
         // A range may also return all that the transaction has put before it.
-        let (mut sum, mut written) = (0, 0);
+        let mut sum = 0;
+        let mut written = 0;
         operation.visit(&mut |part| {
             sum += match part {
                 _ if sum >= GREAT_EFFORT => 0,
@@ -76,7 +80,8 @@ impl CostEstimator<'_> {
                     read + self.range_cost(&keys.range(), u64::MAX)
                 }
                 Operation::Txn { compare, .. } => {
-                    total_effort(compare.iter().map(|it| self.of_keys(&it.keys, u64::MAX))).max(1)
+                    total_effort(compare.iter().map(|check| self.of_keys(&check.keys, u64::MAX)))
+                        .max(1)
                 }
             };
         });

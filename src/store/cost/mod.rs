@@ -98,9 +98,11 @@ impl CostEstimator<'_> {
             Query::Changes(follow) if visible.gaps() > 0 => {
                 follow.after.map_or(0, |after| self.history.count_after(after) / LISTED)
             }
-            Query::Holdings { .. } => {
-                query_rights::both(rights).iter().flatten().map(|it| it.gaps() as u64).sum()
-            }
+            Query::Holdings { .. } => query_rights::both(rights)
+                .iter()
+                .flatten()
+                .map(|visible| visible.gaps() as u64)
+                .sum(),
             _ => visible.gaps() as u64,
         };
         self.query_cost(query).saturating_add(hidden)
@@ -114,8 +116,10 @@ impl CostEstimator<'_> {
             if effort < FEW && from.is_none() { effort } else { effort.max(limit).max(FEW) }
         };
         match query {
-            Query::List(it) => of_list(&KeyRange::of_prefix(it.prefix), it.limit, it.start),
-            Query::Scan(it) => of_list(&it.range, it.limit, it.from),
+            Query::List(listing) => {
+                of_list(&KeyRange::of_prefix(listing.prefix), listing.limit, listing.start)
+            }
+            Query::Scan(scan) => of_list(&scan.range, scan.limit, scan.from),
             Query::Count { range, .. } => {
                 let is_long = (0..FEW).zip(list::within(self.keys, &range)).count() as u64 == FEW;
                 if is_long { self.keys.len() as u64 / COUNTED } else { 1 }

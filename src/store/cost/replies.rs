@@ -27,7 +27,8 @@ impl Estimate<'_> {
     fn range(&mut self, range: &KeyRange, limit: u64) -> u64 {
         let mut bytes = 0;
         for (_, record) in (0..limit).zip(list::within(self.keys, range)) {
-            (self.examined, bytes) = (self.examined + 1, bytes + record.bytes() + FRAMING);
+            self.examined += 1;
+            bytes = bytes + record.bytes() + FRAMING;
             if self.examined > EXAMINED {
                 return MOST;
             }
@@ -71,7 +72,8 @@ pub(crate) fn of_command(keys: &RecordTree, command: &Command) -> u64 {
 
 /// Does the same for an operation of the etcd API.
 pub(crate) fn of_etcd_operation(keys: &RecordTree, operation: &etcd::Operation) -> u64 {
-    let (mut estimate, mut bytes) = (Estimate { keys, examined: 0 }, 0);
+    let mut estimate = Estimate { keys, examined: 0 };
+    let mut bytes = 0;
     operation.visit(&mut |part| {
         bytes += match part {
             etcd::Operation::Put(put) if put.prev_kv => estimate.key(&put.key),
@@ -79,7 +81,7 @@ pub(crate) fn of_etcd_operation(keys: &RecordTree, operation: &etcd::Operation) 
                 estimate.range(&keys.range(), u64::MAX)
             }
             etcd::Operation::Range(range) if !range.count_only => {
-                let limit = u64::try_from(range.limit).ok().filter(|&it| it > 0);
+                let limit = u64::try_from(range.limit).ok().filter(|&limit| limit > 0);
                 estimate.range(&range.keys.range(), limit.unwrap_or(u64::MAX))
             }
             _ => 0,

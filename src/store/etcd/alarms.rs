@@ -8,27 +8,33 @@ use std::collections::BTreeSet;
 const ALARMS: usize = 256;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub(crate) struct Alarms(pub(super) BTreeSet<Alarm>);
+pub(crate) struct Alarms {
+    raised: BTreeSet<Alarm>,
+}
 
 impl Alarms {
+    pub(super) fn list(&self) -> Vec<Alarm> {
+        self.raised.iter().copied().collect()
+    }
+
     pub(super) fn set(&mut self, alarm: Alarm, is_raised: bool) -> Result<Response, Error> {
         if !is_raised {
-            return Ok(Response::Alarm(self.0.take(&alarm)));
+            return Ok(Response::Alarm(self.raised.take(&alarm)));
         }
-        if self.0.len() >= ALARMS && !self.0.contains(&alarm) {
+        if self.raised.len() >= ALARMS && !self.raised.contains(&alarm) {
             return Err(Error::TooManyAlarms);
         }
-        self.0.insert(alarm);
+        self.raised.insert(alarm);
         Ok(Response::Alarm(Some(alarm)))
     }
 
     /// Returns the error of the gravest alarm, since each kind forbids a put.
     pub(super) fn check_put(&self) -> Result<(), Error> {
-        self.0.last().map_or(Ok(()), |alarm| Err(Error::Alarmed(alarm.kind)))
+        self.raised.last().map_or(Ok(()), |alarm| Err(Error::Alarmed(alarm.kind)))
     }
 
     pub(crate) fn check(&self, command: &Command) -> Result<(), Error> {
-        let Some(&Alarm { kind, .. }) = self.0.last() else { return Ok(()) };
+        let Some(&Alarm { kind, .. }) = self.raised.last() else { return Ok(()) };
         let is_forbidden = match command {
             Command::KeepAlive(_) | Command::KeepAlives(_) | Command::Alarm { .. } => false,
             Command::Grant { .. } => true,

@@ -73,9 +73,9 @@ impl Rows for Events {
 
     fn lacking(&self, at: usize) -> Lacking {
         let Net { record, is_delete, previous, .. } = &self.all[at];
-        let lacking = |it: Option<&Record>| Some(self.values.as_ref()?.lacking(it?));
+        let lacking = |record: Option<&Record>| Some(self.values.as_ref()?.lacking(record?));
         [(!is_delete).then_some(record), previous.as_ref()]
-            .map(|it| lacking(it).unwrap_or_default())
+            .map(|record| lacking(record).unwrap_or_default())
     }
 
     fn read(&self, rows: std::ops::Range<usize>, waits: bool) -> Result<Vec<Lacking>, Unread> {
@@ -122,14 +122,18 @@ pub(crate) fn page(log: &Log, values: &Reader, wanted: &Wanted<'_>) -> Result<Fo
     let &Wanted { span, after, last, prev_kv_after, bytes, room } = wanted;
     let among = log.position_after(after)..log.position_after(last);
     let mut rest = log.candidates(span, among, false).peekable();
-    let (mut events, mut through, mut examined) = (Events::default(), after, 0);
+    let mut events = Events::default();
+    let mut through = after;
+    let mut examined = 0;
     while let Some(revision) = rest.peek().map(|&at| log[at].index) {
         if events.bytes > bytes || examined >= EXAMINED {
             return Ok(events.through(through));
         }
         let own = std::iter::from_fn(|| rest.next_if(|&at| log[at].index == revision));
         let own = own.inspect(|_| examined += 1).filter(|&at| span.contains(log[at].key()));
-        let (joined, before) = (join(log, own, room / FRAMING), (events.all.len(), events.bytes));
+        let joined = join(log, own, room / FRAMING);
+        let count_before = events.all.len();
+        let bytes_before = events.bytes;
         for [first, last] in joined.iter().flatten().map(|ends| ends.map(|at| &log[at])) {
             let Some(record) = last.after.as_ref().or(first.before.as_ref()) else { continue };
             let is_delete = last.after.is_none();
@@ -140,9 +144,9 @@ pub(crate) fn page(log: &Log, values: &Reader, wanted: &Wanted<'_>) -> Result<Fo
             events.push(Net { revision, record: record.clone(), is_delete, previous }, values);
         }
         if joined.is_none() || events.bytes > room {
-            events.all.truncate(before.0);
-            events.bytes = before.1;
-            return if before.0 == 0 {
+            events.all.truncate(count_before);
+            events.bytes = bytes_before;
+            return if count_before == 0 {
                 Err(Error::ResponseTooLarge)
             } else {
                 Ok(events.through(through))
@@ -157,8 +161,9 @@ impl EtcdReader<'_> {
     /// Returns whether a compaction hides events from `start` on. Revisions have gaps, so the one
     /// after a client's last event may lie below a compaction that has spared its next event.
     pub(super) fn misses_compacted(&self, start: i64) -> bool {
-        let (after, compacted) = (start.cast_unsigned() - 1, self.compacted());
-        let next = || self.history.after(after).next().map(|it| it.index.cast_signed());
+        let after = start.cast_unsigned() - 1;
+        let compacted = self.compacted();
+        let next = || self.history.after(after).next().map(|change| change.index.cast_signed());
         start < compacted
             && (after < self.history.revisions().lost.max(1) || next() < Some(compacted))
     }
@@ -193,9 +198,9 @@ impl EtcdReader<'_> {
             .since(revision)
             .into_iter()
             .flatten()
-            .filter(|it| span.contains(it));
+            .filter(|key| span.contains(key));
         let mut all: BTreeMap<_, _> = gone.map(|key| (key, None)).collect();
-        all.extend(self.keys.stamped(span, 0, revision).map(|it| (it.key(), Some(it))));
+        all.extend(self.keys.stamped(span, 0, revision).map(|record| (record.key(), Some(record))));
         let mut events = Events::default();
         for (key, put) in all {
             let record = put.cloned().unwrap_or_else(|| Record::bare(key, &[]));
@@ -213,9 +218,11 @@ impl EtcdReader<'_> {
         span: &Span,
         start: i64,
         prev_kv: bool,
-        (bytes, room): (u64, u64),
+        bytes: u64,
+        room: u64,
     ) -> Result<Found, Error> {
-        let (revisions, last) = (self.history.revisions(), self.revision().cast_unsigned());
+        let revisions = self.history.revisions();
+        let last = self.revision().cast_unsigned();
         let mut after = if start == 0 { last } else { start.max(1).cast_unsigned() - 1 };
         if after + 1 < self.oldest_events(revisions.lost) {
             after = self.past().quiet_until(span, after).ok_or_else(|| self.compacted_events())?;

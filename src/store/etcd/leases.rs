@@ -49,7 +49,7 @@ impl Leases {
 
     /// Returns the session for a put with this lease. Both are 0 if there is none.
     pub(crate) fn session_of(&self, id: i64) -> Result<SessionId, Error> {
-        if id == 0 { Ok(0) } else { Ok(self.get(id)?.0) }
+        if id == 0 { Ok(0) } else { self.session(id).ok_or(Error::LeaseNotFound) }
     }
 
     /// Returns the session of a lease that exists.
@@ -122,7 +122,7 @@ impl Leases {
             let (id, (session, ttl)) = reader.read()?;
             leases.insert(id, session, ttl);
         }
-        let alarms = if has_alarms { Alarms(reader.read()?) } else { Alarms::default() };
+        let alarms = if has_alarms { reader.read()? } else { Alarms::default() };
         Ok((leases, alarms))
     }
 }
@@ -148,7 +148,8 @@ impl EtcdState {
             return Ok(Err(why));
         }
         let id = if id == 0 { self.leases.assign(context.next_session()) } else { id };
-        let (name, ttl) = (format!("etcd lease {id:016x}"), ttl.max(SHORTEST));
+        let name = format!("etcd lease {id:016x}");
+        let ttl = ttl.max(SHORTEST);
         let session = context.open_session(name, ttl.cast_unsigned() * 1000);
         self.leases.insert(id, session.ok_or(Error::TooManyLeases)?, ttl);
         Ok(Ok(Response::Lease { id, ttl }))
@@ -180,7 +181,8 @@ impl EtcdReader<'_> {
         let (session, granted_ttl) = self.leases.get(id)?;
         let listed = self.keys_of_lease(id).filter(|_| lists_keys);
         let records = || listed.into_iter().flat_map(RecordTree::iter);
-        if records().map(|it| FRAMING + it.key().len() as u64).sum::<u64>() > RESPONSE_BYTES {
+        if records().map(|record| FRAMING + record.key().len() as u64).sum::<u64>() > RESPONSE_BYTES
+        {
             return Err(Error::ResponseTooLarge);
         }
         let keys = records().map(|record| record.key().to_vec()).collect();

@@ -49,10 +49,12 @@ impl EtcdReader<'_> {
         L: Fn(TimerId) -> u64 + Send,
         T: Fn(SessionId) -> u64 + Send,
     {
-        let (keys, leases, revision) =
-            (self.keys.records().clone(), self.leases.clone(), self.revision());
+        let keys = self.keys.records().clone();
+        let leases = self.leases.clone();
+        let revision = self.revision();
 
-        let (history, last) = (self.history.clone(), revision.cast_unsigned());
+        let history = self.history.clone();
+        let last = revision.cast_unsigned();
         let removed: Option<Vec<_>> =
             self.keys.removals().since(last).map(|all| all.map(<[u8]>::to_vec).collect());
         let bytes = usize::try_from(self.keys.sizes().weight.bytes).unwrap_or(usize::MAX);

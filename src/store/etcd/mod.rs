@@ -57,7 +57,8 @@ const TRANSACTION_BYTES: u64 = 128 * 1024 * 1024;
 const FRAMING: u64 = 64;
 
 fn row(record: &Record, has_value: bool) -> Row<'_> {
-    let (meta, value) = (record.meta(), if has_value { record.resident() } else { Some(&[][..]) });
+    let meta = record.meta();
+    let value = if has_value { record.resident() } else { Some(&[][..]) };
     Row {
         key: record.key(),
         create_revision: meta.created_index.cast_signed(),
@@ -133,12 +134,13 @@ impl EtcdView {
     /// Returns whether a query may have to read values in the log before it knows its keys.
     #[must_use]
     pub fn compares_values(&self, query: &Query) -> bool {
-        let (Query::Kv(whole), mut found) = (query, false) else { return false };
+        let Query::Kv(whole) = query else { return false };
+        let mut found = false;
         whole.visit(&mut |operation| {
             found |= match operation {
                 Operation::Range(range) => range.sort_target == SortTarget::Value,
                 Operation::Txn { compare, .. } => {
-                    compare.iter().any(|it| matches!(it.target, Target::Value(_)))
+                    compare.iter().any(|check| matches!(check.target, Target::Value(_)))
                 }
                 Operation::Put(_) | Operation::Delete { .. } => false,
             };
@@ -195,7 +197,7 @@ impl<'a> EtcdReader<'a> {
         if let Some(error) = self.hidden_from(query, rights) {
             return Ok(Ok(self.reply(Err(error))));
         }
-        let is_short = |it: &Operation| cost(it) < GREAT_EFFORT;
+        let is_short = |operation: &Operation| cost(operation) < GREAT_EFFORT;
         let of_events = matches!(query, Query::Events { .. });
         if (of_events || matches!(query, Query::Kv(operation) if is_short(operation)))
             && let Some(Some(result)) = values::if_cached(|| self.read_keys(query, READ_BYTES))
@@ -265,12 +267,13 @@ impl<'a> EtcdReader<'a> {
             Query::Kv(ref operation) => self.history.hides_revision(operation, rights),
             Query::Events { ref keys, start, prev_kv, .. } if start != 0 => {
                 let needs = if prev_kv { Needs::Both } else { Needs::Puts };
-                let (span, after) = (keys.range().span(), start.max(1).cast_unsigned() - 1);
-                self.history.horizons(rights).hides((&span, &Visible::ALL), after, needs)
+                let span = keys.range().span();
+                let after = start.max(1).cast_unsigned() - 1;
+                self.history.horizons(rights).hides(&span, &Visible::ALL, after, needs)
             }
             _ => None,
         };
-        horizon.map(|it| self.compacted_at(it))
+        horizon.map(|horizon| self.compacted_at(horizon))
     }
 
     /// Returns the error for a read from before a horizon. It names a revision to watch from.
@@ -301,7 +304,7 @@ impl<'a> EtcdReader<'a> {
             Query::Status => {
                 let bytes = self.keys.sizes().weight.bytes;
                 let is_full = meter.is_full();
-                let alarms = self.alarms.0.iter().copied().collect();
+                let alarms = self.alarms.list();
                 Some(Ok(Response::Status { bytes, is_full, alarms }))
             }
         };
@@ -317,7 +320,7 @@ impl<'a> EtcdReader<'a> {
                 .and_then(|()| Plan::make(self, operation, 0, room))
                 .map(|(outcome, _)| Found::Kv(outcome)),
             Query::Events { keys, start, prev_kv, bytes } => {
-                self.events(&keys.range().span(), *start, *prev_kv, (*bytes, room))
+                self.events(&keys.range().span(), *start, *prev_kv, *bytes, room)
             }
             _ => return None,
         })

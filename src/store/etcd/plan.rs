@@ -78,7 +78,8 @@ impl<'s, 'a> Plan<'s, 'a> {
             Operation::Put(put) => Step::Put(put, std::mem::replace(place, *place + 1)),
             Operation::Delete { keys, prev_kv } => Step::Delete(keys, *prev_kv),
             Operation::Txn { compare, success, failure } => {
-                let (succeeded, mut steps) = (self.reader.holds(compare)?, Vec::new());
+                let succeeded = self.reader.holds(compare)?;
+                let mut steps = Vec::new();
                 for (at, operation) in success.iter().chain(failure).enumerate() {
                     if (at < success.len()) == succeeded {
                         steps.push(self.decide(operation, place)?);
@@ -138,7 +139,8 @@ impl<'s, 'a> Plan<'s, 'a> {
             Step::Put(put, place) => self.put(put, place),
             Step::Delete(keys, prev_kv) => self.delete(keys, prev_kv),
             Step::Txn(succeeded, ref steps) => {
-                let responses = steps.iter().map(|it| self.run(it)).collect::<Result<_, _>>()?;
+                let responses =
+                    steps.iter().map(|step| self.run(step)).collect::<Result<_, _>>()?;
                 Ok(Outcome::Txn { succeeded, responses })
             }
         }
@@ -146,7 +148,8 @@ impl<'s, 'a> Plan<'s, 'a> {
 
     fn put(&mut self, put: &'a Put, place: u32) -> Result<Outcome<List>, Error> {
         let mut session = self.state.leases.session_of(put.lease)?;
-        let (mut prev_kv, mut kept) = (None, None);
+        let mut prev_kv = None;
+        let mut kept = None;
         if put.prev_kv || put.ignore_value || put.ignore_lease {
             self.update_draft();
             let before = self.draft.get(&put.key);
@@ -186,8 +189,8 @@ impl<'s, 'a> Plan<'s, 'a> {
                     let before = draft.get(&put.key).map(Record::meta);
                     let meta = Meta {
                         version: self.index,
-                        created_index: before.map_or(self.index, |it| it.created_index),
-                        rewrites: before.map_or(0, |it| it.rewrites + 1),
+                        created_index: before.map_or(self.index, |meta| meta.created_index),
+                        rewrites: before.map_or(0, |meta| meta.rewrites + 1),
                         session: *session,
                         lease: self.state.leases.id_of(*session),
                         ..Meta::default()

@@ -29,7 +29,7 @@ pub(crate) fn change_values(operation: &mut Operation, change: &mut dyn FnMut(&m
     match operation {
         Operation::Put(put) => change(&mut put.value),
         Operation::Txn { success, failure, .. } => {
-            success.iter_mut().chain(failure).for_each(|it| change_values(it, change));
+            success.iter_mut().chain(failure).for_each(|part| change_values(part, change));
         }
         Operation::Range(_) | Operation::Delete { .. } => {}
     }
@@ -37,7 +37,8 @@ pub(crate) fn change_values(operation: &mut Operation, change: &mut dyn FnMut(&m
 
 /// Returns the number of puts, and the size of their keys and values in bytes.
 pub(crate) fn load(operation: &Operation) -> PutTotals {
-    let (mut count, mut bytes) = (0, 0);
+    let mut count = 0;
+    let mut bytes = 0;
     each_put(operation, |put| {
         count += 1;
         bytes += (put.key.len() + put.value.len()) as u64;

@@ -94,7 +94,7 @@ pub(crate) fn is_backwards(range: &Range) -> bool {
 }
 
 fn passes(range: &Range, record: &Record) -> bool {
-    let is_within = |it, min, max| it >= min && (max == 0 || it <= max);
+    let is_within = |revision, min, max| revision >= min && (max == 0 || revision <= max);
     let Row { mod_revision, create_revision, .. } = row(record, false);
     is_within(mod_revision, range.min_mod_revision, range.max_mod_revision)
         && is_within(create_revision, range.min_create_revision, range.max_create_revision)
@@ -115,12 +115,13 @@ fn order(range: &Range, a: Ranked<'_>, b: Ranked<'_>) -> Ordering {
         SortTarget::Value if of_x.is_some() => of_x.cmp(&of_y),
         SortTarget::Value => x.resident().cmp(&y.resident()),
     };
-    by_target.then_with(|| a.0.key().cmp(b.0.key()))
+    let [first, second] = [a, b].map(|(record, _)| record);
+    by_target.then_with(|| first.key().cmp(second.key()))
 }
 
 /// Compares one key. A missing one has zero for all numbers, and fails any comparison of values.
 fn satisfies(compare: &Compare, record: Option<&Record>, values: &Values) -> bool {
-    let found = record.map(|it| row(it, false)).unwrap_or_default();
+    let found = record.map(|record| row(record, false)).unwrap_or_default();
     let ordering = match (&compare.target, record) {
         (Target::Version(version), _) => found.version.cmp(version),
         (Target::Create(revision), _) => found.create_revision.cmp(revision),
@@ -171,7 +172,8 @@ impl<'a> Reader<'a> {
             let bytes = if values { record.bytes() } else { record.key().len() as u64 };
             self.room = self.room.checked_sub(FRAMING + bytes).ok_or(Error::ResponseTooLarge)?;
         }
-        let (records, bytes) = (all.iter().copied().cloned().collect(), before - self.room);
+        let records = all.iter().copied().cloned().collect();
+        let bytes = before - self.room;
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
         let lacks = values && self.state.values.any_unread();
         let reader = lacks.then(|| self.state.values.reader().pinned());
@@ -195,13 +197,16 @@ impl<'a> Reader<'a> {
     /// Returns whether all comparisons hold in the state before the request.
     pub(super) fn holds(&mut self, all: &[Compare]) -> Result<bool, Error> {
         for compare in all {
-            let (mut count, mut holds, values) = (0, true, self.state.values.reader());
+            let mut count = 0;
+            let mut holds = true;
+            let values = self.state.values.reader();
             let mut records = select(self.state.keys.records(), &compare.keys);
             while holds && let Some(record) = records.next() {
                 if let Target::Value(_) = compare.target {
                     self.compare(record)?;
                 }
-                (count, holds) = (count + 1, satisfies(compare, Some(record), values));
+                count += 1;
+                holds = satisfies(compare, Some(record), values);
             }
             self.examine(count)?;
             if !holds || count == 0 && !satisfies(compare, None, values) {
@@ -224,12 +229,14 @@ impl<'a> Reader<'a> {
 
     /// Reads a range at a revision that is kept.
     pub(super) fn past(&mut self, range: &Range, at: Index) -> Result<Page, Error> {
-        let (state, later) = (self.state, self.state.history.count_after(at));
+        let state = self.state;
+        let later = self.state.history.count_after(at);
         if range.keys.range_end.is_empty() {
             self.examine(later / 64)?;
             return self.single(range, state.past().record_at(&range.keys.key, at));
         }
-        let (span, backwards) = (range.keys.range().span(), is_backwards(range));
+        let span = range.keys.range().span();
+        let backwards = is_backwards(range);
         let present = state.keys.count(&span) as u64;
         self.examine(present + later)?;
         let count = present.cast_signed() + state.past().surplus_at(&span, at, &Visible::ALL);
@@ -253,7 +260,8 @@ impl<'a> Reader<'a> {
         let limit = if range.limit > 0 { range.limit.cast_unsigned() } else { u64::MAX };
         // One key more than can fit is enough for a refusal.
         let limit = usize::try_from(limit.min(self.room / FRAMING + 1)).unwrap_or(usize::MAX);
-        let (sorts, filters) = (range.sort_target != SortTarget::Key, is_filtered(range));
+        let sorts = range.sort_target != SortTarget::Key;
+        let filters = is_filtered(range);
         let taken = if sorts && reads_all(range) { usize::MAX } else { limit.saturating_add(1) };
         let mut found: Vec<_> =
             records.filter(|record| !filters || passes(range, record)).take(taken).collect();
@@ -274,7 +282,7 @@ impl<'a> Reader<'a> {
     ) -> Result<Vec<&'r Record>, Error> {
         let mut ranks = Vec::new().into_iter();
         if range.sort_target == SortTarget::Value
-            && records.iter().any(|it| it.location().is_some())
+            && records.iter().any(|record| record.location().is_some())
         {
             records.iter().try_for_each(|record| self.compare(record))?;
             ranks = sorting::ranks(&records, self.state.values.reader()).into_iter();

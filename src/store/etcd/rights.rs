@@ -32,10 +32,11 @@ impl EtcdReader<'_> {
             return Ok(());
         };
         // One rule usually covers them all.
-        let (start, end) = (first.key().to_vec(), Some([last.key(), &[0]].concat()));
-        rights
-            .check_range(&KeyRange { start, end, ..KeyRange::default() }, right)
-            .or_else(|_| keys.iter().try_for_each(|it| rights.check(Space::Keys, it.key(), right)))
+        let start = first.key().to_vec();
+        let end = Some([last.key(), &[0]].concat());
+        rights.check_range(&KeyRange { start, end, ..KeyRange::default() }, right).or_else(|_| {
+            keys.iter().try_for_each(|record| rights.check(Space::Keys, record.key(), right))
+        })
     }
 
     pub(crate) fn authorize_etcd(
@@ -57,7 +58,8 @@ impl EtcdReader<'_> {
             Command::Alarm { .. } => rights.check_cluster(ClusterRight::Admin),
             Command::Grant { .. } => rights.sessions().then_some(()).ok_or(AccessError::Sessions),
             Command::Revoke(id) | Command::KeepAlive(id) => {
-                if !rights.sessions() && self.keys_of_lease(*id).is_none_or(|it| it.len() == 0) {
+                if !rights.sessions() && self.keys_of_lease(*id).is_none_or(|keys| keys.len() == 0)
+                {
                     return Err(AccessError::Sessions);
                 }
                 self.check_lease(*id, Right::Write, rights)
@@ -76,9 +78,9 @@ impl EtcdReader<'_> {
         rights: Rights<'_>,
     ) -> Result<(), AccessError> {
         match command {
-            Command::Kv(it)
-                if self.history.hides_revision(it, rights)
-                    > self.history.hides_revision(it, Rights::ALL) =>
+            Command::Kv(operation)
+                if self.history.hides_revision(operation, rights)
+                    > self.history.hides_revision(operation, Rights::ALL) =>
             {
                 Err(AccessError::Keys(Right::Write))
             }

@@ -3,8 +3,10 @@
 use crate::keys::record::Record;
 use crate::values::reader::Reader;
 
-/// The bytes of values that are in memory at a time, and the least of each.
-const PARTS: (usize, usize) = (if cfg!(test) { 4096 } else { 16 << 20 }, 32);
+/// The bytes of values that are in memory at a time.
+const ALL_PARTS_BYTES: usize = if cfg!(test) { 4096 } else { 16 << 20 };
+/// The least bytes of each value among them.
+const LEAST_PART_BYTES: usize = 32;
 
 /// Returns the rank of each record's value. Equal values have the same.
 ///
@@ -13,17 +15,20 @@ pub(super) fn ranks(records: &[&Record], values: &Reader) -> Vec<usize> {
     let mut ranks = vec![0; records.len()];
     let mut open = vec![(Vec::from_iter(0..records.len()), 0)];
     while let Some((alike, depth)) = open.pop() {
-        let (width, mut rank) = ((PARTS.0 / alike.len().max(1)).max(PARTS.1), 0);
+        let width = (ALL_PARTS_BYTES / alike.len().max(1)).max(LEAST_PART_BYTES);
+        let mut rank = 0;
         let part = |at: usize| -> (Vec<u8>, usize) {
             let value = values.decisive(records[at]);
             (value[depth..value.len().min(depth + width)].into(), at)
         };
         let mut parts: Vec<_> = alike.into_iter().map(part).collect();
         parts.sort_unstable();
-        for same in parts.chunk_by(|a, b| a.0 == b.0) {
+        for same in parts.chunk_by(|(a, _), (b, _)| a == b) {
             same.iter().for_each(|&(_, at)| ranks[at] += rank);
             rank += same.len();
-            if same.len() > 1 && same[0].0.len() == width {
+            if let [(part, _), _, ..] = same
+                && part.len() == width
+            {
                 open.push((same.iter().map(|&(_, at)| at).collect(), depth + width));
             }
         }

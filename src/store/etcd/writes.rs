@@ -116,10 +116,13 @@ fn carry_out(writer: &mut KeyWriter<'_>, writes: &[Write<'_>], context: &mut Con
             }
             Write::Put { put, place, session, kept: None } => {
                 let life = if put.ignore_lease { Life::Kept } else { Life::New(0) };
-                let (value, content_type) = (&put.value[..], "");
+                let value = &put.value[..];
+                let content_type = "";
                 writer.put(&put.key, Value { value, content_type, life, session, place }, context);
             }
-            Write::Delete(ref record) => drop(writer.remove(record.key(), context)),
+            Write::Delete(ref record) => {
+                writer.remove(record.key(), context);
+            }
         }
     }
 }

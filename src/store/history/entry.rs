@@ -45,7 +45,8 @@ impl Kept {
 
     /// Returns the bytes by which it made the data grow, counted like those of the history.
     pub(super) fn growth(&self) -> i64 {
-        let size = |it: &Option<Record>| it.as_ref().map_or(0, |it| OVERHEAD + it.bytes());
+        let size =
+            |side: &Option<Record>| side.as_ref().map_or(0, |record| OVERHEAD + record.bytes());
         size(&self.after).cast_signed() - size(&self.before).cast_signed()
     }
 
@@ -56,7 +57,8 @@ impl Kept {
     /// With `counts_once`, the new value counts as data, or else for the change that replaces it.
     pub(super) fn totals(&self, counts_once: bool) -> Totals {
         let records = self.before.iter().chain(self.after.iter().filter(|_| !counts_once));
-        let values: usize = records.map(|it| it.value_len() + it.content_type().len()).sum();
+        let values: usize =
+            records.map(|record| record.value_len() + record.content_type().len()).sum();
         Totals {
             bytes: OVERHEAD + (self.key().len() + values) as u64,
             stored: self.before.as_ref().map_or(0, Record::bytes),
@@ -68,15 +70,15 @@ impl Kept {
 
 impl PartialEq for Kept {
     fn eq(&self, other: &Self) -> bool {
-        let [this, that] = [self, other].map(|it| {
+        let [this, that] = [self, other].map(|change| {
             (
-                it.index,
-                it.time,
-                it.kind,
-                &it.before,
-                it.key(),
-                it.record().value_mark(),
-                it.author(),
+                change.index,
+                change.time,
+                change.kind,
+                &change.before,
+                change.key(),
+                change.record().value_mark(),
+                change.author(),
             )
         });
         this == that
@@ -98,8 +100,10 @@ pub(super) struct Totals {
 
 impl Totals {
     pub(super) fn combine(&mut self, other: Self, by: fn(u64, u64) -> u64) {
-        let (bytes, stored) = (by(self.bytes, other.bytes), by(self.stored, other.stored));
-        let (held, large) = (by(self.held, other.held), by(self.large, other.large));
+        let bytes = by(self.bytes, other.bytes);
+        let stored = by(self.stored, other.stored);
+        let held = by(self.held, other.held);
+        let large = by(self.large, other.large);
         *self = Self { bytes, stored, held, large };
     }
 

@@ -69,9 +69,11 @@ impl History {
         let blanks = self.erasures.oldest.iter().find_map(|(key, &oldest)| {
             let last = self.log().last_through(key, oldest);
             let all = std::iter::successors(last, |&at| self.log().previous(at));
-            let left = all.filter(|&at| self.log()[at].before.iter().any(|it| it.value_len() > 0));
+            let left =
+                all.filter(|&at| self.log()[at].before.iter().any(|record| record.value_len() > 0));
             let numbers = (0..most).zip(left).map(|(_, at)| self.first_number() + at as u64);
-            let (changes, key_bytes) = (Vec::from_iter(numbers), key.len() as u64);
+            let changes = Vec::from_iter(numbers);
+            let key_bytes = key.len() as u64;
             (!changes.is_empty()).then_some(Command::Blank { changes, key_bytes })
         });
         Some(blanks.unwrap_or(Command::Blanked(compact)))

@@ -34,8 +34,16 @@ impl Journal {
         let mut journal = Self::default();
         for &KeyChange { index, kind, ref key, .. } in changes {
             let before = Some(Record::bare(key, &[]));
-            let (time, replaced, after, remover) = Default::default();
-            journal.push(Kept { index, time, kind, replaced, before, after, remover });
+
+            journal.push(Kept {
+                index,
+                time: 0,
+                kind,
+                replaced: 0,
+                before,
+                after: None,
+                remover: None,
+            });
         }
         journal
     }
@@ -75,16 +83,17 @@ impl Journal {
 
 /// The journal that the store is writing, if the server has asked for one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Feed(Local<Option<Journal>>);
+pub(crate) struct Feed {
+    journal: Local<Option<Journal>>,
+}
 
 impl Feed {
     /// Adds a change. A journal that exceeds its memory is dropped.
     pub(crate) fn record(&mut self, change: &Kept) {
-        let Local(slot) = &mut self.0;
-        if let Some(journal) = slot {
+        if let Some(journal) = &mut *self.journal {
             journal.push(change.clone());
         }
-        slot.take_if(|journal| journal.has_overflowed());
+        self.journal.take_if(|journal| journal.has_overflowed());
     }
 
     /// See [`Store::take_journal`](crate::Store::take_journal).
@@ -97,13 +106,13 @@ impl Feed {
             reader: reader.pinned(),
             lacks_values: false,
         });
-        let Local(slot) = &mut self.0;
-        std::mem::replace(slot, next)
+
+        std::mem::replace(&mut self.journal, next)
     }
 
     #[cfg(test)]
     pub(crate) fn journal(&self) -> Option<&Journal> {
-        self.0.0.as_ref()
+        self.journal.as_ref()
     }
 }
 
@@ -132,7 +141,7 @@ impl Window {
     }
 
     fn reader(&self, after: Index) -> &Reader {
-        self.readers.iter().find(|(last, _)| *last > after).map_or(&self.none, |(_, it)| it)
+        self.readers.iter().find(|(last, _)| *last > after).map_or(&self.none, |(_, reader)| reader)
     }
 
     /// Drops the oldest change, unless it lies after an index. Returns whether it did.
@@ -146,7 +155,7 @@ impl Window {
     #[must_use]
     pub fn changes(&self, follow: &Follow, last: Index, visible: &Visible<'_>) -> Changes {
         let after = follow.after.unwrap_or(last);
-        self.log.page(follow, (after, last), visible, self.reader(after))
+        self.log.page(follow, after, last, visible, self.reader(after))
     }
 
     /// Returns a page of about `bytes` with the events after one index, up to another.

@@ -48,7 +48,8 @@ impl Horizons<'_> {
     /// Returns whether the change at a position is hidden. The put that was current at the horizon
     /// is not.
     pub(super) fn hides_change(&self, at: usize) -> bool {
-        let (kept, change) = (self.history.log(), &self.history.log()[at]);
+        let kept = self.history.log();
+        let change = &self.history.log()[at];
         let horizon = self.of(change.key());
         change.index <= horizon
             && (change.after.is_none() || kept.last_through(change.key(), horizon) != Some(at))
@@ -56,7 +57,8 @@ impl Horizons<'_> {
 
     /// Returns the horizon of a key, if a read from an index on needs a value that is hidden.
     pub(super) fn hides_key(&self, key: &[u8], from: Index, needs: Needs) -> Option<Index> {
-        let (kept, horizon) = (self.history.log(), self.of(key));
+        let kept = self.history.log();
+        let horizon = self.of(key);
         let last = kept.last_through(key, horizon).filter(|&at| kept[at].index > from)?;
         let first = kept.rewind(last, kept.position_after(from));
         let of_state = kept[first].before.is_some();
@@ -74,7 +76,8 @@ impl Horizons<'_> {
     /// Does the same for the visible keys in a span, and returns the highest such horizon.
     pub(crate) fn hides(
         &self,
-        (span, visible): (&Span, &Visible<'_>),
+        span: &Span,
+        visible: &Visible<'_>,
         from: Index,
         needs: Needs,
     ) -> Option<Index> {
@@ -82,7 +85,9 @@ impl Horizons<'_> {
         let erased = self.history.erasures.within(span, from).filter_map(hides).max();
         let of_reader = (from < self.of_reader).then(|| {
             let changes = self.history.log().next_changes(span, from);
-            changes.filter(|it| it.index <= self.of_reader).find_map(|it| hides(it.key()))
+            changes
+                .filter(|change| change.index <= self.of_reader)
+                .find_map(|change| hides(change.key()))
         });
         erased.max(of_reader.flatten())
     }
@@ -94,14 +99,15 @@ impl Horizons<'_> {
         at: Index,
         visible: &Visible<'_>,
     ) -> Option<Index> {
-        self.hides((&range.span(), visible), at, Needs::State)
+        self.hides(&range.span(), visible, at, Needs::State)
     }
 }
 
 impl History {
     /// Returns the highest horizon that a past read in an operation of the etcd API comes before.
     pub(crate) fn hides_revision(&self, whole: &Operation, rights: Rights<'_>) -> Option<Index> {
-        let (horizons, mut found) = (self.horizons(rights), None);
+        let horizons = self.horizons(rights);
+        let mut found = None;
         whole.visit(&mut |operation| {
             if let Operation::Range(read) = operation
                 && let Ok(at @ 1..) = Index::try_from(read.revision)

@@ -177,7 +177,7 @@ impl History {
 
     /// Returns the oldest index that this server can read.
     pub(crate) fn floor(&self) -> Index {
-        self.extent.floor.max(self.recent.stubs().last.0)
+        self.extent.floor.max(self.recent.stubs().last.index)
     }
 
     /// Describes a change by the current entry, which the caller must [`push`](Self::push).
@@ -220,7 +220,9 @@ impl History {
         let ttl_ms = before.meta().expiry.map_or(0, |expiry| expiry.ttl_ms);
         let is_recorded = ttl_ms != new_ttl_ms && Feature::AtomicUndo.is_in(context.level());
         if is_recorded {
-            let (index, time, key) = (context.index(), context.time(), before.key().to_vec());
+            let index = context.index();
+            let time = context.time();
+            let key = before.key().to_vec();
             self.recent.push_touch(Touch { index, time, key, version: before.version(), ttl_ms });
         }
         is_recorded
@@ -243,8 +245,8 @@ impl History {
 
     /// Returns the key and index of each change after an index, and then those of each touch.
     pub(crate) fn changed_after(&self, index: Index) -> impl Iterator<Item = (&[u8], Index)> {
-        let touches = self.recent.touches_after(index).map(|it| (&it.key[..], it.index));
-        self.after(index).map(|it| (it.key(), it.index)).chain(touches)
+        let touches = self.recent.touches_after(index).map(|touch| (&touch.key[..], touch.index));
+        self.after(index).map(|change| (change.key(), change.index)).chain(touches)
     }
 
     /// Gives a restored state the time of its new cluster's founding. At any earlier time, the old

@@ -25,7 +25,7 @@ impl History {
 
     pub(crate) fn revisions(&self) -> Revisions {
         let all = self.extent.revisions;
-        Revisions { lost: all.lost.max(self.recent.stubs().last.0), ..all }
+        Revisions { lost: all.lost.max(self.recent.stubs().last.index), ..all }
     }
 
     /// Makes the floor a revision without events, before which no watch can start.

@@ -11,7 +11,7 @@ use super::recent::RecentChanges;
 use super::recent::chunks::Chunks;
 use super::recent::log::FrozenLog;
 use super::recent::log::bulk_load::Unlinked;
-use super::recent::stubs::Shed;
+use super::recent::stubs::{Moment, Shed};
 use super::recent::touches::Touch;
 use super::{Extent, History};
 use crate::ChangeKind;
@@ -99,7 +99,8 @@ impl FrozenHistory {
         let Self { extent, kept, touches, began } = self;
         writer.write(&(extent, kept.replaced().count() as u64, kept.len() as u64));
         kept.replaced().for_each(|record| records::write(record, moves, writer));
-        let (mut index, mut time) = (0, 0);
+        let mut index = 0;
+        let mut time = 0;
         kept.consume(|change| {
             let new_key = Bytes::new(if change.before.is_none() { change.key() } else { &[] });
             let remover = change.remover.as_ref().and_then(Author::name);
@@ -110,7 +111,8 @@ impl FrozenHistory {
                 new_key,
                 remover,
             ));
-            (index, time) = (change.index, change.time);
+            index = change.index;
+            time = change.time;
         });
         writer.write(&(touches.len() as u64));
         touches.consume(|touch| writer.write(touch));
@@ -142,11 +144,12 @@ impl HistoryLoader<'_> {
     fn read_change<'a>(
         &mut self,
         reader: &mut SnapshotReader<'a>,
-        (index, time): &mut (Index, u64),
+        Moment { index, time }: &mut Moment,
         replaced: impl FnOnce(&mut Authors) -> Result<Record, SnapshotError>,
     ) -> Result<(Kept, &'a [u8]), SnapshotError> {
         let (step, passed, kind, new_key, remover): Stored<'a> = reader.read()?;
-        (*index, *time) = (index.saturating_add(step), time.saturating_add(passed));
+        *index = index.saturating_add(step);
+        *time = time.saturating_add(passed);
         let before = (kind != ChangeKind::Created)
             .then(|| replaced(self.records.keys.authors()))
             .transpose()?;
@@ -163,32 +166,39 @@ impl HistoryLoader<'_> {
     fn excess(
         &mut self,
         mut records: SnapshotReader<'_>,
-        (replaced, count): (u64, u64),
+        replaced: u64,
+        count: u64,
         format: u8,
     ) -> Result<(Shed, u64), SnapshotError> {
-        let (mut changes, mut all, mut at) = (records.clone(), Shed::default(), (0, 0));
+        let mut changes = records.clone();
+        let mut all = Shed::default();
+        let mut at = Moment::default();
         (0..replaced).try_for_each(|_| records::skip(&mut changes, format).map(drop))?;
         let logged = self.logs_values;
-        let mut again = (records.clone(), changes.clone(), at);
+        let mut records_again = records.clone();
+        let mut changes_again = changes.clone();
+        let mut at_again = at;
         for _ in 0..count {
             let record = |authors: &mut _| records::read_one(&mut records, format, authors);
             let (mut change, key) = self.read_change(&mut changes, &mut at, record)?;
             change.after = change.before.is_none().then(|| Record::bare(key, &[]));
             all.push(change.stub(true));
         }
-        let (room, mut shed, mut replaced) =
-            (self.records.own_memory.history_room(self.records.used), Shed::default(), 0);
+        let room = self.records.own_memory.history_room(self.records.used);
+        let mut shed = Shed::default();
+        let mut replaced = 0;
         let level = if format >= FIELDS { Feature::OldVersions.level() } else { 0 };
-        let (archived, dropped) = (self.history.archive_budget(level), self.history.extent.dropped);
+        let archived = self.history.archive_budget(level);
+        let dropped = self.history.extent.dropped;
         for stub in all.stubs() {
-            if stub.index > shed.last.0
-                && (all.memory(logged) - shed.memory(logged) <= room || stub.index == at.0)
+            if stub.index > shed.last.index
+                && (all.memory(logged) - shed.memory(logged) <= room || stub.index == at.index)
             {
                 break;
             }
             shed.push(stub);
-            let record = |authors: &mut _| records::read_one(&mut again.0, format, authors);
-            let (change, _) = self.read_change(&mut again.1, &mut again.2, record)?;
+            let record = |authors: &mut _| records::read_one(&mut records_again, format, authors);
+            let (change, _) = self.read_change(&mut changes_again, &mut at_again, record)?;
             replaced += u64::from(change.before.is_some());
             self.history.archive_change(change, dropped + shed.count, archived);
         }
@@ -202,19 +212,25 @@ impl HistoryLoader<'_> {
         reader: &mut SnapshotReader<'_>,
     ) -> Result<(), SnapshotError> {
         let (extent, replaced, count): (Extent, u64, u64) = reader.read()?;
-        let (counts_once, history) = (format >= TOUCHES, &mut self.history);
-        (history.is_replicated, history.began, history.extent) = (true, extent.floor, extent);
+        let counts_once = format >= TOUCHES;
+        let history = &mut self.history;
+        history.is_replicated = true;
+        history.began = extent.floor;
+        history.extent = extent;
         // The quota of a voter with about as much memory has kept the history small enough.
-        let fits = self.voter_memory.is_some_and(|all| all - all / 8 <= self.records.own_memory.0);
+        let fits =
+            self.voter_memory.is_some_and(|all| all - all / 8 <= self.records.own_memory.bytes());
         let (shed, skipped) = match counts_once && !fits {
-            true => self.excess(reader.clone(), (replaced, count), format)?,
+            true => self.excess(reader.clone(), replaced, count, format)?,
             false => Default::default(),
         };
         (0..skipped).try_for_each(|_| records::skip(reader, format).map(drop))?;
         let replaced = replaced.checked_sub(skipped).ok_or_else(missing)?;
         let (replaced, _) = self.records.read(reader, replaced, format, "keys and history")?;
         (0..shed.count).try_for_each(|_| reader.read::<Stored<'_>>().map(drop))?;
-        let (mut rest, mut changes, mut at) = (replaced.iter(), Unlinked::default(), shed.last);
+        let mut rest = replaced.iter();
+        let mut changes = Unlinked::default();
+        let mut at = shed.last;
         for _ in shed.count..count {
             let next = rest.as_slice().first();
             let record = |_: &mut _| rest.next().cloned().ok_or_else(missing);
@@ -262,25 +278,32 @@ pub(crate) fn cut(
     }
     state.bytes.cut(true);
     for _ in 0..replaced {
-        state.read(|it| records::skip(it, format))?.held().for_each(|held| state.release(&held));
+        state
+            .read(|reader| records::skip(reader, format))?
+            .held()
+            .for_each(|held| state.release(&held));
     }
-    let mut last = (0_u64, 0_u64);
+    let mut last = Moment::default();
     for _ in 0..count {
-        let (step, passed) = state.read(|it| it.read().map(|it: Stored<'_>| (it.0, it.1)))?;
-        last = (last.0.saturating_add(step), last.1.saturating_add(passed));
+        let (step, passed) = state
+            .read(|reader| reader.read().map(|(step, passed, ..): Stored<'_>| (step, passed)))?;
+        last.index = last.index.saturating_add(step);
+        last.time = last.time.saturating_add(passed);
     }
-    (extent.revisions.lost, extent.dropped) = (last.0, extent.dropped + count);
+    extent.revisions.lost = last.index;
+    extent.dropped += count;
     let mut began: Index = 0;
     if format >= TOUCHES {
         for _ in 0..state.take::<u64>()? {
             let Touch { index, time, .. } = state.take()?;
-            last = last.max((index, time));
+            last = last.max(Moment { index, time });
         }
         began = state.take()?;
     }
     state.bytes.cut(false);
     extent.dropped += cut_shed(state)?;
-    (extent.floor, extent.floor_time) = (extent.floor.max(last.0), last.1);
+    extent.floor = extent.floor.max(last.index);
+    extent.floor_time = last.time;
     // No replaced records, changes and touches remain.
     let mut writer = SnapshotWriter::new();
     writer.write(&(extent, 0_u64, 0_u64));

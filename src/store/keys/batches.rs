@@ -102,7 +102,9 @@ impl Batches {
                 self.waste += waste;
                 self.sparse.insert(index);
             }
-            None => drop(self.sparse.remove(&index)),
+            None => {
+                self.sparse.remove(&index);
+            }
         }
         if live == 0 {
             self.fills.remove(&index);
@@ -114,7 +116,8 @@ impl Keys {
     /// Returns the commands that release the oldest sparse entries if there is too much waste, and
     /// those through the index `erasing`, for which a compact waits.
     pub(crate) fn wanted_inlines(&self, erasing: Option<u64>, upkeep: &Upkeep<'_>) -> Vec<Command> {
-        let (mut keys, mut read) = (Vec::new(), 0);
+        let mut keys = Vec::new();
+        let mut read = 0;
         let last = erasing.filter(|_| !upkeep.is_full).unwrap_or(0);
         let sparse = self.batches.sparse.range(last + 1..).copied();
         let sparse = sparse.take_while(|_| self.batches.waste > upkeep.dead_bytes);
@@ -122,7 +125,8 @@ impl Keys {
             if read >= READ_BYTES {
                 break;
             }
-            let carried = upkeep.operation(index).and_then(|it| puts::carried(&it, index));
+            let carried =
+                upkeep.operation(index).and_then(|command| puts::carried(&command, index));
             let Some((_, puts)) = carried else { continue };
             read += self.batches.fills[&index].all;
             let holds = |record: &Record, place| {
@@ -133,7 +137,8 @@ impl Keys {
             });
             keys.extend(live.take(KEYS * COMMANDS - keys.len()));
         }
-        let (mut commands, mut room) = (Vec::new(), 0);
+        let mut commands = Vec::new();
+        let mut room = 0;
         for key in keys {
             let bytes = key.len() as u64 + FRAMING;
             match commands.last_mut() {

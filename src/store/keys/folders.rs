@@ -11,11 +11,16 @@ pub(crate) fn largest<'a>(
     limit: usize,
 ) -> Vec<FolderSize> {
     // The folders of the last key, each with the number of keys in its last subfolder.
-    let (mut open, mut found) = (Vec::<(FolderSize, u64)>::new(), BTreeSet::new());
+    let mut open = Vec::<(FolderSize, u64)>::new();
+    let mut found = BTreeSet::new();
     for record in records.map(Some).chain([None]) {
         let key = record.map_or(&[][..], Record::key);
-        while let Some((folder, below)) = open.pop_if(|it| !key.starts_with(&it.0.prefix)) {
-            open.last_mut().into_iter().for_each(|outer| outer.1 = folder.keys);
+        while let Some((folder, below)) =
+            open.pop_if(|(folder, _)| !key.starts_with(&folder.prefix))
+        {
+            if let Some((_, in_subfolder)) = open.last_mut() {
+                *in_subfolder = folder.keys;
+            }
             found.extend((folder.keys > below).then_some(folder));
             if found.len() > limit {
                 found.pop_first();
@@ -26,7 +31,8 @@ pub(crate) fn largest<'a>(
         }
         let bytes = record.map_or(0, Record::bytes);
         for (folder, _) in &mut open {
-            (folder.keys, folder.bytes) = (folder.keys + 1, folder.bytes + bytes);
+            folder.keys += 1;
+            folder.bytes += bytes;
         }
     }
     found.into_iter().rev().collect()

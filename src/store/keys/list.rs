@@ -98,7 +98,8 @@ pub(crate) struct Measured {
 
 /// Returns the size of a page without copying it.
 pub(crate) fn measure(keys: &RecordTree, scan: &Scan) -> Measured {
-    let (open, mut items) = (|span: &Span| directed(between(keys, span), scan.descending), 0);
+    let open = |span: &Span| directed(between(keys, span), scan.descending);
+    let mut items = 0;
     let (bytes, next) = walk(open, scan, &Visible::ALL, |_, _| items += 1);
     Measured { items, bytes, is_cut: next.is_some() }
 }
@@ -112,7 +113,8 @@ fn walk<'a, I: Iterator<Item = &'a Record>>(
     mut visit: impl FnMut(&Record, Option<&[u8]>),
 ) -> (u64, Option<&'a [u8]>) {
     let Scan { range, descending, separator, values, .. } = scan;
-    let (mut count, mut bytes) = (0, 0);
+    let mut count = 0;
+    let mut bytes = 0;
     let mut span = span_of(scan);
     let mut rest = open(&span);
     while let Some(record) = rest.next() {
@@ -138,7 +140,8 @@ fn walk<'a, I: Iterator<Item = &'a Record>>(
         if count >= scan.limit || (count > 0 && bytes + size > scan.max_bytes) {
             return (bytes, Some(key));
         }
-        (count, bytes) = (count + 1, bytes + size);
+        count += 1;
+        bytes += size;
         visit(record, folded);
         let Some(folded) = folded else { continue };
         match behind(folded) {

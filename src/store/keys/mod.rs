@@ -103,7 +103,7 @@ impl Keys {
 
     /// Returns the names of the tokens that records share.
     pub(crate) fn authors(&mut self) -> &mut Authors {
-        &mut self.authors.0
+        &mut self.authors
     }
 
     /// Counts a new record, and inserts it. Returns the one that it replaces, which the caller must

@@ -19,7 +19,7 @@ fn is_item(name: &[u8]) -> bool {
     let is_number =
         |text: &[u8], length| text.len() == length && text.iter().all(u8::is_ascii_digit);
     let mut halves = name.splitn(2, |&b| b == b'-');
-    halves.next().unwrap_or_default().split(|&b| b == b'.').all(|it| is_number(it, INDEX))
+    halves.next().unwrap_or_default().split(|&b| b == b'.').all(|number| is_number(number, INDEX))
         && halves.all(|place| is_number(place, PLACE))
 }
 
@@ -33,7 +33,9 @@ impl Keys {
             let later = self.between(plain, Some(&end)).rev().take(SEARCHED);
             later.map(|record| &record.key()[prefix.len()..]).find(|name| is_item(name))
         })?;
-        let (own, mut key, mut rest) = (&plain[prefix.len()..], prefix.to_vec(), last);
+        let own = &plain[prefix.len()..];
+        let mut key = prefix.to_vec();
+        let mut rest = last;
         while rest >= own {
             key.extend_from_slice(&rest[..INDEX]);
             key.push(b'.');

@@ -132,8 +132,15 @@ pub(crate) struct Record(ThinArc<Option<Arc<Outside>>, u8>);
 /// Ignores the location of a logged value, which differs between servers with the same state.
 impl PartialEq for Record {
     fn eq(&self, other: &Self) -> bool {
-        let [this, that] = [self, other]
-            .map(|it| (it.key(), it.meta(), it.content_type(), it.author(), it.value_mark()));
+        let [this, that] = [self, other].map(|record| {
+            (
+                record.key(),
+                record.meta(),
+                record.content_type(),
+                record.author(),
+                record.value_mark(),
+            )
+        });
         this == that
     }
 }
@@ -171,7 +178,7 @@ impl Record {
                 Some(Arc::new(Outside { author, large }))
             }
         };
-        Self::packed(key, (tail, is_logged), content_type, meta, outside)
+        Self::packed(key, tail, is_logged, content_type, meta, outside)
     }
 
     /// Returns a copy with its value in another place, and with other numbers.
@@ -180,13 +187,13 @@ impl Record {
             Some(_) => Arc::new(Outside { author: outside.author.clone(), large: None }),
             None => outside.clone(),
         });
-        let author = author.filter(|it| it.author.is_some()).map(Author);
+        let author = author.filter(|outside| outside.author.is_some()).map(Author);
         Self::new(self.key(), value, self.content_type(), meta, author)
     }
 
     /// Creates a record with a value and nothing else.
     pub(crate) fn bare(key: &[u8], value: &[u8]) -> Self {
-        Self::packed(key, (value, false), "", Meta::default(), None)
+        Self::packed(key, value, false, "", Meta::default(), None)
     }
 
     /// Returns a copy with other numbers.
@@ -194,7 +201,8 @@ impl Record {
         let outside = self.outside().cloned();
         Self::packed(
             self.key(),
-            (self.behind_key().1, self.has(IS_LOGGED)),
+            self.tail(),
+            self.has(IS_LOGGED),
             self.content_type(),
             meta,
             outside,
@@ -203,7 +211,8 @@ impl Record {
 
     fn packed(
         key: &[u8],
-        (tail, is_logged): (&[u8], bool),
+        tail: &[u8],
+        is_logged: bool,
         content_type: &str,
         meta: Meta,
         outside: Option<Arc<Outside>>,
@@ -216,8 +225,10 @@ impl Record {
         };
         let (ttl_ms, timer) = expiry.map_or((0, 0), |expiry| (expiry.ttl_ms, expiry.timer));
         let flags = u64::from(in_log) * IN_LOG + u64::from(is_logged) * IS_LOGGED;
-        let (length, kind) = (key.len() as u64, kind as u64 * FLAGS + flags);
-        let (place, lease) = (place.into(), lease.cast_unsigned());
+        let length = key.len() as u64;
+        let kind = kind as u64 * FLAGS + flags;
+        let place = place.into();
+        let lease = lease.cast_unsigned();
         let numbers =
             [length, kind, version, created, time, rewrites, place, session, ttl_ms, timer, lease];
         let count = numbers.iter().rposition(|&number| number > 0).map_or(0, |last| last + 1);
@@ -230,7 +241,8 @@ impl Record {
     /// Joins the parts on the stack if they are short. Free memory of a record's size lies between
     /// old records, so each allocation of it misses the cache.
     fn joined(outside: Option<Arc<Outside>>, parts: [&[u8]; 4]) -> Self {
-        let (mut bytes, mut end) = ([0; SHORT], 0);
+        let mut bytes = [0; SHORT];
+        let mut end = 0;
         for part in parts {
             let Some(room) = bytes.get_mut(end..end + part.len()) else {
                 return Self(ThinArc::from_header_and_slice(outside, &parts.concat()));
@@ -270,7 +282,8 @@ impl Record {
     #[inline]
     fn unpacked<const N: usize>(&self) -> ([u64; N], &[u8]) {
         let (head, rest) = self.0.slice.split_at(self.0.slice[0].into());
-        let (mut numbers, mut at) = ([0; N], 1);
+        let mut numbers = [0; N];
+        let mut at = 1;
         for number in &mut numbers {
             // Most numbers take one byte, and `decode_var` is not inlined.
             let (read, size) = match head.get(at) {
@@ -278,7 +291,8 @@ impl Record {
                 Some(&byte @ ..0x80) => (byte.into(), 1),
                 Some(_) => u64::decode_var(&head[at..]).expect("it was encoded"),
             };
-            (*number, at) = (read, at + size);
+            *number = read;
+            at += size;
         }
         (numbers, rest)
     }
@@ -291,16 +305,26 @@ impl Record {
     /// Returns the media type, and the bytes behind it.
     fn behind_key(&self) -> (&[u8], &[u8]) {
         let ([length, kind], rest) = self.unpacked();
-        let (rest, kind) = (&rest[narrow(length)..], narrow::<usize>(kind / FLAGS));
+        let rest = &rest[narrow(length)..];
+        let kind = narrow::<usize>(kind / FLAGS);
         match COMMON.get(kind) {
             Some(common) => (common.as_bytes(), rest),
             None => rest.split_at(kind - COMMON.len()),
         }
     }
 
+    /// Returns a small value, or the location of a logged one.
+    fn tail(&self) -> &[u8] {
+        let (_, tail) = self.behind_key();
+        tail
+    }
+
     pub(crate) fn content_type(&self) -> &str {
         let ([_, kind], _) = self.unpacked();
-        let own = || str::from_utf8(self.behind_key().0).expect("it was a string");
+        let own = || {
+            let (content_type, _) = self.behind_key();
+            str::from_utf8(content_type).expect("it was a string")
+        };
         COMMON.get(narrow::<usize>(kind / FLAGS)).copied().unwrap_or_else(own)
     }
 
@@ -312,14 +336,13 @@ impl Record {
     pub(crate) fn resident(&self) -> Option<&[u8]> {
         match self.large() {
             Some(large) => Some(large),
-            None => (!self.has(IS_LOGGED)).then(|| self.behind_key().1),
+            None => (!self.has(IS_LOGGED)).then(|| self.tail()),
         }
     }
 
     /// Returns the place at which a value that stays in the log was first logged.
     pub(crate) fn location(&self) -> Option<Location> {
-        let (checksum, mut rest) =
-            self.has(IS_LOGGED).then(|| self.behind_key().1)?.split_first_chunk()?;
+        let (checksum, mut rest) = self.has(IS_LOGGED).then(|| self.tail())?.split_first_chunk()?;
         let [length, index, start, offset] = std::array::from_fn(|_| {
             let (number, size) = u64::decode_var(rest).expect("it was encoded");
             rest = &rest[size..];
@@ -367,7 +390,7 @@ impl Record {
         match (self.location(), self.large().cloned()) {
             (Some(at), copy) => Contents::Logged(at, copy),
             (None, Some(large)) => Contents::Large(large),
-            (None, None) => Contents::Small(self.behind_key().1.into()),
+            (None, None) => Contents::Small(self.tail().into()),
         }
     }
 
@@ -397,11 +420,13 @@ impl Record {
     }
 
     pub(crate) fn meta(&self) -> Meta {
+        let (numbers, _) = self.unpacked();
         let [_, kind, version, created, time, rewrites, place, session, ttl_ms, timer, lease] =
-            self.unpacked().0;
-        let (in_log, expiry) =
-            (kind & IN_LOG != 0, (ttl_ms > 0).then_some(Expiry { ttl_ms, timer }));
-        let (place, lease) = (narrow(place), lease.cast_signed());
+            numbers;
+        let in_log = kind & IN_LOG != 0;
+        let expiry = (ttl_ms > 0).then_some(Expiry { ttl_ms, timer });
+        let place = narrow(place);
+        let lease = lease.cast_signed();
         Meta {
             version,
             created_index: created,

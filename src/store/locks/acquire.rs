@@ -68,7 +68,7 @@ impl LockWriter<'_> {
             && permits <= lock.free_permits()
         {
             let claim = Claim { permits, value: wanted.value.map(Arc::new) };
-            let token = self.grant(name, (session, mode, claim), context);
+            let token = self.grant(name, session, mode, claim, context);
             return Output::Granted { token, mode };
         }
         let last = if shares { 0 } else { lock.queue.len() };
@@ -83,9 +83,12 @@ impl LockWriter<'_> {
             return Output::WouldDeadlock { view: lock.brief(name) };
         }
         let place = place.unwrap_or_else(|| {
-            let (since, wait) = (context.time(), Wait::default());
+            let since = context.time();
+            let wait = Wait::default();
             let claim = Claim { permits, value: None };
-            let (stays, timer, requests) = (false, None, Vec::new());
+            let stays = false;
+            let timer = None;
+            let requests = Vec::new();
             self.locks.claim_bytes += claim.bytes(name);
             let waiter = Waiter { session, mode, since, stays, timer, wait, claim, requests };
             lock.queue.insert(last, waiter);

@@ -29,7 +29,8 @@ impl Lock {
     }
 
     fn blockers(&self, session: SessionId, needed: u64) -> impl Iterator<Item = SessionId> {
-        let blocking = self.holders.values().filter(move |h| self.blocks(h, session, needed));
+        let blocking =
+            self.holders.values().filter(move |holder| self.blocks(holder, session, needed));
         blocking.map(|holder| holder.session)
     }
 }
@@ -45,10 +46,12 @@ impl Locks {
             ..Self::default()
         });
         move || {
-            let (mut found, mut left) = (Vec::new(), 4 * STEPS);
+            let mut found = Vec::new();
+            let mut left = 4 * STEPS;
             let Some(locks) = copy else { return found };
             let awaited: BTreeSet<_> = locks.waiting.iter().map(|(_, name)| &**name).collect();
-            for (name, lock) in awaited.into_iter().filter_map(|it| locks.by_name.get_key_value(it))
+            for (name, lock) in
+                awaited.into_iter().filter_map(|awaited| locks.by_name.get_key_value(awaited))
             {
                 let mut circle = locks.circle(name, lock, &mut left);
                 let Some(first) = (0..circle.len()).min_by_key(|&at| circle[at]) else { continue };
@@ -90,7 +93,8 @@ impl Locks {
         &self,
         locks_of: impl Fn(SessionId) -> L,
         from: impl Iterator<Item = SessionId>,
-        (goal, at): (SessionId, Option<&[u8]>),
+        goal: SessionId,
+        at: Option<&[u8]>,
         steps: &mut usize,
     ) -> Option<Vec<SessionId>> {
         let mut next: VecDeque<SessionId> = from.collect();
@@ -100,7 +104,9 @@ impl Locks {
             let inner = || self.nesting.within(session).take_while(|_| at.is_some());
             *steps = steps.checked_sub(inner().take(*steps + 1).count())?;
             let waiters = std::iter::once(session).chain(inner());
-            for (waiter, name) in waiters.flat_map(|it| locks_of(it).map(move |name| (it, name))) {
+            for (waiter, name) in
+                waiters.flat_map(|waiting| locks_of(waiting).map(move |name| (waiting, name)))
+            {
                 let Some(lock) = self.by_name.get(&**name) else { continue };
                 *steps = steps.checked_sub(lock.holders.len() + lock.queue.len())?;
                 let Some(needed) = lock.needed_by(waiter) else { continue };
@@ -125,12 +131,13 @@ impl Locks {
     pub(super) fn would_close_circle(&self, name: &[u8], session: SessionId, permits: u64) -> bool {
         let Some(lock) = self.by_name.get(name) else { return false };
         let needed = lock.queue.iter().map(|waiter| waiter.claim.permits).fold(permits, u64::max);
-        let (from, goal) = (|| lock.blockers(session, needed), (session, None));
+        let from = || lock.blockers(session, needed);
+
         // Older releases also spend steps on the locks that a session holds, and all servers must
         // give up alike. That search finds no circle that the quick one misses.
-        let all = |it| self.of_session(it).into_iter().flatten();
-        self.path(|it| self.awaited_by(it), from(), goal, &mut { STEPS }).is_some()
-            && self.path(all, from(), goal, &mut { STEPS }).is_some()
+        let all = |waiter| self.of_session(waiter).into_iter().flatten();
+        self.path(|waiter| self.awaited_by(waiter), from(), session, None, &mut { STEPS }).is_some()
+            && self.path(all, from(), session, None, &mut { STEPS }).is_some()
     }
 
     /// Returns a circle from a holder of a lock to one of its waiters, or nothing.
@@ -139,7 +146,13 @@ impl Locks {
             return Vec::new();
         }
         let around = |&Holder { session, .. }| {
-            self.path(|it| self.awaited_by(it), [session].into_iter(), (session, Some(name)), steps)
+            self.path(
+                |waiter| self.awaited_by(waiter),
+                [session].into_iter(),
+                session,
+                Some(name),
+                steps,
+            )
         };
         lock.holders.values().find_map(around).unwrap_or_default()
     }

@@ -145,7 +145,8 @@ impl LockWriter<'_> {
             self.locks.claim_bytes -= holder.claim.bytes(&name) - claim_bytes(&name, None);
             let data = TimerData::EndDelay { lock: name.to_vec(), token };
             let timer = context.schedule(until, encode_operation(&data));
-            let (mode, permits) = (holder.mode, holder.claim.permits);
+            let mode = holder.mode;
+            let permits = holder.claim.permits;
             lock.delayed.insert(token, Delayed { session, mode, permits, until, timer });
             lock.changed = Local(context.index());
             Self::touch_lock(&name, context);

@@ -12,29 +12,32 @@ use copycat_protocol::format::Feature;
 use imbl::OrdSet;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Removals(pub(super) OrdSet<(SessionId, Vec<u8>)>);
+pub(super) struct Removals {
+    /// Each session with the name of the lock.
+    pub(super) waits: OrdSet<(SessionId, Vec<u8>)>,
+}
 
 impl Removals {
     pub(super) fn add(&mut self, name: &[u8], session: SessionId, context: &Context<Event>) {
         if Feature::Interventions.is_in(context.level()) {
-            self.0.insert((session, name.to_vec()));
+            self.waits.insert((session, name.to_vec()));
         }
     }
 
     pub(super) fn has(&self, name: &[u8], session: SessionId) -> bool {
-        !self.0.is_empty() && self.0.contains(&(session, name.to_vec()))
+        !self.waits.is_empty() && self.waits.contains(&(session, name.to_vec()))
     }
 
     /// Forgets a removal, and returns whether there was one.
     pub(super) fn take(&mut self, name: &[u8], session: SessionId) -> bool {
-        !self.0.is_empty() && self.0.remove(&(session, name.to_vec())).is_some()
+        !self.waits.is_empty() && self.waits.remove(&(session, name.to_vec())).is_some()
     }
 
     pub(super) fn forget(&mut self, session: SessionId) {
         while let Some(own) =
-            self.0.get_next(&(session, Vec::new())).filter(|it| it.0 == session).cloned()
+            self.waits.get_next(&(session, Vec::new())).filter(|(of, _)| *of == session).cloned()
         {
-            self.0.remove(&own);
+            self.waits.remove(&own);
         }
     }
 

@@ -57,7 +57,7 @@ impl Lock {
         let parts = |(at, claim): (u64, &Claim)| Some((at, claim.parts()?));
         More {
             limit: self.limit,
-            changed: self.changed.0,
+            changed: *self.changed,
             holders: holders.filter_map(parts).collect(),
             queue: queue.filter_map(parts).collect(),
             delayed: self
@@ -71,7 +71,8 @@ impl Lock {
     /// Restores these parts from a snapshot.
     pub(crate) fn restore_more(&mut self, more: More) {
         let More { limit, changed, holders, queue, delayed } = more;
-        (self.limit, self.changed) = (limit, Local(changed));
+        self.limit = limit;
+        self.changed = Local(changed);
         for (token, parts) in holders {
             if let Some(holder) = self.holders.get_mut(&token) {
                 holder.claim = Claim::of(parts);

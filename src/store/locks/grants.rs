@@ -40,7 +40,9 @@ impl LockWriter<'_> {
     pub(super) fn grant(
         &mut self,
         name: &[u8],
-        (session, mode, mut claim): (SessionId, LockMode, Claim),
+        session: SessionId,
+        mode: LockMode,
+        mut claim: Claim,
         context: &mut Context<Event>,
     ) -> u64 {
         let token = context.index().max(self.locks.last_token + 1);
@@ -50,7 +52,7 @@ impl LockWriter<'_> {
         if mode == LockMode::Exclusive {
             // Only this session is left, which has shared the lock.
             let shared = std::mem::take(&mut lock.holders).into_values().next();
-            self.locks.claim_bytes -= shared.as_ref().map_or(0, |it| it.claim.bytes(name));
+            self.locks.claim_bytes -= shared.as_ref().map_or(0, |holder| holder.claim.bytes(name));
             claim.value = claim.value.or(shared.and_then(|shared| shared.claim.value));
         }
         self.locks.claim_bytes += claim.bytes(name);
@@ -61,7 +63,7 @@ impl LockWriter<'_> {
         if self.locks.delay_ms(session) > 0 {
             self.unversioned.note_delay(name, context);
         }
-        self.start_ttl(name, (session, token, mode), context);
+        self.start_ttl(name, session, token, mode, context);
         token
     }
 
@@ -69,12 +71,15 @@ impl LockWriter<'_> {
     /// waiters.
     pub(super) fn promote(&mut self, name: &[u8], context: &mut Context<Event>) {
         let awaited = self.locks.get(name).filter(|lock| !lock.queue.is_empty());
-        let (mut free, now) = (awaited.map_or(0, Lock::free_permits), context.time());
-        let is_over = |request: &Request| request.deadline.is_some_and(|it| it.due <= now);
+        let mut free = awaited.map_or(0, Lock::free_permits);
+        let now = context.time();
+        let is_over =
+            |request: &Request| request.deadline.is_some_and(|deadline| deadline.due <= now);
         while let Some(lock) = self.locks.get(name)
             && let Some(first) = lock.queue.front()
         {
-            let (session, permits) = (first.session, first.claim.permits);
+            let session = first.session;
+            let permits = first.claim.permits;
             // A timer fires only after the operation of its entry, and after earlier timers.
             if first.requests.iter().any(is_over) {
                 self.end_requests(name, session, is_over, context);
@@ -97,7 +102,7 @@ impl LockWriter<'_> {
                 continue;
             }
             free -= permits;
-            let token = self.grant(name, (session, mode, claim), context);
+            let token = self.grant(name, session, mode, claim, context);
             tell(wait, &Output::Granted { token, mode }, context);
             if stays || self.is_extended && self.reads_events(session, context) {
                 let event = Event::LockAcquired { lock: name.to_vec(), token, mode };
@@ -106,11 +111,11 @@ impl LockWriter<'_> {
         }
         if self.locks.get(name).is_some_and(Lock::is_free) {
             self.locks.by_name.remove(name);
-            self.locks.freed.0.note(name.into(), context.index());
+            self.locks.freed.note(name.into(), context.index());
             self.unversioned.note_free_lock(name, context);
         }
         // A change of the queue ends the wait of no observer.
-        if self.locks.get(name).is_none_or(|lock| lock.changed.0 == context.index()) {
+        if self.locks.get(name).is_none_or(|lock| *lock.changed == context.index()) {
             Self::touch_lock(name, context);
         }
     }
@@ -124,10 +129,11 @@ impl LockWriter<'_> {
         is_whole: bool,
         context: &mut Context<Event>,
     ) -> (Claim, Wait, bool) {
-        let mut granted = self.take_requests(name, 0, |it| covers(mode, it.mode), context);
+        let mut granted =
+            self.take_requests(name, 0, |request| covers(mode, request.mode), context);
         let waiter = if is_whole { self.take_waiter(name, 0, context) } else { None };
         let (mut claim, mut wait, mut stays) =
-            waiter.map(|it| (it.claim, it.wait, it.stays)).unwrap_or_default();
+            waiter.map(|taken| (taken.claim, taken.wait, taken.stays)).unwrap_or_default();
         granted.sort_by_key(|request| request.index);
         for request in granted {
             stays |= request.deadline.is_none();

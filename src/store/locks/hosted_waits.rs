@@ -21,7 +21,8 @@ impl Locks {
         let mut found = Vec::new();
         for name in self.awaited() {
             let waiters = self.by_name.get(&*name).into_iter().flat_map(|lock| &lock.queue);
-            let there = waiters.filter(|waiter| waiter.requests.iter().any(|it| it.is_at(&hosts)));
+            let there = waiters
+                .filter(|waiter| waiter.requests.iter().any(|request| request.is_at(&hosts)));
             found.extend(there.map(|waiter| (name.clone(), waiter.session)));
         }
         found
@@ -33,7 +34,9 @@ impl LockWriter<'_> {
     pub(crate) fn host_wait(&mut self, name: &[u8], position: u64, index: u64, ticket: Ticket) {
         let Ok(at) = usize::try_from(position - 1) else { return };
         self.change_requests(name, at, |waiter| {
-            if let Some(wait) = waiter.requests.last_mut().filter(|it| it.is_wait_of(index)) {
+            if let Some(wait) =
+                waiter.requests.last_mut().filter(|request| request.is_wait_of(index))
+            {
                 wait.ticket = Some(ticket);
             }
         });
@@ -46,7 +49,7 @@ impl LockWriter<'_> {
         ticket: Ticket,
         context: &mut Context<Event>,
     ) {
-        if self.end_requests(name, session, |it| it.ticket == Some(ticket), context) {
+        if self.end_requests(name, session, |request| request.ticket == Some(ticket), context) {
             self.promote(name, context);
         }
     }
@@ -57,11 +60,12 @@ impl LockWriter<'_> {
         hosts: impl Fn(Host) -> bool,
         context: &mut Context<Event>,
     ) {
-        for queue in self.locks.hosted(&hosts).chunk_by(|a, b| a.0 == b.0) {
+        for queue in self.locks.hosted(&hosts).chunk_by(|(name, _), (next, _)| name == next) {
             for (name, session) in queue {
-                self.end_requests(name, *session, |it| it.is_at(&hosts), context);
+                self.end_requests(name, *session, |request| request.is_at(&hosts), context);
             }
-            self.promote(&queue[0].0, context);
+            let (name, _) = &queue[0];
+            self.promote(name, context);
         }
     }
 

@@ -123,7 +123,11 @@ impl Lock {
     /// holder does not block itself.
     pub(super) fn admits(&self, session: SessionId, mode: LockMode) -> bool {
         // If one holder shares the lock, all do.
-        let other = self.holders.values().find(|it| it.session != session).map(|it| it.mode);
+        let other = self
+            .holders
+            .values()
+            .find(|holder| holder.session != session)
+            .map(|holder| holder.mode);
         let mut others = other.into_iter().chain(self.delayed.values().map(|had| had.mode));
         self.limit > 0 || others.all(|held| mode == LockMode::Shared && held == LockMode::Shared)
     }
@@ -135,8 +139,16 @@ impl Lock {
 
     /// Returns the number of permits that a session has or waits for.
     pub(super) fn permits(&self, session: SessionId) -> Option<u64> {
-        let held = self.holders.values().filter(|h| h.session == session).map(|h| &h.claim);
-        let waits = self.queue.iter().filter(|w| w.session == session).map(|w| &w.claim);
+        let held = self
+            .holders
+            .values()
+            .filter(|holder| holder.session == session)
+            .map(|holder| &holder.claim);
+        let waits = self
+            .queue
+            .iter()
+            .filter(|waiter| waiter.session == session)
+            .map(|waiter| &waiter.claim);
         held.chain(waits).next().map(|claim| claim.permits)
     }
 
@@ -177,17 +189,20 @@ impl Lock {
 
     /// Returns the waiters that may all get the lock at once.
     pub(crate) fn sharing_next(&self) -> impl Iterator<Item = SessionId> {
-        self.queue.iter().take_while(|w| w.mode == LockMode::Shared).map(|w| w.session)
+        self.queue
+            .iter()
+            .take_while(|waiter| waiter.mode == LockMode::Shared)
+            .map(|waiter| waiter.session)
     }
 
     pub(super) fn position(&self, session: SessionId) -> Option<usize> {
-        self.queue.iter().position(|w| w.session == session)
+        self.queue.iter().position(|waiter| waiter.session == session)
     }
 
     /// Returns whether this session stays in the queue until it gets the lock, however long that
     /// takes.
     pub(crate) fn keeps_place_of(&self, session: SessionId) -> bool {
-        self.queue.iter().any(|w| w.session == session && w.stays)
+        self.queue.iter().any(|waiter| waiter.session == session && waiter.stays)
     }
 
     pub(crate) fn holds(&self, token: u64) -> bool {

@@ -34,7 +34,7 @@ pub(crate) struct LockSession {
 
 impl Locks {
     fn session_of(&self, name: &[u8], session: SessionId) -> Option<&LockSession> {
-        self.lock_sessions.get(&session).filter(|it| it.lock == name)
+        self.lock_sessions.get(&session).filter(|own| own.lock == name)
     }
 
     /// Returns the first holders of a lock that end when they release it.
@@ -49,7 +49,7 @@ impl Locks {
 
     /// Returns the lock that a lock session was opened for.
     pub(crate) fn own_lock(&self, session: SessionId) -> Option<&[u8]> {
-        self.lock_sessions.get(&session).map(|it| it.lock.as_slice())
+        self.lock_sessions.get(&session).map(|own| own.lock.as_slice())
     }
 
     /// Returns how long a lock session has waited for its grant.
@@ -80,11 +80,12 @@ impl LockWriter<'_> {
         if !context.may_open_session() {
             return Output::TooManySessions;
         }
-        let (session, wait_ms) =
-            (context.next_session(), super::requests::length(request.wait_ms, context));
+        let session = context.next_session();
+        let wait_ms = super::requests::length(request.wait_ms, context);
         // The queue would answer repeats without the session.
-        let output =
-            context.in_part(|it| self.lock(name, session, LockRequest { wait_ms, ..request }, it));
+        let output = context.in_part(|context| {
+            self.lock(name, session, LockRequest { wait_ms, ..request }, context)
+        });
         let (timeout_ms, waited_ms, later) = match output {
             Output::Granted { .. } => (new.ttl_ms, Some(0), None),
             Output::Queued { position, .. } => {
@@ -101,7 +102,9 @@ impl LockWriter<'_> {
             self.unversioned.note_delay(name, context);
         }
         self.locks.nesting.register(session, &new.within, context);
-        let (lock, ttl_ms, asked_at) = (name.to_vec(), new.ttl_ms, context.time());
+        let lock = name.to_vec();
+        let ttl_ms = new.ttl_ms;
+        let asked_at = context.time();
         self.locks
             .lock_sessions
             .insert(session, LockSession { lock, ttl_ms, asked_at, waited_ms, later, ticket });
@@ -112,17 +115,20 @@ impl LockWriter<'_> {
     pub(super) fn start_ttl(
         &mut self,
         name: &[u8],
-        (session, token, mode): (SessionId, u64, LockMode),
+        session: SessionId,
+        token: u64,
+        mode: LockMode,
         context: &mut Context<Event>,
     ) {
         let found = self.locks.lock_sessions.get_mut(&session);
-        let Some(own) = found.filter(|it| it.lock == name && it.waited_ms.is_none()) else {
+        let Some(own) = found.filter(|own| own.lock == name && own.waited_ms.is_none()) else {
             return;
         };
         let waited_ms = *own.waited_ms.insert(context.time() - own.asked_at);
         context.restart_session(session, own.ttl_ms);
         if let Some(later) = own.later.take() {
-            let (session, output) = (Some(session), Output::Granted { token, mode });
+            let session = Some(session);
+            let output = Output::Granted { token, mode };
             context.answer(
                 later,
                 encode_operation(&Output::Locked(Box::new(Locked { session, waited_ms, output }))),
@@ -156,7 +162,7 @@ impl LockWriter<'_> {
         context: &mut Context<Event>,
     ) -> Option<SessionId> {
         let has_it = |&id: &SessionId| {
-            self.locks.session_of(name, id).is_some_and(|it| it.ticket == Some(ticket))
+            self.locks.session_of(name, id).is_some_and(|own| own.ticket == Some(ticket))
         };
         let session = self.locks.get(name)?.sessions().find(has_it)?;
         self.end_lock_session(session, context);
@@ -165,7 +171,7 @@ impl LockWriter<'_> {
 
     fn end_lock_session(&mut self, session: SessionId, context: &mut Context<Event>) {
         let is_revoked =
-            self.locks.own_lock(session).is_some_and(|it| self.locks.removals.has(it, session));
+            self.locks.own_lock(session).is_some_and(|name| self.locks.removals.has(name, session));
         // Its rights are known only while it is open.
         self.forget_lock_session(session, context);
         context
@@ -179,8 +185,8 @@ impl LockWriter<'_> {
         else {
             return;
         };
-        let (nobody, may_read) =
-            (Lock::default(), context.may(session, Right::Read, Space::Locks, &name));
+        let nobody = Lock::default();
+        let may_read = context.may(session, Right::Read, Space::Locks, &name);
         let lock = self.locks.get(&name).filter(|_| may_read).unwrap_or(&nobody);
         let output = match self.locks.removals.has(&name, session) {
             true => Output::WaiterRemoved,

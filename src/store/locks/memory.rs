@@ -16,7 +16,7 @@ const LATER: u64 = 320;
 
 /// Returns the memory of a holder, waiter, delay or request. Indexes and timers copy the name.
 pub(super) fn claim_bytes(lock: &[u8], value: Option<&LockValue>) -> u64 {
-    let value = value.map_or(0, |it| it.bytes.len() + it.content_type.len());
+    let value = value.map_or(0, |value| value.bytes.len() + value.content_type.len());
     CLAIM + (2 * lock.len() + value) as u64
 }
 
@@ -34,9 +34,13 @@ impl Request {
 
 impl Lock {
     fn bytes(&self, name: &[u8]) -> u64 {
-        let holders = self.holders.values().map(|it| it.claim.bytes(name));
-        let waiters = self.queue.iter().map(|it| it.claim.bytes(name));
-        let requests = self.queue.iter().flat_map(|it| &it.requests).map(|it| it.bytes(name));
+        let holders = self.holders.values().map(|holder| holder.claim.bytes(name));
+        let waiters = self.queue.iter().map(|waiter| waiter.claim.bytes(name));
+        let requests = self
+            .queue
+            .iter()
+            .flat_map(|waiter| &waiter.requests)
+            .map(|request| request.bytes(name));
         let delays = self.delayed.len() as u64 * claim_bytes(name, None);
         holders.chain(waiters).chain(requests).sum::<u64>() + delays
     }
@@ -46,7 +50,7 @@ impl Locks {
     /// Estimates the memory of all locks in bytes. It follows from the replicated state.
     pub(crate) fn bytes(&self) -> u64 {
         self.by_name.len() as u64 * LOCK
-            + (self.lock_sessions.len() + self.removals.0.len()) as u64 * CLAIM
+            + (self.lock_sessions.len() + self.removals.waits.len()) as u64 * CLAIM
             + self.claim_bytes
     }
 

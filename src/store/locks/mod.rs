@@ -246,7 +246,7 @@ impl<'a> LockWriter<'a> {
         let Some(Waiter { wait, .. }) = self.take_waiter(name, place, context) else {
             return false;
         };
-        self.locks.tell_ended(name, (session, place), ended, context);
+        self.locks.tell_ended(name, session, place, ended, context);
         let Some(lock) = self.locks.get(name) else { return false };
         if !wait.later.is_empty() {
             tell(

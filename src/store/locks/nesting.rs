@@ -31,9 +31,10 @@ impl Nesting {
         if named.is_empty() || !Feature::Nesting.is_in(context.level()) {
             return;
         }
-        let further = named.iter().filter_map(|it| self.outer.get(it)).flatten();
+        let further = named.iter().filter_map(|outer| self.outer.get(outer)).flatten();
         let all: BTreeSet<SessionId> = named.iter().chain(further).copied().collect();
-        let open = all.into_iter().rev().filter(|&it| it != session && context.is_open(it));
+        let open =
+            all.into_iter().rev().filter(|&outer| outer != session && context.is_open(outer));
         self.insert(session, open.take(DEPTH).collect());
     }
 

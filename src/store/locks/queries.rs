@@ -102,7 +102,8 @@ impl Locks {
     pub(crate) fn place_of_wait(
         &self,
         name: &[u8],
-        (session, mode): (SessionId, LockMode),
+        session: SessionId,
+        mode: LockMode,
         index: u64,
         is_due: bool,
     ) -> LockPlace {
@@ -113,7 +114,7 @@ impl Locks {
         }
         if let Some((place, waiter)) = lock.waiter(session) {
             let position = place as u64 + 1;
-            let is_pending = waiter.requests.iter().any(|it| it.is_wait_of(index));
+            let is_pending = waiter.requests.iter().any(|request| request.is_wait_of(index));
             if waiter.stays_for(mode) && (is_due || !is_pending) {
                 return LockPlace::Waits { position, view: Some(lock.brief(name)) };
             }
@@ -135,7 +136,8 @@ impl Locks {
     ) -> Answer {
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
         let mut rest = self.visible_locks(after, visible);
-        let (mut locks, mut listed) = (Vec::<LockView>::new(), 0);
+        let mut locks = Vec::<LockView>::new();
+        let mut listed = 0;
         while locks.len() < limit
             && listed < LISTED
             && let Some((name, lock)) = rest.next()
@@ -188,9 +190,9 @@ impl Locks {
                 if most > 1 {
                     state.deadlock = self.circle(name, lock, &mut { STEPS });
                 }
-                Answer::LockState { lock: Some(state), changed: lock.changed.0 }
+                Answer::LockState { lock: Some(state), changed: *lock.changed }
             }
-            None => Answer::LockState { lock: None, changed: self.freed.0.last(name) },
+            None => Answer::LockState { lock: None, changed: self.freed.last(name) },
         }
     }
 
@@ -202,7 +204,9 @@ impl Locks {
     ) -> Answer {
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
         let mut rest = self.visible_locks(after, visible);
-        let (mut locks, mut listed, mut bytes) = (Vec::<LockState>::new(), 0, 0);
+        let mut locks = Vec::<LockState>::new();
+        let mut listed = 0;
+        let mut bytes = 0;
         let mut steps = STEPS;
         while locks.len() < limit
             && listed < LISTED

@@ -16,8 +16,9 @@ impl LockWriter<'_> {
         session: SessionId,
         token: Option<u64>,
     ) -> Option<Output> {
-        let (token, lock) = (token?, self.locks.get(name));
-        let is_own = lock.and_then(|lock| lock.token(session)).is_some_and(|own| own.0 == token);
+        let token = token?;
+        let lock = self.locks.get(name);
+        let is_own = lock.and_then(|lock| lock.token(session)).is_some_and(|(own, _)| own == token);
         (!is_own).then(|| Output::TokenStale { holders: lock.map_or_else(Vec::new, Lock::holders) })
     }
 
@@ -59,7 +60,7 @@ impl LockWriter<'_> {
                 self.locks.by_name.get_mut(name).and_then(|l| l.holders.remove(&token))
         {
             self.locks.claim_bytes -= holder.claim.bytes(name);
-            token = self.grant(name, (session, LockMode::Shared, holder.claim), context);
+            token = self.grant(name, session, LockMode::Shared, holder.claim, context);
             self.promote(name, context);
         }
         Output::Granted { token, mode: LockMode::Shared }
@@ -70,7 +71,8 @@ impl LockWriter<'_> {
         &mut self,
         name: &[u8],
         session: SessionId,
-        (token, value): (Option<u64>, LockValue),
+        token: Option<u64>,
+        value: LockValue,
         context: &mut Context<Event>,
     ) -> Output {
         let Some(lock) = self.locks.by_name.get_mut(name) else {
@@ -142,15 +144,19 @@ impl LockWriter<'_> {
         context: &mut Context<Event>,
     ) -> Output {
         if let Some(index) = wait.filter(|_| self.is_extended) {
-            if !self.end_requests(name, session, |it| it.is_wait_of(index), context) {
+            if !self.end_requests(name, session, |request| request.is_wait_of(index), context) {
                 return Output::LockNotFound;
             }
             self.promote(name, context);
             return Output::Dismissed;
         }
-        let waiter =
-            self.locks.get(name).and_then(|lock| lock.queue.iter().find(|w| w.session == session));
-        if waiter.is_none_or(|w| wait.is_some_and(|wait| w.wait.index != wait || w.stays)) {
+        let waiter = self
+            .locks
+            .get(name)
+            .and_then(|lock| lock.queue.iter().find(|waiter| waiter.session == session));
+        if waiter
+            .is_none_or(|waiter| wait.is_some_and(|wait| waiter.wait.index != wait || waiter.stays))
+        {
             return Output::LockNotFound;
         }
         if wait.is_none() {
@@ -176,7 +182,8 @@ impl LockWriter<'_> {
         timer: TimerId,
         context: &mut Context<Event>,
     ) {
-        let is_this = |request: &Request| request.deadline.is_some_and(|it| it.timer == timer);
+        let is_this =
+            |request: &Request| request.deadline.is_some_and(|deadline| deadline.timer == timer);
         let may_unblock = match self.is_extended {
             true => self.end_requests(name, session, is_this, context),
             false => self.end_merged_wait(name, session, timer, context),
@@ -195,8 +202,10 @@ impl LockWriter<'_> {
         context: &mut Context<Event>,
     ) -> bool {
         let Some(lock) = self.locks.by_name.get_mut(name) else { return false };
-        let Some(waiter) =
-            lock.queue.iter_mut().find(|w| w.session == session && w.timer == Some(timer))
+        let Some(waiter) = lock
+            .queue
+            .iter_mut()
+            .find(|waiter| waiter.session == session && waiter.timer == Some(timer))
         else {
             return false;
         };

@@ -40,7 +40,10 @@ pub(super) fn covers(held: LockMode, asked: LockMode) -> bool {
 /// Returns the length of a wait. It must end while its idempotency key is kept. That bound is not
 /// in the command, whose retry has to be equal even if the setting has changed.
 pub(super) fn length(wait_ms: u64, context: &Context<Event>) -> u64 {
-    let window = context.settings().filter(|_| context.is_keyed()).map(|it| it.idempotency_window);
+    let window = context
+        .settings()
+        .filter(|_| context.is_keyed())
+        .map(|settings| settings.idempotency_window);
     let most = window.and_then(|window| u64::try_from(window.as_millis() / 2).ok());
     wait_ms.min(most.unwrap_or(u64::MAX))
 }
@@ -48,11 +51,15 @@ pub(super) fn length(wait_ms: u64, context: &Context<Event>) -> u64 {
 impl Waiter {
     /// Returns whether the session stays in the queue until it has the lock in at least this mode.
     pub(super) fn stays_for(&self, mode: LockMode) -> bool {
-        self.requests.iter().any(|it| it.deadline.is_none() && covers(it.mode, mode))
+        self.requests.iter().any(|request| request.deadline.is_none() && covers(request.mode, mode))
     }
 
     fn add_stay(&mut self, new: Request) {
-        match self.requests.iter_mut().find(|it| it.deadline.is_none() && it.mode == new.mode) {
+        match self
+            .requests
+            .iter_mut()
+            .find(|request| request.deadline.is_none() && request.mode == new.mode)
+        {
             Some(same) if new.value.is_some() => *same = new,
             Some(_) => {}
             None => self.requests.push(new),
@@ -61,14 +68,15 @@ impl Waiter {
 
     /// Turns the merged request of a lower feature level into separate ones.
     fn convert(&mut self) {
-        let (wait, mut value) =
-            (take(&mut self.wait), self.claim.value.take().map(Arc::unwrap_or_clone));
+        let wait = take(&mut self.wait);
+        let mut value = self.claim.value.take().map(Arc::unwrap_or_clone);
         if self.stays {
             self.add_stay(Request::new(wait.index, self.mode, value.take()));
         }
         if let Some(timer) = self.timer.take() {
             // Only the timer knows when it is due.
-            let (deadline, later) = (Some(Deadline { due: u64::MAX, timer }), wait.later);
+            let deadline = Some(Deadline { due: u64::MAX, timer });
+            let later = wait.later;
             let request = Request::new(wait.index, self.mode, value);
             self.requests.push(Request { deadline, later, ..request });
         }
@@ -94,7 +102,7 @@ impl Locks {
     /// Gives all waiters their requests when feature level 5 comes into use.
     pub(crate) fn convert_waiters(&mut self) {
         for name in self.awaited() {
-            let waiters = self.by_name.get_mut(&*name).into_iter().flat_map(|it| &mut it.queue);
+            let waiters = self.by_name.get_mut(&*name).into_iter().flat_map(|lock| &mut lock.queue);
             waiters.for_each(Waiter::convert);
         }
         self.recount_claims();
@@ -104,13 +112,16 @@ impl Locks {
     pub(super) fn tell_ended(
         &self,
         name: &[u8],
-        (session, place): (SessionId, usize),
+        session: SessionId,
+        place: usize,
         ended: Vec<Request>,
         context: &mut Context<Event>,
     ) {
         let Some(lock) = self.by_name.get(name) else { return };
         let waiter = lock.queue.get(place).filter(|waiter| waiter.session == session);
-        for Request { mode, later, .. } in ended.into_iter().filter(|it| !it.later.is_empty()) {
+        for Request { mode, later, .. } in
+            ended.into_iter().filter(|request| !request.later.is_empty())
+        {
             // A repeat gets its answer without a check of rights.
             let (position, view) = match context.may(session, Right::Read, Space::Locks, name) {
                 true => (place as u64 + 1, lock.brief(name)),
@@ -138,12 +149,16 @@ impl LockWriter<'_> {
         change: impl FnOnce(&mut Waiter) -> T,
     ) -> T {
         let lock = self.locks.by_name.get_mut(name).filter(|_| self.is_extended);
-        let Some(waiter) = lock.and_then(|it| it.queue.get_mut(place)) else { return T::default() };
-        let bytes = |waiter: &Waiter| waiter.requests.iter().map(|it| it.bytes(name)).sum::<u64>();
+        let Some(waiter) = lock.and_then(|lock| lock.queue.get_mut(place)) else {
+            return T::default();
+        };
+        let bytes = |waiter: &Waiter| {
+            waiter.requests.iter().map(|request| request.bytes(name)).sum::<u64>()
+        };
         self.locks.claim_bytes -= bytes(waiter);
         let result = change(waiter);
         self.locks.claim_bytes += bytes(waiter);
-        let shares = waiter.requests.iter().all(|it| it.mode == LockMode::Shared);
+        let shares = waiter.requests.iter().all(|request| request.mode == LockMode::Shared);
         waiter.mode = if shares { LockMode::Shared } else { LockMode::Exclusive };
         waiter.stays = waiter.stays_for(LockMode::Shared);
         result
@@ -178,7 +193,8 @@ impl LockWriter<'_> {
             (waits, stays)
         });
         let Some(lock) = self.locks.get(name) else { return Output::LockNotFound };
-        let (position, view) = (place as u64 + 1, lock.brief(name));
+        let position = place as u64 + 1;
+        let view = lock.brief(name);
         match (waits, stays) {
             (false, false) => Output::Held { position, view },
             (false, true) if wait_ms > 0 && !old => Output::Stays { position, view },
@@ -195,8 +211,11 @@ impl LockWriter<'_> {
         context: &mut Context<Event>,
     ) -> Vec<Request> {
         self.change_requests(name, place, |waiter| {
-            let taken: Vec<_> = waiter.requests.extract_if(.., |it| which(it)).collect();
-            taken.iter().filter_map(|it| it.deadline).for_each(|it| context.cancel(it.timer));
+            let taken: Vec<_> = waiter.requests.extract_if(.., |request| which(request)).collect();
+            taken
+                .iter()
+                .filter_map(|request| request.deadline)
+                .for_each(|deadline| context.cancel(deadline.timer));
             // The removal of the waiter touches the topic otherwise.
             if !waiter.requests.is_empty() {
                 context.touch(&[&wait_topic(name, waiter.session)]);
@@ -221,15 +240,15 @@ impl LockWriter<'_> {
             return self.leave_queue(name, session, context);
         }
         let ended = self.take_requests(name, place, which, context);
-        self.locks.tell_ended(name, (session, place), ended, context);
+        self.locks.tell_ended(name, session, place, ended, context);
         true
     }
 
     /// Drops the values that the first waiter has requested through an index.
     pub(super) fn supersede_values(&mut self, name: &[u8], index: u64) {
         self.change_requests(name, 0, |waiter| {
-            let earlier = waiter.requests.iter_mut().filter(|it| it.index <= index);
-            earlier.for_each(|it| it.value = None);
+            let earlier = waiter.requests.iter_mut().filter(|request| request.index <= index);
+            earlier.for_each(|request| request.value = None);
         });
     }
 }

@@ -72,7 +72,7 @@ impl FrozenLocks {
     }
 
     pub(crate) fn removals(&self) -> Vec<(SessionId, Vec<u8>)> {
-        self.removals.0.iter().cloned().collect()
+        self.removals.waits.iter().cloned().collect()
     }
 }
 
@@ -143,7 +143,8 @@ impl Locks {
         reader: &mut SnapshotReader<'_>,
     ) -> Result<(), SnapshotError> {
         for name in self.awaited() {
-            for waiter in self.by_name.get_mut(&*name).into_iter().flat_map(|it| &mut it.queue) {
+            for waiter in self.by_name.get_mut(&*name).into_iter().flat_map(|lock| &mut lock.queue)
+            {
                 waiter.requests = reader.read()?;
             }
         }
@@ -169,6 +170,6 @@ impl Locks {
         removals: Vec<(SessionId, Vec<u8>)>,
     ) {
         self.lock_sessions = lock_sessions.into_iter().collect();
-        self.removals = Removals(removals.into_iter().collect());
+        self.removals = Removals { waits: removals.into_iter().collect() };
     }
 }

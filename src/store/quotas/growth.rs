@@ -59,7 +59,8 @@ impl Weight {
     }
 
     fn combine(self, other: Self, by: fn(u64, u64) -> u64) -> Self {
-        let (keys, bytes) = (by(self.keys, other.keys), by(self.bytes, other.bytes));
+        let keys = by(self.keys, other.keys);
+        let bytes = by(self.bytes, other.bytes);
         Self {
             keys,
             bytes,
@@ -221,7 +222,7 @@ impl<'a> Plan<'a> {
         is_total
             && self.claims == 0
             && self.writes.iter().all(|(key, weight)| is_lease(key, weight.bytes))
-            && all.try_fold(LEASE_RESERVE, |left, it| left.checked_sub(it.memory)).is_some()
+            && all.try_fold(LEASE_RESERVE, |left, weight| left.checked_sub(weight.memory)).is_some()
     }
 
     /// Returns the bytes by which the keys and values grow.
@@ -233,8 +234,11 @@ impl<'a> Plan<'a> {
 
     /// Checks the plan against all quotas. `memory` is the limit of the smallest voter.
     pub(crate) fn check(&self, memory: Option<u64>) -> Result<(), Exceeded> {
-        let (meter, most, claimed) = (self.meter, memory.map(share_of), self.claims * OVERHEAD);
-        if most.is_some_and(|it| meter.coordination_bytes + claimed > it / COORDINATION_SHARE) {
+        let meter = self.meter;
+        let most = memory.map(share_of);
+        let claimed = self.claims * OVERHEAD;
+        if most.is_some_and(|bytes| meter.coordination_bytes + claimed > bytes / COORDINATION_SHARE)
+        {
             check(Gauge { used: meter.memory(), most }, claimed, || Limit::Memory)?;
         }
         meter.check_writes(self.writes.iter().map(|(key, weight)| (&**key, *weight)), memory)
@@ -273,7 +277,8 @@ impl QuotaMeter<'_> {
         if self.quotas.prefixes.is_empty() && self.check_totals(gross, memory).is_ok() {
             return Ok(());
         }
-        let (mut total, mut prefixes) = (Balance::default(), BTreeMap::<usize, Balance>::new());
+        let mut total = Balance::default();
+        let mut prefixes = BTreeMap::<usize, Balance>::new();
         for (key, after) in writes {
             let before = self.weight(key);
             total.add(before, after);
@@ -282,7 +287,8 @@ impl QuotaMeter<'_> {
             }
         }
         for (at, balance) in prefixes {
-            let (quota, growth) = (&self.quotas.prefixes[at], balance.growth());
+            let quota = &self.quotas.prefixes[at];
+            let growth = balance.growth();
             check(quota.bytes, growth.bytes, || Limit::PrefixBytes(quota.prefix.clone()))?;
             check(quota.keys, growth.keys, || Limit::PrefixKeys(quota.prefix.clone()))?;
         }

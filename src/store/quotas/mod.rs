@@ -59,7 +59,7 @@ impl Quotas {
         match quota {
             Quota::Bytes(most) => self.bytes = most,
             Quota::Prefix { prefix, bytes, keys: count } => {
-                self.prefixes.retain(|it| it.prefix != prefix);
+                self.prefixes.retain(|usage| usage.prefix != prefix);
                 if bytes.or(count).is_none() {
                     return Output::Done;
                 }
@@ -71,7 +71,7 @@ impl Quotas {
                     bytes.used += record.bytes();
                     count.used += 1;
                 }
-                let at = self.prefixes.partition_point(|it| it.prefix < prefix);
+                let at = self.prefixes.partition_point(|usage| usage.prefix < prefix);
                 self.prefixes.insert(at, PrefixUsage { prefix, bytes, keys: count });
             }
             Quota::Sessions { token: None, most } => self.sessions = most,
@@ -96,13 +96,15 @@ impl Quotas {
 
     /// Returns the positions of the prefixes that a key has.
     fn matching(&self, mut key: &[u8]) -> Vec<usize> {
-        let (mut found, mut rest) = (Vec::new(), &self.prefixes[..]);
-        while let Some(at) = rest.partition_point(|it| *it.prefix <= *key).checked_sub(1) {
+        let mut found = Vec::new();
+        let mut rest = &self.prefixes[..];
+        while let Some(at) = rest.partition_point(|usage| *usage.prefix <= *key).checked_sub(1) {
             let prefix = &rest[at].prefix;
             let common = prefix.iter().zip(key).take_while(|(a, b)| a == b).count();
             found.extend((common == prefix.len()).then_some(at));
             // A lower prefix of the key is also one of this common part.
-            (key, rest) = (&key[..common], &rest[..at]);
+            key = &key[..common];
+            rest = &rest[..at];
         }
         found
     }
@@ -131,8 +133,8 @@ impl Quotas {
 
     /// Returns the highest usage of any prefix, in percent of its limit.
     fn fullest_prefix(&self) -> u64 {
-        let gauges = self.prefixes.iter().flat_map(|it| [it.bytes, it.keys]);
-        gauges.filter_map(|it| (it.used * 100).checked_div(it.most?)).max().unwrap_or(0)
+        let gauges = self.prefixes.iter().flat_map(|usage| [usage.bytes, usage.keys]);
+        gauges.filter_map(|gauge| (gauge.used * 100).checked_div(gauge.most?)).max().unwrap_or(0)
     }
 }
 
@@ -175,7 +177,8 @@ impl<'a> QuotaMeter<'a> {
             // Deleted keys take the space that they leave, and later changes need some beside it.
             Some(most) => most.saturating_sub(used).saturating_add(most / LEAST_SHARE),
         };
-        let (stored, freed) = (freed.bytes, freed.memory(self.values.is_on()));
+        let stored = freed.bytes;
+        let freed = freed.memory(self.values.is_on());
         HistoryRoom {
             bytes: left(self.quotas.memory.map(share_of), self.memory() - freed),
             stored: left(self.quotas.bytes, self.keys.sizes().weight.bytes - stored),

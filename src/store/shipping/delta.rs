@@ -42,10 +42,10 @@ impl Delta {
     pub fn of(state: &Executor<Store>, after: Index) -> Self {
         let store = state.machine();
         let [removed, touched, delayed] =
-            [store.keys.removals(), &store.unversioned.touched.0, &store.unversioned.delayed.0]
+            [store.keys.removals(), &store.unversioned.touched, &store.unversioned.delayed]
                 .map(|remembered| remembered.keys_after(after).map(Vec::from_iter));
-        let (lacks_renewals, is_complete) =
-            (touched.is_none(), removed.is_some() && touched.is_some());
+        let lacks_renewals = touched.is_none();
+        let is_complete = removed.is_some() && touched.is_some();
         let history = (!is_complete && store.history.reaches(after)).then(|| store.history.clone());
         let remembered = removed.into_iter().chain(touched).flatten();
         let has_locks = Feature::CompletePieces.is_in(state.settings_and_level().1);
@@ -91,13 +91,15 @@ impl Delta {
 
     fn write(&self, key: &[u8], record: Option<&Record>, to: &mut SnapshotWriter) -> usize {
         let key = Bytes::new(key);
-        let Some((record, meta)) = record.map(|it| (it, it.meta())).filter(|it| it.1.session == 0)
+        let Some((record, meta)) =
+            record.map(|record| (record, record.meta())).filter(|(_, meta)| meta.session == 0)
         else {
             to.write(&(key, Effect::Delete));
             return key.len() + 1;
         };
         let Meta { version, created_index, time, rewrites, expiry, .. } = meta;
-        let life = expiry.map(|it| (it.ttl_ms, self.time.saturating_add((self.left_ms)(it.timer))));
+        let life = expiry
+            .map(|expiry| (expiry.ttl_ms, self.time.saturating_add((self.left_ms)(expiry.timer))));
         if version <= self.after {
             to.write(&(key, Effect::Keep(life)));
             return key.len() + 1;
@@ -106,8 +108,9 @@ impl Delta {
             to.write(&(key, Effect::Lost(version)));
             return key.len() + 1;
         }
-        let (value, content_type, author) =
-            (&*self.values.value(record), record.content_type(), record.author());
+        let value = &*self.values.value(record);
+        let content_type = record.content_type();
+        let author = record.author();
         let put =
             Version { value, content_type, author, version, created_index, time, rewrites, life };
         to.write(&(key, Effect::Put(put)));
@@ -122,14 +125,15 @@ impl Delta {
             self.gather();
         }
         let named = self.unversioned.as_deref().unwrap_or_default();
-        let mut named = named[named.partition_point(|it| **it < *first)..].iter().peekable();
+        let mut named = named[named.partition_point(|key| **key < *first)..].iter().peekable();
         let least = if self.names_all() { 0 } else { self.after + 1 };
         let onward = Span { first, behind: None };
         let mut put = self.keys.stamped(&onward, 0, least).peekable();
-        let (mut to, mut bytes) = (SnapshotWriter::new(), 0);
+        let mut to = SnapshotWriter::new();
+        let mut bytes = 0;
         let next = loop {
             let (key, record) =
-                match named.next_if(|key| put.peek().is_none_or(|it| ***key < *it.key())) {
+                match named.next_if(|key| put.peek().is_none_or(|record| ***key < *record.key())) {
                     Some(key) => (&**key, self.keys.get(key)),
                     None => {
                         let Some(record) = put.next() else { break None };

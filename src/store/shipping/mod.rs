@@ -63,7 +63,7 @@ struct Limits {
 /// Returns an index after which the tokens, the settings and the limits have not changed.
 #[must_use]
 pub fn rules_changed(state: &Executor<Store>) -> Index {
-    state.rules_changed().max(state.machine().unversioned.limits.0)
+    state.rules_changed().max(*state.machine().unversioned.limits)
 }
 
 /// Returns an index after which nothing has changed that a restore keeps.
@@ -71,15 +71,16 @@ pub fn rules_changed(state: &Executor<Store>) -> Index {
 pub fn changed(state: &Executor<Store>) -> Index {
     let Store { keys, unversioned, .. } = state.machine();
     let of_keys =
-        keys.highest_version().max(keys.removals().latest()).max(unversioned.touched.0.latest());
-    of_keys.max(rules_changed(state)).max(unversioned.delayed.0.latest())
+        keys.highest_version().max(keys.removals().latest()).max(unversioned.touched.latest());
+    of_keys.max(rules_changed(state)).max(unversioned.delayed.latest())
 }
 
 /// Returns the Unix time in milliseconds of a state's last entry, by the leader's clock.
 #[must_use]
 pub fn leader_time(state: &Executor<Store>) -> u64 {
     let Store { history, unversioned, .. } = state.machine();
-    let ((logged_from, logged), (led_from, lead)) = (history.last_lag(), unversioned.lead.0);
+    let (logged_from, logged) = history.last_lag();
+    let (led_from, lead) = *unversioned.lead;
     // A new leader logs its lag only after a moment, and only if it differs much.
     state.time().saturating_add_signed(if logged_from < led_from { lead } else { logged })
 }

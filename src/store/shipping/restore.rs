@@ -26,7 +26,9 @@ pub(super) struct Restorer<'a> {
 impl Restorer<'_> {
     /// Releases all that a record had, which has left the keys.
     fn discard(&mut self, record: &Record, context: &mut Context<Event>) {
-        record.meta().held().into_iter().for_each(|held| context.release(held));
+        if let Some(held) = record.meta().held() {
+            context.release(held);
+        }
         self.values.remove(record, context);
         self.quotas.remove(record);
         self.keys.uncount(record, Meta::default(), context);
@@ -48,9 +50,11 @@ impl Restorer<'_> {
                 return None;
             }
             Effect::Keep(life) => {
-                let (record, meta) = self.keys.get(key).map(|it| (it, it.meta()))?;
+                let (record, meta) = self.keys.get(key).map(|record| (record, record.meta()))?;
                 if life.is_some() || meta.expiry.is_some() {
-                    meta.expiry.into_iter().for_each(|before| context.cancel(before.timer));
+                    if let Some(before) = meta.expiry {
+                        context.cancel(before.timer);
+                    }
                     let kept = record.with(Meta { expiry: expiry(key, life, context), ..meta });
                     self.keys.replace(kept, meta.session);
                 }
@@ -81,7 +85,7 @@ impl Restorer<'_> {
         context: &mut Context<Event>,
     ) {
         let all = self.keys.between(after.unwrap_or_default(), before);
-        for record in Vec::from_iter(all.filter(|it| Some(it.key()) != after).cloned()) {
+        for record in Vec::from_iter(all.filter(|record| Some(record.key()) != after).cloned()) {
             self.keys.remove(record.key());
             self.discard(&record, context);
         }

@@ -26,7 +26,8 @@ impl Unversioned {
     /// Creates the knowledge of a server that has loaded a snapshot.
     pub(crate) fn at(index: Index, last_touch: Option<Index>) -> Self {
         let touched = Local(Removed::after(last_touch.unwrap_or(index)));
-        let (last_touch, delayed) = (last_touch.unwrap_or(0), Local(Removed::after(index)));
+        let last_touch = last_touch.unwrap_or(0);
+        let delayed = Local(Removed::after(index));
         Self { touched, last_touch, limits: Local(index), delayed, lead: Local((0, 0)) }
     }
 
@@ -35,31 +36,31 @@ impl Unversioned {
     }
 
     pub(crate) fn note_clock(&mut self, wall_ms: u64, context: &Context<Event>) {
-        self.lead.0 = (context.index(), wall_ms.checked_signed_diff(context.time()).unwrap_or(0));
+        *self.lead = (context.index(), wall_ms.checked_signed_diff(context.time()).unwrap_or(0));
     }
 
     /// Notes that a session with a lock delay holds a lock.
     pub(crate) fn note_delay(&mut self, lock: &[u8], context: &Context<Event>) {
         if Feature::CompletePieces.is_in(context.level()) {
-            self.delayed.0.note(lock.into(), context.index());
+            self.delayed.note(lock.into(), context.index());
         }
     }
 
     pub(crate) fn note_free_lock(&mut self, lock: &[u8], context: &Context<Event>) {
-        if self.delayed.0.has(lock) {
+        if self.delayed.has(lock) {
             self.note_delay(lock, context);
-            self.delayed.0.forget(lock);
+            self.delayed.forget(lock);
         }
     }
 
     pub(crate) fn note_touch(&mut self, key: &[u8], context: &Context<Event>) {
-        self.touched.0.note(key.into(), context.index());
+        self.touched.note(key.into(), context.index());
         if Feature::GuardedPast.is_in(context.level()) {
             self.last_touch = context.index();
         }
     }
 
     pub(crate) fn note_limits(&mut self, context: &Context<Event>) {
-        self.limits.0 = context.index();
+        *self.limits = context.index();
     }
 }

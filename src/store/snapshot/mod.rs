@@ -121,7 +121,8 @@ impl Frozen for FrozenStore {
         self.fields.shed = self.fields.shed.resolved(&moves);
         self.fields.archived = self.fields.archive.locations(&moves);
         self.fields.archived_times = self.fields.archive.times();
-        (self.fields.values, self.fields.lost) = (self.values.stored(), self.values.lost.stored());
+        self.fields.values = self.values.stored();
+        self.fields.lost = self.values.lost.stored();
         let key_count = self.keys.len() as u64;
         writer.write(&(VERSION, self.locks.last_token, self.watches.last_watch, key_count));
         take(&mut self.keys).consume(|record| {
@@ -189,7 +190,7 @@ impl Store {
         let mut loader = RecordLoader {
             used: self.meter().memory(),
             keys: &mut self.keys,
-            own_memory: self.own_memory.0,
+            own_memory: *self.own_memory,
             keeps_copies: self.values.keeps_copies(),
         };
         let (records, tallies) = loader.read(reader, header.keys, header.version, "keys")?;
@@ -238,7 +239,7 @@ impl Store {
         let records = RecordLoader {
             used: self.meter().memory(),
             keys: &mut self.keys,
-            own_memory: self.own_memory.0,
+            own_memory: *self.own_memory,
             keeps_copies: self.values.keeps_copies(),
         };
         let mut loader = HistoryLoader {

@@ -81,12 +81,13 @@ pub(crate) fn logged(
     if !copy {
         return Ok(Contents::Logged(at, None));
     }
-    let (command, first) = (reader.operation(&Held::at(at.index))?, at.offset as usize);
+    let command = reader.operation(&Held::at(at.index))?;
+    let first = at.offset as usize;
     if crate::values::damage::is_lose_command(&command) {
         return Ok(Contents::Logged(at, Some(at.stand_in().into())));
     }
     let value = command.get(first..first + at.length as usize);
-    let value = value.filter(|it| crc32c::crc32c(it) == at.checksum).ok_or_else(|| {
+    let value = value.filter(|bytes| crc32c::crc32c(bytes) == at.checksum).ok_or_else(|| {
         SnapshotError::Malformed(format!("entry {} holds no such value", at.index))
     })?;
     Ok(Contents::Logged(at, Some(Payload::copied(value))))
@@ -108,7 +109,8 @@ impl<'a> Stored<'a> {
         if in_log && reader.read_reference()?.index() != version {
             return Err(SnapshotError::Malformed("a value is not of its key's version".into()));
         }
-        let (mut location, mut at_start) = (None, &[][..]);
+        let mut location = None;
+        let mut at_start = &[][..];
         if bits & IS_LOGGED != 0 {
             let index = reader.read()?;
             at_start = reader.rest();
@@ -144,7 +146,9 @@ impl<'a> Stored<'a> {
         let Self { key, content_type, meta, author, .. } = self;
         let author = author.and_then(|name| authors.get(name)).cloned();
         let same = match &value {
-            Contents::Large(large) => live.get(key).filter(|it| it.value_mark() == Ok(large)),
+            Contents::Large(large) => {
+                live.get(key).filter(|record| record.value_mark() == Ok(large))
+            }
             _ => None,
         };
         let value = same.map_or(value, |same| same.contents());
@@ -197,7 +201,8 @@ pub(crate) fn skip(reader: &mut SnapshotReader<'_>, format: u8) -> Result<Skippe
             252 => 5,
             _ => 1,
         };
-        let (at, widths) = ((before - at_start.len()) as u64, [width(0), width(width(0))]);
+        let at = (before - at_start.len()) as u64;
+        let widths = [width(0), width(width(0))];
         (location, Written { at, widths })
     });
     Ok(Skipped { put: meta.in_log.then_some((meta.version, meta.place)), location })
@@ -209,7 +214,8 @@ pub(crate) fn read_one(
     format: u8,
     authors: &mut Authors,
 ) -> Result<Record, SnapshotError> {
-    let ((stored, value), mut record) = (Stored::read(reader, format)?, None);
+    let (stored, value) = Stored::read(reader, format)?;
+    let mut record = None;
     let author = BTreeMap::from_iter(stored.author.map(|name| (name, authors.named(name))));
     let known = (&RecordTree::default(), &author);
     if stored.meta.in_log && stored.location.is_none() {
@@ -242,13 +248,18 @@ impl RecordLoader<'_> {
 
         what: &str,
     ) -> Result<(Vec<Record>, Vec<Tally>), SnapshotError> {
-        let (own, used) = (self.own_memory, AtomicU64::new(self.used));
+        let own = self.own_memory;
+        let used = AtomicU64::new(self.used);
         let memory = |record: &Record| Weight::of(record).memory(record.resident().is_none());
         let fits = |record: &Record| used.fetch_add(memory(record), Relaxed) < own.ceiling();
-        let (mut records, mut last, mut authors) = (Vec::new(), None, BTreeMap::new());
-        let (mut pieces, mut tally) = (BTreeMap::<u64, Placed<&[u8]>>::new(), Tally::default());
+        let mut records = Vec::new();
+        let mut last = None;
+        let mut authors = BTreeMap::new();
+        let mut pieces = BTreeMap::<u64, Placed<&[u8]>>::new();
+        let mut tally = Tally::default();
         for _ in 0..count {
-            let (bytes, (stored, value)) = (reader.rest(), Stored::read(reader, format)?);
+            let bytes = reader.rest();
+            let (stored, value) = Stored::read(reader, format)?;
             tally.is_unsorted |= last.replace(stored.key).is_some_and(|last| last >= stored.key);
             if let Some(name) = stored.author {
                 authors.entry(name).or_insert_with(|| self.keys.authors().named(name));
@@ -262,7 +273,8 @@ impl RecordLoader<'_> {
                 records.push(Some(record).filter(fits));
             }
         }
-        let (mut tallies, known) = (vec![tally], (self.keys.records(), &authors));
+        let mut tallies = vec![tally];
+        let known = (self.keys.records(), &authors);
         let create = |piece: Placed<&[u8]>| {
             let mut placed = Vec::with_capacity(piece.len());
             let again = |(at, bytes)| Ok((at, Stored::read(&mut reader.resumed(bytes), format)?.0));
@@ -289,11 +301,13 @@ fn fetch(
 ) -> Result<Tally, SnapshotError> {
     let mut tally = Tally::default();
     piece.sort_by_cached_key(|(_, stored)| stored.meta.version);
-    for same in piece.chunk_by(|a, b| a.1.meta.version == b.1.meta.version) {
-        let index = same[0].1.meta.version;
+    for same in piece.chunk_by(|(_, a), (_, b)| a.meta.version == b.meta.version) {
+        let (_, first) = &same[0];
+        let index = first.meta.version;
         let operation = reader.operation(&Held::at(index))?;
         let malformed = || SnapshotError::Malformed(format!("entry {index} holds no such put"));
-        let (mut only, mut carried) = (single(&operation), Vec::new());
+        let mut only = single(&operation);
+        let mut carried = Vec::new();
         let is_lost = only.is_none() && operation == crate::salvage::stand_in(index);
         if only.is_none() && !is_lost {
             let (load, pairs) = puts::carried(&operation, index).ok_or_else(malformed)?;

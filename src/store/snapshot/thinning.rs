@@ -47,8 +47,8 @@ pub struct Uses {
 
 /// Returns the part of a sorted list that belongs to an entry.
 fn of<T>(sorted: &[T], index: Index, key: fn(&T) -> Index) -> &[T] {
-    let rest = &sorted[sorted.partition_point(|it| key(it) < index)..];
-    &rest[..rest.partition_point(|it| key(it) == index)]
+    let rest = &sorted[sorted.partition_point(|item| key(item) < index)..];
+    &rest[..rest.partition_point(|item| key(item) == index)]
 }
 
 /// Encodes a number like bincode, but in a given number of bytes, which may be more than it needs.
@@ -72,16 +72,19 @@ impl Uses {
 
     /// Looks whether a record that was added has a lost value.
     pub(super) fn note_lost(&mut self, lost: &StoredLost) {
-        let keys_of =
-            |it: &Large| Some(&lost[lost.binary_search_by_key(&it.index, |it| it.0).ok()?].1);
+        let keys_of = |value: &Large| {
+            let at = lost.binary_search_by_key(&value.index, |&(index, _)| index).ok()?;
+            let (_, keys) = &lost[at];
+            Some(keys)
+        };
         let keys = self.large.iter().find_map(keys_of);
         self.lost_key = keys.map(|keys| keys.first().map(|key| key.to_vec()).unwrap_or_default());
     }
 
     /// Ends the adding.
     pub(super) fn sort(&mut self) {
-        self.small.sort_unstable_by_key(|it| it.index);
-        self.large.sort_unstable_by_key(|it| (it.index, it.offset));
+        self.small.sort_unstable_by_key(|small| small.index);
+        self.large.sort_unstable_by_key(|large| (large.index, large.offset));
     }
 
     /// Returns the entries that may have dead values. Those with large values come first, and
@@ -90,17 +93,17 @@ impl Uses {
     pub fn candidates(&self) -> Vec<Index> {
         let mut batches =
             Vec::from_iter(self.values.batches.iter().filter_map(|(index, shape)| {
-                let large = of(&self.large, *index, |it| it.index);
+                let large = of(&self.large, *index, |large| large.index);
                 let slots = large.chunk_by(|a, b| a.offset == b.offset);
                 let live: u64 = slots.clone().map(|same| u64::from(same[0].length)).sum();
-                let count = slots.count() + of(&self.small, *index, |it| it.index).len();
+                let count = slots.count() + of(&self.small, *index, |small| small.index).len();
                 let share = (live << 20) / u64::from(shape.bytes.max(1));
                 (1..shape.puts as usize).contains(&count).then_some((share, *index))
             }));
         batches.sort_unstable();
         let others = self.small.chunk_by(|a, b| a.index == b.index).map(|same| same[0].index);
         let others = others.filter(|index| {
-            self.values.batches.binary_search_by_key(index, |batch| batch.0).is_err()
+            self.values.batches.binary_search_by_key(index, |&(index, _)| index).is_err()
         });
         batches.into_iter().map(|(_, index)| index).chain(others).collect()
     }
@@ -111,12 +114,13 @@ impl Uses {
         if puts::single(command).is_some() {
             return None;
         }
-        let value = |it: &Large| command.get(it.offset as usize..)?.get(..it.length as usize);
+        let value =
+            |large: &Large| command.get(large.offset as usize..)?.get(..large.length as usize);
         let places: HashSet<u32> =
-            of(&self.small, index, |it| it.index).iter().map(|it| it.place).collect();
-        let mut large = of(&self.large, index, |it| it.index).to_vec();
-        let lengths: HashSet<usize> = large.iter().map(|it| it.length as usize).collect();
-        let sums = large.iter().map(|it| value(it).map(crc32c::crc32c));
+            of(&self.small, index, |small| small.index).iter().map(|small| small.place).collect();
+        let mut large = of(&self.large, index, |large| large.index).to_vec();
+        let lengths: HashSet<usize> = large.iter().map(|large| large.length as usize).collect();
+        let sums = large.iter().map(|large| value(large).map(crc32c::crc32c));
         let sums = sums.collect::<Option<HashSet<u32>>>()?;
         let thin = puts::emptied(command, |place, value| {
             places.contains(&place)
@@ -129,8 +133,8 @@ impl Uses {
             let offset = from + find(&thin[from..], wanted)?;
             from = offset + wanted.len();
             // A higher one might not fit into the bytes of the old one.
-            let offset = u32::try_from(offset).ok().filter(|&it| it <= same[0].offset)?;
-            same.iter_mut().for_each(|it| it.offset = offset);
+            let offset = u32::try_from(offset).ok().filter(|&new| new <= same[0].offset)?;
+            same.iter_mut().for_each(|large| large.offset = offset);
         }
         (thin.len() < command.len()).then_some((thin, large))
     }
@@ -139,9 +143,10 @@ impl Uses {
     /// The snapshot then needs that entry.
     pub fn thin(&mut self, index: Index, command: &[u8]) -> Option<Vec<u8>> {
         let (thin, large) = self.emptied(index, command)?;
-        if let Ok(at) = self.values.batches.binary_search_by_key(&index, |batch| batch.0) {
-            let shape = &mut self.values.batches[at].1;
-            (shape.start, shape.bytes) = (0, thin.len().try_into().ok()?);
+        if let Ok(at) = self.values.batches.binary_search_by_key(&index, |&(index, _)| index) {
+            let (_, shape) = &mut self.values.batches[at];
+            shape.start = 0;
+            shape.bytes = thin.len().try_into().ok()?;
         }
         self.moved.extend(large);
         self.thinned.insert(index);
@@ -150,11 +155,11 @@ impl Uses {
 
     /// Ends the thinning. Returns whether it has changed anything.
     pub(super) fn finish(&mut self) -> bool {
-        self.small.retain(|it| self.thinned.contains(&it.index));
-        self.large.retain(|it| self.thinned.contains(&it.index));
+        self.small.retain(|small| self.thinned.contains(&small.index));
+        self.large.retain(|large| self.thinned.contains(&large.index));
         self.small.shrink_to_fit();
         self.large.shrink_to_fit();
-        self.moved.sort_unstable_by_key(|it| it.written);
+        self.moved.sort_unstable_by_key(|large| large.written);
         !self.thinned.is_empty()
     }
 
@@ -166,10 +171,10 @@ impl Uses {
 
     /// Writes the new offsets into the bytes of the original payload from `begin` on.
     pub fn relocate(&self, begin: u64, bytes: &mut [u8]) {
-        let end = |it: &Large| it.written + u64::from(it.widths[0] + it.widths[1]);
-        let rest = &self.moved[self.moved.partition_point(|it| end(it) <= begin)..];
+        let end = |large: &Large| large.written + u64::from(large.widths[0] + large.widths[1]);
+        let rest = &self.moved[self.moved.partition_point(|large| end(large) <= begin)..];
         let range = begin..begin + bytes.len() as u64;
-        for value in rest.iter().take_while(|it| it.written < range.end) {
+        for value in rest.iter().take_while(|large| large.written < range.end) {
             let new = padded(0, value.widths[0]).chain(padded(value.offset, value.widths[1]));
             for (at, byte) in (value.written..).zip(new).filter(|(at, _)| range.contains(at)) {
                 bytes[usize::try_from(at - begin).expect("it is in the slice")] = byte;

@@ -17,7 +17,8 @@ pub fn cut_history(
     state: &mut Cutter<'_, '_>,
     thin: Option<&mut dyn FnMut(&mut Uses)>,
 ) -> Result<Uses, DecodeError> {
-    let (mut uses, mut last) = (Uses::default(), None);
+    let mut uses = Uses::default();
+    let mut last = None;
     let header @ Header { version, keys, .. } = state.take()?;
     if !(6..=VERSION).contains(&version) {
         return Ok(uses);
@@ -29,25 +30,28 @@ pub fn cut_history(
             state.bytes.split();
             piece_begin = begin;
         }
-        let record = state.read(|it| records::skip(it, version))?;
+        let record = state.read(|reader| records::skip(reader, version))?;
         if thin.is_some() {
             uses.add(&record, begin);
         }
     }
-    state.read(|it| Store::default().read_coordination(it, header))?;
+    state.read(|reader| Store::default().read_coordination(reader, header))?;
     crate::history::snapshot::cut(state, version, |state| {
         if version < 9 {
             return Ok(0);
         }
-        state.read(|it| Store::default().read_leases(it, version))?;
+        state.read(|reader| Store::default().read_leases(reader, version))?;
         let place = state.bytes.split();
         let mut fields: StoreFields = state.take()?;
-        let (shed, archive) = (take(&mut fields.shed), take(&mut fields.archive));
+        let shed = take(&mut fields.shed);
+        let archive = take(&mut fields.archive);
         fields.archived_times.clear();
         let archived = take(&mut fields.archived).into_iter().map(|(_, at)| Held::at(at.index));
         shed.held().chain(archived).for_each(|held| state.release(&held));
         match shed.count + archive.len() {
-            0 => drop(state.bytes.split()),
+            0 => {
+                state.bytes.split();
+            }
             _ => state.bytes.cut(false),
         }
         uses.values = take(&mut fields.values);

@@ -75,11 +75,13 @@ impl Batch {
 
 /// The batches by their indexes. Cloning is cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Shapes(OrdMap<Index, Arc<Batch>>);
+pub(super) struct Shapes {
+    by_index: OrdMap<Index, Arc<Batch>>,
+}
 
 impl Shapes {
     pub(super) fn list(&self) -> Vec<(Index, Shape)> {
-        self.0.iter().map(|(&index, batch)| (index, batch.shape)).collect()
+        self.by_index.iter().map(|(&index, batch)| (index, batch.shape)).collect()
     }
 }
 
@@ -97,7 +99,7 @@ impl Batches {
     pub(super) fn of(shapes: Vec<(Index, Shape)>, uses: impl Iterator<Item = Location>) -> Self {
         let mut found = vec![Vec::new(); shapes.len()];
         for Location { index, offset, length, checksum, .. } in uses {
-            if let Ok(at) = shapes.binary_search_by_key(&index, |it| it.0) {
+            if let Ok(at) = shapes.binary_search_by_key(&index, |&(index, _)| index) {
                 found[at].push(Slot { offset, length, checksum, uses: 1 });
             }
         }
@@ -105,7 +107,7 @@ impl Batches {
         for ((index, shape), mut each) in shapes.into_iter().zip(found) {
             each.sort_unstable_by_key(|slot| slot.offset);
             let joined =
-                |same: &[Slot]| Slot { uses: same.iter().map(|it| it.uses).sum(), ..same[0] };
+                |same: &[Slot]| Slot { uses: same.iter().map(|slot| slot.uses).sum(), ..same[0] };
             let slots: Vec<_> = each.chunk_by(|a, b| a.offset == b.offset).map(joined).collect();
             let live = slots.iter().map(|slot| slot.length).sum();
             all.open(index, shape);
@@ -116,14 +118,14 @@ impl Batches {
 
     /// Changes a batch, if the entry is one. It is forgotten with its last value.
     fn change<T>(&mut self, index: Index, change: impl FnOnce(&mut Batch) -> T) -> Option<T> {
-        let batch = Arc::make_mut(self.all.0.get_mut(&index)?);
+        let batch = Arc::make_mut(self.all.by_index.get_mut(&index)?);
         if !batch.slots.is_empty() {
             self.waste -= batch.waste();
             batch.urge().map(|urge| self.urgent.remove(&(urge, index)));
         }
         let result = change(batch);
         if batch.slots.is_empty() {
-            self.all.0.remove(&index);
+            self.all.by_index.remove(&index);
         } else {
             self.waste += batch.waste();
             self.urgent.extend(batch.urge().map(|urge| (urge, index)));
@@ -134,7 +136,7 @@ impl Batches {
     /// Makes an entry a batch, unless it is one. A use of one of its values must follow.
     pub(super) fn open(&mut self, index: Index, shape: Shape) {
         let empty = || Arc::new(Batch { shape, live: 0, slots: Vec::new() });
-        self.all.0.entry(index).or_insert_with(empty);
+        self.all.by_index.entry(index).or_insert_with(empty);
     }
 
     pub(super) fn add(&mut self, Location { index, offset, length, checksum, .. }: Location) {
@@ -158,7 +160,7 @@ impl Batches {
     }
 
     /// Takes out the value that is at an offset and equals another. Returns the number of its uses.
-    pub(super) fn take(&mut self, (index, offset): (Index, u32), like: Location) -> Option<u32> {
+    pub(super) fn take(&mut self, index: Index, offset: u32, like: Location) -> Option<u32> {
         self.change(index, |batch| {
             let at = batch.slot(offset).ok()?;
             let Slot { length, checksum, uses, .. } = batch.slots[at];
@@ -171,18 +173,18 @@ impl Batches {
 
     /// Dooms all batches that may contain a dead value.
     pub(super) fn doom(&mut self) {
-        let partial = self.all.0.iter().filter(|(_, batch)| batch.is_partial());
+        let partial = self.all.by_index.iter().filter(|(_, batch)| batch.is_partial());
         for index in partial.map(|(&index, _)| index).collect::<Vec<_>>() {
             self.change(index, |batch| batch.shape.is_doomed = true);
         }
     }
 
     pub(super) fn has(&self, index: Index) -> bool {
-        self.all.0.contains_key(&index)
+        self.all.by_index.contains_key(&index)
     }
 
     pub(super) fn len(&self) -> usize {
-        self.all.0.len()
+        self.all.by_index.len()
     }
 
     pub(super) fn is_doomed(&self, index: Index) -> bool {
@@ -196,7 +198,7 @@ impl Batches {
     /// Returns the live values of the batches with at least this urge.
     pub(super) fn survivors(&self, least: Urge) -> impl Iterator<Item = Location> {
         self.urgent.range(..=(least, Index::MAX)).flat_map(|&(_, index)| {
-            let Batch { shape: Shape { start, .. }, ref slots, .. } = *self.all.0[&index];
+            let Batch { shape: Shape { start, .. }, ref slots, .. } = *self.all.by_index[&index];
             slots.iter().map(move |&Slot { offset, length, checksum, .. }| Location {
                 index,
                 start,

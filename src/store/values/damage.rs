@@ -23,10 +23,10 @@ impl Reader {
             return;
         }
         let entry = self.moves.resolve(at).index;
-        if let Some((_, uses)) = self.lost.0.get_mut(&entry) {
+        if let Some((_, uses)) = self.lost.entries.get_mut(&entry) {
             *uses = uses.saturating_add_signed(change);
             if *uses == 0 {
-                self.lost.0.remove(&entry);
+                self.lost.entries.remove(&entry);
             }
         }
     }
@@ -64,8 +64,10 @@ impl Values {
 
     /// Returns the first keys whose values are in an entry.
     pub(crate) fn keys_in(&self, keys: &Keys, entry: Index) -> Vec<Vec<u8>> {
-        let holds = |it: &&Record| self.is_in(it, entry) || it.is_in_log() && it.version() == entry;
-        keys.iter().filter(holds).take(NAMED_KEYS).map(|it| it.key().to_vec()).collect()
+        let holds = |record: &&Record| {
+            self.is_in(record, entry) || record.is_in_log() && record.version() == entry
+        };
+        keys.iter().filter(holds).take(NAMED_KEYS).map(|record| record.key().to_vec()).collect()
     }
 
     /// Returns the commands that release a damaged entry. `copies` are the members' data of it.
@@ -98,9 +100,9 @@ impl Values {
     /// Returns the number of keys whose values are lost, and the first of them.
     pub(crate) fn lost_keys(&self, keys: &Keys) -> (u64, Vec<Vec<u8>>) {
         let reader = self.reader();
-        let once = reader.lost.0.values().flat_map(|(names, _)| names.iter());
-        let still = once.filter(|key| keys.get(key).is_some_and(|it| reader.is_lost(it)));
+        let once = reader.lost.entries.values().flat_map(|(names, _)| names.iter());
+        let still = once.filter(|key| keys.get(key).is_some_and(|record| reader.is_lost(record)));
         let still: BTreeSet<_> = still.collect();
-        (still.len() as u64, still.into_iter().take(NAMED_KEYS).map(|it| it.to_vec()).collect())
+        (still.len() as u64, still.into_iter().take(NAMED_KEYS).map(|key| key.to_vec()).collect())
     }
 }

@@ -11,28 +11,32 @@ pub(crate) type StoredLost = Vec<(Index, Vec<ByteBuf>)>;
 
 /// The same, with the number of uses of each entry. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lost(pub(super) OrdMap<Index, (Arc<[ByteBuf]>, u64)>);
+pub(crate) struct Lost {
+    pub(super) entries: OrdMap<Index, (Arc<[ByteBuf]>, u64)>,
+}
 
 impl From<StoredLost> for Lost {
     fn from(stored: StoredLost) -> Self {
-        Self(stored.into_iter().map(|(index, keys)| (index, (Arc::from(keys), 0))).collect())
+        let entries = stored.into_iter().map(|(index, keys)| (index, (Arc::from(keys), 0)));
+        Self { entries: entries.collect() }
     }
 }
 
 impl Lost {
     pub(crate) fn stored(&self) -> StoredLost {
-        self.0.iter().map(|(&index, (keys, _))| (index, keys.to_vec())).collect()
+        self.entries.iter().map(|(&index, (keys, _))| (index, keys.to_vec())).collect()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.entries.is_empty()
     }
 
     pub(super) fn has(&self, entry: Index) -> bool {
-        self.0.contains_key(&entry)
+        self.entries.contains_key(&entry)
     }
 
     pub(super) fn drop_unused(&mut self) {
-        self.0 = self.0.clone().into_iter().filter(|(_, (_, uses))| *uses > 0).collect();
+        self.entries =
+            self.entries.clone().into_iter().filter(|(_, (_, uses))| *uses > 0).collect();
     }
 }

@@ -89,26 +89,26 @@ impl Values {
     /// Returns an empty state with this one's log.
     pub(crate) fn restarted(&self) -> Self {
         let mut empty = Self::default();
-        empty.reader.0.log.clone_from(&self.reader.0.log);
+        empty.reader.log.clone_from(&self.reader.log);
         empty
     }
 
     /// Returns a state that can only read the present values, for a copy of the store.
     pub(crate) fn view(&self) -> Self {
-        Self { reader: Local(self.reader.0.pinned()), uses: self.uses, ..Self::default() }
+        Self { reader: Local(self.reader.pinned()), uses: self.uses, ..Self::default() }
     }
 
     pub(crate) fn reader(&self) -> &Reader {
-        &self.reader.0
+        &self.reader
     }
 
     pub(crate) fn read_from(&mut self, log: ValueReader) {
-        self.reader.0.log = Some(log);
+        self.reader.log = Some(log);
     }
 
     /// Returns whether records must keep their values, because there is no log to read.
     pub(crate) fn keeps_copies(&self) -> bool {
-        self.reader.0.log.is_none()
+        self.reader.log.is_none()
     }
 
     /// Returns whether any record lacks its value.
@@ -123,20 +123,22 @@ impl Values {
 
     /// Sets the large values of the command that is applied next.
     pub(crate) fn expect(&mut self, incoming: Incoming) {
-        self.incoming.0 = incoming;
+        *self.incoming = incoming;
     }
 
     /// Returns whether that command compares values, which must not outlive their keys in it.
     pub(crate) fn hides_secret(&self) -> bool {
-        self.incoming.0.compares
+        self.incoming.compares
     }
 
     /// Returns the location of the value of a put of that command, if it can stay there.
     fn locate(&self, place: u32, value: &[u8], context: &Context<Event>) -> Option<Location> {
-        let offset = self.incoming.0.offsets.get(place as usize).copied().flatten();
+        let offset = self.incoming.offsets.get(place as usize).copied().flatten();
         let offset = offset.filter(|_| value.len() >= copycat_engine::machine::values::LOGGED)?;
-        let (index, start) = (context.index(), context.command_start());
-        let (length, checksum) = (value.len().try_into().ok()?, crc32c::crc32c(value));
+        let index = context.index();
+        let start = context.command_start();
+        let length = value.len().try_into().ok()?;
+        let checksum = crc32c::crc32c(value);
         Some(Location { index, start, offset, length, checksum })
     }
 
@@ -148,7 +150,8 @@ impl Values {
         value: &[u8],
         context: &Context<Event>,
     ) -> Option<Contents<'static>> {
-        let (at, mut shape) = (self.locate(place, value, context)?, self.incoming.0.shape);
+        let at = self.locate(place, value, context)?;
+        let mut shape = self.incoming.shape;
         // A condition counts as a put whose value is dead.
         shape.puts += u32::from(self.hides_secret());
         if shape.puts > 1 || shape.bytes / 2 > at.length {
@@ -159,18 +162,22 @@ impl Values {
 
     /// Adds a use of a record's value, if that is in the log.
     pub(crate) fn add(&mut self, record: &Record, context: &mut Context<Event>) {
-        record.location().into_iter().for_each(|at| self.add_at(at, context));
+        if let Some(at) = record.location() {
+            self.add_at(at, context);
+        }
     }
 
     /// Takes that back.
     pub(crate) fn remove(&mut self, record: &Record, context: &mut Context<Event>) {
-        record.location().into_iter().for_each(|at| self.remove_at(at, context));
+        if let Some(at) = record.location() {
+            self.remove_at(at, context);
+        }
     }
 
     pub(crate) fn add_at(&mut self, at: Location, context: &mut Context<Event>) {
         self.uses += 1;
-        self.reader.0.count_lost(at, 1);
-        if let Some(forward) = self.reader.0.moves.0.get_mut(&(at.index, at.offset)) {
+        self.reader.count_lost(at, 1);
+        if let Some(forward) = self.reader.moves.forwards.get_mut(&(at.index, at.offset)) {
             forward.uses += 1;
             return context.retain(forward.index);
         }
@@ -180,8 +187,9 @@ impl Values {
 
     pub(crate) fn remove_at(&mut self, at: Location, context: &mut Context<Event>) {
         self.uses -= 1;
-        self.reader.0.count_lost(at, -1);
-        let (moves, old) = (&mut self.reader.0.moves.0, (at.index, at.offset));
+        self.reader.count_lost(at, -1);
+        let moves = &mut self.reader.moves.forwards;
+        let old = (at.index, at.offset);
         let Some(forward) = moves.get_mut(&old) else {
             self.batches.remove(at);
             return context.let_go(at.index);
@@ -194,8 +202,9 @@ impl Values {
     }
 
     pub(crate) fn freeze(&self) -> FrozenValues {
-        let (moves, batches) = (self.reader.0.moves.clone(), self.batches.all.clone());
-        FrozenValues { moves, batches, erasing: self.erasing, lost: self.reader.0.lost.clone() }
+        let moves = self.reader.moves.clone();
+        let batches = self.batches.all.clone();
+        FrozenValues { moves, batches, erasing: self.erasing, lost: self.reader.lost.clone() }
     }
 
     /// Completes the state of a snapshot with all uses.
@@ -205,12 +214,13 @@ impl Values {
         lost: lost::StoredLost,
         uses: impl Iterator<Item = Location>,
     ) {
-        (self.erasing, self.reader.0.lost) = (stored.erasing, lost.into());
+        self.erasing = stored.erasing;
+        self.reader.lost = lost.into();
         let uses = uses.inspect(|&at| {
             self.uses += 1;
-            self.reader.0.count_lost(at, 1);
+            self.reader.count_lost(at, 1);
         });
         self.batches = Batches::of(stored.batches, uses);
-        self.reader.0.lost.drop_unused();
+        self.reader.lost.drop_unused();
     }
 }

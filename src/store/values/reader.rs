@@ -19,12 +19,14 @@ pub(super) struct Forward {
 /// The values that were moved since their records were made, by their old entries and offsets. A
 /// snapshot has the new locations, so servers differ in this. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Moves(pub(super) OrdMap<(Index, u32), Forward>);
+pub(crate) struct Moves {
+    pub(super) forwards: OrdMap<(Index, u32), Forward>,
+}
 
 impl Moves {
     /// Returns the present location of a value, which is the same on all servers.
     pub(crate) fn resolve(&self, at: Location) -> Location {
-        match self.0.get(&(at.index, at.offset)) {
+        match self.forwards.get(&(at.index, at.offset)) {
             Some(&Forward { index, offset, .. }) => Location { index, start: 0, offset, ..at },
             None => at,
         }
@@ -133,7 +135,7 @@ impl Record {
         let Meta { version, created_index, session, expiry, .. } = self.meta();
         Item {
             key: self.key().to_vec(),
-            value: values.map_or_else(Vec::new, |it| it.value(self).into_owned()),
+            value: values.map_or_else(Vec::new, |reader| reader.value(self).into_owned()),
             content_type: self.content_type().into(),
             version,
             created_index,
@@ -159,7 +161,7 @@ impl<'a> Comparer<'a> {
 
     /// Returns whether two values are equal, if that is known without reading the log.
     pub(crate) fn known(&self, both: [&Record; 2]) -> Option<bool> {
-        match both.map(|it| it.location().map(|at| self.reader.moves.resolve(at))) {
+        match both.map(|record| record.location().map(|at| self.reader.moves.resolve(at))) {
             _ if both[0].value_len() != both[1].value_len() => Some(false),
             [None, None] => Some(both[0].resident() == both[1].resident()),
             [Some(a), Some(b)] if a == b || a.checksum != b.checksum => Some(a == b),
@@ -174,7 +176,7 @@ impl<'a> Comparer<'a> {
             && self.known([a, b]).unwrap_or_else(|| {
                 self.read < self.most && {
                     self.read += 2 * a.value_len() as u64;
-                    match [a, b].map(|it| self.reader.get(it, true)) {
+                    match [a, b].map(|record| self.reader.get(record, true)) {
                         [Some(a), Some(b)] => a == b,
                         _ => a.checksum() == b.checksum(),
                     }

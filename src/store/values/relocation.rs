@@ -64,7 +64,7 @@ impl Relocator<'_> {
     pub(crate) fn apply_values(&mut self, command: &Command, context: &mut Context<Event>) {
         match *command {
             Command::Move { from, offset, ref value } => {
-                self.move_here((from, offset), value, context);
+                self.move_here(from, offset, value, context);
             }
             Command::Adopt { ref owner, ref value } => self.adopt(owner, value, context),
             Command::Moved(compact) if self.values.erasing == Some(compact) => {
@@ -77,16 +77,20 @@ impl Relocator<'_> {
     }
 
     /// Makes the current entry the place of a value in a batch.
-    fn move_here(&mut self, old: (Index, u32), value: &[u8], context: &mut Context<Event>) {
+    fn move_here(&mut self, from: Index, offset: u32, value: &[u8], context: &mut Context<Event>) {
         let values = &mut *self.values;
-        let Some(new) = values.locate(0, value, context).filter(|it| it.start == 0) else { return };
-        let Some(uses) = values.batches.take(old, new) else { return };
+        let Some(new) = values.locate(0, value, context).filter(|at| at.start == 0) else { return };
+        let Some(uses) = values.batches.take(from, offset, new) else { return };
         for _ in 0..uses {
             context.retain(new.index);
-            context.let_go(old.0);
+            context.let_go(from);
         }
-        values.reader.0.moves.0.insert(old, Forward { index: new.index, offset: new.offset, uses });
-        values.reader.0.publish();
+        values
+            .reader
+            .moves
+            .forwards
+            .insert((from, offset), Forward { index: new.index, offset: new.offset, uses });
+        values.reader.publish();
     }
 
     /// Makes it the place of a value that a record has in memory, if it still has.
@@ -95,14 +99,17 @@ impl Relocator<'_> {
             Owner::Key(ref key) => self.keys.get(key),
             Owner::Change(number) => self.history.replaced_by(number),
         };
-        let has_it = |it: &&Record| it.location().is_none() && it.resident() == Some(value);
+        let has_it =
+            |record: &&Record| record.location().is_none() && record.resident() == Some(value);
         let Some(old) = record.filter(has_it).cloned() else { return };
         let Some(contents) = self.values.log(0, value, context) else { return };
         let meta = old.meta();
         let new = match *owner {
             Owner::Key(_) => {
                 let new = old.with_value(contents, Meta { in_log: false, ..meta });
-                meta.held().into_iter().for_each(|held| context.release(held));
+                if let Some(held) = meta.held() {
+                    context.release(held);
+                }
                 self.history.adopt_latest(&new);
                 self.keys.replace_released(&old, new.clone(), meta.session);
                 new
@@ -129,7 +136,8 @@ impl Relocator<'_> {
 
     /// Ends that wait. Only old versions that the leader lacks can still be in a doomed batch.
     fn end_moves(&mut self, context: &mut Context<Event>) {
-        let (batches, moves) = (&self.values.batches, &self.values.reader.0.moves);
+        let batches = &self.values.batches;
+        let moves = &self.values.reader.moves;
         if batches.has_doomed() {
             self.history.erase_archived_values(&|at| batches.is_doomed(moves.resolve(at).index));
             self.history.settle_uses(self.values, context);
@@ -139,43 +147,48 @@ impl Relocator<'_> {
     }
 
     /// Makes the current entry the place of a value, which was first logged `at`.
-    fn forward(&mut self, (at, uses): (Location, u32), offset: u32, context: &mut Context<Event>) {
-        let (values, index) = (&mut *self.values, context.index());
-        let old = values.reader.0.moves.resolve(at);
-        values.batches.take((old.index, old.offset), old);
+    fn forward(&mut self, at: Location, uses: u32, offset: u32, context: &mut Context<Event>) {
+        let values = &mut *self.values;
+        let index = context.index();
+        let old = values.reader.moves.resolve(at);
+        values.batches.take(old.index, old.offset, old);
         for _ in 0..uses {
             context.retain(index);
             context.let_go(old.index);
         }
-        values.reader.0.moves.0.insert((at.index, at.offset), Forward { index, offset, uses });
+        values.reader.moves.forwards.insert((at.index, at.offset), Forward { index, offset, uses });
     }
 
     fn rescue(&mut self, from: Index, value: &[u8], context: &mut Context<Event>) {
         self.history.settle_uses(self.values, context);
-        let new = self.values.locate(0, value, context).filter(|it| it.start == 0);
+        let new = self.values.locate(0, value, context).filter(|at| at.start == 0);
         let Some(new) = new.filter(|_| !self.values.reader().lost.has(from)) else { return };
-        for found @ (at, _) in self.values.values_in(self.keys, self.history, from) {
+        for (at, uses) in self.values.values_in(self.keys, self.history, from) {
             if (at.length, at.checksum) == (new.length, new.checksum) {
-                self.forward(found, new.offset, context);
+                self.forward(at, uses, new.offset, context);
             }
         }
-        self.values.reader.0.publish();
+        self.values.reader.publish();
     }
 
     fn lose(&mut self, entry: Index, context: &mut Context<Event>) {
         self.history.settle_uses(self.values, context);
-        let named = |it: &Record| ByteBuf::from(it.key());
-        let small = self.keys.iter().filter(|it| it.is_in_log() && it.version() == entry);
+        let named = |record: &Record| ByteBuf::from(record.key());
+        let small =
+            self.keys.iter().filter(|record| record.is_in_log() && record.version() == entry);
         let small: Vec<_> = small.map(named).collect();
-        let large = self.keys.iter().filter(|it| self.values.is_in(it, entry)).map(named).collect();
+        let large =
+            self.keys.iter().filter(|record| self.values.is_in(record, entry)).map(named).collect();
         if !small.is_empty() {
             self.keys.inline(&small, context);
         }
         self.history.release_entry(entry, context);
         let values = self.values.values_in(self.keys, self.history, entry);
         let uses = values.values().map(|&uses| u64::from(uses)).sum();
-        values.into_iter().for_each(|found| self.forward(found, 0, context));
-        let lost = &mut self.values.reader.0.lost.0;
+        for (at, uses) in values {
+            self.forward(at, uses, 0, context);
+        }
+        let lost = &mut self.values.reader.lost.entries;
         lost.remove(&entry);
         lost.extend((uses > 0).then_some((context.index(), (large, uses))));
     }

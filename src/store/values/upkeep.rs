@@ -35,7 +35,9 @@ impl Default for Search {
 
 /// That position on a leader. It is no part of the state, so an upkeep may change it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Adoption(Arc<Mutex<Search>>);
+pub(super) struct Adoption {
+    search: Arc<Mutex<Search>>,
+}
 
 /// The room that is left for the commands of one upkeep.
 struct Room {
@@ -73,7 +75,8 @@ impl Values {
     }
 
     fn wanted_moves(&self, upkeep: &Upkeep<'_>, room: &mut Room) -> Vec<Command> {
-        let (batches, log) = (&self.batches, &self.reader.0.log);
+        let batches = &self.batches;
+        let log = &self.reader.log;
         let least = match batches.waste > upkeep.dead_bytes {
             _ if upkeep.is_full => Urge::Worn,
             true => Urge::Sparse,
@@ -84,7 +87,8 @@ impl Values {
             let value = match log {
                 Some(log) => log.read(&at)?,
                 None => {
-                    let (first, command) = (at.offset as usize, upkeep.operation(at.index)?);
+                    let first = at.offset as usize;
+                    let command = upkeep.operation(at.index)?;
                     command.get(first..first + at.length as usize)?.to_vec()
                 }
             };
@@ -102,7 +106,7 @@ impl Values {
         room: &mut Room,
         commands: &mut Vec<Command>,
     ) {
-        let search = &mut *self.adoption.0.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let search = &mut *self.adoption.search.lock().unwrap_or_else(PoisonError::into_inner);
         if upkeep.time < search.at {
             return;
         }
@@ -110,8 +114,9 @@ impl Values {
             Owner::Key(key) => (Some(key.clone()), 0),
             Owner::Change(number) => (None, *number),
         };
-        let current = key.iter().flat_map(|key| keys.between(key, None)).map(|it| (None, it));
-        let changes = history.replaced_from(number).map(|(number, it)| (Some(number), it));
+        let current =
+            key.iter().flat_map(|key| keys.between(key, None)).map(|record| (None, record));
+        let changes = history.replaced_from(number).map(|(number, record)| (Some(number), record));
         let owner = |number: Option<u64>, record: &Record| {
             number.map_or_else(|| Owner::Key(record.key().to_vec()), Owner::Change)
         };

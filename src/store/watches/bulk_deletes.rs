@@ -20,7 +20,10 @@ impl Watches {
     /// Returns the watches of a key in the order in which they are told.
     fn matching(&self, key: &[u8]) -> impl Iterator<Item = &Watchers> {
         let prefixes = self.lengths.keys().map_while(|&length| key.get(..length));
-        self.by_key.get(key).into_iter().chain(prefixes.filter_map(|it| self.by_prefix.get(it)))
+        self.by_key
+            .get(key)
+            .into_iter()
+            .chain(prefixes.filter_map(|prefix| self.by_prefix.get(prefix)))
     }
 
     /// Has the effect of [`tell`](Self::tell) for the delete of each record.
@@ -28,7 +31,8 @@ impl Watches {
         while let [first, rest @ ..] = records {
             let of = |record| self.matching(Record::key(record)).map(from_ref);
             let watchers: Vec<_> = of(first).collect();
-            let others = rest.iter().take_while(|&it| of(it).eq(watchers.iter().copied())).count();
+            let others =
+                rest.iter().take_while(|&other| of(other).eq(watchers.iter().copied())).count();
             let alike;
             (alike, records) = records.split_at(1 + others);
             if watchers.is_empty() || alike.len() >= MANY && self.tell_alike(alike, context) {
@@ -46,19 +50,23 @@ impl Watches {
     fn tell_alike(&mut self, records: &[Record], context: &mut Context<Event>) -> bool {
         let mut heads = BTreeMap::<SessionId, Vec<_>>::new();
         for watchers in self.matching(records[0].key()) {
-            let watches = watchers.iter().map(|(&session, it)| (session, it.watch));
+            let watches = watchers.iter().map(|(&session, watcher)| (session, watcher.watch));
             for (session, watch) in self.resyncs.uncovered(watches, context.index()) {
                 heads.entry(session).or_default().push(encode_operation(&(DELETE, watch)));
             }
         }
-        let tail = |it: &Record| encode_operation(&(Bytes::new(it.key()), it.version()));
-        let tails: Vec<_> = records.iter().map(|it| (it.key(), tail(it))).collect();
+        let tail =
+            |record: &Record| encode_operation(&(Bytes::new(record.key()), record.version()));
+        let tails: Vec<_> = records.iter().map(|record| (record.key(), tail(record))).collect();
         let tail_bytes: usize = tails.iter().map(|(_, tail)| tail.len()).sum();
-        let (mut all_events, mut all_bytes) = (0, 0);
+        let mut all_events = 0;
+        let mut all_bytes = 0;
         let fit = heads.iter().all(|(&session, heads)| {
             let events = (heads.len() * tails.len()) as u64;
-            let bytes = heads.iter().map(|it| (it.len() * tails.len() + tail_bytes) as u64).sum();
-            (all_events, all_bytes) = (all_events + events, all_bytes + bytes);
+            let bytes =
+                heads.iter().map(|head| (head.len() * tails.len() + tail_bytes) as u64).sum();
+            all_events += events;
+            all_bytes += bytes;
             context.has_room(session, events, bytes)
         });
         // Without any heads, `tell` learns that all watches are covered, and costs nothing.

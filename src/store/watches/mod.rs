@@ -26,8 +26,10 @@ use std::collections::BTreeMap;
 /// session that wants the value gets a copy, so one large value could otherwise take all memory.
 /// Part of the replicated state.
 const VALUE_BYTES: u64 = 64 * 1024 * 1024;
-/// The number of prefixes that are looked up in a step of effort, and at most for an estimate.
-const LOOKUPS: (u64, usize) = (4, 256);
+/// The number of prefixes that are looked up in a step of effort.
+const LOOKUPS_PER_STEP: u64 = 4;
+/// The number of prefixes after which an estimate assumes the worst.
+const MOST_LOOKUPS: usize = 256;
 
 /// The bytes of a watch. Most are the first node of its target's tree of watchers. Quotas depend on
 /// this estimate, so a change needs a new feature level.
@@ -124,13 +126,13 @@ impl Watches {
     /// Returns the effort of finding the watches of a key, and of telling them of a change.
     pub(crate) fn effort(&self, key: &[u8]) -> u64 {
         let prefixes = self.lengths.keys().map_while(|&length| key.get(..length));
-        let lookups = prefixes.clone().take(LOOKUPS.1).count();
-        if lookups == LOOKUPS.1 {
+        let lookups = prefixes.clone().take(MOST_LOOKUPS).count();
+        if lookups == MOST_LOOKUPS {
             return GREAT_EFFORT;
         }
         let watchers = prefixes.filter_map(|prefix| self.by_prefix.get(prefix));
         let told: usize = watchers.chain(self.by_key.get(key)).map(Watchers::len).sum();
-        told as u64 + lookups as u64 / LOOKUPS.0
+        told as u64 + lookups as u64 / LOOKUPS_PER_STEP
     }
 
     /// Returns whether there are more watches than this.
@@ -143,7 +145,7 @@ impl Watches {
     pub(crate) fn tell(&mut self, key: &[u8], change: &Change<'_>, context: &mut Context<Event>) {
         let is_old = context.settings().is_none();
         let mut tell = |watchers: &Watchers| {
-            if self.resyncs.cover(watchers.values().map(|it| it.watch), context.index()) {
+            if self.resyncs.cover(watchers.values().map(|watcher| watcher.watch), context.index()) {
                 return;
             }
             for (&session, &watcher) in watchers {
@@ -183,7 +185,9 @@ impl Watches {
             return;
         }
         match target {
-            Target::Key(key) => drop(self.by_key.remove(key)),
+            Target::Key(key) => {
+                self.by_key.remove(key);
+            }
             Target::Prefix(prefix) => {
                 self.by_prefix.remove(prefix);
                 if let Some(count) = self.lengths.get_mut(&prefix.len()) {

@@ -66,12 +66,12 @@ impl Resyncs {
     /// Returns whether all watches of a key or prefix get a resync at this index. A yes is
     /// remembered, so that further keys cost nothing for each watch.
     pub(super) fn cover(&mut self, mut watches: impl Iterator<Item = u64>, at: u64) -> bool {
-        let Sent { index, covered, finished, .. } = &mut self.sent.0;
+        let Sent { index, covered, finished, .. } = &mut *self.sent;
         let Some(first) = watches.next() else { return false };
         if *index != at || !covered.contains(&first) {
             return false;
         }
-        if !finished.contains(&first) && watches.all(|it| covered.contains(&it)) {
+        if !finished.contains(&first) && watches.all(|other| covered.contains(&other)) {
             finished.insert(first);
         }
         finished.contains(&first)
@@ -83,7 +83,7 @@ impl Resyncs {
         watches: impl Iterator<Item = (SessionId, u64)>,
         at: u64,
     ) -> impl Iterator<Item = (SessionId, u64)> {
-        let Sent { index, covered, finished, .. } = &self.sent.0;
+        let Sent { index, covered, finished, .. } = &*self.sent;
         watches
             .take_while(move |(_, watch)| *index != at || !finished.contains(watch))
             .filter(move |(_, watch)| *index != at || !covered.contains(watch))
@@ -91,18 +91,18 @@ impl Resyncs {
 
     /// Returns whether further events, with `bytes` in total, keep the entry within its bound.
     pub(super) fn has_room(&mut self, events: u64, bytes: u64, context: &Context<Event>) -> bool {
-        let events = self.sent.0.at(context.index()).events + events;
+        let events = self.sent.at(context.index()).events + events;
         self.bound.is_none_or(|bound| context.event_bytes() + bytes + events * EVENT_BYTES < bound)
     }
 
     /// Counts events that a subscribed session got without [`send`](Self::send).
     pub(super) fn count(&mut self, events: u64, at: u64) {
-        self.sent.0.at(at).events += events;
+        self.sent.at(at).events += events;
     }
 
     /// Must be called when a watch is added.
     pub(super) fn note_watch(&mut self) {
-        self.sent.0.finished.clear();
+        self.sent.finished.clear();
     }
 
     /// Sends an event of a watch, or of a lock if `watch` is `None`.
@@ -117,11 +117,12 @@ impl Resyncs {
         let Some(own) = by_session.get(&session).filter(|own| own.resyncs) else {
             return context.publish_with(session, event);
         };
-        let Sent { events, covered, .. } = self.sent.0.at(context.index());
+        let Sent { events, covered, .. } = self.sent.at(context.index());
         if watch.is_some_and(|watch| covered.contains(&watch)) || !context.is_open(session) {
             return;
         }
-        let (event, weight) = (event(), context.event_bytes() + *events * EVENT_BYTES);
+        let event = event();
+        let weight = context.event_bytes() + *events * EVENT_BYTES;
         let has_room = watch.is_none() || self.bound.is_none_or(|bound| weight < bound);
         if has_room && context.try_publish(session, &event) {
             *events += 1;
@@ -160,7 +161,8 @@ impl Watches {
             return Vec::new();
         }
         queues.sort_unstable_by_key(|&queue| Reverse(queue));
-        let (mut commands, mut taken) = (Vec::new(), 0);
+        let mut commands = Vec::new();
+        let mut taken = 0;
         for (weight, session) in queues {
             if left <= upkeep.event_bytes / 4 * 3 {
                 break;
@@ -177,7 +179,8 @@ impl Watches {
                     taken = 0;
                 }
             }
-            (left, taken) = (left - weight, taken + weight);
+            left -= weight;
+            taken += weight;
         }
         commands
     }
@@ -190,7 +193,8 @@ impl Watches {
             };
             // Events of removed watches stay. Nothing would take their place, and a client may wait
             // for the last of them.
-            let subject = |event: &[u8]| watch_of(event).filter(|it| own.watches.contains_key(it));
+            let subject =
+                |event: &[u8]| watch_of(event).filter(|watch| own.watches.contains_key(watch));
             context.condense(session, None, subject, |watch| Some(Event::Resync { watch }));
         }
         Output::UpkeepDone

@@ -20,7 +20,8 @@ fn widens(target: &Target, before: Rights<'_>, after: Rights<'_>) -> bool {
     let Ok(before) = before.visible(Space::Keys, &range) else { return true };
     let mut next = Some(prefix.as_slice());
     while let Some(name) = next.filter(|name| name.starts_with(prefix)) {
-        let ((had, old), (has, new)) = (before.around(name), after.around(name));
+        let (had, old) = before.around(name);
+        let (has, new) = after.around(name);
         if has && !had {
             return true;
         }

@@ -32,7 +32,8 @@ impl KeyWriter<'_> {
     /// Removes the keys of these current records. Where the history takes copies, they reuse the
     /// memory of earlier runs.
     fn remove_all(&mut self, records: Vec<Record>, context: &mut Context<Event>) {
-        let (mut left, mut rest) = (records.len(), records.into_iter());
+        let mut left = records.len();
+        let mut rest = records.into_iter();
         while left > 0 {
             self.remove_run(&Vec::from_iter(rest.by_ref().take(RUN)), &mut left, context);
         }
@@ -40,7 +41,8 @@ impl KeyWriter<'_> {
 
     /// Removes the keys of a session that has ended.
     pub(crate) fn remove_owned(&mut self, keys: RecordTree, context: &mut Context<Event>) {
-        let (mut left, mut run) = (keys.len(), Vec::new());
+        let mut left = keys.len();
+        let mut run = Vec::new();
         keys.consume(|record| {
             run.push(record.clone());
             if run.len() == RUN.min(left) {

@@ -19,11 +19,16 @@ fn remove_first(keys: &mut RecordTree, range: &KeyRange, limit: u64) {
 /// Returns how many bytes of values these operations would read, which are puts, deletions and
 /// gets. [`rehearse`] counts for all others.
 fn read_bytes(keys: &RecordTree, operations: &[Operation]) -> u64 {
-    let (mut written, mut bytes) = (BTreeMap::<&[u8], usize>::new(), 0);
+    let mut written = BTreeMap::<&[u8], usize>::new();
+    let mut bytes = 0;
     for operation in operations {
         match operation {
-            Operation::Put { key, value, .. } => drop(written.insert(key, value.len())),
-            Operation::Delete { key } => drop(written.insert(key, 0)),
+            Operation::Put { key, value, .. } => {
+                written.insert(key, value.len());
+            }
+            Operation::Delete { key } => {
+                written.insert(key, 0);
+            }
             Operation::Get { key } => {
                 let stored = || keys.get(key.as_slice()).map_or(0, Record::value_len);
                 bytes += written.get(key.as_slice()).copied().unwrap_or_else(stored) as u64;

@@ -43,7 +43,9 @@ impl Step<'_> {
 }
 
 fn item_of(Put { key, value, content_type, ttl_ms, .. }: Put<'_>) -> Item {
-    let (key, value, content_type) = (key.into(), value.into(), content_type.into());
+    let key = key.into();
+    let value = value.into();
+    let content_type = content_type.into();
     Item { key, value, content_type, version: 0, created_index: 0, ttl_ms, session: 0 }
 }
 
@@ -53,7 +55,9 @@ pub(crate) fn pruned<'a>(
     import: &'a Import,
 ) -> impl Iterator<Item = &'a Record> {
     let all = import.prune.then(|| list::within(keys, &import.range));
-    all.into_iter().flatten().filter(|it| it.meta().session == 0 && !import.names(it.key()))
+    all.into_iter()
+        .flatten()
+        .filter(|record| record.meta().session == 0 && !import.names(record.key()))
 }
 
 /// Works out what an import changes.
@@ -76,7 +80,7 @@ impl<'a> ImportPlanner<'a> {
     fn has_already(&self, record: &Record, put: Put<'_>) -> bool {
         let values = self.values.reader();
         record.content_type() == put.content_type
-            && record.meta().expiry.map_or(0, |it| it.ttl_ms) == put.ttl_ms
+            && record.meta().expiry.map_or(0, |expiry| expiry.ttl_ms) == put.ttl_ms
             && !values.is_lost(record)
             && values.equals(record, put.value)
     }
@@ -94,7 +98,8 @@ impl<'a> ImportPlanner<'a> {
         if import.prune {
             whole.count(self.keys, &import.range).map_err(|_| Obstacle::TooManyKeys)?;
         }
-        let (mut imported, mut steps) = (Imported::default(), Vec::new());
+        let mut imported = Imported::default();
+        let mut steps = Vec::new();
         for (place, (put, only_creates)) in (0..).zip(import.each_put()) {
             let there = self.keys.get(put.key);
             match there {
@@ -129,7 +134,8 @@ impl<'a> ImportPlanner<'a> {
         let (imported, steps) = self.plan_import(import, at, &mut Whole::default())?;
         let writes = steps.iter().map(|step| (step.key(), step.weight()));
         let exceeded = meter.check(writes).err();
-        let (mut differences, mut bytes) = (Vec::new(), 0);
+        let mut differences = Vec::new();
+        let mut bytes = 0;
         for step in &steps {
             if differences.len() as u64 >= ITEMS || bytes >= PAGE_BYTES {
                 let next = Some(step.key().into());
@@ -140,7 +146,7 @@ impl<'a> ImportPlanner<'a> {
                 Step::Delete(record) => (Some(record), None),
             };
             bytes += from.map_or(0, Record::bytes) + step.weight().bytes;
-            differences.push(Difference { from: from.map(|it| self.values.item(it)), to });
+            differences.push(Difference { from: from.map(|record| self.values.item(record)), to });
         }
         Ok(Preview { imported, exceeded, differences, next: None })
     }
@@ -161,7 +167,9 @@ impl KeyWriter<'_> {
                 Step::Put(put, place, _) => {
                     self.put(put.key, self.value_to_put(put, 0, turn.place + place), context);
                 }
-                Step::Delete(record) => _ = self.remove(record.key(), context),
+                Step::Delete(record) => {
+                    self.remove(record.key(), context);
+                }
             }
         }
         Ok(imported)

@@ -57,6 +57,14 @@ pub(crate) struct Value<'a> {
     pub(crate) place: u32,
 }
 
+/// The value of a new record.
+struct NewValue<'a> {
+    contents: Contents<'a>,
+    /// Its bytes for the watches, unless they are only in the log.
+    bytes: Option<&'a [u8]>,
+    content_type: &'a str,
+}
+
 /// Changes keys, and tells the parts that follow them.
 pub(crate) struct KeyWriter<'a> {
     pub(crate) keys: &'a mut Keys,
@@ -108,7 +116,7 @@ impl KeyWriter<'_> {
     ) -> Value<'a> {
         let (life, session) = match keep.then(|| self.keys.get(key)).flatten().map(Record::meta) {
             Some(there) if ttl_ms == 0 => {
-                (Life::New(there.expiry.map_or(0, |it| it.ttl_ms)), there.session)
+                (Life::New(there.expiry.map_or(0, |expiry| expiry.ttl_ms)), there.session)
             }
             Some(there) => (Life::New(ttl_ms), there.session),
             None => (Life::New(ttl_ms), if ephemeral { session } else { 0 }),
@@ -129,7 +137,13 @@ impl KeyWriter<'_> {
         let contents =
             logged.unwrap_or_else(|| Contents::new(value.into(), |bytes| context.share(bytes)));
         let meta = Meta { in_log, place, session, ..Meta::default() };
-        self.write(key, (contents, Some(value), content_type), &life, meta, context)
+        self.write(
+            key,
+            NewValue { contents, bytes: Some(value), content_type },
+            &life,
+            meta,
+            context,
+        )
     }
 
     /// Stores the value of an earlier record with its whole TTL. The current entry lacks that
@@ -141,14 +155,18 @@ impl KeyWriter<'_> {
         context: &mut Context<Event>,
     ) {
         let life = Life::New(record.meta().expiry.map_or(0, |expiry| expiry.ttl_ms));
-        let value = (record.contents(), record.resident(), record.content_type());
+        let value = NewValue {
+            contents: record.contents(),
+            bytes: record.resident(),
+            content_type: record.content_type(),
+        };
         self.write(record.key(), value, &life, Meta { session, ..Meta::default() }, context);
     }
 
     fn write(
         &mut self,
         key: &[u8],
-        (value, bytes, content_type): (Contents<'_>, Option<&[u8]>, &str),
+        NewValue { contents, bytes, content_type }: NewValue<'_>,
         life: &Life,
         Meta { in_log, place, session, .. }: Meta,
         context: &mut Context<Event>,
@@ -167,9 +185,10 @@ impl KeyWriter<'_> {
         let meta =
             Meta { version, created_index, time, in_log, place, session, expiry, rewrites, lease };
         let author = context.author().map(|name| self.keys.authors().named(name));
-        let record = Record::new(key, value, content_type, meta, author);
+        let record = Record::new(key, contents, content_type, meta, author);
         self.values.add(&record, context);
-        let (reader, read) = (self.values.reader(), OnceCell::new());
+        let reader = self.values.reader();
+        let read = OnceCell::new();
         let logged = || &**read.get_or_init(|| reader.decisive(&record));
         let value = || (!reader.is_lost(&record)).then(|| bytes.unwrap_or_else(logged));
         let change = Change::Put { record: &record, value: &value, created: there.is_none() };
@@ -178,7 +197,7 @@ impl KeyWriter<'_> {
         self.quotas.add(&record);
 
         let before =
-            self.keys.add(record.clone(), session).map(|it| self.forget(&it, meta, context));
+            self.keys.add(record.clone(), session).map(|old| self.forget(&old, meta, context));
         if before.is_none() {
             self.keys.note_creation(key);
         }

@@ -34,7 +34,7 @@ fn limits(command: &Command) -> u64 {
 
 /// Returns whether a command may return one item above its limit.
 pub(crate) fn allowance(command: &Command, is_extended: bool) -> Allowance {
-    Allowance(is_extended && limits(command) >= GENEROUS)
+    Allowance { is_unspent: is_extended && limits(command) >= GENEROUS }
 }
 
 /// Returns whether the answer to a command may be large if it is applied next.
@@ -45,7 +45,8 @@ pub(crate) fn returns_much(
     context: &Context<Event>,
 ) -> bool {
     let has_much = |range: &KeyRange, limit: u64| {
-        let mut sizes = (0..limit).zip(list::within(state.keys, range)).map(|it| size(it.1));
+        let mut sizes =
+            (0..limit).zip(list::within(state.keys, range)).map(|(_, record)| size(record));
         sizes.try_fold(LARGE_ANSWER, u64::checked_sub).is_none()
     };
     match command {
@@ -82,7 +83,8 @@ impl KeyWriter<'_> {
         allowance: &mut Allowance,
         context: &mut Context<Event>,
     ) -> Output {
-        let (mut items, mut room) = (Vec::new(), max_bytes);
+        let mut items = Vec::new();
+        let mut room = max_bytes;
         let mut matching = list::within(self.keys, range).peekable();
         while (items.len() as u64) < limit
             && let Some(record) = matching.peek()
@@ -149,7 +151,7 @@ impl KeyWriter<'_> {
         match output {
             output @ (Output::Put { .. } | Output::Deleted { .. }) => Output::Returned {
                 output: Box::new(output),
-                items: before.into_iter().map(|it| self.values.item(it)).collect(),
+                items: before.into_iter().map(|record| self.values.item(record)).collect(),
             },
             Output::Added { value }
                 if let Command::Add { key, .. } = command

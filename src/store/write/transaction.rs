@@ -31,7 +31,8 @@ impl KeyWriter<'_> {
             rehearsed = dry_run::rehearse(self.keys, operations, turn, raised, context);
         }
         rehearsed.err().unwrap_or_else(|| {
-            let results = operations.iter().map(|it| self.operate(it, turn, context)).collect();
+            let results =
+                operations.iter().map(|operation| self.operate(operation, turn, context)).collect();
             Output::Transaction { succeeded, results }
         })
     }
@@ -68,7 +69,7 @@ impl KeyWriter<'_> {
                 OperationOutput::DeletedMany { deleted, more }
             }
             Operation::Get { key } => {
-                OperationOutput::Value(self.keys.get(key).map(|r| self.values.item(r)))
+                OperationOutput::Value(self.keys.get(key).map(|record| self.values.item(record)))
             }
             Operation::List(scan) | Operation::ListAll(scan) => {
                 let (items, next) =

@@ -24,7 +24,9 @@ impl KeyWriter<'_> {
             for (step, record) in &plan {
                 match step {
                     Step::Restore => writer.put_again(record, record.meta().session, context),
-                    Step::Delete => drop(writer.remove(record.key(), context)),
+                    Step::Delete => {
+                        writer.remove(record.key(), context);
+                    }
                     Step::Skip => {}
                 }
             }

@@ -30,7 +30,8 @@ impl KeyWriter<'_> {
             None => (NUMBER.to_string(), Life::New(ttl_ms), 0),
         };
         // The value is small, so a snapshot never looks for it in the log.
-        let (value, place) = (number.to_string().into_bytes(), 0);
+        let value = number.to_string().into_bytes();
+        let place = 0;
         self.put(
             key,
             Value { value: &value, content_type: &content_type, life, session, place },
@@ -85,7 +86,8 @@ impl KeyWriter<'_> {
         let plain = puts::created(prefix, context.index(), value.place);
         let moved =
             self.is_extended.then(|| self.keys.key_behind_imported(prefix, &plain)).flatten();
-        let (is_moved, key) = (moved.is_some(), moved.unwrap_or(plain));
+        let is_moved = moved.is_some();
+        let key = moved.unwrap_or(plain);
         // Only a put that guessed the index can have set it.
         if let Some(version) = self.keys.version(&key) {
             return Output::ConditionFailed { version: Some(version) };

@@ -73,11 +73,14 @@ impl Gaps {
         }
         let is_undoable = kind == ChangeKind::Deleted && record.meta().session == 0;
         let missing = Missing { removal: index, delete: if is_undoable { index } else { 0 } };
-        let (key, gaps) = (place(record.key()), Arc::make_mut(&mut self.by_first));
+        let key = place(record.key());
+        let gaps = Arc::make_mut(&mut self.by_first);
         let mut before = gaps.range_mut::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
         match before.next_back().filter(|(_, gap)| *key <= *gap.last) {
             Some((_, gap)) => gap.missing = gap.missing.join(missing),
-            None => _ = gaps.insert(key.into(), Gap { last: key.into(), missing }),
+            None => {
+                gaps.insert(key.into(), Gap { last: key.into(), missing });
+            }
         }
         if gaps.len() >= 2 * GAPS {
             self.join_closest();
@@ -88,7 +91,8 @@ impl Gaps {
     fn join_closest(&mut self) {
         let gaps = Vec::from_iter(std::mem::take(Arc::make_mut(&mut self.by_first)));
         let shared = |at: &usize| {
-            let (before, after) = (&gaps[at - 1].1.last, &gaps[*at].0);
+            let (_, Gap { last: before, .. }) = &gaps[at - 1];
+            let (after, _) = &gaps[*at];
             before.iter().zip(after).take_while(|(a, b)| a == b).count()
         };
         let mut starts = Vec::from_iter(1..gaps.len());
@@ -108,7 +112,8 @@ impl Gaps {
     /// Returns upper bounds for what is missing in a span.
     pub(in crate::history) fn within(&self, span: &Span) -> Missing {
         let overlaps = |(first, gap): &(&Vec<u8>, &Gap)| {
-            *gap.last >= *place(&span.first) && span.behind.as_ref().is_none_or(|it| *first < it)
+            *gap.last >= *place(&span.first)
+                && span.behind.as_ref().is_none_or(|behind| *first < behind)
         };
         let anywhere = Missing { removal: self.floor, delete: self.floor };
         self.by_first.iter().filter(overlaps).fold(anywhere, |all, (_, gap)| all.join(gap.missing))

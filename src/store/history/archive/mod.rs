@@ -24,8 +24,10 @@ const DAY: u64 = 24 * 3600 * 1000;
 /// The time for which a version stays after its end, in milliseconds. It may stay a day longer, so
 /// that a search for expired ones is rare.
 const LIFETIME: u64 = 30 * DAY;
-/// Its budget is this fraction of the history's, up to so many bytes. Each snapshot has all of it.
-const BUDGET: (u64, u64) = (8, 32 << 20);
+/// Its budget is this fraction of the history's.
+const BUDGET_SHARE: u64 = 8;
+/// The highest budget in bytes. Each snapshot has all of the archive.
+const MOST_BYTES: u64 = 32 << 20;
 
 /// A version, and the change that has replaced or removed it.
 #[derive(Clone, Debug)]
@@ -161,7 +163,7 @@ impl History {
     /// Returns the budget of the archive at a feature level, in bytes.
     pub(super) fn archive_budget(&self, level: u32) -> u64 {
         match self.is_replicated && Feature::OldVersions.is_in(level) {
-            true => (self.budget() / BUDGET.0).min(BUDGET.1),
+            true => (self.budget() / BUDGET_SHARE).min(MOST_BYTES),
             false => 0,
         }
     }
@@ -196,14 +198,14 @@ impl History {
     /// it leaves out those with large values, and evicts none before the next trim.
     pub(crate) fn prepend_archive(&mut self, older: Archive, stubs: u64) {
         let later = std::mem::replace(&mut self.archive, older);
-        self.archive.gaps.raise_floor(self.recent.stubs().last.0);
+        self.archive.gaps.raise_floor(self.recent.stubs().last.index);
         for old in later.all().filter(|old| old.record.location().is_none()) {
             if !self.outlives(&old.record, old.index) {
                 continue;
             }
             let old = Old { number: old.number + stubs, ..old.clone() };
             let has_uses =
-                self.archive.of(old.record.key()).any(|it| it.record.location().is_some());
+                self.archive.of(old.record.key()).any(|kept| kept.record.location().is_some());
             let most = if has_uses { usize::MAX } else { VERSIONS };
             self.archive.trie.insert(old, most, &mut drop);
         }

@@ -43,7 +43,7 @@ impl<'a> Stored<'a> {
             author: record.author(),
             version,
             created_index,
-            ttl_ms: expiry.map_or(0, |it| it.ttl_ms),
+            ttl_ms: expiry.map_or(0, |expiry| expiry.ttl_ms),
             index,
             number,
             kind,
@@ -58,7 +58,7 @@ impl<'a> Stored<'a> {
             self;
         let expiry = (ttl_ms > 0).then_some(Expiry { ttl_ms, timer: 0 });
         let meta = Meta { version, created_index, expiry, ..Meta::default() };
-        let [author, remover] = [self.author, self.remover].map(|it| Some(authors.named(it?)));
+        let [author, remover] = [self.author, self.remover].map(|name| Some(authors.named(name?)));
         let value = Contents::new(self.value.into(), Payload::copied);
         let record = Record::new(self.key, value, self.content_type, meta, author);
         Old { record, index, number, kind, remover, time, wall_time }
@@ -67,8 +67,8 @@ impl<'a> Stored<'a> {
 
 impl PartialEq for Archive {
     fn eq(&self, other: &Self) -> bool {
-        let [this, that] = [self, other].map(|it| {
-            it.all().map(|it| (Stored::of(it), it.record.value_mark(), it.record.time()))
+        let [this, that] = [self, other].map(|archive| {
+            archive.all().map(|old| (Stored::of(old), old.record.value_mark(), old.record.time()))
         });
         this.eq(that)
     }
@@ -86,7 +86,8 @@ impl Serialize for Archive {
 
 impl<'de> Deserialize<'de> for Archive {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let (mut archive, mut authors) = (Self::default(), Authors::default());
+        let mut archive = Self::default();
+        let mut authors = Authors::default();
         for stored in Vec::<Stored<'de>>::deserialize(from)? {
             archive.trie.insert(stored.restore(&mut authors), usize::MAX, &mut drop);
         }
@@ -121,14 +122,15 @@ impl Archive {
         if locations.is_empty() && times.is_empty() {
             return Ok(self);
         }
-        let (mut archive, mut locations) = (Self::default(), locations.into_iter().peekable());
+        let mut archive = Self::default();
+        let mut locations = locations.into_iter().peekable();
         let mut times = times.into_iter();
         for (position, old) in (0..).zip(self.all()) {
             let mut old = old.clone();
             if let Some(time) = times.next() {
                 old.record = old.record.with(Meta { time, ..old.record.meta() });
             }
-            if let Some((_, at)) = locations.next_if(|it| it.0 == position) {
+            if let Some((_, at)) = locations.next_if(|&(of, _)| of == position) {
                 old.record = old.record.with_value(logged(at, reader, copy)?, old.record.meta());
             }
             archive.trie.insert(old, usize::MAX, &mut drop);

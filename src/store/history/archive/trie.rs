@@ -18,7 +18,8 @@ struct Path([u8; BITS / 8]);
 
 impl Path {
     fn of(key: &[u8]) -> Self {
-        let (mut bytes, length) = ([0; BITS / 8], key.len().min(PLACED));
+        let mut bytes = [0; BITS / 8];
+        let length = key.len().min(PLACED);
         bytes[..length].copy_from_slice(&key[..length]);
         bytes[PLACED..].copy_from_slice(&crc32c::crc32c(key).to_be_bytes());
         Self(bytes)
@@ -70,14 +71,16 @@ impl Trie {
     fn settle(&mut self) {
         match &*self.node {
             Node::Leaf(all) => {
-                (self.bytes, self.len) = (all.iter().map(Old::bytes).sum(), all.len() as u64);
+                self.bytes = all.iter().map(Old::bytes).sum();
+                self.len = all.len() as u64;
                 self.oldest = all.first().map(|old| old.time);
             }
             Node::Fork(_, [Self { len: 0, .. }, other] | [other, Self { len: 0, .. }]) => {
                 *self = other.clone();
             }
             Node::Fork(_, [a, b]) => {
-                (self.bytes, self.len) = (a.bytes + b.bytes, a.len + b.len);
+                self.bytes = a.bytes + b.bytes;
+                self.len = a.len + b.len;
                 self.oldest = a.oldest.min(b.oldest);
             }
         }
@@ -85,7 +88,8 @@ impl Trie {
 
     /// Returns the leaf that has the versions of a key, if there are any.
     pub(super) fn near(&self, key: &[u8]) -> &[Old] {
-        let (path, mut trie) = (Path::of(key), self);
+        let path = Path::of(key);
+        let mut trie = self;
         loop {
             match &*trie.node {
                 Node::Leaf(all) => return all,
@@ -109,21 +113,23 @@ impl Trie {
     /// Adds the newest version of a key, and keeps at `most` so many. Here and below, `gone` gets
     /// the versions that leave.
     pub(super) fn insert(&mut self, old: Old, most: usize, gone: &mut impl FnMut(Old)) {
-        let (path, near) = (Path::of(old.record.key()), self.near(old.record.key()).first());
+        let path = Path::of(old.record.key());
+        let near = self.near(old.record.key()).first();
         let shared = near.map_or(BITS, |near| path.shared(&Path::of(near.record.key())));
-        self.insert_at((&path, shared), old, most, gone);
+        self.insert_at(&path, shared, old, most, gone);
     }
 
     fn insert_at(
         &mut self,
-        place @ (path, shared): (&Path, usize),
+        path: &Path,
+        shared: usize,
         old: Old,
         most: usize,
         gone: &mut impl FnMut(Old),
     ) {
         match Arc::make_mut(&mut self.node) {
             Node::Fork(bit, sides) if *bit < shared => {
-                sides[path.side(*bit)].insert_at(place, old, most, gone);
+                sides[path.side(*bit)].insert_at(path, shared, old, most, gone);
             }
             Node::Leaf(all) if shared == BITS => {
                 all.drain(..(all.len() + 1).saturating_sub(most)).for_each(gone);
@@ -171,7 +177,7 @@ impl Trie {
 
     pub(super) fn retain(&mut self, stays: &impl Fn(&Old) -> bool, gone: &mut impl FnMut(Old)) {
         match Arc::make_mut(&mut self.node) {
-            Node::Leaf(all) => all.extract_if(.., |it| !stays(it)).for_each(gone),
+            Node::Leaf(all) => all.extract_if(.., |old| !stays(old)).for_each(gone),
             Node::Fork(_, sides) => sides.iter_mut().for_each(|side| side.retain(stays, gone)),
         }
         self.settle();

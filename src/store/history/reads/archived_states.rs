@@ -4,7 +4,7 @@
 use super::HistoryReader;
 use super::versions::item;
 use crate::history::horizons::Horizons;
-use crate::history::undo::base;
+use crate::history::undo::{self, base};
 use crate::keys::list::{ITEMS, PAGE_BYTES};
 use crate::keys::record::Record;
 use crate::values::reader::Comparer;
@@ -80,7 +80,8 @@ impl<'a> Past<'a> {
         at: Index,
         horizons: Horizons<'_>,
     ) -> Result<Option<&'a Record>, ()> {
-        let (record, horizon) = (self.record(key, at)?, horizons.of(key));
+        let record = self.record(key, at)?;
+        let horizon = horizons.of(key);
         let version = |record: Option<&Record>| record.map(Record::version);
         let is_hidden = at < horizon
             && record.is_some()
@@ -90,22 +91,23 @@ impl<'a> Past<'a> {
 
     /// Returns the record of a key at an index, or `Err` if that is not known.
     fn record(&self, key: &[u8], at: Index) -> Result<Option<&'a Record>, ()> {
-        let (reader, floor) = (self.reader, self.reader.history.floor());
+        let reader = self.reader;
+        let floor = self.reader.history.floor();
         let later = reader.record_at(key, at.max(floor));
-        if at >= floor || later.is_some_and(|it| it.version() <= at) {
+        if at >= floor || later.is_some_and(|record| record.version() <= at) {
             return Ok(later);
         }
-        let archived = || reader.history.archive.of(key).map(|old| (old.index, &old.record));
-        if let Some((_, it)) = archived().find(|(end, it)| (it.version()..*end).contains(&at)) {
-            return Ok(Some(it));
+        let archived = || reader.history.archive.of(key);
+        if let Some(old) = archived().find(|old| (old.record.version()..old.index).contains(&at)) {
+            return Ok(Some(&old.record));
         }
         // It was absent if the next version that was removed, or that is left, began later.
         let removals = self.removals.as_ref().ok_or(())?.get(key).into_iter().flatten();
         let next = match removals.copied().find(|&index| index > at && index <= floor) {
-            Some(removal) => Some(archived().find(|it| it.0 == removal).ok_or(())?.1),
+            Some(removal) => Some(&archived().find(|old| old.index == removal).ok_or(())?.record),
             None => later,
         };
-        next.is_none_or(|it| it.meta().created_index > at).then_some(None).ok_or(())
+        next.is_none_or(|record| record.meta().created_index > at).then_some(None).ok_or(())
     }
 }
 
@@ -151,15 +153,16 @@ impl HistoryReader<'_> {
     /// Returns the removals after an index that the archive and the history have. It also lists the
     /// other keys with old versions, since they may have expired.
     fn kept_removals(&self, range: &KeyRange, since: Index) -> Removals<'_> {
-        let (history, mut removals) = (self.history, Removals::new());
+        let history = self.history;
+        let mut removals = Removals::new();
         for old in history.archive.all() {
             if old.index > since && range.contains(old.record.key()) {
                 let indexes = removals.entry(old.record.key()).or_default();
                 indexes.extend((old.kind != ChangeKind::Replaced).then_some(old.index));
             }
         }
-        let (span, positions) =
-            (range.span(), history.log().position_after(since)..history.log().len());
+        let span = range.span();
+        let positions = history.log().position_after(since)..history.log().len();
         for change in history.log().candidates(&span, positions, false).map(|at| &history.log()[at])
         {
             if change.after.is_none() && range.contains(change.key()) {
@@ -184,13 +187,16 @@ impl HistoryReader<'_> {
     pub(in crate::history) fn old_diff(
         &self,
         query: &Diff,
-        (to, level): (Index, u32),
-        (visible, horizons): (&Visible<'_>, Horizons<'_>),
+        to: Index,
+        level: u32,
+        visible: &Visible<'_>,
+        horizons: Horizons<'_>,
     ) -> Option<Answer> {
         let past = self.past_since(&query.range, query.from.min(to), Needed::All, level)?;
         let mut comparer = Comparer::new(self.values.reader(), u64::MAX);
         let values = query.values.then_some(self.values.reader());
-        let (mut differences, mut bytes) = (Vec::new(), 0);
+        let mut differences = Vec::new();
+        let mut bytes = 0;
         for (count, key) in (0..).zip(past.changed()?.filter(|key| visible.has(key))) {
             if count >= query.limit.clamp(1, ITEMS) || bytes + comparer.read >= PAGE_BYTES {
                 return Some(Answer::Diff { differences, next: Some(key.into()) });
@@ -201,11 +207,11 @@ impl HistoryReader<'_> {
                 // A diff reaches as far as the list of a key's versions does.
                 let [older, newer] =
                     if query.from < to { records } else { [records[1], records[0]] };
-                if older.is_none() && !newer.is_some_and(|it| past.has_creation(it)) {
+                if older.is_none() && !newer.is_some_and(|record| past.has_creation(record)) {
                     return None;
                 }
-                bytes += records.iter().flatten().map(|it| it.bytes()).sum::<u64>();
-                let [from, to] = records.map(|record| record.map(|it| item(it, values)));
+                bytes += records.iter().flatten().map(|record| record.bytes()).sum::<u64>();
+                let [from, to] = records.map(|record| record.map(|record| item(record, values)));
                 differences.push(Difference { from, to });
             }
         }
@@ -214,21 +220,24 @@ impl HistoryReader<'_> {
 
     /// Plans an undo of one index, or to one, that is older than the history.
     pub(in crate::history) fn reversals(&self, undo: &Undo, level: u32) -> Option<Vec<Reversal>> {
-        let base = Some(base(&undo.scope)).filter(|&it| it < self.history.floor())?;
+        let base = Some(base(&undo.scope)).filter(|&index| index < self.history.floor())?;
         let needed =
             if matches!(undo.scope, Scope::Index(_)) { Needed::Deletes } else { Needed::All };
         let past = self.past_since(&undo.range, base, needed, level)?;
         let mut comparer = Comparer::new(self.values.reader(), u64::MAX);
-        let (mut all, mut bytes, horizons) = (Vec::new(), 0, self.history.horizons(Rights::ALL));
+        let mut all = Vec::new();
+        let mut bytes = 0;
+        let horizons = self.history.horizons(Rights::ALL);
         for key in past.changed()? {
-            let (old, current) = (past.shown(key, base, horizons).ok()?, self.keys.get(key));
+            let old = past.shown(key, base, horizons).ok()?;
+            let current = self.keys.get(key);
             let changed = current.map_or_else(|| past.last_removal(key), Record::version);
             let (expected, seen) = match undo.scope {
                 Scope::Index(index) | Scope::Revive(index) => {
                     let after = past.shown(key, index, horizons).ok()?;
-                    let mut ended = self.history.archive.of(key).filter(|it| it.index == index);
+                    let mut ended = self.history.archive.of(key).filter(|old| old.index == index);
                     if after.map(Record::version) == old.map(Record::version)
-                        || ended.any(|it| it.kind == ChangeKind::Expired)
+                        || ended.any(|old| old.kind == ChangeKind::Expired)
                     {
                         continue;
                     }
@@ -237,17 +246,16 @@ impl HistoryReader<'_> {
                 Scope::To { unchanged_since, .. } => (current, unchanged_since.unwrap_or(changed)),
                 Scope::Indexes(_) | Scope::Unchanged(_) => return None,
             };
-            let (version, conflict) =
-                (expected.map_or(0, Record::version), (changed > seen).then_some(changed));
-            let step =
-                crate::history::undo::step([old, expected], level, &mut comparer).map(|it| it.0);
+            let version = expected.map_or(0, Record::version);
+            let conflict = (changed > seen).then_some(changed);
+            let step = undo::step([old, expected], level, &mut comparer).map(|(step, _)| step);
             let Some(step) = step.or(conflict.map(|_| Step::Skip)) else { continue };
             let restored = old.filter(|_| step == Step::Restore);
             bytes += key.len() as u64 + restored.map_or(0, Record::bytes);
             if bytes > REVERTED {
                 return None;
             }
-            let item = restored.map(|it| self.values.item(it));
+            let item = restored.map(|record| self.values.item(record));
             all.push(Reversal { key: key.into(), step, item, version, conflict });
         }
         Some(all)

@@ -45,15 +45,19 @@ impl Log {
     pub(in crate::history) fn page(
         &self,
         follow: &Follow,
-        (after, end): (Index, Index),
+        after: Index,
+        end: Index,
         visible: &Visible<'_>,
         values: &Reader,
     ) -> Changes {
-        let (span, among) =
-            (follow.range.span(), self.position_after(after)..self.position_after(end));
-        let (mut changes, mut bytes, mut last) = (Vec::<&Kept>::new(), 0, after);
+        let span = follow.range.span();
+        let among = self.position_after(after)..self.position_after(end);
+        let mut changes = Vec::<&Kept>::new();
+        let mut bytes = 0;
+        let mut last = after;
         let page = |changes: Vec<&Kept>, through| {
-            let changes = changes.iter().map(|it| it.change(follow.values.then_some(values)));
+            let changes =
+                changes.iter().map(|change| change.change(follow.values.then_some(values)));
             Changes::Page { changes: changes.collect(), through }
         };
         for (examined, kept) in self.candidates(&span, among, false).map(|at| &self[at]).enumerate()
@@ -90,8 +94,9 @@ impl HistoryReader<'_> {
         visible: &Visible<'_>,
         rights: Rights<'_>,
     ) -> Changes {
-        let (horizons, span) = (self.history.horizons(rights), follow.range.span());
-        match follow.after.and_then(|after| horizons.hides((&span, visible), after, Needs::Puts)) {
+        let horizons = self.history.horizons(rights);
+        let span = follow.range.span();
+        match follow.after.and_then(|after| horizons.hides(&span, visible, after, Needs::Puts)) {
             Some(oldest) => Changes::Trimmed { oldest },
             None => self.changes(follow, visible),
         }
@@ -99,7 +104,8 @@ impl HistoryReader<'_> {
 
     /// Returns a page of the changes that the history has.
     pub(crate) fn changes(&self, follow: &Follow, visible: &Visible<'_>) -> Changes {
-        let (after, oldest) = (follow.after.unwrap_or(Index::MAX), self.history.floor());
+        let after = follow.after.unwrap_or(Index::MAX);
+        let oldest = self.history.floor();
         // With gaps, the answer would tell whether hidden keys have changed.
         let is_quiet =
             || visible.gaps() == 0 && self.quiet_until(&follow.range.span(), after).is_some();
@@ -108,7 +114,8 @@ impl HistoryReader<'_> {
         }
         self.history.log().page(
             follow,
-            (after.max(oldest), Index::MAX),
+            after.max(oldest),
+            Index::MAX,
             visible,
             self.values.reader(),
         )

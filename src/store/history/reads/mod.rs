@@ -50,11 +50,13 @@ impl<'a> HistoryReader<'a> {
     /// Checks that a query of keys can be answered from the state at an index, or an old version.
     fn check_past(
         &self,
-        (query, at): (&KeyQuery, Index),
+        query: &KeyQuery,
+        at: Index,
         &QueryContext { index: latest, level, rights, .. }: &QueryContext<'_>,
         visible: &Visible<'_>,
     ) -> Result<(), Error> {
-        let (history, horizons) = (self.history, self.history.horizons(rights));
+        let history = self.history;
+        let horizons = self.history.horizons(rights);
         let hidden = match single_key(query) {
             Some(key)
                 if history.archive_budget(level) > 0 && self.old_version(key, at).is_some() =>
@@ -111,7 +113,8 @@ impl<'a> HistoryReader<'a> {
         // It takes the rights of the undo that it stands for.
         if let Some(Ok(Answer::Reversal(Some(all)))) = &answer {
             whole.map_or(Ok(()), |range| rights.check_range(&range, Right::Write))?;
-            all.iter().try_for_each(|it| rights.check(Space::Keys, &it.key, Right::Write))?;
+            all.iter()
+                .try_for_each(|reversal| rights.check(Space::Keys, &reversal.key, Right::Write))?;
         }
         Ok(answer)
     }
@@ -123,14 +126,17 @@ impl<'a> HistoryReader<'a> {
         context @ &QueryContext { index: latest, level, rights, .. }: &QueryContext<'_>,
         visible: &Visible<'_>,
     ) -> Result<Option<Answer>, Error> {
-        let (history, horizons) = (self.history, self.history.horizons(rights));
+        let history = self.history;
+        let horizons = self.history.horizons(rights);
         if !history.is_replicated {
             return Err(Error::NotFinalized);
         }
         Ok(Some(match query {
             Query::Past(at, query) => {
-                self.check_past((&query, at), context, visible)?;
-                return Ok(self.past(*query, at, visible).map(|it| Answer::Past(it.into())));
+                self.check_past(&query, at, context, visible)?;
+                return Ok(self
+                    .past(*query, at, visible)
+                    .map(|answer| Answer::Past(answer.into())));
             }
             Query::Summary => Answer::Summary(history.summary()),
             Query::IndexAt(time) => {
@@ -139,18 +145,18 @@ impl<'a> HistoryReader<'a> {
                     return Err(Error::Trimmed { oldest });
                 }
                 let later = history.log().partition_point(|change| history.time_of(change) <= time);
-                let change = history.log().from(later).map(|it| it.index).take(1);
-                let later = history.recent.touches().partition_point(|it| {
-                    it.time.saturating_add_signed(history.lag(it.index)) <= time
+                let change = history.log().from(later).map(|change| change.index).take(1);
+                let later = history.recent.touches().partition_point(|touch| {
+                    touch.time.saturating_add_signed(history.lag(touch.index)) <= time
                 });
                 let next = change
-                    .chain(history.recent.touches().from(later).map(|it| it.index).take(1))
+                    .chain(history.recent.touches().from(later).map(|touch| touch.index).take(1))
                     .min();
                 Answer::IndexAt(next.map_or(latest, |next| oldest.max(next - 1)))
             }
-            Query::Versions(versions) => self.versions(&versions, None, (visible, horizons)),
+            Query::Versions(versions) => self.versions(&versions, None, visible, horizons),
             Query::VersionsBy(versions, author) => {
-                self.versions(&versions, Some(&author), (visible, horizons))
+                self.versions(&versions, Some(&author), visible, horizons)
             }
             Query::Diff(diff) => {
                 let to = diff.to.unwrap_or(latest);
@@ -164,7 +170,7 @@ impl<'a> HistoryReader<'a> {
                     }
                     Err(error) if diff.from.max(to) > latest => return Err(error),
                     Err(error) => {
-                        self.old_diff(&diff, (to, level), (visible, horizons)).ok_or(error)?
+                        self.old_diff(&diff, to, level, visible, horizons).ok_or(error)?
                     }
                 }
             }

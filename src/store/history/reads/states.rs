@@ -17,7 +17,10 @@ use copycat_protocol::traffic::FolderSize;
 /// A range of keys as it was at one index. It keeps all replaced records in memory, and
 /// their values in the log for a while.
 #[derive(Debug)]
-pub struct RangeView(RecordTree, Reader);
+pub struct RangeView {
+    keys: RecordTree,
+    values: Reader,
+}
 
 impl RangeView {
     /// Returns a page, as for [`Query::Scan`]. Its range must lie within that of the view. It may
@@ -27,7 +30,7 @@ impl RangeView {
     /// Returns the right that the caller lacks.
     pub fn scan(&self, scan: Scan, rights: Rights<'_>) -> Result<Answer, AccessError> {
         let visible = rights.visible(Space::Keys, &scan.range)?;
-        let (items, next) = list::page(&self.0, &self.1, &list::bounded(scan), &visible);
+        let (items, next) = list::page(&self.keys, &self.values, &list::bounded(scan), &visible);
         Ok(Answer::Page { items, next })
     }
 
@@ -37,7 +40,7 @@ impl RangeView {
         let Ok(visible) = rights.visible(Space::Keys, &KeyRange::default()) else {
             return Vec::new();
         };
-        folders::largest(self.0.iter().filter(|it| visible.has(it.key())), limit)
+        folders::largest(self.keys.iter().filter(|record| visible.has(record.key())), limit)
     }
 }
 
@@ -65,7 +68,7 @@ impl<'a> HistoryReader<'a> {
                 None => keys.remove(change.key()),
             };
         }
-        Ok(RangeView(keys, self.values.reader().pinned()))
+        Ok(RangeView { keys, values: self.values.reader().pinned() })
     }
 
     /// Returns the records that a span had at a readable index, in one of the two orders.
@@ -79,11 +82,12 @@ impl<'a> HistoryReader<'a> {
         let mut changes = list::directed(changes, descending).peekable();
         let mut current = list::directed(list::between(self.keys, span), descending).peekable();
         let keys = std::iter::from_fn(move || {
-            let Some(changed) = changes.peek().map(|it| it.key()) else {
+            let Some(changed) = changes.peek().map(|change| change.key()) else {
                 return current.next().map(Some);
             };
-            let is_first =
-                |it: &&Record| if descending { it.key() > changed } else { it.key() < changed };
+            let is_first = |record: &&Record| {
+                if descending { record.key() > changed } else { record.key() < changed }
+            };
             current.next_if(is_first).map(Some).or_else(|| {
                 current.next_if(|record| record.key() == changed);
                 Some(changes.next()?.before.as_ref())
@@ -100,7 +104,8 @@ impl<'a> HistoryReader<'a> {
 
     /// Returns how many more visible keys were between two bounds at an index than at present.
     pub(crate) fn surplus_at(&self, span: &Span, at: Index, visible: &Visible<'_>) -> i64 {
-        let counted = self.history.log().reshaped(span, at).filter(|[it, _]| visible.has(it.key()));
+        let counted =
+            self.history.log().reshaped(span, at).filter(|[first, _]| visible.has(first.key()));
         counted
             .map(|[first, last]| {
                 i64::from(first.before.is_some()) - i64::from(last.after.is_some())
@@ -120,7 +125,7 @@ impl<'a> HistoryReader<'a> {
         Some(match query {
             Query::Get { key } => {
                 let item = record(&key).map(|record| self.values.item(record));
-                Answer::Value { changed: item.as_ref().map_or(at, |it| it.version), item }
+                Answer::Value { changed: item.as_ref().map_or(at, |item| item.version), item }
             }
             Query::Meta { key } => {
                 let record = record(&key);

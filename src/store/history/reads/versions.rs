@@ -81,7 +81,9 @@ impl Earlier<'_> {
 impl HistoryReader<'_> {
     /// Returns the changes of a key that the archive has, and the put of its version at the floor.
     fn earlier_of(&self, key: &[u8], horizons: Horizons<'_>) -> Vec<Earlier<'_>> {
-        let (mut all, mut before, floor) = (Vec::new(), None, self.history.floor());
+        let mut all = Vec::new();
+        let mut before = None;
+        let floor = self.history.floor();
         for old in self.history.archive.of(key) {
             let put = Earlier::Put(&old.record, before.replace(old));
             if old.index > horizons.of(key) {
@@ -91,7 +93,7 @@ impl HistoryReader<'_> {
         }
         let at_floor = self.record_at(key, floor);
         let at_floor = at_floor.filter(|_| horizons.hides_key(key, floor, Needs::State).is_none());
-        all.extend(at_floor.map(|it| Earlier::Put(it, before)));
+        all.extend(at_floor.map(|record| Earlier::Put(record, before)));
         all
     }
 
@@ -99,7 +101,8 @@ impl HistoryReader<'_> {
     fn earlier_removals(
         &self,
         range: &KeyRange,
-        (visible, horizons): (&Visible<'_>, Horizons<'_>),
+        visible: &Visible<'_>,
+        horizons: Horizons<'_>,
     ) -> Vec<Earlier<'_>> {
         let removals = self.history.archive.all().filter(|old| {
             let key = old.record.key();
@@ -119,17 +122,20 @@ impl HistoryReader<'_> {
         &self,
         query: &Versions,
         author: Option<&str>,
-        sight @ (visible, horizons): (&Visible<'_>, Horizons<'_>),
+        visible: &Visible<'_>,
+        horizons: Horizons<'_>,
     ) -> Answer {
         let is_by_author = |name: Option<&str>| author.is_none() || name == author;
         let &Versions { ref range, cursor, limit, values, only_deleted } = query;
-        let (history, values) = (self.history, values.then_some(self.values.reader()));
-        let (oldest, dropped) =
-            (history.floor(), history.extent.dropped + history.recent.stubs().count);
-        let end = cursor.and_then(|it| usize::try_from(it.saturating_sub(dropped)).ok());
+        let history = self.history;
+        let values = values.then_some(self.values.reader());
+        let oldest = history.floor();
+        let dropped = history.extent.dropped + history.recent.stubs().count;
+        let end = cursor.and_then(|cursor| usize::try_from(cursor.saturating_sub(dropped)).ok());
         let end = end.unwrap_or(usize::MAX).min(history.log().len());
         let key = Some(&range.prefix).filter(|&key| *range == KeyRange::of_key(key.clone()));
-        let (span, start) = (range.span(), history.log().position_after(oldest));
+        let span = range.span();
+        let start = history.log().position_after(oldest);
         let positions = history.log().candidates(&span, start..end, true);
         let changes = positions.filter_map(|at| {
             let change = &history.log()[at];
@@ -140,8 +146,10 @@ impl HistoryReader<'_> {
                 && is_by_author(change.author())
                 && !horizons.hides_change(at);
             is_wanted.then(|| {
-                let (time, author) = (history.time_of(change), change.author().map(String::from));
-                let (Kept { index, kind, .. }, put) = (change, put_of(change.record(), values));
+                let time = history.time_of(change);
+                let author = change.author().map(String::from);
+                let Kept { index, kind, .. } = change;
+                let put = put_of(change.record(), values);
                 (
                     dropped + at as u64 + 1,
                     Version { index: *index, time: Some(time), kind: *kind, author, ..put },
@@ -149,17 +157,17 @@ impl HistoryReader<'_> {
             })
         });
         let earlier = std::iter::once_with(|| match key {
-            _ if only_deleted => self.earlier_removals(range, sight),
+            _ if only_deleted => self.earlier_removals(range, visible, horizons),
             Some(key) => self.earlier_of(key, horizons),
             None => Vec::new(),
         });
-        let earlier = earlier
-            .flatten()
-            .rev()
-            .filter(|it| it.number() <= cursor.unwrap_or(u64::MAX) && is_by_author(it.author()));
-        let (mut versions, mut bytes) = (Vec::new(), 0);
+        let earlier = earlier.flatten().rev().filter(|change| {
+            change.number() <= cursor.unwrap_or(u64::MAX) && is_by_author(change.author())
+        });
+        let mut versions = Vec::new();
+        let mut bytes = 0;
         for (number, version) in
-            changes.chain(earlier.map(|it| (it.number(), it.describe(history, values))))
+            changes.chain(earlier.map(|change| (change.number(), change.describe(history, values))))
         {
             if versions.len() as u64 >= limit.clamp(1, ITEMS) || bytes >= PAGE_BYTES {
                 return Answer::Versions { versions, next: Some(number), oldest };
@@ -177,12 +185,15 @@ impl HistoryReader<'_> {
         to: Index,
         visible: &Visible<'_>,
     ) -> Answer {
-        let (from, limit) = (query.from, query.limit.clamp(1, ITEMS));
+        let from = query.from;
+        let limit = query.limit.clamp(1, ITEMS);
         let changes = self.history.log().next_changes(&query.range.span(), from.min(to));
-        let (mut differences, mut bytes, mut count) = (Vec::new(), 0, 0);
+        let mut differences = Vec::new();
+        let mut bytes = 0;
+        let mut count = 0;
         let mut comparer = Comparer::new(self.values.reader(), u64::MAX);
         let values = query.values.then_some(self.values.reader());
-        for (examined, change) in changes.filter(|it| visible.has(it.key())).enumerate() {
+        for (examined, change) in changes.filter(|change| visible.has(change.key())).enumerate() {
             let is_within = change.index <= from.max(to);
             if is_within && (count >= limit || bytes + comparer.read >= PAGE_BYTES)
                 || examined >= EXAMINED
@@ -200,7 +211,7 @@ impl HistoryReader<'_> {
             if to < from {
                 records.reverse();
             }
-            let [from, to] = records.map(|record| record.map(|it| item(it, values)));
+            let [from, to] = records.map(|record| record.map(|record| item(record, values)));
             bytes += from.iter().chain(&to).map(size).sum::<u64>();
             differences.push(Difference { from, to });
         }

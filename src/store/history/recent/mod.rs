@@ -146,8 +146,8 @@ impl RecentChanges {
         let touches = self.touches.from(0).take_while(|touch| touch.index == index);
         let stubs = self.stubs.stubs().take_while(|stub| stub.index == index);
         let sizes = changes
-            .map(|it| it.totals(self.counts_once).bytes)
-            .chain(stubs.map(|it| it.totals.bytes))
+            .map(|change| change.totals(self.counts_once).bytes)
+            .chain(stubs.map(|stub| stub.totals.bytes))
             .chain(touches.map(Touch::bytes));
         let bytes = sizes.sum();
         self.oldest = Some((index, bytes));
@@ -155,13 +155,17 @@ impl RecentChanges {
     }
 
     pub(super) fn newest_index(&self) -> Option<Index> {
-        self.log.last().map(|it| it.index).max(self.touches.last().map(|it| it.index))
+        self.log.last().map(|change| change.index).max(self.touches.last().map(|touch| touch.index))
     }
 
     pub(super) fn oldest_index(&self) -> Option<Index> {
-        let change =
-            self.stubs.stubs().next().map(|it| it.index).or(self.log.first().map(|it| it.index));
-        change.into_iter().chain(self.touches.first().map(|it| it.index)).min()
+        let change = self
+            .stubs
+            .stubs()
+            .next()
+            .map(|stub| stub.index)
+            .or(self.log.first().map(|change| change.index));
+        change.into_iter().chain(self.touches.first().map(|touch| touch.index)).min()
     }
 
     pub(super) fn push_touch(&mut self, touch: Touch) {
@@ -219,8 +223,10 @@ impl RecentChanges {
     /// Releases an entry that replaced records hold. Their values go into the snapshots instead.
     pub(super) fn release_entry(&mut self, entry: Index, context: &mut Context<Event>) {
         let holding = self.log.from(0).enumerate().filter_map(|(at, change)| {
-            let old =
-                change.before.as_ref().filter(|it| it.is_in_log() && it.version() == entry)?;
+            let old = change
+                .before
+                .as_ref()
+                .filter(|record| record.is_in_log() && record.version() == entry)?;
             Some((at, old.with(Meta { in_log: false, ..old.meta() })))
         });
         for (at, record) in Vec::from_iter(holding) {
@@ -252,7 +258,8 @@ impl RecentChanges {
         for at in
             numbers.iter().filter_map(|number| usize::try_from(number.checked_sub(first)?).ok())
         {
-            let Some(old) = self.log.from(at).next().and_then(|it| it.before.clone()) else {
+            let Some(old) = self.log.from(at).next().and_then(|change| change.before.clone())
+            else {
                 continue;
             };
             let affected = [Some(at), self.log.previous(at)].into_iter().flatten();
@@ -263,19 +270,24 @@ impl RecentChanges {
             self.replace_before(at, old.with_value(Contents::Small((&[]).into()), meta));
 
             self.growth += affected.map(|at| self.log[at].growth()).sum::<i64>();
-            old.meta().held().into_iter().for_each(|held| context.release(held));
+            if let Some(held) = old.meta().held() {
+                context.release(held);
+            }
             ended.extend(old.location());
         }
         let mut number = dropped;
         self.stubs = self.stubs.changed(|mut stub| {
             number += 1;
             // They are in descending order.
-            if stub.totals.stored > 0 && numbers.binary_search_by(|it| number.cmp(it)).is_ok() {
+            if stub.totals.stored > 0 && numbers.binary_search_by(|other| number.cmp(other)).is_ok()
+            {
                 self.totals.combine(stub.totals, u64::strict_sub);
                 let bytes = stub.totals.bytes - stub.totals.stored + key_bytes;
                 stub.totals = Totals { bytes, stored: key_bytes, held: 0, large: 0 };
                 self.totals.combine(stub.totals, u64::strict_add);
-                stub.held.take().into_iter().for_each(|index| context.release(Held::at(index)));
+                if let Some(index) = stub.held.take() {
+                    context.release(Held::at(index));
+                }
                 ended.extend(stub.logged.take());
             }
             stub

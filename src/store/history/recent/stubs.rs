@@ -32,10 +32,17 @@ pub(in crate::history) struct Stub {
 
 impl Kept {
     pub(in crate::history) fn stub(&self, counts_once: bool) -> Stub {
-        let held = self.before.as_ref().filter(|it| it.is_in_log()).map(Record::version);
+        let held = self.before.as_ref().filter(|record| record.is_in_log()).map(Record::version);
         let logged = self.before.as_ref().and_then(Record::location);
         Stub { index: self.index, time: self.time, totals: self.totals(counts_once), held, logged }
     }
+}
+
+/// An index with its log time in milliseconds. Snapshots contain this type.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(in crate::history) struct Moment {
+    pub(in crate::history) index: Index,
+    pub(in crate::history) time: u64,
 }
 
 /// A queue of stubs, about ten bytes each. Snapshots contain this type.
@@ -45,8 +52,8 @@ pub(crate) struct Shed {
     /// differences.
     packed: VecDeque<u8>,
     /// The index and time before the first stub, and those of the last.
-    base: (Index, u64),
-    pub(in crate::history) last: (Index, u64),
+    base: Moment,
+    pub(in crate::history) last: Moment,
     pub(crate) count: u64,
     /// The size of the changes as the budget counts it, and that of their large values.
     bytes: u64,
@@ -67,27 +74,31 @@ fn numbers<const N: usize>(bytes: &mut impl Iterator<Item = u8>) -> Option<[u64;
     Some(numbers)
 }
 
-fn unpack(bytes: &mut impl Iterator<Item = u8>, base: &mut (Index, u64)) -> Option<Stub> {
+fn unpack(bytes: &mut impl Iterator<Item = u8>, base: &mut Moment) -> Option<Stub> {
     let [step, passed, stored, beside, unheld, back, large] = numbers(bytes)?;
     let mut logged = None;
     if large % 2 == 1 {
         let [index, rest @ ..] = numbers::<5>(bytes)?;
-        let [start, offset, length, checksum] = rest.map(|it| u32::try_from(it).unwrap_or(0));
+        let [start, offset, length, checksum] =
+            rest.map(|number| u32::try_from(number).unwrap_or(0));
         logged = Some(Location { index, start, offset, length, checksum });
     }
-    *base = (base.0 + step, base.1 + passed);
-    let (bytes, large) = (OVERHEAD + stored + beside, large / 2);
+    base.index += step;
+    base.time += passed;
+    let bytes = OVERHEAD + stored + beside;
+    let large = large / 2;
     let totals = Totals { bytes, stored, held: stored - unheld, large };
-    let held = (back > 0).then(|| base.0 + 1 - back);
-    Some(Stub { index: base.0, time: base.1, totals, held, logged })
+    let held = (back > 0).then(|| base.index + 1 - back);
+    Some(Stub { index: base.index, time: base.time, totals, held, logged })
 }
 
 impl Shed {
     pub(in crate::history) fn push(&mut self, Stub { index, time, totals, held, logged }: Stub) {
-        let (step, passed) = (index - self.last.0, time - self.last.1);
-        let (beside, unheld) =
-            (totals.bytes - OVERHEAD - totals.stored, totals.stored - totals.held);
-        let back = held.map_or(0, |it| index + 1 - it);
+        let step = index - self.last.index;
+        let passed = time - self.last.time;
+        let beside = totals.bytes - OVERHEAD - totals.stored;
+        let unheld = totals.stored - totals.held;
+        let back = held.map_or(0, |version| index + 1 - version);
         let large = totals.large * 2 + u64::from(logged.is_some());
         let location = logged.into_iter().flat_map(|at| {
             [at.index, at.start.into(), at.offset.into(), at.length.into(), at.checksum.into()]
@@ -100,13 +111,15 @@ impl Shed {
             let length = number.encode_var(&mut bytes);
             self.packed.extend(&bytes[..length]);
         }
-        (self.last, self.count, self.bytes) =
-            ((index, time), self.count + 1, self.bytes + totals.bytes);
+        self.last = Moment { index, time };
+        self.count += 1;
+        self.bytes += totals.bytes;
     }
 
     pub(in crate::history) fn pop(&mut self) -> Option<Stub> {
         let stub = unpack(&mut std::iter::from_fn(|| self.packed.pop_front()), &mut self.base)?;
-        (self.count, self.bytes) = (self.count - 1, self.bytes - stub.totals.bytes);
+        self.count -= 1;
+        self.bytes = self.bytes - stub.totals.bytes;
         self.large -= stub.totals.large;
         if self.count == 0 {
             *self = Self::default();
@@ -141,7 +154,8 @@ impl Shed {
     }
 
     pub(in crate::history) fn stubs(&self) -> impl Iterator<Item = Stub> {
-        let (mut bytes, mut base) = (self.packed.iter().copied(), self.base);
+        let mut bytes = self.packed.iter().copied();
+        let mut base = self.base;
         std::iter::from_fn(move || unpack(&mut bytes, &mut base))
     }
 }

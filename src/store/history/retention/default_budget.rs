@@ -11,17 +11,28 @@ use copycat_engine::Index;
 use copycat_engine::machine::Upkeep;
 use copycat_protocol::store::history::Command;
 
-/// The ceiling is this fraction of the smallest voter's memory, up to so many bytes.
-const MEMORY: (u64, u64) = (8, 1 << 30);
+/// The ceiling is this fraction of the smallest voter's memory.
+const MEMORY_SHARE: u64 = 8;
+/// The highest ceiling in bytes.
+const MOST: u64 = 1 << 30;
 /// The bytes that are kept however small memory and disk are.
 const LEAST: u64 = 4 << 20;
 /// The time for which changes are recent, in milliseconds. Kubernetes reads five minutes back, and
 /// compacts as often.
 const RECENT: u64 = 10 * 60 * 1000;
 /// The further time and bytes by which the history overshoots, so that it rarely needs an entry.
-const SLACK: (u64, u64) = (5000, 1 << 20);
+const SLACK_MS: u64 = 5000;
+const SLACK_BYTES: u64 = 1 << 20;
 /// The number of changes after which one entry forgets no further index.
 const STEP: usize = 8192;
+
+/// A change or a touch, as far as it decides whether that is outdated.
+struct Aging {
+    index: Index,
+    time: u64,
+    bytes: u64,
+    growth: i64,
+}
 
 /// Returns the ceiling on a disk where `data` of the `capacity` bytes are taken. A snapshot may
 /// need the space of data and history a second time, and the log grows meanwhile.
@@ -32,7 +43,8 @@ fn on_disk(capacity: u64, data: u64) -> u64 {
 /// Returns the ceiling that follows the `logged` one, given those that memory and disk allow.
 fn next_ceiling(logged: u64, memory: u64, disk: Option<u64>, knows_all_voters: bool) -> u64 {
     // Free space changes all the time.
-    let disk = disk.map(|it| if it.abs_diff(logged) < logged / 8 { logged } else { it });
+    let disk =
+        disk.map(|fitting| if fitting.abs_diff(logged) < logged / 8 { logged } else { fitting });
     let fitting = memory.min(disk.unwrap_or(u64::MAX));
     // The smallest voter may be one that has not reported.
     if knows_all_voters { fitting } else { fitting.min(logged) }
@@ -68,8 +80,8 @@ impl History {
     fn ceiling(&self, keys: &Keys, upkeep: &Upkeep<'_>) -> u64 {
         let logged = self.extent.default_budget;
         let memory =
-            upkeep.memory.map_or(CHANGES_BYTES, |it| (it / MEMORY.0).clamp(LEAST, MEMORY.1));
-        let disk = upkeep.disk.map(|it| on_disk(it, keys.disk_bytes()));
+            upkeep.memory.map_or(CHANGES_BYTES, |bytes| (bytes / MEMORY_SHARE).clamp(LEAST, MOST));
+        let disk = upkeep.disk.map(|bytes| on_disk(bytes, keys.disk_bytes()));
         let knows_all = (upkeep.knows_all_memory || upkeep.memory.is_none())
             && (upkeep.knows_all_disks || disk.is_none());
         next_ceiling(logged, memory, disk, knows_all)
@@ -78,25 +90,45 @@ impl History {
     /// Returns an index through which the changes are old at a log time, and exceed the allowance.
     pub(crate) fn outdated(&self, keys: &Keys, time: u64) -> Option<Index> {
         let now = keys.sizes().weight.bytes + keys.len() as u64 * OVERHEAD;
-        let (mut bytes, mut then) =
-            (self.recent.totals().bytes, now.saturating_add_signed(-self.recent.growth()));
+        let mut bytes = self.recent.totals().bytes;
+        let mut then = now.saturating_add_signed(-self.recent.growth());
         let changes = self.log().from(0);
-        let mut changes =
-            changes.map(|it| (it.index, it.time, it.totals(true).bytes, it.growth())).peekable();
-        let mut touches =
-            self.recent.touches().from(0).map(|it| (it.index, it.time, it.bytes(), 0)).peekable();
+        let mut changes = changes
+            .map(|change| Aging {
+                index: change.index,
+                time: change.time,
+                bytes: change.totals(true).bytes,
+                growth: change.growth(),
+            })
+            .peekable();
+        let mut touches = self
+            .recent
+            .touches()
+            .from(0)
+            .map(|touch| Aging {
+                index: touch.index,
+                time: touch.time,
+                bytes: touch.bytes(),
+                growth: 0,
+            })
+            .peekable();
         let all = std::iter::from_fn(|| {
-            let touch = touches.next_if(|it| changes.peek().is_none_or(|change| it.0 < change.0));
+            let touch = touches
+                .next_if(|touch| changes.peek().is_none_or(|change| touch.index < change.index));
             touch.or_else(|| changes.next())
         });
         let mut last = None;
-        for (count, (index, at, size, growth)) in all.enumerate() {
-            let slack = if count == 0 { SLACK } else { (0, 0) };
-            let stays = at + RECENT + slack.0 > time || bytes <= allowance(now, then) + slack.1;
+        for (count, Aging { index, time: at, bytes: size, growth }) in all.enumerate() {
+            let slack_ms = if count == 0 { SLACK_MS } else { 0 };
+            let slack_bytes = if count == 0 { SLACK_BYTES } else { 0 };
+            let stays =
+                at + RECENT + slack_ms > time || bytes <= allowance(now, then) + slack_bytes;
             if last != Some(index) && (stays || count >= STEP) {
                 break;
             }
-            (last, bytes, then) = (Some(index), bytes - size, then.saturating_add_signed(growth));
+            last = Some(index);
+            bytes -= size;
+            then = then.saturating_add_signed(growth);
         }
         last
     }

@@ -35,7 +35,8 @@ impl History {
     /// Returns whether the oldest index has to go. However large it is, it stays until newer
     /// changes take half of the budget: a huge delete is the one that most needs an undo.
     fn is_over(&mut self, oldest: Index, room: HistoryRoom, logged: bool) -> bool {
-        let (Totals { bytes, stored, .. }, budget) = (self.recent.totals(), self.budget());
+        let Totals { bytes, stored, .. } = self.recent.totals();
+        let budget = self.budget();
         if !self.is_replicated || budget == 0 {
             return bytes > budget;
         }
@@ -75,7 +76,7 @@ impl History {
     fn shed_to(&mut self, room: u64, logged: bool, archived: u64) {
         while self.recent.counts_once()
             && let Some((first, last)) = self.log().first().zip(self.log().last())
-            && (first.index == self.recent.stubs().last.0
+            && (first.index == self.recent.stubs().last.index
                 || first.index < last.index && self.memory_kept_and_shed(logged).0 > room)
             && let Some(stub) = self.pop(archived)
         {
@@ -109,7 +110,8 @@ impl History {
 
     /// Returns whether the outcome of an undo depends on changes that are stubs here.
     pub(crate) fn lacks_for_undo(&self, scope: &Scope) -> bool {
-        let (floor, last) = (self.extent.floor, self.recent.stubs().last.0);
+        let floor = self.extent.floor;
+        let last = self.recent.stubs().last.index;
         match *scope {
             Scope::To { index, unchanged_since } => {
                 index >= floor && index.min(unchanged_since.unwrap_or(index)) < last
@@ -120,8 +122,8 @@ impl History {
 
     /// Returns the same for a read at a revision of the etcd API.
     pub(crate) fn lacks_revision(&self, revision: i64) -> bool {
-        let lacking = self.extent.revisions.lost.max(1)..self.recent.stubs().last.0;
-        u64::try_from(revision).is_ok_and(|it| lacking.contains(&it))
+        let lacking = self.extent.revisions.lost.max(1)..self.recent.stubs().last.index;
+        u64::try_from(revision).is_ok_and(|revision| lacking.contains(&revision))
     }
 
     /// Drops all changes and old versions. `latest` is the last applied index.
@@ -154,7 +156,7 @@ impl History {
     /// Drops the changes through an index, and leaves nothing of them in the archive.
     pub(super) fn erase(&mut self, through: Index, context: &mut Context<Event>) {
         self.raise_floor(through);
-        while let Some(oldest) = self.recent.oldest_index().filter(|&it| it <= through) {
+        while let Some(oldest) = self.recent.oldest_index().filter(|&index| index <= through) {
             self.drop_oldest(oldest, 0, context);
         }
         self.archive.erase(through);
@@ -175,20 +177,23 @@ impl History {
             let lags = &mut self.extent.lags;
             lags.split_off(&from);
             let steps = lags.iter().zip(lags.iter().skip(1)).filter(|_| lags.len() >= LAGS);
-            if let Some((_, (&least, _))) = steps.min_by_key(|(a, b)| a.1.abs_diff(*b.1)) {
+            if let Some((_, (&least, _))) =
+                steps.min_by_key(|((_, lag), (_, next))| lag.abs_diff(**next))
+            {
                 lags.remove(&least);
             }
             lags.insert(from, ms);
             return;
         }
-        let (floor, at_floor) = (self.extent.floor, self.lag(self.extent.floor));
+        let floor = self.extent.floor;
+        let at_floor = self.lag(self.extent.floor);
         self.extent.lags.retain(|&index, _| index > floor && index < from);
         self.extent.lags.extend([(floor.min(from), at_floor), (from, ms)]);
     }
 
     pub(crate) fn summary(&self) -> Summary {
-        let (oldest, since) =
-            (self.floor(), self.extent.floor_time.max(self.recent.stubs().last.1));
+        let oldest = self.floor();
+        let since = self.extent.floor_time.max(self.recent.stubs().last.time);
         Summary {
             oldest,
             oldest_time: since.saturating_add_signed(self.lag(oldest.max(1))),

@@ -20,8 +20,12 @@ impl UndoPlanner<'_> {
     /// Counts the keys of a range whose delete could be undone. With a limit below the maximum,
     /// that takes steps of the greatest size, and otherwise one write.
     pub(in crate::history) fn undoable(&self, range: &KeyRange, limit: u64, level: u32) -> Answer {
-        let (budget, mut freed) = (self.history.budget(), Weight::default());
-        let (mut keys, mut bytes, mut spared, mut later_steps) = (0, 0, 0, 0);
+        let budget = self.history.budget();
+        let mut freed = Weight::default();
+        let mut keys = 0;
+        let mut bytes = 0;
+        let mut spared = 0;
+        let mut later_steps = 0;
         let is_whole = (0..limit).zip(list::within(self.keys, range)).all(|(number, record)| {
             let size = OVERHEAD + record.bytes() + record.content_type().len() as u64;
             bytes += size;
@@ -47,7 +51,8 @@ impl UndoPlanner<'_> {
         indexes: &[Index],
         level: u32,
     ) -> bool {
-        let (mut kept, mut added) = (0, 0);
+        let mut kept = 0;
+        let mut added = 0;
         for change in self.history.after(base) {
             kept += change.totals(self.history.recent.counts_once()).bytes;
             added += indexes.binary_search(&change.index).map_or(0, |_| change.totals(false).bytes);

@@ -40,20 +40,21 @@ pub(super) fn step(
 ) -> Option<(Step, Record)> {
     // A key that a live session has created may be its lock, or its place in a lock's queue.
     if let Some(current) =
-        current.filter(|it| Feature::AtomicUndo.is_in(level) && it.meta().session != 0)
+        current.filter(|record| Feature::AtomicUndo.is_in(level) && record.meta().session != 0)
         && old.is_none_or(|old| old.meta().created_index != current.meta().created_index)
     {
         return Some((Step::Skip, current.clone()));
     }
     let Some(record) = old else { return Some((Step::Delete, current?.clone())) };
-    let [then, now] = [old, current].map(|record| {
+    let [(old_session, old_ttl), (session, ttl)] = [old, current].map(|record| {
         let meta = record.map(Record::meta).unwrap_or_default();
-        (meta.session, meta.expiry.map(|it| it.ttl_ms))
+        (meta.session, meta.expiry.map(|expiry| expiry.ttl_ms))
     });
-    if then.0 != 0 && then.0 != now.0 {
+    if old_session != 0 && old_session != session {
         return Some((Step::Skip, record.clone()));
     }
-    (then != now || !values.is_same([old, current])).then(|| (Step::Restore, record.clone()))
+    let differs = old_session != session || old_ttl != ttl || !values.is_same([old, current]);
+    differs.then(|| (Step::Restore, record.clone()))
 }
 
 /// Returns the index of the last state that has none of the reverted changes.
@@ -103,28 +104,33 @@ impl<'a> UndoPlanner<'a> {
     /// whatever entry comes next, so the expiries of a named index count only if it did nothing
     /// else.
     fn reverted(&self, Undo { range, scope }: &Undo) -> (Vec<&Kept>, Vec<&Touch>) {
-        let (mut changes, mut touches) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut touches = Vec::new();
         let is_all = matches!(scope, Scope::To { .. });
         for &index in scope.indexes() {
             let (after, last) =
                 if is_all { (index, Index::MAX) } else { (index.saturating_sub(1), index) };
-            let own = self.history.recent.touches_after(after).take_while(|it| it.index <= last);
+            let own =
+                self.history.recent.touches_after(after).take_while(|touch| touch.index <= last);
             touches.extend(own.filter(|touch| range.contains(&touch.key)));
-            let own = self.history.after(after).take_while(|it| it.index <= last);
+            let own = self.history.after(after).take_while(|change| change.index <= last);
             let mut own = own.filter(|change| range.contains(change.key())).peekable();
             let only_expiries = touches.last().is_none_or(|touch: &&Touch| touch.index < index)
                 && own.peek().is_some_and(|first| first.kind == ChangeKind::Expired);
-            changes
-                .extend(own.filter(|it| is_all || only_expiries || it.kind != ChangeKind::Expired));
+            changes.extend(
+                own.filter(|change| is_all || only_expiries || change.kind != ChangeKind::Expired),
+            );
         }
         (changes, touches)
     }
 
     /// Returns the keys that an undo concerns.
     fn earlier(&self, undo: &Undo) -> BTreeMap<&[u8], Earlier<'_>> {
-        let ((changes, touches), mut all) = (self.reverted(undo), BTreeMap::new());
+        let (changes, touches) = self.reverted(undo);
+        let mut all = BTreeMap::new();
         for change in changes {
-            let (index, record) = (change.index, change.before.as_ref());
+            let index = change.index;
+            let record = change.before.as_ref();
             all.entry(change.key()).or_insert(Earlier { index, record, ttl_ms: None });
         }
         for &Touch { index, ref key, version, ttl_ms, .. } in touches {
@@ -154,8 +160,10 @@ impl<'a> UndoPlanner<'a> {
             (Err(_), scope) if !matches!(scope, Scope::To { .. }) => {
                 rights.visible(Space::Keys, &undo.range)?;
                 let (changes, touches) = self.reverted(undo);
-                let mut keys =
-                    changes.iter().map(|it| it.key()).chain(touches.iter().map(|it| &it.key[..]));
+                let mut keys = changes
+                    .iter()
+                    .map(|change| change.key())
+                    .chain(touches.iter().map(|touch| &touch.key[..]));
                 keys.try_for_each(|key| rights.check(Space::Keys, key, Right::Write))
             }
             (verdict, _) => verdict,
@@ -165,8 +173,13 @@ impl<'a> UndoPlanner<'a> {
     /// Returns whether an index in the history has changed no key, and so is probably mistyped.
     fn is_idle(&self, index: Index) -> bool {
         let before = index.saturating_sub(1);
-        self.history.after(before).next().is_none_or(|it| it.index > index)
-            && self.history.recent.touches_after(before).next().is_none_or(|it| it.index > index)
+        self.history.after(before).next().is_none_or(|change| change.index > index)
+            && self
+                .history
+                .recent
+                .touches_after(before)
+                .next()
+                .is_none_or(|touch| touch.index > index)
     }
 
     pub(crate) fn plan_undo(
@@ -176,7 +189,8 @@ impl<'a> UndoPlanner<'a> {
         level: u32,
         is_open: &dyn Fn(SessionId) -> bool,
     ) -> Result<Plan, Error> {
-        let (indexes, base) = (undo.scope.indexes(), base(&undo.scope));
+        let indexes = undo.scope.indexes();
+        let base = base(&undo.scope);
         indexes
             .iter()
             .chain([&base])
@@ -246,8 +260,8 @@ impl<'a> UndoPlanner<'a> {
         if self.history.lacks_for_undo(&undo.scope) {
             return Err(Error::Trimmed { oldest: self.history.floor() });
         }
-        let (mut plan, mut bytes) =
-            (self.plan_undo(undo, latest, level, &|session| sessions.is_open(session))?, 0);
+        let mut plan = self.plan_undo(undo, latest, level, &|session| sessions.is_open(session))?;
+        let mut bytes = 0;
         let has_several = matches!(undo.scope, Scope::Indexes(_));
         // Otherwise, the query may come from a server that cannot read this error.
         if Feature::AtomicUndo.is_in(level) || has_several {

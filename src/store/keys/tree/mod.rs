@@ -98,7 +98,8 @@ fn child_for<T>(children: &Sorted<Child<T>>, key: &[u8]) -> usize {
 
 /// Puts items into full nodes.
 fn packed<I: Keyed, T: Stamped>(items: Vec<I>, node: fn(Sorted<I>) -> Node<T>) -> Vec<Child<T>> {
-    let (count, mut rest) = (items.len().div_ceil(WIDTH), items.into_iter());
+    let count = items.len().div_ceil(WIDTH);
+    let mut rest = items.into_iter();
     (0..count).map(|_| node(Sorted::new(rest.by_ref().take(WIDTH))).into_child()).collect()
 }
 
@@ -109,7 +110,8 @@ fn merge<T: Stamped>(children: &mut Sorted<Child<T>>, at: usize) {
     let Some(at) = uppers.find(|&at| len(at - 1) + len(at) <= WIDTH / 4 * 3) else { return };
     let Child { bound, node, len, stamps } = children.remove(at);
     let lower = children.at_mut(at - 1);
-    (lower.len, lower.stamps) = (lower.len + len, highest(lower.stamps, stamps));
+    lower.len += len;
+    lower.stamps = highest(lower.stamps, stamps);
     let lower = Arc::make_mut(&mut lower.node);
     *lower = match (std::mem::take(lower), Arc::unwrap_or_clone(node)) {
         (Node::Leaf(lower), Node::Leaf(upper)) => {
@@ -139,11 +141,12 @@ impl<T: Stamped> Node<T> {
         let add = |(sum, all), (len, stamps)| (sum + len, highest(all, stamps));
         match self {
             Self::Leaf(all) => {
-                all.range(0, all.len()).map(|it| (1, it.stamps())).fold((0, [0; 2]), add)
+                all.range(0, all.len()).map(|item| (1, item.stamps())).fold((0, [0; 2]), add)
             }
-            Self::Branch(all) => {
-                all.range(0, all.len()).map(|it| (it.len, it.stamps)).fold((0, [0; 2]), add)
-            }
+            Self::Branch(all) => all
+                .range(0, all.len())
+                .map(|child| (child.len, child.stamps))
+                .fold((0, [0; 2]), add),
         }
     }
 
@@ -153,7 +156,7 @@ impl<T: Stamped> Node<T> {
             Self::Leaf(records) => records.find(key).unwrap_or_else(|at| at),
             Self::Branch(children) => {
                 let at = child_for(children, key);
-                children.range(0, at).map(|it| it.len).sum::<usize>()
+                children.range(0, at).map(|child| child.len).sum::<usize>()
                     + children.at(at).node.rank(key)
             }
         }
@@ -213,7 +216,7 @@ impl<T: Stamped> Node<T> {
             Self::Branch(children) => {
                 let at = child_for(children, key);
                 let removed = Arc::make_mut(&mut children.at_mut(at).node).remove(key, take);
-                children.at_mut(at).len -= removed.as_ref().map_or(0, |it| it.0);
+                children.at_mut(at).len -= removed.as_ref().map_or(0, |&(count, _)| count);
                 if children.at(at).node.len() == 0 {
                     children.remove(at);
                 } else if children.at(at).node.len() < WIDTH / 2 {
@@ -250,7 +253,8 @@ impl<T: Stamped> Node<T> {
             }
             Self::Branch(children) => {
                 let at = |key| child_for(children, key);
-                let (low, high) = (first.map_or(0, at), behind.map_or(children.len() - 1, at));
+                let low = first.map_or(0, at);
+                let high = behind.map_or(children.len() - 1, at);
                 if low == high {
                     return children.at(low).node.between(first, behind, least);
                 }
@@ -294,7 +298,8 @@ impl Eq for RecordTree {}
 impl<T: Stamped + Send + Sync> Tree<T> {
     /// Builds a tree of items whose keys rise, on the threads of a snapshot's reader.
     pub(crate) fn of_sorted(items: Vec<T>, reader: &SnapshotReader<'_>) -> Self {
-        let (len, mut rest) = (items.len(), items.into_iter());
+        let len = items.len();
+        let mut rest = items.into_iter();
         let runs = (0..len.div_ceil(RUN)).map(|_| rest.by_ref().take(RUN).collect());
         let leaves = reader.in_parallel(runs, |run: Vec<_>| packed(run, Node::Leaf));
         let mut level: Vec<_> = leaves.into_iter().flatten().collect();
@@ -308,7 +313,8 @@ impl<T: Stamped + Send + Sync> Tree<T> {
 impl RecordTree {
     /// Returns a number that no version of its keys exceeds.
     pub(crate) fn highest_version(&self) -> u64 {
-        self.root.summary().1[0]
+        let (_, [version, _]) = self.root.summary();
+        version
     }
 
     /// Removes the keys of these records. Neighbours in a leaf take one search together.
@@ -392,9 +398,12 @@ impl<T: Stamped> Tree<T> {
         which: usize,
         least: u64,
     ) -> impl DoubleEndedIterator<Item = &T> + use<'_, T> {
-        let (behind, mut stamps) = (behind.as_deref().map(|behind| behind.max(first)), [0; 2]);
+        let behind = behind.as_deref().map(|behind| behind.max(first));
+        let mut stamps = [0; 2];
         stamps[which] = least;
-        self.root.between(Some(first), behind, stamps).filter(move |it| it.stamps()[which] >= least)
+        self.root
+            .between(Some(first), behind, stamps)
+            .filter(move |item| item.stamps()[which] >= least)
     }
 
     /// Returns the number of items within a span.

@@ -47,8 +47,8 @@ impl<T: Keyed> Sorted<T> {
 
     fn derive_heads(&mut self) {
         let ordered = self.items.get(T::UNORDERED..).unwrap_or_default();
-        let [first, last] =
-            [ordered.first(), ordered.last()].map(|item| item.map_or(&[][..], |(_, it)| it.key()));
+        let [first, last] = [ordered.first(), ordered.last()]
+            .map(|item| item.map_or(&[][..], |(_, item)| item.key()));
         let shared = first.iter().zip(last).take(PREFIX).take_while(|(a, b)| a == b).count();
         self.prefix[..shared].copy_from_slice(&first[..shared]);
         self.prefix_bytes = u8::try_from(shared).expect("a prefix is short");
@@ -66,12 +66,14 @@ impl<T: Keyed> Sorted<T> {
     }
 
     pub(super) fn at(&self, at: usize) -> &T {
-        &self.items[at].1
+        let (_, item) = &self.items[at];
+        item
     }
 
     /// Returns an item for a change that keeps its key.
     pub(super) fn at_mut(&mut self, at: usize) -> &mut T {
-        &mut self.items[at].1
+        let (_, item) = &mut self.items[at];
+        item
     }
 
     pub(super) fn range(&self, from: usize, to: usize) -> impl DoubleEndedIterator<Item = &T> {
@@ -86,11 +88,12 @@ impl<T: Keyed> Sorted<T> {
             Ordering::Greater => return Err(self.len()),
             Ordering::Equal => {}
         }
-        let (wanted, ordered) = (head(key, prefix.len()), &self.items[T::UNORDERED..]);
+        let wanted = head(key, prefix.len());
+        let ordered = &self.items[T::UNORDERED..];
         // Unlike those of a binary search, these reads do not wait for each other.
         let below = ordered.iter().filter(|(head, _)| *head < wanted).count();
         let equal = ordered[below..].iter().take_while(|(head, _)| *head == wanted).count();
-        let found = ordered[below..below + equal].binary_search_by(|(_, it)| it.key().cmp(key));
+        let found = ordered[below..below + equal].binary_search_by(|(_, item)| item.key().cmp(key));
         let first = T::UNORDERED + below;
         found.map(|at| first + at).map_err(|at| first + at)
     }

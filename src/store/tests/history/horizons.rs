@@ -130,7 +130,7 @@ fn read_of_a_range_is_refused_exactly_if_one_of_its_keys_would_be() {
             for needs in [Needs::State, Needs::Puts, Needs::Both] {
                 let hides = |prefix: &str| {
                     let span = KeyRange::of_prefix(prefix.into()).span();
-                    horizons.hides((&span, &Visible::ALL), from, needs)
+                    horizons.hides(&span, &Visible::ALL, from, needs)
                 };
                 let expected = KEYS.map(|key| run.refusal(token, key, from, needs));
                 assert_eq!(KEYS.map(hides), expected, "seed {seed}: from {from}");

@@ -49,7 +49,7 @@ fn emptied_value_is_not_looked_for_in_its_released_entry() {
 #[test]
 fn server_that_has_shed_changes_empties_them_like_the_others() {
     let [full, small] = [u64::MAX, 13_000].map(|bytes| {
-        let store = Store { own_memory: Local(OwnMemory(bytes)), ..Store::default() };
+        let store = Store { own_memory: Local(OwnMemory::new(bytes)), ..Store::default() };
         let mut m = Logged::of(store, copycat_engine::LEVEL);
         m.run(Command::SetBudget(Some(1 << 20)));
         m.overwrite(10);

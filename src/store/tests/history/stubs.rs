@@ -4,7 +4,7 @@ use super::*;
 use crate::{local::Local, memory_limit::OwnMemory};
 
 fn with_memory(bytes: u64) -> Store {
-    Store { own_memory: Local(OwnMemory(bytes)), ..Store::default() }
+    Store { own_memory: Local(OwnMemory::new(bytes)), ..Store::default() }
 }
 
 /// Returns a server with enough memory, and one that keeps two of the same eight changes.

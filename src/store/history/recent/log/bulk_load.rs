@@ -24,7 +24,7 @@ fn sort(all: &mut [(u64, usize)], keys: &[&[u8]]) {
             goes_on |= rest.len() > 8;
         }
         some.sort_unstable();
-        for same in some.chunk_by_mut(|a, b| a.0 == b.0) {
+        for same in some.chunk_by_mut(|(head, _), (next_head, _)| head == next_head) {
             if goes_on && same.len() > FEW {
                 open.push((same, depth + 8));
             } else {
@@ -57,9 +57,14 @@ impl<'a> Unlinked<'a> {
         let Self { mut changes, keys } = self;
         let mut order = Vec::from_iter((0..keys.len()).map(|at| (0, at)));
         sort(&mut order, &keys);
-        let (mut latest, mut growth) = (Vec::new(), 0);
-        for same in order.chunk_by(|a, b| a.0 == b.0 && keys[a.1] == keys[b.1]) {
-            let (mut previous, mut far, mut reshaped) = (0, 0, 0);
+        let mut latest = Vec::new();
+        let mut growth = 0;
+        for same in
+            order.chunk_by(|&(head, a), &(next_head, b)| head == next_head && keys[a] == keys[b])
+        {
+            let mut previous = 0;
+            let mut far = 0;
+            let mut reshaped = 0;
             for (place, &(_, at)) in same.iter().enumerate() {
                 let after = match (changes[at].change.kind, same.get(place + 1)) {
                     (ChangeKind::Created | ChangeKind::Replaced, Some(&(_, next))) => {
@@ -70,17 +75,22 @@ impl<'a> Unlinked<'a> {
                     }
                     _ => None,
                 };
-                let (number, linked) = (at as u64 + 1, &mut changes[at]);
+                let number = at as u64 + 1;
+                let linked = &mut changes[at];
                 if previous / BLOCK != number / BLOCK {
                     far = previous;
                 }
                 if linked.change.before.is_some() != after.is_some() {
                     reshaped = number;
                 }
-                (linked.change.after, linked.previous, linked.far) = (after, previous, far);
-                (previous, growth) = (number, growth + linked.change.growth());
+                linked.change.after = after;
+                linked.previous = previous;
+                linked.far = far;
+                previous = number;
+                growth += linked.change.growth();
             }
-            let record = changes[same.last()?.1].change.record().clone();
+            let &(_, last) = same.last()?;
+            let record = changes[last].change.record().clone();
             latest.push(Latest { record, stamps: [previous, reshaped] });
         }
         Some((Log { changes, popped: 0, keys: Tree::of_sorted(latest, reader) }, growth))

@@ -11,8 +11,8 @@ impl Log {
 
     /// Follows a current record to its copy.
     pub(crate) fn follow(&mut self, record: &Record, copy: &Record) {
-        let latest = self.keys.get(record.key()).filter(|it| it.record.is(record));
-        if let Some(at) = latest.and_then(|it| self.position(it.stamps[CHANGED])) {
+        let latest = self.keys.get(record.key()).filter(|latest| latest.record.is(record));
+        if let Some(at) = latest.and_then(|latest| self.position(latest.stamps[CHANGED])) {
             self.changes[at].change.after = Some(copy.clone());
             self.refresh(at);
         }
@@ -24,7 +24,9 @@ impl Log {
         let at = Some(self.position(passed + 1).unwrap_or(0)).filter(|&at| at < self.len())?;
         if let Some(record) = self[at].before.clone() {
             let copy = Some(record.with(record.meta()));
-            let shares = |&it: &usize| self[it].after.as_ref().is_some_and(|it| it.is(&record));
+            let shares = |&position: &usize| {
+                self[position].after.as_ref().is_some_and(|after| after.is(&record))
+            };
             if let Some(previous) = self.previous(at).filter(shares) {
                 self.changes[previous].change.after.clone_from(&copy);
             }

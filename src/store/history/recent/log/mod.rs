@@ -69,27 +69,29 @@ pub(crate) struct Log {
 
 /// The changes of a [`Log`] without its index, whose nodes writes would otherwise have to copy.
 #[derive(Clone)]
-pub(in crate::history) struct FrozenLog(Chunks<Linked>);
+pub(in crate::history) struct FrozenLog {
+    changes: Chunks<Linked>,
+}
 
 impl FrozenLog {
     pub(in crate::history) fn len(&self) -> usize {
-        self.0.len()
+        self.changes.len()
     }
 
     /// Returns the records that the changes have replaced or removed.
     pub(in crate::history) fn replaced(&self) -> impl Iterator<Item = &Record> {
-        self.0.from(0).filter_map(|it| it.change.before.as_ref())
+        self.changes.from(0).filter_map(|linked| linked.change.before.as_ref())
     }
 
     /// Visits the changes in order, and frees them on the way.
     pub(in crate::history) fn consume(self, mut visit: impl FnMut(&Kept)) {
-        self.0.consume(|it| visit(&it.change));
+        self.changes.consume(|linked| visit(&linked.change));
     }
 }
 
 impl Log {
     pub(in crate::history) fn freeze(&self) -> FrozenLog {
-        FrozenLog(self.changes.clone())
+        FrozenLog { changes: self.changes.clone() }
     }
 
     fn number(&self, position: usize) -> u64 {
@@ -105,21 +107,21 @@ impl Log {
     }
 
     pub(crate) fn first(&self) -> Option<&Kept> {
-        self.changes.first().map(|it| &it.change)
+        self.changes.first().map(|linked| &linked.change)
     }
 
     pub(crate) fn last(&self) -> Option<&Kept> {
-        self.changes.last().map(|it| &it.change)
+        self.changes.last().map(|linked| &linked.change)
     }
 
     /// Returns the changes from a position on.
     pub(crate) fn from(&self, first: usize) -> impl Iterator<Item = &Kept> + Clone {
-        self.changes.from(first).map(|it| &it.change)
+        self.changes.from(first).map(|linked| &linked.change)
     }
 
     /// Works like [`slice::partition_point`].
     pub(crate) fn partition_point(&self, is_before: impl Fn(&Kept) -> bool) -> usize {
-        self.changes.partition_point(|it| is_before(&it.change))
+        self.changes.partition_point(|linked| is_before(&linked.change))
     }
 
     /// Returns the position of the first change after an index.
@@ -132,7 +134,7 @@ impl Log {
         let reshaped = if change.before.is_some() == change.after.is_some() { 0 } else { number };
         let latest = Latest { record: change.record().clone(), stamps: [number, reshaped] };
         let latest = self.keys.insert(latest);
-        let previous = latest.as_ref().map_or(0, |it| it.stamps[CHANGED]);
+        let previous = latest.as_ref().map_or(0, |entry| entry.stamps[CHANGED]);
         let mut far = previous;
         if let Some((at, latest)) = self.position(previous).zip(latest) {
             // The store may have copied the record meanwhile. The budget counts only one of them.
@@ -159,7 +161,8 @@ impl Log {
 
     /// Does the same with the new record of the last change of a key.
     pub(crate) fn replace_latest(&mut self, like: &Record) {
-        if let Some(at) = self.keys.get(like.key()).and_then(|it| self.position(it.stamps[CHANGED]))
+        if let Some(at) =
+            self.keys.get(like.key()).and_then(|latest| self.position(latest.stamps[CHANGED]))
         {
             self.replace_after(at, like);
             self.refresh(at);
@@ -168,12 +171,13 @@ impl Log {
 
     fn replace_after(&mut self, at: usize, like: &Record) {
         let after = &mut self.changes[at].change.after;
-        *after = after.take().map(|it| it.with_value(like.contents(), it.meta()));
+        *after = after.take().map(|record| record.with_value(like.contents(), record.meta()));
     }
 
     /// Makes the index drop an earlier record of a change.
     fn refresh(&mut self, at: usize) {
-        let (record, number) = (self[at].record().clone(), self.number(at));
+        let record = self[at].record().clone();
+        let number = self.number(at);
         if let Some(&Latest { stamps, .. }) = self.keys.get(record.key())
             && stamps[CHANGED] == number
         {
@@ -185,7 +189,7 @@ impl Log {
     pub(crate) fn pop(&mut self) -> Option<Kept> {
         let Linked { change, .. } = self.changes.pop()?;
         self.popped += 1;
-        if self.keys.get(change.key()).is_some_and(|it| it.stamps[CHANGED] == self.popped) {
+        if self.keys.get(change.key()).is_some_and(|latest| latest.stamps[CHANGED] == self.popped) {
             self.keys.remove(change.key());
         }
         Some(change)
@@ -200,8 +204,8 @@ impl Log {
     pub(crate) fn rewind(&self, mut at: usize, start: usize) -> usize {
         loop {
             let Linked { previous, far, .. } = self.changes[at];
-            let mut links = [far, previous].into_iter().filter_map(|it| self.position(it));
-            let Some(earlier) = links.find(|&it| it >= start) else { return at };
+            let mut links = [far, previous].into_iter().filter_map(|link| self.position(link));
+            let Some(earlier) = links.find(|&position| position >= start) else { return at };
             at = earlier;
         }
     }
