@@ -49,7 +49,7 @@ impl Store {
     #[must_use]
     pub fn value_of(&self, key: &[u8], version: u64) -> Option<Vec<u8>> {
         let record = self.keys.get(key).filter(|record| record.version() == version)?;
-        Some(self.values.reader().value(record).into_owned())
+        Some(self.values.resolver().value(record).into_owned())
     }
 
     /// Returns whether a key's value is worth keeping off the link from the leader to a follower.
@@ -74,7 +74,7 @@ impl Store {
     /// their memory. Returns `None` if they were not recorded or have exceeded that, or if a
     /// snapshot has replaced the state.
     pub fn take_journal(&mut self, most_memory: Option<u64>) -> Option<Journal> {
-        self.feed.take(most_memory, self.values.reader())
+        self.feed.take(most_memory, self.values.resolver())
     }
 
     /// Returns the number of kept changes after an index, which a [view](Self::view) may revert.
@@ -108,7 +108,7 @@ impl Store {
         rights: Rights<'_>,
     ) -> Result<Result<Reply<Found>, EtcdView>, AccessError> {
         self.etcd_reader()
-            .read_or_view(query, rights, |operation| self.costs().of_etcd_operation(operation))
+            .read_or_view(query, rights, |operation| self.costs().etcd_operation_cost(operation))
     }
 
     /// Returns the revision for the header of an etcd response.
@@ -154,7 +154,7 @@ impl Store {
         OldValues::new(key, before, self.keys.version(key))
     }
 
-    /// Returns a search for up to `most` deadlocks, each a circle of sessions from its lowest id
+    /// Returns a search for up to `most` deadlocks, each a cycle of sessions from its lowest id
     /// on. The search works on a cheap copy, so it need not hold up the state machine.
     pub fn deadlocks(&self, most: usize) -> impl FnOnce() -> Vec<Vec<SessionId>> + use<> {
         self.locks.deadlocks(most)

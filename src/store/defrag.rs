@@ -26,9 +26,9 @@ const FEW: u64 = STEP * STEP;
 const AHEAD: u64 = FEW / 4;
 const _: () = assert!(IS_TEST || AHEAD >= GREAT_EFFORT);
 
-/// The place at which a pass continues.
+/// The position at which a pass continues.
 #[derive(Clone, Debug)]
-enum Place {
+enum Cursor {
     Key(Vec<u8>),
     /// After so many changes, dropped ones included.
     Change(u64),
@@ -41,7 +41,7 @@ enum Place {
 pub(crate) struct Defrag {
     /// The greatest number of keys and changes since the last pass began.
     peak: u64,
-    next: Option<Place>,
+    next: Option<Cursor>,
     /// The number of dropped changes that were counted.
     dropped: u64,
     /// The number of short records that this pass is behind its pace.
@@ -54,7 +54,7 @@ impl Defrag {
     }
 
     /// Returns the number of records that a change may copy. That includes a pass which begins
-    /// within an entry of less than great effort.
+    /// within an entry of less than `GREAT_EFFORT`.
     pub(crate) fn copies_per_change(&self, keys: &Keys, history: &History) -> u64 {
         let is_near = self.is_due(population(keys, history).saturating_sub(AHEAD));
         if self.next.is_some() || is_near { PACE } else { 0 }
@@ -85,26 +85,26 @@ impl Defragmenter<'_> {
         defrag.peak = defrag.peak.max(population);
         if defrag.next.is_none() && defrag.is_due(population) {
             defrag.peak = population;
-            defrag.next = Some(Place::Key(Vec::new()));
+            defrag.next = Some(Cursor::Key(Vec::new()));
             defrag.owed = 0;
         }
         let paid = dropped.saturating_sub(std::mem::replace(&mut defrag.dropped, dropped));
         defrag.owed = defrag.owed.saturating_add(PACE * paid);
         while self.progress.owed >= STEP
-            && let Some(place) = self.progress.next.take()
+            && let Some(cursor) = self.progress.next.take()
         {
             self.progress.owed -= STEP;
-            self.progress.next = match place {
-                Place::Key(first) => Some(self.copy_keys(&first)),
-                Place::Change(passed) => Some(self.copy_changes(passed)),
-                Place::Version(passed) => {
-                    self.history.copy_archived(passed, STEP).map(Place::Version)
+            self.progress.next = match cursor {
+                Cursor::Key(first) => Some(self.copy_keys(&first)),
+                Cursor::Change(passed) => Some(self.copy_changes(passed)),
+                Cursor::Version(passed) => {
+                    self.history.copy_archived(passed, STEP).map(Cursor::Version)
                 }
             };
         }
     }
 
-    fn copy_keys(&mut self, first: &[u8]) -> Place {
+    fn copy_keys(&mut self, first: &[u8]) -> Cursor {
         // While this clone exists, the nodes that change are copied, too.
         let before = self.keys.records().clone();
         let mut rest = before.between(first, None);
@@ -117,18 +117,18 @@ impl Defragmenter<'_> {
             self.keys.replace(copy, record.meta().session);
             copied += weight(record);
         }
-        rest.next().map_or(Place::Change(0), |record| Place::Key(record.key().to_vec()))
+        rest.next().map_or(Cursor::Change(0), |record| Cursor::Key(record.key().to_vec()))
     }
 
-    fn copy_changes(&mut self, mut passed: u64) -> Place {
+    fn copy_changes(&mut self, mut passed: u64) -> Cursor {
         let mut copied = 0;
         while copied < STEP {
             let Some((next, copy)) = self.history.copy_replaced(passed) else {
-                return Place::Version(0);
+                return Cursor::Version(0);
             };
             passed = next;
             copied = copied + copy.map_or(1, weight);
         }
-        Place::Change(passed)
+        Cursor::Change(passed)
     }
 }

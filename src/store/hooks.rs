@@ -1,8 +1,8 @@
 //! The store's side of the engine's [`Hooks`].
 
-use crate::command::entry::Entry;
+use crate::command::entry::DecodedCommand;
 use crate::command::read_ahead;
-use crate::memory_limit::OwnMemory;
+use crate::memory_limit::MemoryLimit;
 use crate::{Answer, Event, Output, Query, Store, query_rights};
 use copycat_engine::machine::values::ValueReader;
 use copycat_engine::machine::{
@@ -19,11 +19,11 @@ pub(crate) struct StoreHooks;
 
 impl Hooks<Store> for StoreHooks {
     fn decode<'a>(&self, command: &'a [u8]) -> Option<Box<dyn Decoded<Store> + 'a>> {
-        Some(Box::new(Entry::logged(command)?))
+        Some(Box::new(DecodedCommand::logged(command)?))
     }
 
     fn decode_new<'a>(&self, command: &'a [u8]) -> Option<Box<dyn Decoded<Store> + 'a>> {
-        Some(Box::new(Entry::new(command)?))
+        Some(Box::new(DecodedCommand::new(command)?))
     }
 
     fn query(
@@ -36,7 +36,7 @@ impl Hooks<Store> for StoreHooks {
     }
 
     fn query_effort(&self, store: &Store, query: &[u8], rights: Rights<'_>) -> u64 {
-        store.costs().estimate_as(query, rights)
+        store.costs().encoded_query_cost(query, rights)
     }
 
     fn add_query_subjects(&self, query: &[u8], subjects: &mut Subjects) {
@@ -44,7 +44,7 @@ impl Hooks<Store> for StoreHooks {
     }
 
     fn checks_first_snapshot(&self) -> bool {
-        // The memory need not have room for two states.
+        // The memory need not suffice for two states.
         false
     }
 
@@ -61,7 +61,7 @@ impl Hooks<Store> for StoreHooks {
     }
 
     fn limit_memory(&self, store: &mut Store, bytes: u64) {
-        *store.own_memory = OwnMemory::new(bytes);
+        *store.memory_limit = MemoryLimit::new(bytes);
     }
 
     fn read_from(&self, store: &mut Store, reader: ValueReader) {
@@ -69,7 +69,7 @@ impl Hooks<Store> for StoreHooks {
     }
 
     fn has_logged_values(&self, store: &Store) -> bool {
-        store.values.any_unread()
+        store.values.any_only_in_log()
     }
 
     fn may_read(&self, command: &[u8]) -> bool {
@@ -85,7 +85,7 @@ impl Hooks<Store> for StoreHooks {
     }
 
     fn forfeit(&self, store: &Store, entry: u64, copies: &[&[u8]]) -> Vec<Vec<u8>> {
-        store.values.forfeit(&store.keys, &store.history, entry, copies)
+        store.values.release_commands(&store.keys, &store.history, entry, copies)
     }
 
     fn is_forfeit(&self, command: &[u8], entry: u64) -> bool {
@@ -129,7 +129,7 @@ impl Hooks<Store> for StoreHooks {
             }
             _ => {}
         }
-        store.values.set_on(Feature::LoggedValues.is_in(context.level()));
+        store.values.set_enabled(Feature::LoggedValues.is_in(context.level()));
         store.history.set_level(context.level());
     }
 
@@ -137,12 +137,12 @@ impl Hooks<Store> for StoreHooks {
         &self,
         store: &Store,
         command: &[u8],
-        room: Capacity,
+        capacity: Capacity,
         level: u32,
     ) -> Option<Vec<u8>> {
-        let checked = store.check_before_log(command, room.memory, level);
+        let checked = store.check_before_log(command, capacity.memory, level);
         checked
-            .and_then(|()| store.check_disk(command, room))
+            .and_then(|()| store.check_disk(command, capacity))
             .err()
             .map(|exceeded| encode_operation(&Output::Exceeded(exceeded)))
     }

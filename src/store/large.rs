@@ -16,7 +16,8 @@ pub fn without_value(key: &[u8]) -> Query {
 }
 
 /// Completes the leader's page with this server's value, if both are of the same put. `own` is
-/// [`Store::value_of`](crate::Store::value_of) for a version. After `None`, the leader must be asked for the whole key.
+/// [`Store::value_of`](crate::Store::value_of) for a version. After `None`, the leader must be
+/// asked for the whole key.
 pub fn joined(
     key: &[u8],
     page: Answer,

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `keys` | the current records, and the latest removals |
 //! | `history` | the recent changes and the old versions, for past reads and undo |
-//! | `values` | the places of the large values, which stay in the log |
+//! | `values` | the locations of the large values, which stay in the log |
 //! | `locks` | holders, queues, lock delays and lock sessions |
 //! | `watches` | the watches of each session, and the bounds on their events |
 //! | `quotas` | the limits, and the usage of each prefix |
@@ -83,9 +83,9 @@ use history::undo::UndoPlanner;
 use keys::Keys;
 use local::Local;
 use locks::{LockWriter, Locks};
-use memory_limit::OwnMemory;
+use memory_limit::MemoryLimit;
 use quotas::{QuotaMeter, Quotas};
-use shipping::unversioned::Unversioned;
+use shipping::unversioned::UnversionedChanges;
 use values::Values;
 use values::relocation::Relocator;
 use watches::Watches;
@@ -103,9 +103,9 @@ pub struct Store {
     etcd: EtcdState,
     /// The changes for this server's change feed, and those for its continuous backups.
     feed: Feed,
-    unversioned: Unversioned,
+    unversioned: UnversionedChanges,
     defrag: Local<Defrag>,
-    own_memory: Local<OwnMemory>,
+    memory_limit: Local<MemoryLimit>,
     /// True once feature level 5 is in use.
     is_extended: bool,
 }
@@ -114,7 +114,7 @@ impl Store {
     /// Creates an empty store for a process with so many bytes of memory.
     #[must_use]
     pub fn within(bytes: u64) -> Self {
-        Self { own_memory: Local(OwnMemory::new(bytes)), ..Self::default() }
+        Self { memory_limit: Local(MemoryLimit::new(bytes)), ..Self::default() }
     }
 
     /// Creates an empty store that keeps up to `bytes` of history, instead of the default.
@@ -147,7 +147,7 @@ impl Store {
             watches: &mut self.watches,
             quotas: &mut self.quotas,
             leases: self.etcd.leases(),
-            own_memory: *self.own_memory,
+            memory_limit: *self.memory_limit,
             is_extended: self.is_extended,
         };
         EtcdWriter { writer, state: &self.etcd }

@@ -1,6 +1,6 @@
 //! The store as the engine's [`StateMachine`]. Each call goes to the parts that it concerns.
 
-use crate::command::entry::Entry;
+use crate::command::entry::DecodedCommand;
 use crate::command::{space, validity};
 use crate::hooks::StoreHooks;
 use crate::snapshot::FrozenStore;
@@ -35,13 +35,13 @@ impl StateMachine for Store {
 
     fn apply(&mut self, commit: Commit<Command>, context: &mut Context<Event>) -> Output {
         let bytes = encode_operation(&commit.operation);
-        Entry::Other(commit.operation).run(self, commit.session, &bytes, context)
+        DecodedCommand::Other(commit.operation).run(self, commit.session, &bytes, context)
     }
 
     fn effort(&self, task: Task<'_>) -> u64 {
         match task {
             Task::Command(bytes) => self.encoded_cost(bytes),
-            Task::Query(bytes) => self.costs().estimate_as(bytes, Rights::ALL),
+            Task::Query(bytes) => self.costs().encoded_query_cost(bytes, Rights::ALL),
             Task::Close(session) => self.costs().close_cost(session),
             Task::Timer(timer) => self.costs().timer_cost(&timer.data),
         }
@@ -88,7 +88,7 @@ impl StateMachine for Store {
                     && record.meta().expiry.is_some_and(|e| e.timer == timer.id)
                 {
                     let version = record.version();
-                    self.key_writer().remove_telling(&key, &Change::Expire { version }, context);
+                    self.key_writer().remove_with_event(&key, &Change::Expire { version }, context);
                     self.defragment();
                 }
             }
@@ -122,7 +122,7 @@ impl StateMachine for Store {
         counts
             .into_iter()
             .chain(self.meter().quota_figures())
-            .chain(self.history.figures(self.values.is_on()))
+            .chain(self.history.figures(self.values.is_enabled()))
             .collect()
     }
 
@@ -132,11 +132,11 @@ impl StateMachine for Store {
 
     fn install(&mut self, reader: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
         let history = self.history.restarted(reader.index());
-        let own_memory = self.own_memory.clone();
+        let memory_limit = self.memory_limit.clone();
         let values = self.values.restarted();
-        // The memory need not have room for two states.
+        // The memory need not suffice for two states.
         *self = Self::default();
-        let mut loaded = Self { history, own_memory, values, ..Self::default() };
+        let mut loaded = Self { history, memory_limit, values, ..Self::default() };
         loaded.load(reader)?;
         *self = loaded;
         Ok(())

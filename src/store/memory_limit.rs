@@ -1,19 +1,20 @@
-//! The memory of a server, which may be less than the quotas assume: after its limit was lowered, or
-//! while it has no vote. It then sheds old history, and stops with an error before it would crash.
+//! The memory of a server, which may be less than the quotas assume: after its limit was lowered,
+//! or while it has no vote. It then keeps only stubs of old changes, and stops with an error before
+//! it would crash.
 
 /// The memory limit of this server in bytes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct OwnMemory {
+pub(crate) struct MemoryLimit {
     bytes: u64,
 }
 
-impl Default for OwnMemory {
+impl Default for MemoryLimit {
     fn default() -> Self {
         Self::new(u64::MAX)
     }
 }
 
-impl OwnMemory {
+impl MemoryLimit {
     pub(crate) fn new(bytes: u64) -> Self {
         Self { bytes }
     }
@@ -29,7 +30,7 @@ impl OwnMemory {
 
     /// Returns the bytes of history that stay in memory beside the data. That is more than the
     /// quota of a voter with this memory allows.
-    pub(crate) fn history_room(self, data: u64) -> u64 {
+    pub(crate) fn history_capacity(self, data: u64) -> u64 {
         (self.bytes / 16 * 5).saturating_sub(data).max(self.bytes / 32)
     }
 

@@ -32,12 +32,12 @@ impl Store {
                 self.history_reader().details(self.keys.get(key.as_slice()), value)
             }
             Query::List(listing) => {
-                self.keys.scan(keys::list::scan_of(listing), self.values.reader(), visible)
+                self.keys.scan(keys::list::scan_of(listing), self.values.resolver(), visible)
             }
             Query::Changes(follow) => {
                 Answer::Changes(self.history_reader().changes_for(&follow, visible, context.rights))
             }
-            Query::Scan(scan) => self.keys.scan(scan, self.values.reader(), visible),
+            Query::Scan(scan) => self.keys.scan(scan, self.values.resolver(), visible),
             Query::Count { range, from } => self.keys.count_visible(&range, from, visible),
             Query::Lock { lock } => {
                 Answer::Lock(self.locks.get(&lock).map(|found| found.view(&lock)))
@@ -46,13 +46,13 @@ impl Store {
                 self.locks.list_locks(after.as_deref(), limit.min(keys::list::ITEMS), visible)
             }
             Query::Holdings { session, limit } => {
-                self.holdings(session, limit, query_rights::both(context.rights))
+                self.holdings(session, limit, query_rights::visible_names(context.rights))
             }
-            Query::Stays { lock, session } => Answer::Stays(
-                self.locks.get(&lock).is_some_and(|lock| lock.keeps_place_of(session)),
-            ),
+            Query::Stays { lock, session } => {
+                Answer::Stays(self.locks.get(&lock).is_some_and(|lock| lock.stays_queued(session)))
+            }
             Query::Place { lock, session, mode, view } => {
-                Answer::Place(self.locks.place(&lock, session, mode, view))
+                Answer::Place(self.locks.session_status(&lock, session, mode, view))
             }
             Query::LockState { lock, most } => self.locks.lock_state(&lock, most),
             Query::LockStates { after, limit } => {
@@ -60,7 +60,7 @@ impl Store {
             }
             Query::LockDelay { session } => Answer::LockDelay(self.locks.delay_ms(session)),
             Query::Wait { lock, session, mode, index, server, is_due } => Answer::Wait {
-                place: self.locks.place_of_wait(&lock, session, mode, index, is_due),
+                place: self.locks.wait_status(&lock, session, mode, index, is_due),
                 was_absent: self.locks.was_absent(server, index),
             },
             Query::Waited { lock, session } => Answer::Waited(self.locks.waited_ms(&lock, session)),
@@ -97,7 +97,7 @@ impl Store {
         &self,
         session: SessionId,
         limit: u64,
-        visible: query_rights::Both<'_>,
+        visible: query_rights::VisibleNames<'_>,
     ) -> Answer {
         let limit = usize::try_from(limit.min(keys::list::ITEMS)).unwrap_or(usize::MAX);
         let [visible_keys, visible_locks] = visible;

@@ -76,9 +76,9 @@ pub(super) fn add_subjects(query: &Query, subjects: &mut Subjects) {
 }
 
 /// The visible keys and the visible locks; `None` where there are none.
-pub(super) type Both<'a> = [Option<Visible<'a>>; 2];
+pub(super) type VisibleNames<'a> = [Option<Visible<'a>>; 2];
 
-pub(super) fn both(rights: Rights<'_>) -> Both<'_> {
+pub(super) fn visible_names(rights: Rights<'_>) -> VisibleNames<'_> {
     [Space::Keys, Space::Locks].map(|space| rights.visible(space, &KeyRange::default()).ok())
 }
 

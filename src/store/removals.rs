@@ -17,21 +17,22 @@ use std::sync::Arc;
 /// changed, and reads it again.
 const REMEMBERED: usize = 16 * 1024;
 
+/// The latest removals of keys, or of other things with names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Removed {
+pub(crate) struct RecentRemovals {
     index: BTreeMap<Arc<[u8]>, u64>,
     order: VecDeque<(u64, Arc<[u8]>)>,
     floor: u64,
 }
 
-/// The part of [`Removed`] that a snapshot keeps: the removals in order, and the floor.
+/// The part of [`RecentRemovals`] that a snapshot keeps: the removals in order, and the floor.
 #[derive(Clone, Debug)]
-pub(crate) struct FrozenRemoved {
+pub(crate) struct FrozenRemovals {
     order: VecDeque<(u64, Arc<[u8]>)>,
     floor: u64,
 }
 
-impl FrozenRemoved {
+impl FrozenRemovals {
     pub(crate) fn write(&self, writer: &mut SnapshotWriter) {
         writer.write(&(self.floor, self.order.len() as u64));
         for (index, key) in &self.order {
@@ -50,7 +51,7 @@ impl FrozenRemoved {
     }
 }
 
-impl Removed {
+impl RecentRemovals {
     /// Creates a memory of removals that knows none up to an index.
     pub(crate) fn after(floor: u64) -> Self {
         Self { floor, ..Self::default() }
@@ -89,14 +90,14 @@ impl Removed {
         }
     }
 
-    pub(crate) fn freeze(&self) -> FrozenRemoved {
-        FrozenRemoved { order: self.order.clone(), floor: self.floor }
+    pub(crate) fn freeze(&self) -> FrozenRemovals {
+        FrozenRemovals { order: self.order.clone(), floor: self.floor }
     }
 
     /// Restores the removals. `exists` must hold for exactly the keys that existed when they were
     /// frozen.
     pub(crate) fn thaw(
-        FrozenRemoved { order, floor }: FrozenRemoved,
+        FrozenRemovals { order, floor }: FrozenRemovals,
         exists: impl Fn(&[u8]) -> bool,
     ) -> Self {
         let gone = order.iter().filter(|(_, key)| !exists(key));
@@ -125,7 +126,12 @@ impl Removed {
 
     /// Returns whether certainly no key in a span was removed at these indexes. Unless
     /// `may_be_back`, this is faster, and overlooks keys that were created again.
-    pub(crate) fn spared(&self, span: &Span, at: RangeInclusive<u64>, may_be_back: bool) -> bool {
+    pub(crate) fn has_none_in(
+        &self,
+        span: &Span,
+        at: RangeInclusive<u64>,
+        may_be_back: bool,
+    ) -> bool {
         if self.floor >= *at.start() {
             return false;
         }
@@ -163,7 +169,7 @@ mod tests {
     #[test]
     fn skipping_displaced_removals_changes_nothing() {
         for count in REMEMBERED - 1..REMEMBERED + 3 {
-            let mut all = Removed::default();
+            let mut all = RecentRemovals::default();
             all.note(key(b"a"), 5);
             let mut last = all.clone();
             for others in (0..count).rev() {
@@ -176,7 +182,7 @@ mod tests {
 
     #[test]
     fn the_latest_removals_are_known_and_older_ones_bounded() {
-        let mut r = Removed::default();
+        let mut r = RecentRemovals::default();
         assert_eq!(r.last(b"a"), 0);
         r.note(key(b"a"), 5);
         r.note(key(b"b"), 6);

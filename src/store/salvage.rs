@@ -24,7 +24,7 @@ pub fn stand_in(entry: Index) -> Vec<u8> {
 /// Returns the keys that a damaged command seems to put, and a command that marks them.
 #[must_use]
 pub fn marking(damaged: &[u8], index: Index) -> Option<(Vec<Vec<u8>>, Vec<u8>)> {
-    let keys = Vec::from_iter(puts::carried(damaged, index)?.1.into_iter().map(|(key, _)| key));
+    let keys = Vec::from_iter(puts::decode(damaged, index)?.1.into_iter().map(|(key, _)| key));
     let mark = |key: &Vec<u8>| Command::Put {
         key: key.clone(),
         value: UNKNOWN.to_vec(),
@@ -53,8 +53,8 @@ pub fn dropping(key: Vec<u8>) -> Vec<u8> {
 }
 
 impl Store {
-    fn place_of(&self, record: &Record) -> Option<Location> {
-        record.location().map(|at| self.values.reader().moves.resolve(at))
+    fn location_of(&self, record: &Record) -> Option<Location> {
+        record.location().map(|at| self.values.resolver().moves.resolve(at))
     }
 
     /// Returns the commands that log the values again which are intact in `damaged` entries.
@@ -63,16 +63,16 @@ impl Store {
         damaged: &BTreeSet<Index>,
         read: impl Fn(&Location) -> Option<Vec<u8>>,
     ) -> Vec<Vec<u8>> {
-        let places = self.keys.iter().filter_map(|record| self.place_of(record));
-        let places = BTreeSet::from_iter(places.filter(|at| damaged.contains(&at.index)));
-        places.into_iter().filter_map(|at| Some(self.values.relog(at, read(&at)?))).collect()
+        let locations = self.keys.iter().filter_map(|record| self.location_of(record));
+        let locations = BTreeSet::from_iter(locations.filter(|at| damaged.contains(&at.index)));
+        locations.into_iter().filter_map(|at| Some(self.values.relog(at, read(&at)?))).collect()
     }
 
     /// Returns the keys whose values are marked, were given up, or are in `damaged` entries.
     #[must_use]
     pub fn unknown_keys(&self, damaged: &BTreeSet<Index>) -> BTreeSet<Vec<u8>> {
-        let is_unknown = |record: &&Record| match self.place_of(record) {
-            Some(at) => damaged.contains(&at.index) || self.values.reader().is_lost(record),
+        let is_unknown = |record: &&Record| match self.location_of(record) {
+            Some(at) => damaged.contains(&at.index) || self.values.resolver().is_lost(record),
             None => record.resident() == Some(UNKNOWN),
         };
         self.keys.iter().filter(is_unknown).map(|record| record.key().to_vec()).collect()

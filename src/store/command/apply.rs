@@ -1,11 +1,11 @@
 //! The dispatch of each command to the parts that it changes.
 
-use super::Turn;
+use super::EntryState;
 use super::puts::{self, Guard, Put};
 use crate::etcd::Applied;
 use crate::locks::LockRequest;
 use crate::locks::lock::Lock;
-use crate::write::{returning, unmet};
+use crate::write::{failed_condition, returning};
 use crate::{Command, Event, KeyRange, Output, Store};
 use copycat_engine::machine::Context;
 use copycat_engine::{SessionId, planted_here};
@@ -16,7 +16,7 @@ use std::ops::ControlFlow;
 impl Store {
     /// Returns the output of a command whose token does not hold its lock.
     #[cfg_attr(not(feature = "planted-bugs"), allow(unused_variables))]
-    pub(super) fn unless_held(
+    pub(super) fn refuse_stale_token(
         &self,
         (lock, token): Guard<'_>,
         context: &Context<Event>,
@@ -30,11 +30,11 @@ impl Store {
     pub(super) fn execute(
         &mut self,
         command: &Command,
-        turn: &mut Turn,
+        entry_state: &mut EntryState,
         context: &mut Context<Event>,
     ) -> Output {
         use Command as C;
-        let session = turn.session;
+        let session = entry_state.session;
         match *command {
             C::Put {
                 ref key,
@@ -46,18 +46,22 @@ impl Store {
                 ref condition,
             } => {
                 let put = Put { key, value, content_type, ttl_ms, ephemeral, keep };
-                self.key_writer().put_if(put, condition, turn, context)
+                self.key_writer().put_if(put, condition, entry_state, context)
             }
             C::Create { ephemeral: true, .. } if session == 0 => Output::NoSession,
             C::Create { prefix: ref key, ref value, ref content_type, ttl_ms, ephemeral } => {
                 let put = Put { key, value, content_type, ttl_ms, ephemeral, keep: false };
                 let mut writer = self.key_writer();
-                writer.create(key, writer.value_to_put(put, session, turn.place), context)
+                writer.create(
+                    key,
+                    writer.value_to_put(put, session, entry_state.put_number),
+                    context,
+                )
             }
             C::Add { ref key, ref condition, .. }
             | C::Touch { ref key, ref condition, .. }
             | C::Delete { ref key, ref condition }
-                if let Some(output) = unmet(&self.keys, key, condition) =>
+                if let Some(output) = failed_condition(&self.keys, key, condition) =>
             {
                 output
             }
@@ -74,20 +78,22 @@ impl Store {
             }
             C::DeletePrefix { ref prefix, limit } => {
                 let range = KeyRange::of_prefix(prefix.clone());
-                self.execute(&C::DeleteRange { range, limit }, turn, context)
+                self.execute(&C::DeleteRange { range, limit }, entry_state, context)
             }
             C::DeleteRange { ref range, limit } => {
                 let (deleted, more) = self.key_writer().remove_range(range, limit, context);
                 Output::DeletedMany { deleted, more }
             }
-            C::DeleteAll { ref range } => match turn.whole.count(&self.keys, range) {
-                Ok(limit) => {
-                    self.execute(&C::DeleteRange { range: range.clone(), limit }, turn, context)
-                }
+            C::DeleteAll { ref range } => match entry_state.range_budget.count(&self.keys, range) {
+                Ok(limit) => self.execute(
+                    &C::DeleteRange { range: range.clone(), limit },
+                    entry_state,
+                    context,
+                ),
                 Err(output) => output,
             },
             C::Import(ref import) => {
-                Output::Imported(self.key_writer().import(import, turn, context))
+                Output::Imported(self.key_writer().import(import, entry_state, context))
             }
             C::Inline { ref keys } => {
                 self.relocator().inline(keys, context);
@@ -95,22 +101,29 @@ impl Store {
             }
             C::Transaction { ref condition, ref then, ref otherwise, max_bytes } => {
                 let succeeded = self.predicates().holds(condition);
-                self.key_writer().transaction(succeeded, then, otherwise, max_bytes, turn, context)
+                self.key_writer().transaction(
+                    succeeded,
+                    then,
+                    otherwise,
+                    max_bytes,
+                    entry_state,
+                    context,
+                )
             }
             C::Batch(ref parts) => Output::Batch(context.in_part(|context| {
                 let each = |part| {
-                    let next = turn.place + puts::puts(part);
-                    let output = self.execute(part, turn, context);
-                    turn.place = next;
+                    let next = entry_state.put_number + puts::count(part);
+                    let output = self.execute(part, entry_state, context);
+                    entry_state.put_number = next;
                     output
                 };
                 parts.iter().map(each).collect()
             })),
             C::Guarded { ref lock, token, ref command } => self
-                .unless_held((lock, token), context)
-                .unwrap_or_else(|| self.execute(command, turn, context)),
+                .refuse_stale_token((lock, token), context)
+                .unwrap_or_else(|| self.execute(command, entry_state, context)),
             C::Returning { ref command, max_bytes } => {
-                self.execute_returning(command, max_bytes, turn, context)
+                self.execute_returning(command, max_bytes, entry_state, context)
             }
             C::Watch { ref target, values, limit } | C::Subscribe { ref target, values, limit } => {
                 let output =
@@ -199,11 +212,19 @@ impl Store {
         &mut self,
         command: &Command,
         max_bytes: u64,
-        turn: &mut Turn,
+        entry_state: &mut EntryState,
         context: &mut Context<Event>,
     ) -> Output {
-        let own = &mut Turn { allowance: returning::allowance(command, self.is_extended), ..*turn };
-        match self.key_writer().begin_returning(command, max_bytes, &mut turn.allowance, context) {
+        let own = &mut EntryState {
+            allowance: returning::allowance(command, self.is_extended),
+            ..*entry_state
+        };
+        match self.key_writer().begin_returning(
+            command,
+            max_bytes,
+            &mut entry_state.allowance,
+            context,
+        ) {
             ControlFlow::Break(output) => output,
             ControlFlow::Continue(before) => {
                 let output = self.execute(command, own, context);

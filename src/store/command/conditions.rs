@@ -21,9 +21,9 @@ pub(crate) fn has_values(command: &Command) -> bool {
         Command::Guarded { command, .. } | Command::Returning { command, .. } => {
             has_values(command)
         }
-        Command::Etcd(etcd::Command::Kv(whole)) => {
+        Command::Etcd(etcd::Command::Kv(root)) => {
             let mut found = false;
-            whole.visit(&mut |operation| {
+            root.visit(&mut |operation| {
                 found |= matches!(operation, Operation::Txn { compare, .. }
                     if compare.iter().any(|check| matches!(check.target, Target::Value(_))));
             });
@@ -41,7 +41,7 @@ pub(crate) fn remove(command: &mut Command) {
         }
         Command::Batch(all) => all.iter_mut().for_each(remove),
         Command::Guarded { command, .. } | Command::Returning { command, .. } => remove(command),
-        Command::Etcd(etcd::Command::Kv(whole)) => remove_compares(whole),
+        Command::Etcd(etcd::Command::Kv(root)) => remove_compares(root),
         _ => {}
     }
 }

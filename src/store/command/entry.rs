@@ -1,9 +1,9 @@
 //! The way of every entry through the store: it is decoded, checked and applied.
 
 use super::validity::{self, DECODED_BYTES, is_put_small};
-use super::{Turn, conditions, puts, space};
+use super::{EntryState, conditions, puts, space};
 use crate::etcd::PlainPut;
-use crate::quotas::growth::{Execution, Plan};
+use crate::quotas::growth::{Execution, GrowthPlan};
 use crate::values::incoming::Incoming;
 use crate::write::returning;
 use crate::{Command, Event, Exceeded, Output, QuotaLimit as Limit, Store};
@@ -22,13 +22,13 @@ use copycat_protocol::store::{etcd, history};
 use copycat_protocol::{OLDEST_LEVEL, limited};
 
 /// The size in bytes from which a command with parts is not decoded for an estimate. It counts
-/// as a great effort for each so many bytes.
+/// as `GREAT_EFFORT` for each so many bytes.
 pub(crate) const LONG: usize = 32 * 1024;
 /// The most memory that one byte of an encoded command can claim.
 const EXPANSION: u64 = 64;
 
 /// A decoded command. Plain puts stay in the bytes of the entry, which spares them all copies.
-pub(crate) enum Entry<'a> {
+pub(crate) enum DecodedCommand<'a> {
     Put(BorrowedPut<'a>),
     EtcdPut(PlainPut<'a>),
     Other(Command),
@@ -39,7 +39,7 @@ fn put_needs(BorrowedPut { guard, put, .. }: &BorrowedPut<'_>, need: &mut dyn Fn
     need(Need::Key(put.key, Right::Write));
 }
 
-impl<'a> Entry<'a> {
+impl<'a> DecodedCommand<'a> {
     /// Reads a plain put.
     pub(crate) fn borrowed(bytes: &'a [u8]) -> Option<Self> {
         BorrowedPut::read(bytes).map(Self::Put).or_else(|| PlainPut::of(bytes).map(Self::EtcdPut))
@@ -77,9 +77,9 @@ impl<'a> Entry<'a> {
         })
     }
 
-    fn plan<'s>(&'s self, store: &'s Store, index: Option<u64>, level: u32) -> Plan<'s> {
-        let puts = if let Self::Other(command) = self { puts::puts(command) } else { 0 };
-        let mut plan = Plan::new(store.meter(), index, puts, level);
+    fn plan<'s>(&'s self, store: &'s Store, index: Option<u64>, level: u32) -> GrowthPlan<'s> {
+        let puts = if let Self::Other(command) = self { puts::count(command) } else { 0 };
+        let mut plan = GrowthPlan::new(store.meter(), index, puts, level);
         match self {
             Self::Put(BorrowedPut { guard, put, condition }) => {
                 if guard.is_none_or(|(lock, token)| store.locks.token_holds(lock, token)) {
@@ -125,36 +125,38 @@ impl<'a> Entry<'a> {
         context: &mut Context<Event>,
     ) -> Output {
         let mut incoming = Incoming::default();
-        if store.values.is_on() && bytes.len() >= LOGGED {
+        if store.values.is_enabled() && bytes.len() >= LOGGED {
             self.each_value(&mut |value| incoming.add(bytes, value));
         }
         incoming.compares = Feature::ErasedConditions.is_in(context.level())
             && matches!(self, Self::Other(command) if conditions::has_values(command));
         store.values.expect(incoming);
         let index = context.index();
-        let turn = &mut Turn { session, ..Turn::default() };
+        let entry_state = &mut EntryState { session, ..EntryState::default() };
         if let Err(why) =
             self.check(store, Some(index), store.quotas.voter_memory(), context.level())
         {
             return Output::Exceeded(why);
         }
         let output = match self {
-            Self::Put(BorrowedPut { guard, put, condition }) => guard
-                .and_then(|guard| store.unless_held(guard, context))
-                .unwrap_or_else(|| store.key_writer().put_if(*put, condition, turn, context)),
+            Self::Put(BorrowedPut { guard, put, condition }) => {
+                guard.and_then(|guard| store.refuse_stale_token(guard, context)).unwrap_or_else(
+                    || store.key_writer().put_if(*put, condition, entry_state, context),
+                )
+            }
             Self::EtcdPut(put) => store.etcd_writer().apply_plain_put(*put, context),
             Self::Other(command) if command.is_composable() => {
-                turn.allowance = returning::allowance(command, store.is_extended);
-                store.keys.begin_batch(index, puts::load(command));
-                let output = store.execute(command, turn, context);
+                entry_state.allowance = returning::allowance(command, store.is_extended);
+                store.keys.begin_batch(index, puts::totals(command));
+                let output = store.execute(command, entry_state, context);
                 store.keys.end_batch(index);
                 output
             }
             Self::Other(command @ (Command::Wait { .. } | Command::LockInNewSession { .. })) => {
-                store.execute(command, turn, context)
+                store.execute(command, entry_state, context)
             }
             Self::Other(command) => {
-                let output = store.execute(command, turn, context);
+                let output = store.execute(command, entry_state, context);
                 // These may change a bound of the history without changing a key.
                 store.key_writer().trim_history(context);
                 output
@@ -165,7 +167,7 @@ impl<'a> Entry<'a> {
     }
 }
 
-impl Decoded<Store> for Entry<'_> {
+impl Decoded<Store> for DecodedCommand<'_> {
     fn traits(&self) -> Option<Traits> {
         use etcd::Command::{KeepAlive, KeepAlives};
         let of_put = |mode| Traits { mode, level: OLDEST_LEVEL, frees: false, keeps_alive: false };
@@ -229,23 +231,25 @@ impl Decoded<Store> for Entry<'_> {
 impl Store {
     /// Estimates the cost of an encoded command.
     pub(crate) fn encoded_cost(&self, bytes: &[u8]) -> u64 {
-        if bytes.len() >= LONG && bytes[0] != EXTENDED && Entry::borrowed(bytes).is_none() {
+        if bytes.len() >= LONG && bytes[0] != EXTENDED && DecodedCommand::borrowed(bytes).is_none()
+        {
             return bytes.len() as u64 * GREAT_EFFORT / LONG as u64;
         }
-        Entry::new(bytes).map_or(0, |entry| entry.cost(self))
+        DecodedCommand::new(bytes).map_or(0, |entry| entry.cost(self))
     }
 
     /// Checks that the large values of an encoded command fit on the disks. Only a leader does.
     /// The memory quota bounds all other data.
-    pub(crate) fn check_disk(&self, command: &[u8], room: Capacity) -> Result<(), Exceeded> {
-        let Some(disk) = room.disk.filter(|_| self.values.is_on() && command.len() >= LOGGED)
+    pub(crate) fn check_disk(&self, command: &[u8], capacity: Capacity) -> Result<(), Exceeded> {
+        let Some(disk) =
+            capacity.disk.filter(|_| self.values.is_enabled() && command.len() >= LOGGED)
         else {
             return Ok(());
         };
-        let most = disk_share_of(disk, room.memory);
+        let most = disk_share_of(disk, capacity.memory);
         let used = self.disk_bytes();
         let Some(entry) =
-            (used + command.len() as u64 > most).then(|| Entry::new(command)).flatten()
+            (used + command.len() as u64 > most).then(|| DecodedCommand::new(command)).flatten()
         else {
             return Ok(());
         };
@@ -277,7 +281,8 @@ impl Store {
         // What a lower level forbids is declined when it is applied.
         let level = copycat_engine::LEVEL;
         let rest = memory.saturating_sub(batches * MEMORY_SHARES);
-        let checked = Entry::new(command).map(|entry| entry.check(self, None, Some(rest), level));
+        let checked =
+            DecodedCommand::new(command).map(|entry| entry.check(self, None, Some(rest), level));
         checked.unwrap_or(Ok(())).map_err(|why| match why.limit {
             Limit::Memory => Exceeded { most: share_of(memory), used: why.used + batches, ..why },
             _ => why,

@@ -4,7 +4,7 @@ use super::puts::Put;
 use super::validity::DELETED_KEYS;
 use crate::etcd::PlainPut;
 use crate::quotas::Weight;
-use crate::quotas::growth::{Execution, Plan};
+use crate::quotas::growth::{Execution, GrowthPlan};
 use crate::write::import::pruned;
 use crate::{Command, Condition, KeyRange, Operation, Store};
 use copycat_engine::machine::GREAT_EFFORT;
@@ -12,7 +12,7 @@ use copycat_protocol::store::etcd;
 use copycat_protocol::store::import::Import;
 use copycat_protocol::store::limits::default_type;
 
-impl<'a> Plan<'a> {
+impl<'a> GrowthPlan<'a> {
     pub(super) fn add_put(
         &mut self,
         store: &'a Store,
@@ -159,7 +159,7 @@ impl<'a> Plan<'a> {
 
 /// A logged write checks the quotas itself, because etcd's other errors come first. So these plans
 /// are only those of a leader, before the log.
-impl<'a> Plan<'a> {
+impl<'a> GrowthPlan<'a> {
     pub(crate) fn add_plain_put(
         &mut self,
         store: &Store,

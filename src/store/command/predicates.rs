@@ -24,7 +24,7 @@ impl PredicateCheck<'_> {
             Predicate::Value { key, value } => self
                 .keys
                 .get(key.as_slice())
-                .is_some_and(|record| self.values.reader().equals(record, value)),
+                .is_some_and(|record| self.values.resolver().equals(record, value)),
             Predicate::Lock { lock, token } => self.locks.token_holds(lock, *token),
             Predicate::VersionBetween { key, above, below } => numbers::is_between(
                 &self.keys.version(key).unwrap_or(0),
@@ -33,7 +33,7 @@ impl PredicateCheck<'_> {
             ),
             Predicate::ValueBetween { key, above, below } => {
                 let there = self.keys.get(key.as_slice());
-                let value = there.map(|record| self.values.reader().decisive(record));
+                let value = there.map(|record| self.values.resolver().decisive(record));
                 value.is_some_and(|value| {
                     numbers::is_between(&*value, above.as_deref(), below.as_deref())
                 })

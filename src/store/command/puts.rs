@@ -18,30 +18,30 @@ pub(crate) fn mode(ttl_ms: u64) -> CompactionMode {
 }
 
 /// Returns the number of puts among these operations.
-pub(crate) fn puts_of(operations: &[Operation]) -> u32 {
+pub(crate) fn count_in(operations: &[Operation]) -> u32 {
     operations.iter().filter_map(Operation::put).map(|_| 1).sum()
 }
 
 /// Returns the key that a command creates below a prefix: with the index of its entry in 20 digits
 /// and, if other puts come before it in that entry, its number among them. So the keys are in the
 /// order of their creation. (6 digits are enough for all parts that a command may have.)
-pub(crate) fn created(prefix: &[u8], index: u64, place: u32) -> Vec<u8> {
-    let number = match place {
+pub(crate) fn created(prefix: &[u8], index: u64, put_number: u32) -> Vec<u8> {
+    let number = match put_number {
         0 => format!("{index:020}"),
-        place => format!("{index:020}-{place:06}"),
+        put_number => format!("{index:020}-{put_number:06}"),
     };
     [prefix, number.as_bytes()].concat()
 }
 
 /// Returns the number of puts in a command.
-pub(crate) fn puts(command: &Command) -> u32 {
+pub(crate) fn count(command: &Command) -> u32 {
     match command {
         Command::Put { .. } | Command::Create { .. } => 1,
-        Command::Transaction { then, otherwise, .. } => puts_of(then) + puts_of(otherwise),
+        Command::Transaction { then, otherwise, .. } => count_in(then) + count_in(otherwise),
         Command::Batch(commands) | Command::Import(Import { puts: commands, .. }) => {
-            commands.iter().map(puts).sum()
+            commands.iter().map(count).sum()
         }
-        Command::Guarded { command, .. } | Command::Returning { command, .. } => puts(command),
+        Command::Guarded { command, .. } | Command::Returning { command, .. } => count(command),
         _ => 0,
     }
 }
@@ -92,32 +92,32 @@ fn put_bytes(command: &Command) -> u64 {
     }
 }
 
-pub(crate) fn load(command: &Command) -> PutTotals {
-    PutTotals { count: puts(command), bytes: put_bytes(command) }
+pub(crate) fn totals(command: &Command) -> PutTotals {
+    PutTotals { count: count(command), bytes: put_bytes(command) }
 }
 
 /// Keys with their values.
 type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// Returns the puts of the encoded command at an index, in the order of their numbers.
-pub(crate) fn carried(operation: &[u8], index: u64) -> Option<(PutTotals, Pairs)> {
+pub(crate) fn decode(operation: &[u8], index: u64) -> Option<(PutTotals, Pairs)> {
     let mut pairs = Vec::new();
     if let Some(operation) = etcd::operation_in(operation) {
         etcd::each_put(&operation, |put| pairs.push((put.key.clone(), put.value.clone())));
-        return Some((etcd::load(&operation), pairs));
+        return Some((etcd::put_totals(&operation), pairs));
     }
     let command = decode_operation(operation)?;
-    let load = load(&command);
+    let totals = totals(&command);
     values(command, index, &mut pairs);
-    Some((load, pairs))
+    Some((totals, pairs))
 }
 
 /// Returns an encoded command without the values in its conditions and puts, except for the live
-/// ones. They are told by their numbers and values.
+/// ones. They are recognized by their numbers and values.
 pub(crate) fn emptied(operation: &[u8], is_live: impl Fn(u32, &[u8]) -> bool) -> Option<Vec<u8>> {
-    let mut places = 0..;
+    let mut put_numbers = 0..;
     let mut empty = |value: &mut Vec<u8>| {
-        if !places.next().is_some_and(|place| is_live(place, value)) {
+        if !put_numbers.next().is_some_and(|put_number| is_live(put_number, value)) {
             value.clear();
         }
     };
@@ -160,8 +160,8 @@ fn values(command: Command, index: u64, to: &mut Pairs) {
     match command {
         Command::Put { key, value, .. } => to.push((key, value)),
         Command::Create { prefix, value, .. } => {
-            let place = u32::try_from(to.len()).unwrap_or(u32::MAX);
-            to.push((created(&prefix, index, place), value));
+            let put_number = u32::try_from(to.len()).unwrap_or(u32::MAX);
+            to.push((created(&prefix, index, put_number), value));
         }
         Command::Transaction { then, otherwise, .. } => {
             to.extend(then.into_iter().chain(otherwise).filter_map(|operation| match operation {

@@ -1,13 +1,13 @@
 //! The values that a command will probably read, so that the engine can have them read first. A
 //! wrong guess only costs time.
 
-use super::entry::Entry;
+use super::entry::DecodedCommand;
 use crate::history::History;
 use crate::history::reads::HistoryReader;
 use crate::keys::record::Record;
 use crate::keys::{Keys, list};
 use crate::values::Values;
-use crate::values::reader::Comparer;
+use crate::values::resolver::Comparer;
 use crate::watches::Watches;
 use crate::{Command, KeyRange, Operation, Predicate, etcd};
 use copycat_protocol::store::etcd as api;
@@ -19,10 +19,10 @@ const EXAMINED: usize = 32 * 1024;
 
 /// Returns false if a command reads no large value in any state. It does not decode the command.
 pub(crate) fn may_read(command: &[u8]) -> bool {
-    Entry::borrowed(command).is_none()
+    DecodedCommand::borrowed(command).is_none()
 }
 
-struct Guess<'a> {
+struct Prefetcher<'a> {
     keys: &'a Keys,
     history: &'a History,
     values: &'a Values,
@@ -31,11 +31,11 @@ struct Guess<'a> {
     left: usize,
 }
 
-impl<'a> Guess<'a> {
+impl<'a> Prefetcher<'a> {
     fn records(&mut self, records: impl IntoIterator<Item = &'a Record>) {
         for record in records.into_iter().take(self.left) {
             self.left -= 1;
-            if !self.values.reader().touch(record) {
+            if !self.values.resolver().touch(record) {
                 self.left = 0;
                 break;
             }
@@ -87,7 +87,7 @@ impl<'a> Guess<'a> {
                 let is_alike = |record: &Record, value: &[u8]| {
                     let checksum = || crc32c::crc32c(value);
                     record.location().is_some_and(|at| at.checksum == checksum())
-                        && !self.values.reader().is_lost(record)
+                        && !self.values.resolver().is_lost(record)
                 };
                 let alike = compared.filter_map(|(put, _)| {
                     keys.get(put.key).filter(|record| is_alike(record, put.value))
@@ -127,9 +127,9 @@ impl<'a> Guess<'a> {
         self.page(past.records_at(&span, at, etcd::is_backwards(range)), limit, u64::MAX);
     }
 
-    fn etcd(&mut self, whole: &api::Operation) {
+    fn etcd(&mut self, root: &api::Operation) {
         let all = self.keys;
-        whole.visit(&mut |operation| match operation {
+        root.visit(&mut |operation| match operation {
             api::Operation::Range(range) => self.etcd_range(range),
             api::Operation::Put(put) if put.prev_kv || put.ignore_value => self.key(&put.key),
             api::Operation::Delete { keys, prev_kv: true } => self.records(etcd::select(all, keys)),
@@ -149,15 +149,15 @@ impl<'a> Guess<'a> {
         let last = if matches!(undo.scope, history::Scope::To { .. }) { u64::MAX } else { last };
         let changes = self.history.after(crate::history::undo::base(&undo.scope));
         let changes = changes.take(EXAMINED).take_while(|change| change.index <= last);
-        let comparer = Comparer::new(self.values.reader(), 0);
+        let comparer = Comparer::new(self.values.resolver(), 0);
         for old in changes.filter_map(|change| change.before.as_ref()) {
             if old.location().is_none() || !undo.range.contains(old.key()) {
                 continue;
             }
             let alike =
                 self.keys.get(old.key()).filter(|record| comparer.known([old, record]).is_none());
-            let is_lost = self.values.reader().is_lost(old);
-            if alike.is_some() || is_lost || self.watches.effort(old.key()) > 0 {
+            let is_lost = self.values.resolver().is_lost(old);
+            if alike.is_some() || is_lost || self.watches.cost(old.key()) > 0 {
                 self.records([old].into_iter().chain(alike));
             }
         }
@@ -172,8 +172,8 @@ pub(crate) fn read_ahead(
     watches: &Watches,
     command: &[u8],
 ) {
-    let mut guess = Guess { keys, history, values, watches, left: EXAMINED };
-    if let Some(Entry::Other(command)) = Entry::new(command) {
-        guess.command(&command);
+    let mut prefetcher = Prefetcher { keys, history, values, watches, left: EXAMINED };
+    if let Some(DecodedCommand::Other(command)) = DecodedCommand::new(command) {
+        prefetcher.command(&command);
     }
 }

@@ -17,13 +17,13 @@ impl Store {
 
     /// Returns the reason why this server cannot go on with an entry that has this command.
     pub(crate) fn shortage(&self, command: &dyn Fn() -> Option<Vec<u8>>) -> Option<String> {
-        let own = *self.own_memory;
+        let limit = *self.memory_limit;
         let data = self.meter().memory();
-        let (kept, shed) = self.history.memory_kept_and_shed(self.values.is_on());
-        if data > own.ceiling() {
-            return Some(own.too_little("keys, locks and watches", data));
+        let (of_log, of_stubs) = self.history.memory_of_log_and_stubs(self.values.is_enabled());
+        if data > limit.ceiling() {
+            return Some(limit.too_little("keys, locks and watches", data));
         }
-        if shed == 0 {
+        if of_stubs == 0 {
             return None;
         }
         let mut lacks = false;
@@ -31,13 +31,15 @@ impl Store {
             Command::History(history::Command::Undo(undo)) => {
                 lacks = self.history.lacks_for_undo(&undo.scope);
             }
-            Command::Etcd(etcd::Command::Kv(whole)) => whole.visit(&mut |operation| {
+            Command::Etcd(etcd::Command::Kv(root)) => root.visit(&mut |operation| {
                 if let Operation::Range(range) = operation {
                     lacks |= self.history.lacks_revision(range.revision);
                 }
             }),
             other => lacks = self.lacks_for_imports(&other),
         }
-        lacks.then(|| own.too_little("keys and history that this entry reads", data + kept + shed))
+        lacks.then(|| {
+            limit.too_little("keys and history that this entry reads", data + of_log + of_stubs)
+        })
     }
 }

@@ -63,7 +63,7 @@ pub(crate) fn frees(command: &Command) -> bool {
         }
         C::Import(import) => import.prune && import.puts.is_empty(),
         C::Etcd(etcd::Command::Kv(operation)) => {
-            deletes(operation) && crate::etcd::load(operation).count == 0
+            deletes(operation) && crate::etcd::put_totals(operation).count == 0
         }
         C::Put { .. }
         | C::Create { .. }

@@ -34,7 +34,7 @@ const IDEMPOTENCY_KEY: usize = 255;
 
 /// Returns whether clients may send this command as a whole entry.
 pub(crate) fn is_valid(command: &Command) -> bool {
-    Sums::default().accept(command)
+    CommandTotals::default().accept(command)
 }
 
 pub(crate) fn is_put_small(key: &[u8], content_type: &str) -> bool {
@@ -52,14 +52,14 @@ fn are_permits_valid(Permits { limit, count }: Permits) -> bool {
 /// The sums over all parts of a command. Each method adds to them, and returns whether they are
 /// still within their bounds.
 #[derive(Default)]
-struct Sums {
+struct CommandTotals {
     parts: u64,
     read_bytes: u64,
     deleted_keys: u64,
-    whole_ranges: u64,
+    unlimited_ranges: u64,
 }
 
-impl Sums {
+impl CommandTotals {
     fn count(&mut self, parts: u64) -> bool {
         self.parts = self.parts.saturating_add(parts);
         self.parts <= PARTS
@@ -75,9 +75,9 @@ impl Sums {
         self.deleted_keys <= DELETED_KEYS
     }
 
-    fn take_whole(&mut self) -> bool {
-        self.whole_ranges += 1;
-        self.whole_ranges <= WHOLE_RANGES
+    fn count_unlimited_range(&mut self) -> bool {
+        self.unlimited_ranges += 1;
+        self.unlimited_ranges <= WHOLE_RANGES
     }
 
     fn accept(&mut self, command: &Command) -> bool {
@@ -98,8 +98,8 @@ impl Sums {
                 key.len() <= KEY_BYTES
             }
             C::DeletePrefix { limit, .. } | C::DeleteRange { limit, .. } => self.delete(*limit),
-            C::DeleteAll { .. } => self.take_whole(),
-            C::Import(import) => self.take_whole() && import.is_valid(),
+            C::DeleteAll { .. } => self.count_unlimited_range(),
+            C::Import(import) => self.count_unlimited_range() && import.is_valid(),
             C::Transaction { then, otherwise, max_bytes, .. } => {
                 let mut all = then.iter().chain(otherwise);
                 self.count((then.len() + otherwise.len()) as u64)
@@ -181,8 +181,10 @@ impl Sums {
             Operation::DeleteRange { limit, .. } => self.delete(*limit),
             // An item takes much more memory than the bytes of a short key.
             Operation::List(scan) => self.count(scan.limit) && scan.max_bytes <= READ_BYTES,
-            Operation::DeleteAll { .. } => self.take_whole(),
-            Operation::ListAll(scan) => self.take_whole() && scan.max_bytes <= READ_BYTES,
+            Operation::DeleteAll { .. } => self.count_unlimited_range(),
+            Operation::ListAll(scan) => {
+                self.count_unlimited_range() && scan.max_bytes <= READ_BYTES
+            }
             Operation::Delete { .. } | Operation::Get { .. } => true,
         }
     }

@@ -10,7 +10,7 @@ use copycat_protocol::store::values;
 
 impl CostEstimator<'_> {
     pub(crate) fn command_cost(&self, command: &Command) -> u64 {
-        Interplay::default().after(command).effort(self.cost_alone(command))
+        Interaction::default().after(command).cost(self.cost_alone(command))
     }
 
     /// Returns the cost of a command as if each of its parts met the present state.
@@ -108,7 +108,7 @@ impl CostEstimator<'_> {
 
 /// The work that the parts of one command cause each other, which the earlier state hides.
 #[derive(Clone, Copy, Default)]
-struct Interplay {
+struct Interaction {
     watches: u64,
     /// The cost of reading all that the parts so far have put.
     written: u64,
@@ -116,7 +116,7 @@ struct Interplay {
     listed: u64,
 }
 
-impl Interplay {
+impl Interaction {
     fn after(self, command: &Command) -> Self {
         match command {
             Command::Watch { .. } | Command::Subscribe { .. } => {
@@ -153,7 +153,7 @@ impl Interplay {
     }
 
     /// Adds this work to that of the parts alone. Each new watch may see each of the other steps.
-    fn effort(self, alone: u64) -> u64 {
+    fn cost(self, alone: u64) -> u64 {
         let events = alone.saturating_sub(self.watches) * self.watches;
         total_effort([alone, events, self.listed]).max(alone)
     }

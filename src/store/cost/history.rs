@@ -15,7 +15,7 @@ impl CostEstimator<'_> {
         use history::Command as C;
         let history = self.history;
         match command {
-            C::Undo(undo) => self.effort_of_undo(undo),
+            C::Undo(undo) => self.undo_cost(undo),
             C::SetLag { .. } => 0,
             // Each dropped change may begin a defragmentation.
             C::Forget(index) => history.count_after(0) - history.count_after(*index),
@@ -31,15 +31,13 @@ impl CostEstimator<'_> {
         }
     }
 
-    pub(crate) fn effort_of_history_query(&self, query: Query) -> u64 {
+    pub(crate) fn history_query_cost(&self, query: Query) -> u64 {
         let search = |after| 1 + self.history.count_after(after) / SEARCHED;
         match query {
             Query::Past(_, query) if single_key(&query).is_some() => 1,
             Query::Summary | Query::IndexAt(_) => 1,
             Query::Past(at, query) => search(at).saturating_add(self.query_cost(*query)),
-            Query::VersionsBy(versions, _) => {
-                self.effort_of_history_query(Query::Versions(versions))
-            }
+            Query::VersionsBy(versions, _) => self.history_query_cost(Query::Versions(versions)),
             Query::Versions(Versions { limit, only_deleted: true, .. }) => {
                 let archived = self.history.archive().len();
                 search(0) + archived / SEARCHED + limit.min(self.history.count_after(0) + archived)
@@ -47,14 +45,14 @@ impl CostEstimator<'_> {
             Query::Versions(Versions { limit, .. }) | Query::Diff(Diff { limit, .. }) => {
                 search(0) + limit.min(self.history.count_after(0))
             }
-            Query::Preview(undo, _) => self.effort_of_undo(&undo),
+            Query::Preview(undo, _) => self.undo_cost(&undo),
             Query::Reversal(undo) if base(&undo.scope) >= self.history.floor() => 1,
             Query::Reversal(_) => search(0) + self.keys.len() as u64 + self.history.archive().len(),
             Query::Undoable(range, _) => self.query_cost(KeyQuery::Count { range, from: None }),
         }
     }
 
-    pub(crate) fn effort_of_undo(&self, undo: &Undo) -> u64 {
+    pub(crate) fn undo_cost(&self, undo: &Undo) -> u64 {
         let changed = self.history.changed_after(base(&undo.scope));
         let searches = undo.scope.indexes().len() as u64;
         total_effort(changed.map(|(key, _)| self.key_cost(key)).chain([searches]))

@@ -1,5 +1,5 @@
-//! Estimates of the keys that a command, a query or a timer changes or reads, and of the events that
-//! it sends. The engine bounds the work that it admits by them.
+//! Estimates of the keys that a command, a query or a timer changes or reads, and of the events
+//! that it sends. The engine bounds the work that it admits by them.
 //!
 //! They read most parts, change none, and decide the outcome of no entry.
 
@@ -32,7 +32,7 @@ const COUNTED: u64 = 64;
 /// The number of holders, waiters or changes that are listed or searched in a step.
 pub(super) const LISTED: u64 = 8;
 
-/// Returns the effort of copying a record into an answer.
+/// Returns the cost of copying a record into an answer.
 pub(super) fn read_cost(record: &Record) -> u64 {
     1 + record.value_len() as u64 / 1024
 }
@@ -84,7 +84,7 @@ impl CostEstimator<'_> {
         })
     }
 
-    pub(super) fn estimate_as(&self, query: &[u8], rights: Rights<'_>) -> u64 {
+    pub(super) fn encoded_query_cost(&self, query: &[u8], rights: Rights<'_>) -> u64 {
         if let [GET, ..] = query {
             return 1;
         }
@@ -98,7 +98,7 @@ impl CostEstimator<'_> {
             Query::Changes(follow) if visible.gaps() > 0 => {
                 follow.after.map_or(0, |after| self.history.count_after(after) / LISTED)
             }
-            Query::Holdings { .. } => query_rights::both(rights)
+            Query::Holdings { .. } => query_rights::visible_names(rights)
                 .iter()
                 .flatten()
                 .map(|visible| visible.gaps() as u64)
@@ -111,9 +111,9 @@ impl CostEstimator<'_> {
     pub(super) fn query_cost(&self, query: Query) -> u64 {
         let of_list = |range: &KeyRange, limit: u64, from: Option<Vec<u8>>| {
             let first = (0..limit.min(FEW)).zip(list::within(self.keys, range));
-            let effort = total_effort(first.map(|(_, record)| read_cost(record)));
+            let cost = total_effort(first.map(|(_, record)| read_cost(record)));
             // A later page may have larger values.
-            if effort < FEW && from.is_none() { effort } else { effort.max(limit).max(FEW) }
+            if cost < FEW && from.is_none() { cost } else { cost.max(limit).max(FEW) }
         };
         match query {
             Query::List(listing) => {
@@ -140,13 +140,13 @@ impl CostEstimator<'_> {
                 self.key_count(session).map_or(1, |keys| limit.min((keys + locks) as u64))
             }
             Query::Import(import) => self.import_cost(&import),
-            Query::History(query) => self.effort_of_history_query(query),
-            Query::Etcd(query) => self.effort_of_etcd_query(&query),
+            Query::History(query) => self.history_query_cost(query),
+            Query::Etcd(query) => self.etcd_query_cost(&query),
             _ => 1,
         }
     }
 
-    /// Returns the effort of finding a session at a lock.
+    /// Returns the cost of finding a session at a lock.
     pub(super) fn lock_cost(&self, name: &[u8]) -> u64 {
         1 + self.locks.get(name).map_or(0, |lock| lock.claims() / COUNTED)
     }
@@ -157,7 +157,7 @@ impl CostEstimator<'_> {
     }
 
     pub(super) fn key_cost(&self, key: &[u8]) -> u64 {
-        1 + self.watches.effort(key) + self.copies_per_change
+        1 + self.watches.cost(key) + self.copies_per_change
     }
 
     pub(super) fn range_cost(&self, range: &KeyRange, limit: u64) -> u64 {

@@ -14,12 +14,12 @@ const FRAMING: u64 = 256;
 /// The most that an etcd write returns.
 const MOST: u64 = 16 << 20;
 
-struct Estimate<'a> {
+struct ReplyEstimate<'a> {
     keys: &'a RecordTree,
     examined: u64,
 }
 
-impl Estimate<'_> {
+impl ReplyEstimate<'_> {
     fn key(&self, key: &[u8]) -> u64 {
         self.keys.get(key).map_or(0, Record::bytes)
     }
@@ -67,12 +67,12 @@ impl Estimate<'_> {
 
 /// Estimates the bytes of the keys and values that a command would return, without its limits.
 pub(crate) fn of_command(keys: &RecordTree, command: &Command) -> u64 {
-    Estimate { keys, examined: 0 }.command(command)
+    ReplyEstimate { keys, examined: 0 }.command(command)
 }
 
 /// Does the same for an operation of the etcd API.
 pub(crate) fn of_etcd_operation(keys: &RecordTree, operation: &etcd::Operation) -> u64 {
-    let mut estimate = Estimate { keys, examined: 0 };
+    let mut estimate = ReplyEstimate { keys, examined: 0 };
     let mut bytes = 0;
     operation.visit(&mut |part| {
         bytes += match part {

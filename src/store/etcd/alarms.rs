@@ -1,6 +1,6 @@
 //! The alarms that administrators raise. They stop writes of the etcd API only.
 
-use super::load;
+use super::put_totals;
 use copycat_protocol::store::etcd::{Alarm, AlarmKind, Command, Error, Response};
 use std::collections::BTreeSet;
 
@@ -38,7 +38,7 @@ impl Alarms {
         let is_forbidden = match command {
             Command::KeepAlive(_) | Command::KeepAlives(_) | Command::Alarm { .. } => false,
             Command::Grant { .. } => true,
-            Command::Kv(operation) if load(operation).count > 0 => true,
+            Command::Kv(operation) if put_totals(operation).count > 0 => true,
             Command::Kv(_) | Command::Compact(_) | Command::Revoke(_) => kind == AlarmKind::Corrupt,
         };
         if is_forbidden { Err(Error::Alarmed(kind)) } else { Ok(()) }

@@ -1,9 +1,9 @@
 //! Pages of events for watches.
 
 use super::{EtcdReader, FRAMING, read_rows, row};
-use crate::history::recent::log::Log;
+use crate::history::recent::log::ChangeLog;
 use crate::keys::record::Record;
-use crate::values::reader::Reader;
+use crate::values::resolver::ValueResolver;
 use copycat_engine::Index;
 use copycat_protocol::ranges::Span;
 use copycat_protocol::store::etcd::{Error, Found, Lacking, Row, Rows, Unread};
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 const EXAMINED: usize = 32 * 1024;
 
 /// The net change of a key in one revision.
-struct Net {
+struct NetChange {
     revision: Index,
     /// The new record, or any with the deleted key.
     record: Record,
@@ -23,14 +23,14 @@ struct Net {
 
 #[derive(Default)]
 struct Events {
-    all: Vec<Net>,
+    all: Vec<NetChange>,
     bytes: u64,
-    /// The reader of the values that the records lack, if any do.
-    values: Option<Reader>,
+    /// The resolver of the values that the records lack, if any do.
+    values: Option<ValueResolver>,
 }
 
 impl Events {
-    fn push(&mut self, net: Net, values: &Reader) {
+    fn push(&mut self, net: NetChange, values: &ValueResolver) {
         if net.previous.iter().chain([&net.record]).any(|record| record.resident().is_none()) {
             self.values.get_or_insert_with(|| values.pinned());
         }
@@ -50,7 +50,7 @@ impl Rows for Events {
     }
 
     fn row(&self, at: usize) -> Row<'_> {
-        let Net { revision, record, is_delete, .. } = &self.all[at];
+        let NetChange { revision, record, is_delete, .. } = &self.all[at];
         match is_delete {
             true => {
                 Row { key: record.key(), mod_revision: revision.cast_signed(), ..Row::default() }
@@ -72,7 +72,7 @@ impl Rows for Events {
     }
 
     fn lacking(&self, at: usize) -> Lacking {
-        let Net { record, is_delete, previous, .. } = &self.all[at];
+        let NetChange { record, is_delete, previous, .. } = &self.all[at];
         let lacking = |record: Option<&Record>| Some(self.values.as_ref()?.lacking(record?));
         [(!is_delete).then_some(record), previous.as_ref()]
             .map(|record| lacking(record).unwrap_or_default())
@@ -88,7 +88,7 @@ impl Rows for Events {
 }
 
 /// The parameters of a page.
-pub(crate) struct Wanted<'a> {
+pub(crate) struct PageRequest<'a> {
     pub(crate) span: &'a Span,
     pub(crate) after: Index,
     pub(crate) last: Index,
@@ -96,18 +96,22 @@ pub(crate) struct Wanted<'a> {
     pub(crate) prev_kv_after: Index,
     /// The size after which the page ends, and the one that it never exceeds.
     pub(crate) bytes: u64,
-    pub(crate) room: u64,
+    pub(crate) max_bytes: u64,
 }
 
 /// Returns the positions of each key's first and last change among those of one revision, in the
 /// order of the first. Returns `None` if there are more keys than `most`.
-fn join(log: &Log, changes: impl Iterator<Item = usize>, most: u64) -> Option<Vec<[usize; 2]>> {
+fn join(
+    log: &ChangeLog,
+    changes: impl Iterator<Item = usize>,
+    most: u64,
+) -> Option<Vec<[usize; 2]>> {
     let mut all = Vec::<[usize; 2]>::new();
     for at in changes {
         let first = log.rewind(at, all.first().map_or(at, |ends| ends[0]));
         if first < at {
-            let place = all.partition_point(|ends| ends[0] < first);
-            all[place][1] = at;
+            let position = all.partition_point(|ends| ends[0] < first);
+            all[position][1] = at;
         } else if all.len() as u64 >= most {
             return None;
         } else {
@@ -118,8 +122,12 @@ fn join(log: &Log, changes: impl Iterator<Item = usize>, most: u64) -> Option<Ve
 }
 
 /// Reads whole revisions.
-pub(crate) fn page(log: &Log, values: &Reader, wanted: &Wanted<'_>) -> Result<Found, Error> {
-    let &Wanted { span, after, last, prev_kv_after, bytes, room } = wanted;
+pub(crate) fn page(
+    log: &ChangeLog,
+    values: &ValueResolver,
+    wanted: &PageRequest<'_>,
+) -> Result<Found, Error> {
+    let &PageRequest { span, after, last, prev_kv_after, bytes, max_bytes } = wanted;
     let among = log.position_after(after)..log.position_after(last);
     let mut rest = log.candidates(span, among, false).peekable();
     let mut events = Events::default();
@@ -131,7 +139,7 @@ pub(crate) fn page(log: &Log, values: &Reader, wanted: &Wanted<'_>) -> Result<Fo
         }
         let own = std::iter::from_fn(|| rest.next_if(|&at| log[at].index == revision));
         let own = own.inspect(|_| examined += 1).filter(|&at| span.contains(log[at].key()));
-        let joined = join(log, own, room / FRAMING);
+        let joined = join(log, own, max_bytes / FRAMING);
         let count_before = events.all.len();
         let bytes_before = events.bytes;
         for [first, last] in joined.iter().flatten().map(|ends| ends.map(|at| &log[at])) {
@@ -141,9 +149,10 @@ pub(crate) fn page(log: &Log, values: &Reader, wanted: &Wanted<'_>) -> Result<Fo
             let has_previous =
                 revision > prev_kv_after && (is_delete || record.meta().created_index != revision);
             let previous = first.before.as_ref().filter(|_| has_previous).cloned();
-            events.push(Net { revision, record: record.clone(), is_delete, previous }, values);
+            events
+                .push(NetChange { revision, record: record.clone(), is_delete, previous }, values);
         }
-        if joined.is_none() || events.bytes > room {
+        if joined.is_none() || events.bytes > max_bytes {
             events.all.truncate(count_before);
             events.bytes = bytes_before;
             return if count_before == 0 {
@@ -205,34 +214,35 @@ impl EtcdReader<'_> {
         for (key, put) in all {
             let record = put.cloned().unwrap_or_else(|| Record::bare(key, &[]));
             events.push(
-                Net { revision, record, is_delete: put.is_none(), previous: None },
-                self.values.reader(),
+                NetChange { revision, record, is_delete: put.is_none(), previous: None },
+                self.values.resolver(),
             );
         }
         events
     }
 
-    /// Reads whole revisions until the page has `bytes`. It never has more than `room`.
+    /// Reads whole revisions until the page has `bytes`. It never has more than `max_bytes`.
     pub(super) fn events(
         &self,
         span: &Span,
         start: i64,
         prev_kv: bool,
         bytes: u64,
-        room: u64,
+        max_bytes: u64,
     ) -> Result<Found, Error> {
         let revisions = self.history.revisions();
         let last = self.revision().cast_unsigned();
         let mut after = if start == 0 { last } else { start.max(1).cast_unsigned() - 1 };
         if after + 1 < self.oldest_events(revisions.lost) {
-            after = self.past().quiet_until(span, after).ok_or_else(|| self.compacted_events())?;
+            after =
+                self.past().unchanged_until(span, after).ok_or_else(|| self.compacted_events())?;
         }
         if bytes == 0 {
             return Ok(Events::default().through(after.min(last)));
         }
         if after < revisions.lost {
             let events = self.latest_changes(span, last);
-            return if events.bytes > room {
+            return if events.bytes > max_bytes {
                 Err(Error::ResponseTooLarge)
             } else {
                 Ok(events.through(last))
@@ -245,8 +255,8 @@ impl EtcdReader<'_> {
         };
         page(
             self.history.log(),
-            self.values.reader(),
-            &Wanted { span, after, last, prev_kv_after, bytes, room },
+            self.values.resolver(),
+            &PageRequest { span, after, last, prev_kv_after, bytes, max_bytes },
         )
     }
 }

@@ -2,8 +2,8 @@
 
 use super::EtcdReader;
 use super::leases::{Leases, shown};
-use super::ranges::Selected;
-use crate::history::entry::Kept;
+use super::ranges::SelectedRecords;
+use crate::history::entry::HistoryEntry;
 use crate::keys::Keys;
 use crate::keys::record::{Contents, Meta, Record};
 use copycat_engine::machine::TimerId;
@@ -38,8 +38,8 @@ pub(crate) fn import(keys: &mut Keys, leases: &Leases, row: Row<'_>) {
 }
 
 impl EtcdReader<'_> {
-    /// See [`Store::export_etcd`](crate::Store::export_etcd). The functions return the time that is left of
-    /// a timer, and the timeout of a session.
+    /// See [`Store::export_etcd`](crate::Store::export_etcd). The functions return the time that is
+    /// left of a timer, and the timeout of a session.
     pub(crate) fn export<L, T>(
         &self,
         left_ms: L,
@@ -58,7 +58,7 @@ impl EtcdReader<'_> {
         let removed: Option<Vec<_>> =
             self.keys.removals().since(last).map(|all| all.map(<[u8]>::to_vec).collect());
         let bytes = usize::try_from(self.keys.sizes().weight.bytes).unwrap_or(usize::MAX);
-        let values = self.values.any_unread().then(|| self.values.reader().pinned());
+        let values = self.values.any_only_in_log().then(|| self.values.resolver().pinned());
         move || {
             let mut records: Vec<Record> = keys.iter().cloned().collect();
             records.sort_by_cached_key(Record::version);
@@ -80,7 +80,7 @@ impl EtcdReader<'_> {
             };
             let given = records.iter().map(&mut lease_of).collect();
             let of_history = || {
-                let changed = history.after(last - 1).map(Kept::key);
+                let changed = history.after(last - 1).map(HistoryEntry::key);
                 changed.filter(|&key| !keys.contains_key(key)).map(<[u8]>::to_vec).collect()
             };
             let deleted = removed.or_else(|| (history.revisions().lost < last).then(of_history));
@@ -89,8 +89,13 @@ impl EtcdReader<'_> {
             let mut deleted = deleted.unwrap_or_default();
             deleted.sort_unstable();
             deleted.dedup();
-            let keys =
-                Box::new(Selected { records, has_values: true, bytes, values, leases: given });
+            let keys = Box::new(SelectedRecords {
+                records,
+                has_values: true,
+                bytes,
+                values,
+                leases: given,
+            });
             Export { revision, keys, deleted, leases: leases.into_iter().collect() }
         }
     }

@@ -1,7 +1,8 @@
 //! The etcd v3 API over the store's keys, history and sessions.
 //!
-//! Its own state is [`EtcdState`]: the leases and the alarms. [`EtcdReader`] answers queries and plans
-//! writes, and [`EtcdWriter`](writes::EtcdWriter) carries a plan out through the writer of keys.
+//! Its own state is [`EtcdState`]: the leases and the alarms. [`EtcdReader`] answers queries and
+//! plans writes, and [`EtcdWriter`](writes::EtcdWriter) carries a plan out through the writer of
+//! keys.
 //!
 //! Invariant: an operation is planned as a whole before anything changes, so one that fails has no
 //! effect.
@@ -19,12 +20,12 @@ pub(crate) mod writes;
 
 pub(crate) use alarms::Alarms;
 pub(crate) use leases::Leases;
-pub(crate) use puts::{PUT, change_values, each_put, load, operation_in};
+pub(crate) use puts::{PUT, change_values, each_put, operation_in, put_totals};
 pub(crate) use ranges::{is_backwards, reads_all, select};
 pub(crate) use writes::PlainPut;
 
 use crate::history::History;
-use crate::history::horizons::Needs;
+use crate::history::horizons::NeededValues;
 use crate::history::reads::HistoryReader;
 use crate::keys::Keys;
 use crate::keys::record::Record;
@@ -39,7 +40,7 @@ use copycat_protocol::store::etcd::{
     Alarm, Error, Found, Lacking, Operation, Query, Reply, Response, Row, Rows, SortTarget, Target,
     Unread,
 };
-use plan::Plan;
+use plan::Planner;
 use std::ops::Range;
 
 /// The result of a command, unless a quota declines it.
@@ -127,16 +128,16 @@ struct CopiedParts {
 pub struct EtcdView {
     parts: Box<CopiedParts>,
     /// The maximum size of a transaction's response in bytes.
-    transaction_room: u64,
+    transaction_bytes: u64,
 }
 
 impl EtcdView {
     /// Returns whether a query may have to read values in the log before it knows its keys.
     #[must_use]
     pub fn compares_values(&self, query: &Query) -> bool {
-        let Query::Kv(whole) = query else { return false };
+        let Query::Kv(root) = query else { return false };
         let mut found = false;
-        whole.visit(&mut |operation| {
+        root.visit(&mut |operation| {
             found |= match operation {
                 Operation::Range(range) => range.sort_target == SortTarget::Value,
                 Operation::Txn { compare, .. } => {
@@ -145,20 +146,20 @@ impl EtcdView {
                 Operation::Put(_) | Operation::Delete { .. } => false,
             };
         });
-        found && self.parts.values.any_unread()
+        found && self.parts.values.any_only_in_log()
     }
 
-    /// Answers the query with at most `room` bytes. If that compares values, it may read the log,
-    /// so the caller makes an [attempt](values::attempt).
+    /// Answers the query with at most `max_bytes` bytes. If that compares values, it may read the
+    /// log, so the caller makes an [attempt](values::attempt).
     #[must_use]
-    pub fn read(&self, query: &Query, room: u64) -> Reply<Found> {
-        let room = match query {
-            Query::Kv(Operation::Txn { .. }) => room.min(self.transaction_room),
-            _ => room,
+    pub fn read(&self, query: &Query, max_bytes: u64) -> Reply<Found> {
+        let max_bytes = match query {
+            Query::Kv(Operation::Txn { .. }) => max_bytes.min(self.transaction_bytes),
+            _ => max_bytes,
         };
         let CopiedParts { keys, history, values, state } = &*self.parts;
         let reader = EtcdReader::new(keys, history, values, state);
-        reader.reply(reader.read_keys(query, room).unwrap_or(Err(Error::ResponseTooLarge)))
+        reader.reply(reader.read_keys(query, max_bytes).unwrap_or(Err(Error::ResponseTooLarge)))
     }
 }
 
@@ -212,7 +213,7 @@ impl<'a> EtcdReader<'a> {
             state: EtcdState::default(),
         });
         let all_keys = self.keys.sizes().weight.bytes + FRAMING * self.keys.len() as u64;
-        Ok(Err(EtcdView { parts, transaction_room: TRANSACTION_BYTES.max(2 * all_keys) }))
+        Ok(Err(EtcdView { parts, transaction_bytes: TRANSACTION_BYTES.max(2 * all_keys) }))
     }
 
     pub(crate) fn output(&self, applied: Applied) -> Output {
@@ -241,7 +242,7 @@ impl<'a> EtcdReader<'a> {
         mut visit: impl FnMut(&[u8], Weight),
     ) {
         let next = self.history.revisions().latest + 1;
-        let Ok((_, writes)) = Plan::make(self, operation, next, RESPONSE_BYTES) else { return };
+        let Ok((_, writes)) = Planner::make(self, operation, next, RESPONSE_BYTES) else { return };
         for (key, weight) in writes.iter().map(plan::Write::weight) {
             visit(key, weight);
         }
@@ -266,7 +267,7 @@ impl<'a> EtcdReader<'a> {
         let horizon = match *query {
             Query::Kv(ref operation) => self.history.hides_revision(operation, rights),
             Query::Events { ref keys, start, prev_kv, .. } if start != 0 => {
-                let needs = if prev_kv { Needs::Both } else { Needs::Puts };
+                let needs = if prev_kv { NeededValues::Both } else { NeededValues::Puts };
                 let span = keys.range().span();
                 let after = start.max(1).cast_unsigned() - 1;
                 self.history.horizons(rights).hides(&span, &Visible::ALL, after, needs)
@@ -311,16 +312,16 @@ impl<'a> EtcdReader<'a> {
         Ok(result.map(|result| self.reply(result)))
     }
 
-    /// Answers a query with at most `room` bytes, if it only reads keys or events.
-    fn read_keys(&self, query: &Query, room: u64) -> Option<Result<Found, Error>> {
+    /// Answers a query with at most `max_bytes` bytes, if it only reads keys or events.
+    fn read_keys(&self, query: &Query, max_bytes: u64) -> Option<Result<Found, Error>> {
         Some(match query {
             _ if !self.history.is_replicated() => Err(Error::NotFinalized),
             Query::Kv(operation) if operation.is_read_only() => operation
                 .validate()
-                .and_then(|()| Plan::make(self, operation, 0, room))
+                .and_then(|()| Planner::make(self, operation, 0, max_bytes))
                 .map(|(outcome, _)| Found::Kv(outcome)),
             Query::Events { keys, start, prev_kv, bytes } => {
-                self.events(&keys.range().span(), *start, *prev_kv, *bytes, room)
+                self.events(&keys.range().span(), *start, *prev_kv, *bytes, max_bytes)
             }
             _ => return None,
         })

@@ -1,8 +1,8 @@
 //! The outcome and the writes of an operation. They are worked out before anything changes, so an
 //! operation that fails has no effect.
 
-use super::ranges::{Reader, select};
-use super::{EtcdReader, load};
+use super::ranges::{RangeReader, select};
+use super::{EtcdReader, put_totals};
 use crate::keys::record::{Contents, Meta, Record};
 use crate::keys::tree::RecordTree;
 use copycat_engine::{Index, Payload, SessionId};
@@ -15,25 +15,25 @@ const CHANGED: usize = 1_000_000;
 
 /// The change of one key.
 pub(super) enum Write<'a> {
-    /// `place` is the put's number in its entry. `kept` has the value for `ignore_value`.
+    /// `put_number` is the put's number in its entry. `reused` has the value for `ignore_value`.
     Put {
         put: &'a Put,
-        place: u32,
+        put_number: u32,
         session: SessionId,
-        kept: Option<Record>,
+        reused: Option<Record>,
     },
     Delete(Record),
 }
 
 /// An operation whose comparisons are decided.
-enum Step<'a> {
+enum DecidedOperation<'a> {
     Range(&'a Range),
     Put(&'a Put, u32),
     Delete(&'a Keys, bool),
-    Txn(bool, Vec<Step<'a>>),
+    Txn(bool, Vec<DecidedOperation<'a>>),
 }
 
-impl Step<'_> {
+impl DecidedOperation<'_> {
     fn check(&self, check: &impl Fn(&Self) -> Result<(), Error>) -> Result<(), Error> {
         match self {
             Self::Txn(_, steps) => steps.iter().try_for_each(|step| step.check(check)),
@@ -42,9 +42,9 @@ impl Step<'_> {
     }
 }
 
-pub(super) struct Plan<'s, 'a> {
+pub(super) struct Planner<'s, 'a> {
     state: &'s EtcdReader<'s>,
-    reader: Reader<'s>,
+    reader: RangeReader<'s>,
     index: Index,
     writes: Vec<Write<'a>>,
     /// The keys after the first `drafted` writes. They are copied only if a read follows a write.
@@ -52,59 +52,68 @@ pub(super) struct Plan<'s, 'a> {
     drafted: usize,
 }
 
-impl<'s, 'a> Plan<'s, 'a> {
-    /// Plans the operation of the entry at an index, or a query for 0. Its response may have `room`
-    /// bytes.
+impl<'s, 'a> Planner<'s, 'a> {
+    /// Plans the operation of the entry at an index, or a query for 0. Its response may have
+    /// `max_bytes` bytes.
     pub(super) fn make(
         state: &'s EtcdReader<'s>,
         operation: &'a Operation,
         index: Index,
-        room: u64,
+        max_bytes: u64,
     ) -> Result<(Outcome<List>, Vec<Write<'a>>), Error> {
-        let reader = Reader::new(state, room, if index == 0 { room } else { u64::MAX });
+        let reader =
+            RangeReader::new(state, max_bytes, if index == 0 { max_bytes } else { u64::MAX });
         let draft = Cow::Borrowed(state.keys.records());
         let mut plan = Self { state, reader, index, writes: Vec::new(), draft, drafted: 0 };
         let step = plan.decide(operation, &mut 0)?;
-        if let Step::Txn(..) = step {
+        if let DecidedOperation::Txn(..) = step {
             plan.check_transaction(&step)?;
         }
         Ok((plan.run(&step)?, plan.writes))
     }
 
-    /// Chooses the branches. `place` counts the puts, also those of the other branches.
-    fn decide(&mut self, operation: &'a Operation, place: &mut u32) -> Result<Step<'a>, Error> {
+    /// Chooses the branches. `put_number` counts the puts, also those of the other branches.
+    fn decide(
+        &mut self,
+        operation: &'a Operation,
+        put_number: &mut u32,
+    ) -> Result<DecidedOperation<'a>, Error> {
         Ok(match operation {
-            Operation::Range(range) => Step::Range(range),
-            Operation::Put(put) => Step::Put(put, std::mem::replace(place, *place + 1)),
-            Operation::Delete { keys, prev_kv } => Step::Delete(keys, *prev_kv),
+            Operation::Range(range) => DecidedOperation::Range(range),
+            Operation::Put(put) => {
+                DecidedOperation::Put(put, std::mem::replace(put_number, *put_number + 1))
+            }
+            Operation::Delete { keys, prev_kv } => DecidedOperation::Delete(keys, *prev_kv),
             Operation::Txn { compare, success, failure } => {
                 let succeeded = self.reader.holds(compare)?;
                 let mut steps = Vec::new();
                 for (at, operation) in success.iter().chain(failure).enumerate() {
                     if (at < success.len()) == succeeded {
-                        steps.push(self.decide(operation, place)?);
+                        steps.push(self.decide(operation, put_number)?);
                     } else {
-                        *place += load(operation).count;
+                        *put_number += put_totals(operation).count;
                     }
                 }
-                Step::Txn(succeeded, steps)
+                DecidedOperation::Txn(succeeded, steps)
             }
         })
     }
 
     /// Finds the error that etcd reports for a transaction: one of a put comes before one of a
     /// range. Only here does a negative revision count as compacted.
-    fn check_transaction(&self, whole: &Step<'_>) -> Result<(), Error> {
+    fn check_transaction(&self, root: &DecidedOperation<'_>) -> Result<(), Error> {
         let state = self.state;
-        whole.check(&|step| {
-            let Step::Put(put, _) = step else { return Ok(()) };
+        root.check(&|step| {
+            let DecidedOperation::Put(put, _) = step else { return Ok(()) };
             if (put.ignore_value || put.ignore_lease) && !state.keys.contains_key(&put.key) {
                 return Err(Error::KeyNotFound);
             }
             state.leases.session_of(put.lease).map(drop)
         })?;
-        whole.check(&|step| match step {
-            Step::Range(range) if range.revision != 0 => self.check_revision(range.revision),
+        root.check(&|step| match step {
+            DecidedOperation::Range(range) if range.revision != 0 => {
+                self.check_revision(range.revision)
+            }
             _ => Ok(()),
         })
     }
@@ -124,9 +133,9 @@ impl<'s, 'a> Plan<'s, 'a> {
         if self.writes.is_empty() { self.state.revision() } else { self.index.cast_signed() }
     }
 
-    fn run(&mut self, step: &Step<'a>) -> Result<Outcome<List>, Error> {
+    fn run(&mut self, step: &DecidedOperation<'a>) -> Result<Outcome<List>, Error> {
         match *step {
-            Step::Range(range) => {
+            DecidedOperation::Range(range) => {
                 let (kvs, more, count) = if range.revision > 0 {
                     self.check_revision(range.revision)?;
                     self.reader.past(range, range.revision.cast_unsigned())?
@@ -136,9 +145,9 @@ impl<'s, 'a> Plan<'s, 'a> {
                 };
                 Ok(Outcome::Range { revision: self.revision(), kvs, more, count })
             }
-            Step::Put(put, place) => self.put(put, place),
-            Step::Delete(keys, prev_kv) => self.delete(keys, prev_kv),
-            Step::Txn(succeeded, ref steps) => {
+            DecidedOperation::Put(put, put_number) => self.put(put, put_number),
+            DecidedOperation::Delete(keys, prev_kv) => self.delete(keys, prev_kv),
+            DecidedOperation::Txn(succeeded, ref steps) => {
                 let responses =
                     steps.iter().map(|step| self.run(step)).collect::<Result<_, _>>()?;
                 Ok(Outcome::Txn { succeeded, responses })
@@ -146,15 +155,15 @@ impl<'s, 'a> Plan<'s, 'a> {
         }
     }
 
-    fn put(&mut self, put: &'a Put, place: u32) -> Result<Outcome<List>, Error> {
+    fn put(&mut self, put: &'a Put, put_number: u32) -> Result<Outcome<List>, Error> {
         let mut session = self.state.leases.session_of(put.lease)?;
         let mut prev_kv = None;
-        let mut kept = None;
+        let mut reused = None;
         if put.prev_kv || put.ignore_value || put.ignore_lease {
             self.update_draft();
             let before = self.draft.get(&put.key);
             if put.ignore_value {
-                kept = Some(before.ok_or(Error::KeyNotFound)?.clone());
+                reused = Some(before.ok_or(Error::KeyNotFound)?.clone());
             }
             if put.ignore_lease {
                 session = before.ok_or(Error::KeyNotFound)?.meta().session;
@@ -163,7 +172,7 @@ impl<'s, 'a> Plan<'s, 'a> {
                 prev_kv = self.reader.share(before.as_slice(), true)?.copied().pop();
             }
         }
-        self.writes.push(Write::Put { put, place, session, kept });
+        self.writes.push(Write::Put { put, put_number, session, reused });
         Ok(Outcome::Put { revision: self.revision(), prev_kv })
     }
 
@@ -185,7 +194,7 @@ impl<'s, 'a> Plan<'s, 'a> {
             let draft = self.draft.to_mut();
             match write {
                 Write::Delete(record) => draft.remove(record.key()),
-                Write::Put { put, session, kept, .. } => {
+                Write::Put { put, session, reused, .. } => {
                     let before = draft.get(&put.key).map(Record::meta);
                     let meta = Meta {
                         version: self.index,
@@ -196,7 +205,7 @@ impl<'s, 'a> Plan<'s, 'a> {
                         ..Meta::default()
                     };
                     let own = || Contents::new(put.value[..].into(), Payload::copied);
-                    let value = kept.as_ref().map_or_else(own, Record::contents);
+                    let value = reused.as_ref().map_or_else(own, Record::contents);
                     draft.insert(Record::new(&put.key, value, "", meta, None))
                 }
             };

@@ -36,7 +36,7 @@ pub(crate) fn change_values(operation: &mut Operation, change: &mut dyn FnMut(&m
 }
 
 /// Returns the number of puts, and the size of their keys and values in bytes.
-pub(crate) fn load(operation: &Operation) -> PutTotals {
+pub(crate) fn put_totals(operation: &Operation) -> PutTotals {
     let mut count = 0;
     let mut bytes = 0;
     each_put(operation, |put| {

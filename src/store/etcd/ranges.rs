@@ -4,7 +4,7 @@ use super::{EtcdReader, FRAMING, read_rows, row, sorting};
 use crate::keys::list::directed;
 use crate::keys::record::Record;
 use crate::keys::tree::RecordTree;
-use crate::values::reader::Reader as Values;
+use crate::values::resolver::ValueResolver;
 use copycat_engine::Index;
 use copycat_protocol::access::Visible;
 use copycat_protocol::store::etcd::{
@@ -22,17 +22,17 @@ const EXAMINED: u64 = 4_000_000;
 pub(super) type Page = (List, bool, i64);
 
 /// The records of a response.
-pub(super) struct Selected {
+pub(super) struct SelectedRecords {
     pub(super) records: Vec<Record>,
     pub(super) has_values: bool,
     pub(super) bytes: usize,
-    /// The reader of the values that the records lack, if any do.
-    pub(super) values: Option<Values>,
+    /// The resolver of the values that the records lack, if any do.
+    pub(super) values: Option<ValueResolver>,
     /// The lease of each record in place of its own, or nothing.
     pub(super) leases: Vec<i64>,
 }
 
-impl Rows for Selected {
+impl Rows for SelectedRecords {
     fn count(&self) -> usize {
         self.records.len()
     }
@@ -120,7 +120,7 @@ fn order(range: &Range, a: Ranked<'_>, b: Ranked<'_>) -> Ordering {
 }
 
 /// Compares one key. A missing one has zero for all numbers, and fails any comparison of values.
-fn satisfies(compare: &Compare, record: Option<&Record>, values: &Values) -> bool {
+fn satisfies(compare: &Compare, record: Option<&Record>, values: &ValueResolver) -> bool {
     let found = record.map(|record| row(record, false)).unwrap_or_default();
     let ordering = match (&compare.target, record) {
         (Target::Version(version), _) => found.version.cmp(version),
@@ -142,18 +142,18 @@ fn satisfies(compare: &Compare, record: Option<&Record>, values: &Values) -> boo
 }
 
 /// Reads for one request, and bounds its work and its response.
-pub(super) struct Reader<'a> {
+pub(super) struct RangeReader<'a> {
     state: &'a EtcdReader<'a>,
     /// The bytes that are left for the response.
-    room: u64,
+    bytes_left: u64,
     examined: u64,
     /// The bytes of the log that may still be compared.
     comparable: u64,
 }
 
-impl<'a> Reader<'a> {
-    pub(super) fn new(state: &'a EtcdReader<'a>, room: u64, comparable: u64) -> Self {
-        Self { state, room, examined: 0, comparable }
+impl<'a> RangeReader<'a> {
+    pub(super) fn new(state: &'a EtcdReader<'a>, max_bytes: u64, comparable: u64) -> Self {
+        Self { state, bytes_left: max_bytes, examined: 0, comparable }
     }
 
     fn examine(&mut self, count: u64) -> Result<(), Error> {
@@ -167,21 +167,22 @@ impl<'a> Reader<'a> {
 
     /// Takes records into the response, if they all fit.
     pub(super) fn share(&mut self, all: &[&Record], values: bool) -> Result<List, Error> {
-        let before = self.room;
+        let before = self.bytes_left;
         for record in all {
             let bytes = if values { record.bytes() } else { record.key().len() as u64 };
-            self.room = self.room.checked_sub(FRAMING + bytes).ok_or(Error::ResponseTooLarge)?;
+            self.bytes_left =
+                self.bytes_left.checked_sub(FRAMING + bytes).ok_or(Error::ResponseTooLarge)?;
         }
         let records = all.iter().copied().cloned().collect();
-        let bytes = before - self.room;
+        let bytes = before - self.bytes_left;
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-        let lacks = values && self.state.values.any_unread();
-        let reader = lacks.then(|| self.state.values.reader().pinned());
-        Ok(Box::new(Selected {
+        let lacks = values && self.state.values.any_only_in_log();
+        let resolver = lacks.then(|| self.state.values.resolver().pinned());
+        Ok(Box::new(SelectedRecords {
             records,
             has_values: values,
             bytes,
-            values: reader,
+            values: resolver,
             leases: Vec::new(),
         }))
     }
@@ -199,7 +200,7 @@ impl<'a> Reader<'a> {
         for compare in all {
             let mut count = 0;
             let mut holds = true;
-            let values = self.state.values.reader();
+            let values = self.state.values.resolver();
             let mut records = select(self.state.keys.records(), &compare.keys);
             while holds && let Some(record) = records.next() {
                 if let Target::Value(_) = compare.target {
@@ -259,7 +260,7 @@ impl<'a> Reader<'a> {
         }
         let limit = if range.limit > 0 { range.limit.cast_unsigned() } else { u64::MAX };
         // One key more than can fit is enough for a refusal.
-        let limit = usize::try_from(limit.min(self.room / FRAMING + 1)).unwrap_or(usize::MAX);
+        let limit = usize::try_from(limit.min(self.bytes_left / FRAMING + 1)).unwrap_or(usize::MAX);
         let sorts = range.sort_target != SortTarget::Key;
         let filters = is_filtered(range);
         let taken = if sorts && reads_all(range) { usize::MAX } else { limit.saturating_add(1) };
@@ -285,7 +286,7 @@ impl<'a> Reader<'a> {
             && records.iter().any(|record| record.location().is_some())
         {
             records.iter().try_for_each(|record| self.compare(record))?;
-            ranks = sorting::ranks(&records, self.state.values.reader()).into_iter();
+            ranks = sorting::ranks(&records, self.state.values.resolver()).into_iter();
         }
         let mut all: Vec<_> = records.into_iter().map(|record| (record, ranks.next())).collect();
         if all.len() > limit {

@@ -71,7 +71,7 @@ impl EtcdReader<'_> {
     }
 
     /// Checks that a command reads no value which was gone before the caller's token existed. A
-    /// server may have shed those changes, so only a leader checks this, before the log.
+    /// server may have only stubs of those changes, so only a leader checks this, before the log.
     pub(crate) fn authorize_past_reads(
         &self,
         command: &Command,

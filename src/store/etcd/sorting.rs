@@ -1,7 +1,7 @@
 //! The order of records by their values, of which only a part fits into memory.
 
 use crate::keys::record::Record;
-use crate::values::reader::Reader;
+use crate::values::resolver::ValueResolver;
 
 /// The bytes of values that are in memory at a time.
 const ALL_PARTS_BYTES: usize = if cfg!(test) { 4096 } else { 16 << 20 };
@@ -11,7 +11,7 @@ const LEAST_PART_BYTES: usize = 32;
 /// Returns the rank of each record's value. Equal values have the same.
 ///
 /// It sorts by the first bytes of each value, and those that agree in them by the next ones.
-pub(super) fn ranks(records: &[&Record], values: &Reader) -> Vec<usize> {
+pub(super) fn ranks(records: &[&Record], values: &ValueResolver) -> Vec<usize> {
     let mut ranks = vec![0; records.len()];
     let mut open = vec![(Vec::from_iter(0..records.len()), 0)];
     while let Some((alike, depth)) = open.pop() {

@@ -1,10 +1,10 @@
 //! The writes of the etcd API: their quotas and their execution.
 
-use super::plan::{Plan, Write};
-use super::puts::{PUT, load};
+use super::plan::{Planner, Write};
+use super::puts::{PUT, put_totals};
 use super::{Applied, EtcdReader, EtcdState, RESPONSE_BYTES};
 use crate::quotas::Weight;
-use crate::write::{KeyWriter, Life, Value};
+use crate::write::{KeyWriter, Lifetime, PutArguments};
 use crate::{Event, Exceeded, Output};
 use copycat_engine::machine::Context;
 use copycat_protocol::access::Rights;
@@ -34,7 +34,7 @@ impl<'a> PlainPut<'a> {
 impl Write<'_> {
     pub(super) fn weight(&self) -> (&[u8], Weight) {
         match self {
-            Self::Put { kept: Some(record), .. } => (record.key(), Weight::of(record)),
+            Self::Put { reused: Some(record), .. } => (record.key(), Weight::of(record)),
             Self::Put { put, .. } => (&put.key, Weight::new(&put.key, put.value.len(), "")),
             Self::Delete(record) => (record.key(), Weight::default()),
         }
@@ -70,17 +70,19 @@ impl EtcdWriter<'_> {
             return Err(self.reader().compacted_at(horizon));
         }
         let (outcome, writes) =
-            Plan::make(&self.reader(), operation, context.index(), RESPONSE_BYTES)?;
+            Planner::make(&self.reader(), operation, context.index(), RESPONSE_BYTES)?;
         if let Err(why) = self.check_planned(&writes) {
             return Ok(Err(why));
         }
         let outcome = outcome.map(&|kvs| kvs.copied());
-        self.writer.keys.begin_batch(context.index(), load(operation));
-        let kept = writes.iter().filter_map(|write| match write {
-            Write::Put { kept, .. } => kept.as_ref(),
+        self.writer.keys.begin_batch(context.index(), put_totals(operation));
+        let reused = writes.iter().filter_map(|write| match write {
+            Write::Put { reused, .. } => reused.as_ref(),
             Write::Delete(_) => None,
         });
-        self.writer.keeping(kept, context, |writer, context| carry_out(writer, &writes, context));
+        self.writer.retaining_values(reused, context, |writer, context| {
+            carry_out(writer, &writes, context)
+        });
         self.writer.keys.end_batch(context.index());
         Ok(Ok(Response::Kv(outcome)))
     }
@@ -96,10 +98,10 @@ impl EtcdWriter<'_> {
         let applied = session.map(|session| {
             let write = (key, Weight::new(key, value.len(), ""));
             self.writer.meter().check([write].into_iter())?;
-            let life = Life::New(0);
+            let lifetime = Lifetime::New(0);
             self.writer.put(
                 key,
-                Value { value, content_type: "", life, session, place: 0 },
+                PutArguments { value, content_type: "", lifetime, session, put_number: 0 },
                 context,
             );
             Ok(Response::Kv(Outcome::Put { revision: self.reader().revision(), prev_kv: None }))
@@ -111,14 +113,19 @@ impl EtcdWriter<'_> {
 fn carry_out(writer: &mut KeyWriter<'_>, writes: &[Write<'_>], context: &mut Context<Event>) {
     for write in writes {
         match *write {
-            Write::Put { kept: Some(ref record), session, .. } => {
+            Write::Put { reused: Some(ref record), session, .. } => {
                 writer.put_again(record, session, context);
             }
-            Write::Put { put, place, session, kept: None } => {
-                let life = if put.ignore_lease { Life::Kept } else { Life::New(0) };
+            Write::Put { put, put_number, session, reused: None } => {
+                let lifetime =
+                    if put.ignore_lease { Lifetime::Remaining } else { Lifetime::New(0) };
                 let value = &put.value[..];
                 let content_type = "";
-                writer.put(&put.key, Value { value, content_type, life, session, place }, context);
+                writer.put(
+                    &put.key,
+                    PutArguments { value, content_type, lifetime, session, put_number },
+                    context,
+                );
             }
             Write::Delete(ref record) => {
                 writer.remove(record.key(), context);

@@ -12,7 +12,7 @@ pub(super) const FRAMING: u64 = 32;
 
 /// One change of a key.
 #[derive(Clone, Debug)]
-pub(crate) struct Kept {
+pub(crate) struct HistoryEntry {
     pub(crate) index: Index,
     /// Log time in milliseconds.
     pub(super) time: u64,
@@ -26,7 +26,7 @@ pub(crate) struct Kept {
     pub(super) remover: Option<Author>,
 }
 
-impl Kept {
+impl HistoryEntry {
     /// Returns the record that was put, or else the one that was removed.
     pub(crate) fn record(&self) -> &Record {
         self.after.as_ref().or(self.before.as_ref()).expect("a change has a record")
@@ -55,11 +55,11 @@ impl Kept {
     }
 
     /// With `counts_once`, the new value counts as data, or else for the change that replaces it.
-    pub(super) fn totals(&self, counts_once: bool) -> Totals {
+    pub(super) fn totals(&self, counts_once: bool) -> ChangeSizes {
         let records = self.before.iter().chain(self.after.iter().filter(|_| !counts_once));
         let values: usize =
             records.map(|record| record.value_len() + record.content_type().len()).sum();
-        Totals {
+        ChangeSizes {
             bytes: OVERHEAD + (self.key().len() + values) as u64,
             stored: self.before.as_ref().map_or(0, Record::bytes),
             held: self.before.as_ref().map_or(0, Record::held_len),
@@ -68,7 +68,7 @@ impl Kept {
     }
 }
 
-impl PartialEq for Kept {
+impl PartialEq for HistoryEntry {
     fn eq(&self, other: &Self) -> bool {
         let [this, that] = [self, other].map(|change| {
             (
@@ -87,7 +87,7 @@ impl PartialEq for Kept {
 
 /// The sizes of some changes in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Totals {
+pub(super) struct ChangeSizes {
     /// The size that counts towards the budget.
     pub(super) bytes: u64,
     /// The replaced keys and values.
@@ -98,7 +98,7 @@ pub(super) struct Totals {
     pub(super) large: u64,
 }
 
-impl Totals {
+impl ChangeSizes {
     pub(super) fn combine(&mut self, other: Self, by: fn(u64, u64) -> u64) {
         let bytes = by(self.bytes, other.bytes);
         let stored = by(self.stored, other.stored);

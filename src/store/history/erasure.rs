@@ -3,9 +3,9 @@
 //! A live value keeps its whole batch in the log. So after a compact, the leader first empties the
 //! batches that may have a dead value. Then the servers rewrite their files.
 //!
-//! The changes of a single compacted key stay in the history, [hidden](super::horizons). Before those
-//! steps, the leader has their values emptied. It names them by number, because a server that has
-//! [shed](super::recent::stubs) a change does not know its key.
+//! The changes of a single compacted key stay in the history, [hidden](super::horizons). Before
+//! those steps, the leader has their values emptied. It names them by number, because a server that
+//! has [shed](super::recent::stubs) a change does not know its key.
 
 use super::History;
 use crate::Event;
@@ -61,7 +61,7 @@ impl History {
         self.extent.erased.max(self.erasures.erased)
     }
 
-    /// Returns the next command for the compacts of single keys. A leader that has shed changes
+    /// Returns the next command for the compacts of single keys. A leader that has stubs
     /// waits: the history shrinks to fit its memory.
     pub(super) fn wanted_blanks(&self, upkeep: &Upkeep<'_>) -> Option<Command> {
         let compact = self.erasures.blanking.filter(|_| self.recent.stubs().count == 0)?;
@@ -81,7 +81,7 @@ impl History {
 
     /// Empties the values that the changes with these numbers have replaced.
     pub(crate) fn blank(&mut self, numbers: &[u64], key_bytes: u64, context: &mut Context<Event>) {
-        let ended = &mut self.archive.ledger.ended;
+        let ended = &mut self.archive.use_changes.ended;
         self.recent.blank(numbers, key_bytes, self.extent.dropped, ended, context);
     }
 

@@ -1,12 +1,12 @@
 //! The changes that a server's change feed gets from the store, and its own window of them. They
 //! are no part of the state, so a connected watch does not depend on the history.
 
-use super::entry::{Kept, OVERHEAD};
-use super::recent::log::Log;
-use crate::etcd::events::{self, Wanted};
+use super::entry::{HistoryEntry, OVERHEAD};
+use super::recent::log::ChangeLog;
+use crate::etcd::events::{self, PageRequest};
 use crate::keys::record::Record;
 use crate::local::Local;
-use crate::values::reader::Reader;
+use crate::values::resolver::ValueResolver;
 use crate::{Changes, Follow, KeyChange};
 use copycat_engine::Index;
 use copycat_protocol::access::Visible;
@@ -17,13 +17,13 @@ use std::collections::VecDeque;
 /// Consecutive changes.
 #[derive(Clone, Debug, Default)]
 pub struct Journal {
-    changes: VecDeque<Kept>,
+    changes: VecDeque<HistoryEntry>,
     bytes: u64,
     /// The part of those that is memory, and the most that it may be.
     memory: u64,
     most_memory: u64,
-    /// The reader from before its first change, and whether a change needs it.
-    reader: Reader,
+    /// The resolver from before its first change, and whether a change needs it.
+    resolver: ValueResolver,
     lacks_values: bool,
 }
 
@@ -35,7 +35,7 @@ impl Journal {
         for &KeyChange { index, kind, ref key, .. } in changes {
             let before = Some(Record::bare(key, &[]));
 
-            journal.push(Kept {
+            journal.push(HistoryEntry {
                 index,
                 time: 0,
                 kind,
@@ -48,7 +48,7 @@ impl Journal {
         journal
     }
 
-    pub(super) fn push(&mut self, change: Kept) {
+    pub(super) fn push(&mut self, change: HistoryEntry) {
         let records = change.before.iter().chain(&change.after);
         self.lacks_values |= records.clone().any(|record| record.resident().is_none());
         self.bytes += OVERHEAD + records.clone().map(Record::bytes).sum::<u64>();
@@ -89,7 +89,7 @@ pub(crate) struct Feed {
 
 impl Feed {
     /// Adds a change. A journal that exceeds its memory is dropped.
-    pub(crate) fn record(&mut self, change: &Kept) {
+    pub(crate) fn record(&mut self, change: &HistoryEntry) {
         if let Some(journal) = &mut *self.journal {
             journal.push(change.clone());
         }
@@ -97,13 +97,17 @@ impl Feed {
     }
 
     /// See [`Store::take_journal`](crate::Store::take_journal).
-    pub(crate) fn take(&mut self, most_memory: Option<u64>, reader: &Reader) -> Option<Journal> {
+    pub(crate) fn take(
+        &mut self,
+        most_memory: Option<u64>,
+        resolver: &ValueResolver,
+    ) -> Option<Journal> {
         let next = most_memory.map(|most_memory| Journal {
             changes: VecDeque::new(),
             bytes: 0,
             memory: 0,
             most_memory,
-            reader: reader.pinned(),
+            resolver: resolver.pinned(),
             lacks_values: false,
         });
 
@@ -119,34 +123,39 @@ impl Feed {
 /// Recent changes. Its owner knows of which indexes it has all. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct Window {
-    log: Log,
-    /// Each reader finds the values of the changes after those of the one before it, and of later
+    log: ChangeLog,
+    /// Each resolver finds the values of the changes after those of the one before it, and of later
     /// ones. The index is that of the last change which needs it.
-    readers: VecDeque<(Index, Reader)>,
-    /// The reader for changes that lack no value.
-    none: Reader,
+    resolvers: VecDeque<(Index, ValueResolver)>,
+    /// The resolver for changes that lack no value.
+    none: ValueResolver,
 }
 
 impl Window {
     /// Moves the first change of a journal here.
     pub fn take_from(&mut self, journal: &mut Journal) {
         if let Some(change) = journal.changes.pop_front() {
-            match self.readers.back_mut() {
+            match self.resolvers.back_mut() {
                 _ if !journal.lacks_values => {}
-                Some((last, reader)) if reader.covers(&journal.reader) => *last = change.index,
-                _ => self.readers.push_back((change.index, journal.reader.clone())),
+                Some((last, resolver)) if resolver.covers(&journal.resolver) => {
+                    *last = change.index
+                }
+                _ => self.resolvers.push_back((change.index, journal.resolver.clone())),
             }
             self.log.push(change);
         }
     }
 
-    fn reader(&self, after: Index) -> &Reader {
-        self.readers.iter().find(|(last, _)| *last > after).map_or(&self.none, |(_, reader)| reader)
+    fn resolver(&self, after: Index) -> &ValueResolver {
+        self.resolvers
+            .iter()
+            .find(|(last, _)| *last > after)
+            .map_or(&self.none, |(_, resolver)| resolver)
     }
 
     /// Drops the oldest change, unless it lies after an index. Returns whether it did.
     pub fn drop_through(&mut self, index: Index) -> bool {
-        self.readers.pop_front_if(|(last, _)| *last <= index);
+        self.resolvers.pop_front_if(|(last, _)| *last <= index);
         self.log.first().is_some_and(|first| first.index <= index) && self.log.pop().is_some()
     }
 
@@ -155,24 +164,24 @@ impl Window {
     #[must_use]
     pub fn changes(&self, follow: &Follow, last: Index, visible: &Visible<'_>) -> Changes {
         let after = follow.after.unwrap_or(last);
-        self.log.page(follow, after, last, visible, self.reader(after))
+        self.log.page(follow, after, last, visible, self.resolver(after))
     }
 
     /// Returns a page of about `bytes` with the events after one index, up to another.
     ///
     /// # Errors
-    /// If a single revision has more than `room` bytes.
+    /// If a single revision has more than `max_bytes` bytes.
     pub fn events(
         &self,
         (span, prev_kv): (&Span, bool),
         (after, last): (Index, Index),
-        (bytes, room): (u64, u64),
+        (bytes, max_bytes): (u64, u64),
     ) -> Result<Found, Error> {
         let prev_kv_after = if prev_kv { 0 } else { Index::MAX };
         events::page(
             &self.log,
-            self.reader(after),
-            &Wanted { span, after, last, prev_kv_after, bytes, room },
+            self.resolver(after),
+            &PageRequest { span, after, last, prev_kv_after, bytes, max_bytes },
         )
     }
 }

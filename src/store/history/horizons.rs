@@ -13,7 +13,7 @@ use copycat_protocol::store::etcd::Operation;
 
 /// The values that a read takes from the history.
 #[derive(Clone, Copy)]
-pub(crate) enum Needs {
+pub(crate) enum NeededValues {
     /// The values that the keys had at its index.
     State,
     /// The values that were put after it.
@@ -48,27 +48,27 @@ impl Horizons<'_> {
     /// Returns whether the change at a position is hidden. The put that was current at the horizon
     /// is not.
     pub(super) fn hides_change(&self, at: usize) -> bool {
-        let kept = self.history.log();
+        let log = self.history.log();
         let change = &self.history.log()[at];
         let horizon = self.of(change.key());
         change.index <= horizon
-            && (change.after.is_none() || kept.last_through(change.key(), horizon) != Some(at))
+            && (change.after.is_none() || log.last_through(change.key(), horizon) != Some(at))
     }
 
     /// Returns the horizon of a key, if a read from an index on needs a value that is hidden.
-    pub(super) fn hides_key(&self, key: &[u8], from: Index, needs: Needs) -> Option<Index> {
-        let kept = self.history.log();
+    pub(super) fn hides_key(&self, key: &[u8], from: Index, needs: NeededValues) -> Option<Index> {
+        let log = self.history.log();
         let horizon = self.of(key);
-        let last = kept.last_through(key, horizon).filter(|&at| kept[at].index > from)?;
-        let first = kept.rewind(last, kept.position_after(from));
-        let of_state = kept[first].before.is_some();
+        let last = log.last_through(key, horizon).filter(|&at| log[at].index > from)?;
+        let first = log.rewind(last, log.position_after(from));
+        let of_state = log[first].before.is_some();
         // Of two changes in a row, one is a put.
         let of_puts =
-            first != last && (kept[first].after.is_some() || kept.previous(last) != Some(first));
+            first != last && (log[first].after.is_some() || log.previous(last) != Some(first));
         let is_hidden = match needs {
-            Needs::State => of_state,
-            Needs::Puts => of_puts,
-            Needs::Both => of_state || of_puts,
+            NeededValues::State => of_state,
+            NeededValues::Puts => of_puts,
+            NeededValues::Both => of_state || of_puts,
         };
         is_hidden.then_some(horizon)
     }
@@ -79,7 +79,7 @@ impl Horizons<'_> {
         span: &Span,
         visible: &Visible<'_>,
         from: Index,
-        needs: Needs,
+        needs: NeededValues,
     ) -> Option<Index> {
         let hides = |key: &[u8]| visible.has(key).then(|| self.hides_key(key, from, needs))?;
         let erased = self.history.erasures.within(span, from).filter_map(hides).max();
@@ -99,16 +99,16 @@ impl Horizons<'_> {
         at: Index,
         visible: &Visible<'_>,
     ) -> Option<Index> {
-        self.hides(&range.span(), visible, at, Needs::State)
+        self.hides(&range.span(), visible, at, NeededValues::State)
     }
 }
 
 impl History {
     /// Returns the highest horizon that a past read in an operation of the etcd API comes before.
-    pub(crate) fn hides_revision(&self, whole: &Operation, rights: Rights<'_>) -> Option<Index> {
+    pub(crate) fn hides_revision(&self, root: &Operation, rights: Rights<'_>) -> Option<Index> {
         let horizons = self.horizons(rights);
         let mut found = None;
-        whole.visit(&mut |operation| {
+        root.visit(&mut |operation| {
             if let Operation::Range(read) = operation
                 && let Ok(at @ 1..) = Index::try_from(read.revision)
                 && at >= self.replicated_revisions().lost

@@ -1,7 +1,7 @@
 //! The history's uses of the values in the log.
 
 use super::History;
-use super::entry::Kept;
+use super::entry::HistoryEntry;
 use crate::Event;
 use crate::keys::record::Record;
 use crate::values::Values;
@@ -11,7 +11,7 @@ use copycat_engine::machine::values::Location;
 
 /// The uses that have begun and ended since the store last looked.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Ledger {
+pub(super) struct UseChanges {
     pub(super) begun: Vec<Location>,
     pub(super) ended: Vec<Location>,
 }
@@ -67,15 +67,18 @@ impl History {
 
     /// Reports the uses that have begun and ended.
     pub(crate) fn settle_uses(&mut self, values: &mut Values, context: &mut Context<Event>) {
-        let Ledger { begun, ended } = &mut self.archive.ledger;
+        let UseChanges { begun, ended } = &mut self.archive.use_changes;
         begun.drain(..).for_each(|at| values.add_at(at, context));
         ended.drain(..).for_each(|at| values.remove_at(at, context));
     }
 
     /// Returns all its uses.
     pub(crate) fn uses(&self) -> impl Iterator<Item = Location> {
-        let kept = self.log().from(0).filter_map(|Kept { before, .. }| before.as_ref()?.location());
-        self.recent.stubs().uses().chain(kept).chain(self.archive.uses())
+        let replaced = self
+            .log()
+            .from(0)
+            .filter_map(|HistoryEntry { before, .. }| before.as_ref()?.location());
+        self.recent.stubs().uses().chain(replaced).chain(self.archive.uses())
     }
 
     /// Returns whether a replaced value belongs into the log.

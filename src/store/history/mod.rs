@@ -42,10 +42,10 @@ use copycat_engine::Index;
 use copycat_engine::machine::Context;
 use copycat_protocol::format::Feature;
 use copycat_protocol::store::history::Error;
-use entry::Kept;
+use entry::HistoryEntry;
 use reads::changes::{ANY_KEY, CHANGES_BYTES};
 use recent::RecentChanges;
-use recent::log::Log;
+use recent::log::ChangeLog;
 use recent::touches::Touch;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -157,7 +157,7 @@ impl History {
     }
 
     /// Returns the recent puts and removals.
-    pub(crate) fn log(&self) -> &Log {
+    pub(crate) fn log(&self) -> &ChangeLog {
         self.recent.log()
     }
 
@@ -171,8 +171,8 @@ impl History {
     }
 
     /// Returns the memory of the changes that are here, and that which the stubs' would take.
-    pub(crate) fn memory_kept_and_shed(&self, logged: bool) -> (u64, u64) {
-        self.recent.memory_kept_and_shed(logged)
+    pub(crate) fn memory_of_log_and_stubs(&self, logged: bool) -> (u64, u64) {
+        self.recent.memory_of_log_and_stubs(logged)
     }
 
     /// Returns the oldest index that this server can read.
@@ -188,7 +188,7 @@ impl History {
         after: Option<Record>,
         remover: Option<Author>,
         context: &mut Context<Event>,
-    ) -> Kept {
+    ) -> HistoryEntry {
         let index = context.index();
         // A dropped touch may have raised the floor to this index.
         let announced = self.extent.floor.min(self.extent.revisions.latest);
@@ -201,11 +201,11 @@ impl History {
                 before.filter(|_| after.is_none()).map(|record| Record::bare(record.key(), &[]));
         }
         self.extent.revisions.latest = index;
-        Kept { index, time: context.time(), kind, replaced, before, after, remover }
+        HistoryEntry { index, time: context.time(), kind, replaced, before, after, remover }
     }
 
     /// Adds a change. A [`trim`](Self::trim) must follow.
-    pub(crate) fn push(&mut self, change: Kept) {
+    pub(crate) fn push(&mut self, change: HistoryEntry) {
         self.recent.push(change);
     }
 
@@ -233,14 +233,14 @@ impl History {
         self.recent.follow_copy(record, copy);
     }
 
-    /// See [`Log::renew`].
+    /// See [`ChangeLog::copy_replaced`].
     pub(crate) fn copy_replaced(&mut self, passed: u64) -> Option<(u64, Option<&Record>)> {
         self.recent.copy_replaced(passed)
     }
 
-    /// See [`Archive::renew`](archive::Archive::renew).
+    /// See [`Archive::copy_versions`](archive::Archive::copy_versions).
     pub(crate) fn copy_archived(&mut self, passed: u64, count: u64) -> Option<u64> {
-        self.archive.renew(passed, count)
+        self.archive.copy_versions(passed, count)
     }
 
     /// Returns the key and index of each change after an index, and then those of each touch.
@@ -258,7 +258,7 @@ impl History {
     }
 
     /// Returns the changes after an index, in order.
-    pub(crate) fn after(&self, index: Index) -> impl Iterator<Item = &Kept> + use<'_> {
+    pub(crate) fn after(&self, index: Index) -> impl Iterator<Item = &HistoryEntry> + use<'_> {
         self.log().from(self.log().position_after(index))
     }
 
@@ -302,7 +302,8 @@ impl History {
 
     /// Returns the keys that were removed or given another TTL after an index.
     pub(crate) fn unversioned_after(&self, index: Index) -> impl Iterator<Item = &[u8]> {
-        let removed = self.after(index).filter(|change| change.after.is_none()).map(Kept::key);
+        let removed =
+            self.after(index).filter(|change| change.after.is_none()).map(HistoryEntry::key);
         removed.chain(self.recent.touches_after(index).map(|touch| &touch.key[..]))
     }
 
@@ -315,7 +316,7 @@ impl History {
     }
 
     /// Returns the wall-clock time of a change.
-    fn time_of(&self, change: &Kept) -> u64 {
+    fn time_of(&self, change: &HistoryEntry) -> u64 {
         change.time.saturating_add_signed(self.lag(change.index))
     }
 

@@ -18,7 +18,8 @@ pub(crate) struct Revisions {
 }
 
 impl History {
-    /// Returns the extent of the cluster's history, of which this server may have shed a part.
+    /// Returns the extent of the cluster's history, of which this server may have only stubs in
+    /// part.
     pub(crate) fn replicated_revisions(&self) -> Revisions {
         self.extent.revisions
     }

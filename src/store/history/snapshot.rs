@@ -5,19 +5,19 @@
 
 use super::archive::Archive;
 use super::archive::gaps::Gaps;
-use super::entry::{FRAMING, Kept};
+use super::entry::{FRAMING, HistoryEntry};
 use super::erasure::KeyErasures;
 use super::recent::RecentChanges;
 use super::recent::chunks::Chunks;
-use super::recent::log::FrozenLog;
+use super::recent::log::FrozenChangeLog;
 use super::recent::log::bulk_load::Unlinked;
-use super::recent::stubs::{Moment, Shed};
+use super::recent::stubs::{Moment, Stubs};
 use super::recent::touches::Touch;
 use super::{Extent, History};
 use crate::ChangeKind;
 use crate::keys::record::{Author, Authors, Record};
 use crate::snapshot::records::{self, RecordLoader};
-use crate::values::reader::Moves;
+use crate::values::resolver::Moves;
 use copycat_engine::machine::skim::Cutter;
 use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter};
 use copycat_engine::{DecodeError, Index};
@@ -33,14 +33,14 @@ const FIELDS: u8 = 9;
 #[derive(Clone)]
 pub(crate) struct FrozenHistory {
     extent: Extent,
-    kept: FrozenLog,
+    log: FrozenChangeLog,
     touches: Chunks<Touch>,
     began: Index,
 }
 
 /// The parts of the history that are among the numbered fields of a snapshot.
 pub(crate) struct HistoryFields {
-    pub(crate) shed: Shed,
+    pub(crate) stubs: Stubs,
     pub(crate) archive: Archive,
     pub(crate) is_guarded: bool,
     pub(crate) erasures: KeyErasures,
@@ -52,7 +52,7 @@ impl History {
     pub(crate) fn freeze(&self) -> FrozenHistory {
         FrozenHistory {
             extent: self.extent.clone(),
-            kept: self.log().freeze(),
+            log: self.log().freeze(),
             touches: self.recent.touches().clone(),
             began: self.began,
         }
@@ -61,7 +61,7 @@ impl History {
     /// Returns its numbered fields for a snapshot.
     pub(crate) fn fields(&self) -> HistoryFields {
         HistoryFields {
-            shed: self.recent.stubs().clone(),
+            stubs: self.recent.stubs().clone(),
             archive: self.archive.clone(),
             is_guarded: self.is_guarded,
             erasures: self.erasures.clone(),
@@ -71,13 +71,13 @@ impl History {
 
     /// Takes over the numbered fields of a snapshot, after its changes were read.
     pub(crate) fn restore_fields(&mut self, fields: HistoryFields) {
-        let HistoryFields { shed, mut archive, is_guarded, erasures, gaps } = fields;
+        let HistoryFields { stubs, mut archive, is_guarded, erasures, gaps } = fields;
         self.stores_gaps = gaps.is_some();
         archive.gaps = gaps.unwrap_or_default();
         self.is_guarded = is_guarded;
         self.erasures = erasures;
-        self.prepend_archive(archive, shed.count);
-        self.recent.prepend(shed);
+        self.prepend_archive(archive, stubs.count);
+        self.recent.prepend(stubs);
     }
 
     /// Drops the old versions of the cluster from whose backup a state was restored at an index.
@@ -96,12 +96,12 @@ impl History {
 
 impl FrozenHistory {
     pub(crate) fn write(self, moves: &Moves, writer: &mut SnapshotWriter) {
-        let Self { extent, kept, touches, began } = self;
-        writer.write(&(extent, kept.replaced().count() as u64, kept.len() as u64));
-        kept.replaced().for_each(|record| records::write(record, moves, writer));
+        let Self { extent, log, touches, began } = self;
+        writer.write(&(extent, log.replaced().count() as u64, log.len() as u64));
+        log.replaced().for_each(|record| records::write(record, moves, writer));
         let mut index = 0;
         let mut time = 0;
-        kept.consume(|change| {
+        log.consume(|change| {
             let new_key = Bytes::new(if change.before.is_none() { change.key() } else { &[] });
             let remover = change.remover.as_ref().and_then(Author::name);
             writer.write(&(
@@ -122,7 +122,7 @@ impl FrozenHistory {
 
 /// A change in a snapshot: the steps of its index and its time, its kind, its key if that is new,
 /// and the token that deleted it.
-type Stored<'a> = (u64, u64, ChangeKind, &'a [u8], Option<&'a str>);
+type StoredChange<'a> = (u64, u64, ChangeKind, &'a [u8], Option<&'a str>);
 
 fn missing() -> SnapshotError {
     SnapshotError::Malformed("a change in the history lacks a record".into())
@@ -146,8 +146,8 @@ impl HistoryLoader<'_> {
         reader: &mut SnapshotReader<'a>,
         Moment { index, time }: &mut Moment,
         replaced: impl FnOnce(&mut Authors) -> Result<Record, SnapshotError>,
-    ) -> Result<(Kept, &'a [u8]), SnapshotError> {
-        let (step, passed, kind, new_key, remover): Stored<'a> = reader.read()?;
+    ) -> Result<(HistoryEntry, &'a [u8]), SnapshotError> {
+        let (step, passed, kind, new_key, remover): StoredChange<'a> = reader.read()?;
         *index = index.saturating_add(step);
         *time = time.saturating_add(passed);
         let before = (kind != ChangeKind::Created)
@@ -156,7 +156,15 @@ impl HistoryLoader<'_> {
         let remover = remover.map(|name| self.records.keys.authors().named(name));
         let replaced = before.as_ref().map_or(0, Record::version);
         Ok((
-            Kept { index: *index, time: *time, kind, replaced, before, after: None, remover },
+            HistoryEntry {
+                index: *index,
+                time: *time,
+                kind,
+                replaced,
+                before,
+                after: None,
+                remover,
+            },
             new_key,
         ))
     }
@@ -169,9 +177,9 @@ impl HistoryLoader<'_> {
         replaced: u64,
         count: u64,
         format: u8,
-    ) -> Result<(Shed, u64), SnapshotError> {
+    ) -> Result<(Stubs, u64), SnapshotError> {
         let mut changes = records.clone();
-        let mut all = Shed::default();
+        let mut all = Stubs::default();
         let mut at = Moment::default();
         (0..replaced).try_for_each(|_| records::skip(&mut changes, format).map(drop))?;
         let logged = self.logs_values;
@@ -184,25 +192,25 @@ impl HistoryLoader<'_> {
             change.after = change.before.is_none().then(|| Record::bare(key, &[]));
             all.push(change.stub(true));
         }
-        let room = self.records.own_memory.history_room(self.records.used);
-        let mut shed = Shed::default();
+        let capacity = self.records.memory_limit.history_capacity(self.records.used);
+        let mut stubs = Stubs::default();
         let mut replaced = 0;
         let level = if format >= FIELDS { Feature::OldVersions.level() } else { 0 };
         let archived = self.history.archive_budget(level);
         let dropped = self.history.extent.dropped;
         for stub in all.stubs() {
-            if stub.index > shed.last.index
-                && (all.memory(logged) - shed.memory(logged) <= room || stub.index == at.index)
+            if stub.index > stubs.last.index
+                && (all.memory(logged) - stubs.memory(logged) <= capacity || stub.index == at.index)
             {
                 break;
             }
-            shed.push(stub);
+            stubs.push(stub);
             let record = |authors: &mut _| records::read_one(&mut records_again, format, authors);
             let (change, _) = self.read_change(&mut changes_again, &mut at_again, record)?;
             replaced += u64::from(change.before.is_some());
-            self.history.archive_change(change, dropped + shed.count, archived);
+            self.history.archive_change(change, dropped + stubs.count, archived);
         }
-        Ok((shed, replaced))
+        Ok((stubs, replaced))
     }
 
     /// Reads the history. The keys and the quotas must have been read before.
@@ -219,19 +227,19 @@ impl HistoryLoader<'_> {
         history.extent = extent;
         // The quota of a voter with about as much memory has kept the history small enough.
         let fits =
-            self.voter_memory.is_some_and(|all| all - all / 8 <= self.records.own_memory.bytes());
-        let (shed, skipped) = match counts_once && !fits {
+            self.voter_memory.is_some_and(|all| all - all / 8 <= self.records.memory_limit.bytes());
+        let (stubs, skipped) = match counts_once && !fits {
             true => self.excess(reader.clone(), replaced, count, format)?,
             false => Default::default(),
         };
         (0..skipped).try_for_each(|_| records::skip(reader, format).map(drop))?;
         let replaced = replaced.checked_sub(skipped).ok_or_else(missing)?;
         let (replaced, _) = self.records.read(reader, replaced, format, "keys and history")?;
-        (0..shed.count).try_for_each(|_| reader.read::<Stored<'_>>().map(drop))?;
+        (0..stubs.count).try_for_each(|_| reader.read::<StoredChange<'_>>().map(drop))?;
         let mut rest = replaced.iter();
         let mut changes = Unlinked::default();
-        let mut at = shed.last;
-        for _ in shed.count..count {
+        let mut at = stubs.last;
+        for _ in stubs.count..count {
             let next = rest.as_slice().first();
             let record = |_: &mut _| rest.next().cloned().ok_or_else(missing);
             let (change, new_key) = self.read_change(reader, &mut at, record)?;
@@ -242,7 +250,7 @@ impl HistoryLoader<'_> {
         }
         let (log, growth) = changes.link(self.records.keys, reader).ok_or_else(missing)?;
         self.history.recent = RecentChanges::of(log, growth, counts_once);
-        self.history.recent.prepend(shed);
+        self.history.recent.prepend(stubs);
         if format >= TOUCHES {
             for _ in 0..reader.read::<u64>()? {
                 self.history.recent.push_touch(reader.read()?);
@@ -260,19 +268,19 @@ impl HistoryLoader<'_> {
 }
 
 /// Replaces an encoded history by the one that is left when all its changes are trimmed.
-/// `cut_shed` removes the stubs and the archive that come later, and returns the number of stubs.
+/// `cut_stubs` removes the stubs and the archive that come later, and returns the number of stubs.
 pub(crate) fn cut(
     state: &mut Cutter<'_, '_>,
     format: u8,
-    cut_shed: impl FnOnce(&mut Cutter<'_, '_>) -> Result<u64, DecodeError>,
+    cut_stubs: impl FnOnce(&mut Cutter<'_, '_>) -> Result<u64, DecodeError>,
 ) -> Result<(), DecodeError> {
-    let place = state.bytes.split();
+    let section = state.bytes.split();
     let (mut extent, replaced, count): (Extent, u64, u64) = state.take()?;
     if count == 0 {
         if format >= FIELDS {
             (0..state.take::<u64>()?).try_for_each(|_| state.take::<Touch>().map(drop))?;
             state.take::<Index>()?;
-            cut_shed(state)?;
+            cut_stubs(state)?;
         }
         return Ok(());
     }
@@ -285,8 +293,9 @@ pub(crate) fn cut(
     }
     let mut last = Moment::default();
     for _ in 0..count {
-        let (step, passed) = state
-            .read(|reader| reader.read().map(|(step, passed, ..): Stored<'_>| (step, passed)))?;
+        let (step, passed) = state.read(|reader| {
+            reader.read().map(|(step, passed, ..): StoredChange<'_>| (step, passed))
+        })?;
         last.index = last.index.saturating_add(step);
         last.time = last.time.saturating_add(passed);
     }
@@ -301,7 +310,7 @@ pub(crate) fn cut(
         began = state.take()?;
     }
     state.bytes.cut(false);
-    extent.dropped += cut_shed(state)?;
+    extent.dropped += cut_stubs(state)?;
     extent.floor = extent.floor.max(last.index);
     extent.floor_time = last.time;
     // No replaced records, changes and touches remain.
@@ -310,6 +319,6 @@ pub(crate) fn cut(
     if format >= TOUCHES {
         writer.write(&(0_u64, began));
     }
-    state.bytes.replace(place, writer.finish().0);
+    state.bytes.replace(section, writer.finish().0);
     Ok(())
 }

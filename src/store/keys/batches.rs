@@ -39,13 +39,13 @@ impl Fill {
 ///
 /// Invariant: `sparse` contains the entries that have waste, and `waste` is their sum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Batches {
+pub(crate) struct BatchFills {
     fills: BTreeMap<u64, Fill>,
     sparse: BTreeSet<u64>,
     waste: u64,
 }
 
-impl Batches {
+impl BatchFills {
     /// Begins the command of an entry. It counts as live until [`end`](Self::end).
     pub(crate) fn begin(&mut self, index: u64, PutTotals { count, bytes }: PutTotals) {
         if count > 1 {
@@ -125,32 +125,32 @@ impl Keys {
             if read >= READ_BYTES {
                 break;
             }
-            let carried =
-                upkeep.operation(index).and_then(|command| puts::carried(&command, index));
+            let carried = upkeep.operation(index).and_then(|command| puts::decode(&command, index));
             let Some((_, puts)) = carried else { continue };
             read += self.batches.fills[&index].all;
-            let holds = |record: &Record, place| {
-                record.is_in_log() && (record.version(), record.meta().place) == (index, place)
+            let holds = |record: &Record, put_number| {
+                record.is_in_log()
+                    && (record.version(), record.meta().put_number) == (index, put_number)
             };
-            let live = (0..).zip(puts).filter_map(|(place, (key, _))| {
-                self.get(&key).is_some_and(|record| holds(record, place)).then_some(key)
+            let live = (0..).zip(puts).filter_map(|(put_number, (key, _))| {
+                self.get(&key).is_some_and(|record| holds(record, put_number)).then_some(key)
             });
             keys.extend(live.take(KEYS * COMMANDS - keys.len()));
         }
         let mut commands = Vec::new();
-        let mut room = 0;
+        let mut bytes_left = 0;
         for key in keys {
             let bytes = key.len() as u64 + FRAMING;
             match commands.last_mut() {
-                Some(Command::Inline { keys }) if keys.len() < KEYS && bytes <= room => {
+                Some(Command::Inline { keys }) if keys.len() < KEYS && bytes <= bytes_left => {
                     keys.push(key.into());
                 }
                 _ => {
                     commands.push(Command::Inline { keys: vec![key.into()] });
-                    room = upkeep.largest_command;
+                    bytes_left = upkeep.largest_command;
                 }
             }
-            room = room.saturating_sub(bytes);
+            bytes_left = bytes_left.saturating_sub(bytes);
         }
         commands
     }

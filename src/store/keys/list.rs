@@ -3,7 +3,7 @@
 use super::Keys;
 use super::record::Record;
 use super::tree::{RecordTree, Records};
-use crate::values::reader::Reader;
+use crate::values::resolver::ValueResolver;
 use crate::{Answer, KeyRange, Listed, Listing, Scan};
 use copycat_protocol::access::{Names, Visible};
 use copycat_protocol::ranges::{Span, behind};
@@ -64,7 +64,7 @@ pub(crate) fn span_of(scan: &Scan) -> Span {
 /// no other bounds than those of `scan` apply here.
 pub(crate) fn page(
     keys: &RecordTree,
-    values: &Reader,
+    values: &ValueResolver,
     scan: &Scan,
     visible: &Visible<'_>,
 ) -> (Vec<Listed>, Option<Vec<u8>>) {
@@ -74,7 +74,7 @@ pub(crate) fn page(
 /// Works like [`page`]. `open` returns the records between two bounds in the order of the scan.
 pub(crate) fn page_of<'a, I: Iterator<Item = &'a Record>>(
     open: impl Fn(&Span) -> I,
-    values: &Reader,
+    values: &ValueResolver,
     scan: &Scan,
     visible: &Visible<'_>,
 ) -> (Vec<Listed>, Option<Vec<u8>>) {
@@ -156,7 +156,7 @@ fn walk<'a, I: Iterator<Item = &'a Record>>(
 
 impl Keys {
     /// Answers a query for the keys in a range.
-    pub(crate) fn scan(&self, scan: Scan, values: &Reader, visible: &Visible<'_>) -> Answer {
+    pub(crate) fn scan(&self, scan: Scan, values: &ValueResolver, visible: &Visible<'_>) -> Answer {
         let (items, next) = page(self, values, &bounded(scan), visible);
         Answer::Page { items, next }
     }

@@ -25,8 +25,8 @@ pub(crate) mod tree;
 
 use crate::Event;
 use crate::local::Local;
-use crate::removals::Removed;
-use batches::Batches;
+use crate::removals::RecentRemovals;
+use batches::BatchFills;
 use copycat_engine::SessionId;
 use copycat_engine::machine::Context;
 use imbl::OrdMap;
@@ -48,9 +48,9 @@ pub(crate) struct Keys {
     records: RecordTree,
     /// The ephemeral keys of each session that has any.
     by_session: OrdMap<SessionId, RecordTree>,
-    removals: Removed,
+    removals: RecentRemovals,
     sizes: Sizes,
-    batches: Batches,
+    batches: BatchFills,
     authors: Local<Authors>,
 }
 
@@ -68,7 +68,7 @@ impl Keys {
         &self.records
     }
 
-    pub(crate) fn removals(&self) -> &Removed {
+    pub(crate) fn removals(&self) -> &RecentRemovals {
         &self.removals
     }
 
@@ -77,7 +77,7 @@ impl Keys {
     }
 
     /// Returns the held entries that have several puts.
-    pub(crate) fn batches(&self) -> &Batches {
+    pub(crate) fn batches(&self) -> &BatchFills {
         &self.batches
     }
 
@@ -97,7 +97,8 @@ impl Keys {
 
     /// Returns a copy that can only be read. Copying the removals takes time.
     pub(crate) fn view(&self, with_removals: bool) -> Self {
-        let removals = if with_removals { self.removals.clone() } else { Removed::default() };
+        let removals =
+            if with_removals { self.removals.clone() } else { RecentRemovals::default() };
         Self { records: self.records.clone(), removals, ..Self::default() }
     }
 
@@ -181,12 +182,12 @@ impl Keys {
 
     /// Forgets which keys were removed through an index.
     pub(crate) fn forget_removals(&mut self, index: u64) {
-        self.removals = Removed::after(index);
+        self.removals = RecentRemovals::after(index);
     }
 
-    /// See [`Batches::begin`].
-    pub(crate) fn begin_batch(&mut self, index: u64, load: PutTotals) {
-        self.batches.begin(index, load);
+    /// See [`BatchFills::begin`].
+    pub(crate) fn begin_batch(&mut self, index: u64, puts: PutTotals) {
+        self.batches.begin(index, puts);
     }
 
     pub(crate) fn end_batch(&mut self, index: u64) {

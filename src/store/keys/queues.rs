@@ -10,17 +10,18 @@ use copycat_protocol::store::limits::KEY_BYTES;
 
 /// The length of an index in a name, and of the number of a put in its entry.
 const INDEX: usize = 20;
-const PLACE: usize = 6;
+const PUT_NUMBER: usize = 6;
 /// The number of keys among which the last item is searched, since other keys may share its prefix.
 const SEARCHED: usize = 32;
 
-/// Returns whether a name consists of indexes with dots between them, and an optional place.
+/// Returns whether a name consists of indexes with dots between them, and an optional number of a
+/// put.
 fn is_item(name: &[u8]) -> bool {
     let is_number =
         |text: &[u8], length| text.len() == length && text.iter().all(u8::is_ascii_digit);
     let mut halves = name.splitn(2, |&b| b == b'-');
     halves.next().unwrap_or_default().split(|&b| b == b'.').all(|number| is_number(number, INDEX))
-        && halves.all(|place| is_number(place, PLACE))
+        && halves.all(|put_number| is_number(put_number, PUT_NUMBER))
 }
 
 impl Keys {
@@ -50,10 +51,10 @@ impl Keys {
         &self,
         prefix: &[u8],
         index: u64,
-        place: u32,
+        put_number: u32,
         is_extended: bool,
     ) -> Vec<u8> {
-        let plain = puts::created(prefix, index, place);
+        let plain = puts::created(prefix, index, put_number);
         is_extended.then(|| self.key_behind_imported(prefix, &plain)).flatten().unwrap_or(plain)
     }
 }

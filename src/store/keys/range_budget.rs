@@ -11,17 +11,17 @@ const ITEM: u64 = WHOLE_KEYS / WHOLE_ITEMS;
 /// The keys that the parts of an entry may still take. Those that a refused part has looked at are
 /// used up too, which bounds the time of a batch.
 #[derive(Clone, Copy)]
-pub(crate) struct Whole {
+pub(crate) struct RangeBudget {
     left: u64,
 }
 
-impl Default for Whole {
+impl Default for RangeBudget {
     fn default() -> Self {
         Self { left: WHOLE_KEYS }
     }
 }
 
-impl Whole {
+impl RangeBudget {
     /// Takes the keys of a range, and returns their number.
     pub(crate) fn count(&mut self, keys: &RecordTree, range: &KeyRange) -> Result<u64, Output> {
         let found = (0..=self.left).zip(list::within(keys, range)).count() as u64;
@@ -55,13 +55,16 @@ mod tests {
     #[test]
     fn range_is_taken_only_if_all_of_it_fits() {
         let (keys, all) = (keys(), KeyRange::default());
-        let mut whole = Whole { left: 6 };
-        let counts = [(); 3].map(|()| whole.count(&keys, &all));
+        let mut range_budget = RangeBudget { left: 6 };
+        let counts = [(); 3].map(|()| range_budget.count(&keys, &all));
         assert_eq!(counts, [Ok(3), Ok(3), Err(Output::RangeTooLarge)]);
-        let mut whole = Whole { left: 2 };
-        assert!(whole.count(&keys, &all).is_err());
-        assert!(whole.count(&keys, &KeyRange::of_prefix(b"a".into())).is_err(), "they are used up");
-        assert_eq!(whole.count(&keys, &KeyRange::of_prefix(b"x".into())), Ok(0));
+        let mut range_budget = RangeBudget { left: 2 };
+        assert!(range_budget.count(&keys, &all).is_err());
+        assert!(
+            range_budget.count(&keys, &KeyRange::of_prefix(b"a".into())).is_err(),
+            "they are used up"
+        );
+        assert_eq!(range_budget.count(&keys, &KeyRange::of_prefix(b"x".into())), Ok(0));
     }
 
     #[test]
@@ -70,7 +73,7 @@ mod tests {
             let (range, from, separator) = (KeyRange::default(), None, None);
             let scan =
                 Scan { range, from, descending: false, limit, max_bytes, separator, values: true };
-            Whole { left }.list(&keys(), &scan).is_ok()
+            RangeBudget { left }.list(&keys(), &scan).is_ok()
         };
         assert!(fits(3 * ITEM, 3, 999));
         assert!(!fits(3 * ITEM - 1, 3, 999) && !fits(999, 2, 999) && !fits(999, 3, 1));

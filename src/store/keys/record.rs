@@ -63,7 +63,7 @@ pub(crate) struct Meta {
     /// True if the value is not written into snapshots, and the key holds the entry of its version.
     pub(crate) in_log: bool,
     /// Number of the last put among the puts of its entry.
-    pub(crate) place: u32,
+    pub(crate) put_number: u32,
     /// The session that the key is bound to; 0 if there is none.
     pub(crate) session: SessionId,
     pub(crate) expiry: Option<Expiry>,
@@ -181,7 +181,7 @@ impl Record {
         Self::packed(key, tail, is_logged, content_type, meta, outside)
     }
 
-    /// Returns a copy with its value in another place, and with other numbers.
+    /// Returns a copy with its value in another location, and with other numbers.
     pub(crate) fn with_value(&self, value: Contents<'_>, meta: Meta) -> Self {
         let author = self.outside().map(|outside| match outside.large {
             Some(_) => Arc::new(Outside { author: outside.author.clone(), large: None }),
@@ -217,7 +217,7 @@ impl Record {
         meta: Meta,
         outside: Option<Arc<Outside>>,
     ) -> Self {
-        let Meta { version, created_index: created, time, in_log, place, session, .. } = meta;
+        let Meta { version, created_index: created, time, in_log, put_number, session, .. } = meta;
         let Meta { expiry, rewrites, lease, .. } = meta;
         let (kind, own) = match COMMON.iter().position(|&common| common == content_type) {
             Some(at) => (at, ""),
@@ -227,10 +227,12 @@ impl Record {
         let flags = u64::from(in_log) * IN_LOG + u64::from(is_logged) * IS_LOGGED;
         let length = key.len() as u64;
         let kind = kind as u64 * FLAGS + flags;
-        let place = place.into();
+        let put_number = put_number.into();
         let lease = lease.cast_unsigned();
-        let numbers =
-            [length, kind, version, created, time, rewrites, place, session, ttl_ms, timer, lease];
+        let numbers = [
+            length, kind, version, created, time, rewrites, put_number, session, ttl_ms, timer,
+            lease,
+        ];
         let count = numbers.iter().rposition(|&number| number > 0).map_or(0, |last| last + 1);
         let mut head = [0; 1 + 11 * 10];
         let end = numbers[..count].iter().fold(1, |at, n| at + n.encode_var(&mut head[at..]));
@@ -244,10 +246,10 @@ impl Record {
         let mut bytes = [0; SHORT];
         let mut end = 0;
         for part in parts {
-            let Some(room) = bytes.get_mut(end..end + part.len()) else {
+            let Some(target) = bytes.get_mut(end..end + part.len()) else {
                 return Self(ThinArc::from_header_and_slice(outside, &parts.concat()));
             };
-            room.copy_from_slice(part);
+            target.copy_from_slice(part);
             end += part.len();
         }
         Self(ThinArc::from_header_and_slice(outside, &bytes[..end]))
@@ -332,7 +334,7 @@ impl Record {
         self.outside()?.large.as_ref()
     }
 
-    /// Returns the value, unless it is only in the log. A [`Reader`] returns all.
+    /// Returns the value, unless it is only in the log. A [`ValueResolver`] returns all.
     pub(crate) fn resident(&self) -> Option<&[u8]> {
         match self.large() {
             Some(large) => Some(large),
@@ -340,7 +342,7 @@ impl Record {
         }
     }
 
-    /// Returns the place at which a value that stays in the log was first logged.
+    /// Returns the location at which a value that stays in the log was first logged.
     pub(crate) fn location(&self) -> Option<Location> {
         let (checksum, mut rest) = self.has(IS_LOGGED).then(|| self.tail())?.split_first_chunk()?;
         let [length, index, start, offset] = std::array::from_fn(|_| {
@@ -421,18 +423,18 @@ impl Record {
 
     pub(crate) fn meta(&self) -> Meta {
         let (numbers, _) = self.unpacked();
-        let [_, kind, version, created, time, rewrites, place, session, ttl_ms, timer, lease] =
+        let [_, kind, version, created, time, rewrites, put_number, session, ttl_ms, timer, lease] =
             numbers;
         let in_log = kind & IN_LOG != 0;
         let expiry = (ttl_ms > 0).then_some(Expiry { ttl_ms, timer });
-        let place = narrow(place);
+        let put_number = narrow(put_number);
         let lease = lease.cast_signed();
         Meta {
             version,
             created_index: created,
             time,
             in_log,
-            place,
+            put_number,
             session,
             expiry,
             rewrites,
@@ -450,11 +452,21 @@ mod tests {
     fn meta() -> impl Strategy<Value = Meta> {
         let number = select(vec![0, 0, 1, 127, 128, 1 << 40, u64::MAX]);
         let parts = (prop::array::uniform5(number), any::<bool>(), select(vec![0, 1, u32::MAX]));
-        parts.prop_map(|([version, created_index, session, ttl_ms, timer], in_log, place)| {
+        parts.prop_map(|([version, created_index, session, ttl_ms, timer], in_log, put_number)| {
             let expiry = (ttl_ms > 0).then_some(Expiry { ttl_ms, timer });
             let (rewrites, lease) = (timer ^ version, (session ^ ttl_ms).cast_signed());
             let time = created_index ^ timer;
-            Meta { version, created_index, time, in_log, place, session, expiry, rewrites, lease }
+            Meta {
+                version,
+                created_index,
+                time,
+                in_log,
+                put_number,
+                session,
+                expiry,
+                rewrites,
+                lease,
+            }
         })
     }
 

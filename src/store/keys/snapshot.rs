@@ -1,18 +1,18 @@
 //! The building of the keys from the records of a snapshot.
 
 use super::Keys;
-use super::batches::Batches;
+use super::batches::BatchFills;
 use super::record::Record;
 use super::sizes::Sizes;
 use super::tree::RecordTree;
-use crate::removals::{FrozenRemoved, Removed};
+use crate::removals::{FrozenRemovals, RecentRemovals};
 use copycat_engine::machine::{SnapshotError, SnapshotReader};
 
 /// The part of [`Keys`] that follows from some of its records.
 #[derive(Default)]
 pub(crate) struct Tally {
     pub(crate) sizes: Sizes,
-    pub(crate) batches: Batches,
+    pub(crate) batches: BatchFills,
     /// The records that are bound to a session.
     pub(crate) bound: Vec<Record>,
     /// True if their keys do not rise.
@@ -42,8 +42,9 @@ impl Keys {
         &mut self,
         reader: &mut SnapshotReader<'_>,
     ) -> Result<(), SnapshotError> {
-        self.removals =
-            Removed::thaw(FrozenRemoved::read(reader)?, |key| self.records.contains_key(key));
+        self.removals = RecentRemovals::thaw(FrozenRemovals::read(reader)?, |key| {
+            self.records.contains_key(key)
+        });
         Ok(())
     }
 }

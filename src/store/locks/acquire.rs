@@ -1,6 +1,6 @@
 //! Requests for a lock: they are granted at once, refused, or put into its queue.
 
-use super::lock::{Claim, Wait, Waiter};
+use super::lock::{Claim, MergedWait, Waiter};
 use super::{LockRequest, LockWriter};
 use crate::local::Local;
 use crate::timers::TimerData;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// Maximum number of waits of one session for one lock whose repeats learn how they ended. The
 /// latest waits count. Part of the replicated state.
-const TOLD_LATER: usize = 16;
+const REPEATABLE_WAITS: usize = 16;
 
 impl LockWriter<'_> {
     pub(crate) fn lock(
@@ -24,7 +24,7 @@ impl LockWriter<'_> {
         if session == 0 {
             return Output::NoSession;
         }
-        if self.locks.removals.was_removed(name, session, &wanted) {
+        if self.locks.dismissals.was_dismissed(name, session, &wanted) {
             return Output::WaiterRemoved;
         }
         let (limit, permits) = wanted.permits.map_or((0, 0), |Permits { limit, count }| {
@@ -48,22 +48,22 @@ impl LockWriter<'_> {
                 }
                 return Output::Granted { token, mode: held };
             }
-            if wanted.old {
+            if wanted.is_legacy {
                 return Output::Held {
                     position: lock.queue.len() as u64 + 1,
-                    view: lock.brief(name),
+                    view: lock.bounded_view(name),
                 };
             }
             // Each would wait forever for the other to leave.
             if lock.upgrading().is_some_and(|other| other != session) {
-                return Output::WouldDeadlock { view: lock.brief(name) };
+                return Output::WouldDeadlock { view: lock.bounded_view(name) };
             }
         }
         let shares = held.is_some();
-        let place = lock.position(session);
-        let its_turn = shares || lock.queue.is_empty() || planted_here!(context, LockOvertakes);
-        if place.is_none()
-            && its_turn
+        let queue_index = lock.position(session);
+        let is_next = shares || lock.queue.is_empty() || planted_here!(context, LockOvertakes);
+        if queue_index.is_none()
+            && is_next
             && lock.admits(session, mode)
             && permits <= lock.free_permits()
         {
@@ -72,19 +72,19 @@ impl LockWriter<'_> {
             return Output::Granted { token, mode };
         }
         let last = if shares { 0 } else { lock.queue.len() };
-        if place.is_none() && wanted.wait_ms == 0 && !wanted.queue {
-            return Output::Held { position: last as u64 + 1, view: lock.brief(name) };
+        if queue_index.is_none() && wanted.wait_ms == 0 && !wanted.queue {
+            return Output::Held { position: last as u64 + 1, view: lock.bounded_view(name) };
         }
-        let closes = place.is_none()
+        let closes = queue_index.is_none()
             && wanted.refuse_deadlock
-            && self.locks.would_close_circle(name, session, permits);
+            && self.locks.would_deadlock(name, session, permits);
         let lock = self.locks.by_name.entry(name.to_vec()).or_default();
         if closes {
-            return Output::WouldDeadlock { view: lock.brief(name) };
+            return Output::WouldDeadlock { view: lock.bounded_view(name) };
         }
-        let place = place.unwrap_or_else(|| {
+        let queue_index = queue_index.unwrap_or_else(|| {
             let since = context.time();
-            let wait = Wait::default();
+            let wait = MergedWait::default();
             let claim = Claim { permits, value: None };
             let stays = false;
             let timer = None;
@@ -98,27 +98,27 @@ impl LockWriter<'_> {
         self.locks.note_claim(name, session);
         let wanted = LockRequest { mode, ..wanted };
         match self.is_extended {
-            true => self.add_request(name, place, wanted, context),
-            false => self.merge_request(name, place, wanted, context),
+            true => self.add_request(name, queue_index, wanted, context),
+            false => self.merge_request(name, queue_index, wanted, context),
         }
     }
 
-    /// Merges a request into the waiter at a place, below feature level 5.
+    /// Merges a request into the waiter at an index of the queue, below feature level 5.
     fn merge_request(
         &mut self,
         name: &[u8],
-        place: usize,
+        queue_index: usize,
         wanted: LockRequest,
         context: &mut Context<Event>,
     ) -> Output {
         let Some(lock) = self.locks.by_name.get_mut(name) else { return Output::LockNotFound };
         // From now on, snapshots contain the index of the last change, which must be the same on
         // all servers.
-        if wanted.value.is_some() && !lock.has_more() {
+        if wanted.value.is_some() && !lock.has_extensions() {
             lock.changed = Local(context.index());
             Self::touch_lock(name, context);
         }
-        let waiter = &mut lock.queue[place];
+        let waiter = &mut lock.queue[queue_index];
         waiter.stays |= wanted.queue;
         self.locks.claim_bytes -= waiter.claim.bytes(name);
         waiter.claim.value = wanted.value.map(Arc::new).or(waiter.claim.value.take());
@@ -135,13 +135,13 @@ impl LockWriter<'_> {
             let due = context.time().saturating_add(wanted.wait_ms);
             let data = TimerData::GiveUp { lock: name.to_vec(), session: waiter.session };
             waiter.timer = Some(context.schedule(due, encode_operation(&data)));
-            if !wanted.old {
+            if !wanted.is_legacy {
                 waiter.wait.index = context.index();
                 waiter.wait.later.extend(context.later());
-                let forgotten = waiter.wait.later.len().saturating_sub(TOLD_LATER);
+                let forgotten = waiter.wait.later.len().saturating_sub(REPEATABLE_WAITS);
                 waiter.wait.later.drain(..forgotten);
             }
         }
-        Output::Queued { position: place as u64 + 1, view: lock.brief(name) }
+        Output::Queued { position: queue_index as u64 + 1, view: lock.bounded_view(name) }
     }
 }

@@ -1,8 +1,8 @@
-//! Deadlocks: sessions that wait for each other in a circle.
+//! Deadlocks: sessions that wait for each other in a cycle.
 //!
 //! A waiter waits for a holder if it cannot get the lock while that holder has it. The queue is
 //! fair, so this is true of all other holders of a lock. Of a semaphore, it is true of those whose
-//! permits alone leave too few for the waiter or for one ahead of it. A circle that any of several
+//! permits alone leave too few for the waiter or for one ahead of it. A cycle that any of several
 //! holders could break is not reported. Reports also follow [nested](super::nesting) sessions.
 
 use super::Locks;
@@ -36,7 +36,7 @@ impl Lock {
 }
 
 impl Locks {
-    /// Returns a search for up to `most` deadlocks, each a circle of sessions from its lowest id
+    /// Returns a search for up to `most` deadlocks, each a cycle of sessions from its lowest id
     /// on. The search works on a cheap copy, so it need not hold up the state machine.
     pub(crate) fn deadlocks(&self, most: usize) -> impl FnOnce() -> Vec<Vec<SessionId>> + use<> {
         let copy = (self.waiting.len() + self.nesting.len() > 1).then(|| Self {
@@ -53,11 +53,11 @@ impl Locks {
             for (name, lock) in
                 awaited.into_iter().filter_map(|awaited| locks.by_name.get_key_value(awaited))
             {
-                let mut circle = locks.circle(name, lock, &mut left);
-                let Some(first) = (0..circle.len()).min_by_key(|&at| circle[at]) else { continue };
-                circle.rotate_left(first);
-                if found.len() < most && !found.contains(&circle) {
-                    found.push(circle);
+                let mut cycle = locks.cycle(name, lock, &mut left);
+                let Some(first) = (0..cycle.len()).min_by_key(|&at| cycle[at]) else { continue };
+                cycle.rotate_left(first);
+                if found.len() < most && !found.contains(&cycle) {
+                    found.push(cycle);
                 }
             }
             found
@@ -128,20 +128,20 @@ impl Locks {
     }
 
     /// Returns whether a session would wait for itself if it joined the queue of a lock.
-    pub(super) fn would_close_circle(&self, name: &[u8], session: SessionId, permits: u64) -> bool {
+    pub(super) fn would_deadlock(&self, name: &[u8], session: SessionId, permits: u64) -> bool {
         let Some(lock) = self.by_name.get(name) else { return false };
         let needed = lock.queue.iter().map(|waiter| waiter.claim.permits).fold(permits, u64::max);
         let from = || lock.blockers(session, needed);
 
         // Older releases also spend steps on the locks that a session holds, and all servers must
-        // give up alike. That search finds no circle that the quick one misses.
+        // give up alike. That search finds no cycle that the quick one misses.
         let all = |waiter| self.of_session(waiter).into_iter().flatten();
         self.path(|waiter| self.awaited_by(waiter), from(), session, None, &mut { STEPS }).is_some()
             && self.path(all, from(), session, None, &mut { STEPS }).is_some()
     }
 
-    /// Returns a circle from a holder of a lock to one of its waiters, or nothing.
-    pub(super) fn circle(&self, name: &[u8], lock: &Lock, steps: &mut usize) -> Vec<SessionId> {
+    /// Returns a cycle from a holder of a lock to one of its waiters, or nothing.
+    pub(super) fn cycle(&self, name: &[u8], lock: &Lock, steps: &mut usize) -> Vec<SessionId> {
         if lock.queue.is_empty() {
             return Vec::new();
         }

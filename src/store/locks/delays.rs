@@ -1,7 +1,7 @@
 //! Lock delays: what an expired session had of its locks is given to nobody for some time, since
 //! its client may not know yet that the session has ended.
 
-use super::lock::{Delayed, Lock};
+use super::lock::{Lock, RunningDelay};
 use super::memory::claim_bytes;
 use super::{LockWriter, Locks};
 use crate::local::Local;
@@ -15,7 +15,7 @@ use serde_bytes::ByteBuf;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-impl Delayed {
+impl RunningDelay {
     pub(super) fn state(&self) -> DelayState {
         let Self { session, mode, permits, until, .. } = *self;
         DelayState { session, mode, permits, until }
@@ -24,7 +24,7 @@ impl Delayed {
 
 /// The end of a delay in a restored cluster, in milliseconds.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-enum End {
+enum DelayEnd {
     /// The session was open, so its whole delay follows the restore.
     After(u64),
     /// It had expired already. This is a log time.
@@ -33,15 +33,15 @@ enum End {
 
 /// What a restore keeps of a lock.
 #[derive(Default, Serialize, Deserialize)]
-struct Restored {
+struct RestoredLock {
     limit: u64,
     /// The token, the session, the mode, the permits and the end of each delay.
-    delays: Vec<(u64, SessionId, LockMode, u64, End)>,
+    delays: Vec<(u64, SessionId, LockMode, u64, DelayEnd)>,
 }
 
 /// The delays that a restore gives to locks, by their names. Pieces contain this type.
 #[derive(Default, Serialize, Deserialize)]
-pub struct Delays(BTreeMap<ByteBuf, Restored>);
+pub struct Delays(BTreeMap<ByteBuf, RestoredLock>);
 
 impl Delays {
     /// Takes over the encoded delays of a later piece. Returns `None` if they are malformed.
@@ -62,15 +62,15 @@ pub(crate) struct ChangedLocks {
 }
 
 impl ChangedLocks {
-    fn restored(&self, lock: &Lock) -> Restored {
+    fn restored(&self, lock: &Lock) -> RestoredLock {
         let held = lock.holders.iter().filter_map(|(&token, holder)| {
             let ms = *self.delays_ms.get(&holder.session)?;
-            Some((token, holder.session, holder.mode, holder.claim.permits, End::After(ms)))
+            Some((token, holder.session, holder.mode, holder.claim.permits, DelayEnd::After(ms)))
         });
         let running = lock.delayed.iter().map(|(&token, delay)| {
-            (token, delay.session, delay.mode, delay.permits, End::At(delay.until))
+            (token, delay.session, delay.mode, delay.permits, DelayEnd::At(delay.until))
         });
-        Restored { limit: lock.limit, delays: held.chain(running).collect() }
+        RestoredLock { limit: lock.limit, delays: held.chain(running).collect() }
     }
 
     /// Returns their encoded [`Delays`], or no bytes if there are none.
@@ -99,18 +99,18 @@ impl Locks {
 impl LockWriter<'_> {
     /// Replaces locks in the state of a backup by the delays that they had later.
     pub(crate) fn restore_delays(&mut self, delays: Delays, context: &mut Context<Event>) {
-        for (name, Restored { limit, delays }) in delays.0 {
+        for (name, RestoredLock { limit, delays }) in delays.0 {
             self.vacate(&name, context);
             for (token, session, mode, permits, end) in delays {
                 let until = match end {
-                    End::After(ms) => context.time().saturating_add(ms),
-                    End::At(until) => until,
+                    DelayEnd::After(ms) => context.time().saturating_add(ms),
+                    DelayEnd::At(until) => until,
                 };
                 let data = TimerData::EndDelay { lock: name.to_vec(), token };
                 let timer = context.schedule(until, encode_operation(&data));
                 let lock = self.locks.by_name.entry(name.to_vec()).or_default();
                 lock.limit = limit;
-                lock.delayed.insert(token, Delayed { session, mode, permits, until, timer });
+                lock.delayed.insert(token, RunningDelay { session, mode, permits, until, timer });
                 self.locks.claim_bytes += claim_bytes(&name, None);
                 self.locks.last_token = self.locks.last_token.max(token);
             }
@@ -147,7 +147,7 @@ impl LockWriter<'_> {
             let timer = context.schedule(until, encode_operation(&data));
             let mode = holder.mode;
             let permits = holder.claim.permits;
-            lock.delayed.insert(token, Delayed { session, mode, permits, until, timer });
+            lock.delayed.insert(token, RunningDelay { session, mode, permits, until, timer });
             lock.changed = Local(context.index());
             Self::touch_lock(&name, context);
         }

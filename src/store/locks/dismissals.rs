@@ -12,12 +12,12 @@ use copycat_protocol::format::Feature;
 use imbl::OrdSet;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Removals {
+pub(super) struct Dismissals {
     /// Each session with the name of the lock.
     pub(super) waits: OrdSet<(SessionId, Vec<u8>)>,
 }
 
-impl Removals {
+impl Dismissals {
     pub(super) fn add(&mut self, name: &[u8], session: SessionId, context: &Context<Event>) {
         if Feature::Interventions.is_in(context.level()) {
             self.waits.insert((session, name.to_vec()));
@@ -42,7 +42,7 @@ impl Removals {
     }
 
     /// Returns whether a request would continue a wait that an operator has ended.
-    pub(super) fn was_removed(
+    pub(super) fn was_dismissed(
         &mut self,
         name: &[u8],
         session: SessionId,

@@ -6,41 +6,41 @@
 //! without any of these parts. Such a lock gets the index of the snapshot instead, which is an
 //! upper bound: whoever waits for a change may then be answered although there was none.
 
-use super::lock::{Claim, Delayed, Lock};
+use super::lock::{Claim, Lock, RunningDelay};
 use crate::LockValue;
 use crate::local::Local;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// The permits and the value of a session at a lock.
-type Parts = (u64, Option<LockValue>);
+type StoredClaim = (u64, Option<LockValue>);
 
 /// The additional parts of a lock. The serialized form is part of the snapshot format.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct More {
+pub(crate) struct Extensions {
     limit: u64,
     changed: u64,
     /// By token.
-    holders: Vec<(u64, Parts)>,
+    holders: Vec<(u64, StoredClaim)>,
     /// By position in the queue.
-    queue: Vec<(u64, Parts)>,
+    queue: Vec<(u64, StoredClaim)>,
     /// By token.
-    delayed: Vec<(u64, Delayed)>,
+    delayed: Vec<(u64, RunningDelay)>,
 }
 
 impl Claim {
-    fn parts(&self) -> Option<Parts> {
+    fn stored(&self) -> Option<StoredClaim> {
         (*self != Self::default()).then(|| (self.permits, self.value.as_deref().cloned()))
     }
 
-    fn of((permits, value): Parts) -> Self {
+    fn of((permits, value): StoredClaim) -> Self {
         Self { permits, value: value.map(Arc::new) }
     }
 }
 
 impl Lock {
     /// Returns whether the lock has any of these parts.
-    pub(crate) fn has_more(&self) -> bool {
+    pub(crate) fn has_extensions(&self) -> bool {
         let claims = || {
             let held = self.holders.values().map(|holder| &holder.claim);
             held.chain(self.queue.iter().map(|waiter| &waiter.claim))
@@ -51,15 +51,15 @@ impl Lock {
     }
 
     /// Returns these parts for a snapshot.
-    pub(crate) fn more(&self) -> More {
+    pub(crate) fn extensions(&self) -> Extensions {
         let holders = self.holders.iter().map(|(&token, holder)| (token, &holder.claim));
         let queue = (0..).zip(self.queue.iter().map(|waiter| &waiter.claim));
-        let parts = |(at, claim): (u64, &Claim)| Some((at, claim.parts()?));
-        More {
+        let stored = |(at, claim): (u64, &Claim)| Some((at, claim.stored()?));
+        Extensions {
             limit: self.limit,
             changed: *self.changed,
-            holders: holders.filter_map(parts).collect(),
-            queue: queue.filter_map(parts).collect(),
+            holders: holders.filter_map(stored).collect(),
+            queue: queue.filter_map(stored).collect(),
             delayed: self
                 .delayed
                 .iter()
@@ -69,19 +69,19 @@ impl Lock {
     }
 
     /// Restores these parts from a snapshot.
-    pub(crate) fn restore_more(&mut self, more: More) {
-        let More { limit, changed, holders, queue, delayed } = more;
+    pub(crate) fn restore_extensions(&mut self, extensions: Extensions) {
+        let Extensions { limit, changed, holders, queue, delayed } = extensions;
         self.limit = limit;
         self.changed = Local(changed);
-        for (token, parts) in holders {
+        for (token, stored) in holders {
             if let Some(holder) = self.holders.get_mut(&token) {
-                holder.claim = Claim::of(parts);
+                holder.claim = Claim::of(stored);
             }
         }
-        for (place, parts) in queue {
-            let place = usize::try_from(place).unwrap_or(usize::MAX);
-            if let Some(waiter) = self.queue.get_mut(place) {
-                waiter.claim = Claim::of(parts);
+        for (queue_index, stored) in queue {
+            let queue_index = usize::try_from(queue_index).unwrap_or(usize::MAX);
+            if let Some(waiter) = self.queue.get_mut(queue_index) {
+                waiter.claim = Claim::of(stored);
             }
         }
         self.delayed = delayed.into_iter().collect();

@@ -1,8 +1,8 @@
 //! Grants of locks, at once or from the queue.
 
-use super::lock::{Claim, Holder, Lock, Request, Wait, Waiter};
+use super::lock::{Claim, Holder, Lock, MergedWait, PendingRequest, Waiter};
 use super::requests::covers;
-use super::{LockWriter, Locks, tell};
+use super::{LockWriter, Locks, answer_repeats};
 use crate::local::Local;
 use crate::{Event, LockMode, Output};
 use copycat_engine::SessionId;
@@ -74,7 +74,7 @@ impl LockWriter<'_> {
         let mut free = awaited.map_or(0, Lock::free_permits);
         let now = context.time();
         let is_over =
-            |request: &Request| request.deadline.is_some_and(|deadline| deadline.due <= now);
+            |request: &PendingRequest| request.deadline.is_some_and(|deadline| deadline.due <= now);
         while let Some(lock) = self.locks.get(name)
             && let Some(first) = lock.queue.front()
         {
@@ -86,27 +86,27 @@ impl LockWriter<'_> {
                 continue;
             }
             let Some(mode) = lock.offer(first).filter(|_| permits <= free) else { break };
-            let is_whole = mode == first.mode;
+            let ends_wait = mode == first.mode;
             if context.is_open(session) && !context.may(session, Right::Write, Space::Locks, name) {
                 self.leave_queue(name, session, context);
-                self.watches.notify(
+                self.watches.publish_lock_event(
                     session,
                     Event::LockLost { lock: name.to_vec(), token: 0 },
                     context,
                 );
                 continue;
             }
-            let (claim, wait, stays) = self.take_turn(name, mode, is_whole, context);
+            let (claim, wait, stays) = self.take_satisfied_requests(name, mode, ends_wait, context);
             // The entry that ends the leaving session ends this one too. Its own release follows.
             if !context.is_open(session) {
                 continue;
             }
             free -= permits;
             let token = self.grant(name, session, mode, claim, context);
-            tell(wait, &Output::Granted { token, mode }, context);
+            answer_repeats(wait, &Output::Granted { token, mode }, context);
             if stays || self.is_extended && self.reads_events(session, context) {
                 let event = Event::LockAcquired { lock: name.to_vec(), token, mode };
-                self.watches.notify(session, event, context);
+                self.watches.publish_lock_event(session, event, context);
             }
         }
         if self.locks.get(name).is_some_and(Lock::is_free) {
@@ -120,18 +120,18 @@ impl LockWriter<'_> {
         }
     }
 
-    /// Takes the first waiter's requests that a grant in this mode satisfies, and with `is_whole`
+    /// Takes the first waiter's requests that a grant in this mode satisfies, and with `ends_wait`
     /// the waiter too. Returns their claim, their waits, and whether any of them had no timeout.
-    fn take_turn(
+    fn take_satisfied_requests(
         &mut self,
         name: &[u8],
         mode: LockMode,
-        is_whole: bool,
+        ends_wait: bool,
         context: &mut Context<Event>,
-    ) -> (Claim, Wait, bool) {
+    ) -> (Claim, MergedWait, bool) {
         let mut granted =
             self.take_requests(name, 0, |request| covers(mode, request.mode), context);
-        let waiter = if is_whole { self.take_waiter(name, 0, context) } else { None };
+        let waiter = if ends_wait { self.take_waiter(name, 0, context) } else { None };
         let (mut claim, mut wait, mut stays) =
             waiter.map(|taken| (taken.claim, taken.wait, taken.stays)).unwrap_or_default();
         granted.sort_by_key(|request| request.index);
@@ -140,7 +140,7 @@ impl LockWriter<'_> {
             wait.later.extend(request.later);
             if let Some(value) = request.value {
                 claim.value = Some(Arc::new(value));
-                if !is_whole {
+                if !ends_wait {
                     self.supersede_values(name, request.index);
                 }
             }

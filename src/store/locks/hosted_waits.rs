@@ -1,7 +1,7 @@
 //! Waits that end with their client's connection to a server. A server that crashes or is cut off
 //! cannot withdraw them, so each names its server.
 
-use super::lock::Request;
+use super::lock::PendingRequest;
 use super::{LockWriter, Locks};
 use crate::Event;
 use copycat_engine::SessionId;
@@ -9,7 +9,7 @@ use copycat_engine::machine::Context;
 use copycat_protocol::store::waits::{Host, Ticket};
 use std::sync::Arc;
 
-impl Request {
+impl PendingRequest {
     fn is_at(&self, hosts: impl Fn(Host) -> bool) -> bool {
         self.ticket.is_some_and(|ticket| hosts(ticket.host))
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// Maximum number of holders, and of waiters, in the answer to a command. Part of the replicated
 /// state.
-pub(super) const TOLD: usize = 100;
+pub(super) const LISTED_IN_OUTPUT: usize = 100;
 
 /// What a session has of a lock, or waits for, beside the mode. Stored separately in snapshots,
 /// since those of feature level 2 do not have it.
@@ -42,17 +42,17 @@ pub(super) struct Waiter {
     pub(super) timer: Option<TimerId>,
     /// Stored separately in snapshots, since those of version 0.1.0 do not have it.
     #[serde(skip)]
-    pub(super) wait: Wait,
+    pub(super) wait: MergedWait,
     #[serde(skip)]
     pub(super) claim: Claim,
     /// From feature level 5 on, these replace `timer`, `wait` and the value of `claim`.
     #[serde(skip)]
-    pub(super) requests: Vec<Request>,
+    pub(super) requests: Vec<PendingRequest>,
 }
 
 /// The waits with a timeout of one session in the queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Wait {
+pub(crate) struct MergedWait {
     /// Index of the entry of the latest wait; 0 if there is none.
     pub(super) index: u64,
     /// The waits whose repeats will learn how they ended.
@@ -69,7 +69,7 @@ pub(super) struct Deadline {
 /// A pending request. A command that both waits and stays in the queue makes two. The serialized
 /// form is part of the snapshot format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Request {
+pub(super) struct PendingRequest {
     /// The index of its entry, or of the last repeat that brought a value.
     pub(super) index: u64,
     pub(super) mode: LockMode,
@@ -82,7 +82,7 @@ pub(super) struct Request {
 
 /// What an expired session had of a lock. Part of the snapshot format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Delayed {
+pub(super) struct RunningDelay {
     pub(super) session: SessionId,
     pub(super) mode: LockMode,
     pub(super) permits: u64,
@@ -102,7 +102,7 @@ pub(crate) struct Lock {
     pub(super) limit: u64,
     /// What expired sessions had of the lock, by token.
     #[serde(skip)]
-    pub(super) delayed: BTreeMap<u64, Delayed>,
+    pub(super) delayed: BTreeMap<u64, RunningDelay>,
     /// Index at which the lock last got or lost a holder, or a holder changed its value. After the
     /// installation of a snapshot, it may be an upper bound; see [`extensions`](super::extensions).
     #[serde(skip)]
@@ -161,17 +161,18 @@ impl Lock {
     }
 
     /// Returns the waits of the queue by position, for a snapshot.
-    pub(crate) fn waits(&self) -> impl Iterator<Item = (u64, &Wait)> {
+    pub(crate) fn waits(&self) -> impl Iterator<Item = (u64, &MergedWait)> {
         (0..)
             .zip(&self.queue)
-            .map(|(place, waiter)| (place, &waiter.wait))
+            .map(|(queue_index, waiter)| (queue_index, &waiter.wait))
             .filter(|(_, wait)| wait.index != 0)
     }
 
     /// Restores a wait from a snapshot.
-    pub(crate) fn restore_wait(&mut self, place: u64, wait: Wait) {
-        if let Some(waiter) =
-            usize::try_from(place).ok().and_then(|place| self.queue.get_mut(place))
+    pub(crate) fn restore_wait(&mut self, queue_index: u64, wait: MergedWait) {
+        if let Some(waiter) = usize::try_from(queue_index)
+            .ok()
+            .and_then(|queue_index| self.queue.get_mut(queue_index))
         {
             waiter.wait = wait;
         }
@@ -201,7 +202,7 @@ impl Lock {
 
     /// Returns whether this session stays in the queue until it gets the lock, however long that
     /// takes.
-    pub(crate) fn keeps_place_of(&self, session: SessionId) -> bool {
+    pub(crate) fn stays_queued(&self, session: SessionId) -> bool {
         self.queue.iter().any(|waiter| waiter.session == session && waiter.stays)
     }
 
@@ -216,10 +217,10 @@ impl Lock {
 
     /// Returns the holders, at most as many as an answer contains.
     pub(crate) fn holders(&self) -> Vec<LockHolder> {
-        self.some(&[], TOLD).holders
+        self.first_claims(&[], LISTED_IN_OUTPUT).holders
     }
 
-    pub(super) fn some(&self, name: &[u8], most: usize) -> LockView {
+    pub(super) fn first_claims(&self, name: &[u8], most: usize) -> LockView {
         let holder = |(&token, h): (&u64, &Holder)| LockHolder {
             session: h.session,
             token,
@@ -236,12 +237,12 @@ impl Lock {
 
     /// Returns all holders and waiters.
     pub(crate) fn view(&self, name: &[u8]) -> LockView {
-        self.some(name, usize::MAX)
+        self.first_claims(name, usize::MAX)
     }
 
     /// Returns as many holders and waiters as an answer contains. Answers are kept for repeats, so
     /// they are bounded.
-    pub(super) fn brief(&self, name: &[u8]) -> LockView {
-        self.some(name, TOLD)
+    pub(super) fn bounded_view(&self, name: &[u8]) -> LockView {
+        self.first_claims(name, LISTED_IN_OUTPUT)
     }
 }

@@ -4,7 +4,7 @@
 //! - After each entry, a lock session holds its lock or waits for it.
 //! - While it waits, its timeout is the wait plus the TTL, so the wait ends first.
 
-use super::lock::{Lock, TOLD};
+use super::lock::{LISTED_IN_OUTPUT, Lock};
 use super::{LockRequest, LockWriter, Locks};
 use crate::timers::TimerData;
 use crate::{Event, LockMode, Output};
@@ -43,7 +43,7 @@ impl Locks {
         name: &'a [u8],
     ) -> impl Iterator<Item = SessionId> + 'a {
         let holders = self.get(name).into_iter().flat_map(|lock| lock.holders.values());
-        let sessions = holders.take(TOLD).map(|holder| holder.session);
+        let sessions = holders.take(LISTED_IN_OUTPUT).map(|holder| holder.session);
         sessions.filter(move |&session| self.session_of(name, session).is_some())
     }
 
@@ -170,8 +170,10 @@ impl LockWriter<'_> {
     }
 
     fn end_lock_session(&mut self, session: SessionId, context: &mut Context<Event>) {
-        let is_revoked =
-            self.locks.own_lock(session).is_some_and(|name| self.locks.removals.has(name, session));
+        let is_revoked = self
+            .locks
+            .own_lock(session)
+            .is_some_and(|name| self.locks.dismissals.has(name, session));
         // Its rights are known only while it is open.
         self.forget_lock_session(session, context);
         context
@@ -188,11 +190,12 @@ impl LockWriter<'_> {
         let nobody = Lock::default();
         let may_read = context.may(session, Right::Read, Space::Locks, &name);
         let lock = self.locks.get(&name).filter(|_| may_read).unwrap_or(&nobody);
-        let output = match self.locks.removals.has(&name, session) {
+        let output = match self.locks.dismissals.has(&name, session) {
             true => Output::WaiterRemoved,
-            false => {
-                Output::Held { position: lock.queue.len() as u64 + 1, view: lock.brief(&name) }
-            }
+            false => Output::Held {
+                position: lock.queue.len() as u64 + 1,
+                view: lock.bounded_view(&name),
+            },
         };
         context.answer(
             later,

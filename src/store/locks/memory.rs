@@ -2,7 +2,7 @@
 //! level.
 
 use super::Locks;
-use super::lock::{Claim, Lock, Request};
+use super::lock::{Claim, Lock, PendingRequest};
 use crate::LockValue;
 
 /// The bytes of a lock without its claims. Most are the first node of its holders' tree.
@@ -26,7 +26,7 @@ impl Claim {
     }
 }
 
-impl Request {
+impl PendingRequest {
     pub(super) fn bytes(&self, name: &[u8]) -> u64 {
         claim_bytes(name, self.value.as_ref()) + self.later.len() as u64 * LATER
     }
@@ -50,7 +50,7 @@ impl Locks {
     /// Estimates the memory of all locks in bytes. It follows from the replicated state.
     pub(crate) fn bytes(&self) -> u64 {
         self.by_name.len() as u64 * LOCK
-            + (self.lock_sessions.len() + self.removals.waits.len()) as u64 * CLAIM
+            + (self.lock_sessions.len() + self.dismissals.waits.len()) as u64 * CLAIM
             + self.claim_bytes
     }
 

@@ -3,9 +3,9 @@
 //! A lock may be a semaphore, of which several sessions have permits. Holders may give a lock a
 //! value.
 //!
-//! [`Locks`] has the state, and answers queries. Changes go through [`LockWriter`], which also sends
-//! events through the watches, and notes lock delays for backups. Locks never touch keys: where a
-//! lock session ends, the caller learns that, and removes its keys.
+//! [`Locks`] has the state, and answers queries. Changes go through [`LockWriter`], which also
+//! sends events through the watches, and notes lock delays for backups. Locks never touch keys:
+//! where a lock session ends, the caller learns that, and removes its keys.
 //!
 //! # Invariants
 //! - A lock has either one exclusive holder or any number of shared ones. The holders of a
@@ -42,15 +42,15 @@ pub(crate) mod snapshot;
 pub(crate) use queries::add_names;
 
 use crate::local::Local;
-use crate::removals::Removed;
-use crate::shipping::unversioned::Unversioned;
+use crate::removals::RecentRemovals;
+use crate::shipping::unversioned::UnversionedChanges;
 use crate::watches::Watches;
 use crate::{Command, Event, LockMode, LockValue, Output, Permits};
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Context, encode_operation};
-use dismissals::Removals;
+use dismissals::Dismissals;
 use imbl::{OrdMap, OrdSet};
-use lock::{Lock, Wait, Waiter};
+use lock::{Lock, MergedWait, Waiter};
 use lock_sessions::LockSession;
 use nesting::Nesting;
 use std::collections::BTreeMap;
@@ -64,17 +64,17 @@ pub(crate) struct LockRequest {
     queue: bool,
     /// True for the command of version 0.1.0: a session that shares the lock never gets it
     /// exclusively, and repeats do not learn how a wait ended.
-    old: bool,
+    is_legacy: bool,
     /// The permits, if the lock is to be a semaphore.
     permits: Option<Permits>,
     /// The value for the lock. `None` keeps the one that the session gave it before.
     value: Option<LockValue>,
-    /// True if the session must not join the queue where that closes a circle.
+    /// True if the session must not join the queue where that closes a cycle.
     refuse_deadlock: bool,
 }
 
 /// Makes `output` the answer to future repeats of these waits.
-fn tell(wait: Wait, output: &Output, context: &mut Context<Event>) {
+fn answer_repeats(wait: MergedWait, output: &Output, context: &mut Context<Event>) {
     for command in wait.later {
         context.answer(command, encode_operation(output));
     }
@@ -102,8 +102,8 @@ impl LockRequest {
             }
             _ => (None, None, false),
         };
-        let old = matches!(command, Command::Lock { .. });
-        (lock, Self { mode, wait_ms, queue, old, permits, value, refuse_deadlock })
+        let is_legacy = matches!(command, Command::Lock { .. });
+        (lock, Self { mode, wait_ms, queue, is_legacy, permits, value, refuse_deadlock })
     }
 }
 
@@ -117,11 +117,11 @@ pub(crate) struct Locks {
     /// If one of these sessions expires, its locks are given to nobody for this long. None is 0.
     delays_ms: OrdMap<SessionId, u64>,
     /// The locks that nobody has any more.
-    freed: Local<Removed>,
+    freed: Local<RecentRemovals>,
     last_token: u64,
     nesting: Nesting,
     lock_sessions: OrdMap<SessionId, LockSession>,
-    removals: Removals,
+    dismissals: Dismissals,
     /// The memory of all holders, waiters and delays in bytes. It follows from `by_name`.
     claim_bytes: u64,
     /// The index of the last configuration in which each member was unavailable.
@@ -189,11 +189,11 @@ impl Locks {
     }
 }
 
-/// Changes locks, and tells their sessions.
+/// Changes locks, and sends the events of their sessions.
 pub(crate) struct LockWriter<'a> {
     locks: &'a mut Locks,
     watches: &'a mut Watches,
-    unversioned: &'a mut Unversioned,
+    unversioned: &'a mut UnversionedChanges,
     /// True once feature level 5 is in use.
     is_extended: bool,
 }
@@ -202,7 +202,7 @@ impl<'a> LockWriter<'a> {
     pub(crate) fn new(
         locks: &'a mut Locks,
         watches: &'a mut Watches,
-        unversioned: &'a mut Unversioned,
+        unversioned: &'a mut UnversionedChanges,
         is_extended: bool,
     ) -> Self {
         Self { locks, watches, unversioned, is_extended }
@@ -241,17 +241,17 @@ impl<'a> LockWriter<'a> {
         session: SessionId,
         context: &mut Context<Event>,
     ) -> bool {
-        let Some(place) = self.locks.position(name, session) else { return false };
-        let ended = self.take_requests(name, place, |_| true, context);
-        let Some(Waiter { wait, .. }) = self.take_waiter(name, place, context) else {
+        let Some(queue_index) = self.locks.position(name, session) else { return false };
+        let ended = self.take_requests(name, queue_index, |_| true, context);
+        let Some(Waiter { wait, .. }) = self.take_waiter(name, queue_index, context) else {
             return false;
         };
-        self.locks.tell_ended(name, session, place, ended, context);
+        self.locks.answer_ended_requests(name, session, queue_index, ended, context);
         let Some(lock) = self.locks.get(name) else { return false };
         if !wait.later.is_empty() {
-            tell(
+            answer_repeats(
                 wait,
-                &Output::Held { position: place as u64 + 1, view: lock.brief(name) },
+                &Output::Held { position: queue_index as u64 + 1, view: lock.bounded_view(name) },
                 context,
             );
         }
@@ -265,10 +265,10 @@ impl<'a> LockWriter<'a> {
     fn take_waiter(
         &mut self,
         name: &[u8],
-        place: usize,
+        queue_index: usize,
         context: &mut Context<Event>,
     ) -> Option<Waiter> {
-        let waiter = self.locks.by_name.get_mut(name)?.queue.remove(place)?;
+        let waiter = self.locks.by_name.get_mut(name)?.queue.remove(queue_index)?;
         self.locks.claim_bytes -= waiter.claim.bytes(name);
         self.locks.waiting.remove(&(waiter.session, name.into()));
         context.touch(&[&wait_topic(name, waiter.session)]);
@@ -293,7 +293,7 @@ impl<'a> LockWriter<'a> {
     pub(crate) fn forget_session(&mut self, session: SessionId, context: &mut Context<Event>) {
         self.locks.nesting.forget(session);
         self.forget_lock_session(session, context);
-        self.locks.removals.forget(session);
+        self.locks.dismissals.forget(session);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::Locks;
 use super::deadlocks::STEPS;
-use super::lock::{Delayed, Holder, Lock, Waiter};
+use super::lock::{Holder, Lock, RunningDelay, Waiter};
 use super::requests::covers;
 use crate::query_rights::only_visible;
 use crate::{
@@ -64,7 +64,7 @@ impl Lock {
             limit: self.limit,
             holders: self.holders.iter().take(most).map(holder).collect(),
             queue: self.queue.iter().take(most).map(waiter).collect(),
-            delays: self.delayed.values().take(most).map(Delayed::state).collect(),
+            delays: self.delayed.values().take(most).map(RunningDelay::state).collect(),
             deadlock: Vec::new(),
         };
         (state, bytes)
@@ -74,7 +74,7 @@ impl Lock {
 impl Locks {
     /// Returns the place of a session at a lock. All waiting sessions may ask at each change of the
     /// lock, so their answers contain its state only if `view` is set.
-    pub(crate) fn place(
+    pub(crate) fn session_status(
         &self,
         name: &[u8],
         session: SessionId,
@@ -85,21 +85,21 @@ impl Locks {
         let lock = self.by_name.get(name).unwrap_or(&nobody);
         // The queue is checked first, because a session that waits for an exclusive lock may hold
         // it in shared mode meanwhile.
-        if let Some(place) = lock.position(session) {
-            let view = view.then(|| lock.brief(name));
-            return LockPlace::Waits { position: place as u64 + 1, view };
+        if let Some(queue_index) = lock.position(session) {
+            let view = view.then(|| lock.bounded_view(name));
+            return LockPlace::Waits { position: queue_index as u64 + 1, view };
         }
         match lock.token(session) {
             Some((token, held)) if held == mode || held == LockMode::Exclusive => {
                 LockPlace::Holds { token, mode: held }
             }
             // A session that has waited in vain for an exclusive lock may still share it.
-            _ => LockPlace::Neither { view: lock.brief(name) },
+            _ => LockPlace::Neither { view: lock.bounded_view(name) },
         }
     }
 
     /// Returns the state of the wait that began at an index. See [`crate::Answer::Wait`].
-    pub(crate) fn place_of_wait(
+    pub(crate) fn wait_status(
         &self,
         name: &[u8],
         session: SessionId,
@@ -112,19 +112,19 @@ impl Locks {
         if let Some((token, mode)) = lock.token(session).filter(|&(_, held)| covers(held, mode)) {
             return LockPlace::Holds { token, mode };
         }
-        if let Some((place, waiter)) = lock.waiter(session) {
-            let position = place as u64 + 1;
+        if let Some((queue_index, waiter)) = lock.waiter(session) {
+            let position = queue_index as u64 + 1;
             let is_pending = waiter.requests.iter().any(|request| request.is_wait_of(index));
             if waiter.stays_for(mode) && (is_due || !is_pending) {
-                return LockPlace::Waits { position, view: Some(lock.brief(name)) };
+                return LockPlace::Waits { position, view: Some(lock.bounded_view(name)) };
             }
             if is_pending {
                 return LockPlace::Waits { position, view: None };
             }
         }
-        match self.removals.has(name, session) {
+        match self.dismissals.has(name, session) {
             true => LockPlace::Removed,
-            false => LockPlace::Neither { view: lock.brief(name) },
+            false => LockPlace::Neither { view: lock.bounded_view(name) },
         }
     }
 
@@ -188,7 +188,7 @@ impl Locks {
                 let (mut state, _) = lock.state(name, most);
                 // Observers ask for one holder at each change, and need no search.
                 if most > 1 {
-                    state.deadlock = self.circle(name, lock, &mut { STEPS });
+                    state.deadlock = self.cycle(name, lock, &mut { STEPS });
                 }
                 Answer::LockState { lock: Some(state), changed: *lock.changed }
             }
@@ -214,7 +214,7 @@ impl Locks {
             && let Some((name, lock)) = rest.next()
         {
             let (mut state, size) = lock.state(name, usize::MAX);
-            state.deadlock = self.circle(name, lock, &mut steps);
+            state.deadlock = self.cycle(name, lock, &mut steps);
             listed += state.holders.len() + state.queue.len() + state.delays.len();
             bytes += size;
             locks.push(state);

@@ -1,7 +1,8 @@
-//! Releases and downgrades of locks, changes of their values, and the ends of waits without a grant.
+//! Releases and downgrades of locks, changes of their values, and the ends of waits without a
+//! grant.
 
-use super::lock::{Lock, Request};
-use super::{LockWriter, tell};
+use super::lock::{Lock, PendingRequest};
+use super::{LockWriter, answer_repeats};
 use crate::local::Local;
 use crate::{Event, LockMode, LockValue, Output};
 use copycat_engine::SessionId;
@@ -32,8 +33,8 @@ impl LockWriter<'_> {
         if let Some(stale) = self.stale(name, session, token) {
             return stale;
         }
-        let was_removed = self.locks.removals.take(name, session).then_some(false);
-        let Some(held) = self.leave(name, session, context).or(was_removed) else {
+        let was_dismissed = self.locks.dismissals.take(name, session).then_some(false);
+        let Some(held) = self.leave(name, session, context).or(was_dismissed) else {
             return Output::LockNotFound;
         };
         self.promote(name, context);
@@ -125,10 +126,14 @@ impl LockWriter<'_> {
             return self.revoke_delay(name, session, context);
         };
         if self.locks.own_lock(session) == Some(name) {
-            self.locks.removals.add(name, session, context);
+            self.locks.dismissals.add(name, session, context);
         }
         self.leave(name, session, context);
-        self.watches.notify(session, Event::LockLost { lock: name.to_vec(), token }, context);
+        self.watches.publish_lock_event(
+            session,
+            Event::LockLost { lock: name.to_vec(), token },
+            context,
+        );
         self.promote(name, context);
         Output::Revoked { token }
     }
@@ -160,11 +165,11 @@ impl LockWriter<'_> {
             return Output::LockNotFound;
         }
         if wait.is_none() {
-            self.locks.removals.add(name, session, context);
+            self.locks.dismissals.add(name, session, context);
         }
         self.leave_queue(name, session, context);
         if wait.is_none() {
-            self.watches.notify(
+            self.watches.publish_lock_event(
                 session,
                 Event::LockLost { lock: name.to_vec(), token: 0 },
                 context,
@@ -182,8 +187,9 @@ impl LockWriter<'_> {
         timer: TimerId,
         context: &mut Context<Event>,
     ) {
-        let is_this =
-            |request: &Request| request.deadline.is_some_and(|deadline| deadline.timer == timer);
+        let is_this = |request: &PendingRequest| {
+            request.deadline.is_some_and(|deadline| deadline.timer == timer)
+        };
         let may_unblock = match self.is_extended {
             true => self.end_requests(name, session, is_this, context),
             false => self.end_merged_wait(name, session, timer, context),
@@ -213,11 +219,14 @@ impl LockWriter<'_> {
         if waiter.stays {
             let wait = std::mem::take(&mut waiter.wait);
             if !wait.later.is_empty()
-                && let Some(place) = lock.position(session)
+                && let Some(queue_index) = lock.position(session)
             {
-                tell(
+                answer_repeats(
                     wait,
-                    &Output::Stays { position: place as u64 + 1, view: lock.brief(name) },
+                    &Output::Stays {
+                        position: queue_index as u64 + 1,
+                        view: lock.bounded_view(name),
+                    },
                     context,
                 );
             }

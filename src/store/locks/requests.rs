@@ -6,7 +6,7 @@
 //! - Its `mode` is the strongest of their modes, and it `stays` if any of them has no deadline.
 //! - No request has a value that is older than the one which its session has as a holder.
 
-use super::lock::{Deadline, Lock, Request, Waiter};
+use super::lock::{Deadline, Lock, PendingRequest, Waiter};
 use super::{LockRequest, LockWriter, Locks, wait_topic};
 use crate::timers::TimerData;
 use crate::{Event, LockMode, LockValue, Output};
@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// state.
 const REQUESTS: usize = 1024;
 
-impl Request {
+impl PendingRequest {
     fn new(index: u64, mode: LockMode, value: Option<LockValue>) -> Self {
         Self { index, mode, value, deadline: None, later: Vec::new(), ticket: None }
     }
@@ -54,7 +54,7 @@ impl Waiter {
         self.requests.iter().any(|request| request.deadline.is_none() && covers(request.mode, mode))
     }
 
-    fn add_stay(&mut self, new: Request) {
+    fn add_stay(&mut self, new: PendingRequest) {
         match self
             .requests
             .iter_mut()
@@ -71,14 +71,14 @@ impl Waiter {
         let wait = take(&mut self.wait);
         let mut value = self.claim.value.take().map(Arc::unwrap_or_clone);
         if self.stays {
-            self.add_stay(Request::new(wait.index, self.mode, value.take()));
+            self.add_stay(PendingRequest::new(wait.index, self.mode, value.take()));
         }
         if let Some(timer) = self.timer.take() {
             // Only the timer knows when it is due.
             let deadline = Some(Deadline { due: u64::MAX, timer });
             let later = wait.later;
-            let request = Request::new(wait.index, self.mode, value);
-            self.requests.push(Request { deadline, later, ..request });
+            let request = PendingRequest::new(wait.index, self.mode, value);
+            self.requests.push(PendingRequest { deadline, later, ..request });
         }
     }
 }
@@ -109,27 +109,27 @@ impl Locks {
     }
 
     /// Sets the answers to the repeats of requests that were not granted.
-    pub(super) fn tell_ended(
+    pub(super) fn answer_ended_requests(
         &self,
         name: &[u8],
         session: SessionId,
-        place: usize,
-        ended: Vec<Request>,
+        queue_index: usize,
+        ended: Vec<PendingRequest>,
         context: &mut Context<Event>,
     ) {
         let Some(lock) = self.by_name.get(name) else { return };
-        let waiter = lock.queue.get(place).filter(|waiter| waiter.session == session);
-        for Request { mode, later, .. } in
+        let waiter = lock.queue.get(queue_index).filter(|waiter| waiter.session == session);
+        for PendingRequest { mode, later, .. } in
             ended.into_iter().filter(|request| !request.later.is_empty())
         {
             // A repeat gets its answer without a check of rights.
             let (position, view) = match context.may(session, Right::Read, Space::Locks, name) {
-                true => (place as u64 + 1, lock.brief(name)),
-                false => (1, lock.some(name, 0)),
+                true => (queue_index as u64 + 1, lock.bounded_view(name)),
+                false => (1, lock.first_claims(name, 0)),
             };
             let output = match waiter.is_some_and(|waiter| waiter.stays_for(mode)) {
                 true => Output::Stays { position, view },
-                false if self.removals.has(name, session) => Output::WaiterRemoved,
+                false if self.dismissals.has(name, session) => Output::WaiterRemoved,
                 false => Output::Held { position, view },
             };
             for command in later {
@@ -140,16 +140,16 @@ impl Locks {
 }
 
 impl LockWriter<'_> {
-    /// Changes the requests of the waiter at a place, and updates all that follows from them. Does
-    /// nothing below feature level 5.
+    /// Changes the requests of the waiter at an index of the queue, and updates all that follows
+    /// from them. Does nothing below feature level 5.
     pub(super) fn change_requests<T: Default>(
         &mut self,
         name: &[u8],
-        place: usize,
+        queue_index: usize,
         change: impl FnOnce(&mut Waiter) -> T,
     ) -> T {
         let lock = self.locks.by_name.get_mut(name).filter(|_| self.is_extended);
-        let Some(waiter) = lock.and_then(|lock| lock.queue.get_mut(place)) else {
+        let Some(waiter) = lock.and_then(|lock| lock.queue.get_mut(queue_index)) else {
             return T::default();
         };
         let bytes = |waiter: &Waiter| {
@@ -164,53 +164,53 @@ impl LockWriter<'_> {
         result
     }
 
-    /// Adds a request that cannot be granted to the waiter at a place.
+    /// Adds a request that cannot be granted to the waiter at an index of the queue.
     pub(super) fn add_request(
         &mut self,
         name: &[u8],
-        place: usize,
+        queue_index: usize,
         wanted: LockRequest,
         context: &mut Context<Event>,
     ) -> Output {
-        let LockRequest { mode, wait_ms, queue, old, mut value, .. } = wanted;
-        let (waits, stays) = self.change_requests(name, place, |waiter| {
+        let LockRequest { mode, wait_ms, queue, is_legacy, mut value, .. } = wanted;
+        let (waits, stays) = self.change_requests(name, queue_index, |waiter| {
             // A try of a session that stays in the queue anyway repeats that request.
             let stays = queue || wait_ms == 0 && waiter.stays_for(mode);
             if stays {
-                waiter.add_stay(Request::new(context.index(), mode, value.take()));
+                waiter.add_stay(PendingRequest::new(context.index(), mode, value.take()));
             }
             let waits = wait_ms > 0 && waiter.requests.len() < REQUESTS;
             if waits {
                 let due = context.time().saturating_add(length(wait_ms, context));
                 let data = TimerData::GiveUp { lock: name.to_vec(), session: waiter.session };
                 let timer = context.schedule(due, encode_operation(&data));
-                waiter.requests.push(Request {
+                waiter.requests.push(PendingRequest {
                     deadline: Some(Deadline { due, timer }),
-                    later: context.later().filter(|_| !old).into_iter().collect(),
-                    ..Request::new(context.index(), mode, value)
+                    later: context.later().filter(|_| !is_legacy).into_iter().collect(),
+                    ..PendingRequest::new(context.index(), mode, value)
                 });
             }
             (waits, stays)
         });
         let Some(lock) = self.locks.get(name) else { return Output::LockNotFound };
-        let position = place as u64 + 1;
-        let view = lock.brief(name);
+        let position = queue_index as u64 + 1;
+        let view = lock.bounded_view(name);
         match (waits, stays) {
             (false, false) => Output::Held { position, view },
-            (false, true) if wait_ms > 0 && !old => Output::Stays { position, view },
+            (false, true) if wait_ms > 0 && !is_legacy => Output::Stays { position, view },
             _ => Output::Queued { position, view },
         }
     }
 
-    /// Takes some requests from the waiter at a place, which may be left without any.
+    /// Takes some requests from the waiter at an index of the queue, which may be left without any.
     pub(super) fn take_requests(
         &mut self,
         name: &[u8],
-        place: usize,
-        which: impl Fn(&Request) -> bool,
+        queue_index: usize,
+        which: impl Fn(&PendingRequest) -> bool,
         context: &mut Context<Event>,
-    ) -> Vec<Request> {
-        self.change_requests(name, place, |waiter| {
+    ) -> Vec<PendingRequest> {
+        self.change_requests(name, queue_index, |waiter| {
             let taken: Vec<_> = waiter.requests.extract_if(.., |request| which(request)).collect();
             taken
                 .iter()
@@ -230,17 +230,17 @@ impl LockWriter<'_> {
         &mut self,
         name: &[u8],
         session: SessionId,
-        which: impl Fn(&Request) -> bool,
+        which: impl Fn(&PendingRequest) -> bool,
         context: &mut Context<Event>,
     ) -> bool {
         let found = self.locks.get(name).and_then(|lock| lock.waiter(session));
         let found = found.filter(|(_, waiter)| waiter.requests.iter().any(&which));
-        let Some((place, waiter)) = found else { return false };
+        let Some((queue_index, waiter)) = found else { return false };
         if waiter.requests.iter().all(&which) {
             return self.leave_queue(name, session, context);
         }
-        let ended = self.take_requests(name, place, which, context);
-        self.locks.tell_ended(name, session, place, ended, context);
+        let ended = self.take_requests(name, queue_index, which, context);
+        self.locks.answer_ended_requests(name, session, queue_index, ended, context);
         true
     }
 

@@ -2,13 +2,13 @@
 //! between them.
 
 use super::Locks;
-use super::dismissals::Removals;
-use super::extensions::More;
-use super::lock::{Lock, Wait};
+use super::dismissals::Dismissals;
+use super::extensions::Extensions;
+use super::lock::{Lock, MergedWait};
 use super::lock_sessions::LockSession;
 use super::nesting::Nesting;
 use crate::local::Local;
-use crate::removals::Removed;
+use crate::removals::RecentRemovals;
 use copycat_engine::SessionId;
 use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter};
 use imbl::OrdMap;
@@ -22,7 +22,7 @@ pub(crate) struct FrozenLocks {
     delays_ms: OrdMap<SessionId, u64>,
     nesting: Nesting,
     lock_sessions: OrdMap<SessionId, LockSession>,
-    removals: Removals,
+    dismissals: Dismissals,
     pub(crate) last_token: u64,
     pub(crate) absences: BTreeMap<u64, u64>,
 }
@@ -41,17 +41,17 @@ impl FrozenLocks {
             self.by_name.iter().flat_map(|(name, lock)| lock.waits().map(move |wait| (name, wait)))
         };
         writer.write(&(waits().count() as u64));
-        for (name, (place, wait)) in waits() {
-            writer.write(&(Bytes::new(name), place, wait));
+        for (name, (queue_index, wait)) in waits() {
+            writer.write(&(Bytes::new(name), queue_index, wait));
         }
     }
 
     /// Writes the [extensions](super::extensions), and the lock delays of the sessions.
     pub(crate) fn write_extensions(&self, writer: &mut SnapshotWriter) {
-        let locks = || self.by_name.iter().filter(|(_, lock)| lock.has_more());
+        let locks = || self.by_name.iter().filter(|(_, lock)| lock.has_extensions());
         writer.write(&(locks().count() as u64));
         for (name, lock) in locks() {
-            writer.write(&(Bytes::new(name), lock.more()));
+            writer.write(&(Bytes::new(name), lock.extensions()));
         }
         writer.write(&(self.delays_ms.len() as u64));
         for delay in &self.delays_ms {
@@ -71,8 +71,8 @@ impl FrozenLocks {
         std::mem::take(&mut self.lock_sessions).into_iter().collect()
     }
 
-    pub(crate) fn removals(&self) -> Vec<(SessionId, Vec<u8>)> {
-        self.removals.waits.iter().cloned().collect()
+    pub(crate) fn dismissals(&self) -> Vec<(SessionId, Vec<u8>)> {
+        self.dismissals.waits.iter().cloned().collect()
     }
 }
 
@@ -83,7 +83,7 @@ impl Locks {
             delays_ms: self.delays_ms.clone(),
             nesting: self.nesting.clone(),
             lock_sessions: self.lock_sessions.clone(),
-            removals: self.removals.clone(),
+            dismissals: self.dismissals.clone(),
             last_token: self.last_token,
             absences: self.absences.clone(),
         }
@@ -94,7 +94,7 @@ impl Locks {
         reader: &mut SnapshotReader<'_>,
         last_token: u64,
     ) -> Result<Self, SnapshotError> {
-        let freed = Local(Removed::after(reader.index()));
+        let freed = Local(RecentRemovals::after(reader.index()));
         let mut locks = Self { last_token, freed, ..Self::default() };
         for _ in 0..reader.read::<u64>()? {
             let (name, mut lock): (ByteBuf, Lock) = reader.read()?;
@@ -113,9 +113,9 @@ impl Locks {
         reader: &mut SnapshotReader<'_>,
     ) -> Result<(), SnapshotError> {
         for _ in 0..reader.read::<u64>()? {
-            let (name, place, wait): (ByteBuf, u64, Wait) = reader.read()?;
+            let (name, queue_index, wait): (ByteBuf, u64, MergedWait) = reader.read()?;
             if let Some(lock) = self.by_name.get_mut(name.as_slice()) {
-                lock.restore_wait(place, wait);
+                lock.restore_wait(queue_index, wait);
             }
         }
         Ok(())
@@ -126,9 +126,9 @@ impl Locks {
         reader: &mut SnapshotReader<'_>,
     ) -> Result<(), SnapshotError> {
         for _ in 0..reader.read::<u64>()? {
-            let (name, more): (ByteBuf, More) = reader.read()?;
+            let (name, extensions): (ByteBuf, Extensions) = reader.read()?;
             if let Some(lock) = self.by_name.get_mut(name.as_slice()) {
-                lock.restore_more(more);
+                lock.restore_extensions(extensions);
             }
         }
         for _ in 0..reader.read::<u64>()? {
@@ -167,9 +167,9 @@ impl Locks {
     pub(crate) fn restore_fields(
         &mut self,
         lock_sessions: Vec<(SessionId, LockSession)>,
-        removals: Vec<(SessionId, Vec<u8>)>,
+        dismissals: Vec<(SessionId, Vec<u8>)>,
     ) {
         self.lock_sessions = lock_sessions.into_iter().collect();
-        self.removals = Removals { waits: removals.into_iter().collect() };
+        self.dismissals = Dismissals { waits: dismissals.into_iter().collect() };
     }
 }

@@ -124,7 +124,7 @@ pub(crate) enum Execution {
 
 /// The weight of each key that a command writes. It is exact for a single command or transaction.
 /// If a condition depends on earlier commands of a batch, the heavier outcome counts.
-pub(crate) struct Plan<'a> {
+pub(crate) struct GrowthPlan<'a> {
     meter: QuotaMeter<'a>,
     /// The index of the entry, or `None` before it is logged.
     pub(crate) index: Option<u64>,
@@ -136,7 +136,7 @@ pub(crate) struct Plan<'a> {
     pub(crate) claims: u64,
 }
 
-impl<'a> Plan<'a> {
+impl<'a> GrowthPlan<'a> {
     /// Begins the plan of a command that has this many puts.
     pub(crate) fn new(meter: QuotaMeter<'a>, index: Option<u64>, puts: u32, level: u32) -> Self {
         Self {
@@ -187,8 +187,8 @@ impl<'a> Plan<'a> {
     pub(crate) fn remove_range(&mut self, range: &KeyRange, limit: u64, is_certain: bool) {
         // Keys that the command has written may use up a part of the limit.
         let certain = if is_certain { limit.saturating_sub(self.writes.len() as u64) } else { 0 };
-        for (place, record) in (0..limit).zip(list::within(self.meter.keys, range)) {
-            self.write(record.key().into(), Weight::default(), place < certain);
+        for (position, record) in (0..limit).zip(list::within(self.meter.keys, range)) {
+            self.write(record.key().into(), Weight::default(), position < certain);
         }
     }
 
@@ -254,7 +254,7 @@ impl QuotaMeter<'_> {
         let bytes = Gauge { used: self.keys.sizes().weight.bytes, most: self.quotas.bytes };
         check(bytes, growth.bytes, || Limit::Bytes)?;
         let memory = Gauge { used: self.memory(), most: memory.map(share_of) };
-        check(memory, growth.memory(self.values.is_on()), || Limit::Memory)
+        check(memory, growth.memory(self.values.is_enabled()), || Limit::Memory)
     }
 
     /// Checks the new weights of distinct keys against the logged quotas.
@@ -304,7 +304,7 @@ mod tests {
     #[test]
     fn sum_weighs_its_digits_unless_an_earlier_part_may_change_it() {
         let store = crate::Store::default();
-        let mut plan = Plan::new(store.meter(), Some(1), 2, copycat_engine::LEVEL);
+        let mut plan = GrowthPlan::new(store.meter(), Some(1), 2, copycat_engine::LEVEL);
         plan.write(b"b".into(), Weight::default(), true);
         assert_eq!([b"a", b"b"].map(|key| plan.of_sum(key, -50).bytes), [1 + 3, 1 + 20]);
         (0..2).for_each(|_| plan.create(b"q/", 1, "", false));
@@ -318,7 +318,7 @@ mod tests {
         keys.sizes_mut().weight.memory = u64::from(u32::MAX);
         let meter = QuotaMeter { keys: &keys, ..store.meter() };
         let fits = |claims| {
-            Plan { claims, ..Plan::new(meter, None, 0, copycat_engine::LEVEL) }
+            GrowthPlan { claims, ..GrowthPlan::new(meter, None, 0, copycat_engine::LEVEL) }
                 .check(Some(20_480))
                 .is_ok()
         };

@@ -1,10 +1,11 @@
 //! Quotas: their values, their usage, and the check of a command against them.
 //!
-//! [`Quotas`] has the limits, and counts the usage of each prefix, for which a writer tells it of each
-//! record. The other parts know their own sizes, and [`QuotaMeter`] reads them. It changes nothing.
+//! [`Quotas`] has the limits, and counts the usage of each prefix, for which a writer tells it of
+//! each record. The other parts know their own sizes, and [`QuotaMeter`] reads them. It changes
+//! nothing.
 //!
-//! Invariant: a command is declined as a whole, and only if it makes something grow that then exceeds
-//! its limit. So data above a limit can still be overwritten and deleted.
+//! Invariant: a command is declined as a whole, and only if it makes something grow that then
+//! exceeds its limit. So data above a limit can still be overwritten and deleted.
 
 pub(crate) mod growth;
 #[cfg(test)]
@@ -25,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The memory of the data from which a leader logs the members' limit, in bytes. Any member has
-/// room for less, so an empty cluster logs nothing.
+/// enough for less, so an empty cluster logs nothing.
 const LOGGED_FROM: u64 = 1024 * 1024;
 /// The memory in bytes for an entry in which a large value has neighbours.
 const BATCH: u64 = 192;
@@ -140,7 +141,7 @@ impl Quotas {
 
 /// The bytes that the quotas leave to the history.
 #[derive(Clone, Copy)]
-pub(crate) struct HistoryRoom {
+pub(crate) struct HistoryCapacity {
     /// In memory.
     pub(crate) bytes: u64,
     /// For the replaced keys and values.
@@ -168,7 +169,7 @@ impl<'a> QuotaMeter<'a> {
     }
 
     /// Returns the sizes that the quotas leave to the history, once some keys are `freed`.
-    pub(crate) fn history_room(&self, freed: Weight, level: u32) -> HistoryRoom {
+    pub(crate) fn history_capacity(&self, freed: Weight, level: u32) -> HistoryCapacity {
         let left = |quota: Option<u64>, used| match quota {
             None => u64::MAX,
             Some(most) if !Feature::LongHistory.is_in(level) => {
@@ -178,8 +179,8 @@ impl<'a> QuotaMeter<'a> {
             Some(most) => most.saturating_sub(used).saturating_add(most / LEAST_SHARE),
         };
         let stored = freed.bytes;
-        let freed = freed.memory(self.values.is_on());
-        HistoryRoom {
+        let freed = freed.memory(self.values.is_enabled());
+        HistoryCapacity {
             bytes: left(self.quotas.memory.map(share_of), self.memory() - freed),
             stored: left(self.quotas.bytes, self.keys.sizes().weight.bytes - stored),
         }
@@ -187,7 +188,7 @@ impl<'a> QuotaMeter<'a> {
 
     /// Estimates the memory of the keys, locks and watches in bytes.
     pub(crate) fn memory(&self) -> u64 {
-        self.keys.sizes().weight.memory(self.values.is_on()) + self.coordination_bytes
+        self.keys.sizes().weight.memory(self.values.is_enabled()) + self.coordination_bytes
     }
 
     /// Estimates the memory of the batches in bytes. Only a leader counts it against the quota,

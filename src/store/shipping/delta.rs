@@ -6,7 +6,7 @@ use crate::history::History;
 use crate::keys::record::{Meta, Record};
 use crate::keys::tree::RecordTree;
 use crate::locks::delays::ChangedLocks;
-use crate::values::reader::Reader;
+use crate::values::resolver::ValueResolver;
 use copycat_engine::Index;
 use copycat_engine::machine::{Executor, SnapshotWriter, TimerId};
 use copycat_protocol::format::Feature;
@@ -29,7 +29,7 @@ pub struct Delta {
     lacks_renewals: bool,
     /// `None` below the feature level at which pieces have lock delays and lost values.
     locks: Option<ChangedLocks>,
-    values: Reader,
+    values: ValueResolver,
     time: u64,
     left_ms: Box<dyn Fn(TimerId) -> u64 + Send>,
     /// The key with which the next page begins.
@@ -56,7 +56,7 @@ impl Delta {
             history,
             lacks_renewals,
             locks: has_locks.then(|| store.locks.changed_locks(delayed)),
-            values: store.values.reader().pinned(),
+            values: store.values.resolver().pinned(),
             time: state.time(),
             left_ms: Box::new(state.times_left()),
             next: Some(Vec::new()),

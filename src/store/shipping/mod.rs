@@ -14,7 +14,7 @@ pub(crate) mod unversioned;
 pub use crate::locks::delays::Delays;
 pub use delta::Delta;
 
-use crate::history::retention::Lasting;
+use crate::history::retention::RestoredSettings;
 use crate::quotas::Quotas;
 use crate::{Event, Store};
 use copycat_engine::Index;
@@ -23,7 +23,7 @@ use restore::Restorer;
 use serde::{Deserialize, Serialize};
 
 /// A TTL in milliseconds, and the log time at which it runs out.
-pub(crate) type Life = Option<(u64, u64)>;
+pub(crate) type RunningTtl = Option<(u64, u64)>;
 
 /// The last state of a key. Pieces contain this type: only ever add variants at the end.
 #[derive(Debug, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ pub enum Effect<'a> {
     /// It is gone, or is ephemeral.
     Delete,
     /// It has the same version as before, and this lifetime.
-    Keep(Life),
+    Keep(RunningTtl),
     /// It has a new version.
     Put(#[serde(borrow)] Version<'a>),
     /// It has this new version, whose value is lost.
@@ -50,14 +50,14 @@ pub struct Version<'a> {
     created_index: u64,
     time: u64,
     rewrites: u64,
-    pub(crate) life: Life,
+    pub(crate) life: RunningTtl,
 }
 
 /// The state beside the keys that a restore keeps. Pieces contain this type.
 #[derive(Serialize, Deserialize)]
 struct Limits {
     quotas: Quotas,
-    history: Lasting,
+    history: RestoredSettings,
 }
 
 /// Returns an index after which the tokens, the settings and the limits have not changed.
@@ -125,7 +125,7 @@ impl Store {
     pub fn set_limits(&mut self, bytes: &[u8]) -> Option<()> {
         let Limits { quotas, history } = decode_operation(bytes)?;
         self.quotas = quotas.recounted(&self.keys);
-        self.history.set_lasting(history);
+        self.history.set_restored_settings(history);
         Some(())
     }
 
@@ -137,6 +137,9 @@ impl Store {
     /// Encodes the quotas, and the part of the history that a restore keeps.
     #[must_use]
     pub fn limits(&self) -> Vec<u8> {
-        encode_operation(&Limits { quotas: self.quotas.clone(), history: self.history.lasting() })
+        encode_operation(&Limits {
+            quotas: self.quotas.clone(),
+            history: self.history.restored_settings(),
+        })
     }
 }

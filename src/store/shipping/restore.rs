@@ -1,6 +1,6 @@
-//! The application of changes to the state of a backup, which has no history and tells nobody.
+//! The application of changes to the state of a backup, which has no history and sends no events.
 
-use super::{Effect, Life, Version};
+use super::{Effect, RunningTtl, Version};
 use crate::Event;
 use crate::keys::Keys;
 use crate::keys::record::{Contents, Expiry, Meta, Record};
@@ -10,7 +10,7 @@ use crate::values::Values;
 use copycat_engine::Payload;
 use copycat_engine::machine::{Context, encode_operation};
 
-fn expiry(key: &[u8], life: Life, context: &mut Context<Event>) -> Option<Expiry> {
+fn expiry(key: &[u8], life: RunningTtl, context: &mut Context<Event>) -> Option<Expiry> {
     let (ttl_ms, due) = life?;
     let timer = context.schedule(due, encode_operation(&TimerData::Key(key.to_vec())));
     Some(Expiry { ttl_ms, timer })
@@ -55,8 +55,8 @@ impl Restorer<'_> {
                     if let Some(before) = meta.expiry {
                         context.cancel(before.timer);
                     }
-                    let kept = record.with(Meta { expiry: expiry(key, life, context), ..meta });
-                    self.keys.replace(kept, meta.session);
+                    let renewed = record.with(Meta { expiry: expiry(key, life, context), ..meta });
+                    self.keys.replace(renewed, meta.session);
                 }
                 None
             }

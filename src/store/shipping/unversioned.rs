@@ -2,32 +2,32 @@
 
 use crate::Event;
 use crate::local::Local;
-use crate::removals::Removed;
+use crate::removals::RecentRemovals;
 use copycat_engine::Index;
 use copycat_engine::machine::Context;
 use copycat_protocol::format::Feature;
 
 /// The changes that leave no version behind, apart from removals.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Unversioned {
-    pub(super) touched: Local<Removed>,
+pub(crate) struct UnversionedChanges {
+    pub(super) touched: Local<RecentRemovals>,
     /// The index of the last touch at feature level 8. It spares a restarted server a list of all
     /// keys.
     last_touch: Index,
     /// An index after which the [`Limits`](super::Limits) have not changed.
     pub(super) limits: Local<Index>,
     /// The locks that a session with a lock delay has got, or that have become free after that.
-    pub(super) delayed: Local<Removed>,
+    pub(super) delayed: Local<RecentRemovals>,
     /// The index of the last leader's first entry, and how far its clock was ahead of log time.
     pub(super) lead: Local<(Index, i64)>,
 }
 
-impl Unversioned {
+impl UnversionedChanges {
     /// Creates the knowledge of a server that has loaded a snapshot.
     pub(crate) fn at(index: Index, last_touch: Option<Index>) -> Self {
-        let touched = Local(Removed::after(last_touch.unwrap_or(index)));
+        let touched = Local(RecentRemovals::after(last_touch.unwrap_or(index)));
         let last_touch = last_touch.unwrap_or(0);
-        let delayed = Local(Removed::after(index));
+        let delayed = Local(RecentRemovals::after(index));
         Self { touched, last_touch, limits: Local(index), delayed, lead: Local((0, 0)) }
     }
 

@@ -17,7 +17,7 @@ use crate::history::archive::Archive;
 use crate::history::archive::gaps::Gaps;
 use crate::history::archive::snapshot::Locations;
 use crate::history::erasure::KeyErasures;
-use crate::history::recent::stubs::Shed;
+use crate::history::recent::stubs::Stubs;
 use crate::history::snapshot::{FrozenHistory, HistoryFields, HistoryLoader};
 use crate::keys::record::Record;
 use crate::keys::tree::RecordTree;
@@ -25,8 +25,8 @@ use crate::locks::Locks;
 use crate::locks::lock_sessions::LockSession;
 use crate::locks::snapshot::FrozenLocks;
 use crate::quotas::Quotas;
-use crate::removals::FrozenRemoved;
-use crate::shipping::unversioned::Unversioned;
+use crate::removals::FrozenRemovals;
+use crate::shipping::unversioned::UnversionedChanges;
 use crate::values::lost::StoredLost;
 use crate::values::{FrozenValues, StoredValues};
 use crate::watches::Watches;
@@ -51,13 +51,13 @@ copycat_protocol::numbered_fields! {
     struct StoreFields {
         1 => alarms: Alarms,
         /// Only a server that lacks memory has these.
-        2 => shed: Shed,
+        2 => stubs: Stubs,
         3 => lock_sessions: Vec<(SessionId, LockSession)>,
         4 => archive: Archive,
         5 => archived: Locations,
         6 => values: StoredValues,
         7 => lost: StoredLost,
-        8 => removals: Vec<(SessionId, Vec<u8>)>,
+        8 => dismissals: Vec<(SessionId, Vec<u8>)>,
         9 => archived_times: Vec<u64>,
         10 => is_guarded: bool,
         11 => erasures: KeyErasures,
@@ -71,7 +71,7 @@ copycat_protocol::numbered_fields! {
 #[derive(Clone)]
 pub(crate) struct FrozenStore {
     keys: RecordTree,
-    removed: FrozenRemoved,
+    removed: FrozenRemovals,
     history: FrozenHistory,
     values: FrozenValues,
     locks: FrozenLocks,
@@ -83,13 +83,13 @@ pub(crate) struct FrozenStore {
 
 impl FrozenStore {
     pub(crate) fn of(store: &Store) -> Self {
-        let HistoryFields { shed, archive, is_guarded, erasures, gaps } = store.history.fields();
+        let HistoryFields { stubs, archive, is_guarded, erasures, gaps } = store.history.fields();
         let locks = store.locks.freeze();
         let fields = StoreFields {
             alarms: store.etcd.alarms().clone(),
-            shed,
+            stubs,
             archive,
-            removals: locks.removals(),
+            dismissals: locks.dismissals(),
             is_guarded,
             erasures,
             last_touch: store.unversioned.last_touch(),
@@ -118,7 +118,7 @@ impl Frozen for FrozenStore {
     fn write_and_drop(mut self: Box<Self>, writer: &mut SnapshotWriter) {
         self.fields.lock_sessions = self.locks.take_lock_sessions();
         let moves = self.values.moves.clone();
-        self.fields.shed = self.fields.shed.resolved(&moves);
+        self.fields.stubs = self.fields.stubs.resolved(&moves);
         self.fields.archived = self.fields.archive.locations(&moves);
         self.fields.archived_times = self.fields.archive.times();
         self.fields.values = self.values.stored();
@@ -167,8 +167,8 @@ impl Store {
         if !(1..=VERSION).contains(&version) {
             return Err(SnapshotError::Version(version));
         }
-        self.values.set_on(version >= 10);
-        self.unversioned = Unversioned::at(reader.index(), None);
+        self.values.set_enabled(version >= 10);
+        self.unversioned = UnversionedChanges::at(reader.index(), None);
         self.read_keys(reader, header)?;
         self.read_coordination(reader, header)?;
         self.locks.recount_claims();
@@ -190,7 +190,7 @@ impl Store {
         let mut loader = RecordLoader {
             used: self.meter().memory(),
             keys: &mut self.keys,
-            own_memory: *self.own_memory,
+            memory_limit: *self.memory_limit,
             keeps_copies: self.values.keeps_copies(),
         };
         let (records, tallies) = loader.read(reader, header.keys, header.version, "keys")?;
@@ -239,13 +239,13 @@ impl Store {
         let records = RecordLoader {
             used: self.meter().memory(),
             keys: &mut self.keys,
-            own_memory: *self.own_memory,
+            memory_limit: *self.memory_limit,
             keeps_copies: self.values.keeps_copies(),
         };
         let mut loader = HistoryLoader {
             history: &mut self.history,
             records,
-            logs_values: self.values.is_on(),
+            logs_values: self.values.is_enabled(),
             voter_memory: self.quotas.voter_memory(),
         };
         loader.read_history(version, reader)
@@ -268,13 +268,13 @@ impl Store {
     fn read_fields(&mut self, reader: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
         let StoreFields {
             alarms,
-            shed,
+            stubs,
             lock_sessions,
             archive,
             archived,
             values,
             lost,
-            removals,
+            dismissals,
             archived_times,
             is_guarded,
             erasures,
@@ -283,9 +283,9 @@ impl Store {
         } = reader.read()?;
         let archive =
             archive.completed(archived, archived_times, reader, self.values.keeps_copies())?;
-        self.history.restore_fields(HistoryFields { shed, archive, is_guarded, erasures, gaps });
-        self.unversioned = Unversioned::at(reader.index(), is_guarded.then_some(last_touch));
-        self.locks.restore_fields(lock_sessions, removals);
+        self.history.restore_fields(HistoryFields { stubs, archive, is_guarded, erasures, gaps });
+        self.unversioned = UnversionedChanges::at(reader.index(), is_guarded.then_some(last_touch));
+        self.locks.restore_fields(lock_sessions, dismissals);
         self.etcd = EtcdState::new(self.etcd.leases().clone(), alarms);
         let has_large = self.keys.sizes().loggable > 0;
         let of_keys = self.keys.iter().take_while(|_| has_large).filter_map(Record::location);

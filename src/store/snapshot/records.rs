@@ -5,9 +5,9 @@ use crate::keys::Keys;
 use crate::keys::record::{Author, Authors, Contents, Expiry, Meta, Record};
 use crate::keys::snapshot::Tally;
 use crate::keys::tree::RecordTree;
-use crate::memory_limit::OwnMemory;
+use crate::memory_limit::MemoryLimit;
 use crate::quotas::Weight;
-use crate::values::reader::Moves;
+use crate::values::resolver::Moves;
 use copycat_engine::machine::values::Location;
 use copycat_engine::machine::{Held, SnapshotError, SnapshotReader, SnapshotWriter, TimerId};
 use copycat_engine::{Payload, SessionId};
@@ -33,7 +33,7 @@ const IS_DATED: u8 = 4;
 
 /// Writes a record into a snapshot of the version `format`.
 pub(crate) fn write(record: &Record, moves: &Moves, writer: &mut SnapshotWriter) {
-    let meta @ Meta { version, created_index, in_log, place, session, .. } = record.meta();
+    let meta @ Meta { version, created_index, in_log, put_number, session, .. } = record.meta();
     let expiry = meta.expiry.map(|Expiry { ttl_ms, timer }| (ttl_ms, timer));
     let location = record.location().map(|at| moves.resolve(at));
     let bits = u8::from(in_log) * IN_LOG
@@ -53,7 +53,7 @@ pub(crate) fn write(record: &Record, moves: &Moves, writer: &mut SnapshotWriter)
         None if in_log => {}
         None => writer.write(&Bytes::new(record.resident().unwrap_or_default())),
     }
-    writer.write(&place);
+    writer.write(&put_number);
     writer.write(&(meta.rewrites, meta.lease));
     if meta.time > 0 {
         writer.write(&meta.time);
@@ -62,7 +62,7 @@ pub(crate) fn write(record: &Record, moves: &Moves, writer: &mut SnapshotWriter)
 
 /// A record as it stands in a snapshot, without its value.
 #[derive(Clone, Copy)]
-struct Stored<'a> {
+struct StoredRecord<'a> {
     key: &'a [u8],
     content_type: &'a str,
     meta: Meta,
@@ -94,9 +94,9 @@ pub(crate) fn logged(
 }
 
 /// The live keys, and the authors of the records that are being read.
-type Known<'a> = (&'a RecordTree, &'a BTreeMap<&'a str, Author>);
+type Shareable<'a> = (&'a RecordTree, &'a BTreeMap<&'a str, Author>);
 
-impl<'a> Stored<'a> {
+impl<'a> StoredRecord<'a> {
     /// Reads a record and its value, which is empty if it is in the log.
     fn read(
         reader: &mut SnapshotReader<'a>,
@@ -119,11 +119,20 @@ impl<'a> Stored<'a> {
         }
         let value: &[u8] = if bits & !IS_DATED == 0 { reader.read()? } else { &[] };
         let expiry = expiry.map(|(ttl_ms, timer)| Expiry { ttl_ms, timer });
-        let place = reader.read()?;
+        let put_number = reader.read()?;
         let (rewrites, lease) = if format >= REWRITES { reader.read()? } else { (0, 0) };
         let time = if bits & IS_DATED != 0 { reader.read()? } else { 0 };
-        let meta =
-            Meta { version, created_index, time, in_log, place, session, expiry, rewrites, lease };
+        let meta = Meta {
+            version,
+            created_index,
+            time,
+            in_log,
+            put_number,
+            session,
+            expiry,
+            rewrites,
+            lease,
+        };
         Ok((Self { key, content_type, meta, author, location, at_start }, value))
     }
 
@@ -142,7 +151,12 @@ impl<'a> Stored<'a> {
 
     /// Creates the record. It shares a large value with the `live` record of its key, as it did
     /// before the snapshot if its change was undone.
-    fn restore(self, value: Contents<'_>, (live, authors): Known<'_>, tally: &mut Tally) -> Record {
+    fn restore(
+        self,
+        value: Contents<'_>,
+        (live, authors): Shareable<'_>,
+        tally: &mut Tally,
+    ) -> Record {
         let Self { key, content_type, meta, author, .. } = self;
         let author = author.and_then(|name| authors.get(name)).cloned();
         let same = match &value {
@@ -164,26 +178,26 @@ impl<'a> Stored<'a> {
 
 /// The number of consecutive entries whose records are created together. They fit into the cache of
 /// a core, and the next records take the memory that they leave. Tests have short logs.
-const PIECE: u64 = if cfg!(any(test, feature = "planted-bugs")) { 4 } else { 4096 };
+const RUN: u64 = if cfg!(any(test, feature = "planted-bugs")) { 4 } else { 4096 };
 
 /// Things with their positions in the order of the keys.
-type Placed<T> = Vec<(usize, T)>;
+type Positioned<T> = Vec<(usize, T)>;
 
-/// The place in a record of its location's `start` and `offset`, and the bytes that each takes.
+/// The offset in a record of its location's `start` and `offset`, and the bytes that each takes.
 #[derive(Clone, Copy)]
-pub(crate) struct Written {
+pub(crate) struct EncodedOffsets {
     pub(crate) at: u64,
     pub(crate) widths: [u8; 2],
 }
 
 /// What a record needs of the log.
-pub(crate) struct Skipped {
+pub(crate) struct SkippedRecord {
     /// The entry and the number of the put that has its small value.
     pub(crate) put: Option<(u64, u32)>,
-    pub(crate) location: Option<(Location, Written)>,
+    pub(crate) location: Option<(Location, EncodedOffsets)>,
 }
 
-impl Skipped {
+impl SkippedRecord {
     /// Returns the entries that it holds.
     pub(crate) fn held(&self) -> impl Iterator<Item = Held> {
         let large = self.location.map(|(at, _)| at.index);
@@ -192,9 +206,12 @@ impl Skipped {
 }
 
 /// Passes over a record.
-pub(crate) fn skip(reader: &mut SnapshotReader<'_>, format: u8) -> Result<Skipped, SnapshotError> {
+pub(crate) fn skip(
+    reader: &mut SnapshotReader<'_>,
+    format: u8,
+) -> Result<SkippedRecord, SnapshotError> {
     let before = reader.rest().len();
-    let (Stored { meta, location, at_start, .. }, _) = Stored::read(reader, format)?;
+    let (StoredRecord { meta, location, at_start, .. }, _) = StoredRecord::read(reader, format)?;
     let location = location.map(|location| {
         let width = |at: u8| match at_start[usize::from(at)] {
             251 => 3,
@@ -203,9 +220,9 @@ pub(crate) fn skip(reader: &mut SnapshotReader<'_>, format: u8) -> Result<Skippe
         };
         let at = (before - at_start.len()) as u64;
         let widths = [width(0), width(width(0))];
-        (location, Written { at, widths })
+        (location, EncodedOffsets { at, widths })
     });
-    Ok(Skipped { put: meta.in_log.then_some((meta.version, meta.place)), location })
+    Ok(SkippedRecord { put: meta.in_log.then_some((meta.version, meta.put_number)), location })
 }
 
 /// Reads a single record. It has no copy of a large value.
@@ -214,22 +231,22 @@ pub(crate) fn read_one(
     format: u8,
     authors: &mut Authors,
 ) -> Result<Record, SnapshotError> {
-    let (stored, value) = Stored::read(reader, format)?;
+    let (stored, value) = StoredRecord::read(reader, format)?;
     let mut record = None;
     let author = BTreeMap::from_iter(stored.author.map(|name| (name, authors.named(name))));
-    let known = (&RecordTree::default(), &author);
+    let shareable = (&RecordTree::default(), &author);
     if stored.meta.in_log && stored.location.is_none() {
-        fetch(reader, known, vec![(0, stored)], |_, fetched| record = Some(fetched))?;
+        fetch(reader, shareable, vec![(0, stored)], |_, fetched| record = Some(fetched))?;
     }
     let value = stored.contents(value, reader, false)?;
-    Ok(record.unwrap_or_else(|| stored.restore(value, known, &mut Tally::default())))
+    Ok(record.unwrap_or_else(|| stored.restore(value, shareable, &mut Tally::default())))
 }
 
 /// Reads many records from a snapshot.
 pub(crate) struct RecordLoader<'a> {
     /// The keys that have been read before. Records share their authors and their large values.
     pub(crate) keys: &'a mut Keys,
-    pub(crate) own_memory: OwnMemory,
+    pub(crate) memory_limit: MemoryLimit,
     /// The memory of all that has been read before, in bytes.
     pub(crate) used: u64,
     /// True if records need copies of the values in the log.
@@ -237,9 +254,9 @@ pub(crate) struct RecordLoader<'a> {
 }
 
 impl RecordLoader<'_> {
-    /// Reads the records. Those with small values in the log are created afterwards, a piece of the log
-    /// at a time, so that each entry is read once and each record is allocated once. Those beyond the
-    /// server's memory are only counted, for an error that calls the state `what`.
+    /// Reads the records. Those with small values in the log are created afterwards, a piece of the
+    /// log at a time, so that each entry is read once and each record is allocated once. Those
+    /// beyond the server's memory are only counted, for an error that calls the state `what`.
     pub(crate) fn read(
         &mut self,
         reader: &mut SnapshotReader<'_>,
@@ -248,24 +265,24 @@ impl RecordLoader<'_> {
 
         what: &str,
     ) -> Result<(Vec<Record>, Vec<Tally>), SnapshotError> {
-        let own = self.own_memory;
+        let own = self.memory_limit;
         let used = AtomicU64::new(self.used);
         let memory = |record: &Record| Weight::of(record).memory(record.resident().is_none());
         let fits = |record: &Record| used.fetch_add(memory(record), Relaxed) < own.ceiling();
         let mut records = Vec::new();
         let mut last = None;
         let mut authors = BTreeMap::new();
-        let mut pieces = BTreeMap::<u64, Placed<&[u8]>>::new();
+        let mut runs = BTreeMap::<u64, Positioned<&[u8]>>::new();
         let mut tally = Tally::default();
         for _ in 0..count {
             let bytes = reader.rest();
-            let (stored, value) = Stored::read(reader, format)?;
+            let (stored, value) = StoredRecord::read(reader, format)?;
             tally.is_unsorted |= last.replace(stored.key).is_some_and(|last| last >= stored.key);
             if let Some(name) = stored.author {
                 authors.entry(name).or_insert_with(|| self.keys.authors().named(name));
             }
             if let Some(held) = stored.meta.held().filter(|_| stored.location.is_none()) {
-                pieces.entry(held.index() / PIECE).or_default().push((records.len(), bytes));
+                runs.entry(held.index() / RUN).or_default().push((records.len(), bytes));
                 records.push(None);
             } else {
                 let value = stored.contents(value, reader, self.keeps_copies)?;
@@ -274,17 +291,18 @@ impl RecordLoader<'_> {
             }
         }
         let mut tallies = vec![tally];
-        let known = (self.keys.records(), &authors);
-        let create = |piece: Placed<&[u8]>| {
-            let mut placed = Vec::with_capacity(piece.len());
-            let again = |(at, bytes)| Ok((at, Stored::read(&mut reader.resumed(bytes), format)?.0));
-            let piece = piece.into_iter().map(again).collect::<Result<_, SnapshotError>>()?;
-            let place = |at, record| placed.push((at, Some(record).filter(fits)));
-            fetch(reader, known, piece, place).map(|tally| (placed, tally))
+        let shareable = (self.keys.records(), &authors);
+        let create = |run: Positioned<&[u8]>| {
+            let mut positioned = Vec::with_capacity(run.len());
+            let again =
+                |(at, bytes)| Ok((at, StoredRecord::read(&mut reader.resumed(bytes), format)?.0));
+            let run = run.into_iter().map(again).collect::<Result<_, SnapshotError>>()?;
+            let put_aside = |at, record| positioned.push((at, Some(record).filter(fits)));
+            fetch(reader, shareable, run, put_aside).map(|tally| (positioned, tally))
         };
-        for fetched in reader.in_parallel(pieces.into_values(), create) {
-            let (placed, tally) = fetched?;
-            placed.into_iter().for_each(|(at, record)| records[at] = record);
+        for fetched in reader.in_parallel(runs.into_values(), create) {
+            let (positioned, tally) = fetched?;
+            positioned.into_iter().for_each(|(at, record)| records[at] = record);
             tallies.push(tally);
         }
         let too_large = || SnapshotError::Malformed(own.too_little(what, used.load(Relaxed)));
@@ -295,13 +313,13 @@ impl RecordLoader<'_> {
 /// Creates the records of a piece, with the values from the log.
 fn fetch(
     reader: &SnapshotReader<'_>,
-    known: Known<'_>,
-    mut piece: Placed<Stored<'_>>,
+    shareable: Shareable<'_>,
+    mut run: Positioned<StoredRecord<'_>>,
     mut created: impl FnMut(usize, Record),
 ) -> Result<Tally, SnapshotError> {
     let mut tally = Tally::default();
-    piece.sort_by_cached_key(|(_, stored)| stored.meta.version);
-    for same in piece.chunk_by(|(_, a), (_, b)| a.meta.version == b.meta.version) {
+    run.sort_by_cached_key(|(_, stored)| stored.meta.version);
+    for same in run.chunk_by(|(_, a), (_, b)| a.meta.version == b.meta.version) {
         let (_, first) = &same[0];
         let index = first.meta.version;
         let operation = reader.operation(&Held::at(index))?;
@@ -310,19 +328,22 @@ fn fetch(
         let mut carried = Vec::new();
         let is_lost = only.is_none() && operation == crate::salvage::stand_in(index);
         if only.is_none() && !is_lost {
-            let (load, pairs) = puts::carried(&operation, index).ok_or_else(malformed)?;
-            tally.batches.begin(index, load);
+            let (totals, pairs) = puts::decode(&operation, index).ok_or_else(malformed)?;
+            tally.batches.begin(index, totals);
             carried = pairs;
         }
         for (at, stored) in same {
-            let place = stored.meta.place as usize;
-            let value = match (only.take(), carried.get_mut(place)) {
-                (Some((key, value)), _) if (key, place) == (stored.key, 0) => value.into(),
+            let put_number = stored.meta.put_number as usize;
+            let value = match (only.take(), carried.get_mut(put_number)) {
+                (Some((key, value)), _) if (key, put_number) == (stored.key, 0) => value.into(),
                 (_, Some((key, value))) if key == stored.key => take(value).into(),
                 _ if is_lost => crate::salvage::UNKNOWN.into(),
                 _ => return Err(malformed()),
             };
-            created(*at, stored.restore(Contents::new(value, Payload::copied), known, &mut tally));
+            created(
+                *at,
+                stored.restore(Contents::new(value, Payload::copied), shareable, &mut tally),
+            );
         }
         tally.batches.end(index);
     }

@@ -5,7 +5,7 @@
 //! which small values are found. Large values get new offsets, which overwrite the old ones in the
 //! snapshot.
 
-use super::records::Skipped;
+use super::records::SkippedRecord;
 use crate::command::puts;
 use crate::values::StoredValues;
 use crate::values::incoming::find;
@@ -15,18 +15,18 @@ use std::collections::{BTreeSet, HashSet};
 
 /// A live value that is found by the number of its put.
 #[derive(Clone, Copy, Debug)]
-struct Small {
+struct SmallValue {
     index: Index,
-    place: u32,
+    put_number: u32,
 }
 
 /// A live value that is found by its location.
 #[derive(Clone, Copy, Debug)]
-struct Large {
+struct LargeValue {
     index: Index,
     offset: u32,
     length: u32,
-    /// The place in the snapshot's payload of the command's start and of that offset, and the
+    /// The offset in the snapshot's payload of the command's start and of that offset, and the
     /// bytes that each of the two numbers takes.
     written: u64,
     widths: [u8; 2],
@@ -35,12 +35,12 @@ struct Large {
 /// The live values that a snapshot has in the log, sorted by their entries.
 #[derive(Debug, Default)]
 pub struct Uses {
-    small: Vec<Small>,
-    large: Vec<Large>,
+    small: Vec<SmallValue>,
+    large: Vec<LargeValue>,
     pub(super) values: StoredValues,
     thinned: BTreeSet<Index>,
     /// The large values of the thinned commands, with their new offsets.
-    moved: Vec<Large>,
+    moved: Vec<LargeValue>,
     /// A key whose value is lost, if any is.
     pub lost_key: Option<Vec<u8>>,
 }
@@ -58,10 +58,10 @@ fn padded(number: u32, width: u8) -> impl Iterator<Item = u8> {
 }
 
 impl Uses {
-    /// Adds a record that begins at this place of the payload.
-    pub(super) fn add(&mut self, record: &Skipped, begin: u64) {
-        self.small.extend(record.put.map(|(index, place)| Small { index, place }));
-        self.large.extend(record.location.map(|(at, written)| Large {
+    /// Adds a record that begins at this offset of the payload.
+    pub(super) fn add(&mut self, record: &SkippedRecord, begin: u64) {
+        self.small.extend(record.put.map(|(index, put_number)| SmallValue { index, put_number }));
+        self.large.extend(record.location.map(|(at, written)| LargeValue {
             index: at.index,
             offset: at.offset,
             length: at.length,
@@ -72,7 +72,7 @@ impl Uses {
 
     /// Looks whether a record that was added has a lost value.
     pub(super) fn note_lost(&mut self, lost: &StoredLost) {
-        let keys_of = |value: &Large| {
+        let keys_of = |value: &LargeValue| {
             let at = lost.binary_search_by_key(&value.index, |&(index, _)| index).ok()?;
             let (_, keys) = &lost[at];
             Some(keys)
@@ -109,21 +109,23 @@ impl Uses {
     }
 
     /// Returns an entry's command without its dead values, and its large values in their new
-    /// places. Returns `None` if it has no dead ones.
-    fn emptied(&self, index: Index, command: &[u8]) -> Option<(Vec<u8>, Vec<Large>)> {
+    /// locations. Returns `None` if it has no dead ones.
+    fn emptied(&self, index: Index, command: &[u8]) -> Option<(Vec<u8>, Vec<LargeValue>)> {
         if puts::single(command).is_some() {
             return None;
         }
         let value =
-            |large: &Large| command.get(large.offset as usize..)?.get(..large.length as usize);
-        let places: HashSet<u32> =
-            of(&self.small, index, |small| small.index).iter().map(|small| small.place).collect();
+            |large: &LargeValue| command.get(large.offset as usize..)?.get(..large.length as usize);
+        let put_numbers: HashSet<u32> = of(&self.small, index, |small| small.index)
+            .iter()
+            .map(|small| small.put_number)
+            .collect();
         let mut large = of(&self.large, index, |large| large.index).to_vec();
         let lengths: HashSet<usize> = large.iter().map(|large| large.length as usize).collect();
         let sums = large.iter().map(|large| value(large).map(crc32c::crc32c));
         let sums = sums.collect::<Option<HashSet<u32>>>()?;
-        let thin = puts::emptied(command, |place, value| {
-            places.contains(&place)
+        let thin = puts::emptied(command, |put_number, value| {
+            put_numbers.contains(&put_number)
                 || lengths.contains(&value.len()) && sums.contains(&crc32c::crc32c(value))
         })?;
         // The values keep their order, so each search begins at the last result.
@@ -145,8 +147,8 @@ impl Uses {
         let (thin, large) = self.emptied(index, command)?;
         if let Ok(at) = self.values.batches.binary_search_by_key(&index, |&(index, _)| index) {
             let (_, shape) = &mut self.values.batches[at];
-            shape.start = 0;
             shape.bytes = thin.len().try_into().ok()?;
+            shape.start = 0;
         }
         self.moved.extend(large);
         self.thinned.insert(index);
@@ -171,7 +173,7 @@ impl Uses {
 
     /// Writes the new offsets into the bytes of the original payload from `begin` on.
     pub fn relocate(&self, begin: u64, bytes: &mut [u8]) {
-        let end = |large: &Large| large.written + u64::from(large.widths[0] + large.widths[1]);
+        let end = |large: &LargeValue| large.written + u64::from(large.widths[0] + large.widths[1]);
         let rest = &self.moved[self.moved.partition_point(|large| end(large) <= begin)..];
         let range = begin..begin + bytes.len() as u64;
         for value in rest.iter().take_while(|large| large.written < range.end) {

@@ -9,7 +9,7 @@ use copycat_engine::machine::skim::Cutter;
 use std::mem::take;
 
 /// The bytes of keys from which a new piece begins. One copy of them all would double as it grows.
-const PIECE: u64 = 900 << 10;
+const CHUNK: u64 = 900 << 10;
 
 /// Cuts the history out of an encoded store, which is then only fit for a restore. A function can
 /// also [thin](Uses::thin) the entries that remain.
@@ -23,12 +23,12 @@ pub fn cut_history(
     if !(6..=VERSION).contains(&version) {
         return Ok(uses);
     }
-    let mut piece_begin = 0;
+    let mut chunk_begin = 0;
     for _ in 0..keys {
         let begin = state.bytes.offset();
-        if begin - piece_begin >= PIECE {
+        if begin - chunk_begin >= CHUNK {
             state.bytes.split();
-            piece_begin = begin;
+            chunk_begin = begin;
         }
         let record = state.read(|reader| records::skip(reader, version))?;
         if thin.is_some() {
@@ -41,14 +41,14 @@ pub fn cut_history(
             return Ok(0);
         }
         state.read(|reader| Store::default().read_leases(reader, version))?;
-        let place = state.bytes.split();
+        let section = state.bytes.split();
         let mut fields: StoreFields = state.take()?;
-        let shed = take(&mut fields.shed);
+        let stubs = take(&mut fields.stubs);
         let archive = take(&mut fields.archive);
         fields.archived_times.clear();
         let archived = take(&mut fields.archived).into_iter().map(|(_, at)| Held::at(at.index));
-        shed.held().chain(archived).for_each(|held| state.release(&held));
-        match shed.count + archive.len() {
+        stubs.held().chain(archived).for_each(|held| state.release(&held));
+        match stubs.count + archive.len() {
             0 => {
                 state.bytes.split();
             }
@@ -56,8 +56,8 @@ pub fn cut_history(
         }
         uses.values = take(&mut fields.values);
         uses.note_lost(&fields.lost);
-        last = Some((place, fields));
-        Ok(shed.count)
+        last = Some((section, fields));
+        Ok(stubs.count)
     })?;
     if let Some(thin) = thin {
         uses.sort();
@@ -66,9 +66,9 @@ pub fn cut_history(
             state.bytes.cut(false);
         }
     }
-    if let Some((place, fields)) = last {
+    if let Some((section, fields)) = last {
         let fields = StoreFields { values: take(&mut uses.values), ..fields };
-        state.bytes.replace(place, copycat_engine::encode(&fields));
+        state.bytes.replace(section, copycat_engine::encode(&fields));
     }
     Ok(uses)
 }

@@ -52,8 +52,8 @@ proptest! {
             apply(&mut m, delete);
             assert!(m.0.machine().is_empty());
             let (sessions, at) = (m.0.sessions(), m.0.applied());
-            let told: Vec<_> = all.iter().map(|&it| sessions.events(it, None, 9999, at)).collect();
-            (told, m.0.next_due(), m.0.machine().clone())
+            let batches: Vec<_> = all.iter().map(|&it| sessions.events(it, None, 9999, at)).collect();
+            (batches, m.0.next_due(), m.0.machine().clone())
         });
         prop_assert_eq!(single, whole);
     }

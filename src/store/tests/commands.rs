@@ -236,7 +236,7 @@ fn a_batch_goes_on_after_a_condition_that_does_not_hold() {
 }
 
 #[test]
-fn touched_topics_are_told_to_those_who_listen() {
+fn touched_topics_are_reported_to_those_who_listen() {
     let mut m = Machine::new();
     m.put("a", "1", Condition::Always);
     assert!(m.0.take_touched().is_empty(), "nobody listened");

@@ -1,4 +1,4 @@
-//! Estimates of effort.
+//! Estimates of costs.
 
 use super::*;
 use copycat_engine::encode;
@@ -27,7 +27,7 @@ fn each_way_to_change_keys_counts_them_and_their_watchers() {
     }
     let batch = Command::Batch(vec![put("a1", 0), put("a2", 0), put("b", 0)]);
     m.apply_of(session, &batch);
-    let effort = |kind: Kind, after: u64, data: Vec<u8>| {
+    let cost = |kind: Kind, after: u64, data: Vec<u8>| {
         let (kind, time) = (kind as u8, m.1 + after);
         m.0.effort(&copycat_storage::Entry { kind, time, data, ..Default::default() }.borrow())
     };
@@ -56,12 +56,12 @@ fn each_way_to_change_keys_counts_them_and_their_watchers() {
         (Command::Batch(vec![put("b", 1 << 20)]), GREAT_EFFORT),
     ] {
         let keyed = Keyed { key: "k".into(), operation: encode_operation(&command), window_ms: 1 };
-        assert_eq!(effort(Kind::KeyedCommand, 0, keyed.encode()), expected);
-        assert_eq!(effort(Kind::Command, 0, keyed.operation), expected);
+        assert_eq!(cost(Kind::KeyedCommand, 0, keyed.encode()), expected);
+        assert_eq!(cost(Kind::Command, 0, keyed.operation), expected);
     }
     let end = |session| Unregister { session, reason: EndReason::TimedOut, judged_by: 0 };
-    assert_eq!(effort(Kind::Unregister, 0, encode(&vec![end(session), end(watcher)])), 8);
-    let after = |ms| effort(Kind::Command, ms, encode_operation(&put("c", 0)));
+    assert_eq!(cost(Kind::Unregister, 0, encode(&vec![end(session), end(watcher)])), 8);
+    let after = |ms| cost(Kind::Command, ms, encode_operation(&put("c", 0)));
     assert_eq!([49, 50].map(after), [1, 7]);
 }
 
@@ -95,8 +95,8 @@ fn reads_count_their_keys_and_bytes_and_a_release_its_grants() {
     let count = |it: &str| Query::Count { range: KeyRange::of_prefix(it.into()), from: None };
     let all =
         [list("a", 500), list("a", 2), list("a00", 500), list("b", 1), count("a"), count("b")];
-    let efforts = all.map(|query| store.effort(Task::Query(&encode_operation(&query))));
-    assert_eq!(efforts, [500, 2, 10, 100, 10, 1]);
+    let costs = all.map(|query| store.effort(Task::Query(&encode_operation(&query))));
+    assert_eq!(costs, [500, 2, 10, 100, 10, 1]);
     let (condition, then) = (Predicate::All(vec![]), vec![Operation::Get { key: "b".into() }]);
     let read = Command::Transaction { condition, then, otherwise: vec![], max_bytes: 0 };
     assert_eq!(store.effort(Task::Command(&encode_operation(&read))), 100);
@@ -148,8 +148,8 @@ fn each_length_of_watched_prefixes_counts_although_none_matches() {
         let target = Target::Prefix(vec![b'b'; length]);
         m.apply_of(session, &Command::Subscribe { target, values: false, limit: 999 });
     }
-    let efforts = [3, 255, 256].map(|length| of(&m, &put(&"a".repeat(length), 0)));
-    assert_eq!(efforts, [1, 64, 1 + GREAT_EFFORT]);
+    let costs = [3, 255, 256].map(|length| of(&m, &put(&"a".repeat(length), 0)));
+    assert_eq!(costs, [1, 64, 1 + GREAT_EFFORT]);
 }
 
 #[test]

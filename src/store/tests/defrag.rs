@@ -97,7 +97,7 @@ fn delete_copies_few_records_and_fewer_long_ones() {
 }
 
 #[test]
-fn effort_of_deletes_counts_the_copies_from_just_before_a_pass_to_its_end() {
+fn cost_of_deletes_counts_the_copies_from_just_before_a_pass_to_its_end() {
     let mut m = Machine::with_history(0);
     let session = fill(&mut m, "owned", 1, 9000);
     fill(&mut m, "goes", 29, 0);

@@ -1,4 +1,4 @@
-//! Positions in the queues of locks, and circles of waiters, at feature levels 4 and 5.
+//! Positions in the queues of locks, and cycles of waiters, at feature levels 4 and 5.
 
 use super::*;
 use LockMode::{Exclusive, Shared};
@@ -23,7 +23,7 @@ fn careful(lock: &str, mode: LockMode, count: Option<u64>) -> Command {
 }
 
 #[test]
-fn only_the_request_that_closes_a_circle_is_refused() {
+fn only_the_request_that_closes_a_cycle_is_refused() {
     at_both_levels(|m, [a, b, c, d]| {
         for (session, lock) in [(a, "a"), (b, "b"), (c, "c"), (a, "z")] {
             m.apply_of(session, &careful(lock, Exclusive, None));
@@ -48,15 +48,15 @@ fn only_the_request_that_closes_a_circle_is_refused() {
 }
 
 #[test]
-fn holder_of_permits_is_in_a_circle_only_if_it_alone_leaves_too_few() {
-    for (wanted, is_circle) in [(2, false), (3, true)] {
+fn holder_of_permits_is_in_a_cycle_only_if_it_alone_leaves_too_few() {
+    for (wanted, is_cycle) in [(2, false), (3, true)] {
         at_both_levels(|m, [a, b, c, _]| {
             m.apply_of(c, &careful("l", Exclusive, None));
             for (session, count) in [(a, 3), (b, 2), (c, wanted)] {
                 m.apply_of(session, &careful("s", Shared, Some(count)));
             }
             let output = m.apply_of(a, &careful("l", Exclusive, None));
-            assert_eq!(matches!(output, Output::WouldDeadlock { .. }), is_circle, "{wanted}");
+            assert_eq!(matches!(output, Output::WouldDeadlock { .. }), is_cycle, "{wanted}");
         });
     }
 }

@@ -57,7 +57,7 @@ impl Machine {
     fn step(&mut self, session: SessionId, command: &Command) -> Output {
         let output = self.apply_of(session, command);
         // Levels that are only replayed have no snapshots.
-        if self.0.machine().values.is_on() {
+        if self.0.machine().values.is_enabled() {
             *self = self.again();
         }
         output
@@ -150,7 +150,10 @@ fn grant_answers_all_waits_and_has_one_event() {
         let (token, mode) = (m.0.applied(), Exclusive);
         assert_eq!(ask(&mut m).to_vec(), vec![Output::Granted { token, mode }; 2]);
         let event = Event::LockAcquired { lock: lock(), token, mode };
-        assert_eq!((m.told(b), m.0.next_due()), (vec![(token, vec![event]); events], None));
+        assert_eq!(
+            (m.event_batches(b), m.0.next_due()),
+            (vec![(token, vec![event]); events], None)
+        );
     }
 }
 
@@ -259,7 +262,7 @@ fn withdrawal_ends_only_its_own_wait_and_lets_others_pass() {
                 m.extend(0, &Command::EndWait { lock: lock(), session, ticket: ticket(1, 1, 2) });
             }
         }
-        assert_eq!((m.holding(), m.told(session)), (vec![a, c], vec![]));
+        assert_eq!((m.holding(), m.event_batches(session)), (vec![a, c], vec![]));
     }
 }
 
@@ -339,7 +342,7 @@ fn waits_do_not_fill_the_queue_of_a_session_that_reads_no_events() {
             for (session, command) in steps {
                 m.apply_of(session, &command);
             }
-            m.told(b).len()
+            m.event_batches(b).len()
         };
         assert_eq!((0..260).map(|_| round(&mut m, wait(Shared, 9))).max(), Some(kept));
         assert_eq!(round(&mut m, stay(Shared)), kept + 1);

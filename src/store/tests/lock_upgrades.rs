@@ -157,7 +157,7 @@ fn second_upgrade_of_shared_lock_reports_deadlock() {
 }
 
 #[test]
-fn a_repeat_of_a_wait_is_told_how_it_ended() {
+fn a_repeat_of_a_wait_learns_how_it_ended() {
     for keyed in [false, true] {
         let mut m = Machine::new();
         let [a, b, c, d] = [m.session(), m.session(), m.session(), m.session()];
@@ -248,7 +248,7 @@ fn at_level_4_dismiss_of_a_wait_only_affects_latest_wait() {
     }
     assert_eq!(m.apply(&dismiss(b, Some(second))), Output::Dismissed);
     assert_eq!(m.waiting(), [c]);
-    assert!(m.told(b).is_empty(), "nobody is there");
+    assert!(m.event_batches(b).is_empty(), "nobody is there");
     m.apply_of(a, &Command::Unlock { lock: LOCK.to_vec(), token: None });
     assert_eq!(m.apply(&dismiss(c, Some(stays))), Output::LockNotFound, "it was granted");
     assert_eq!(m.holding(), [c]);
@@ -264,7 +264,7 @@ fn dismissed_waiter_is_notified() {
     assert_eq!(m.apply(&dismiss(a, None)), Output::LockNotFound, "it has the lock");
     assert_eq!(m.apply(&dismiss(b, None)), Output::Dismissed);
     let at = m.0.applied();
-    assert_eq!(m.told(b), [(at, vec![Event::LockLost { lock: LOCK.to_vec(), token: 0 }])]);
+    assert_eq!(m.event_batches(b), [(at, vec![Event::LockLost { lock: LOCK.to_vec(), token: 0 }])]);
     assert_eq!((m.holding(), m.waiting()), (vec![a, c], vec![]), "c has only waited for b");
 }
 

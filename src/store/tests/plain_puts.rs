@@ -2,7 +2,7 @@
 
 use super::sessions::registration;
 use super::*;
-use crate::command::entry::Entry;
+use crate::command::entry::DecodedCommand;
 use copycat_engine::machine::{Bincode, Commit, Context};
 use copycat_engine::machine::{Codec, Decoded, Hooks, Persistence, Principal};
 use copycat_engine::sessions::Limits;
@@ -39,13 +39,13 @@ struct DecodingHooks;
 
 impl Hooks<Decoding> for DecodingHooks {
     fn decode<'a>(&self, command: &'a [u8]) -> Option<Box<dyn Decoded<Decoding> + 'a>> {
-        Some(Box::new(Whole(Bincode::decode(command)?)))
+        Some(Box::new(FullyDecoded(Bincode::decode(command)?)))
     }
 }
 
-struct Whole(Command);
+struct FullyDecoded(Command);
 
-impl Decoded<Decoding> for Whole {
+impl Decoded<Decoding> for FullyDecoded {
     fn traits(&self) -> Option<Traits> {
         None
     }
@@ -146,16 +146,17 @@ fn prepared<M: StateMachine>(machine: M, has_tokens: bool) -> Executor<M> {
 
 #[test]
 fn encoded_put_has_the_traits_and_subjects_of_a_decoded_one() {
-    let facts = |entry: Entry<'_>| {
+    let facts = |entry: DecodedCommand<'_>| {
         let mut subjects = Subjects::default();
         entry.add_subjects(&mut subjects);
         (entry.traits(), subjects)
     };
-    assert!(Entry::borrowed(&guarded(1, true, Condition::Exists)).is_some());
+    assert!(DecodedCommand::borrowed(&guarded(1, true, Condition::Exists)).is_some());
     assert!(traits(&put(4096, 65, 255)).is_some());
     for bytes in commands() {
-        if let Some(borrowed) = Entry::borrowed(&bytes) {
-            let decoded = Entry::Other(Bincode::decode(&bytes).expect("it is well-formed"));
+        if let Some(borrowed) = DecodedCommand::borrowed(&bytes) {
+            let decoded =
+                DecodedCommand::Other(Bincode::decode(&bytes).expect("it is well-formed"));
             assert_eq!(facts(borrowed), facts(decoded), "{bytes:?}");
         }
     }
@@ -175,17 +176,17 @@ fn encoded_put_is_applied_like_a_decoded_one() {
                 assert_eq!(fast.digest(), slow.digest(), "{data:?}");
                 let key = |store: &Store| store.keys.get(&[1, 1]).cloned();
                 assert_eq!(key(fast.machine()), key(&slow.machine().0), "{data:?}");
-                let told = match &answers[0].outcome {
+                let outcome_text = match &answers[0].outcome {
                     Outcome::Output(bytes) => format!("{:?}", decode_output::<Store>(bytes)),
                     other => format!("{other:?}"),
                 };
-                seen.insert(told);
+                seen.insert(outcome_text);
             }
             assert!(*fast.machine() == slow.machine().0);
         }
     }
     for kind in ["Put", "ConditionFailed", "TokenStale", "NoSession", "Denied", "Malformed"] {
-        assert!(seen.iter().any(|told| told.contains(kind)), "no {kind}");
+        assert!(seen.iter().any(|outcome_text| outcome_text.contains(kind)), "no {kind}");
     }
 }
 

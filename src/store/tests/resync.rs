@@ -23,9 +23,9 @@ fn events_of_watches_give_way_and_those_of_locks_stay() {
     m = m.again();
     m.apply(&Command::Revoke { lock: lock(), session: s });
     let at = m.0.applied();
-    assert_eq!(m.told(s), [(at, vec![a.clone(), lost.clone()])]);
+    assert_eq!(m.event_batches(s), [(at, vec![a.clone(), lost.clone()])]);
     m.put("b", &"x".repeat(1000), Condition::Always);
-    assert_eq!(m.told(s), [(at, vec![lost]), (at + 1, vec![a, b])]);
+    assert_eq!(m.event_batches(s), [(at, vec![lost]), (at + 1, vec![a, b])]);
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn resyncs_pass_the_bound_and_do_not_pile_up() {
     let all = ["", "a", "ab", "abc"].map(|prefix| subscribe(&mut m, s, prefix));
     for _ in 0..5 {
         m.put("abc", "", Condition::Always);
-        assert_eq!(m.told(s), [(m.0.applied(), all.to_vec())]);
+        assert_eq!(m.event_batches(s), [(m.0.applied(), all.to_vec())]);
     }
 }
 
@@ -48,13 +48,13 @@ fn upkeep_never_takes_the_last_event_without_sending_another() {
     let watch = m.0.applied();
     m.put("b", "", Condition::Always);
     m.apply_of(s, &Command::Unwatch { watch });
-    let mut queued = m.told(s);
+    let mut queued = m.event_batches(s);
     m.apply(&Command::Resync { sessions: vec![s] });
-    assert_eq!((m.told(s), queued.len()), (queued.clone(), 1));
+    assert_eq!((m.event_batches(s), queued.len()), (queued.clone(), 1));
     m.put("a", "", Condition::Always);
     m.apply(&Command::Resync { sessions: vec![s] });
     queued.push((m.0.applied(), vec![kept]));
-    assert_eq!(m.told(s), queued);
+    assert_eq!(m.event_batches(s), queued);
 }
 
 #[test]
@@ -71,13 +71,13 @@ fn events_beyond_the_bound_of_an_entry_give_way() {
     let delete = Command::Delete { key: b"a".to_vec(), condition: Condition::Always };
     m.apply(&Command::Batch(vec![delete, Command::Revoke { lock: lock(), session: sessions[0] }]));
     m.put("b", "", Condition::Always);
-    let [first, second, third] = sessions.map(|session| m.told(session));
+    let [first, second, third] = sessions.map(|session| m.event_batches(session));
     assert_eq!((first.len(), second.len(), &first[1].1[1]), (3, 3, &lost));
     assert_eq!(third, [(m.0.applied(), vec![resyncs[2].clone()])]);
 }
 
 #[test]
-fn watch_is_told_although_all_earlier_ones_are_covered() {
+fn watch_is_notified_although_all_earlier_ones_are_covered() {
     let mut m = Machine::new();
     let (full, late) = (m.session_with(Limits { events: 1, event_bytes: 1000 }), m.session());
     subscribe(&mut m, full, "");
@@ -85,7 +85,7 @@ fn watch_is_told_although_all_earlier_ones_are_covered() {
     let mut commands = vec![add; 6];
     commands[3] = Command::Subscribe { target: Target::Prefix(vec![]), values: false, limit: 1 };
     m.apply_of(late, &Command::Batch(commands));
-    assert_eq!(m.told(late)[0].1.len(), 2);
+    assert_eq!(m.event_batches(late)[0].1.len(), 2);
 }
 
 #[test]

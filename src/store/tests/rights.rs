@@ -65,7 +65,7 @@ fn watch_gets_a_resync_exactly_when_it_sees_more() {
         m.allow(before, Right::Read);
         let at = m.allow(after, Right::Read);
         let expected = Vec::from_iter(resyncs.then(|| (at, vec![Event::Resync { watch }])));
-        assert_eq!(m.told(session), expected, "{target:?} from {before:?} to {after:?}");
+        assert_eq!(m.event_batches(session), expected, "{target:?} from {before:?} to {after:?}");
     }
 }
 
@@ -77,7 +77,7 @@ fn watch_without_a_token_gets_a_resync_when_tokens_are_turned_off() {
     let watch = m.0.applied();
     m.change(&AccessChange::Enable([1; 32]));
     let at = m.change(&AccessChange::Disable);
-    assert_eq!(m.told(session), [(at, vec![Event::Resync { watch }])]);
+    assert_eq!(m.event_batches(session), [(at, vec![Event::Resync { watch }])]);
 }
 
 #[test]

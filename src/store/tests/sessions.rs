@@ -51,7 +51,7 @@ impl Machine {
     }
 
     /// Returns the events of a session so far, by index.
-    pub(super) fn told(&self, session: SessionId) -> Vec<(u64, Vec<Event>)> {
+    pub(super) fn event_batches(&self, session: SessionId) -> Vec<(u64, Vec<Event>)> {
         let page = self
             .0
             .sessions()
@@ -147,7 +147,7 @@ fn shared_holders_get_distinct_tokens_at_one_index() {
     let at = m.0.applied();
     assert_eq!(m.holders(), [(b, at), (c, at + 1), (d, at + 2)]);
     let acquired = |token| vec![Event::LockAcquired { lock: b"l".to_vec(), token, mode: SHARED }];
-    assert_eq!(m.told(d), [(at, acquired(at + 2))]);
+    assert_eq!(m.event_batches(d), [(at, acquired(at + 2))]);
     // Two sharers that both want the lock exclusively would wait for each other forever.
     assert!(matches!(m.lock(b, EXCLUSIVE, 0, true), Output::Held { .. }));
     m.close(&[b, c, d]);
@@ -174,7 +174,7 @@ fn repeated_lock_request_never_weakens_mode() {
     m.unlock(b);
     assert_eq!(m.holders(), [(c, m.0.applied())]);
     let acquired = |token| Event::LockAcquired { lock: b"l".to_vec(), token, mode: EXCLUSIVE };
-    assert_eq!(m.told(c), [(m.0.applied(), vec![acquired(m.0.applied())])]);
+    assert_eq!(m.event_batches(c), [(m.0.applied(), vec![acquired(m.0.applied())])]);
     assert!(matches!(m.lock(a, SHARED, 0, false), Output::Held { .. }), "it has it alone");
 }
 
@@ -195,7 +195,7 @@ fn wait_times_out_in_log_time_unless_queued() {
     assert_eq!(m.holders().len(), 1);
     m.pass(10_000);
     assert_eq!(m.holders()[0].0, c, "no timer is left that takes it");
-    assert!(m.told(b).is_empty(), "who waits is told by the answer, not by an event");
+    assert!(m.event_batches(b).is_empty(), "who waits is told by the answer, not by an event");
 }
 
 #[test]
@@ -209,7 +209,7 @@ fn a_place_that_stays_is_not_given_up_by_a_later_wait() {
     assert_eq!(m.queue(), [b], "it was told that it is queued until it is granted");
     m.unlock(a);
     assert_eq!(m.holders().first().map(|&(session, _)| session), Some(b));
-    assert_eq!(m.told(b).len(), 1, "and it hears of the grant by an event");
+    assert_eq!(m.event_batches(b).len(), 1, "and it hears of the grant by an event");
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn lock_is_not_granted_to_session_closed_by_same_entry() {
     m.lock(c, EXCLUSIVE, 0, true);
     m.close(&[a, b]);
     assert_eq!((m.holders(), m.queue()), (vec![(c, m.0.applied())], vec![]));
-    assert_eq!(m.told(c).len(), 1);
+    assert_eq!(m.event_batches(c).len(), 1);
 }
 
 #[test]
@@ -249,7 +249,10 @@ fn guards_revocation_and_releases_of_others_tokens() {
         Output::Revoked { token: held }
     );
     let at = m.0.applied();
-    assert_eq!(m.told(a), [(at, vec![Event::LockLost { lock: b"l".to_vec(), token: held }])]);
+    assert_eq!(
+        m.event_batches(a),
+        [(at, vec![Event::LockLost { lock: b"l".to_vec(), token: held }])]
+    );
     assert_eq!(m.holders(), [(b, at)]);
     assert!(matches!(m.apply(&write(held)), Output::TokenStale { .. }), "it is over");
     let transaction = |token| Command::Transaction {
@@ -267,7 +270,7 @@ fn guards_revocation_and_releases_of_others_tokens() {
 }
 
 #[test]
-fn a_watch_tells_of_its_keys_until_it_is_gone() {
+fn a_watch_reports_its_keys_until_it_is_gone() {
     let mut m = Machine::new();
     let s = m.session();
     let prefix = Target::Prefix(b"a/".to_vec());
@@ -291,7 +294,7 @@ fn a_watch_tells_of_its_keys_until_it_is_gone() {
     m.pass(60);
     let expired = m.0.applied();
     m.delete("a/1", Condition::Always);
-    let told = m.told(s);
+    let batches = m.event_batches(s);
     let (content_type, key) = (String::from("text/plain"), b"a/1".to_vec());
     let event = |watch, value: Option<&str>| Event::Put {
         watch,
@@ -302,15 +305,15 @@ fn a_watch_tells_of_its_keys_until_it_is_gone() {
         created: true,
     };
     assert_eq!(
-        told[0],
+        batches[0],
         (put, vec![event(exact, None), event(watch, Some("one"))]),
         "one batch, in order"
     );
     assert_eq!(
-        told[2],
+        batches[2],
         (expired, vec![Event::Expire { watch, key: b"a/2".to_vec(), version: expired - 1 }])
     );
-    assert_eq!(told[3].1.len(), 2, "both watches tell of the deletion");
+    assert_eq!(batches[3].1.len(), 2, "both watches tell of the deletion");
     assert_eq!(
         m.apply_of(s, &Command::Unwatch { watch: exact }),
         Output::Unwatched { existed: true }
@@ -320,7 +323,7 @@ fn a_watch_tells_of_its_keys_until_it_is_gone() {
         Output::Unwatched { existed: false }
     );
     m.put("a/1", "two", Condition::Always);
-    assert_eq!(m.told(s).last().map(|(_, events)| events.len()), Some(1));
+    assert_eq!(m.event_batches(s).last().map(|(_, events)| events.len()), Some(1));
     m.close(&[s]);
     assert!(m.0.machine().watches.is_empty() && m.0.machine().has_no_sessions(), "nothing is left");
 }
@@ -339,7 +342,7 @@ fn value_is_left_out_for_some_of_many_watching_sessions() {
             m.watch(session, Target::Key(b"a".to_vec()), true);
         }
         m.put("a", &"x".repeat((1 << 20) - 100), Condition::Always);
-        let has_value = |&session: &SessionId| match &m.told(session)[0].1[..] {
+        let has_value = |&session: &SessionId| match &m.event_batches(session)[0].1[..] {
             [Event::Put { value, .. }] => value.is_some(),
             other => panic!("{} events", other.len()),
         };
@@ -350,14 +353,14 @@ fn value_is_left_out_for_some_of_many_watching_sessions() {
 }
 
 #[test]
-fn a_watch_on_a_prefix_tells_of_the_key_that_is_the_prefix_itself() {
+fn a_watch_on_a_prefix_reports_the_key_that_is_the_prefix_itself() {
     let mut m = Machine::new();
     let s = m.session();
     m.watch(s, Target::Prefix(b"a/".to_vec()), false);
     m.put("a/", "itself", Condition::Always);
     m.delete("a/", Condition::Always);
     m.put("a", "shorter", Condition::Always);
-    assert_eq!(m.told(s).len(), 2);
+    assert_eq!(m.event_batches(s).len(), 2);
 }
 
 #[test]
@@ -425,7 +428,7 @@ fn an_ephemeral_key_goes_with_its_session_unless_another_takes_it() {
         (m.get("taken").map(|i| i.session), m.get("plain").map(|i| i.session)),
         (Some(b), Some(0))
     );
-    assert!(matches!(&m.told(b)[0].1[..], [Event::Delete { key, .. }] if key == b"mine"));
+    assert!(matches!(&m.event_batches(b)[0].1[..], [Event::Delete { key, .. }] if key == b"mine"));
     m.close(&[b]);
     assert_eq!(m.get("taken"), None);
     assert!(m.0.machine().has_no_sessions());

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 
 /// Returns a store that contains something of every kind, and its log.
-fn furnished() -> (Machine, Vec<Entry>) {
+fn populated() -> (Machine, Vec<Entry>) {
     let mut m = Machine::with_history(0);
     let mut log = Vec::new();
     let session = m.session();
@@ -80,7 +80,7 @@ fn install(bytes: &[u8], log: &[Entry]) -> Result<Executor<Store>, SnapshotError
 
 #[test]
 fn large_values_are_restored_from_their_log_entries() {
-    let (m, log) = furnished();
+    let (m, log) = populated();
     let (bytes, references) = m.0.freeze().write();
     assert_eq!(references, [5, 7], "the batch, and the keyed command");
     let text = String::from_utf8_lossy(&bytes);
@@ -144,7 +144,7 @@ fn events_of_80_mb_survive_a_snapshot() {
 
 #[test]
 fn snapshot_with_missing_or_wrong_entry_is_refused() {
-    let (m, mut log) = furnished();
+    let (m, mut log) = populated();
     let (bytes, _) = m.0.freeze().write();
     let removed = log.pop();
     assert_eq!(install(&bytes, &log).err(), Some(SnapshotError::Missing(7)));
@@ -176,7 +176,7 @@ fn reader_resolves_a_reference_to_its_command() {
 
 #[test]
 fn old_records_are_freed_before_new_ones_are_read() {
-    let (mut m, log) = furnished();
+    let (mut m, log) = populated();
     let (bytes, references) = m.0.freeze().write();
     let old = m.0.machine().keys.get(b"b").expect("it was put").clone();
     assert!(!old.is_unshared() && !references.is_empty());
@@ -190,7 +190,7 @@ fn old_records_are_freed_before_new_ones_are_read() {
 #[test]
 #[should_panic(expected = "over a state at")]
 fn installing_older_snapshot_panics() {
-    let (mut m, log) = furnished();
+    let (mut m, log) = populated();
     let (bytes, _) = m.0.freeze().write();
     m.pass(1);
     let resolve = |index: u64| at(&log, index).map(|entry| entry.data.clone());
@@ -204,7 +204,7 @@ proptest! {
         to: u8,
         cut in any::<Option<prop::sample::Index>>(),
     ) {
-        let (m, log) = furnished();
+        let (m, log) = populated();
         let (mut bytes, _) = m.0.freeze().write();
         let at = at.index(bytes.len());
         bytes[at] = to;

@@ -56,8 +56,8 @@ fn sum_keeps_everything_but_the_value() {
     assert_eq!((item.value.as_slice(), item.version), (&b"3"[..], version));
     assert!(created < version && item.content_type == "x/y");
     assert_eq!((item.ttl_ms, item.session), (500, session));
-    let told = m.told(session);
-    assert!(matches!(&told.last().expect("events").1[..], [Event::Put { created: false, .. }]));
+    let batches = m.event_batches(session);
+    assert!(matches!(&batches.last().expect("events").1[..], [Event::Put { created: false, .. }]));
     m.pass(100);
     assert_eq!(m.get("n"), None, "its lifetime went on");
     m.apply(&add("n", 1));

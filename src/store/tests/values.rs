@@ -1,7 +1,7 @@
 //! Large values, in a store that reads them from a real log.
 
 use super::*;
-use crate::values::reader::{Comparer, Reader};
+use crate::values::resolver::{Comparer, ValueResolver};
 use copycat_engine::machine::values::{self as reading, LOGGED, Location};
 use copycat_engine::machine::{Upkeep, operation};
 use copycat_protocol::store::history;
@@ -91,7 +91,7 @@ impl Member {
     }
 
     fn location(&self, key: &str) -> Location {
-        self.store().values.reader().moves.resolve(self.record(key).location().unwrap())
+        self.store().values.resolver().moves.resolve(self.record(key).location().unwrap())
     }
 
     fn relocate(&mut self, key: &str, value: &[u8]) -> u64 {
@@ -183,13 +183,13 @@ impl Member {
 #[test]
 fn only_large_values_stay_in_the_log() {
     let mut m = Member::new();
-    assert!(!m.store().values.any_unread());
+    assert!(!m.store().values.any_only_in_log());
     let below = &large(2)[1..];
     m.batch(&[("below", below), ("large", &large(1))]);
     assert_eq!((m.record("below").resident(), m.record("large").resident()), (Some(below), None));
-    assert!(m.value("large") == large(1) && m.store().values.any_unread());
+    assert!(m.value("large") == large(1) && m.store().values.any_only_in_log());
     m.restart();
-    assert!(m.value("large") == large(1) && m.store().values.any_unread());
+    assert!(m.value("large") == large(1) && m.store().values.any_only_in_log());
 }
 
 #[test]
@@ -223,7 +223,7 @@ fn comparer_reads_only_what_lengths_and_checksums_do_not_tell() {
     let plain = vec![3; value.len()];
     m.batch(&[("a", &value), ("same", &value), ("colliding", &other), ("plain", &plain)]);
     m.batch(&[("short", &large(1)), ("x", b"1"), ("y", b"1"), ("z", b"2")]);
-    let (reader, both) = (m.store().values.reader(), 2 * value.len() as u64);
+    let (reader, both) = (m.store().values.resolver(), 2 * value.len() as u64);
     for (keys, is_same, read) in [
         (["a", "a"], true, 0),
         (["a", "same"], true, both),
@@ -253,13 +253,15 @@ fn readers_follow_a_moved_value() {
     m.delete("dead");
     m.history(history::Command::Clear);
     let (record, early) = (m.record("k"), m.store().values.view());
-    let read = |reader: &Reader| reading::waiting(|| reader.value(&record).into_owned());
+    let read = |reader: &ValueResolver| reading::waiting(|| reader.value(&record).into_owned());
     let moved = m.relocate("k", &large(2));
     assert_eq!((m.held(), m.location("k").index), (vec![moved], moved));
-    assert_eq!(read(early.reader()), Ok(large(2)));
+    assert_eq!(read(early.resolver()), Ok(large(2)));
     m.compact();
     assert!(!m.storage.reader().unwrap().has(batch));
-    for reader in [early.reader(), m.store().values.reader(), m.store().values.view().reader()] {
+    for reader in
+        [early.resolver(), m.store().values.resolver(), m.store().values.view().resolver()]
+    {
         assert_eq!(read(reader), Ok(large(2)));
     }
     m.restart();
@@ -270,7 +272,7 @@ fn readers_follow_a_moved_value() {
 fn copy_covers_a_later_one_only_while_both_keep_the_same_files() {
     let mut m = Member::new();
     m.write(&put_of("k", &large(1)));
-    let copy = |m: &Member| m.store().values.reader().pinned();
+    let copy = |m: &Member| m.store().values.resolver().pinned();
     let first = copy(&m);
     assert!(first.covers(&copy(&m)));
     m.compact();
@@ -305,8 +307,8 @@ fn moved_value_is_held_until_its_last_use_ends() {
     assert_eq!((m.held(), m.value("k")), (vec![moved], large(2)));
     m.delete("k");
     m.history(history::Command::Clear);
-    assert!(m.held().is_empty() && !m.store().values.any_unread());
-    assert_eq!(m.store().values.reader().moves.resolve(old), old);
+    assert!(m.held().is_empty() && !m.store().values.any_only_in_log());
+    assert_eq!(m.store().values.resolver().moves.resolve(old), old);
 }
 
 #[test]
@@ -379,7 +381,7 @@ fn erasure_frees_the_entry_in_which_a_small_secret_is_beside_a_large_value() {
 }
 
 #[test]
-fn value_leaves_an_entry_that_is_mostly_dead_or_worn_on_a_full_disk() {
+fn value_leaves_an_entry_that_is_mostly_dead_or_fragmented_on_a_full_disk() {
     let stays = |dead: usize, lacks_space| {
         let mut m = Member::new();
         let entry = m.batch(&[("dead", &vec![1; dead]), ("k", &large(2))]);

@@ -50,7 +50,7 @@ fn answer(query: Query) -> Answer {
 }
 
 #[test]
-fn hidden_spans_and_filtered_changes_add_to_the_effort() {
+fn hidden_spans_and_filtered_changes_add_to_the_cost() {
     let range = KeyRange::default;
     let all = [
         Query::Get { key: b"b".into() },
@@ -63,7 +63,8 @@ fn hidden_spans_and_filtered_changes_add_to_the_effort() {
     let added = all.map(|query| {
         let query = encode_operation(&query);
         with(|it, rights| {
-            it.costs().estimate_as(&query, rights) - it.costs().estimate_as(&query, Rights::ALL)
+            it.costs().encoded_query_cost(&query, rights)
+                - it.costs().encoded_query_cost(&query, Rights::ALL)
         })
     });
     assert_eq!(added, [0, 0, 3, 3, 1, 6]);

@@ -19,29 +19,30 @@ struct Slot {
 
 /// The facts about a batch that its live values do not tell. Snapshots contain this type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Shape {
+pub(crate) struct BatchShape {
     /// The size of the command in bytes, and its offset in the entry.
     pub(crate) bytes: u32,
     pub(crate) start: u32,
     pub(crate) puts: u32,
     /// True if a compact waits for its end.
-    pub(super) is_doomed: bool,
+    pub(super) awaits_erasure: bool,
 }
 
 /// The reasons to empty a batch, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Urge {
-    Doomed,
+pub(super) enum Urgency {
+    /// A compact waits for its end.
+    Erasure,
     /// More than half of it is dead.
     Sparse,
     /// An eighth is, which is worth it only on a full disk.
-    Worn,
+    Fragmented,
 }
 
 /// Invariants: the slots are sorted by offset, and `live` is the sum of their lengths.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Batch {
-    shape: Shape,
+    shape: BatchShape,
     live: u32,
     slots: Vec<Slot>,
 }
@@ -51,11 +52,13 @@ impl Batch {
         self.shape.bytes - self.live
     }
 
-    fn urge(&self) -> Option<Urge> {
+    fn urgency(&self) -> Option<Urgency> {
         match self.dead() {
-            _ if self.shape.is_doomed => Some(Urge::Doomed),
-            dead if dead > self.live => Some(Urge::Sparse),
-            dead => (self.is_partial() && dead >= self.shape.bytes / 8).then_some(Urge::Worn),
+            _ if self.shape.awaits_erasure => Some(Urgency::Erasure),
+            dead if dead > self.live => Some(Urgency::Sparse),
+            dead => {
+                (self.is_partial() && dead >= self.shape.bytes / 8).then_some(Urgency::Fragmented)
+            }
         }
     }
 
@@ -65,7 +68,7 @@ impl Batch {
     }
 
     fn waste(&self) -> u64 {
-        if self.urge() == Some(Urge::Sparse) { self.dead().into() } else { 0 }
+        if self.urgency() == Some(Urgency::Sparse) { self.dead().into() } else { 0 }
     }
 
     fn slot(&self, offset: u32) -> Result<usize, usize> {
@@ -75,28 +78,31 @@ impl Batch {
 
 /// The batches by their indexes. Cloning is cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Shapes {
+pub(super) struct BatchShapes {
     by_index: OrdMap<Index, Arc<Batch>>,
 }
 
-impl Shapes {
-    pub(super) fn list(&self) -> Vec<(Index, Shape)> {
+impl BatchShapes {
+    pub(super) fn list(&self) -> Vec<(Index, BatchShape)> {
         self.by_index.iter().map(|(&index, batch)| (index, batch.shape)).collect()
     }
 }
 
 /// The batches with a value in use. Invariant: `urgent` and `waste` follow from `all`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Batches {
-    pub(super) all: Shapes,
-    urgent: BTreeSet<(Urge, Index)>,
+pub(super) struct ValueBatches {
+    pub(super) all: BatchShapes,
+    urgent: BTreeSet<(Urgency, Index)>,
     /// The dead bytes of the sparse ones.
     pub(super) waste: u64,
 }
 
-impl Batches {
+impl ValueBatches {
     /// Returns the batches with these shapes, which are sorted, and their part of all uses.
-    pub(super) fn of(shapes: Vec<(Index, Shape)>, uses: impl Iterator<Item = Location>) -> Self {
+    pub(super) fn of(
+        shapes: Vec<(Index, BatchShape)>,
+        uses: impl Iterator<Item = Location>,
+    ) -> Self {
         let mut found = vec![Vec::new(); shapes.len()];
         for Location { index, offset, length, checksum, .. } in uses {
             if let Ok(at) = shapes.binary_search_by_key(&index, |&(index, _)| index) {
@@ -121,20 +127,20 @@ impl Batches {
         let batch = Arc::make_mut(self.all.by_index.get_mut(&index)?);
         if !batch.slots.is_empty() {
             self.waste -= batch.waste();
-            batch.urge().map(|urge| self.urgent.remove(&(urge, index)));
+            batch.urgency().map(|urgency| self.urgent.remove(&(urgency, index)));
         }
         let result = change(batch);
         if batch.slots.is_empty() {
             self.all.by_index.remove(&index);
         } else {
             self.waste += batch.waste();
-            self.urgent.extend(batch.urge().map(|urge| (urge, index)));
+            self.urgent.extend(batch.urgency().map(|urgency| (urgency, index)));
         }
         Some(result)
     }
 
     /// Makes an entry a batch, unless it is one. A use of one of its values must follow.
-    pub(super) fn open(&mut self, index: Index, shape: Shape) {
+    pub(super) fn open(&mut self, index: Index, shape: BatchShape) {
         let empty = || Arc::new(Batch { shape, live: 0, slots: Vec::new() });
         self.all.by_index.entry(index).or_insert_with(empty);
     }
@@ -171,11 +177,11 @@ impl Batches {
         })?
     }
 
-    /// Dooms all batches that may contain a dead value.
-    pub(super) fn doom(&mut self) {
+    /// Lets a compact wait for all batches that may contain a dead value.
+    pub(super) fn mark_for_erasure(&mut self) {
         let partial = self.all.by_index.iter().filter(|(_, batch)| batch.is_partial());
         for index in partial.map(|(&index, _)| index).collect::<Vec<_>>() {
-            self.change(index, |batch| batch.shape.is_doomed = true);
+            self.change(index, |batch| batch.shape.awaits_erasure = true);
         }
     }
 
@@ -187,18 +193,19 @@ impl Batches {
         self.all.by_index.len()
     }
 
-    pub(super) fn is_doomed(&self, index: Index) -> bool {
-        self.urgent.contains(&(Urge::Doomed, index))
+    pub(super) fn awaits_erasure(&self, index: Index) -> bool {
+        self.urgent.contains(&(Urgency::Erasure, index))
     }
 
-    pub(super) fn has_doomed(&self) -> bool {
-        self.urgent.first().is_some_and(|&(urge, _)| urge == Urge::Doomed)
+    pub(super) fn any_awaits_erasure(&self) -> bool {
+        self.urgent.first().is_some_and(|&(urgency, _)| urgency == Urgency::Erasure)
     }
 
-    /// Returns the live values of the batches with at least this urge.
-    pub(super) fn survivors(&self, least: Urge) -> impl Iterator<Item = Location> {
+    /// Returns the live values of the batches with at least this urgency.
+    pub(super) fn survivors(&self, least: Urgency) -> impl Iterator<Item = Location> {
         self.urgent.range(..=(least, Index::MAX)).flat_map(|&(_, index)| {
-            let Batch { shape: Shape { start, .. }, ref slots, .. } = *self.all.by_index[&index];
+            let Batch { shape: BatchShape { start, .. }, ref slots, .. } =
+                *self.all.by_index[&index];
             slots.iter().map(move |&Slot { offset, length, checksum, .. }| Location {
                 index,
                 start,

@@ -5,7 +5,7 @@
 //! are in memory, and go into the snapshots from then on.
 
 use super::Values;
-use super::reader::Reader;
+use super::resolver::ValueResolver;
 use crate::history::History;
 use crate::keys::Keys;
 use crate::keys::record::Record;
@@ -16,7 +16,7 @@ use copycat_protocol::report::NAMED_KEYS;
 use copycat_protocol::store::values::Command;
 use std::collections::{BTreeMap, BTreeSet};
 
-impl Reader {
+impl ValueResolver {
     /// Counts the beginning or the end of a use, if it is that of a lost value.
     pub(super) fn count_lost(&mut self, at: Location, change: i64) {
         if self.lost.is_empty() {
@@ -44,7 +44,7 @@ pub(crate) fn is_lose_command(command: &[u8]) -> bool {
 
 impl Values {
     pub(super) fn is_in(&self, record: &Record, entry: Index) -> bool {
-        record.location().is_some_and(|at| self.reader().moves.resolve(at).index == entry)
+        record.location().is_some_and(|at| self.resolver().moves.resolve(at).index == entry)
     }
 
     /// Returns the values that are now in an entry, by their first locations, with their uses.
@@ -56,7 +56,7 @@ impl Values {
     ) -> BTreeMap<Location, u32> {
         let all = keys.iter().filter_map(Record::location).chain(history.uses());
         let mut found = BTreeMap::new();
-        for at in all.filter(|&at| self.reader().moves.resolve(at).index == entry) {
+        for at in all.filter(|&at| self.resolver().moves.resolve(at).index == entry) {
             *found.entry(at).or_default() += 1;
         }
         found
@@ -71,17 +71,17 @@ impl Values {
     }
 
     /// Returns the commands that release a damaged entry. `copies` are the members' data of it.
-    pub(crate) fn forfeit(
+    pub(crate) fn release_commands(
         &self,
         keys: &Keys,
         history: &History,
         entry: Index,
         copies: &[&[u8]],
     ) -> Vec<Vec<u8>> {
-        let moves = &self.reader().moves;
-        let places: BTreeSet<_> =
+        let moves = &self.resolver().moves;
+        let locations: BTreeSet<_> =
             self.values_in(keys, history, entry).into_keys().map(|at| moves.resolve(at)).collect();
-        let intact = places.into_iter().filter_map(|at| {
+        let intact = locations.into_iter().filter_map(|at| {
             let mut found = copies.iter().filter_map(|data| data.get(at.range()));
             let value = found.find(|value| crc32c::crc32c(value) == at.checksum)?;
             Some(self.relog(at, value.to_vec()))
@@ -99,9 +99,9 @@ impl Values {
 
     /// Returns the number of keys whose values are lost, and the first of them.
     pub(crate) fn lost_keys(&self, keys: &Keys) -> (u64, Vec<Vec<u8>>) {
-        let reader = self.reader();
-        let once = reader.lost.entries.values().flat_map(|(names, _)| names.iter());
-        let still = once.filter(|key| keys.get(key).is_some_and(|record| reader.is_lost(record)));
+        let resolver = self.resolver();
+        let once = resolver.lost.entries.values().flat_map(|(names, _)| names.iter());
+        let still = once.filter(|key| keys.get(key).is_some_and(|record| resolver.is_lost(record)));
         let still: BTreeSet<_> = still.collect();
         (still.len() as u64, still.into_iter().take(NAMED_KEYS).map(|key| key.to_vec()).collect())
     }

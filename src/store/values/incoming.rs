@@ -1,6 +1,6 @@
-//! The places of the large values in the command being applied.
+//! The locations of the large values in the command being applied.
 
-use super::batches::Shape;
+use super::batches::BatchShape;
 use copycat_engine::machine::encode_operation;
 use copycat_engine::machine::values::LOGGED;
 use memchr::memmem;
@@ -28,14 +28,14 @@ pub(crate) struct Incoming {
     pub(super) offsets: Vec<Option<u32>>,
     /// The offset behind the last of them.
     end: usize,
-    pub(super) shape: Shape,
+    pub(super) shape: BatchShape,
     /// True if the command has a value in a condition.
     pub(crate) compares: bool,
 }
 
 impl Incoming {
     /// Adds the value of the next put. A decoded value does not know its offset, so it is searched.
-    /// Equal bytes before its true place serve as well, and leave the later values to be found.
+    /// Equal bytes before its true offset serve as well, and leave the later values to be found.
     pub(crate) fn add(&mut self, command: &[u8], value: &[u8]) {
         let found = (value.len() >= LOGGED).then(|| find(&command[self.end..], value)).flatten();
         let offset = found.map(|found| self.end + found);

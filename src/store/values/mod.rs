@@ -3,8 +3,8 @@
 //! A record has the location at which its value was first logged. Each record among the keys, the
 //! replaced ones of the history, its stubs and its archive is one *use* of that value.
 //!
-//! [`Values`] counts the uses, and knows no record. To find the records of a value, it is handed the
-//! keys and the history. Only [`Relocator`](relocation::Relocator) changes those.
+//! [`Values`] counts the uses, and knows no record. To find the records of a value, it is handed
+//! the keys and the history. Only [`Relocator`](relocation::Relocator) changes those.
 //!
 //! # Invariants
 //! - Each use retains the entry in which the value now is, once.
@@ -15,30 +15,30 @@ mod batches;
 pub(crate) mod damage;
 pub(crate) mod incoming;
 pub(crate) mod lost;
-pub(crate) mod reader;
 pub(crate) mod relocation;
+pub(crate) mod resolver;
 mod upkeep;
 
 use crate::keys::record::{Contents, Record};
 use crate::local::Local;
 use crate::{Event, Item};
-use batches::{Batches, Shape, Shapes};
+use batches::{BatchShape, BatchShapes, ValueBatches};
 use copycat_engine::Index;
 use copycat_engine::machine::Context;
 use copycat_engine::machine::values::{Location, ValueReader};
 use incoming::Incoming;
-use reader::{Moves, Reader};
+use resolver::{Moves, ValueResolver};
 use serde::{Deserialize, Serialize};
 
 /// The uses of the values in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Values {
     /// True once the feature level is in use.
-    is_on: bool,
-    reader: Local<Reader>,
+    is_enabled: bool,
+    resolver: Local<ValueResolver>,
     uses: u64,
-    batches: Batches,
-    /// The index of the compact that waits for the doomed batches.
+    batches: ValueBatches,
+    /// The index of the compact that waits for the marked batches.
     erasing: Option<Index>,
     incoming: Local<Incoming>,
     adoption: Local<upkeep::Adoption>,
@@ -47,7 +47,7 @@ pub(crate) struct Values {
 /// The part of that state which the records do not tell. Snapshots contain this type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredValues {
-    pub(crate) batches: Vec<(Index, Shape)>,
+    pub(crate) batches: Vec<(Index, BatchShape)>,
     erasing: Option<Index>,
 }
 
@@ -55,7 +55,7 @@ pub(crate) struct StoredValues {
 #[derive(Clone)]
 pub(crate) struct FrozenValues {
     pub(crate) moves: Moves,
-    batches: Shapes,
+    batches: BatchShapes,
     erasing: Option<Index>,
     pub(crate) lost: lost::Lost,
 }
@@ -68,12 +68,12 @@ impl FrozenValues {
 
 impl Values {
     /// Returns whether large values stay in the log.
-    pub(crate) fn is_on(&self) -> bool {
-        self.is_on
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.is_enabled
     }
 
-    pub(crate) fn set_on(&mut self, is_on: bool) {
-        self.is_on = is_on;
+    pub(crate) fn set_enabled(&mut self, is_enabled: bool) {
+        self.is_enabled = is_enabled;
     }
 
     /// Returns whether a compact waits for moves.
@@ -83,36 +83,36 @@ impl Values {
 
     /// Returns a key with its value, for an answer.
     pub(crate) fn item(&self, record: &Record) -> Item {
-        record.item(Some(self.reader()))
+        record.item(Some(self.resolver()))
     }
 
     /// Returns an empty state with this one's log.
     pub(crate) fn restarted(&self) -> Self {
         let mut empty = Self::default();
-        empty.reader.log.clone_from(&self.reader.log);
+        empty.resolver.log.clone_from(&self.resolver.log);
         empty
     }
 
     /// Returns a state that can only read the present values, for a copy of the store.
     pub(crate) fn view(&self) -> Self {
-        Self { reader: Local(self.reader.pinned()), uses: self.uses, ..Self::default() }
+        Self { resolver: Local(self.resolver.pinned()), uses: self.uses, ..Self::default() }
     }
 
-    pub(crate) fn reader(&self) -> &Reader {
-        &self.reader
+    pub(crate) fn resolver(&self) -> &ValueResolver {
+        &self.resolver
     }
 
     pub(crate) fn read_from(&mut self, log: ValueReader) {
-        self.reader.log = Some(log);
+        self.resolver.log = Some(log);
     }
 
     /// Returns whether records must keep their values, because there is no log to read.
     pub(crate) fn keeps_copies(&self) -> bool {
-        self.reader.log.is_none()
+        self.resolver.log.is_none()
     }
 
     /// Returns whether any record lacks its value.
-    pub(crate) fn any_unread(&self) -> bool {
+    pub(crate) fn any_only_in_log(&self) -> bool {
         self.uses > 0 && !self.keeps_copies()
     }
 
@@ -127,13 +127,13 @@ impl Values {
     }
 
     /// Returns whether that command compares values, which must not outlive their keys in it.
-    pub(crate) fn hides_secret(&self) -> bool {
+    pub(crate) fn compares_values(&self) -> bool {
         self.incoming.compares
     }
 
     /// Returns the location of the value of a put of that command, if it can stay there.
-    fn locate(&self, place: u32, value: &[u8], context: &Context<Event>) -> Option<Location> {
-        let offset = self.incoming.offsets.get(place as usize).copied().flatten();
+    fn locate(&self, put_number: u32, value: &[u8], context: &Context<Event>) -> Option<Location> {
+        let offset = self.incoming.offsets.get(put_number as usize).copied().flatten();
         let offset = offset.filter(|_| value.len() >= copycat_engine::machine::values::LOGGED)?;
         let index = context.index();
         let start = context.command_start();
@@ -146,16 +146,16 @@ impl Values {
     /// must be [added](Self::add).
     pub(crate) fn log(
         &mut self,
-        place: u32,
+        put_number: u32,
         value: &[u8],
         context: &Context<Event>,
     ) -> Option<Contents<'static>> {
-        let at = self.locate(place, value, context)?;
+        let at = self.locate(put_number, value, context)?;
         let mut shape = self.incoming.shape;
         // A condition counts as a put whose value is dead.
-        shape.puts += u32::from(self.hides_secret());
+        shape.puts += u32::from(self.compares_values());
         if shape.puts > 1 || shape.bytes / 2 > at.length {
-            self.batches.open(at.index, Shape { start: at.start, ..shape });
+            self.batches.open(at.index, BatchShape { start: at.start, ..shape });
         }
         Some(Contents::Logged(at, self.keeps_copies().then(|| context.share(value))))
     }
@@ -176,8 +176,8 @@ impl Values {
 
     pub(crate) fn add_at(&mut self, at: Location, context: &mut Context<Event>) {
         self.uses += 1;
-        self.reader.count_lost(at, 1);
-        if let Some(forward) = self.reader.moves.forwards.get_mut(&(at.index, at.offset)) {
+        self.resolver.count_lost(at, 1);
+        if let Some(forward) = self.resolver.moves.forwards.get_mut(&(at.index, at.offset)) {
             forward.uses += 1;
             return context.retain(forward.index);
         }
@@ -187,8 +187,8 @@ impl Values {
 
     pub(crate) fn remove_at(&mut self, at: Location, context: &mut Context<Event>) {
         self.uses -= 1;
-        self.reader.count_lost(at, -1);
-        let moves = &mut self.reader.moves.forwards;
+        self.resolver.count_lost(at, -1);
+        let moves = &mut self.resolver.moves.forwards;
         let old = (at.index, at.offset);
         let Some(forward) = moves.get_mut(&old) else {
             self.batches.remove(at);
@@ -202,9 +202,9 @@ impl Values {
     }
 
     pub(crate) fn freeze(&self) -> FrozenValues {
-        let moves = self.reader.moves.clone();
+        let moves = self.resolver.moves.clone();
         let batches = self.batches.all.clone();
-        FrozenValues { moves, batches, erasing: self.erasing, lost: self.reader.lost.clone() }
+        FrozenValues { moves, batches, erasing: self.erasing, lost: self.resolver.lost.clone() }
     }
 
     /// Completes the state of a snapshot with all uses.
@@ -215,12 +215,12 @@ impl Values {
         uses: impl Iterator<Item = Location>,
     ) {
         self.erasing = stored.erasing;
-        self.reader.lost = lost.into();
+        self.resolver.lost = lost.into();
         let uses = uses.inspect(|&at| {
             self.uses += 1;
-            self.reader.count_lost(at, 1);
+            self.resolver.count_lost(at, 1);
         });
-        self.batches = Batches::of(stored.batches, uses);
-        self.reader.lost.drop_unused();
+        self.batches = ValueBatches::of(stored.batches, uses);
+        self.resolver.lost.drop_unused();
     }
 }

@@ -4,7 +4,7 @@
 //! for both, since no entry with an [erased](crate::history::erasure) value may stay.
 
 use super::Values;
-use super::reader::Forward;
+use super::resolver::Forward;
 use crate::Event;
 use crate::history::History;
 use crate::keys::Keys;
@@ -21,7 +21,7 @@ pub(crate) fn can_erase(keys: &Keys, history: &History, values: &Values) -> bool
     history.erasing().is_some_and(is_done) && !values.awaits_moves() && !history.is_blanking()
 }
 
-/// Gives the values of keys and of the history other places.
+/// Gives the values of keys and of the history other locations.
 pub(crate) struct Relocator<'a> {
     pub(crate) keys: &'a mut Keys,
     pub(crate) history: &'a mut History,
@@ -40,13 +40,14 @@ impl Relocator<'_> {
     /// Forgets the states before `oldest`, and begins to erase their values.
     pub(crate) fn compact(&mut self, oldest: Index, context: &mut Context<Event>) {
         let had_large =
-            self.values.is_on && (self.keys.sizes().loggable > 0 || self.history.has_large());
+            self.values.is_enabled && (self.keys.sizes().loggable > 0 || self.history.has_large());
         self.history.compact(oldest, context);
         self.history.settle_uses(self.values, context);
         self.begin_moves(had_large, context);
     }
 
-    /// Goes on with the batches, unless another compact of a key has come after the one at an index.
+    /// Goes on with the batches, unless another compact of a key has come after the one at an
+    /// index.
     pub(crate) fn end_blanks(&mut self, compact: Index, context: &mut Context<Event>) {
         if self.history.end_blanks(compact, context.index()) {
             // Without moves, the old versions of other keys in those batches would be dropped.
@@ -76,7 +77,7 @@ impl Relocator<'_> {
         }
     }
 
-    /// Makes the current entry the place of a value in a batch.
+    /// Makes the current entry the location of a value in a batch.
     fn move_here(&mut self, from: Index, offset: u32, value: &[u8], context: &mut Context<Event>) {
         let values = &mut *self.values;
         let Some(new) = values.locate(0, value, context).filter(|at| at.start == 0) else { return };
@@ -86,14 +87,14 @@ impl Relocator<'_> {
             context.let_go(from);
         }
         values
-            .reader
+            .resolver
             .moves
             .forwards
             .insert((from, offset), Forward { index: new.index, offset: new.offset, uses });
-        values.reader.publish();
+        values.resolver.publish();
     }
 
-    /// Makes it the place of a value that a record has in memory, if it still has.
+    /// Makes it the location of a value that a record has in memory, if it still has.
     fn adopt(&mut self, owner: &Owner, value: &[u8], context: &mut Context<Event>) {
         let record = match *owner {
             Owner::Key(ref key) => self.keys.get(key),
@@ -127,48 +128,53 @@ impl Relocator<'_> {
     /// Lets the current compact wait until no batch has a dead value. `had_large` says whether the
     /// keys or the history had a large value before it, which is the same on all servers.
     fn begin_moves(&mut self, had_large: bool, context: &mut Context<Event>) {
-        self.values.batches.doom();
+        self.values.batches.mark_for_erasure();
         self.values.erasing = Some(context.index());
         if !had_large {
             self.end_moves(context);
         }
     }
 
-    /// Ends that wait. Only old versions that the leader lacks can still be in a doomed batch.
+    /// Ends that wait. Only old versions that the leader lacks can still be in a marked batch.
     fn end_moves(&mut self, context: &mut Context<Event>) {
         let batches = &self.values.batches;
-        let moves = &self.values.reader.moves;
-        if batches.has_doomed() {
-            self.history.erase_archived_values(&|at| batches.is_doomed(moves.resolve(at).index));
+        let moves = &self.values.resolver.moves;
+        if batches.any_awaits_erasure() {
+            self.history
+                .erase_archived_values(&|at| batches.awaits_erasure(moves.resolve(at).index));
             self.history.settle_uses(self.values, context);
         }
         self.values.erasing = None;
         self.try_erasure(context.index());
     }
 
-    /// Makes the current entry the place of a value, which was first logged `at`.
+    /// Makes the current entry the location of a value, which was first logged `at`.
     fn forward(&mut self, at: Location, uses: u32, offset: u32, context: &mut Context<Event>) {
         let values = &mut *self.values;
         let index = context.index();
-        let old = values.reader.moves.resolve(at);
+        let old = values.resolver.moves.resolve(at);
         values.batches.take(old.index, old.offset, old);
         for _ in 0..uses {
             context.retain(index);
             context.let_go(old.index);
         }
-        values.reader.moves.forwards.insert((at.index, at.offset), Forward { index, offset, uses });
+        values
+            .resolver
+            .moves
+            .forwards
+            .insert((at.index, at.offset), Forward { index, offset, uses });
     }
 
     fn rescue(&mut self, from: Index, value: &[u8], context: &mut Context<Event>) {
         self.history.settle_uses(self.values, context);
         let new = self.values.locate(0, value, context).filter(|at| at.start == 0);
-        let Some(new) = new.filter(|_| !self.values.reader().lost.has(from)) else { return };
+        let Some(new) = new.filter(|_| !self.values.resolver().lost.has(from)) else { return };
         for (at, uses) in self.values.values_in(self.keys, self.history, from) {
             if (at.length, at.checksum) == (new.length, new.checksum) {
                 self.forward(at, uses, new.offset, context);
             }
         }
-        self.values.reader.publish();
+        self.values.resolver.publish();
     }
 
     fn lose(&mut self, entry: Index, context: &mut Context<Event>) {
@@ -188,7 +194,7 @@ impl Relocator<'_> {
         for (at, uses) in values {
             self.forward(at, uses, 0, context);
         }
-        let lost = &mut self.values.reader.lost.entries;
+        let lost = &mut self.values.resolver.lost.entries;
         lost.remove(&entry);
         lost.extend((uses > 0).then_some((context.index(), (large, uses))));
     }

@@ -1,7 +1,7 @@
 //! A leader's choice of the values that it logs again.
 
 use super::Values;
-use super::batches::Urge;
+use super::batches::Urgency;
 use crate::history::History;
 use crate::keys::Keys;
 use crate::keys::record::Record;
@@ -20,14 +20,14 @@ const PAUSE: u64 = 60_000;
 
 /// The position of a search for large values in memory. It passes the keys, and then the history.
 #[derive(Debug)]
-struct Search {
+struct AdoptionSearch {
     next: Owner,
     has_found: bool,
     /// The log time before which it does not go on.
     at: u64,
 }
 
-impl Default for Search {
+impl Default for AdoptionSearch {
     fn default() -> Self {
         Self { next: Owner::Key(Vec::new()), has_found: false, at: 0 }
     }
@@ -36,22 +36,22 @@ impl Default for Search {
 /// That position on a leader. It is no part of the state, so an upkeep may change it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Adoption {
-    search: Arc<Mutex<Search>>,
+    search: Arc<Mutex<AdoptionSearch>>,
 }
 
-/// The room that is left for the commands of one upkeep.
-struct Room {
+/// The bytes and values that are left for the commands of one upkeep.
+struct MoveBudget {
     bytes: u64,
     values: usize,
 }
 
-impl Room {
-    /// Takes room for a value, unless there is none left.
+impl MoveBudget {
+    /// Counts a value. Returns false if the budget was used up.
     fn take(&mut self, bytes: usize) -> bool {
-        let has_room = self.bytes > 0 && self.values > 0;
+        let fits = self.bytes > 0 && self.values > 0;
         self.bytes = self.bytes.saturating_sub(bytes as u64);
         self.values = self.values.saturating_sub(1);
-        has_room
+        fits
     }
 }
 
@@ -63,27 +63,27 @@ impl Values {
         history: &History,
         upkeep: &Upkeep<'_>,
     ) -> Vec<Command> {
-        if let Some(compact) = self.erasing.filter(|_| !self.batches.has_doomed()) {
+        if let Some(compact) = self.erasing.filter(|_| !self.batches.any_awaits_erasure()) {
             return vec![Command::Moved(compact)];
         }
-        let mut room = Room { bytes: upkeep.move_bytes, values: VALUES };
-        let mut commands = self.wanted_moves(upkeep, &mut room);
-        if self.is_on && !upkeep.is_full && keys.sizes().unlogged + history.unlogged() > 0 {
-            self.adopt_some(keys, history, upkeep, &mut room, &mut commands);
+        let mut budget = MoveBudget { bytes: upkeep.move_bytes, values: VALUES };
+        let mut commands = self.wanted_moves(upkeep, &mut budget);
+        if self.is_enabled && !upkeep.is_full && keys.sizes().unlogged + history.unlogged() > 0 {
+            self.adopt_some(keys, history, upkeep, &mut budget, &mut commands);
         }
         commands
     }
 
-    fn wanted_moves(&self, upkeep: &Upkeep<'_>, room: &mut Room) -> Vec<Command> {
+    fn wanted_moves(&self, upkeep: &Upkeep<'_>, budget: &mut MoveBudget) -> Vec<Command> {
         let batches = &self.batches;
-        let log = &self.reader.log;
+        let log = &self.resolver.log;
         let least = match batches.waste > upkeep.dead_bytes {
-            _ if upkeep.is_full => Urge::Worn,
-            true => Urge::Sparse,
-            false => Urge::Doomed,
+            _ if upkeep.is_full => Urgency::Fragmented,
+            true => Urgency::Sparse,
+            false => Urgency::Erasure,
         };
         let survivors = batches.survivors(least);
-        let moves = survivors.take_while(|at| room.take(at.length as usize)).filter_map(|at| {
+        let moves = survivors.take_while(|at| budget.take(at.length as usize)).filter_map(|at| {
             let value = match log {
                 Some(log) => log.read(&at)?,
                 None => {
@@ -103,7 +103,7 @@ impl Values {
         keys: &Keys,
         history: &History,
         upkeep: &Upkeep<'_>,
-        room: &mut Room,
+        budget: &mut MoveBudget,
         commands: &mut Vec<Command>,
     ) {
         let search = &mut *self.adoption.search.lock().unwrap_or_else(PoisonError::into_inner);
@@ -123,7 +123,7 @@ impl Values {
         for (searched, (number, record)) in current.chain(changes).enumerate() {
             let fits = record.bytes() + FRAMING <= upkeep.largest_command;
             let value = record.resident().filter(|_| record.is_unlogged() && fits);
-            if searched >= SEARCHED || value.is_some_and(|value| !room.take(value.len())) {
+            if searched >= SEARCHED || value.is_some_and(|value| !budget.take(value.len())) {
                 search.next = owner(number, record);
                 return;
             }
@@ -133,6 +133,6 @@ impl Values {
             commands.extend(value.map(adopt));
         }
         let at = if search.has_found { 0 } else { upkeep.time + PAUSE };
-        *search = Search { at, ..Search::default() };
+        *search = AdoptionSearch { at, ..AdoptionSearch::default() };
     }
 }

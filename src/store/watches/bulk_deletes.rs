@@ -17,7 +17,7 @@ const DELETE: u32 = 1;
 const MANY: usize = 4;
 
 impl Watches {
-    /// Returns the watches of a key in the order in which they are told.
+    /// Returns the watches of a key in the order in which they get events.
     fn matching(&self, key: &[u8]) -> impl Iterator<Item = &Watchers> {
         let prefixes = self.lengths.keys().map_while(|&length| key.get(..length));
         self.by_key
@@ -26,8 +26,8 @@ impl Watches {
             .chain(prefixes.filter_map(|prefix| self.by_prefix.get(prefix)))
     }
 
-    /// Has the effect of [`tell`](Self::tell) for the delete of each record.
-    pub(crate) fn tell_deleted(&mut self, mut records: &[Record], context: &mut Context<Event>) {
+    /// Has the effect of [`publish`](Self::publish) for the delete of each record.
+    pub(crate) fn publish_deletes(&mut self, mut records: &[Record], context: &mut Context<Event>) {
         while let [first, rest @ ..] = records {
             let of = |record| self.matching(Record::key(record)).map(from_ref);
             let watchers: Vec<_> = of(first).collect();
@@ -35,19 +35,19 @@ impl Watches {
                 rest.iter().take_while(|&other| of(other).eq(watchers.iter().copied())).count();
             let alike;
             (alike, records) = records.split_at(1 + others);
-            if watchers.is_empty() || alike.len() >= MANY && self.tell_alike(alike, context) {
+            if watchers.is_empty() || alike.len() >= MANY && self.publish_alike(alike, context) {
                 continue;
             }
             for record in alike {
                 let change = Change::Delete { version: record.version() };
-                self.tell(record.key(), &change, context);
+                self.publish(record.key(), &change, context);
             }
         }
     }
 
     /// Tells of the deletes of keys that have the same watches. Returns false, and sends nothing,
     /// unless all events are certain to fit.
-    fn tell_alike(&mut self, records: &[Record], context: &mut Context<Event>) -> bool {
+    fn publish_alike(&mut self, records: &[Record], context: &mut Context<Event>) -> bool {
         let mut heads = BTreeMap::<SessionId, Vec<_>>::new();
         for watchers in self.matching(records[0].key()) {
             let watches = watchers.iter().map(|(&session, watcher)| (session, watcher.watch));
@@ -69,8 +69,8 @@ impl Watches {
             all_bytes += bytes;
             context.has_room(session, events, bytes)
         });
-        // Without any heads, `tell` learns that all watches are covered, and costs nothing.
-        if heads.is_empty() || !fit || !self.resyncs.has_room(all_events, all_bytes, context) {
+        // Without any heads, `publish` learns that all watches are covered, and costs nothing.
+        if heads.is_empty() || !fit || !self.resyncs.fits(all_events, all_bytes, context) {
             return false;
         }
         for (session, heads) in heads {

@@ -1,7 +1,7 @@
 //! Watches: the sessions that get events about a key.
 //!
-//! This part touches no other. A writer tells it of each change, and locks send their events through
-//! it, since both share the queue of a session.
+//! This part touches no other. A writer tells it of each change, and locks send their events
+//! through it, since both share the queue of a session.
 //!
 //! # Invariants
 //! - A session has at most one watch per key and one per prefix. `by_session` names exactly these.
@@ -26,7 +26,7 @@ use std::collections::BTreeMap;
 /// session that wants the value gets a copy, so one large value could otherwise take all memory.
 /// Part of the replicated state.
 const VALUE_BYTES: u64 = 64 * 1024 * 1024;
-/// The number of prefixes that are looked up in a step of effort.
+/// The number of prefixes that are looked up in a step of cost.
 const LOOKUPS_PER_STEP: u64 = 4;
 /// The number of prefixes after which an estimate assumes the worst.
 const MOST_LOOKUPS: usize = 256;
@@ -123,16 +123,16 @@ impl Change<'_> {
 }
 
 impl Watches {
-    /// Returns the effort of finding the watches of a key, and of telling them of a change.
-    pub(crate) fn effort(&self, key: &[u8]) -> u64 {
+    /// Returns the cost of finding the watches of a key, and of sending them a change.
+    pub(crate) fn cost(&self, key: &[u8]) -> u64 {
         let prefixes = self.lengths.keys().map_while(|&length| key.get(..length));
         let lookups = prefixes.clone().take(MOST_LOOKUPS).count();
         if lookups == MOST_LOOKUPS {
             return GREAT_EFFORT;
         }
         let watchers = prefixes.filter_map(|prefix| self.by_prefix.get(prefix));
-        let told: usize = watchers.chain(self.by_key.get(key)).map(Watchers::len).sum();
-        told as u64 + lookups as u64 / LOOKUPS_PER_STEP
+        let notified: usize = watchers.chain(self.by_key.get(key)).map(Watchers::len).sum();
+        notified as u64 + lookups as u64 / LOOKUPS_PER_STEP
     }
 
     /// Returns whether there are more watches than this.
@@ -142,9 +142,14 @@ impl Watches {
     }
 
     /// Sends an event to each session that watches this key.
-    pub(crate) fn tell(&mut self, key: &[u8], change: &Change<'_>, context: &mut Context<Event>) {
+    pub(crate) fn publish(
+        &mut self,
+        key: &[u8],
+        change: &Change<'_>,
+        context: &mut Context<Event>,
+    ) {
         let is_old = context.settings().is_none();
-        let mut tell = |watchers: &Watchers| {
+        let mut publish = |watchers: &Watchers| {
             if self.resyncs.cover(watchers.values().map(|watcher| watcher.watch), context.index()) {
                 return;
             }
@@ -159,9 +164,9 @@ impl Watches {
                 self.resyncs.send(&self.by_session, session, Some(watcher.watch), event, context);
             }
         };
-        self.by_key.get(key).into_iter().for_each(&mut tell);
+        self.by_key.get(key).into_iter().for_each(&mut publish);
         for &length in self.lengths.keys().take_while(|&&length| length <= key.len()) {
-            self.by_prefix.get(&key[..length]).into_iter().for_each(&mut tell);
+            self.by_prefix.get(&key[..length]).into_iter().for_each(&mut publish);
         }
     }
 
@@ -201,7 +206,7 @@ impl Watches {
     }
 
     /// Sends a session an event about a lock, for which the events of its watches make room.
-    pub(crate) fn notify(
+    pub(crate) fn publish_lock_event(
         &mut self,
         session: SessionId,
         event: Event,

@@ -35,7 +35,7 @@ fn watch_of(event: &[u8]) -> Option<u64> {
 
 /// The events of one entry for sessions that have subscribed.
 #[derive(Clone, Debug, Default)]
-struct Sent {
+struct EntryEvents {
     index: u64,
     events: u64,
     /// The watches that get a resync, which covers their later events of this entry.
@@ -44,7 +44,7 @@ struct Sent {
     finished: BTreeSet<u64>,
 }
 
-impl Sent {
+impl EntryEvents {
     /// Starts again if the index is that of another entry.
     fn at(&mut self, index: u64) -> &mut Self {
         if self.index != index {
@@ -59,14 +59,14 @@ impl Sent {
 pub(super) struct Resyncs {
     /// See [`Command::BoundEvents`].
     pub(super) bound: Option<u64>,
-    sent: Local<Sent>,
+    sent: Local<EntryEvents>,
 }
 
 impl Resyncs {
     /// Returns whether all watches of a key or prefix get a resync at this index. A yes is
     /// remembered, so that further keys cost nothing for each watch.
     pub(super) fn cover(&mut self, mut watches: impl Iterator<Item = u64>, at: u64) -> bool {
-        let Sent { index, covered, finished, .. } = &mut *self.sent;
+        let EntryEvents { index, covered, finished, .. } = &mut *self.sent;
         let Some(first) = watches.next() else { return false };
         if *index != at || !covered.contains(&first) {
             return false;
@@ -83,14 +83,14 @@ impl Resyncs {
         watches: impl Iterator<Item = (SessionId, u64)>,
         at: u64,
     ) -> impl Iterator<Item = (SessionId, u64)> {
-        let Sent { index, covered, finished, .. } = &*self.sent;
+        let EntryEvents { index, covered, finished, .. } = &*self.sent;
         watches
             .take_while(move |(_, watch)| *index != at || !finished.contains(watch))
             .filter(move |(_, watch)| *index != at || !covered.contains(watch))
     }
 
     /// Returns whether further events, with `bytes` in total, keep the entry within its bound.
-    pub(super) fn has_room(&mut self, events: u64, bytes: u64, context: &Context<Event>) -> bool {
+    pub(super) fn fits(&mut self, events: u64, bytes: u64, context: &Context<Event>) -> bool {
         let events = self.sent.at(context.index()).events + events;
         self.bound.is_none_or(|bound| context.event_bytes() + bytes + events * EVENT_BYTES < bound)
     }
@@ -117,14 +117,14 @@ impl Resyncs {
         let Some(own) = by_session.get(&session).filter(|own| own.resyncs) else {
             return context.publish_with(session, event);
         };
-        let Sent { events, covered, .. } = self.sent.at(context.index());
+        let EntryEvents { events, covered, .. } = self.sent.at(context.index());
         if watch.is_some_and(|watch| covered.contains(&watch)) || !context.is_open(session) {
             return;
         }
         let event = event();
         let weight = context.event_bytes() + *events * EVENT_BYTES;
-        let has_room = watch.is_none() || self.bound.is_none_or(|bound| weight < bound);
-        if has_room && context.try_publish(session, &event) {
+        let fits = watch.is_none() || self.bound.is_none_or(|bound| weight < bound);
+        if fits && context.try_publish(session, &event) {
             *events += 1;
             return;
         }

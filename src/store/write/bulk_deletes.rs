@@ -54,7 +54,7 @@ impl KeyWriter<'_> {
 
     /// Removes some of the keys that are `left` to remove, and counts them off.
     fn remove_run(&mut self, run: &[Record], left: &mut usize, context: &mut Context<Event>) {
-        self.watches.tell_deleted(run, context);
+        self.watches.publish_deletes(run, context);
         self.keys.remove_all(run);
         for record in run {
             *left -= 1;

@@ -1,7 +1,7 @@
-//! The rehearsal of a transaction. A transaction that cannot be executed as a whole must have no
+//! The dry run of a transaction. A transaction that cannot be executed as a whole must have no
 //! effect, and whether it can also depends on the effects of its own operations.
 
-use crate::command::Turn;
+use crate::command::EntryState;
 use crate::keys::record::Record;
 use crate::keys::tree::RecordTree;
 use crate::keys::{list, numbers};
@@ -17,7 +17,7 @@ fn remove_first(keys: &mut RecordTree, range: &KeyRange, limit: u64) {
 }
 
 /// Returns how many bytes of values these operations would read, which are puts, deletions and
-/// gets. [`rehearse`] counts for all others.
+/// gets. [`check`] counts for all others.
 fn read_bytes(keys: &RecordTree, operations: &[Operation]) -> u64 {
     let mut written = BTreeMap::<&[u8], usize>::new();
     let mut bytes = 0;
@@ -42,10 +42,10 @@ fn read_bytes(keys: &RecordTree, operations: &[Operation]) -> u64 {
 /// Returns the output of the transaction if these operations cannot be executed: they would
 /// read more than `max_bytes`, add to a value that is not a number, or bind a key to a session
 /// that is not open, or cut a range that is to be whole.
-pub(crate) fn rehearse(
+pub(crate) fn check(
     keys: &RecordTree,
     operations: &[Operation],
-    turn: &mut Turn,
+    entry_state: &mut EntryState,
     max_bytes: u64,
     context: &Context<Event>,
 ) -> Result<(), Output> {
@@ -65,7 +65,7 @@ pub(crate) fn rehearse(
                 0
             }
             Operation::PutEphemeral { key, value, session, .. } => {
-                match if *session == 0 { turn.session } else { *session } {
+                match if *session == 0 { entry_state.session } else { *session } {
                     0 => return Err(Output::NoSession),
                     session if !context.is_open(session) => {
                         return Err(Output::SessionNotOpen { session });
@@ -89,7 +89,7 @@ pub(crate) fn rehearse(
                 0
             }
             Operation::DeleteAll { range } => {
-                let count = turn.whole.count(&keys, range)?;
+                let count = entry_state.range_budget.count(&keys, range)?;
                 remove_first(&mut keys, range, count);
                 0
             }
@@ -97,7 +97,7 @@ pub(crate) fn rehearse(
                 keys.get(key.as_slice()).map_or(0, |record| record.value_len() as u64)
             }
             Operation::List(scan) => list::measure(&keys, scan).bytes,
-            Operation::ListAll(scan) => turn.whole.list(&keys, scan)?,
+            Operation::ListAll(scan) => entry_state.range_budget.list(&keys, scan)?,
         };
         left = left.checked_sub(read).ok_or(Output::ResultTooLarge)?;
     }

@@ -1,13 +1,13 @@
 //! Imports. One plan serves both the command and its preview.
 
 use super::KeyWriter;
-use crate::command::Turn;
+use crate::command::EntryState;
 use crate::command::puts::Put;
 use crate::history::History;
 use crate::history::reads::HistoryReader;
 use crate::keys::Keys;
 use crate::keys::list::{self, ITEMS, PAGE_BYTES};
-use crate::keys::range_budget::Whole;
+use crate::keys::range_budget::RangeBudget;
 use crate::keys::record::Record;
 use crate::keys::tree::RecordTree;
 use crate::quotas::{QuotaMeter, Weight};
@@ -19,13 +19,13 @@ use copycat_protocol::store::history::Difference;
 use copycat_protocol::store::import::{Import, Imported, Obstacle, Preview};
 
 /// The change of one key.
-enum Step<'a> {
+enum ImportStep<'a> {
     /// A put, its number in the import, and the record that it replaces.
     Put(Put<'a>, u32, Option<Record>),
     Delete(Record),
 }
 
-impl Step<'_> {
+impl ImportStep<'_> {
     fn key(&self) -> &[u8] {
         match self {
             Self::Put(put, ..) => put.key,
@@ -78,7 +78,7 @@ impl<'a> ImportPlanner<'a> {
 
     /// Returns whether a put would change nothing but the version, and the start of a TTL.
     fn has_already(&self, record: &Record, put: Put<'_>) -> bool {
-        let values = self.values.reader();
+        let values = self.values.resolver();
         record.content_type() == put.content_type
             && record.meta().expiry.map_or(0, |expiry| expiry.ttl_ms) == put.ttl_ms
             && !values.is_lost(record)
@@ -90,17 +90,17 @@ impl<'a> ImportPlanner<'a> {
         &self,
         import: &'i Import,
         latest: Index,
-        whole: &mut Whole,
-    ) -> Result<(Imported, Vec<Step<'i>>), Obstacle> {
+        range_budget: &mut RangeBudget,
+    ) -> Result<(Imported, Vec<ImportStep<'i>>), Obstacle> {
         if let Some(since) = import.unchanged_since {
             self.past().check_unchanged(&import.range.span(), since, latest)?;
         }
         if import.prune {
-            whole.count(self.keys, &import.range).map_err(|_| Obstacle::TooManyKeys)?;
+            range_budget.count(self.keys, &import.range).map_err(|_| Obstacle::TooManyKeys)?;
         }
         let mut imported = Imported::default();
         let mut steps = Vec::new();
-        for (place, (put, only_creates)) in (0..).zip(import.each_put()) {
+        for (put_number, (put, only_creates)) in (0..).zip(import.each_put()) {
             let there = self.keys.get(put.key);
             match there {
                 Some(record) if !only_creates && record.meta().session != 0 => {
@@ -113,9 +113,9 @@ impl<'a> ImportPlanner<'a> {
                 Some(_) => imported.changed += 1,
                 None => imported.created += 1,
             }
-            steps.push(Step::Put(put, place, there.cloned()));
+            steps.push(ImportStep::Put(put, put_number, there.cloned()));
         }
-        steps.extend(pruned(self.keys, import).cloned().map(Step::Delete));
+        steps.extend(pruned(self.keys, import).cloned().map(ImportStep::Delete));
         imported.deleted = steps.len() as u64 - imported.created - imported.changed;
         steps.sort_by(|a, b| a.key().cmp(b.key()));
         Ok((imported, steps))
@@ -131,7 +131,7 @@ impl<'a> ImportPlanner<'a> {
         if since.is_some_and(|since| self.past().lacks_to_check(since)) {
             return Err(Obstacle::Unproven { oldest: self.history.floor() });
         }
-        let (imported, steps) = self.plan_import(import, at, &mut Whole::default())?;
+        let (imported, steps) = self.plan_import(import, at, &mut RangeBudget::default())?;
         let writes = steps.iter().map(|step| (step.key(), step.weight()));
         let exceeded = meter.check(writes).err();
         let mut differences = Vec::new();
@@ -142,8 +142,8 @@ impl<'a> ImportPlanner<'a> {
                 return Ok(Preview { imported, exceeded, differences, next });
             }
             let (from, to) = match step {
-                Step::Put(put, _, record) => (record.as_ref(), Some(item_of(*put))),
-                Step::Delete(record) => (Some(record), None),
+                ImportStep::Put(put, _, record) => (record.as_ref(), Some(item_of(*put))),
+                ImportStep::Delete(record) => (Some(record), None),
             };
             bytes += from.map_or(0, Record::bytes) + step.weight().bytes;
             differences.push(Difference { from: from.map(|record| self.values.item(record)), to });
@@ -156,18 +156,22 @@ impl KeyWriter<'_> {
     pub(crate) fn import(
         &mut self,
         import: &Import,
-        turn: &mut Turn,
+        entry_state: &mut EntryState,
         context: &mut Context<Event>,
     ) -> Result<Imported, Obstacle> {
         let planner = ImportPlanner::new(self.keys, self.history, self.values);
         let (imported, steps) =
-            planner.plan_import(import, context.index() - 1, &mut turn.whole)?;
+            planner.plan_import(import, context.index() - 1, &mut entry_state.range_budget)?;
         for step in steps {
             match step {
-                Step::Put(put, place, _) => {
-                    self.put(put.key, self.value_to_put(put, 0, turn.place + place), context);
+                ImportStep::Put(put, put_number, _) => {
+                    self.put(
+                        put.key,
+                        self.value_to_put(put, 0, entry_state.put_number + put_number),
+                        context,
+                    );
                 }
-                Step::Delete(record) => {
+                ImportStep::Delete(record) => {
                     self.remove(record.key(), context);
                 }
             }

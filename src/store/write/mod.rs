@@ -13,14 +13,14 @@ mod transaction;
 mod undo;
 mod updates;
 
-use crate::command::Turn;
+use crate::command::EntryState;
 use crate::command::puts::Put;
 use crate::etcd::leases::Leases;
 use crate::history::History;
 use crate::history::feed::Feed;
 use crate::keys::Keys;
 use crate::keys::record::{Contents, Meta, Record};
-use crate::memory_limit::OwnMemory;
+use crate::memory_limit::MemoryLimit;
 use crate::quotas::{QuotaMeter, Quotas, Weight};
 use crate::timers::expiry;
 use crate::values::Values;
@@ -38,23 +38,23 @@ pub(crate) const INLINE: usize = 64;
 
 /// The lifetime that a put gives its key.
 #[derive(Clone, Copy)]
-pub(crate) enum Life {
+pub(crate) enum Lifetime {
     /// A lifetime from now on, in milliseconds; 0 if the key does not expire.
     New(u64),
     /// What is left of the key's lifetime.
-    Kept,
+    Remaining,
 }
 
 /// The arguments of a put.
 #[derive(Clone, Copy)]
-pub(crate) struct Value<'a> {
+pub(crate) struct PutArguments<'a> {
     pub(crate) value: &'a [u8],
     pub(crate) content_type: &'a str,
-    pub(crate) life: Life,
+    pub(crate) lifetime: Lifetime,
     /// 0 if there is none.
     pub(crate) session: SessionId,
     /// Number of this put among the puts of its entry.
-    pub(crate) place: u32,
+    pub(crate) put_number: u32,
 }
 
 /// The value of a new record.
@@ -65,7 +65,7 @@ struct NewValue<'a> {
     content_type: &'a str,
 }
 
-/// Changes keys, and tells the parts that follow them.
+/// Changes keys, and informs the parts that follow them.
 pub(crate) struct KeyWriter<'a> {
     pub(crate) keys: &'a mut Keys,
     pub(crate) history: &'a mut History,
@@ -76,7 +76,7 @@ pub(crate) struct KeyWriter<'a> {
     pub(crate) leases: &'a Leases,
     /// The memory of all locks and watches in bytes, which no write of a key changes.
     pub(crate) coordination_bytes: u64,
-    pub(crate) own_memory: OwnMemory,
+    pub(crate) memory_limit: MemoryLimit,
     /// True once feature level 5 is in use.
     pub(crate) is_extended: bool,
 }
@@ -90,20 +90,24 @@ impl KeyWriter<'_> {
         &mut self,
         put: Put<'_>,
         condition: &Condition,
-        turn: &Turn,
+        entry_state: &EntryState,
         context: &mut Context<Event>,
     ) -> Output {
-        if let Some(output) = unmet(self.keys, put.key, condition) {
+        if let Some(output) = failed_condition(self.keys, put.key, condition) {
             return output;
         }
-        if put.ephemeral && turn.session == 0 {
+        if put.ephemeral && entry_state.session == 0 {
             return Output::NoSession;
         }
         let content_type = match self.keys.type_to_put(put, context.level()) {
             Ok(content_type) => content_type,
             Err(kind) => return Output::TypeMismatch(kind),
         };
-        let value = self.value_to_put(Put { content_type, ..put }, turn.session, turn.place);
+        let value = self.value_to_put(
+            Put { content_type, ..put },
+            entry_state.session,
+            entry_state.put_number,
+        );
         Output::Put { created: self.put(put.key, value, context) }
     }
 
@@ -112,35 +116,36 @@ impl KeyWriter<'_> {
         &self,
         Put { key, value, content_type, ttl_ms, ephemeral, keep }: Put<'a>,
         session: SessionId,
-        place: u32,
-    ) -> Value<'a> {
-        let (life, session) = match keep.then(|| self.keys.get(key)).flatten().map(Record::meta) {
+        put_number: u32,
+    ) -> PutArguments<'a> {
+        let (lifetime, session) = match keep.then(|| self.keys.get(key)).flatten().map(Record::meta)
+        {
             Some(there) if ttl_ms == 0 => {
-                (Life::New(there.expiry.map_or(0, |expiry| expiry.ttl_ms)), there.session)
+                (Lifetime::New(there.expiry.map_or(0, |expiry| expiry.ttl_ms)), there.session)
             }
-            Some(there) => (Life::New(ttl_ms), there.session),
-            None => (Life::New(ttl_ms), if ephemeral { session } else { 0 }),
+            Some(there) => (Lifetime::New(ttl_ms), there.session),
+            None => (Lifetime::New(ttl_ms), if ephemeral { session } else { 0 }),
         };
-        Value { value, content_type, life, session, place }
+        PutArguments { value, content_type, lifetime, session, put_number }
     }
 
     /// Stores a value. Returns whether the key is new.
     pub(crate) fn put(
         &mut self,
         key: &[u8],
-        value: Value<'_>,
+        value: PutArguments<'_>,
         context: &mut Context<Event>,
     ) -> bool {
-        let Value { value, content_type, life, session, place } = value;
-        let logged = self.values.log(place, value, context);
-        let in_log = logged.is_none() && value.len() > INLINE && !self.values.hides_secret();
+        let PutArguments { value, content_type, lifetime, session, put_number } = value;
+        let logged = self.values.log(put_number, value, context);
+        let in_log = logged.is_none() && value.len() > INLINE && !self.values.compares_values();
         let contents =
             logged.unwrap_or_else(|| Contents::new(value.into(), |bytes| context.share(bytes)));
-        let meta = Meta { in_log, place, session, ..Meta::default() };
+        let meta = Meta { in_log, put_number, session, ..Meta::default() };
         self.write(
             key,
             NewValue { contents, bytes: Some(value), content_type },
-            &life,
+            &lifetime,
             meta,
             context,
         )
@@ -154,45 +159,54 @@ impl KeyWriter<'_> {
         session: SessionId,
         context: &mut Context<Event>,
     ) {
-        let life = Life::New(record.meta().expiry.map_or(0, |expiry| expiry.ttl_ms));
+        let lifetime = Lifetime::New(record.meta().expiry.map_or(0, |expiry| expiry.ttl_ms));
         let value = NewValue {
             contents: record.contents(),
             bytes: record.resident(),
             content_type: record.content_type(),
         };
-        self.write(record.key(), value, &life, Meta { session, ..Meta::default() }, context);
+        self.write(record.key(), value, &lifetime, Meta { session, ..Meta::default() }, context);
     }
 
     fn write(
         &mut self,
         key: &[u8],
         NewValue { contents, bytes, content_type }: NewValue<'_>,
-        life: &Life,
-        Meta { in_log, place, session, .. }: Meta,
+        lifetime: &Lifetime,
+        Meta { in_log, put_number, session, .. }: Meta,
         context: &mut Context<Event>,
     ) -> bool {
         context.touch(&[b"k", key]);
         let version = if in_log { context.hold().index() } else { context.index() };
         let there = self.keys.get(key).map(Record::meta);
-        let expiry = match *life {
-            Life::New(ttl_ms) => expiry(key, ttl_ms, context),
-            Life::Kept => there.and_then(|there| there.expiry),
+        let expiry = match *lifetime {
+            Lifetime::New(ttl_ms) => expiry(key, ttl_ms, context),
+            Lifetime::Remaining => there.and_then(|there| there.expiry),
         };
         let created_index = there.map_or(version, |there| there.created_index);
         let rewrites = there.filter(|_| self.is_extended).map_or(0, |there| there.rewrites + 1);
         let lease = self.leases.id_of(session);
         let time = if Feature::DatedKeys.is_in(context.level()) { context.time() } else { 0 };
-        let meta =
-            Meta { version, created_index, time, in_log, place, session, expiry, rewrites, lease };
+        let meta = Meta {
+            version,
+            created_index,
+            time,
+            in_log,
+            put_number,
+            session,
+            expiry,
+            rewrites,
+            lease,
+        };
         let author = context.author().map(|name| self.keys.authors().named(name));
         let record = Record::new(key, contents, content_type, meta, author);
         self.values.add(&record, context);
-        let reader = self.values.reader();
+        let resolver = self.values.resolver();
         let read = OnceCell::new();
-        let logged = || &**read.get_or_init(|| reader.decisive(&record));
-        let value = || (!reader.is_lost(&record)).then(|| bytes.unwrap_or_else(logged));
+        let logged = || &**read.get_or_init(|| resolver.decisive(&record));
+        let value = || (!resolver.is_lost(&record)).then(|| bytes.unwrap_or_else(logged));
         let change = Change::Put { record: &record, value: &value, created: there.is_none() };
-        self.watches.tell(key, &change, context);
+        self.watches.publish(key, &change, context);
 
         self.quotas.add(&record);
 
@@ -208,7 +222,7 @@ impl KeyWriter<'_> {
 
     /// Runs `write`, which may put the values of these records again, although it trims them from
     /// the history first.
-    pub(crate) fn keeping<'a>(
+    pub(crate) fn retaining_values<'a>(
         &mut self,
         records: impl Iterator<Item = &'a Record> + Clone,
         context: &mut Context<Event>,
@@ -231,18 +245,18 @@ impl KeyWriter<'_> {
     /// Removes a key. Returns the version that it had.
     pub(crate) fn remove(&mut self, key: &[u8], context: &mut Context<Event>) -> Option<u64> {
         let version = self.keys.version(key)?;
-        self.remove_telling(key, &Change::Delete { version }, context);
+        self.remove_with_event(key, &Change::Delete { version }, context);
         Some(version)
     }
 
-    pub(crate) fn remove_telling(
+    pub(crate) fn remove_with_event(
         &mut self,
         key: &[u8],
         change: &Change<'_>,
         context: &mut Context<Event>,
     ) {
         let Some(record) = self.keys.remove(key) else { return };
-        self.watches.tell(key, change, context);
+        self.watches.publish(key, change, context);
         let kind = match change {
             Change::Expire { .. } => ChangeKind::Expired,
             _ => ChangeKind::Deleted,
@@ -297,14 +311,14 @@ impl KeyWriter<'_> {
     /// Drops the oldest indexes until the history is within its bounds.
     pub(crate) fn trim_history(&mut self, context: &mut Context<Event>) {
         let meter = self.meter();
-        let room = meter.history_room(Weight::default(), context.level());
-        let own_room = self.own_memory.history_room(meter.memory());
-        self.history.trim(room, own_room, self.values, context);
+        let capacity = meter.history_capacity(Weight::default(), context.level());
+        let own_capacity = self.memory_limit.history_capacity(meter.memory());
+        self.history.trim(capacity, own_capacity, self.values, context);
     }
 }
 
 /// Returns the output of a command whose condition on a key does not hold.
-pub(crate) fn unmet(keys: &Keys, key: &[u8], condition: &Condition) -> Option<Output> {
+pub(crate) fn failed_condition(keys: &Keys, key: &[u8], condition: &Condition) -> Option<Output> {
     let version = (*condition != Condition::Always).then(|| keys.version(key))?;
     (!condition.holds(version)).then_some(Output::ConditionFailed { version })
 }

@@ -2,7 +2,7 @@
 
 use super::KeyWriter;
 use crate::command::predicates::PredicateCheck;
-use crate::command::{Allowance, Turn};
+use crate::command::{EntryState, OversizeAllowance};
 use crate::keys::list;
 use crate::keys::record::Record;
 use crate::{Command, Event, KeyRange, Output};
@@ -33,8 +33,8 @@ fn limits(command: &Command) -> u64 {
 }
 
 /// Returns whether a command may return one item above its limit.
-pub(crate) fn allowance(command: &Command, is_extended: bool) -> Allowance {
-    Allowance { is_unspent: is_extended && limits(command) >= GENEROUS }
+pub(crate) fn allowance(command: &Command, is_extended: bool) -> OversizeAllowance {
+    OversizeAllowance { is_unspent: is_extended && limits(command) >= GENEROUS }
 }
 
 /// Returns whether the answer to a command may be large if it is applied next.
@@ -63,10 +63,10 @@ pub(crate) fn returns_much(
         },
         Command::Transaction { condition, then, otherwise, .. } => {
             let operations = if state.holds(condition) { then } else { otherwise };
-            let turn = &mut Turn { session, ..Turn::default() };
-            let rehearsed =
-                super::dry_run::rehearse(state.keys, operations, turn, LARGE_ANSWER, context);
-            rehearsed == Err(Output::ResultTooLarge)
+            let entry_state = &mut EntryState { session, ..EntryState::default() };
+            let checked =
+                super::dry_run::check(state.keys, operations, entry_state, LARGE_ANSWER, context);
+            checked == Err(Output::ResultTooLarge)
         }
         // A part of a batch may read what the parts before it have left.
         _ => limits(command) > LARGE_ANSWER,
@@ -80,20 +80,20 @@ impl KeyWriter<'_> {
         range: &KeyRange,
         limit: u64,
         max_bytes: u64,
-        allowance: &mut Allowance,
+        allowance: &mut OversizeAllowance,
         context: &mut Context<Event>,
     ) -> Output {
         let mut items = Vec::new();
-        let mut room = max_bytes;
+        let mut bytes_left = max_bytes;
         let mut matching = list::within(self.keys, range).peekable();
         while (items.len() as u64) < limit
             && let Some(record) = matching.peek()
-            && let Some(left) = room
+            && let Some(left) = bytes_left
                 .checked_sub(size(record))
                 .or_else(|| (items.is_empty() && allowance.spend()).then_some(0))
         {
             items.push(self.values.item(record));
-            room = left;
+            bytes_left = left;
             matching.next();
         }
         let more = matching.peek().is_some();
@@ -108,13 +108,13 @@ impl KeyWriter<'_> {
         Output::Returned { output, items }
     }
 
-    /// Begins a command that returns its keys as they were before. Breaks with the output if that is
-    /// all. Otherwise, the caller executes the command, and then [ends](Self::end_returning) it.
+    /// Begins a command that returns its keys as they were before. Breaks with the output if that
+    /// is all. Otherwise, the caller executes the command, and then [ends](Self::end_returning) it.
     pub(crate) fn begin_returning(
         &mut self,
         command: &Command,
         max_bytes: u64,
-        allowance: &mut Allowance,
+        allowance: &mut OversizeAllowance,
         context: &mut Context<Event>,
     ) -> ControlFlow<Output, Option<Record>> {
         match command {

@@ -1,7 +1,7 @@
 //! Transactions: a condition that chooses between two lists of operations.
 
 use super::{KeyWriter, dry_run};
-use crate::command::{Turn, puts};
+use crate::command::{EntryState, puts};
 use crate::keys::{list, numbers};
 use crate::{Event, Operation, OperationOutput, Output};
 use copycat_engine::machine::Context;
@@ -15,33 +15,35 @@ impl KeyWriter<'_> {
         then: &[Operation],
         otherwise: &[Operation],
         max_bytes: u64,
-        turn: &mut Turn,
+        entry_state: &mut EntryState,
         context: &mut Context<Event>,
     ) -> Output {
-        turn.place += if succeeded { 0 } else { puts::puts_of(then) };
+        entry_state.put_number += if succeeded { 0 } else { puts::count_in(then) };
         let operations = if succeeded { then } else { otherwise };
-        let whole = turn.whole;
-        let mut rehearsed = dry_run::rehearse(self.keys, operations, turn, max_bytes, context);
+        let range_budget = entry_state.range_budget;
+        let mut checked = dry_run::check(self.keys, operations, entry_state, max_bytes, context);
         // A transaction that also deletes takes an item from a queue.
-        if rehearsed == Err(Output::ResultTooLarge)
+        if checked == Err(Output::ResultTooLarge)
             && operations.iter().any(Operation::deletes)
-            && let Some(raised) = turn.allowance.raise(max_bytes)
+            && let Some(raised) = entry_state.allowance.raise(max_bytes)
         {
-            turn.whole = whole;
-            rehearsed = dry_run::rehearse(self.keys, operations, turn, raised, context);
+            entry_state.range_budget = range_budget;
+            checked = dry_run::check(self.keys, operations, entry_state, raised, context);
         }
-        rehearsed.err().unwrap_or_else(|| {
-            let results =
-                operations.iter().map(|operation| self.operate(operation, turn, context)).collect();
+        checked.err().unwrap_or_else(|| {
+            let results = operations
+                .iter()
+                .map(|operation| self.operate(operation, entry_state, context))
+                .collect();
             Output::Transaction { succeeded, results }
         })
     }
 
-    /// Executes an operation of a transaction that was rehearsed.
+    /// Executes an operation of a transaction that has passed its dry run.
     fn operate(
         &mut self,
         operation: &Operation,
-        turn: &mut Turn,
+        entry_state: &mut EntryState,
         context: &mut Context<Event>,
     ) -> OperationOutput {
         match operation {
@@ -50,11 +52,11 @@ impl KeyWriter<'_> {
             | Operation::PutKeeping { .. } => {
                 let session = match *operation {
                     Operation::PutEphemeral { session: other @ 1.., .. } => other,
-                    _ => turn.session,
+                    _ => entry_state.session,
                 };
                 let put = operation.put().expect("it is a put");
-                let value = self.value_to_put(put, session, turn.place);
-                turn.place += 1;
+                let value = self.value_to_put(put, session, entry_state.put_number);
+                entry_state.put_number += 1;
                 OperationOutput::Put { created: self.put(put.key, value, context) }
             }
             Operation::Delete { key } => {
@@ -73,13 +75,13 @@ impl KeyWriter<'_> {
             }
             Operation::List(scan) | Operation::ListAll(scan) => {
                 let (items, next) =
-                    list::page(self.keys, self.values.reader(), scan, &Visible::ALL);
+                    list::page(self.keys, self.values.resolver(), scan, &Visible::ALL);
                 OperationOutput::Page { items, next }
             }
             Operation::Add { key, by } => {
-                // The rehearsal has found the same sum.
+                // The dry run has found the same sum.
                 let value = numbers::sum(self.keys, key, *by).unwrap_or_default();
-                self.put_number(key, value, 0, context);
+                self.put_integer(key, value, 0, context);
                 OperationOutput::Added { value }
             }
         }

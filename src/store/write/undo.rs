@@ -20,7 +20,7 @@ impl KeyWriter<'_> {
         if let Err(exceeded) = planner.check_plan(&plan) {
             return Ok(Output::Exceeded(exceeded));
         }
-        self.keeping(plan.iter().map(|(_, record)| record), context, |writer, context| {
+        self.retaining_values(plan.iter().map(|(_, record)| record), context, |writer, context| {
             for (step, record) in &plan {
                 match step {
                     Step::Restore => writer.put_again(record, record.meta().session, context),

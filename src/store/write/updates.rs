@@ -1,6 +1,6 @@
 //! Commands that change a key by what it has, or create a key of its own.
 
-use super::{KeyWriter, Life, Value};
+use super::{KeyWriter, Lifetime, PutArguments};
 use crate::command::puts;
 use crate::keys::numbers::{self, NUMBER};
 use crate::keys::record::Meta;
@@ -12,29 +12,35 @@ use copycat_protocol::format::Feature;
 impl KeyWriter<'_> {
     /// Stores a number. A key that exists keeps everything but its value; a new one gets this
     /// lifetime, and so does one that would otherwise stay for ever.
-    pub(crate) fn put_number(
+    pub(crate) fn put_integer(
         &mut self,
         key: &[u8],
         number: i64,
         ttl_ms: u64,
         context: &mut Context<Event>,
     ) {
-        let (content_type, life, session) = match self.keys.get(key) {
+        let (content_type, lifetime, session) = match self.keys.get(key) {
             Some(there) => {
                 let Meta { expiry, session, .. } = there.meta();
                 let is_permanent = expiry.is_none() && session == 0;
                 let gets_ttl = is_permanent && Feature::CounterTtls.is_in(context.level());
-                let life = if gets_ttl { Life::New(ttl_ms) } else { Life::Kept };
-                (there.content_type().to_string(), life, session)
+                let lifetime = if gets_ttl { Lifetime::New(ttl_ms) } else { Lifetime::Remaining };
+                (there.content_type().to_string(), lifetime, session)
             }
-            None => (NUMBER.to_string(), Life::New(ttl_ms), 0),
+            None => (NUMBER.to_string(), Lifetime::New(ttl_ms), 0),
         };
         // The value is small, so a snapshot never looks for it in the log.
         let value = number.to_string().into_bytes();
-        let place = 0;
+        let put_number = 0;
         self.put(
             key,
-            Value { value: &value, content_type: &content_type, life, session, place },
+            PutArguments {
+                value: &value,
+                content_type: &content_type,
+                lifetime,
+                session,
+                put_number,
+            },
             context,
         );
     }
@@ -49,7 +55,7 @@ impl KeyWriter<'_> {
     ) -> Output {
         match numbers::sum(self.keys, key, by) {
             Ok(value) => {
-                self.put_number(key, value, ttl_ms, context);
+                self.put_integer(key, value, ttl_ms, context);
                 Output::Added { value }
             }
             Err(output) => output,
@@ -80,10 +86,10 @@ impl KeyWriter<'_> {
     pub(crate) fn create(
         &mut self,
         prefix: &[u8],
-        value: Value<'_>,
+        value: PutArguments<'_>,
         context: &mut Context<Event>,
     ) -> Output {
-        let plain = puts::created(prefix, context.index(), value.place);
+        let plain = puts::created(prefix, context.index(), value.put_number);
         let moved =
             self.is_extended.then(|| self.keys.key_behind_imported(prefix, &plain)).flatten();
         let is_moved = moved.is_some();

@@ -18,22 +18,22 @@ use std::sync::Arc;
 
 /// The number of gaps that are left when there have been twice as many.
 const GAPS: usize = 512;
-/// The number of bytes at the beginning of a key that place it.
-const PLACED: usize = 64;
+/// The number of bytes at the beginning of a key that decide where it belongs.
+const PREFIX_BYTES: usize = 64;
 
-fn place(key: &[u8]) -> &[u8] {
-    &key[..key.len().min(PLACED)]
+fn prefix_of(key: &[u8]) -> &[u8] {
+    &key[..key.len().min(PREFIX_BYTES)]
 }
 
 /// The indexes of the latest removals that are missing somewhere.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::history) struct Missing {
+pub(in crate::history) struct MissingRemovals {
     pub(in crate::history) removal: Index,
     /// Only those that an undo of their index would revert: no expiries, and no ephemeral keys.
     pub(in crate::history) delete: Index,
 }
 
-impl Missing {
+impl MissingRemovals {
     fn join(self, other: Self) -> Self {
         Self { removal: self.removal.max(other.removal), delete: self.delete.max(other.delete) }
     }
@@ -41,9 +41,9 @@ impl Missing {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Gap {
-    /// The place of its last key.
+    /// The prefix of its last key.
     last: Vec<u8>,
-    missing: Missing,
+    missing: MissingRemovals,
 }
 
 /// Cloning is cheap. Snapshots contain this type.
@@ -51,7 +51,7 @@ struct Gap {
 pub(crate) struct Gaps {
     /// Through this index, any removal may be missing.
     floor: Index,
-    /// The gaps by the places of their first keys.
+    /// The gaps by the prefixes of their first keys.
     by_first: Arc<BTreeMap<Vec<u8>, Gap>>,
 }
 
@@ -72,8 +72,9 @@ impl Gaps {
             return;
         }
         let is_undoable = kind == ChangeKind::Deleted && record.meta().session == 0;
-        let missing = Missing { removal: index, delete: if is_undoable { index } else { 0 } };
-        let key = place(record.key());
+        let missing =
+            MissingRemovals { removal: index, delete: if is_undoable { index } else { 0 } };
+        let key = prefix_of(record.key());
         let gaps = Arc::make_mut(&mut self.by_first);
         let mut before = gaps.range_mut::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
         match before.next_back().filter(|(_, gap)| *key <= *gap.last) {
@@ -110,12 +111,12 @@ impl Gaps {
     }
 
     /// Returns upper bounds for what is missing in a span.
-    pub(in crate::history) fn within(&self, span: &Span) -> Missing {
+    pub(in crate::history) fn within(&self, span: &Span) -> MissingRemovals {
         let overlaps = |(first, gap): &(&Vec<u8>, &Gap)| {
-            *gap.last >= *place(&span.first)
+            *gap.last >= *prefix_of(&span.first)
                 && span.behind.as_ref().is_none_or(|behind| *first < behind)
         };
-        let anywhere = Missing { removal: self.floor, delete: self.floor };
+        let anywhere = MissingRemovals { removal: self.floor, delete: self.floor };
         self.by_first.iter().filter(overlaps).fold(anywhere, |all, (_, gap)| all.join(gap.missing))
     }
 }
@@ -141,9 +142,9 @@ mod tests {
             assert!(gaps.by_first.len() < 2 * GAPS);
         }
         let within = |prefix: &str| gaps.within(&KeyRange::of_prefix(prefix.into()).span());
-        assert_eq!(within("pay/"), Missing { removal: 1, delete: 1 });
-        assert_eq!(within("pay/config/"), Missing::default());
-        assert_eq!(within(""), Missing { removal: 19_999, delete: 1 });
+        assert_eq!(within("pay/"), MissingRemovals { removal: 1, delete: 1 });
+        assert_eq!(within("pay/config/"), MissingRemovals::default());
+        assert_eq!(within(""), MissingRemovals { removal: 19_999, delete: 1 });
         assert!((2..20_000).step_by(7).all(|index| within(&name(index)).removal >= index));
     }
 }

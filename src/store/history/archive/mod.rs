@@ -1,15 +1,17 @@
 //! The last versions of each key that have left the history.
 //!
-//! Only queries read it. So it may differ on a server that has shed changes, which passes them on
-//! earlier than the others.
+//! Invariant: it is within its budget after each trim, and [`gaps`] has each removal that it lacks.
+//!
+//! Only queries read it. So it may differ on a server that has only stubs of some changes, which
+//! passes them on earlier than the others.
 
 pub(crate) mod gaps;
 pub(crate) mod snapshot;
 mod trie;
 
 use super::History;
-use super::entry::{FRAMING, Kept, OVERHEAD};
-use super::logged_values::Ledger;
+use super::entry::{FRAMING, HistoryEntry, OVERHEAD};
+use super::logged_values::UseChanges;
 use crate::ChangeKind;
 use crate::keys::record::{Author, Meta, Record};
 use copycat_engine::Index;
@@ -31,7 +33,7 @@ const MOST_BYTES: u64 = 32 << 20;
 
 /// A version, and the change that has replaced or removed it.
 #[derive(Clone, Debug)]
-pub(super) struct Old {
+pub(super) struct OldVersion {
     /// It holds no entry, whatever it says, but it is a use of a large value.
     pub(super) record: Record,
     pub(super) index: Index,
@@ -44,7 +46,7 @@ pub(super) struct Old {
     pub(super) wall_time: u64,
 }
 
-impl Old {
+impl OldVersion {
     fn bytes(&self) -> u64 {
         OVERHEAD + self.record.bytes() + self.record.content_type().len() as u64
     }
@@ -55,14 +57,14 @@ impl Old {
 pub(crate) struct Archive {
     trie: Trie,
     /// The changes of its uses and of those of the history. Each trim empties it.
-    pub(super) ledger: Ledger,
+    pub(super) use_changes: UseChanges,
     pub(super) gaps: Gaps,
 }
 
 /// Returns the function that accounts for a version which leaves the archive.
-fn leaving<'a>(ledger: &'a mut Ledger, gaps: &'a mut Gaps) -> impl FnMut(Old) + 'a {
+fn leaving<'a>(use_changes: &'a mut UseChanges, gaps: &'a mut Gaps) -> impl FnMut(OldVersion) + 'a {
     |old| {
-        ledger.ended.extend(old.record.location());
+        use_changes.ended.extend(old.record.location());
         gaps.note(&old.record, old.kind, old.index);
     }
 }
@@ -88,20 +90,20 @@ impl Archive {
     }
 
     /// Returns the versions of a key, the oldest first.
-    pub(super) fn of<'a>(&'a self, key: &[u8]) -> impl Iterator<Item = &'a Old> {
+    pub(super) fn of<'a>(&'a self, key: &[u8]) -> impl Iterator<Item = &'a OldVersion> {
         self.trie.near(key).iter().filter(move |old| old.record.key() == key)
     }
 
-    pub(super) fn all(&self) -> impl Iterator<Item = &Old> {
+    pub(super) fn all(&self) -> impl Iterator<Item = &OldVersion> {
         self.trie.leaves().flatten()
     }
 
-    fn add(&mut self, old: Old, budget: u64) {
+    fn add(&mut self, old: OldVersion, budget: u64) {
         if old.bytes() > budget {
             return self.gaps.note(&old.record, old.kind, old.index);
         }
-        self.ledger.begun.extend(old.record.location());
-        self.trie.insert(old, VERSIONS, &mut leaving(&mut self.ledger, &mut self.gaps));
+        self.use_changes.begun.extend(old.record.location());
+        self.trie.insert(old, VERSIONS, &mut leaving(&mut self.use_changes, &mut self.gaps));
         self.shrink(budget);
     }
 
@@ -110,7 +112,7 @@ impl Archive {
             self.retain(&|_| false);
         }
         while self.bytes() > budget {
-            self.trie.evict(&mut leaving(&mut self.ledger, &mut self.gaps));
+            self.trie.evict(&mut leaving(&mut self.use_changes, &mut self.gaps));
         }
     }
 
@@ -142,14 +144,14 @@ impl Archive {
         self.retain(&|old| !old.record.location().is_some_and(goes));
     }
 
-    fn retain(&mut self, stays: &impl Fn(&Old) -> bool) {
-        self.trie.retain(stays, &mut leaving(&mut self.ledger, &mut self.gaps));
+    fn retain(&mut self, stays: &impl Fn(&OldVersion) -> bool) {
+        self.trie.retain(stays, &mut leaving(&mut self.use_changes, &mut self.gaps));
     }
 
     /// Copies `count` versions after the first `passed` to other memory. Returns the number of
     /// those that are done, unless that is all.
-    pub(crate) fn renew(&mut self, passed: u64, count: u64) -> Option<u64> {
-        self.trie.renew(passed..passed + count);
+    pub(crate) fn copy_versions(&mut self, passed: u64, count: u64) -> Option<u64> {
+        self.trie.copy_versions(passed..passed + count);
         Some(passed + count).filter(|&done| done < self.len())
     }
 
@@ -178,9 +180,9 @@ impl History {
     }
 
     /// Takes over the version that a change has ended, if it may stay and an index shows it.
-    pub(super) fn archive_change(&mut self, change: Kept, number: u64, budget: u64) {
+    pub(super) fn archive_change(&mut self, change: HistoryEntry, number: u64, budget: u64) {
         let wall_time = self.time_of(&change);
-        let Kept { index, time, kind, remover, before, .. } = change;
+        let HistoryEntry { index, time, kind, remover, before, .. } = change;
         let Some(record) = before.filter(|record| record.version() < index) else { return };
         if budget == 0 || index <= self.began {
             self.archive.gaps.raise_floor(index);
@@ -189,13 +191,14 @@ impl History {
         } else {
             // The original would pin a page whose other records are leaving.
             let record = record.with(record.meta());
-            self.archive.add(Old { record, index, number, kind, remover, time, wall_time }, budget);
+            self.archive
+                .add(OldVersion { record, index, number, kind, remover, time, wall_time }, budget);
         }
     }
 
-    /// Puts the archive of a snapshot before the versions that were shed while reading that. Their
-    /// numbers lack the `stubs` that the snapshot had. A load cannot hold or release an entry, so
-    /// it leaves out those with large values, and evicts none before the next trim.
+    /// Puts the archive of a snapshot before the versions that became stubs while reading that.
+    /// Their numbers lack the `stubs` that the snapshot had. A load cannot hold or release an
+    /// entry, so it leaves out those with large values, and evicts none before the next trim.
     pub(crate) fn prepend_archive(&mut self, older: Archive, stubs: u64) {
         let later = std::mem::replace(&mut self.archive, older);
         self.archive.gaps.raise_floor(self.recent.stubs().last.index);
@@ -203,9 +206,9 @@ impl History {
             if !self.outlives(&old.record, old.index) {
                 continue;
             }
-            let old = Old { number: old.number + stubs, ..old.clone() };
+            let old = OldVersion { number: old.number + stubs, ..old.clone() };
             let has_uses =
-                self.archive.of(old.record.key()).any(|kept| kept.record.location().is_some());
+                self.archive.of(old.record.key()).any(|old| old.record.location().is_some());
             let most = if has_uses { usize::MAX } else { VERSIONS };
             self.archive.trie.insert(old, most, &mut drop);
         }
@@ -229,8 +232,10 @@ mod tests {
         for index in 0..40_u8 {
             let (record, kind) = (Record::bare(&[index % 13], &[index]), ChangeKind::Replaced);
             let (index, number, remover) = (index.into(), 0, None);
-            archive
-                .add(Old { record, index, number, kind, remover, time: 0, wall_time: 0 }, 1 << 20);
+            archive.add(
+                OldVersion { record, index, number, kind, remover, time: 0, wall_time: 0 },
+                1 << 20,
+            );
         }
         let moved = |before: &Archive, after: &Archive| {
             let pairs = before.all().zip(after.all());
@@ -240,7 +245,7 @@ mod tests {
             let (first, mut next) = (archive.clone(), Some(0));
             while let Some(passed) = next {
                 let before = archive.clone();
-                next = archive.renew(passed, step);
+                next = archive.copy_versions(passed, step);
                 // The up to four versions of a key move together.
                 assert!(moved(&before, &archive) < step + 4);
             }

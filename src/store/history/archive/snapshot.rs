@@ -1,11 +1,11 @@
 //! The encoding of the archive in a snapshot: a list of versions with their values, one of the
 //! locations of the large ones, and one of the times at which they were put.
 
-use super::{Archive, Old};
+use super::{Archive, OldVersion};
 use crate::ChangeKind;
 use crate::keys::record::{Author, Authors, Contents, Expiry, Meta, Record};
 use crate::snapshot::records::logged;
-use crate::values::reader::Moves;
+use crate::values::resolver::Moves;
 use copycat_engine::machine::values::Location;
 use copycat_engine::machine::{SnapshotError, SnapshotReader};
 use copycat_engine::{Index, Payload};
@@ -13,7 +13,7 @@ use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 #[derive(PartialEq, Serialize, Deserialize)]
-struct Stored<'a> {
+struct StoredVersion<'a> {
     #[serde(with = "serde_bytes")]
     key: &'a [u8],
     /// Empty if it has a location.
@@ -32,9 +32,9 @@ struct Stored<'a> {
     wall_time: u64,
 }
 
-impl<'a> Stored<'a> {
-    fn of(old: &'a Old) -> Self {
-        let &Old { ref record, index, number, kind, ref remover, time, wall_time } = old;
+impl<'a> StoredVersion<'a> {
+    fn of(old: &'a OldVersion) -> Self {
+        let &OldVersion { ref record, index, number, kind, ref remover, time, wall_time } = old;
         let Meta { version, created_index, expiry, .. } = record.meta();
         Self {
             key: record.key(),
@@ -53,7 +53,7 @@ impl<'a> Stored<'a> {
         }
     }
 
-    fn restore(self, authors: &mut Authors) -> Old {
+    fn restore(self, authors: &mut Authors) -> OldVersion {
         let Self { version, created_index, ttl_ms, index, number, kind, time, wall_time, .. } =
             self;
         let expiry = (ttl_ms > 0).then_some(Expiry { ttl_ms, timer: 0 });
@@ -61,14 +61,16 @@ impl<'a> Stored<'a> {
         let [author, remover] = [self.author, self.remover].map(|name| Some(authors.named(name?)));
         let value = Contents::new(self.value.into(), Payload::copied);
         let record = Record::new(self.key, value, self.content_type, meta, author);
-        Old { record, index, number, kind, remover, time, wall_time }
+        OldVersion { record, index, number, kind, remover, time, wall_time }
     }
 }
 
 impl PartialEq for Archive {
     fn eq(&self, other: &Self) -> bool {
         let [this, that] = [self, other].map(|archive| {
-            archive.all().map(|old| (Stored::of(old), old.record.value_mark(), old.record.time()))
+            archive
+                .all()
+                .map(|old| (StoredVersion::of(old), old.record.value_mark(), old.record.time()))
         });
         this.eq(that)
     }
@@ -79,7 +81,7 @@ impl Eq for Archive {}
 impl Serialize for Archive {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let mut list = to.serialize_seq(usize::try_from(self.len()).ok())?;
-        self.all().try_for_each(|old| list.serialize_element(&Stored::of(old)))?;
+        self.all().try_for_each(|old| list.serialize_element(&StoredVersion::of(old)))?;
         list.end()
     }
 }
@@ -88,7 +90,7 @@ impl<'de> Deserialize<'de> for Archive {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let mut archive = Self::default();
         let mut authors = Authors::default();
-        for stored in Vec::<Stored<'de>>::deserialize(from)? {
+        for stored in Vec::<StoredVersion<'de>>::deserialize(from)? {
             archive.trie.insert(stored.restore(&mut authors), usize::MAX, &mut drop);
         }
         Ok(archive)

@@ -5,23 +5,23 @@
 //!
 //! Invariant: only the root can be empty.
 
-use super::Old;
+use super::OldVersion;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The number of bytes at the beginning of a key that place it. A checksum of the whole key
-/// follows, which bounds the depth. RecordTree that agree in both share a leaf.
-const PLACED: usize = 60;
-const BITS: usize = (PLACED + 4) * 8;
+/// The number of bytes at the beginning of a key that decide where it belongs. A checksum of the
+/// whole key follows, which bounds the depth. RecordTree that agree in both share a leaf.
+const PREFIX_BYTES: usize = 60;
+const BITS: usize = (PREFIX_BYTES + 4) * 8;
 
 struct Path([u8; BITS / 8]);
 
 impl Path {
     fn of(key: &[u8]) -> Self {
         let mut bytes = [0; BITS / 8];
-        let length = key.len().min(PLACED);
+        let length = key.len().min(PREFIX_BYTES);
         bytes[..length].copy_from_slice(&key[..length]);
-        bytes[PLACED..].copy_from_slice(&crc32c::crc32c(key).to_be_bytes());
+        bytes[PREFIX_BYTES..].copy_from_slice(&crc32c::crc32c(key).to_be_bytes());
         Self(bytes)
     }
 
@@ -40,7 +40,7 @@ impl Path {
 #[derive(Clone, Debug)]
 enum Node {
     /// The versions with one path, the oldest first.
-    Leaf(Vec<Old>),
+    Leaf(Vec<OldVersion>),
     /// The first bit in which the paths below differ, and those with a 0 and with a 1 there.
     Fork(usize, [Trie; 2]),
 }
@@ -71,7 +71,7 @@ impl Trie {
     fn settle(&mut self) {
         match &*self.node {
             Node::Leaf(all) => {
-                self.bytes = all.iter().map(Old::bytes).sum();
+                self.bytes = all.iter().map(OldVersion::bytes).sum();
                 self.len = all.len() as u64;
                 self.oldest = all.first().map(|old| old.time);
             }
@@ -87,7 +87,7 @@ impl Trie {
     }
 
     /// Returns the leaf that has the versions of a key, if there are any.
-    pub(super) fn near(&self, key: &[u8]) -> &[Old] {
+    pub(super) fn near(&self, key: &[u8]) -> &[OldVersion] {
         let path = Path::of(key);
         let mut trie = self;
         loop {
@@ -98,7 +98,7 @@ impl Trie {
         }
     }
 
-    pub(super) fn leaves(&self) -> impl Iterator<Item = &[Old]> {
+    pub(super) fn leaves(&self) -> impl Iterator<Item = &[OldVersion]> {
         let mut rest = vec![self];
         std::iter::from_fn(move || {
             loop {
@@ -112,7 +112,12 @@ impl Trie {
 
     /// Adds the newest version of a key, and keeps at `most` so many. Here and below, `gone` gets
     /// the versions that leave.
-    pub(super) fn insert(&mut self, old: Old, most: usize, gone: &mut impl FnMut(Old)) {
+    pub(super) fn insert(
+        &mut self,
+        old: OldVersion,
+        most: usize,
+        gone: &mut impl FnMut(OldVersion),
+    ) {
         let path = Path::of(old.record.key());
         let near = self.near(old.record.key()).first();
         let shared = near.map_or(BITS, |near| path.shared(&Path::of(near.record.key())));
@@ -123,9 +128,9 @@ impl Trie {
         &mut self,
         path: &Path,
         shared: usize,
-        old: Old,
+        old: OldVersion,
         most: usize,
-        gone: &mut impl FnMut(Old),
+        gone: &mut impl FnMut(OldVersion),
     ) {
         match Arc::make_mut(&mut self.node) {
             Node::Fork(bit, sides) if *bit < shared => {
@@ -145,7 +150,7 @@ impl Trie {
     }
 
     /// Removes the oldest version of a key in the largest part.
-    pub(super) fn evict(&mut self, gone: &mut impl FnMut(Old)) {
+    pub(super) fn evict(&mut self, gone: &mut impl FnMut(OldVersion)) {
         match Arc::make_mut(&mut self.node) {
             Node::Leaf(all) => {
                 gone(all.remove(0));
@@ -157,7 +162,7 @@ impl Trie {
     }
 
     /// Copies the leaves that begin at some positions, and the forks above them.
-    pub(super) fn renew(&mut self, Range { start, end }: Range<u64>) {
+    pub(super) fn copy_versions(&mut self, Range { start, end }: Range<u64>) {
         if start >= end.min(self.len) {
             return;
         }
@@ -168,14 +173,18 @@ impl Trie {
                 all.iter_mut().for_each(|old| old.record = old.record.with(old.record.meta()));
             }
             Node::Fork(_, [a, b]) => {
-                a.renew(start..end);
-                b.renew(start.saturating_sub(a.len)..end.saturating_sub(a.len));
+                a.copy_versions(start..end);
+                b.copy_versions(start.saturating_sub(a.len)..end.saturating_sub(a.len));
             }
         }
         self.node = Arc::new(node);
     }
 
-    pub(super) fn retain(&mut self, stays: &impl Fn(&Old) -> bool, gone: &mut impl FnMut(Old)) {
+    pub(super) fn retain(
+        &mut self,
+        stays: &impl Fn(&OldVersion) -> bool,
+        gone: &mut impl FnMut(OldVersion),
+    ) {
         match Arc::make_mut(&mut self.node) {
             Node::Leaf(all) => all.extract_if(.., |old| !stays(old)).for_each(gone),
             Node::Fork(_, sides) => sides.iter_mut().for_each(|side| side.retain(stays, gone)),

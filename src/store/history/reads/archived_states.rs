@@ -7,7 +7,7 @@ use crate::history::horizons::Horizons;
 use crate::history::undo::{self, base};
 use crate::keys::list::{ITEMS, PAGE_BYTES};
 use crate::keys::record::Record;
-use crate::values::reader::Comparer;
+use crate::values::resolver::Comparer;
 use crate::{ChangeKind, KeyRange};
 use copycat_engine::Index;
 use copycat_protocol::access::{Rights, Visible};
@@ -19,27 +19,27 @@ use std::collections::BTreeMap;
 const REVERTED: u64 = 4 << 20;
 
 /// The states of a range from an index on.
-struct Past<'a> {
+struct ArchivedStates<'a> {
     reader: &'a HistoryReader<'a>,
     range: &'a KeyRange,
     since: Index,
     /// `None` if some that matter are not known.
-    removals: Option<Removals<'a>>,
+    removals: Option<RemovalIndexes<'a>>,
 }
 
 /// The indexes of each key's removals, in order.
-type Removals<'a> = BTreeMap<&'a [u8], Vec<Index>>;
+type RemovalIndexes<'a> = BTreeMap<&'a [u8], Vec<Index>>;
 
 /// The removals that must be known.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Needed {
+enum NeededRemovals {
     /// All, to show a whole state.
     All,
     /// Those that an undo of their index reverts.
     Deletes,
 }
 
-impl<'a> Past<'a> {
+impl<'a> ArchivedStates<'a> {
     /// Returns the keys that have changed in order, if they are known.
     fn changed(&self) -> Option<impl Iterator<Item = &[u8]>> {
         let is_one = *self.range == KeyRange::of_key(self.range.prefix.clone());
@@ -128,13 +128,13 @@ impl HistoryReader<'_> {
     }
 
     /// Returns `None` if a restore or an erasure has come after the index, or no versions are kept.
-    fn past_since<'a>(
+    fn archived_states_since<'a>(
         &'a self,
         range: &'a KeyRange,
         since: Index,
-        needed: Needed,
+        needed: NeededRemovals,
         level: u32,
-    ) -> Option<Past<'a>> {
+    ) -> Option<ArchivedStates<'a>> {
         let history = self.history;
         let first =
             history.began.max(history.extent.erased).max(history.extent.erasing.unwrap_or(0));
@@ -142,19 +142,19 @@ impl HistoryReader<'_> {
             return None;
         }
         let missing = history.archive.gaps.within(&range.span());
-        let missing = if needed == Needed::All { missing.removal } else { missing.delete };
+        let missing = if needed == NeededRemovals::All { missing.removal } else { missing.delete };
         let removals = match history.stores_gaps && missing <= since {
-            true => Some(self.kept_removals(range, since)),
+            true => Some(self.recorded_removals(range, since)),
             false => self.remembered_removals(range, since),
         };
-        Some(Past { reader: self, range, since, removals })
+        Some(ArchivedStates { reader: self, range, since, removals })
     }
 
     /// Returns the removals after an index that the archive and the history have. It also lists the
     /// other keys with old versions, since they may have expired.
-    fn kept_removals(&self, range: &KeyRange, since: Index) -> Removals<'_> {
+    fn recorded_removals(&self, range: &KeyRange, since: Index) -> RemovalIndexes<'_> {
         let history = self.history;
-        let mut removals = Removals::new();
+        let mut removals = RemovalIndexes::new();
         for old in history.archive.all() {
             if old.index > since && range.contains(old.record.key()) {
                 let indexes = removals.entry(old.record.key()).or_default();
@@ -173,8 +173,8 @@ impl HistoryReader<'_> {
     }
 
     /// Returns the removals after an index, if they are among the latest of all keys.
-    fn remembered_removals(&self, range: &KeyRange, since: Index) -> Option<Removals<'_>> {
-        let mut removals = Removals::new();
+    fn remembered_removals(&self, range: &KeyRange, since: Index) -> Option<RemovalIndexes<'_>> {
+        let mut removals = RemovalIndexes::new();
         for (key, index) in
             self.keys.removals().after_index(since)?.filter(|(key, _)| range.contains(key))
         {
@@ -192,9 +192,14 @@ impl HistoryReader<'_> {
         visible: &Visible<'_>,
         horizons: Horizons<'_>,
     ) -> Option<Answer> {
-        let past = self.past_since(&query.range, query.from.min(to), Needed::All, level)?;
-        let mut comparer = Comparer::new(self.values.reader(), u64::MAX);
-        let values = query.values.then_some(self.values.reader());
+        let past = self.archived_states_since(
+            &query.range,
+            query.from.min(to),
+            NeededRemovals::All,
+            level,
+        )?;
+        let mut comparer = Comparer::new(self.values.resolver(), u64::MAX);
+        let values = query.values.then_some(self.values.resolver());
         let mut differences = Vec::new();
         let mut bytes = 0;
         for (count, key) in (0..).zip(past.changed()?.filter(|key| visible.has(key))) {
@@ -221,10 +226,13 @@ impl HistoryReader<'_> {
     /// Plans an undo of one index, or to one, that is older than the history.
     pub(in crate::history) fn reversals(&self, undo: &Undo, level: u32) -> Option<Vec<Reversal>> {
         let base = Some(base(&undo.scope)).filter(|&index| index < self.history.floor())?;
-        let needed =
-            if matches!(undo.scope, Scope::Index(_)) { Needed::Deletes } else { Needed::All };
-        let past = self.past_since(&undo.range, base, needed, level)?;
-        let mut comparer = Comparer::new(self.values.reader(), u64::MAX);
+        let needed = if matches!(undo.scope, Scope::Index(_)) {
+            NeededRemovals::Deletes
+        } else {
+            NeededRemovals::All
+        };
+        let past = self.archived_states_since(&undo.range, base, needed, level)?;
+        let mut comparer = Comparer::new(self.values.resolver(), u64::MAX);
         let mut all = Vec::new();
         let mut bytes = 0;
         let horizons = self.history.horizons(Rights::ALL);

@@ -1,10 +1,10 @@
 //! Pages of changes, for clients that follow them.
 
 use super::HistoryReader;
-use crate::history::entry::{Kept, OVERHEAD};
-use crate::history::horizons::Needs;
-use crate::history::recent::log::Log;
-use crate::values::reader::Reader;
+use crate::history::entry::{HistoryEntry, OVERHEAD};
+use crate::history::horizons::NeededValues;
+use crate::history::recent::log::ChangeLog;
+use crate::values::resolver::ValueResolver;
 use crate::{Changes, Follow, KeyChange};
 use copycat_engine::Index;
 use copycat_protocol::access::{Rights, Visible};
@@ -23,14 +23,14 @@ const LARGEST_PAGE: u64 = 16 * 1024 * 1024;
 /// Number of changes, in the range or not, after which a page ends. They take about a millisecond.
 const EXAMINED: usize = 32 * 1024;
 
-impl Kept {
+impl HistoryEntry {
     fn bytes(&self, values: bool) -> u64 {
         let record = self.after.as_ref().filter(|_| values);
         let value = record.map_or(0, |record| record.value_len() + record.content_type().len());
         OVERHEAD + (self.key().len() + value) as u64
     }
 
-    fn change(&self, values: Option<&Reader>) -> KeyChange {
+    fn change(&self, values: Option<&ValueResolver>) -> KeyChange {
         let Self { index, kind, replaced, .. } = *self;
         let version = if self.after.is_some() { index } else { replaced };
         let value = self.after.as_ref().zip(values).map(|(record, values)| {
@@ -40,7 +40,7 @@ impl Kept {
     }
 }
 
-impl Log {
+impl ChangeLog {
     /// Returns a page of the changes after one index, up to another.
     pub(in crate::history) fn page(
         &self,
@@ -48,31 +48,32 @@ impl Log {
         after: Index,
         end: Index,
         visible: &Visible<'_>,
-        values: &Reader,
+        values: &ValueResolver,
     ) -> Changes {
         let span = follow.range.span();
         let among = self.position_after(after)..self.position_after(end);
-        let mut changes = Vec::<&Kept>::new();
+        let mut changes = Vec::<&HistoryEntry>::new();
         let mut bytes = 0;
         let mut last = after;
-        let page = |changes: Vec<&Kept>, through| {
+        let page = |changes: Vec<&HistoryEntry>, through| {
             let changes =
                 changes.iter().map(|change| change.change(follow.values.then_some(values)));
             Changes::Page { changes: changes.collect(), through }
         };
-        for (examined, kept) in self.candidates(&span, among, false).map(|at| &self[at]).enumerate()
+        for (examined, entry) in
+            self.candidates(&span, among, false).map(|at| &self[at]).enumerate()
         {
             let is_full = changes.len() as u64 >= follow.limit.max(1)
                 || bytes >= PAGE_BYTES
                 || examined >= EXAMINED;
-            if is_full && kept.index > last {
+            if is_full && entry.index > last {
                 return page(changes, Some(last));
             }
-            last = kept.index;
-            if !follow.range.contains(kept.key()) || !visible.has(kept.key()) {
+            last = entry.index;
+            if !follow.range.contains(entry.key()) || !visible.has(entry.key()) {
                 continue;
             }
-            bytes += kept.bytes(follow.values);
+            bytes += entry.bytes(follow.values);
             if bytes > LARGEST_PAGE {
                 changes.retain(|change| change.index < last);
                 return match changes.is_empty() {
@@ -80,7 +81,7 @@ impl Log {
                     false => page(changes, Some(last - 1)),
                 };
             }
-            changes.push(kept);
+            changes.push(entry);
         }
         page(changes, None)
     }
@@ -96,7 +97,10 @@ impl HistoryReader<'_> {
     ) -> Changes {
         let horizons = self.history.horizons(rights);
         let span = follow.range.span();
-        match follow.after.and_then(|after| horizons.hides(&span, visible, after, Needs::Puts)) {
+        match follow
+            .after
+            .and_then(|after| horizons.hides(&span, visible, after, NeededValues::Puts))
+        {
             Some(oldest) => Changes::Trimmed { oldest },
             None => self.changes(follow, visible),
         }
@@ -108,7 +112,7 @@ impl HistoryReader<'_> {
         let oldest = self.history.floor();
         // With gaps, the answer would tell whether hidden keys have changed.
         let is_quiet =
-            || visible.gaps() == 0 && self.quiet_until(&follow.range.span(), after).is_some();
+            || visible.gaps() == 0 && self.unchanged_until(&follow.range.span(), after).is_some();
         if after < oldest && !is_quiet() {
             return Changes::Trimmed { oldest };
         }
@@ -117,7 +121,7 @@ impl HistoryReader<'_> {
             after.max(oldest),
             Index::MAX,
             visible,
-            self.values.reader(),
+            self.values.resolver(),
         )
     }
 }

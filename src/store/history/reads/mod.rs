@@ -41,7 +41,7 @@ impl<'a> HistoryReader<'a> {
     /// crate::Answers a [`KeyQuery::Details`] with the record of its key.
     pub(crate) fn details(&self, record: Option<&Record>, value: bool) -> crate::Answer {
         crate::Answer::Details {
-            item: record.map(|record| record.item(value.then_some(self.values.reader()))),
+            item: record.map(|record| record.item(value.then_some(self.values.resolver()))),
             changed_by: record.and_then(Record::author).map(String::from),
             changed_at_ms: record.and_then(|record| self.history.time_of_put(record)),
         }
@@ -105,14 +105,14 @@ impl<'a> HistoryReader<'a> {
             }
             Query::Summary => rights.check_cluster(ClusterRight::Read).map(|()| Visible::ALL)?,
         };
-        let whole = match &query {
+        let reverted_range = match &query {
             Query::Reversal(Undo { range, scope: Scope::To { .. } }) => Some(range.clone()),
             _ => None,
         };
         let answer = self.answer_history(query, planner, context, &visible).transpose();
         // It takes the rights of the undo that it stands for.
         if let Some(Ok(Answer::Reversal(Some(all)))) = &answer {
-            whole.map_or(Ok(()), |range| rights.check_range(&range, Right::Write))?;
+            reverted_range.map_or(Ok(()), |range| rights.check_range(&range, Right::Write))?;
             all.iter()
                 .try_for_each(|reversal| rights.check(Space::Keys, &reversal.key, Right::Write))?;
         }

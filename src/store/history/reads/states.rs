@@ -6,7 +6,7 @@ use super::HistoryReader;
 use crate::keys::record::Record;
 use crate::keys::tree::RecordTree;
 use crate::keys::{folders, list};
-use crate::values::reader::Reader;
+use crate::values::resolver::ValueResolver;
 use crate::{Answer, KeyRange, Query, Scan};
 use copycat_engine::Index;
 use copycat_protocol::access::{AccessError, Rights, Space, Visible};
@@ -19,7 +19,7 @@ use copycat_protocol::traffic::FolderSize;
 #[derive(Debug)]
 pub struct RangeView {
     keys: RecordTree,
-    values: Reader,
+    values: ValueResolver,
 }
 
 impl RangeView {
@@ -68,7 +68,7 @@ impl<'a> HistoryReader<'a> {
                 None => keys.remove(change.key()),
             };
         }
-        Ok(RangeView { keys, values: self.values.reader().pinned() })
+        Ok(RangeView { keys, values: self.values.resolver().pinned() })
     }
 
     /// Returns the records that a span had at a readable index, in one of the two orders.
@@ -104,8 +104,11 @@ impl<'a> HistoryReader<'a> {
 
     /// Returns how many more visible keys were between two bounds at an index than at present.
     pub(crate) fn surplus_at(&self, span: &Span, at: Index, visible: &Visible<'_>) -> i64 {
-        let counted =
-            self.history.log().reshaped(span, at).filter(|[first, _]| visible.has(first.key()));
+        let counted = self
+            .history
+            .log()
+            .created_or_removed(span, at)
+            .filter(|[first, _]| visible.has(first.key()));
         counted
             .map(|[first, last]| {
                 i64::from(first.before.is_some()) - i64::from(last.after.is_some())
@@ -137,7 +140,7 @@ impl<'a> HistoryReader<'a> {
             Query::Scan(scan) => {
                 let scan = list::bounded(scan);
                 let open = |span: &Span| self.records_at(span, at, scan.descending);
-                let (items, next) = list::page_of(open, self.values.reader(), &scan, visible);
+                let (items, next) = list::page_of(open, self.values.resolver(), &scan, visible);
                 Answer::Page { items, next }
             }
             Query::Count { range, from } => {

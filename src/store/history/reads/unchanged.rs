@@ -9,7 +9,7 @@ use copycat_protocol::store::import::Obstacle;
 impl HistoryReader<'_> {
     /// Returns the history's floor, if it is certain that no key in a span has changed between an
     /// earlier index and there. A put shows in a key's version, and removals are remembered apart.
-    pub(crate) fn quiet_until(&self, span: &Span, after: Index) -> Option<Index> {
+    pub(crate) fn unchanged_until(&self, span: &Span, after: Index) -> Option<Index> {
         let history = self.history;
         let floor = self.history.floor();
         if !history.is_replicated || after < history.began {
@@ -26,7 +26,7 @@ impl HistoryReader<'_> {
                 has_new_keys |= change.before.is_none();
                 change.replaced > after
             });
-        (!was_put && self.keys.removals().spared(span, after + 1..=floor, has_new_keys))
+        (!was_put && self.keys.removals().has_none_in(span, after + 1..=floor, has_new_keys))
             .then_some(floor)
     }
 
@@ -79,7 +79,8 @@ impl HistoryReader<'_> {
         }
     }
 
-    /// Returns whether that check needs changes that this server has [shed](crate::history::recent::stubs).
+    /// Returns whether that check needs changes that this server has
+    /// [shed](crate::history::recent::stubs).
     pub(crate) fn lacks_to_check(&self, since: Index) -> bool {
         self.keys.removals().after_index(since).is_none()
             && (self.history.extent.floor..self.history.floor()).contains(&since)

@@ -2,12 +2,12 @@
 
 use super::HistoryReader;
 use crate::history::History;
-use crate::history::archive::Old;
-use crate::history::entry::Kept;
-use crate::history::horizons::{Horizons, Needs};
+use crate::history::archive::OldVersion;
+use crate::history::entry::HistoryEntry;
+use crate::history::horizons::{Horizons, NeededValues};
 use crate::keys::list::{ITEMS, PAGE_BYTES};
 use crate::keys::record::Record;
-use crate::values::reader::{Comparer, Reader};
+use crate::values::resolver::{Comparer, ValueResolver};
 use crate::{ChangeKind, Item, KeyRange};
 use copycat_engine::Index;
 use copycat_protocol::access::Visible;
@@ -17,7 +17,7 @@ use copycat_protocol::store::history::{Answer, Diff, Difference, Version, Versio
 const EXAMINED: usize = 128 * 1024;
 
 /// A touch makes no version, so the TTL that a version had is not known.
-pub(in crate::history) fn item(record: &Record, values: Option<&Reader>) -> Item {
+pub(in crate::history) fn item(record: &Record, values: Option<&ValueResolver>) -> Item {
     Item { ttl_ms: 0, ..record.item(values) }
 }
 
@@ -26,7 +26,7 @@ fn size(item: &Item) -> u64 {
 }
 
 /// Describes the put of a record, whose time is unknown.
-fn put_of(record: &Record, values: Option<&Reader>) -> Version {
+fn put_of(record: &Record, values: Option<&ValueResolver>) -> Version {
     let item = item(record, values);
     let is_new = item.version == item.created_index;
     Version {
@@ -40,13 +40,13 @@ fn put_of(record: &Record, values: Option<&Reader>) -> Version {
 }
 
 /// A change from before the history's floor.
-enum Earlier<'a> {
+enum ArchivedChange<'a> {
     /// The put of a record, and the version before it.
-    Put(&'a Record, Option<&'a Old>),
-    Removal(&'a Old),
+    Put(&'a Record, Option<&'a OldVersion>),
+    Removal(&'a OldVersion),
 }
 
-impl Earlier<'_> {
+impl ArchivedChange<'_> {
     /// Returns the number of the change, or the least that it can have.
     fn number(&self) -> u64 {
         match self {
@@ -63,14 +63,14 @@ impl Earlier<'_> {
         }
     }
 
-    fn describe(&self, history: &History, values: Option<&Reader>) -> Version {
+    fn describe(&self, history: &History, values: Option<&ValueResolver>) -> Version {
         match *self {
             Self::Put(record, before) => {
                 let replaced = before.filter(|old| old.index == record.version());
                 let time = history.time_of_put(record).or(replaced.map(|old| old.wall_time));
                 Version { time, ..put_of(record, values) }
             }
-            Self::Removal(&Old { ref record, index, kind, wall_time, .. }) => {
+            Self::Removal(&OldVersion { ref record, index, kind, wall_time, .. }) => {
                 let author = self.author().map(String::from);
                 Version { index, time: Some(wall_time), kind, author, ..put_of(record, values) }
             }
@@ -80,20 +80,23 @@ impl Earlier<'_> {
 
 impl HistoryReader<'_> {
     /// Returns the changes of a key that the archive has, and the put of its version at the floor.
-    fn earlier_of(&self, key: &[u8], horizons: Horizons<'_>) -> Vec<Earlier<'_>> {
+    fn earlier_of(&self, key: &[u8], horizons: Horizons<'_>) -> Vec<ArchivedChange<'_>> {
         let mut all = Vec::new();
         let mut before = None;
         let floor = self.history.floor();
         for old in self.history.archive.of(key) {
-            let put = Earlier::Put(&old.record, before.replace(old));
+            let put = ArchivedChange::Put(&old.record, before.replace(old));
             if old.index > horizons.of(key) {
                 all.push(put);
-                all.extend((old.kind != ChangeKind::Replaced).then_some(Earlier::Removal(old)));
+                all.extend(
+                    (old.kind != ChangeKind::Replaced).then_some(ArchivedChange::Removal(old)),
+                );
             }
         }
         let at_floor = self.record_at(key, floor);
-        let at_floor = at_floor.filter(|_| horizons.hides_key(key, floor, Needs::State).is_none());
-        all.extend(at_floor.map(|record| Earlier::Put(record, before)));
+        let at_floor =
+            at_floor.filter(|_| horizons.hides_key(key, floor, NeededValues::State).is_none());
+        all.extend(at_floor.map(|record| ArchivedChange::Put(record, before)));
         all
     }
 
@@ -103,7 +106,7 @@ impl HistoryReader<'_> {
         range: &KeyRange,
         visible: &Visible<'_>,
         horizons: Horizons<'_>,
-    ) -> Vec<Earlier<'_>> {
+    ) -> Vec<ArchivedChange<'_>> {
         let removals = self.history.archive.all().filter(|old| {
             let key = old.record.key();
             old.kind != ChangeKind::Replaced
@@ -112,8 +115,8 @@ impl HistoryReader<'_> {
                 && !self.keys.contains_key(key)
                 && old.index > horizons.of(key)
         });
-        let mut all = Vec::from_iter(removals.map(Earlier::Removal));
-        all.sort_unstable_by_key(Earlier::number);
+        let mut all = Vec::from_iter(removals.map(ArchivedChange::Removal));
+        all.sort_unstable_by_key(ArchivedChange::number);
         all
     }
 
@@ -128,7 +131,7 @@ impl HistoryReader<'_> {
         let is_by_author = |name: Option<&str>| author.is_none() || name == author;
         let &Versions { ref range, cursor, limit, values, only_deleted } = query;
         let history = self.history;
-        let values = values.then_some(self.values.reader());
+        let values = values.then_some(self.values.resolver());
         let oldest = history.floor();
         let dropped = history.extent.dropped + history.recent.stubs().count;
         let end = cursor.and_then(|cursor| usize::try_from(cursor.saturating_sub(dropped)).ok());
@@ -148,7 +151,7 @@ impl HistoryReader<'_> {
             is_wanted.then(|| {
                 let time = history.time_of(change);
                 let author = change.author().map(String::from);
-                let Kept { index, kind, .. } = change;
+                let HistoryEntry { index, kind, .. } = change;
                 let put = put_of(change.record(), values);
                 (
                     dropped + at as u64 + 1,
@@ -191,8 +194,8 @@ impl HistoryReader<'_> {
         let mut differences = Vec::new();
         let mut bytes = 0;
         let mut count = 0;
-        let mut comparer = Comparer::new(self.values.reader(), u64::MAX);
-        let values = query.values.then_some(self.values.reader());
+        let mut comparer = Comparer::new(self.values.resolver(), u64::MAX);
+        let values = query.values.then_some(self.values.resolver());
         for (examined, change) in changes.filter(|change| visible.has(change.key())).enumerate() {
             let is_within = change.index <= from.max(to);
             if is_within && (count >= limit || bytes + comparer.read >= PAGE_BYTES)

@@ -73,7 +73,7 @@ impl<T: Clone> Chunks<T> {
 }
 
 impl<T> Chunks<T> {
-    /// Returns the chunk of a position, and the place in it.
+    /// Returns the chunk of a position, and the offset in it.
     fn locate(&self, at: usize) -> (usize, usize) {
         at.checked_sub(self.chunks[0].len())
             .map_or((0, at), |rest| (1 + rest / CHUNK, rest % CHUNK))
@@ -84,15 +84,15 @@ impl<T> Index<usize> for Chunks<T> {
     type Output = T;
 
     fn index(&self, at: usize) -> &T {
-        let (chunk, place) = self.locate(at);
-        &self.chunks[chunk][place]
+        let (chunk, offset) = self.locate(at);
+        &self.chunks[chunk][offset]
     }
 }
 
 impl<T: Clone> IndexMut<usize> for Chunks<T> {
     fn index_mut(&mut self, at: usize) -> &mut T {
-        let (chunk, place) = self.locate(at);
-        &mut Arc::make_mut(&mut self.chunks[chunk])[place]
+        let (chunk, offset) = self.locate(at);
+        &mut Arc::make_mut(&mut self.chunks[chunk])[offset]
     }
 }
 

@@ -10,29 +10,29 @@ pub(crate) mod log;
 pub(crate) mod stubs;
 pub(super) mod touches;
 
-use super::entry::{Kept, Totals};
+use super::entry::{ChangeSizes, HistoryEntry};
 use crate::Event;
 use crate::keys::record::{Contents, Meta, Record};
 use chunks::Chunks;
 use copycat_engine::Index;
 use copycat_engine::machine::values::Location;
 use copycat_engine::machine::{Context, Held};
-use log::Log;
-use stubs::{Shed, Stub};
+use log::ChangeLog;
+use stubs::{Stub, Stubs};
 use touches::Touch;
 
 /// The recent changes with their sums. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RecentChanges {
-    stubs: Shed,
-    log: Log,
+    stubs: Stubs,
+    log: ChangeLog,
     touches: Chunks<Touch>,
-    totals: Totals,
-    /// The sum of [`Kept::growth`].
+    totals: ChangeSizes,
+    /// The sum of [`HistoryEntry::growth`].
     growth: i64,
     /// The number of replaced records whose values belong into the log, and are not there.
     unlogged: u64,
-    /// True from feature level 6 on: see [`Kept::totals`].
+    /// True from feature level 6 on: see [`HistoryEntry::totals`].
     counts_once: bool,
     /// The oldest index and the bytes of its changes, if they have been added up.
     oldest: Option<(Index, u64)>,
@@ -49,8 +49,8 @@ impl PartialEq for RecentChanges {
 
 impl RecentChanges {
     /// Takes over the changes of a snapshot, which have made the data grow by `growth`.
-    pub(super) fn of(log: Log, growth: i64, counts_once: bool) -> Self {
-        let mut totals = Totals::default();
+    pub(super) fn of(log: ChangeLog, growth: i64, counts_once: bool) -> Self {
+        let mut totals = ChangeSizes::default();
         let mut unlogged = 0;
         for change in log.from(0) {
             totals.combine(change.totals(counts_once), u64::strict_add);
@@ -59,11 +59,11 @@ impl RecentChanges {
         Self { log, totals, growth, unlogged, counts_once, ..Self::default() }
     }
 
-    pub(super) fn log(&self) -> &Log {
+    pub(super) fn log(&self) -> &ChangeLog {
         &self.log
     }
 
-    pub(super) fn stubs(&self) -> &Shed {
+    pub(super) fn stubs(&self) -> &Stubs {
         &self.stubs
     }
 
@@ -71,7 +71,7 @@ impl RecentChanges {
         &self.touches
     }
 
-    pub(super) fn totals(&self) -> Totals {
+    pub(super) fn totals(&self) -> ChangeSizes {
         self.totals
     }
 
@@ -87,7 +87,7 @@ impl RecentChanges {
         self.counts_once
     }
 
-    pub(super) fn push(&mut self, change: Kept) {
+    pub(super) fn push(&mut self, change: HistoryEntry) {
         self.totals.combine(change.totals(self.counts_once), u64::strict_add);
         self.growth += change.growth();
         self.unlogged += change.unlogged();
@@ -96,7 +96,7 @@ impl RecentChanges {
 
     /// Takes the oldest change out of the log. Its stub still counts in the totals, so the caller
     /// [keeps](Self::push_stub) that or [uncounts](Self::uncount) it.
-    pub(super) fn pop(&mut self) -> Option<(Kept, Stub)> {
+    pub(super) fn pop(&mut self) -> Option<(HistoryEntry, Stub)> {
         let change = self.log.pop()?;
         self.growth -= change.growth();
         self.unlogged -= change.unlogged();
@@ -129,7 +129,8 @@ impl RecentChanges {
         if std::mem::replace(&mut self.counts_once, true) {
             return false;
         }
-        let counted_twice = |change: &Kept| change.totals(false).bytes - change.totals(true).bytes;
+        let counted_twice =
+            |change: &HistoryEntry| change.totals(false).bytes - change.totals(true).bytes;
         self.totals.bytes -= self.log.from(0).map(counted_twice).sum::<u64>();
         self.oldest = None;
         true
@@ -179,12 +180,12 @@ impl RecentChanges {
     }
 
     /// Returns the memory of the changes that are here, and that which the others would take.
-    pub(super) fn memory_kept_and_shed(&self, logged: bool) -> (u64, u64) {
+    pub(super) fn memory_of_log_and_stubs(&self, logged: bool) -> (u64, u64) {
         (self.totals.memory(logged) - self.stubs.memory(logged), self.stubs.memory(logged))
     }
 
     /// Adds stubs that are older than all that it has.
-    pub(super) fn prepend(&mut self, mut older: Shed) {
+    pub(super) fn prepend(&mut self, mut older: Stubs) {
         older.stubs().for_each(|stub| self.totals.combine(stub.totals, u64::strict_add));
         if older.count > 0 {
             self.stubs.stubs().for_each(|stub| older.push(stub));
@@ -205,19 +206,19 @@ impl RecentChanges {
         self.unlogged -= 1;
     }
 
-    /// See [`Log::replace_latest`].
+    /// See [`ChangeLog::replace_latest`].
     pub(super) fn adopt_latest(&mut self, like: &Record) {
         self.log.replace_latest(like);
     }
 
-    /// See [`Log::follow`].
+    /// See [`ChangeLog::follow_copy`].
     pub(super) fn follow_copy(&mut self, record: &Record, copy: &Record) {
-        self.log.follow(record, copy);
+        self.log.follow_copy(record, copy);
     }
 
-    /// See [`Log::renew`].
+    /// See [`ChangeLog::copy_replaced`].
     pub(super) fn copy_replaced(&mut self, passed: u64) -> Option<(u64, Option<&Record>)> {
-        self.log.renew(passed)
+        self.log.copy_replaced(passed)
     }
 
     /// Releases an entry that replaced records hold. Their values go into the snapshots instead.
@@ -283,7 +284,7 @@ impl RecentChanges {
             {
                 self.totals.combine(stub.totals, u64::strict_sub);
                 let bytes = stub.totals.bytes - stub.totals.stored + key_bytes;
-                stub.totals = Totals { bytes, stored: key_bytes, held: 0, large: 0 };
+                stub.totals = ChangeSizes { bytes, stored: key_bytes, held: 0, large: 0 };
                 self.totals.combine(stub.totals, u64::strict_add);
                 if let Some(index) = stub.held.take() {
                     context.release(Held::at(index));

@@ -8,9 +8,9 @@
 //! - The stubs are of whole indexes, and the newest change is never one.
 //! - Queries take those changes for trimmed. An entry that needs them stops the server.
 
-use crate::history::entry::{Kept, OVERHEAD, Totals};
+use crate::history::entry::{ChangeSizes, HistoryEntry, OVERHEAD};
 use crate::keys::record::Record;
-use crate::values::reader::Moves;
+use crate::values::resolver::Moves;
 use copycat_engine::Index;
 use copycat_engine::machine::Held;
 use copycat_engine::machine::values::Location;
@@ -23,14 +23,14 @@ use std::collections::VecDeque;
 pub(in crate::history) struct Stub {
     pub(in crate::history) index: Index,
     pub(in crate::history) time: u64,
-    pub(in crate::history) totals: Totals,
+    pub(in crate::history) totals: ChangeSizes,
     /// The entry that the replaced record holds.
     pub(in crate::history) held: Option<Index>,
     /// The large value that it uses.
     pub(in crate::history) logged: Option<Location>,
 }
 
-impl Kept {
+impl HistoryEntry {
     pub(in crate::history) fn stub(&self, counts_once: bool) -> Stub {
         let held = self.before.as_ref().filter(|record| record.is_in_log()).map(Record::version);
         let logged = self.before.as_ref().and_then(Record::location);
@@ -47,7 +47,7 @@ pub(in crate::history) struct Moment {
 
 /// A queue of stubs, about ten bytes each. Snapshots contain this type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Shed {
+pub(crate) struct Stubs {
     /// Seven numbers in LEB128 for each, and five for a location. Indexes and times are
     /// differences.
     packed: VecDeque<u8>,
@@ -87,12 +87,12 @@ fn unpack(bytes: &mut impl Iterator<Item = u8>, base: &mut Moment) -> Option<Stu
     base.time += passed;
     let bytes = OVERHEAD + stored + beside;
     let large = large / 2;
-    let totals = Totals { bytes, stored, held: stored - unheld, large };
+    let totals = ChangeSizes { bytes, stored, held: stored - unheld, large };
     let held = (back > 0).then(|| base.index + 1 - back);
     Some(Stub { index: base.index, time: base.time, totals, held, logged })
 }
 
-impl Shed {
+impl Stubs {
     pub(in crate::history) fn push(&mut self, Stub { index, time, totals, held, logged }: Stub) {
         let step = index - self.last.index;
         let passed = time - self.last.time;

@@ -1,13 +1,15 @@
 //! The bounds of the history: its budget, the quotas, and full disks.
+//!
+//! Invariant: a trim of the replicated history drops the same whole indexes on all servers.
 
 mod default_budget;
 
 use super::History;
-use super::entry::Totals;
+use super::entry::ChangeSizes;
 use super::reads::changes::CHANGES_BYTES;
 use super::recent::stubs::Stub;
 use crate::Event;
-use crate::quotas::HistoryRoom;
+use crate::quotas::HistoryCapacity;
 use crate::values::Values;
 use copycat_engine::Index;
 use copycat_engine::machine::{Context, Held, Upkeep};
@@ -21,8 +23,8 @@ const LAG_TOLERANCE: u64 = 1000;
 /// The number of lags that are kept for the times of keys. Each outage makes one.
 const LAGS: usize = 4096;
 
-/// See [`History::lasting`].
-pub(crate) type Lasting = (Option<u64>, std::collections::BTreeMap<Index, i64>);
+/// See [`History::restored_settings`].
+pub(crate) type RestoredSettings = (Option<u64>, std::collections::BTreeMap<Index, i64>);
 
 impl History {
     pub(super) fn budget(&self) -> u64 {
@@ -34,15 +36,15 @@ impl History {
 
     /// Returns whether the oldest index has to go. However large it is, it stays until newer
     /// changes take half of the budget: a huge delete is the one that most needs an undo.
-    fn is_over(&mut self, oldest: Index, room: HistoryRoom, logged: bool) -> bool {
-        let Totals { bytes, stored, .. } = self.recent.totals();
+    fn is_over(&mut self, oldest: Index, capacity: HistoryCapacity, logged: bool) -> bool {
+        let ChangeSizes { bytes, stored, .. } = self.recent.totals();
         let budget = self.budget();
         if !self.is_replicated || budget == 0 {
             return bytes > budget;
         }
         self.recent.newest_index() > Some(oldest)
-            && (self.recent.totals().memory(logged) > room.bytes
-                || stored > room.stored
+            && (self.recent.totals().memory(logged) > capacity.bytes
+                || stored > capacity.stored
                 || bytes > budget && bytes > self.recent.bytes_of_oldest(oldest) + budget / 2)
     }
 
@@ -57,7 +59,7 @@ impl History {
         if let Some(index) = change.held {
             context.release(Held::at(index));
         }
-        self.archive.ledger.ended.extend(change.logged);
+        self.archive.use_changes.ended.extend(change.logged);
         self.extent.floor = self.extent.floor.max(change.index);
         self.date_floor(change.index, change.time);
         self.extent.revisions.lost = self.extent.revisions.lost.max(change.index);
@@ -73,37 +75,37 @@ impl History {
     }
 
     /// Turns the oldest changes into stubs until the others fit into so many bytes.
-    fn shed_to(&mut self, room: u64, logged: bool, archived: u64) {
+    fn replace_by_stubs(&mut self, capacity: u64, logged: bool, archived: u64) {
         while self.recent.counts_once()
             && let Some((first, last)) = self.log().first().zip(self.log().last())
             && (first.index == self.recent.stubs().last.index
-                || first.index < last.index && self.memory_kept_and_shed(logged).0 > room)
+                || first.index < last.index && self.memory_of_log_and_stubs(logged).0 > capacity)
             && let Some(stub) = self.pop(archived)
         {
             self.recent.push_stub(stub);
         }
     }
 
-    /// Drops the oldest indexes until the history is within its budget and the `room` of the quotas.
-    /// Of the rest, this server has memory for `own_room` bytes.
+    /// Drops the oldest indexes until the history is within its budget and the `capacity` of the
+    /// quotas. Of the rest, this server has memory for `own_capacity` bytes.
     pub(crate) fn trim(
         &mut self,
-        room: HistoryRoom,
-        own_room: u64,
+        capacity: HistoryCapacity,
+        own_capacity: u64,
         values: &mut Values,
         context: &mut Context<Event>,
     ) {
-        let logged = values.is_on();
+        let logged = values.is_enabled();
         let archived = self.archive_budget(context.level());
         while let Some(oldest) = self.recent.oldest_index()
-            && (oldest <= self.extent.floor || self.is_over(oldest, room, logged))
+            && (oldest <= self.extent.floor || self.is_over(oldest, capacity, logged))
         {
             if oldest > self.extent.floor {
                 self.cut = Some(oldest);
             }
             self.drop_oldest(oldest, archived, context);
         }
-        self.shed_to(own_room, logged, archived);
+        self.replace_by_stubs(own_capacity, logged, archived);
         self.archive.trim(archived, context.time());
         self.settle_uses(values, context);
     }
@@ -163,12 +165,12 @@ impl History {
     }
 
     /// Returns the part of the history that a restore keeps: its budget and the lags.
-    pub(crate) fn lasting(&self) -> Lasting {
+    pub(crate) fn restored_settings(&self) -> RestoredSettings {
         (self.extent.budget, self.extent.lags.clone())
     }
 
-    pub(crate) fn set_lasting(&mut self, lasting: Lasting) {
-        (self.extent.budget, self.extent.lags) = lasting;
+    pub(crate) fn set_restored_settings(&mut self, settings: RestoredSettings) {
+        (self.extent.budget, self.extent.lags) = settings;
     }
 
     /// Records a lag. Those below the floor stay if keys `are_dated`.
@@ -210,7 +212,7 @@ impl History {
         let Summary { oldest, oldest_time, bytes, budget, .. } = self.summary();
         let figures = [
             ("history_bytes", bytes),
-            ("history_memory_bytes", self.memory_kept_and_shed(logged).0),
+            ("history_memory_bytes", self.memory_of_log_and_stubs(logged).0),
             ("history_archive_bytes", self.archive.bytes()),
             ("history_budget_bytes", budget),
             ("history_full", (budget > 0 && self.cut == Some(oldest)).into()),

@@ -5,7 +5,7 @@ use crate::KeyRange;
 use crate::command::validity::DELETED_KEYS;
 use crate::history::entry::OVERHEAD;
 use crate::keys::list;
-use crate::quotas::{HistoryRoom, Weight};
+use crate::quotas::{HistoryCapacity, Weight};
 use copycat_engine::Index;
 use copycat_protocol::store::history::Answer;
 
@@ -24,19 +24,19 @@ impl UndoPlanner<'_> {
         let mut freed = Weight::default();
         let mut keys = 0;
         let mut bytes = 0;
-        let mut spared = 0;
+        let mut in_log = 0;
         let mut later_steps = 0;
         let is_whole = (0..limit).zip(list::within(self.keys, range)).all(|(number, record)| {
             let size = OVERHEAD + record.bytes() + record.content_type().len() as u64;
             bytes += size;
             later_steps += if number < DELETED_KEYS || limit == u64::MAX { 0 } else { size };
             freed += Weight::of(record);
-            spared += if self.values.is_on() { record.large_len() } else { 0 };
-            let room = self.meter.history_room(freed, level);
+            in_log += if self.values.is_enabled() { record.large_len() } else { 0 };
+            let capacity = self.meter.history_capacity(freed, level);
             let fits = budget > 0
                 && (is_within(bytes, budget) || is_within(later_steps, budget / 2))
-                && is_within(bytes - spared, room.bytes)
-                && is_within(freed.bytes, room.stored);
+                && is_within(bytes - in_log, capacity.bytes)
+                && is_within(freed.bytes, capacity.stored);
             keys += u64::from(fits);
             fits
         });
@@ -51,15 +51,15 @@ impl UndoPlanner<'_> {
         indexes: &[Index],
         level: u32,
     ) -> bool {
-        let mut kept = 0;
+        let mut existing = 0;
         let mut added = 0;
         for change in self.history.after(base) {
-            kept += change.totals(self.history.recent.counts_once()).bytes;
+            existing += change.totals(self.history.recent.counts_once()).bytes;
             added += indexes.binary_search(&change.index).map_or(0, |_| change.totals(false).bytes);
         }
-        let HistoryRoom { bytes: memory, stored } =
-            self.meter.history_room(Weight::default(), level);
-        is_within(kept + added, self.history.budget())
-            && is_within(kept + 2 * added, memory.min(stored))
+        let HistoryCapacity { bytes: memory, stored } =
+            self.meter.history_capacity(Weight::default(), level);
+        is_within(existing + added, self.history.budget())
+            && is_within(existing + 2 * added, memory.min(stored))
     }
 }

@@ -1,17 +1,23 @@
 //! Undo: a new write that gives keys the values which they had before.
+//!
+//! An undo has no state of its own, and nothing here changes any. It is planned from the recent
+//! changes and the current keys.
+//!
+//! Invariant: the plan of a logged undo is the same on all servers, and has all its effects or
+//! none.
 
 mod forecast;
 
 use super::History;
-use super::entry::Kept;
-use super::horizons::Needs;
+use super::entry::HistoryEntry;
+use super::horizons::NeededValues;
 use super::recent::touches::Touch;
 use crate::keys::Keys;
 use crate::keys::list::{ITEMS, PAGE_BYTES};
 use crate::keys::record::{Expiry, Meta, Record};
 use crate::quotas::{QuotaMeter, Weight};
 use crate::values::Values;
-use crate::values::reader::Comparer;
+use crate::values::resolver::Comparer;
 use crate::{ChangeKind, Exceeded};
 use copycat_engine::machine::QueryContext;
 use copycat_engine::{Index, SessionId};
@@ -25,9 +31,9 @@ use std::collections::{BTreeMap, BTreeSet};
 const COMPARED: u64 = 16 << 20;
 
 /// The steps of an undo in key order, each with the record that is restored, deleted or skipped.
-pub(crate) type Plan = Vec<(Step, Record)>;
+pub(crate) type UndoPlan = Vec<(Step, Record)>;
 
-pub(crate) fn count(plan: &Plan) -> Undone {
+pub(crate) fn count(plan: &UndoPlan) -> Undone {
     let of = |kind| plan.iter().filter(|(step, _)| *step == kind).count() as u64;
     Undone { restored: of(Step::Restore), deleted: of(Step::Delete), skipped: of(Step::Skip) }
 }
@@ -64,7 +70,7 @@ pub(crate) fn base(scope: &Scope) -> Index {
 }
 
 /// A key before its first reverted change or touch.
-struct Earlier<'a> {
+struct KeyBefore<'a> {
     /// The index of that change.
     index: Index,
     record: Option<&'a Record>,
@@ -72,7 +78,7 @@ struct Earlier<'a> {
     ttl_ms: Option<u64>,
 }
 
-impl Earlier<'_> {
+impl KeyBefore<'_> {
     fn record(&self) -> Option<Record> {
         let (Some(record), Some(ttl_ms)) = (self.record, self.ttl_ms) else {
             return self.record.cloned();
@@ -103,7 +109,7 @@ impl<'a> UndoPlanner<'a> {
     /// Returns the changes and the touches that an undo reverts, in order. Timers fire with
     /// whatever entry comes next, so the expiries of a named index count only if it did nothing
     /// else.
-    fn reverted(&self, Undo { range, scope }: &Undo) -> (Vec<&Kept>, Vec<&Touch>) {
+    fn reverted(&self, Undo { range, scope }: &Undo) -> (Vec<&HistoryEntry>, Vec<&Touch>) {
         let mut changes = Vec::new();
         let mut touches = Vec::new();
         let is_all = matches!(scope, Scope::To { .. });
@@ -125,13 +131,13 @@ impl<'a> UndoPlanner<'a> {
     }
 
     /// Returns the keys that an undo concerns.
-    fn earlier(&self, undo: &Undo) -> BTreeMap<&[u8], Earlier<'_>> {
+    fn earlier(&self, undo: &Undo) -> BTreeMap<&[u8], KeyBefore<'_>> {
         let (changes, touches) = self.reverted(undo);
         let mut all = BTreeMap::new();
         for change in changes {
             let index = change.index;
             let record = change.before.as_ref();
-            all.entry(change.key()).or_insert(Earlier { index, record, ttl_ms: None });
+            all.entry(change.key()).or_insert(KeyBefore { index, record, ttl_ms: None });
         }
         for &Touch { index, ref key, version, ttl_ms, .. } in touches {
             let earlier = all.entry(key).or_insert_with(|| {
@@ -141,7 +147,7 @@ impl<'a> UndoPlanner<'a> {
                         && undo.scope.indexes().binary_search(&change.index).is_err()
                 });
                 let record = later.map_or(self.keys.get(key), |change| change.before.as_ref());
-                Earlier { index, record, ttl_ms: None }
+                KeyBefore { index, record, ttl_ms: None }
             });
             earlier.index = earlier.index.min(index);
             if earlier.record.is_some_and(|record| record.version() == version) {
@@ -188,7 +194,7 @@ impl<'a> UndoPlanner<'a> {
         latest: Index,
         level: u32,
         is_open: &dyn Fn(SessionId) -> bool,
-    ) -> Result<Plan, Error> {
+    ) -> Result<UndoPlan, Error> {
         let indexes = undo.scope.indexes();
         let base = base(&undo.scope);
         indexes
@@ -196,9 +202,12 @@ impl<'a> UndoPlanner<'a> {
             .chain([&base])
             .try_for_each(|&index| self.history.check_replicated(index, latest))?;
         let all = self.earlier(undo);
-        let erased = |(key, earlier): (&&[u8], &Earlier<'_>)| {
-            let needs =
-                if matches!(undo.scope, Scope::To { .. }) { Needs::State } else { Needs::Both };
+        let erased = |(key, earlier): (&&[u8], &KeyBefore<'_>)| {
+            let needs = if matches!(undo.scope, Scope::To { .. }) {
+                NeededValues::State
+            } else {
+                NeededValues::Both
+            };
             self.history.horizons(Rights::ALL).hides_key(key, earlier.index - 1, needs)
         };
         let skips = matches!(undo.scope, Scope::Unchanged(_));
@@ -229,7 +238,7 @@ impl<'a> UndoPlanner<'a> {
             return Err(Error::Trimmed { oldest });
         }
         let revives = matches!(undo.scope, Scope::Revive(_));
-        let mut values = Comparer::new(self.values.reader(), COMPARED);
+        let mut values = Comparer::new(self.values.resolver(), COMPARED);
         let steps = all.iter().filter_map(|(&key, earlier)| {
             let (step, record) = match (earlier.record(), self.keys.get(key)) {
                 (Some(old), None) if revives && is_open(old.meta().session) => {
@@ -242,7 +251,7 @@ impl<'a> UndoPlanner<'a> {
         Ok(steps.collect())
     }
 
-    pub(crate) fn check_plan(&self, plan: &Plan) -> Result<(), Exceeded> {
+    pub(crate) fn check_plan(&self, plan: &UndoPlan) -> Result<(), Exceeded> {
         let writes = plan.iter().filter_map(|(step, record)| match step {
             Step::Restore => Some((record.key(), Weight::of(record))),
             Step::Delete => Some((record.key(), Weight::default())),

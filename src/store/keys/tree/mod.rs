@@ -391,7 +391,7 @@ impl<T: Stamped> Tree<T> {
         self.root.between(Some(first), behind.map(|behind| behind.max(first)), [0; 2])
     }
 
-    /// Returns the items within a span whose stamp at the place `which` is at least `least`.
+    /// Returns the items within a span whose stamp at the position `which` is at least `least`.
     pub(crate) fn stamped(
         &self,
         Span { first, behind }: &Span,

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 
 /// The maximum length in bytes of the prefix that a node keeps.
 const PREFIX: usize = 47;
-/// The number of items by which the room of a node grows.
+/// The number of items by which the capacity of a node grows.
 const STEP: usize = 3;
 
 /// An item with a key.
@@ -120,8 +120,8 @@ impl<T: Keyed> Sorted<T> {
         self.shrink();
     }
 
-    /// Gives back room that is not needed soon. An allocator may keep the whole of a block that it
-    /// is asked to shrink.
+    /// Gives back capacity that is not needed soon. An allocator may keep the whole of a block that
+    /// it is asked to shrink.
     fn shrink(&mut self) {
         if self.items.capacity() > self.len() + 2 * STEP {
             let mut smaller = Vec::with_capacity(self.len());

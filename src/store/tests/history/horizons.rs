@@ -1,7 +1,7 @@
 //! Which past values a caller does not get, against a model that forgets nothing.
 
 use super::*;
-use crate::history::horizons::Needs;
+use crate::history::horizons::NeededValues;
 use copycat_protocol::access::{ClusterRight, Visible};
 use copycat_protocol::store::etcd;
 use copycat_testkit::Rng;
@@ -78,13 +78,13 @@ impl Run {
     }
 
     /// Returns the horizon of a key, if a read from an index on needs a hidden value of it.
-    fn refusal(&self, token: u64, key: &str, from: u64, needs: Needs) -> Option<u64> {
+    fn refusal(&self, token: u64, key: &str, from: u64, needs: NeededValues) -> Option<u64> {
         let is_needed = |life: &Life| {
             let is_current = life.put <= from && life.gone.is_none_or(|gone| from < gone);
             match needs {
-                Needs::State => is_current,
-                Needs::Puts => life.put > from,
-                Needs::Both => is_current || life.put > from,
+                NeededValues::State => is_current,
+                NeededValues::Puts => life.put > from,
+                NeededValues::Both => is_current || life.put > from,
             }
         };
         let mut lives = self.lives.iter().filter(|life| life.key == key);
@@ -110,7 +110,7 @@ fn past_read_is_refused_exactly_if_its_value_was_gone_by_the_horizon() {
         for (token, at) in run.reads() {
             run.m.token = token;
             for key in KEYS {
-                let expected = run.refusal(token, key, at, Needs::State);
+                let expected = run.refusal(token, key, at, NeededValues::State);
                 let expected = expected.map(|oldest| Error::Trimmed { oldest });
                 refusals += usize::from(expected.is_some());
                 assert_eq!(run.m.get(key, at).err(), expected, "seed {seed}: {key} at {at}");
@@ -127,7 +127,7 @@ fn read_of_a_range_is_refused_exactly_if_one_of_its_keys_would_be() {
         for (token, from) in run.reads() {
             let rights = executor.access().rights(token, run.m.time).unwrap();
             let horizons = executor.machine().history.horizons(rights);
-            for needs in [Needs::State, Needs::Puts, Needs::Both] {
+            for needs in [NeededValues::State, NeededValues::Puts, NeededValues::Both] {
                 let hides = |prefix: &str| {
                     let span = KeyRange::of_prefix(prefix.into()).span();
                     horizons.hides(&span, &Visible::ALL, from, needs)
@@ -171,7 +171,11 @@ fn past_read_in_the_etcd_api_has_the_same_horizons() {
             let read = etcd::Range { keys, revision: at.cast_signed(), ..Default::default() };
             let found =
                 executor.machine().history.hides_revision(&etcd::Operation::Range(read), rights);
-            assert_eq!(found, run.refusal(token, KEYS[1], at, Needs::State), "seed {seed}: {at}");
+            assert_eq!(
+                found,
+                run.refusal(token, KEYS[1], at, NeededValues::State),
+                "seed {seed}: {at}"
+            );
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The compacts of single keys, and the times of keys.
 
 use super::*;
-use crate::{local::Local, memory_limit::OwnMemory};
+use crate::{local::Local, memory_limit::MemoryLimit};
 
 fn compact(key: &str, oldest: u64) -> Command {
     Command::CompactKey { key: key.into(), oldest }
@@ -47,9 +47,9 @@ fn emptied_value_is_not_looked_for_in_its_released_entry() {
 }
 
 #[test]
-fn server_that_has_shed_changes_empties_them_like_the_others() {
+fn server_that_has_only_stubs_of_changes_empties_them_like_the_others() {
     let [full, small] = [u64::MAX, 13_000].map(|bytes| {
-        let store = Store { own_memory: Local(OwnMemory::new(bytes)), ..Store::default() };
+        let store = Store { memory_limit: Local(MemoryLimit::new(bytes)), ..Store::default() };
         let mut m = Logged::of(store, copycat_engine::LEVEL);
         m.run(Command::SetBudget(Some(1 << 20)));
         m.overwrite(10);
@@ -64,7 +64,7 @@ fn server_that_has_shed_changes_empties_them_like_the_others() {
         assert!(m.summary().bytes + 8000 < before, "{before} {:?}", m.summary());
         m
     });
-    assert!(small.executor.machine().history.memory_kept_and_shed(false).1 > 0);
+    assert!(small.executor.machine().history.memory_of_log_and_stubs(false).1 > 0);
     let [small, full] = [small, full].map(|it| (it.summary(), Vec::from_iter(it.held.into_keys())));
     assert_eq!((small.0.bytes, small.1), (full.0.bytes, full.1));
 }

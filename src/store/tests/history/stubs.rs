@@ -1,10 +1,10 @@
 //! A server that has only stubs of the older changes.
 
 use super::*;
-use crate::{local::Local, memory_limit::OwnMemory};
+use crate::{local::Local, memory_limit::MemoryLimit};
 
 fn with_memory(bytes: u64) -> Store {
-    Store { own_memory: Local(OwnMemory::new(bytes)), ..Store::default() }
+    Store { memory_limit: Local(MemoryLimit::new(bytes)), ..Store::default() }
 }
 
 /// Returns a server with enough memory, and one that keeps two of the same eight changes.
@@ -24,7 +24,7 @@ fn pair() -> [Logged; 2] {
 fn it_knows_exactly_what_it_cannot_read() {
     let [_, m] = pair();
     let history = &m.executor.machine().history;
-    assert_eq!(history.memory_kept_and_shed(false), (2 * 1257, 6 * 1257));
+    assert_eq!(history.memory_of_log_and_stubs(false), (2 * 1257, 6 * 1257));
     assert_eq!(
         (m.get("other", 10), history.revisions().lost),
         (Err(Error::Trimmed { oldest: 11 }), 11)
@@ -73,7 +73,7 @@ fn it_keeps_the_newest_change_and_a_large_index_like_the_others() {
         m.write(&KeyCommand::Batch(vec![put("a", 1), put("b", 1)]));
         m.write(&put("c", 1));
         m.run(Command::SetBudget(Some(budget)));
-        let shed = if budget == 514 { 514 } else { 0 };
-        assert_eq!(m.executor.machine().history.memory_kept_and_shed(false), (257, shed));
+        let of_stubs = if budget == 514 { 514 } else { 0 };
+        assert_eq!(m.executor.machine().history.memory_of_log_and_stubs(false), (257, of_stubs));
     }
 }

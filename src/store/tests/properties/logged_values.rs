@@ -10,12 +10,12 @@ use copycat_testkit::cases;
 use std::sync::{Arc, Mutex};
 
 /// A store whose log drops each entry as soon as it is not held.
-struct Lean {
+struct WithLog {
     world: World,
     log: Arc<Mutex<BTreeMap<u64, Vec<u8>>>>,
 }
 
-impl Lean {
+impl WithLog {
     fn new(level: u32, log: Arc<Mutex<BTreeMap<u64, Vec<u8>>>>) -> Self {
         let (mut world, entries) = (World::new(level), log.clone());
         world.executor.read_from(ValueReader::of(move |at: &Location| {
@@ -51,7 +51,7 @@ fn upkeep(store: &Store) -> Vec<values::Command> {
     let old = store.history.replaced_from(0).map(|(number, it)| (Owner::Change(number), it));
     let command = |(owner, record): (Owner, &crate::keys::record::Record)| {
         let value = record.resident().filter(|it| it.len() >= 1024)?.to_vec();
-        Some(match record.location().map(|at| store.values.reader().moves.resolve(at)) {
+        Some(match record.location().map(|at| store.values.resolver().moves.resolve(at)) {
             Some(at) => values::Command::Move { from: at.index, offset: at.offset, value },
             None => values::Command::Adopt { owner, value },
         })
@@ -62,7 +62,8 @@ fn upkeep(store: &Store) -> Vec<values::Command> {
 /// Returns the number of commands of an upkeep that had an effect.
 fn compare(seed: u64, first_level: u32) -> u32 {
     let (dice, mut effects, mut late) = (&mut Dice::new(seed), 0, Vec::new());
-    let (mut plain, mut lean) = (World::new(first_level), Lean::new(first_level, Arc::default()));
+    let (mut plain, mut with_log) =
+        (World::new(first_level), WithLog::new(first_level, Arc::default()));
     dice.has_large = true;
     for step in 0..300 {
         let level = if step < 100 { first_level } else { LEVEL };
@@ -77,27 +78,27 @@ fn compare(seed: u64, first_level: u32) -> u32 {
             _ => dice.entry(&plain, level),
         };
         plain.time += dice.below(40);
-        lean.world.time = plain.time;
+        with_log.world.time = plain.time;
         let (at, applied) = (format!("seed {seed}, step {step}"), plain.apply(&entry));
-        assert_eq!(format!("{:?}", lean.apply(&entry)), format!("{applied:?}"), "{at}");
+        assert_eq!(format!("{:?}", with_log.apply(&entry)), format!("{applied:?}"), "{at}");
         effects += u32::from(is_upkeep && applied.held);
         if level == LEVEL && dice.one_in(8) {
-            lean = lean.restarted();
+            with_log = with_log.restarted();
             assert!(
-                plain.executor.freeze().write() == lean.world.executor.freeze().write(),
+                plain.executor.freeze().write() == with_log.world.executor.freeze().write(),
                 "{at}"
             );
         }
         for query in [encode_operation(&dice.key_query()), encode_operation(&dice.past_query())] {
-            assert_eq!(plain.ask(query.clone()), lean.world.ask(query), "{at}");
+            assert_eq!(plain.ask(query.clone()), with_log.world.ask(query), "{at}");
         }
     }
     let everything = Command::DeletePrefix { prefix: Vec::new(), limit: 9999 };
-    lean.apply(&Entry::command(0, encode_operation(&everything)));
-    let end = lean.world.executor.applied();
-    lean.apply(&extended(&Command::History(history::Command::Compact(end))));
-    lean.apply(&extended(&Command::Values(values::Command::Moved(end + 1))));
-    assert_eq!(lean.world.executor.live(), 0, "seed {seed}");
+    with_log.apply(&Entry::command(0, encode_operation(&everything)));
+    let end = with_log.world.executor.applied();
+    with_log.apply(&extended(&Command::History(history::Command::Compact(end))));
+    with_log.apply(&extended(&Command::Values(values::Command::Moved(end + 1))));
+    assert_eq!(with_log.world.executor.live(), 0, "seed {seed}");
     effects
 }
 

@@ -65,7 +65,7 @@ fn replay(name: &str, log: &[Step], levels: [u32; 2]) {
         for world in &mut worlds {
             assert_eq!(world.replay(step), step.digest, "{at}");
         }
-        // No leader judges commands at a level that it cannot run.
+        // No leader validates commands at a level that it cannot run.
         for (command, recorded) in step.verdicts.iter().filter(|_| level >= OLDEST_LEVEL) {
             assert_eq!(verdict(command, level), *recorded, "{at}: {command:?}");
         }
@@ -120,8 +120,8 @@ fn record(seed: u64, levels: [u32; 2]) -> Vec<Step> {
         world.apply(&entry);
         let Entry { kind, session, sequence, data } = entry;
         let command = dice.client_command(session, level);
-        let judged = |command: Vec<u8>| (command.clone().into(), verdict(&command, level));
-        let verdicts = [dice.distorted(&command), command].map(judged).into();
+        let with_verdict = |command: Vec<u8>| (command.clone().into(), verdict(&command, level));
+        let verdicts = [dice.distorted(&command), command].map(with_verdict).into();
         let asked = [dice.extended_query(), dice.query()].map(|it| encode_operation(&it));
         let answered = |query: Vec<u8>| {
             let token = dice.token(&world);

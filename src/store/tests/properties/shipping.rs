@@ -7,8 +7,8 @@ use copycat_engine::machine::SnapshotReader;
 use copycat_testkit::cases;
 
 /// A lasting key: its value, its version, and its TTL with the time at which that runs out.
-type Kept = (Vec<u8>, u64, Option<(u64, u64)>);
-type State = BTreeMap<Vec<u8>, Kept>;
+type HistoryEntry = (Vec<u8>, u64, Option<(u64, u64)>);
+type State = BTreeMap<Vec<u8>, HistoryEntry>;
 
 fn lasting(world: &World) -> State {
     let (state, store) = (&world.executor, world.executor.machine());

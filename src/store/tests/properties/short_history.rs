@@ -15,8 +15,8 @@ fn small_copy(world: &World) -> World {
     small
 }
 
-fn has_shed(world: &World) -> bool {
-    world.executor.machine().history.memory_kept_and_shed(false).1 > 0
+fn has_stubs(world: &World) -> bool {
+    world.executor.machine().history.memory_of_log_and_stubs(false).1 > 0
 }
 
 /// Calls `check` after each random entry.
@@ -33,7 +33,7 @@ fn run(seed: u64, level: u32, mut check: impl FnMut(&mut Dice, &World, &Entry, &
 
 #[test]
 fn small_server_applies_like_the_others_or_stops() {
-    let (mut shed, mut stopped) = (0, 0);
+    let (mut with_stubs, mut stopped) = (0, 0);
     for seed in 0..cases(20) {
         let level = LEVEL - u32::from(seed % 2 == 0);
         let mut small = small_copy(&World::new(level));
@@ -60,8 +60,8 @@ fn small_server_applies_like_the_others_or_stops() {
             });
             assert_eq!(own, other, "seed {seed}");
             assert_eq!(small.executor.digest(), large.executor.digest(), "seed {seed}");
-            shed += u32::from(has_shed(&small));
-            if !has_shed(&small) {
+            with_stubs += u32::from(has_stubs(&small));
+            if !has_stubs(&small) {
                 // A small server archives changes earlier, under the budget of that time.
                 let [small, large] = [&small, large].map(|world| {
                     let mut history = world.executor.machine().history.clone();
@@ -75,7 +75,7 @@ fn small_server_applies_like_the_others_or_stops() {
             }
         });
     }
-    assert!(shed > 150 && (1..shed / 10).contains(&stopped), "{shed}, {stopped}");
+    assert!(with_stubs > 150 && (1..with_stubs / 10).contains(&stopped), "{with_stubs}, {stopped}");
 }
 
 /// Returns what a restore makes of an encoded state.
@@ -104,16 +104,18 @@ fn state_without_its_history_restores_to_the_same() {
             let mut input = payload.chunks(7).map(Vec::from);
             let mut bytes = Skimmer::new(&mut input, dice.flip());
             cut_payload(&mut bytes, |state| crate::cut_history(state, None).map(drop)).unwrap();
-            let lean = bytes.finish().into_iter().flat_map(|piece| match piece {
+            let without_history = bytes.finish().into_iter().flat_map(|piece| match piece {
                 Piece::Old(range) => {
                     range.map(|at| payload[usize::try_from(at).unwrap()]).collect()
                 }
                 Piece::New(bytes) => bytes,
             });
-            let (lean, founding) = (Vec::from_iter(lean.skip(4)), dice.configuration(level));
-            cuts += u32::from(lean.len() < whole.len());
-            let [lean, whole] = [lean, whole].map(|state| restore(world, state, &founding));
-            assert_eq!(lean, whole, "seed {seed}");
+            let (without_history, founding) =
+                (Vec::from_iter(without_history.skip(4)), dice.configuration(level));
+            cuts += u32::from(without_history.len() < whole.len());
+            let [without_history, whole] =
+                [without_history, whole].map(|state| restore(world, state, &founding));
+            assert_eq!(without_history, whole, "seed {seed}");
         });
     }
     assert!(cuts > 30, "{cuts}");
@@ -140,11 +142,11 @@ fn back_up(world: &World) -> (Vec<u8>, BTreeMap<u64, Vec<u8>>, usize) {
         assert_eq!(uses.thinned(*index, &world.held[index]).as_ref(), Some(thin));
     }
     (0..).step_by(3).zip(payload.chunks_mut(3)).for_each(|(at, some)| uses.relocate(at, some));
-    let lean = bytes.finish().into_iter().flat_map(|piece| match piece {
+    let without_history = bytes.finish().into_iter().flat_map(|piece| match piece {
         Piece::Old(range) => range.map(|at| payload[usize::try_from(at).unwrap()]).collect(),
         Piece::New(bytes) => bytes,
     });
-    (lean.skip(4).collect(), held, count)
+    (without_history.skip(4).collect(), held, count)
 }
 
 #[test]
@@ -169,7 +171,7 @@ fn thinned_entries_restore_to_the_same_keys_and_have_no_other_values() {
             for (&index, command) in
                 new.held.iter().filter(|_| world.executor.machine().is_extended)
             {
-                let (_, puts) = crate::command::puts::carried(command, index).unwrap_or_default();
+                let (_, puts) = crate::command::puts::decode(command, index).unwrap_or_default();
                 let is_live = |value: &Vec<u8>| live.iter().any(|it| it.1 == *value);
                 assert!(puts.iter().all(|it| it.1.is_empty() || is_live(&it.1)), "seed {seed}");
             }

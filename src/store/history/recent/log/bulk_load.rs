@@ -1,9 +1,9 @@
 //! The building of a log from a snapshot. One sort finds the neighbours of all changes, where each
 //! push would search the tree.
 
-use super::{BLOCK, Latest, Linked, Log};
+use super::{BLOCK, ChangeLog, LastChange, LinkedEntry};
 use crate::ChangeKind;
-use crate::history::entry::Kept;
+use crate::history::entry::HistoryEntry;
 use crate::history::recent::chunks::Chunks;
 use crate::keys::tree::{RecordTree, Tree};
 use copycat_engine::machine::SnapshotReader;
@@ -37,14 +37,14 @@ fn sort(all: &mut [(u64, usize)], keys: &[&[u8]]) {
 /// Changes that lack their new records and their links.
 #[derive(Default)]
 pub(in crate::history) struct Unlinked<'a> {
-    changes: Chunks<Linked>,
+    changes: Chunks<LinkedEntry>,
     keys: Vec<&'a [u8]>,
 }
 
 impl<'a> Unlinked<'a> {
-    pub(in crate::history) fn push(&mut self, key: &'a [u8], change: Kept) {
+    pub(in crate::history) fn push(&mut self, key: &'a [u8], change: HistoryEntry) {
         self.keys.push(key);
-        self.changes.push(Linked { change, previous: 0, far: 0 });
+        self.changes.push(LinkedEntry { change, previous: 0, far: 0 });
     }
 
     /// Gives each change the next replaced record of its key, or else the `live` one. Returns the
@@ -53,7 +53,7 @@ impl<'a> Unlinked<'a> {
         self,
         live: &RecordTree,
         reader: &SnapshotReader<'_>,
-    ) -> Option<(Log, i64)> {
+    ) -> Option<(ChangeLog, i64)> {
         let Self { mut changes, keys } = self;
         let mut order = Vec::from_iter((0..keys.len()).map(|at| (0, at)));
         sort(&mut order, &keys);
@@ -64,9 +64,9 @@ impl<'a> Unlinked<'a> {
         {
             let mut previous = 0;
             let mut far = 0;
-            let mut reshaped = 0;
-            for (place, &(_, at)) in same.iter().enumerate() {
-                let after = match (changes[at].change.kind, same.get(place + 1)) {
+            let mut created_or_removed = 0;
+            for (position, &(_, at)) in same.iter().enumerate() {
+                let after = match (changes[at].change.kind, same.get(position + 1)) {
                     (ChangeKind::Created | ChangeKind::Replaced, Some(&(_, next))) => {
                         Some(changes[next].change.before.clone()?)
                     }
@@ -81,7 +81,7 @@ impl<'a> Unlinked<'a> {
                     far = previous;
                 }
                 if linked.change.before.is_some() != after.is_some() {
-                    reshaped = number;
+                    created_or_removed = number;
                 }
                 linked.change.after = after;
                 linked.previous = previous;
@@ -91,9 +91,9 @@ impl<'a> Unlinked<'a> {
             }
             let &(_, last) = same.last()?;
             let record = changes[last].change.record().clone();
-            latest.push(Latest { record, stamps: [previous, reshaped] });
+            latest.push(LastChange { record, stamps: [previous, created_or_removed] });
         }
-        Some((Log { changes, popped: 0, keys: Tree::of_sorted(latest, reader) }, growth))
+        Some((ChangeLog { changes, popped: 0, keys: Tree::of_sorted(latest, reader) }, growth))
     }
 }
 

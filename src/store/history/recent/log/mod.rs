@@ -8,7 +8,7 @@ pub(crate) mod bulk_load;
 mod defrag;
 
 use super::chunks::Chunks;
-use crate::history::entry::Kept;
+use crate::history::entry::HistoryEntry;
 use crate::keys::record::Record;
 use crate::keys::tree::{Keyed, Stamped, Stamps, Tree};
 use copycat_engine::Index;
@@ -21,13 +21,13 @@ const IS_TEST: bool = cfg!(any(test, feature = "planted-bugs"));
 const BLOCK: u64 = if IS_TEST { 8 } else { 1024 };
 /// The number of changes that cost less to scan than to look up.
 const FEW: usize = if IS_TEST { 2 } else { 16 };
-/// The places of the two stamps of a [`Latest`].
+/// The positions of the two stamps of a [`LastChange`].
 const CHANGED: usize = 0;
-const RESHAPED: usize = 1;
+const CREATED_OR_REMOVED: usize = 1;
 
 #[derive(Clone, Debug)]
-struct Linked {
-    change: Kept,
+struct LinkedEntry {
+    change: HistoryEntry,
     /// The number of the key's previous change, and of its last one in an earlier block.
     previous: u64,
     far: u64,
@@ -35,13 +35,13 @@ struct Linked {
 
 /// A key with a kept change.
 #[derive(Clone, Debug)]
-struct Latest {
+struct LastChange {
     record: Record,
     /// The number of its last change, and of the last one that created or removed it.
     stamps: Stamps,
 }
 
-impl Keyed for Latest {
+impl Keyed for LastChange {
     const UNORDERED: usize = 0;
 
     fn key(&self) -> &[u8] {
@@ -49,31 +49,33 @@ impl Keyed for Latest {
     }
 }
 
-impl Stamped for Latest {
+impl Stamped for LastChange {
     fn stamps(&self) -> Stamps {
         self.stamps
     }
 
     fn inherit(&mut self, replaced: &Self) {
-        self.stamps[RESHAPED] = self.stamps[RESHAPED].max(replaced.stamps[RESHAPED]);
+        self.stamps[CREATED_OR_REMOVED] =
+            self.stamps[CREATED_OR_REMOVED].max(replaced.stamps[CREATED_OR_REMOVED]);
     }
 }
 
 /// Changes in the order of their indexes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Log {
-    changes: Chunks<Linked>,
+pub(crate) struct ChangeLog {
+    changes: Chunks<LinkedEntry>,
     popped: u64,
-    keys: Tree<Latest>,
+    keys: Tree<LastChange>,
 }
 
-/// The changes of a [`Log`] without its index, whose nodes writes would otherwise have to copy.
+/// The changes of a [`ChangeLog`] without its index, whose nodes writes would otherwise have to
+/// copy.
 #[derive(Clone)]
-pub(in crate::history) struct FrozenLog {
-    changes: Chunks<Linked>,
+pub(in crate::history) struct FrozenChangeLog {
+    changes: Chunks<LinkedEntry>,
 }
 
-impl FrozenLog {
+impl FrozenChangeLog {
     pub(in crate::history) fn len(&self) -> usize {
         self.changes.len()
     }
@@ -84,14 +86,14 @@ impl FrozenLog {
     }
 
     /// Visits the changes in order, and frees them on the way.
-    pub(in crate::history) fn consume(self, mut visit: impl FnMut(&Kept)) {
+    pub(in crate::history) fn consume(self, mut visit: impl FnMut(&HistoryEntry)) {
         self.changes.consume(|linked| visit(&linked.change));
     }
 }
 
-impl Log {
-    pub(in crate::history) fn freeze(&self) -> FrozenLog {
-        FrozenLog { changes: self.changes.clone() }
+impl ChangeLog {
+    pub(in crate::history) fn freeze(&self) -> FrozenChangeLog {
+        FrozenChangeLog { changes: self.changes.clone() }
     }
 
     fn number(&self, position: usize) -> u64 {
@@ -106,21 +108,21 @@ impl Log {
         self.changes.len()
     }
 
-    pub(crate) fn first(&self) -> Option<&Kept> {
+    pub(crate) fn first(&self) -> Option<&HistoryEntry> {
         self.changes.first().map(|linked| &linked.change)
     }
 
-    pub(crate) fn last(&self) -> Option<&Kept> {
+    pub(crate) fn last(&self) -> Option<&HistoryEntry> {
         self.changes.last().map(|linked| &linked.change)
     }
 
     /// Returns the changes from a position on.
-    pub(crate) fn from(&self, first: usize) -> impl Iterator<Item = &Kept> + Clone {
+    pub(crate) fn from(&self, first: usize) -> impl Iterator<Item = &HistoryEntry> + Clone {
         self.changes.from(first).map(|linked| &linked.change)
     }
 
     /// Works like [`slice::partition_point`].
-    pub(crate) fn partition_point(&self, is_before: impl Fn(&Kept) -> bool) -> usize {
+    pub(crate) fn partition_point(&self, is_before: impl Fn(&HistoryEntry) -> bool) -> usize {
         self.changes.partition_point(|linked| is_before(&linked.change))
     }
 
@@ -129,10 +131,12 @@ impl Log {
         self.partition_point(|change| change.index <= index)
     }
 
-    pub(crate) fn push(&mut self, change: Kept) {
+    pub(crate) fn push(&mut self, change: HistoryEntry) {
         let number = self.number(self.len());
-        let reshaped = if change.before.is_some() == change.after.is_some() { 0 } else { number };
-        let latest = Latest { record: change.record().clone(), stamps: [number, reshaped] };
+        let created_or_removed =
+            if change.before.is_some() == change.after.is_some() { 0 } else { number };
+        let latest =
+            LastChange { record: change.record().clone(), stamps: [number, created_or_removed] };
         let latest = self.keys.insert(latest);
         let previous = latest.as_ref().map_or(0, |entry| entry.stamps[CHANGED]);
         let mut far = previous;
@@ -147,10 +151,10 @@ impl Log {
                 far = self.changes[at].far;
             }
         }
-        self.changes.push(Linked { change, previous, far });
+        self.changes.push(LinkedEntry { change, previous, far });
     }
 
-    /// Gives a change the same replaced record with its value in another place.
+    /// Gives a change the same replaced record with its value in another location.
     pub(in crate::history) fn replace_before(&mut self, at: usize, record: Record) {
         if let Some(previous) = self.previous(at) {
             self.replace_after(previous, &record);
@@ -178,16 +182,16 @@ impl Log {
     fn refresh(&mut self, at: usize) {
         let record = self[at].record().clone();
         let number = self.number(at);
-        if let Some(&Latest { stamps, .. }) = self.keys.get(record.key())
+        if let Some(&LastChange { stamps, .. }) = self.keys.get(record.key())
             && stamps[CHANGED] == number
         {
-            self.keys.insert(Latest { record, stamps });
+            self.keys.insert(LastChange { record, stamps });
         }
     }
 
     /// Removes the oldest change.
-    pub(crate) fn pop(&mut self) -> Option<Kept> {
-        let Linked { change, .. } = self.changes.pop()?;
+    pub(crate) fn pop(&mut self) -> Option<HistoryEntry> {
+        let LinkedEntry { change, .. } = self.changes.pop()?;
         self.popped += 1;
         if self.keys.get(change.key()).is_some_and(|latest| latest.stamps[CHANGED] == self.popped) {
             self.keys.remove(change.key());
@@ -203,7 +207,7 @@ impl Log {
     /// Goes back from a change to the first one of its key from the position `start` on.
     pub(crate) fn rewind(&self, mut at: usize, start: usize) -> usize {
         loop {
-            let Linked { previous, far, .. } = self.changes[at];
+            let LinkedEntry { previous, far, .. } = self.changes[at];
             let mut links = [far, previous].into_iter().filter_map(|link| self.position(link));
             let Some(earlier) = links.find(|&position| position >= start) else { return at };
             at = earlier;
@@ -211,7 +215,7 @@ impl Log {
     }
 
     /// Returns the first and the last change of a key from a position on.
-    fn ends(&self, latest: &Latest, start: usize) -> Option<[&Kept; 2]> {
+    fn ends(&self, latest: &LastChange, start: usize) -> Option<[&HistoryEntry; 2]> {
         let last = self.position(latest.stamps[CHANGED]).filter(|&last| last >= start)?;
         Some([&self[self.rewind(last, start)], &self[last]])
     }
@@ -224,7 +228,7 @@ impl Log {
     }
 
     /// Returns the first change of a key after an index.
-    pub(crate) fn next_change(&self, key: &[u8], index: Index) -> Option<&Kept> {
+    pub(crate) fn next_change(&self, key: &[u8], index: Index) -> Option<&HistoryEntry> {
         Some(self.ends(self.keys.get(key)?, self.position_after(index))?[0])
     }
 
@@ -233,7 +237,7 @@ impl Log {
         &self,
         span: &Span,
         index: Index,
-    ) -> impl DoubleEndedIterator<Item = &Kept> + use<'_> {
+    ) -> impl DoubleEndedIterator<Item = &HistoryEntry> + use<'_> {
         let start = self.position_after(index);
         let keys = self.keys.stamped(span, CHANGED, self.number(start));
         keys.filter_map(move |latest| Some(self.ends(latest, start)?[0]))
@@ -241,9 +245,13 @@ impl Log {
 
     /// Returns the first and the last change after an index, of each key in a span that was created
     /// or removed since.
-    pub(crate) fn reshaped(&self, span: &Span, index: Index) -> impl Iterator<Item = [&Kept; 2]> {
+    pub(crate) fn created_or_removed(
+        &self,
+        span: &Span,
+        index: Index,
+    ) -> impl Iterator<Item = [&HistoryEntry; 2]> {
         let start = self.position_after(index);
-        let keys = self.keys.stamped(span, RESHAPED, self.number(start));
+        let keys = self.keys.stamped(span, CREATED_OR_REMOVED, self.number(start));
         keys.filter_map(move |latest| self.ends(latest, start))
     }
 
@@ -290,10 +298,10 @@ impl Log {
     }
 }
 
-impl std::ops::Index<usize> for Log {
-    type Output = Kept;
+impl std::ops::Index<usize> for ChangeLog {
+    type Output = HistoryEntry;
 
-    fn index(&self, at: usize) -> &Kept {
+    fn index(&self, at: usize) -> &HistoryEntry {
         &self.changes[at].change
     }
 }

@@ -33,9 +33,9 @@ impl Moves {
     }
 }
 
-/// The reader of a store's values, or of those of a copy.
+/// The resolver of a store's values, or of those of a copy.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Reader {
+pub(crate) struct ValueResolver {
     /// `None` if there is no log, so that records keep their values.
     pub(super) log: Option<ValueReader>,
     pub(crate) moves: Moves,
@@ -45,8 +45,8 @@ pub(crate) struct Reader {
     is_copy: bool,
 }
 
-impl Reader {
-    /// Returns a reader for records that leave the store.
+impl ValueResolver {
+    /// Returns a resolver for records that leave the store.
     pub(crate) fn pinned(&self) -> Self {
         Self { log: self.log.as_ref().map(ValueReader::pinned), is_copy: true, ..self.clone() }
     }
@@ -62,7 +62,7 @@ impl Reader {
         *self.latest.lock().unwrap_or_else(PoisonError::into_inner) = self.moves.clone();
     }
 
-    /// Returns the log and the place of a value that its record lacks.
+    /// Returns the log and the location of a value that its record lacks.
     fn find(&self, record: &Record) -> Option<(&ValueReader, Location)> {
         let first = record.location().filter(|_| record.resident().is_none())?;
         let log = self.log.as_ref().expect("a record without its value has a log");
@@ -130,12 +130,12 @@ impl Reader {
 }
 
 impl Record {
-    /// Returns the key for an answer, with its value if there is a reader for that.
-    pub(crate) fn item(&self, values: Option<&Reader>) -> Item {
+    /// Returns the key for an answer, with its value if there is a resolver for that.
+    pub(crate) fn item(&self, values: Option<&ValueResolver>) -> Item {
         let Meta { version, created_index, session, expiry, .. } = self.meta();
         Item {
             key: self.key().to_vec(),
-            value: values.map_or_else(Vec::new, |reader| reader.value(self).into_owned()),
+            value: values.map_or_else(Vec::new, |resolver| resolver.value(self).into_owned()),
             content_type: self.content_type().into(),
             version,
             created_index,
@@ -148,20 +148,20 @@ impl Record {
 /// Compares values, and counts the bytes of the log that this reads. Its results do not depend on
 /// whether this server keeps a copy of a value.
 pub(crate) struct Comparer<'a> {
-    reader: &'a Reader,
+    resolver: &'a ValueResolver,
     pub(crate) read: u64,
     /// The bytes after which values that it would have to read count as different.
     most: u64,
 }
 
 impl<'a> Comparer<'a> {
-    pub(crate) fn new(reader: &'a Reader, most: u64) -> Self {
-        Self { reader, read: 0, most }
+    pub(crate) fn new(resolver: &'a ValueResolver, most: u64) -> Self {
+        Self { resolver, read: 0, most }
     }
 
     /// Returns whether two values are equal, if that is known without reading the log.
     pub(crate) fn known(&self, both: [&Record; 2]) -> Option<bool> {
-        match both.map(|record| record.location().map(|at| self.reader.moves.resolve(at))) {
+        match both.map(|record| record.location().map(|at| self.resolver.moves.resolve(at))) {
             _ if both[0].value_len() != both[1].value_len() => Some(false),
             [None, None] => Some(both[0].resident() == both[1].resident()),
             [Some(a), Some(b)] if a == b || a.checksum != b.checksum => Some(a == b),
@@ -176,7 +176,7 @@ impl<'a> Comparer<'a> {
             && self.known([a, b]).unwrap_or_else(|| {
                 self.read < self.most && {
                     self.read += 2 * a.value_len() as u64;
-                    match [a, b].map(|record| self.reader.get(record, true)) {
+                    match [a, b].map(|record| self.resolver.get(record, true)) {
                         [Some(a), Some(b)] => a == b,
                         _ => a.checksum() == b.checksum(),
                     }
