@@ -127,7 +127,7 @@ impl Defragmenter<'_> {
                 return Cursor::Version(0);
             };
             passed = next;
-            copied = copied + copy.map_or(1, weight);
+            copied += copy.map_or(1, weight);
         }
         Cursor::Change(passed)
     }

@@ -93,7 +93,7 @@ impl Store {
     }
 
     /// Returns the first visible keys of a session, and the first visible locks that it holds.
-    pub(crate) fn holdings(
+    fn holdings(
         &self,
         session: SessionId,
         limit: u64,

@@ -102,7 +102,7 @@ impl<'a> DecodedCommand<'a> {
     }
 
     /// Visits the value of each put, in the order of their numbers.
-    pub(crate) fn each_value(&self, visit: &mut dyn FnMut(&[u8])) {
+    pub(super) fn each_value(&self, visit: &mut dyn FnMut(&[u8])) {
         match self {
             Self::Put(BorrowedPut { put, .. }) => visit(put.value),
             Self::EtcdPut(put) => visit(put.value),
@@ -194,7 +194,8 @@ impl Decoded<Store> for DecodedCommand<'_> {
     }
 
     fn returns_much(&self, store: &Store, session: SessionId, context: &Context<Event>) -> bool {
-        matches!(self, Self::Other(command) if returning::returns_much(store.predicates(), command, session, context))
+        let Self::Other(command) = self else { return false };
+        returning::returns_much(store.predicates(), command, session, context)
     }
 
     fn authorize(&self, store: &Store, caller: &Principal<'_>) -> Result<(), AccessError> {

@@ -69,7 +69,7 @@ impl<'a> GrowthPlan<'a> {
             // It may be refused, while the other parts of its batch are executed.
             C::DeleteAll { .. } => {}
             C::Import(import) => {
-                self.add_import(store, import, execution == Execution::OnlyCommand)
+                self.add_import(store, import, execution == Execution::OnlyCommand);
             }
             C::Transaction { condition, then, otherwise, .. } => {
                 let is_known = execution == Execution::OnlyCommand;
@@ -160,7 +160,7 @@ impl<'a> GrowthPlan<'a> {
 /// A logged write checks the quotas itself, because etcd's other errors come first. So these plans
 /// are only those of a leader, before the log.
 impl<'a> GrowthPlan<'a> {
-    pub(crate) fn add_plain_put(
+    pub(super) fn add_plain_put(
         &mut self,
         store: &Store,
         PlainPut { key, value, lease }: PlainPut<'a>,
@@ -170,7 +170,7 @@ impl<'a> GrowthPlan<'a> {
         }
     }
 
-    pub(crate) fn add_etcd(&mut self, store: &Store, command: &etcd::Command) {
+    fn add_etcd(&mut self, store: &Store, command: &etcd::Command) {
         // A costly operation must not hold up the leader.
         if let (etcd::Command::Kv(operation), None) = (command, self.index)
             && store.costs().etcd_cost(command) <= GREAT_EFFORT

@@ -46,7 +46,7 @@ impl PredicateCheck<'_> {
                 number.is_some_and(|n| numbers::is_between(&n, above.as_ref(), below.as_ref()))
             }
             Predicate::Empty { range, empty } => {
-                list::within(&self.keys, range).next().is_none() == *empty
+                list::within(self.keys, range).next().is_none() == *empty
             }
         }
     }

@@ -55,7 +55,7 @@ pub(crate) fn single(operation: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 /// Visits the value of each put of a command, in the order of their numbers.
-pub(crate) fn each_value(command: &Command, visit: &mut dyn FnMut(&[u8])) {
+pub(super) fn each_value(command: &Command, visit: &mut dyn FnMut(&[u8])) {
     match command {
         Command::Put { value, .. } | Command::Create { value, .. } => visit(value),
         Command::Transaction { then, otherwise, .. } => {

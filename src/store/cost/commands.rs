@@ -73,7 +73,7 @@ impl CostEstimator<'_> {
         }
     }
 
-    pub(crate) fn import_cost(&self, import: &Import) -> u64 {
+    pub(super) fn import_cost(&self, import: &Import) -> u64 {
         let puts = import
             .each_put()
             .map(|(put, _)| self.key_cost(put.key) + self.keys.get(put.key).map_or(0, read_cost));

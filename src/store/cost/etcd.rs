@@ -23,7 +23,7 @@ impl CostEstimator<'_> {
         }
     }
 
-    pub(crate) fn etcd_query_cost(&self, query: &Query) -> u64 {
+    pub(super) fn etcd_query_cost(&self, query: &Query) -> u64 {
         match query {
             Query::Kv(operation) => self.etcd_operation_cost(operation),
             Query::Events { start: 0, .. }

@@ -31,7 +31,7 @@ impl CostEstimator<'_> {
         }
     }
 
-    pub(crate) fn history_query_cost(&self, query: Query) -> u64 {
+    pub(super) fn history_query_cost(&self, query: Query) -> u64 {
         let search = |after| 1 + self.history.count_after(after) / SEARCHED;
         match query {
             Query::Past(_, query) if single_key(&query).is_some() => 1,
@@ -52,7 +52,7 @@ impl CostEstimator<'_> {
         }
     }
 
-    pub(crate) fn undo_cost(&self, undo: &Undo) -> u64 {
+    fn undo_cost(&self, undo: &Undo) -> u64 {
         let changed = self.history.changed_after(base(&undo.scope));
         let searches = undo.scope.indexes().len() as u64;
         total_effort(changed.map(|(key, _)| self.key_cost(key)).chain([searches]))

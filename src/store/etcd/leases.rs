@@ -168,7 +168,7 @@ impl EtcdState {
 }
 
 impl EtcdReader<'_> {
-    pub(crate) fn keys_of_lease(&self, id: i64) -> Option<&RecordTree> {
+    pub(super) fn keys_of_lease(&self, id: i64) -> Option<&RecordTree> {
         self.keys.of_session(self.leases.session(id)?)
     }
 

@@ -81,7 +81,7 @@ impl EtcdWriter<'_> {
             Write::Delete(_) => None,
         });
         self.writer.retaining_values(reused, context, |writer, context| {
-            carry_out(writer, &writes, context)
+            carry_out(writer, &writes, context);
         });
         self.writer.keys.end_batch(context.index());
         Ok(Ok(Response::Kv(outcome)))

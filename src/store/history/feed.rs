@@ -138,7 +138,7 @@ impl Window {
             match self.resolvers.back_mut() {
                 _ if !journal.lacks_values => {}
                 Some((last, resolver)) if resolver.covers(&journal.resolver) => {
-                    *last = change.index
+                    *last = change.index;
                 }
                 _ => self.resolvers.push_back((change.index, journal.resolver.clone())),
             }

@@ -321,7 +321,7 @@ impl History {
     }
 
     /// Returns the wall-clock time of a record's put, if the record has a time.
-    pub(crate) fn time_of_put(&self, record: &Record) -> Option<u64> {
+    fn time_of_put(&self, record: &Record) -> Option<u64> {
         Some(record.time()?.saturating_add_signed(self.lag(record.version())))
     }
 

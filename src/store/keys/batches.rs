@@ -86,7 +86,7 @@ impl BatchFills {
     }
 
     /// Adds the batches of other entries.
-    pub(crate) fn merge(&mut self, Self { fills, sparse, waste }: Self) {
+    pub(super) fn merge(&mut self, Self { fills, sparse, waste }: Self) {
         self.fills.extend(fills);
         self.sparse.extend(sparse);
         self.waste += waste;

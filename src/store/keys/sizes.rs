@@ -45,7 +45,7 @@ impl Sizes {
         self.weight -= Weight::of(record);
     }
 
-    pub(crate) fn merge(&mut self, other: Self) {
+    pub(super) fn merge(&mut self, other: Self) {
         let Self { all, held, authored, large, loggable, unlogged, heads, weight } = other;
         self.loggable += loggable;
         self.unlogged += unlogged;

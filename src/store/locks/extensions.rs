@@ -40,7 +40,7 @@ impl Claim {
 
 impl Lock {
     /// Returns whether the lock has any of these parts.
-    pub(crate) fn has_extensions(&self) -> bool {
+    pub(super) fn has_extensions(&self) -> bool {
         let claims = || {
             let held = self.holders.values().map(|holder| &holder.claim);
             held.chain(self.queue.iter().map(|waiter| &waiter.claim))
@@ -51,7 +51,7 @@ impl Lock {
     }
 
     /// Returns these parts for a snapshot.
-    pub(crate) fn extensions(&self) -> Extensions {
+    pub(super) fn extensions(&self) -> Extensions {
         let holders = self.holders.iter().map(|(&token, holder)| (token, &holder.claim));
         let queue = (0..).zip(self.queue.iter().map(|waiter| &waiter.claim));
         let stored = |(at, claim): (u64, &Claim)| Some((at, claim.stored()?));
@@ -69,7 +69,7 @@ impl Lock {
     }
 
     /// Restores these parts from a snapshot.
-    pub(crate) fn restore_extensions(&mut self, extensions: Extensions) {
+    pub(super) fn restore_extensions(&mut self, extensions: Extensions) {
         let Extensions { limit, changed, holders, queue, delayed } = extensions;
         self.limit = limit;
         self.changed = Local(changed);
@@ -88,7 +88,7 @@ impl Lock {
     }
 
     /// Records the index of the snapshot from which the lock was restored.
-    pub(crate) fn restored_at(&mut self, index: u64) {
+    pub(super) fn restored_at(&mut self, index: u64) {
         self.changed = Local(index);
     }
 }

@@ -169,7 +169,7 @@ impl Lock {
     }
 
     /// Restores a wait from a snapshot.
-    pub(crate) fn restore_wait(&mut self, queue_index: u64, wait: MergedWait) {
+    pub(super) fn restore_wait(&mut self, queue_index: u64, wait: MergedWait) {
         if let Some(waiter) = usize::try_from(queue_index)
             .ok()
             .and_then(|queue_index| self.queue.get_mut(queue_index))
@@ -184,7 +184,7 @@ impl Lock {
     }
 
     /// Returns the sessions in the queue.
-    pub(crate) fn waiters(&self) -> impl Iterator<Item = SessionId> {
+    pub(super) fn waiters(&self) -> impl Iterator<Item = SessionId> {
         self.queue.iter().map(|waiter| waiter.session)
     }
 

@@ -48,11 +48,13 @@ proptest! {
             if let Some(bytes) = bound {
                 apply(&mut m, Command::BoundEvents { bytes });
             }
-            assert_eq!((m.0.machine().len(), m.0.machine().watches.freeze().event_bound), (30, bound));
+            let store = m.0.machine();
+            assert_eq!((store.len(), store.watches.freeze().event_bound), (30, bound));
             apply(&mut m, delete);
             assert!(m.0.machine().is_empty());
             let (sessions, at) = (m.0.sessions(), m.0.applied());
-            let batches: Vec<_> = all.iter().map(|&it| sessions.events(it, None, 9999, at)).collect();
+            let batches: Vec<_> =
+                all.iter().map(|&it| sessions.events(it, None, 9999, at)).collect();
             (batches, m.0.next_due(), m.0.machine().clone())
         });
         prop_assert_eq!(single, whole);

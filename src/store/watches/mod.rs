@@ -136,7 +136,7 @@ impl Watches {
     }
 
     /// Returns whether there are more watches than this.
-    pub(crate) fn exceed(&self, count: u64) -> bool {
+    fn exceed(&self, count: u64) -> bool {
         let mut all = self.by_prefix.values().chain(self.by_key.values());
         all.try_fold(count, |left, watchers| left.checked_sub(watchers.len() as u64)).is_none()
     }

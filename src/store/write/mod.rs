@@ -266,12 +266,7 @@ impl KeyWriter<'_> {
     }
 
     /// Moves a record that has left the keys into the history.
-    pub(crate) fn record_removal(
-        &mut self,
-        record: &Record,
-        kind: ChangeKind,
-        context: &mut Context<Event>,
-    ) {
+    fn record_removal(&mut self, record: &Record, kind: ChangeKind, context: &mut Context<Event>) {
         context.touch(&[b"k", record.key()]);
         let before = self.forget(record, Meta::default(), context);
         self.record_change(kind, Some(before), None, context);

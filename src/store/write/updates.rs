@@ -12,7 +12,7 @@ use copycat_protocol::format::Feature;
 impl KeyWriter<'_> {
     /// Stores a number. A key that exists keeps everything but its value; a new one gets this
     /// lifetime, and so does one that would otherwise stay for ever.
-    pub(crate) fn put_integer(
+    pub(super) fn put_integer(
         &mut self,
         key: &[u8],
         number: i64,

@@ -130,7 +130,7 @@ impl Archive {
     }
 
     /// Drops the versions that have ended through an index.
-    pub(crate) fn erase(&mut self, through: Index) {
+    pub(super) fn erase(&mut self, through: Index) {
         self.retain(&|old| old.index > through);
     }
 
@@ -140,7 +140,7 @@ impl Archive {
     }
 
     /// Drops the versions with some of the values in the log.
-    pub(crate) fn erase_values(&mut self, goes: &impl Fn(Location) -> bool) {
+    pub(super) fn erase_values(&mut self, goes: &impl Fn(Location) -> bool) {
         self.retain(&|old| !old.record.location().is_some_and(goes));
     }
 
@@ -150,7 +150,7 @@ impl Archive {
 
     /// Copies `count` versions after the first `passed` to other memory. Returns the number of
     /// those that are done, unless that is all.
-    pub(crate) fn copy_versions(&mut self, passed: u64, count: u64) -> Option<u64> {
+    pub(super) fn copy_versions(&mut self, passed: u64, count: u64) -> Option<u64> {
         self.trie.copy_versions(passed..passed + count);
         Some(passed + count).filter(|&done| done < self.len())
     }
@@ -199,7 +199,7 @@ impl History {
     /// Puts the archive of a snapshot before the versions that became stubs while reading that.
     /// Their numbers lack the `stubs` that the snapshot had. A load cannot hold or release an
     /// entry, so it leaves out those with large values, and evicts none before the next trim.
-    pub(crate) fn prepend_archive(&mut self, older: Archive, stubs: u64) {
+    pub(super) fn prepend_archive(&mut self, older: Archive, stubs: u64) {
         let later = std::mem::replace(&mut self.archive, older);
         self.archive.gaps.raise_floor(self.recent.stubs().last.index);
         for old in later.all().filter(|old| old.record.location().is_none()) {

@@ -119,7 +119,7 @@ impl Stubs {
     pub(in crate::history) fn pop(&mut self) -> Option<Stub> {
         let stub = unpack(&mut std::iter::from_fn(|| self.packed.pop_front()), &mut self.base)?;
         self.count -= 1;
-        self.bytes = self.bytes - stub.totals.bytes;
+        self.bytes -= stub.totals.bytes;
         self.large -= stub.totals.large;
         if self.count == 0 {
             *self = Self::default();

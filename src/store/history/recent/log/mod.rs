@@ -164,7 +164,7 @@ impl ChangeLog {
     }
 
     /// Does the same with the new record of the last change of a key.
-    pub(crate) fn replace_latest(&mut self, like: &Record) {
+    pub(super) fn replace_latest(&mut self, like: &Record) {
         if let Some(at) =
             self.keys.get(like.key()).and_then(|latest| self.position(latest.stamps[CHANGED]))
         {
@@ -221,19 +221,23 @@ impl ChangeLog {
     }
 
     /// Returns the position of a key's last change through an index.
-    pub(crate) fn last_through(&self, key: &[u8], index: Index) -> Option<usize> {
+    pub(in crate::history) fn last_through(&self, key: &[u8], index: Index) -> Option<usize> {
         let last = self.position(self.keys.get(key)?.stamps[CHANGED])?;
         let later = self.position_after(index);
         if last < later { Some(last) } else { self.previous(self.rewind(last, later)) }
     }
 
     /// Returns the first change of a key after an index.
-    pub(crate) fn next_change(&self, key: &[u8], index: Index) -> Option<&HistoryEntry> {
+    pub(in crate::history) fn next_change(
+        &self,
+        key: &[u8],
+        index: Index,
+    ) -> Option<&HistoryEntry> {
         Some(self.ends(self.keys.get(key)?, self.position_after(index))?[0])
     }
 
     /// Returns the first change of each key in a span after an index, in the order of the keys.
-    pub(crate) fn next_changes(
+    pub(in crate::history) fn next_changes(
         &self,
         span: &Span,
         index: Index,
@@ -245,7 +249,7 @@ impl ChangeLog {
 
     /// Returns the first and the last change after an index, of each key in a span that was created
     /// or removed since.
-    pub(crate) fn created_or_removed(
+    pub(in crate::history) fn created_or_removed(
         &self,
         span: &Span,
         index: Index,
