@@ -31,8 +31,9 @@ CLIPPY = $(CARGO) clippy --workspace --features planted-bugs
 # crates for the real ones.
 PATCHED = $(CARGO) test --profile quick --manifest-path target/planted/tree/Cargo.toml \
 	--target-dir target/planted/build -p copycat-sim --features planted-bugs -- --nocapture
-# Most of these threads wait for their share of the machine (tests/kit/src/turn.rs). With fewer,
-# the tests that wait for all of it would occupy every thread, and the others would run one by one.
+# Most of these threads wait for their share of the machine (tests/kit/src/cpu_share.rs). With
+# fewer, the tests that wait for all of it would occupy every thread, and the others would run one
+# by one.
 CLUSTER = COPYCAT_TEST_PROGRAM=$(PROGRAM) $(TEST) --test cluster -- --nocapture --test-threads 32 $(ONLY)
 DIST = "$(CURDIR)/target/tuned/copycat"
 # A server takes one executor thread on two cores, and up to four on larger machines. Half of the
@@ -126,7 +127,7 @@ build: ## the program that the tests run, lightly optimised
 unit: ## `cargo test`: unit, storage, HTTP and library tests, and a smoke test of real processes
 	@$(TEST)
 
-simulate: ## the simulator, the request desk, the explorer, golden scripts, the replay checker, and a few planted bugs
+simulate: ## the simulator, the request table, the explorer, golden scripts, the replay checker, and a few planted bugs
 	@# With the features of the whole workspace, it shares its dependencies with `build`.
 	$(TEST) --profile quick --workspace --features planted-bugs --test sim $(ONLY)
 
@@ -194,18 +195,18 @@ SIMULATE = $(CARGO) test --profile dist -p copycat-sim --features planted-bugs -
 
 planted: ## the planted bugs must be found, in a copy of the tree with tests/sim/planted/bugs.patch
 	@tests/sim/planted/patch apply
-	$(PATCHED) --include-ignored planted scripts:: desk::returns \
+	$(PATCHED) --include-ignored planted scripts:: requests::returns \
 		--skip explorer::planted::search --skip each_planted_bug_is_found_again
 
 long-unit: ## the randomised tests of `cargo test`, with twenty times the seeds or more
 	@COPYCAT_TEST_LONG=1 $(TEST) --profile quick --tests -- --skip fuzz
 
-long-seeds: ## SEEDS=50000 simulated runs, SEEDS_OF_TWO=10000 with two voters, 10,000 of the request desk
+long-seeds: ## SEEDS=50000 simulated runs, SEEDS_OF_TWO=10000 with two voters, 10,000 of the request table
 	@export COPYCAT_SIM_STEPS=$(STEPS)
 	COPYCAT_SIM_ALL=1 COPYCAT_SIM_SEEDS=$(SEEDS) $(SIMULATE) simulation::random_faults
 	COPYCAT_SIM_ALL=1 COPYCAT_SIM_SEEDS=$(SEEDS_OF_TWO) COPYCAT_SIM_VOTERS=2 COPYCAT_SIM_FIRST=1000000 \
 		$(SIMULATE) simulation::random_faults
-	COPYCAT_DESK_SEEDS=10000 $(SIMULATE) desk::every_request
+	COPYCAT_REQUEST_SEEDS=10000 $(SIMULATE) requests::every_request
 
 long-explorer: ## an hour of the explorer
 	@COPYCAT_TEST_LONG=1 $(SIMULATE) explorer::no_order

@@ -1,12 +1,12 @@
 //! The state that the middleware and the handlers share.
 
 use crate::budget::Budgets;
+use crate::document_cache::Documents;
 use crate::extract::params;
 use crate::machine::Machine;
 use crate::problem::Problem;
 use crate::recorder::{Recorder, Tape};
-use crate::rendered::Documents;
-use crate::slow::Slow;
+use crate::slow_requests::SlowLog;
 use axum::extract::FromRequestParts;
 use axum::http::HeaderValue;
 use axum::http::request::Parts;
@@ -46,7 +46,7 @@ pub(crate) struct App {
     pub(crate) streams: Arc<Numbers>,
     pub(crate) meter: Meter,
     pub(crate) tape: Arc<Tape>,
-    pub(crate) slow: Arc<Slow>,
+    pub(crate) slow: Arc<SlowLog>,
     pub(crate) budget: Budgets,
     /// Held while a page of the log is made.
     pub(crate) log_turn: Arc<async_lock::Mutex<()>>,
@@ -82,7 +82,7 @@ impl App {
             token: None,
             subjects: None,
             streams: Arc::default(),
-            slow: Arc::new(Slow::new(config.slow, node.id())),
+            slow: Arc::new(SlowLog::new(config.slow, node.id())),
             tape: Arc::default(),
             log_turn: Arc::default(),
             documents: Arc::default(),
@@ -155,8 +155,8 @@ impl App {
     }
 
     /// Holds a request whose response may be long and cannot be made again, until there is memory.
-    pub(crate) async fn await_room(&self, timeout: Duration) -> Result<(), Problem> {
-        let relief = copycat_runtime::timeout(timeout, self.budget.answers.relief());
+    pub(crate) async fn await_capacity(&self, timeout: Duration) -> Result<(), Problem> {
+        let relief = copycat_runtime::timeout(timeout, self.budget.answers.until_not_full());
         relief.await.map_err(|_| Problem::of_limit(Limit::HttpBytesOut))
     }
 }
@@ -178,7 +178,7 @@ impl FromRequestParts<Shared> for Acting {
 
 /// The limit for which a request may not wait, in its extensions.
 #[derive(Clone, Copy)]
-pub(crate) struct Crowded(pub(crate) Limit);
+pub(crate) struct WaitDenied(pub(crate) Limit);
 
 /// A generator of numbers. It starts at a random number, so that two servers, or two runs of the
 /// same server, do not generate the same ones.
@@ -201,6 +201,6 @@ impl Numbers {
     /// Returns a new request id: the upper half of the random number, and a count.
     pub(crate) fn next_id(&self) -> HeaderValue {
         let count = self.next.fetch_add(1, Ordering::Relaxed);
-        crate::values::written(|text| _ = write!(text, "{:08x}-{count:x}", self.life >> 32))
+        crate::header_values::written(|text| _ = write!(text, "{:08x}-{count:x}", self.life >> 32))
     }
 }

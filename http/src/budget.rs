@@ -28,23 +28,23 @@ impl Budgets {
     }
 }
 
-/// A piece of a stream. It stays in memory, and in the budget, until its last byte is accepted.
-struct Piece {
+/// A chunk of a stream. It stays in memory, and in the budget, until its last byte is accepted.
+struct Chunk {
     data: Vec<u8>,
     _share: Share,
 }
 
-impl AsRef<[u8]> for Piece {
+impl AsRef<[u8]> for Chunk {
     fn as_ref(&self) -> &[u8] {
         &self.data
     }
 }
 
-/// Returns a piece of a stream, which takes over a share.
-pub(crate) fn piece(data: Vec<u8>, mut share: Share) -> Bytes {
+/// Returns a chunk of a stream, which takes over a share.
+pub(crate) fn chunk(data: Vec<u8>, mut share: Share) -> Bytes {
     share.add(data.capacity().saturating_sub(share.bytes()));
     share.give_back(share.bytes() - data.capacity());
-    Bytes::from_owner(Piece { data, _share: share })
+    Bytes::from_owner(Chunk { data, _share: share })
 }
 
 /// The parts of the budgets that one connection holds.
@@ -66,11 +66,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn piece_of_a_stream_counts_until_all_of_it_is_sent() {
+    fn chunk_of_a_stream_counts_until_all_of_it_is_sent() {
         let budget = Budget::new(1000);
         let mut data = vec![7; 100];
         data.truncate(50);
-        let rest = piece(data, budget.share()).slice(49..);
+        let rest = chunk(data, budget.share()).slice(49..);
         assert_eq!(budget.figures().0, 100);
         drop(rest);
         assert_eq!(budget.figures().0, 0);

@@ -43,7 +43,8 @@ impl Named {
     }
 
     fn in_url(uri: &Uri, space: Space) -> Option<Self> {
-        let (path, given) = (uri.path(), |name| params::one(uri.query(), name));
+        let path = uri.path();
+        let given = |name| params::one(uri.query(), name);
         match space {
             Space::Keys if path.starts_with(key::PATH) => key::from_path(path).ok().map(Self::Key),
             Space::Keys => {

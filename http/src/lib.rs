@@ -3,6 +3,8 @@
 //! A request passes `serve` and the `middleware` to the handler that the `table` names. That is in
 //! `routes`, and calls the server's [`Node`](copycat_server::Node).
 //!
+//! The crate holds no replicated state, and changes the cluster only through that node.
+//!
 //! Decisions where the API leaves a choice:
 //!
 //! - Key names in JSON are text if they are valid UTF-8. Other keys are base64, with
@@ -50,7 +52,9 @@
 mod app;
 mod budget;
 mod denial;
+mod document_cache;
 mod extract;
+mod header_values;
 mod json;
 mod machine;
 mod metrics;
@@ -59,13 +63,11 @@ mod openapi;
 mod patch;
 mod problem;
 mod recorder;
-mod rendered;
 mod routes;
 mod serve;
-mod slow;
+mod slow_requests;
 mod table;
 mod timing;
-mod values;
 
 pub use extract::at::rfc3339 as parse_time;
 pub use extract::size::parse_size;

@@ -38,7 +38,7 @@ pub struct JsonCodec {
 
 /// A command or an event of any state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Told<T> {
+pub(crate) enum Decoded<T> {
     /// One of the state machine with keys and locks.
     Keys(T),
     /// One of another state machine, as JSON.
@@ -66,7 +66,7 @@ pub(crate) struct EntryView {
     /// The id of the token that submitted an entry without a session.
     pub(crate) token_id: Option<u64>,
     /// The command, if the entry holds one.
-    pub(crate) command: Option<Told<Command>>,
+    pub(crate) command: Option<Decoded<Command>>,
 }
 
 fn encode<M: StateMachine, T: Serialize + DeserializeOwned>(
@@ -100,15 +100,15 @@ impl Machine {
         self,
         bytes: &[u8],
         as_json: fn(&JsonCodec) -> Decode,
-    ) -> Option<Told<T>> {
+    ) -> Option<Decoded<T>> {
         match &self {
-            Self::Keys => decode_operation(bytes).map(Told::Keys),
-            Self::Json(codec) => as_json(codec)(bytes).map(Told::Other),
+            Self::Keys => decode_operation(bytes).map(Decoded::Keys),
+            Self::Json(codec) => as_json(codec)(bytes).map(Decoded::Other),
         }
     }
 
     /// Decodes a published event.
-    pub(crate) fn event(self, bytes: &[u8]) -> Option<Told<Event>> {
+    pub(crate) fn event(self, bytes: &[u8]) -> Option<Decoded<Event>> {
         self.decode(bytes, |json| json.event)
     }
 

@@ -17,8 +17,9 @@ use std::time::{Duration, SystemTime};
 
 /// Adds the counts and latencies of one protocol, or of all with the protocol as a label.
 fn add_series(scrape: &mut Scrape, name: &str, all: &[Series], only: Option<Protocol>) {
-    let (mut counts, mut times) = (Vec::new(), Vec::new());
-    for series in all.iter().filter(|it| only.is_none_or(|only| it.protocol == only)) {
+    let mut counts = Vec::new();
+    let mut times = Vec::new();
+    for series in all.iter().filter(|series| only.is_none_or(|only| series.protocol == only)) {
         let (operation, consistency) = series.kind.names();
         let mut labels: Labels = vec![
             ("operation", operation.into()),
@@ -29,7 +30,7 @@ fn add_series(scrape: &mut Scrape, name: &str, all: &[Series], only: Option<Prot
             let outcome = [("outcome", ending.name().into())];
             counts.push(([&labels[..], &outcome].concat(), count));
         }
-        times.extend(series.kind.is_timed().then(|| (labels, series.times)));
+        times.extend(series.kind.is_timed().then_some((labels, series.times)));
     }
     scrape.counts(&format!("{name}s"), "Requests by the way they ended.", counts);
     let help = "Time from a request's head to its response, without requests that wait.";
@@ -41,7 +42,8 @@ fn add_requests(scrape: &mut Scrape, Totals { series, errors, methods }: Totals)
     add_series(scrape, "copycat_request", &series, Some(Protocol::Http));
     let errors = errors.into_iter().map(|(code, count)| (code.name().into(), count));
     scrape.counters("copycat_refused", "Responses that are errors.", "code", errors);
-    let (mut calls, mut times) = (Vec::new(), Vec::new());
+    let mut calls = Vec::new();
+    let mut times = Vec::new();
     for (method, (codes, took)) in methods {
         for (code, count) in codes {
             calls.push((vec![("method", method.into()), ("code", code.into())], count));
@@ -207,7 +209,8 @@ fn add_backups(scrape: &mut Scrape, status: &BackupStatus) {
 
 fn add_limits(scrape: &mut Scrape, meter: &Meter, all: &[Usage]) {
     let name = |limit: Limit| limit.row().name.to_string();
-    let each = |value: fn(&Usage) -> u64| all.iter().map(move |it| (name(it.limit), value(it)));
+    let each =
+        |value: fn(&Usage) -> u64| all.iter().map(move |usage| (name(usage.limit), value(usage)));
     scrape.gauges("copycat_limit_used", "Usage of a limit.", "limit", each(|it| it.used));
     scrape.gauges("copycat_limit_bound", "Bound of a limit.", "limit", each(|it| it.bound));
     let hits = Limit::ALL.iter().map(|&limit| (name(limit), meter.hits(limit)));
@@ -216,7 +219,7 @@ fn add_limits(scrape: &mut Scrape, meter: &Meter, all: &[Usage]) {
 }
 
 fn add_connections(scrape: &mut Scrape, meter: &Meter, figures: &Figures) {
-    let used = |limit| meter.usage(limit).map(|it| it.used);
+    let used = |limit| meter.usage(limit).map(|usage| usage.used);
     if let Some((streams, watches)) = used(Limit::EtcdStreams).zip(used(Limit::EtcdWatches)) {
         scrape.gauge("copycat_etcd_streams", "Open streams, and calls that wait.", streams);
         scrape.gauge("copycat_etcd_watches", "Watches of the etcd API.", watches);
@@ -284,7 +287,8 @@ pub(crate) fn text(
     node: &Node,
     has_keys: bool,
     figures: &Figures,
-    (meter, limits): (&Meter, &[Usage]),
+    meter: &Meter,
+    limits: &[Usage],
     format: Format,
 ) -> String {
     let server = node.server();

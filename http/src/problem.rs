@@ -68,7 +68,7 @@ impl Problem {
         self.with(|it| it.field = Some(field.into()))
     }
 
-    /// Names the place of the mistake in the body.
+    /// Names the position of the mistake in the body.
     pub(crate) fn at(self, line: u64, column: u64) -> Self {
         self.with(|it| {
             it.line = Some(line);
@@ -187,13 +187,13 @@ impl Problem {
             Limit::Sessions => ("sessions", None),
             Limit::Disk => ("disk", None),
         };
-        Self::new(Code::StorageFull, exceeded.to_string()).retryable().with(|it| {
-            it.quota = Some(quota.into());
-            it.limit = Some(exceeded.most);
-            it.used = Some(exceeded.used);
+        Self::new(Code::StorageFull, exceeded.to_string()).retryable().with(|problem| {
+            problem.quota = Some(quota.into());
+            problem.limit = Some(exceeded.most);
+            problem.used = Some(exceeded.used);
             if let Some((prefix, encoding)) = prefix.map(|prefix| text::owned(prefix)) {
-                it.prefix = Some(prefix);
-                it.prefix_encoding = encoding;
+                problem.prefix = Some(prefix);
+                problem.prefix_encoding = encoding;
             }
         })
     }
@@ -254,7 +254,8 @@ impl Problem {
     }
 
     fn of_access(mut self, error: AccessError) -> Self {
-        let (challenge, text) = (header::WWW_AUTHENTICATE, HeaderValue::from_static);
+        let challenge = header::WWW_AUTHENTICATE;
+        let text = HeaderValue::from_static;
         self.0.denial = match error {
             AccessError::Keys(right) => Some((Space::Keys, right)),
             AccessError::Locks(right) => Some((Space::Locks, right)),
@@ -367,7 +368,7 @@ mod tests {
     use super::*;
     use copycat_protocol::sessions::EndReason;
 
-    fn told(problem: &Problem) -> (u16, &'static str, bool, Outcome, bool) {
+    fn summary(problem: &Problem) -> (u16, &'static str, bool, Outcome, bool) {
         let p = &problem.0;
         (
             p.code.status(),
@@ -405,8 +406,12 @@ mod tests {
                 (500, "internal", false, NotApplied, false),
             ),
         ] {
-            assert_eq!(told(&Problem::of_command(failure.clone(), false)), command, "{failure:?}");
-            assert_eq!(told(&Problem::of_query(failure.clone())), query, "{failure:?}");
+            assert_eq!(
+                summary(&Problem::of_command(failure.clone(), false)),
+                command,
+                "{failure:?}"
+            );
+            assert_eq!(summary(&Problem::of_query(failure.clone())), query, "{failure:?}");
         }
         for (failure, both) in [
             (Refusal::NoLeader, (503, "no_leader", true, NotApplied, true)),
@@ -426,9 +431,9 @@ mod tests {
                 (422, "sequence_mismatch", false, NotApplied, false),
             ),
         ] {
-            assert_eq!(told(&Problem::of_command(failure.clone(), false)), both, "{failure:?}");
-            assert_eq!(told(&Problem::of_command(failure.clone(), true)), both, "{failure:?}");
-            assert_eq!(told(&Problem::of_query(failure.clone())), both, "{failure:?}");
+            assert_eq!(summary(&Problem::of_command(failure.clone(), false)), both, "{failure:?}");
+            assert_eq!(summary(&Problem::of_command(failure.clone(), true)), both, "{failure:?}");
+            assert_eq!(summary(&Problem::of_query(failure.clone())), both, "{failure:?}");
         }
     }
 
@@ -443,12 +448,16 @@ mod tests {
             ),
         ] {
             let known = (status, code, false, Outcome::Unknown, false);
-            assert_eq!(told(&Problem::of_known_command(failure.clone())), known, "{failure:?}");
+            assert_eq!(summary(&Problem::of_known_command(failure.clone())), known, "{failure:?}");
             let unnamed = (status, code, false, Outcome::NotApplied, false);
-            assert_eq!(told(&Problem::of_command(failure.clone(), false)), unnamed, "{failure:?}");
+            assert_eq!(
+                summary(&Problem::of_command(failure.clone(), false)),
+                unnamed,
+                "{failure:?}"
+            );
         }
         let overloaded = (503, "overloaded", true, Outcome::NotApplied, true);
-        assert_eq!(told(&Problem::of_known_command(Refusal::Overloaded(None))), overloaded);
+        assert_eq!(summary(&Problem::of_known_command(Refusal::Overloaded(None))), overloaded);
     }
 
     #[test]

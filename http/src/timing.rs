@@ -48,20 +48,24 @@ impl Timing {
     /// Adds the stages of a command.
     pub(crate) fn add(&mut self, stages: &Stages) {
         let Stages { forward, append, flush, replicate, apply } = *stages;
-        (self.forward, self.append, self.flush) = (forward, Some(append), flush);
-        (self.replicate, self.apply) = (Some(replicate), Some(apply));
+        self.forward = forward;
+        self.append = Some(append);
+        self.flush = flush;
+        self.replicate = Some(replicate);
+        self.apply = Some(apply);
     }
 
     /// Returns the value of the header `Server-Timing`, in milliseconds.
     pub(crate) fn header(&self) -> HeaderValue {
-        crate::values::written(|text| self.write(text))
+        crate::header_values::written(|text| self.write(text))
     }
 
     fn write(&self, text: &mut String) {
         let mut put = |name: &str, time: Option<Duration>| {
             if let Some(us) = time.map(micros) {
                 let [mut whole, mut part] = [itoa::Buffer::new(); 2];
-                let (whole, part) = (whole.format(us / 1000), &part.format(1000 + us % 1000)[1..]);
+                let whole = whole.format(us / 1000);
+                let part = &part.format(1000 + us % 1000)[1..];
                 text.extend([
                     if text.is_empty() { "" } else { ", " },
                     name,
@@ -103,9 +107,9 @@ mod tests {
         timing.add(&Stages { forward: None, append, flush: Some(us(0)), replicate, apply });
         timing.followers =
             vec![FollowerStages { member: 12, append: Some(us(3)), flush: Some(us(900)) }];
-        let told = "recv;dur=0.007, append;dur=0.050, flush;dur=0.000, replicate;dur=1.020, \
+        let expected = "recv;dur=0.007, append;dur=0.050, flush;dur=0.000, replicate;dur=1.020, \
                     apply;dur=10000.300, append-12;dur=0.003, flush-12;dur=0.900";
-        assert_eq!(timing.header(), told);
+        assert_eq!(timing.header(), expected);
     }
 
     #[test]

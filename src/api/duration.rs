@@ -10,7 +10,8 @@ const UNITS: [&str; 8] = ["ms", "s", "sec", "m", "min", "h", "d", "w"];
 /// else, and for a fraction of a millisecond.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    let (mut rest, mut sum) = (text, 0_u64);
+    let mut rest = text;
+    let mut sum = 0_u64;
     // humantime gets one term at a time, because its own sum can panic.
     loop {
         let (number, tail) = word(rest, |c| c.is_ascii_digit() || c == '.');

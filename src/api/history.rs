@@ -54,8 +54,8 @@ impl HistoryExtent {
             budget,
             ..
         } = summary;
-        let (oldest_time, age_ms) =
-            (rfc3339(oldest_time_ms), now_ms.saturating_sub(oldest_time_ms));
+        let oldest_time = rfc3339(oldest_time_ms);
+        let age_ms = now_ms.saturating_sub(oldest_time_ms);
         Self {
             index,
             oldest,
@@ -163,7 +163,7 @@ impl<'a> KeyDifference<'a> {
             (_, None) => VersionKind::Deleted,
             _ => VersionKind::Replaced,
         };
-        let [from, to] = [from, to].map(|item| item.as_ref().map(|it| Key::listed(it, values)));
+        let [from, to] = [from, to].map(|item| item.as_ref().map(|item| Key::listed(item, values)));
         Some(Self { key, key_encoding, kind: kind.into(), from, to })
     }
 }

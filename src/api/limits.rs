@@ -25,7 +25,9 @@ pub struct LimitInfo {
 
 impl From<Limit> for LimitInfo {
     fn from(limit: Limit) -> Self {
-        let (row, remedy, warn_percent) = (limit.row(), limit.remedy(), limit.warns_from());
+        let row = limit.row();
+        let remedy = limit.remedy();
+        let warn_percent = limit.warns_from();
         Self {
             name: row.name.into(),
             description: row.what.into(),

@@ -80,8 +80,10 @@ pub struct Issuer {
 impl Issuer {
     /// Describes an issuer, with the reason why the last fetch of its keys has failed.
     pub fn new(name: &str, issuer: &access::Issuer, error: Option<String>) -> Self {
-        let (url, audience) = (issuer.url.clone(), issuer.audience.clone());
-        let (fetched, keys) = (issuer.is_fetched, issuer.keys.len());
+        let url = issuer.url.clone();
+        let audience = issuer.audience.clone();
+        let fetched = issuer.is_fetched;
+        let keys = issuer.keys.len();
         Self { name: name.into(), url, audience, fetched, keys, error }
     }
 }

@@ -20,34 +20,34 @@
 //! end (kind 3): `number of parts before it u64, CRC32C of every byte before this part u32, 0 u32`.
 //! Nothing follows the end.
 
-mod ahead;
+mod apply_pieces;
 pub mod archive;
 mod contents;
-mod continued;
-pub mod encoded;
 mod error;
 #[cfg(feature = "etcd")]
 pub mod etcd;
-mod keys;
-pub mod lean;
-mod packing;
+mod foreign_formats;
+pub mod from_state;
 mod piece;
+mod prefetch;
 mod reader;
 mod recover;
+mod recovery_directory;
 mod restore;
-mod saved;
-mod target;
-mod thin;
+mod saved_entries;
+mod saved_keys;
+mod thinned_entries;
+pub mod without_history;
 
+pub use apply_pieces::Files;
 pub use contents::{Contents, has_state};
-pub use continued::Files;
-pub use encoded::Chunks;
 pub use error::RestoreError;
-pub use keys::SavedKeys;
+pub use from_state::Chunks;
 pub use piece::Draft;
 pub use reader::{Header, Part, Reader};
 pub use recover::{Losses, Recovered, Remains, Survivor};
 pub use restore::{Descent, Restore, Restored, source_of};
+pub use saved_keys::SavedKeys;
 
 use copycat_engine as engine;
 use copycat_storage::{EntryRef, SnapshotInfo};
@@ -91,7 +91,7 @@ pub enum BackupError {
     Io(#[from] std::io::Error),
 }
 
-/// An encoder that produces a backup piece by piece.
+/// An encoder that produces a backup chunk by chunk.
 #[derive(Debug)]
 pub struct Encoder {
     parts: u64,
@@ -147,8 +147,8 @@ impl Encoder {
         self.part(END, &[&body])
     }
 
-    fn part(&mut self, kind: u32, pieces: &[&[u8]]) -> Vec<u8> {
-        let length: usize = pieces.iter().map(|piece| piece.len()).sum();
+    fn part(&mut self, kind: u32, chunks: &[&[u8]]) -> Vec<u8> {
+        let length: usize = chunks.iter().map(|chunk| chunk.len()).sum();
         let length = u32::try_from(length)
             .ok()
             .filter(|&length| length <= MOST)
@@ -156,12 +156,12 @@ impl Encoder {
         let mut out = Vec::with_capacity(PART + length as usize);
         out.extend_from_slice(&kind.to_le_bytes());
         out.extend_from_slice(&length.to_le_bytes());
-        let crc = pieces
+        let crc = chunks
             .iter()
-            .fold(crc32c::crc32c(&out), |crc, piece| crc32c::crc32c_append(crc, piece));
+            .fold(crc32c::crc32c(&out), |crc, chunk| crc32c::crc32c_append(crc, chunk));
         out.extend_from_slice(&crc.to_le_bytes());
         out.extend_from_slice(&[0; 4]);
-        pieces.iter().for_each(|piece| out.extend_from_slice(piece));
+        chunks.iter().for_each(|chunk| out.extend_from_slice(chunk));
         self.parts += 1;
         self.crc = crc32c::crc32c_append(self.crc, &out);
         out

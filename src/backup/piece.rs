@@ -79,9 +79,12 @@ impl Draft {
     /// Takes the changes that a file lacks, if the state is newer. This is almost free.
     #[must_use]
     pub fn of(state: &Executor<Store>, previous: Link) -> Option<Self> {
-        let (after, access) = (previous.end().index, state.access());
+        let after = previous.end().index;
+        let access = state.access();
         let delta = (state.applied() > after).then(|| Delta::of(state, after))?;
-        let (previous, time, names_all) = (previous.to_string(), state.time(), delta.names_all());
+        let previous = previous.to_string();
+        let time = state.time();
+        let names_all = delta.names_all();
         let mut head = Head { previous, time, names_all, ..Head::default() };
         let has_rules =
             rules_changed(state) > after || access.tokens().len() + access.roles().len() <= FEW;
@@ -93,7 +96,8 @@ impl Draft {
             head.limits = state.machine().limits();
         }
         let access = has_rules.then(|| access.clone());
-        let (delta, recent) = (Some(delta), Some(state.keys_after(after)));
+        let delta = Some(delta);
+        let recent = Some(state.keys_after(after));
         Some(Self { head, access, delta, recent, index: state.applied(), checksum: 0 })
     }
 
@@ -114,7 +118,8 @@ impl Draft {
         if self.head.name.is_empty() {
             let mut access = Encoder::default();
             self.access.take().inspect(|it| it.save_whole(&mut access));
-            (self.head.name, self.head.access) = (name.to_string(), access.finish());
+            self.head.name = name.to_string();
+            self.head.access = access.finish();
             self.head.delays = self.delta.as_ref().map(Delta::delays).unwrap_or_default();
             return Ok([&MAGIC[..], &self.frame(&encode_operation(&self.head))].concat());
         }
@@ -177,10 +182,12 @@ impl<'a> Pages<'a> {
     }
 
     fn frame(&mut self) -> io::Result<&[u8]> {
-        let &[length, told] = self.take(8)?.as_chunks().0 else { unreachable!("it has 8 bytes") };
+        let &[length, expected] = self.take(8)?.as_chunks().0 else {
+            unreachable!("it has 8 bytes")
+        };
         self.take(u32::from_le_bytes(length).into())?;
         self.checksum = checksum(self.checksum, length, &self.page);
-        match self.checksum == u32::from_le_bytes(told) {
+        match self.checksum == u32::from_le_bytes(expected) {
             true => Ok(&self.page),
             false => Err(damaged("a checksum is wrong")),
         }

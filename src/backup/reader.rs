@@ -1,7 +1,7 @@
 //! Reading and verifying backups.
 
 use super::contents::{Contents, cluster_in};
-use super::packing;
+use super::foreign_formats;
 use super::{BackupError, END, ENTRY, FORMAT, HEADER, MAGIC, MOST, PART, SNAPSHOT};
 use copycat_storage::Entry;
 use std::io::{ErrorKind, Read};
@@ -79,15 +79,15 @@ impl<R: Read> Reader<R> {
         };
         let mut bytes = reader.take(HEADER)?;
         if bytes[..8] != MAGIC[..] {
-            reader.from.take(packing::BEGINNING as u64).read_to_end(&mut bytes)?;
-            packing::error(&bytes).map_or(Ok(()), Err)?;
+            reader.from.take(foreign_formats::BEGINNING as u64).read_to_end(&mut bytes)?;
+            foreign_formats::error(&bytes).map_or(Ok(()), Err)?;
             return damaged(0, "this is not a backup file");
         }
         let format = u16::from_le_bytes([bytes[8], bytes[9]]);
-        let told = word(&bytes, 12);
+        let expected = word(&bytes, 12);
         reader.crc = crc32c::crc32c(&bytes);
         bytes[12..16].fill(0);
-        if crc32c::crc32c(&bytes) != told {
+        if crc32c::crc32c(&bytes) != expected {
             return damaged(0, "the checksum of the header is wrong");
         }
         if format > FORMAT {
@@ -123,12 +123,14 @@ impl<R: Read> Reader<R> {
         }
         let at = self.offset;
         let head = self.take(PART)?;
-        let (kind, length, told) = (word(&head, 0), word(&head, 4), word(&head, 8));
+        let kind = word(&head, 0);
+        let length = word(&head, 4);
+        let expected = word(&head, 8);
         if !(SNAPSHOT..=END).contains(&kind) || length > MOST || word(&head, 12) != 0 {
             return damaged(at, "the header of a part is invalid");
         }
         let body = self.take(length as usize)?;
-        if crc32c::crc32c_append(crc32c::crc32c(&head[..8]), &body) != told {
+        if crc32c::crc32c_append(crc32c::crc32c(&head[..8]), &body) != expected {
             return damaged(at, "the checksum of a part is wrong");
         }
         if kind == END {
@@ -203,7 +205,8 @@ impl<R: Read> Reader<R> {
         if entry.index <= self.last || entry.index > self.header.index {
             return damaged(at, format!("entry {} is not in its place", entry.index));
         }
-        (self.last, self.entries) = (entry.index, self.entries + 1);
+        self.last = entry.index;
+        self.entries += 1;
         Ok(Part::Entry(entry))
     }
 

@@ -2,7 +2,7 @@
 
 use super::archive::Source;
 use super::contents::{configuration_in, renumbered, tokens_in};
-use super::lean::{Lean, Parts};
+use super::without_history::{Parts, TrimmedSnapshot};
 use super::{BackupError, Contents, Header, Part, Reader};
 use crate::engine::{Configuration, FeatureLevel, ServerId, Settings, encode};
 use crate::error::RestoreError;
@@ -142,17 +142,19 @@ impl Restore {
         let mut reader = Reader::new(BufReader::with_capacity(1 << 20, backup))
             .map_err(|e| self.unreadable(&e))?;
         self.is_empty()?;
-        let (header, unreadable) = (reader.header(), |e| self.unreadable(&e));
-        let mut lean = Lean::read(header, &mut || reader.next_part()).map_err(unreadable)?;
-        let mut file = Some(Part::Snapshot(lean.load().map_err(|e| unreadable(e.into()))?));
+        let header = reader.header();
+        let unreadable = |e| self.unreadable(&e);
+        let mut trimmed =
+            TrimmedSnapshot::read(header, &mut || reader.next_part()).map_err(unreadable)?;
+        let mut file = Some(Part::Snapshot(trimmed.load().map_err(|e| unreadable(e.into()))?));
         let mut parts = || loop {
             match file.take().map_or_else(|| reader.next_part(), |file| Ok(Some(file)))? {
-                Some(Part::Entry(entry)) if !lean.needs(entry.index) => {}
+                Some(Part::Entry(entry)) if !trimmed.needs(entry.index) => {}
                 part => return Ok(part),
             }
         };
         self.install(
-            Header { entries: lean.info.references, ..header },
+            Header { entries: trimmed.info.references, ..header },
             &mut parts,
             descent,
             now_ms,
@@ -188,7 +190,7 @@ impl Restore {
         let is_new = !self.data.exists();
         self.is_empty()?;
         let disk = FileDisk::restore(&self.data).map_err(RestoreError::new)?;
-        let made = self.make(&disk, (header, parts), configuration, index, descent);
+        let made = self.make(&disk, header, parts, configuration, index, descent);
         // This also releases the lock on the directory.
         drop(disk);
         if made.is_err() {
@@ -203,7 +205,8 @@ impl Restore {
     fn make(
         &self,
         disk: &FileDisk,
-        (header, parts): (Header, Parts<'_>),
+        header: Header,
+        parts: Parts<'_>,
         mut configuration: Configuration,
         index: u64,
         descent: Descent,
@@ -247,7 +250,7 @@ impl Restore {
         }
         let write = |name: &str, bytes: &[u8]| {
             let file = File::create(self.data.join(name));
-            file.and_then(|mut it| it.write_all(bytes).and_then(|()| it.sync_all()))
+            file.and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all()))
                 .and_then(|()| disk.sync_dir())
                 .map_err(|e| failed(&e))
         };
@@ -280,11 +283,11 @@ impl Restore {
     }
 
     fn is_empty(&self) -> Result<(), RestoreError> {
-        let place = self.data.display();
+        let location = self.data.display();
         let names: Vec<_> = match std::fs::read_dir(&self.data) {
             Ok(names) => names.flatten().map(|entry| entry.file_name()).collect(),
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => Vec::new(),
-            Err(e) => return Err(RestoreError::new(format!("{place}: {e}"))),
+            Err(e) => return Err(RestoreError::new(format!("{location}: {e}"))),
         };
         // `lost+found` may exist in the root of a file system, and `LOCK` may be left by a failed
         // start. The files of an incomplete restore are of no use.
@@ -293,7 +296,7 @@ impl Restore {
                 || names.iter().any(|name| name == "restore.part");
         if !is_free {
             return Err(RestoreError::new(format!(
-                "{place} is not empty: a backup is restored into an empty directory"
+                "{location} is not empty: a backup is restored into an empty directory"
             )));
         }
         Ok(())
@@ -308,8 +311,9 @@ impl Restore {
         index: u64,
     ) -> Result<(Vec<u8>, u32), RestoreError> {
         let wrong = |e: InstallError| {
-            let (backup, place) = (self.backup.display(), self.data.display());
-            RestoreError::new(format!("{backup} cannot be restored into {place}: {e}"))
+            let backup = self.backup.display();
+            let location = self.data.display();
+            RestoreError::new(format!("{backup} cannot be restored into {location}: {e}"))
         };
         let mut next = || parts().map_err(|e| self.unreadable(&e));
         let unusable = || wrong(InstallError::Unusable("this version cannot read it".into()));
@@ -450,8 +454,8 @@ mod tests {
             at += chunk.len() as u64;
             bytes.extend(encoder.snapshot(chunk));
         }
-        for place in 0.. {
-            let Some(reference) = stream.reference(place) else { break };
+        for position in 0.. {
+            let Some(reference) = stream.reference(position) else { break };
             let entry = storage.get(reference.index).expect("whole").expect("there");
             bytes.extend(encoder.entry(entry));
         }

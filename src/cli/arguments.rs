@@ -1,8 +1,8 @@
 //! The rules for the arguments of all commands that clap cannot express.
 //!
-//! They judge only what is written on the line, so that no variable makes a command fail.
+//! They check only what is written on the line, so that no variable makes a command fail.
 
-use super::config::{environment, values};
+use super::config::{overrides, values};
 use super::{Endpoints, Failure};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, FromArgMatches};
@@ -54,11 +54,13 @@ fn name(arg: &Arg) -> String {
 /// those from variables and files.
 fn fault(path: &str, command: &Command, given: &ArgMatches, all: &ArgMatches) -> Option<String> {
     let is_given = |id: &str| {
-        given.ids().any(|it| it == id) && given.value_source(id) == Some(ValueSource::CommandLine)
+        given.ids().any(|given_id| given_id == id)
+            && given.value_source(id) == Some(ValueSource::CommandLine)
     };
     for arg in command.get_arguments().filter(|arg| is_given(arg.get_id().as_str())) {
-        let (id, name) = (arg.get_id().as_str(), name(arg));
-        let has = |text: &str| given.get_raw(id).into_iter().flatten().any(|it| it == text);
+        let id = arg.get_id().as_str();
+        let name = name(arg);
+        let has = |text: &str| given.get_raw(id).into_iter().flatten().any(|value| value == text);
         // With --prefix, the first word of a put is its value.
         let is_value = (path, id) == ("put", "key") && is_given("prefix");
         if has("") && !is_value && !may_be_empty(path, arg) {
@@ -90,13 +92,17 @@ fn fault(path: &str, command: &Command, given: &ArgMatches, all: &ArgMatches) ->
 
 /// Checks a line that clap has accepted as `all`.
 pub(super) fn check(root: &Command, line: &[OsString], all: &ArgMatches) -> Result<(), Failure> {
-    let Some(given) = environment::flags(root, line) else { return Ok(()) };
-    let (mut path, mut command, mut given, mut all) = (Vec::new(), root, &given, all);
+    let Some(given) = overrides::flags(root, line) else { return Ok(()) };
+    let mut path = Vec::new();
+    let mut command = root;
+    let mut given = &given;
+    let mut all = all;
     while let Some((name, below)) = given.subcommand()
         && let Some(parts) = command.find_subcommand(name).zip(all.subcommand_matches(name))
     {
         path.push(name);
-        (given, (command, all)) = (below, parts);
+        given = below;
+        (command, all) = parts;
     }
     fault(&path.join(" "), command, given, all).map_or(Ok(()), |it| Err(Failure::with_code(it, 2)))
 }

@@ -1,20 +1,24 @@
-//! The command line, with one file for each subcommand.
+//! The command line. Each subcommand has a file or a folder in `commands`.
+//!
+//! Commands that call a cluster use its HTTP API, through `http`. `config` has the options of a
+//! server, and all output goes through `output`. The doc comments of clap's types are the help
+//! text.
 
-mod age;
 mod allocator;
 mod arguments;
-mod brief;
-mod build;
+mod brief_help;
+mod build_warning;
 mod commands;
 mod config;
+mod encryption;
+mod help_overview;
 mod http;
 mod input;
 mod output;
-mod overview;
 mod platform;
 mod reload;
-mod service;
 mod signals;
+mod systemd;
 
 use clap::error::ErrorKind;
 use clap::{Args, FromArgMatches, Parser, Subcommand, ValueEnum};
@@ -327,8 +331,9 @@ impl From<ServerError> for Failure {
 pub(crate) fn run() -> ExitCode {
     allocator::fit_data_limit();
     let given = config::tokens::sort_out(std::env::args_os().collect());
-    let asks_help = given.iter().any(|word| ["-h", "--help", "help"].iter().any(|it| word == it));
-    let root = if asks_help { brief::brief(config::command()) } else { config::command() };
+    let asks_help =
+        given.iter().any(|word| ["-h", "--help", "help"].iter().any(|flag| word == flag));
+    let root = if asks_help { brief_help::brief(config::command()) } else { config::command() };
     let line = match config::complete(root, given.clone()) {
         Ok(line) => line,
         Err(failure) => return report(failure),
@@ -365,18 +370,18 @@ pub(crate) fn run() -> ExitCode {
     if let Some(text) = cli.command.activity().filter(|_| out::is_in_foreground()) {
         progress::begin(text);
     }
-    let code = carry_out(cli.command);
+    let code = execute(cli.command);
     progress::end();
     code
 }
 
-fn carry_out(command: Command) -> ExitCode {
+fn execute(command: Command) -> ExitCode {
     if matches!(command, Command::Dev(_) | Command::Server(_) | Command::Bench(_)) {
         copycat_runtime::start(copycat_runtime::memory::process_memory());
     }
     let result = match command {
         Command::Dev(c) => logging::end(c.run()),
-        Command::Server(c) => logging::end(service::finish(c.run())),
+        Command::Server(c) => logging::end(systemd::finish(c.run())),
         Command::Init(c) => c.run(),
         Command::Get(c) => c.run(),
         Command::Put(c) => c.run(),
@@ -393,10 +398,10 @@ fn carry_out(command: Command) -> ExitCode {
         Command::Import(c) => c.run(),
         Command::Watch(c) => c.run(),
         // These end as another command has.
-        Command::Run(c) => return c.run().map_or_else(report, Exit::imitate),
-        Command::Lock(c) => return c.run().map_or_else(report, Exit::imitate),
-        Command::Elect(c) => return c.run().map_or_else(report, Exit::imitate),
-        Command::Semaphore(c) => return c.run().map_or_else(report, Exit::imitate),
+        Command::Run(c) => return c.run().map_or_else(report, Exit::propagate),
+        Command::Lock(c) => return c.run().map_or_else(report, Exit::propagate),
+        Command::Elect(c) => return c.run().map_or_else(report, Exit::propagate),
+        Command::Semaphore(c) => return c.run().map_or_else(report, Exit::propagate),
         Command::Guarded(c) => return report(c.run()),
         Command::LockSupervise(c) => c.run(),
         Command::Locks(c) => c.run(),

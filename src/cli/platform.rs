@@ -98,7 +98,8 @@ mod linux {
     /// Copies extended attributes, such as the ACL and the SELinux label, as far as is permitted.
     pub(crate) fn copy_attributes(from: &Path, to: &File) {
         // The kernel limits the list and each value to this size.
-        let (mut names, mut value) = (vec![0_u8; 64 << 10], vec![0_u8; 64 << 10]);
+        let mut names = vec![0_u8; 64 << 10];
+        let mut value = vec![0_u8; 64 << 10];
         let length = listxattr(from, &mut names[..]).unwrap_or(0);
         for name in names[..length].split(|&byte| byte == 0) {
             if let Ok(length) = getxattr(from, name, &mut value[..]) {
@@ -141,7 +142,8 @@ mod portable {
         let own = ps.id().cast_signed();
         let table = ps.wait_with_output().map(|output| output.stdout).unwrap_or_default();
         let parse = |line: &str| {
-            let mut numbers = line.split_whitespace().map_while(|it| it.parse::<i32>().ok());
+            let mut numbers =
+                line.split_whitespace().map_while(|number| number.parse::<i32>().ok());
             Some([numbers.next().filter(|&pid| pid != own)?, numbers.next()?, numbers.next()?])
         };
         String::from_utf8_lossy(&table).lines().filter_map(parse).collect()

@@ -57,7 +57,8 @@ impl Reload {
         repeats::flush();
         self.tls.iter().for_each(Tls::reload);
         let (cli, settings) = read()?;
-        let (paths, is_dev) = (Paths::of(&settings), matches!(cli.command, Command::Dev(_)));
+        let paths = Paths::of(&settings);
+        let is_dev = matches!(cli.command, Command::Dev(_));
         paths.require_apart(
             &[paths.data(is_dev), Paths::of(&self.settings).data(is_dev)].concat(),
         )?;

@@ -1,7 +1,7 @@
 //! Handling of signals such as Ctrl-C and SIGTERM.
 
 use super::output::out;
-use super::{Failure, platform, service};
+use super::{Failure, platform, systemd};
 use copycat_server::Stopper;
 use signal_hook::consts::{SIGALRM, SIGCONT, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1, SIGUSR2};
 pub(super) use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGWINCH};
@@ -59,20 +59,20 @@ pub(super) fn serve(
                 std::process::exit(130);
             }
             is_stopping = true;
-            service::stopping();
+            systemd::stopping();
             stoppers.iter().for_each(Stopper::stop);
         }
     });
     Ok(())
 }
 
-/// Calls `tell` for each of these signals, from a thread of its own.
+/// Calls `handle` for each of these signals, from a thread of its own.
 pub(super) fn on_each(
     which: &[i32],
-    mut tell: impl FnMut(i32) + Send + 'static,
+    mut handle: impl FnMut(i32) + Send + 'static,
 ) -> Result<(), Failure> {
     let mut signals = Signals::new(which).map_err(Failure::new)?;
-    std::thread::spawn(move || signals.forever().for_each(&mut tell));
+    std::thread::spawn(move || signals.forever().for_each(&mut handle));
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! The events that the state machine publishes to a session, as the program receives them.
 
-use super::shared::{Ear, Notice};
+use super::shared::{Notice, NoticeReceiver};
 use super::{Client, Lost, State};
 use crate::engine::machine::{Codec, StateMachine};
 use crate::engine::sessions::Batch;
@@ -25,7 +25,7 @@ pub struct Event<E> {
 
 /// A notification for a listener.
 #[derive(Debug)]
-pub(super) enum Heard<E> {
+pub(super) enum Notification<E> {
     Event(Event<E>),
     /// The session is lost, with its watches and locks.
     Lost(SessionId, Lost),
@@ -41,7 +41,7 @@ pub(super) enum Heard<E> {
 /// relevant state again.
 #[derive(Debug)]
 pub struct Events<M: StateMachine> {
-    ear: Ear,
+    receiver: NoticeReceiver,
     /// The rest of the last batch.
     batch: VecDeque<Event<M::Event>>,
     /// The index of the last batch. All events up to it are handed out, except the rest above.
@@ -50,8 +50,8 @@ pub struct Events<M: StateMachine> {
 }
 
 impl<M: StateMachine> Events<M> {
-    pub(super) fn new(ear: Ear) -> Self {
-        Self { ear, batch: VecDeque::new(), through: 0, machine: PhantomData }
+    pub(super) fn new(receiver: NoticeReceiver) -> Self {
+        Self { receiver, batch: VecDeque::new(), through: 0, machine: PhantomData }
     }
 
     /// Returns the next event, or `None` if the client is closed or this listener left 65,536
@@ -62,27 +62,32 @@ impl<M: StateMachine> Events<M> {
 
     /// Returns the index up to which events were taken, or came before this listener.
     pub(super) fn position(&self) -> Index {
-        self.ear.position()
+        self.receiver.position()
     }
 
-    pub(super) async fn hear(&mut self) -> Option<Heard<M::Event>> {
-        poll_fn(|cx| self.poll_hear(cx)).await
+    pub(super) async fn receive(&mut self) -> Option<Notification<M::Event>> {
+        poll_fn(|cx| self.poll_receive(cx)).await
     }
 
-    pub(super) fn poll_hear(&mut self, cx: &mut Context<'_>) -> Poll<Option<Heard<M::Event>>> {
+    pub(super) fn poll_receive(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Notification<M::Event>>> {
         loop {
             if let Some(event) = self.batch.pop_front() {
                 if self.batch.is_empty() {
-                    self.ear.taken(self.through);
+                    self.receiver.taken(self.through);
                 }
-                return Poll::Ready(Some(Heard::Event(event)));
+                return Poll::Ready(Some(Notification::Event(event)));
             }
-            match ready!(self.ear.notices.as_mut().poll_next(cx)) {
+            match ready!(self.receiver.notices.as_mut().poll_next(cx)) {
                 Some(Notice::Events(batch)) => self.take(&batch),
                 Some(Notice::Lost(session, how)) => {
-                    return Poll::Ready(Some(Heard::Lost(session, how)));
+                    return Poll::Ready(Some(Notification::Lost(session, how)));
                 }
-                Some(Notice::Open(session)) => return Poll::Ready(Some(Heard::Open(session))),
+                Some(Notice::Open(session)) => {
+                    return Poll::Ready(Some(Notification::Open(session)));
+                }
                 None => return Poll::Ready(None),
             }
         }
@@ -91,7 +96,7 @@ impl<M: StateMachine> Events<M> {
     fn take(&mut self, batch: &Batch) {
         let index = batch.index;
         self.through = index;
-        self.ear.received(batch);
+        self.receiver.received(batch);
         for bytes in &batch.events {
             match M::Codec::decode(bytes) {
                 Some(event) => self.batch.push_back(Event { index, event }),
@@ -104,7 +109,7 @@ impl<M: StateMachine> Events<M> {
             }
         }
         if self.batch.is_empty() {
-            self.ear.taken(index);
+            self.receiver.taken(index);
         }
     }
 }
@@ -117,9 +122,9 @@ impl<M: StateMachine> Stream for Events<M> {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         loop {
-            match ready!(self.poll_hear(cx)) {
-                Some(Heard::Event(event)) => return Poll::Ready(Some(event)),
-                Some(Heard::Lost(..) | Heard::Open(_)) => {}
+            match ready!(self.poll_receive(cx)) {
+                Some(Notification::Event(event)) => return Poll::Ready(Some(event)),
+                Some(Notification::Lost(..) | Notification::Open(_)) => {}
                 None => return Poll::Ready(None),
             }
         }
@@ -213,7 +218,7 @@ impl<M: StateMachine> Client<M> {
 #[cfg(test)]
 mod tests {
     use super::call;
-    use crate::trouble::tests::warnings;
+    use crate::connection_errors::tests::warnings;
 
     #[test]
     fn panicking_callback_is_logged_and_ends_its_subscription() {

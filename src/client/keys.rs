@@ -161,7 +161,8 @@ impl Keys {
         limit: u64,
     ) -> Result<(u64, bool), Error> {
         checked(prefix.as_ref())?;
-        let (prefix, limit) = (prefix.as_ref().to_vec(), limit.min(DELETED_KEYS));
+        let prefix = prefix.as_ref().to_vec();
+        let limit = limit.min(DELETED_KEYS);
         match self.command(Command::DeletePrefix { prefix, limit }).await?.output {
             Output::DeletedMany { deleted, more } => Ok((deleted, more)),
             other => Err(failed(&other)),
@@ -387,7 +388,8 @@ impl List<'_> {
     /// Without a limit, the list is whole and of one state. Its later parts are read from the
     /// history, with the errors of [`Keys::get_at`].
     pub fn limit(mut self, limit: u64) -> Self {
-        (self.scan.limit, self.is_page) = (limit, true);
+        self.scan.limit = limit;
+        self.is_page = true;
         self
     }
 
@@ -435,7 +437,8 @@ impl<'a> IntoFuture for List<'a> {
                 if is_page || next.is_none() {
                     return Ok(Page { items: all, next, index });
                 }
-                (scan.from, at) = (next, Some(index));
+                scan.from = next;
+                at = Some(index);
             }
         })
     }

@@ -1,6 +1,10 @@
 //! The native client: one session on a cluster of any state machine, over one connection to one of
 //! its servers.
 //!
+//! Its `core` decides without I/O, a task drives that over the connection, and the handles only
+//! pass operations to the task. The crate touches no server and no disk, apart from the files of
+//! its token and certificates.
+//!
 //! ```no_run
 //! use copycat::client::{Client, Consistency, Keys};
 //! # async fn example() -> Result<(), copycat::client::Error> {
@@ -33,33 +37,33 @@
 pub mod blocking;
 // The server shares these three with the client. Programs do not use them.
 #[doc(hidden)]
-pub mod calls;
-#[doc(hidden)]
 pub mod core;
+#[doc(hidden)]
+pub mod reply;
 #[doc(hidden)]
 pub mod wire;
 
+mod connection_errors;
 mod credential;
 mod events;
+mod history;
 mod keys;
 mod link;
 mod locks;
 mod observer;
-mod past;
-mod run;
+mod session_sharing;
 mod shared;
-mod sharing;
 mod state;
 mod strategy;
-mod trouble;
+mod task;
 mod updates;
 mod watch;
 
 use copycat_engine as engine;
 use copycat_store as store;
 
-pub use crate::calls::{Error, Lost, Outcome, Reply};
 pub use crate::engine::Consistency;
+pub use crate::reply::{Error, Lost, Outcome, Reply};
 pub use events::{Event, Events, Subscription};
 pub use keys::{Delete, Keys, List, Page, Put, Transaction, Written};
 pub use locks::{Lock, LockGuard};
@@ -70,27 +74,26 @@ pub use updates::Add;
 pub use watch::{Change, Watch};
 
 use self::core::{Answered, Operation, Settings};
-use crate::calls::TIMEOUT;
 use crate::engine::machine::{Codec, StateMachine, decode_output, decode_query_output};
 use crate::engine::{ServerId, SessionId};
+use crate::reply::TIMEOUT;
 use async_channel::Sender;
-use async_std::task;
+use connection_errors::ConnectionErrors;
 use copycat_protocol::access::secret::Secret;
 use copycat_runtime::timeout;
 use copycat_tls::Tls;
 use copycat_transport::{Tcp, Transport, secured};
 use credential::Credential;
 use link::Search;
-use run::{Task, Wish};
+use session_sharing::{Locks, Watches};
 use shared::Shared;
-use sharing::{Locks, Watches};
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
-use trouble::Trouble;
+use task::{Submission, Task};
 
-/// The number of wishes that may be queued for the client's task. Beyond that, callers wait.
-const WISHES: usize = 1024;
+/// The number of submissions that may be queued for the client's task. Beyond that, callers wait.
+const SUBMISSIONS: usize = 1024;
 /// The longest name of a session, in bytes.
 const NAME: usize = 255;
 
@@ -252,7 +255,7 @@ impl<M: StateMachine> Builder<M> {
             recover: self.recovery == RecoveryStrategy::Recover,
             nonce: u128::from_le_bytes(nonce),
         };
-        let trouble = Trouble::default();
+        let errors = ConnectionErrors::default();
         let search = Search {
             keeps_token_local: self.token.is_some() && self.tls.is_none() && !self.insecure,
             transport: secured::dialing(self.transport, self.tls),
@@ -263,15 +266,15 @@ impl<M: StateMachine> Builder<M> {
             selection: self.selection,
             left: None,
             session_timeout: self.session_timeout,
-            trouble: trouble.clone(),
+            errors: errors.clone(),
         };
-        let (wishes, wished) = async_channel::bounded(WISHES);
+        let (submissions, submitted) = async_channel::bounded(SUBMISSIONS);
         let (nudge, nudges) = async_channel::bounded(1);
         let shared = Arc::new(Shared::new(nudge));
-        let task = Task::new(settings, search, shared.clone(), wished, nudges);
+        let task = Task::new(settings, search, shared.clone(), submitted, nudges);
         let client = Client {
             inner: Arc::new(Inner {
-                wishes,
+                submissions,
                 shared,
                 locks: Locks::default(),
                 releases: Locks::default(),
@@ -280,8 +283,9 @@ impl<M: StateMachine> Builder<M> {
             timeout: self.timeout,
             machine: PhantomData,
         };
-        let ((_, states), events) = (client.states(), client.events());
-        let running = task::spawn(task.run());
+        let (_, states) = client.states();
+        let events = client.events();
+        let running = async_std::task::spawn(task.run());
         let connected = async {
             while let Ok(state) = states.recv().await {
                 if state == State::Connected {
@@ -295,7 +299,7 @@ impl<M: StateMachine> Builder<M> {
             Ok(false) => Err(running.await),
             // The task ends with its last handle.
             Err(_) => Err(Error::Unreachable(
-                trouble.last().unwrap_or_else(|| "no server answered in time".into()),
+                errors.last().unwrap_or_else(|| "no server answered in time".into()),
             )),
         }
     }
@@ -303,7 +307,7 @@ impl<M: StateMachine> Builder<M> {
 
 #[derive(Debug)]
 struct Inner {
-    wishes: Sender<Wish>,
+    submissions: Sender<Submission>,
     shared: Arc<Shared>,
     locks: Locks,
     /// Each is held while a lock of its name is released in the background.
@@ -313,9 +317,9 @@ struct Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        // A task with no room for operations does not read the channel, and would miss its end.
-        self.wishes.close();
-        self.shared.nudge();
+        // A task with no capacity for operations does not read the channel, and would miss its end.
+        self.submissions.close();
+        self.shared.wake_task();
     }
 }
 
@@ -370,7 +374,7 @@ impl<M: StateMachine> Client<M> {
     ///
     /// Commands are submitted in the order in which these futures are first polled, as long as no
     /// more than 1,024 operations (or 16 MiB of them) are outstanding. Beyond that, the future
-    /// waits for room.
+    /// waits for capacity.
     ///
     /// # Errors
     /// Fails if the command gets no answer. [`Error::outcome`] tells whether it may have been
@@ -415,8 +419,8 @@ impl<M: StateMachine> Client<M> {
         let mut outcome = Outcome::NotApplied;
         let call = async {
             self.inner
-                .wishes
-                .send(Wish::Operate(operation, reply))
+                .submissions
+                .send(Submission::Operate(operation, reply))
                 .await
                 .map_err(|_| self.inner.shared.closed())?;
             if changes {
@@ -461,12 +465,14 @@ impl<M: StateMachine> Client<M> {
     /// Fails if the client is closed, or after the timeout. The client goes on trying then.
     pub async fn recover(&self) -> Result<SessionId, Error> {
         let old = self.inner.shared.session();
-        let mut ear = self.events();
+        let mut receiver = self.events();
         self.inner.shared.ask_to_recover();
         let opened = async {
             loop {
-                match ear.hear().await {
-                    Some(events::Heard::Open(session)) if session != old => return Ok(session),
+                match receiver.receive().await {
+                    Some(events::Notification::Open(session)) if session != old => {
+                        return Ok(session);
+                    }
                     Some(_) => {}
                     None => return Err(Error::Closed),
                 }
@@ -480,10 +486,10 @@ impl<M: StateMachine> Client<M> {
     /// cluster is not reached until then, the session is left to time out.
     pub async fn close(&self) {
         let (_, states) = self.states();
-        // The time runs from now on. The wish waits for its turn behind submitted operations.
+        // The time runs from now on. The submission waits for its turn behind submitted operations.
         self.inner.shared.ask_to_close();
         // An error means that the client has ended or is about to.
-        let _ = self.inner.wishes.send(Wish::Close).await;
+        let _ = self.inner.submissions.send(Submission::Close).await;
         while states.recv().await.is_ok() {}
     }
 }

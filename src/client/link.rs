@@ -1,11 +1,11 @@
 //! The connection to one server: finding the server, the greeting, sending, receiving and
 //! monitoring.
 
+use super::connection_errors::ConnectionErrors;
 use super::credential::Credential;
 use super::strategy::{ConnectionStrategy, ServerSelection};
-use super::trouble::Trouble;
-use crate::calls::{Error, Lost};
 use crate::engine::{Refusal, ServerId};
+use crate::reply::{Error, Lost};
 use crate::wire::{self, Cluster, Hello, ToClient, ToServer, Welcome};
 use async_channel::{Receiver, Sender};
 use async_std::io::{self, BufReader};
@@ -26,10 +26,10 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 const PING: Duration = Duration::from_secs(1);
 /// The time without data from the server after which the connection is given up.
 const SILENCE: Duration = Duration::from_secs(4);
-/// The timeout for one frame from the server, and for one piece of a frame to it.
+/// The timeout for one frame from the server, and for one chunk of a frame to it.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
-/// The size of such a piece in bytes.
-const PIECE: usize = 256 * 1024;
+/// The size of such a chunk in bytes.
+const CHUNK: usize = 256 * 1024;
 /// The number of long frames, or buffers of short ones, that may be read ahead. Beyond that,
 /// reading pauses.
 const INCOMING: usize = 16;
@@ -75,15 +75,15 @@ pub(super) struct Search {
     pub(super) left: Option<ServerId>,
     pub(super) session_timeout: Duration,
     /// Records why no server is found.
-    pub(super) trouble: Trouble,
+    pub(super) errors: ConnectionErrors,
 }
 
 /// Returns the address of a redirection. If it has an unspecified IP address, the host that was
 /// dialed replaces that.
-fn elsewhere(dialed: &str, told: &str) -> String {
-    match (told.parse::<net::SocketAddr>(), dialed.rsplit_once(':')) {
+fn redirect_address(dialed: &str, advertised: &str) -> String {
+    match (advertised.parse::<net::SocketAddr>(), dialed.rsplit_once(':')) {
         (Ok(at), Some((host, _))) if at.ip().is_unspecified() => format!("{host}:{}", at.port()),
-        _ => told.to_string(),
+        _ => advertised.to_string(),
     }
 }
 
@@ -101,13 +101,14 @@ impl Search {
     /// Returns the causes of the last round if the strategy allows no further one, the refusal
     /// of the token, or the loss of the session if another cluster has taken the addresses.
     pub(super) async fn run(mut self) -> Result<(Link, Cluster), Error> {
-        let (mut pauses, begun) = (self.strategy.pauses(), Instant::now());
+        let mut pauses = self.strategy.pauses();
+        let begun = Instant::now();
         loop {
             let causes = match self.round(begun.elapsed()).await? {
                 Ok(found) => return Ok(found),
                 Err(causes) => causes,
             };
-            causes.iter().for_each(|why| self.trouble.note(why));
+            causes.iter().for_each(|why| self.errors.note(why));
             let Some(pause) = pauses.next() else {
                 return Err(Error::Unreachable(causes.join("; ")));
             };
@@ -134,7 +135,8 @@ impl Search {
         if addresses.is_empty() {
             return Ok(Err(vec!["no address of a server is given".into()]));
         }
-        let (mut causes, mut replaced) = (Vec::new(), BTreeSet::new());
+        let mut causes = Vec::new();
+        let mut replaced = BTreeSet::new();
         let mut size = members.len();
         for address in addresses {
             match self.reach(&address).await {
@@ -191,7 +193,7 @@ impl Search {
                 (Welcome::Accepted { server, cluster }, reader, writer) => {
                     return Ok((Link::start(server, reader, writer), cluster));
                 }
-                (Welcome::Elsewhere(there), ..) => address = elsewhere(&address, &there),
+                (Welcome::Elsewhere(there), ..) => address = redirect_address(&address, &there),
                 (Welcome::Version(version), ..) => {
                     let text = format!(
                         "it speaks version {version} of the client protocol, this client version \
@@ -316,7 +318,8 @@ async fn read(
         if buffer.is_empty() {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let (mut frames, mut used) = (Vec::new(), 0);
+        let mut frames = Vec::new();
+        let mut used = 0;
         while let Some(bytes) = framing::first_frame(&buffer[used..]) {
             match framing::parse(bytes) {
                 Ok(frame) => frames.push(frame),
@@ -352,9 +355,9 @@ async fn write(
         }
         match timeout(PING.saturating_sub(pinged.elapsed()), frames.recv()).await {
             Ok(Ok(bytes)) => {
-                for piece in bytes.chunks(PIECE) {
-                    io_timeout(FRAME_TIMEOUT, writer.write_all(piece)).await?;
-                    uploading.fetch_or(bytes.len() > PIECE, Relaxed);
+                for chunk in bytes.chunks(CHUNK) {
+                    io_timeout(FRAME_TIMEOUT, writer.write_all(chunk)).await?;
+                    uploading.fetch_or(bytes.len() > CHUNK, Relaxed);
                 }
             }
             Ok(Err(_)) => return Ok(()),
@@ -370,10 +373,10 @@ mod tests {
 
     #[test]
     fn redirection_to_wildcard_address_uses_dialed_host() {
-        assert_eq!(elsewhere("db1:9700", "0.0.0.0:9800"), "db1:9800");
-        assert_eq!(elsewhere("[::1]:9700", "[::]:9800"), "[::1]:9800");
-        assert_eq!(elsewhere("db1:9700", "10.0.0.1:9800"), "10.0.0.1:9800");
-        assert_eq!(elsewhere("db1:9700", "db2:9800"), "db2:9800");
+        assert_eq!(redirect_address("db1:9700", "0.0.0.0:9800"), "db1:9800");
+        assert_eq!(redirect_address("[::1]:9700", "[::]:9800"), "[::1]:9800");
+        assert_eq!(redirect_address("db1:9700", "10.0.0.1:9800"), "10.0.0.1:9800");
+        assert_eq!(redirect_address("db1:9700", "db2:9800"), "db2:9800");
     }
 
     #[test]
@@ -407,7 +410,7 @@ mod tests {
             task::block_on(written).expect("everything is taken");
             uploading.load(Relaxed)
         };
-        assert!(!send(PIECE) && send(PIECE + 1));
+        assert!(!send(CHUNK) && send(CHUNK + 1));
         task::block_on(async {
             let network = LocalNetwork::new();
             let _listener = network.host("b").listen("b").await.expect("it is free");

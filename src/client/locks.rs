@@ -1,11 +1,11 @@
 //! Locks: guards with a fencing token, which are notified when the lock is lost.
 
-use super::events::{Events, Heard};
+use super::events::{Events, Notification};
 use super::keys::{CONTENT_TYPE, Delete, Put};
-use super::run::Wish;
+use super::task::Submission;
 use super::{Client, Error, Inner, Keys, Outcome};
-use crate::calls::TIMEOUT;
 use crate::engine::{Index, SessionId};
+use crate::reply::TIMEOUT;
 use crate::store::{self, Command, LockMode, LockValue, Output, Permits, Store};
 use async_lock::MutexGuardArc;
 use async_std::future;
@@ -146,7 +146,7 @@ impl<'a> Lock<'a> {
         let left =
             || wait.map(|wait| begun.saturating_add(wait).saturating_sub(clock::monotonic()));
         let mutex = keys.client.inner.locks.of(&name);
-        let here = match left() {
+        let local_guard = match left() {
             Some(Duration::ZERO) => {
                 let release = keys.client.inner.releases.of(&name);
                 drop(future::timeout(OWN_RELEASE, release.lock_arc()).await);
@@ -160,16 +160,21 @@ impl<'a> Lock<'a> {
         // Listen before the request is sent, so that no event is missed.
         let mut events = keys.client.events();
         let queue = wait.is_none_or(|wait| !wait.is_zero());
-        let mut place =
-            Place { keys: keys.clone(), name: name.clone(), token: None, here: Some(here) };
-        let (lock, wait_ms) = (name.clone(), 0);
+        let mut ticket = Ticket {
+            keys: keys.clone(),
+            name: name.clone(),
+            token: None,
+            local_guard: Some(local_guard),
+        };
+        let lock = name.clone();
+        let wait_ms = 0;
         let command = match permits.is_some() || value.is_some() || refuse_deadlock {
             true => Command::Claim { lock, mode, wait_ms, queue, permits, value, refuse_deadlock },
             false => Command::Acquire { lock, mode, wait_ms, queue },
         };
         let answer = keys.command(command).await.inspect_err(|error| {
             if error.outcome() == Outcome::NotApplied {
-                place.here = None;
+                ticket.local_guard = None;
             }
         })?;
         let session = answer.session;
@@ -179,7 +184,7 @@ impl<'a> Lock<'a> {
                 let granted = async {
                     match granted(&mut events, &name, session, answer.index).await? {
                         Some(token) => Ok(token),
-                        None => Err(place.dismissed().await),
+                        None => Err(ticket.dismissed().await),
                     }
                 };
                 let in_time = match left() {
@@ -188,13 +193,13 @@ impl<'a> Lock<'a> {
                 };
                 let Some(token) = in_time else {
                     // A program may exit on this error, and its session would get the lock later.
-                    drop(future::timeout(WITHDRAWAL, place.give_up()).await);
+                    drop(future::timeout(WITHDRAWAL, ticket.give_up()).await);
                     return Err(Error::LockHeld);
                 };
                 token?
             }
             output => {
-                place.here = None;
+                ticket.local_guard = None;
                 return Err(match output {
                     Output::Held { .. } => Error::LockHeld,
                     Output::WouldDeadlock { .. } => Error::WouldDeadlock,
@@ -203,8 +208,8 @@ impl<'a> Lock<'a> {
                 });
             }
         };
-        place.token = Some(token);
-        Ok(LockGuard::new(place, session, token, events))
+        ticket.token = Some(token);
+        Ok(LockGuard::new(ticket, session, token, events))
     }
 }
 
@@ -226,47 +231,49 @@ async fn granted(
     queued: Index,
 ) -> Result<Option<u64>, Error> {
     loop {
-        match events.hear().await.ok_or(Error::Closed)? {
-            Heard::Event(event) if event.index > queued => match event.event {
+        match events.receive().await.ok_or(Error::Closed)? {
+            Notification::Event(event) if event.index > queued => match event.event {
                 store::Event::LockAcquired { lock, token, .. } if lock == name => {
                     return Ok(Some(token));
                 }
                 store::Event::LockLost { lock, .. } if lock == name => return Ok(None),
                 _ => {}
             },
-            Heard::Lost(lost, how) if lost == session => return Err(Error::SessionLost(how)),
-            Heard::Event(_) | Heard::Lost(..) | Heard::Open(_) => {}
+            Notification::Lost(lost, how) if lost == session => {
+                return Err(Error::SessionLost(how));
+            }
+            Notification::Event(_) | Notification::Lost(..) | Notification::Open(_) => {}
         }
     }
 }
 
 /// A lock, or a place in its queue, that is given up when this is dropped.
 #[derive(Debug)]
-struct Place {
+struct Ticket {
     keys: Keys,
     name: Vec<u8>,
     /// The lock's token. With `None`, whatever the session has of the lock is given up.
     token: Option<u64>,
     /// Keeps other callers of this client from taking the lock. `None` if there is nothing to give
     /// up.
-    here: Option<MutexGuardArc<()>>,
+    local_guard: Option<MutexGuardArc<()>>,
 }
 
-impl Place {
+impl Ticket {
     fn release(&self) -> Command {
         Command::Unlock { lock: self.name.clone(), token: self.token }
     }
 
     async fn give_up(&mut self) -> Result<bool, Error> {
         let answer = self.keys.command(self.release()).await?;
-        self.here = None;
+        self.local_guard = None;
         Ok(matches!(answer.output, Output::Unlocked { held: true }))
     }
 
     /// Returns the reason why this place was removed from its queue. The event does not tell it,
     /// but a release needs the same right as a grant.
     async fn dismissed(&mut self) -> Error {
-        let _here = self.here.take();
+        let _here = self.local_guard.take();
         match self.give_up().await {
             Err(refused @ Error::Access(_)) => refused,
             _ => Error::LockHeld,
@@ -274,14 +281,15 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Ticket {
     fn drop(&mut self) {
-        if let Some(here) = self.here.take() {
-            let (client, release) = (self.keys.client.inner.clone(), self.release());
+        if let Some(local_guard) = self.local_guard.take() {
+            let client = self.keys.client.inner.clone();
+            let release = self.release();
             let releasing = client.releases.of(&self.name).try_lock_arc();
             task::spawn(async move {
                 until_released(client, release).await;
-                drop((here, releasing));
+                drop((local_guard, releasing));
             });
         }
     }
@@ -290,13 +298,16 @@ impl Drop for Place {
 /// Repeats a release until it is applied, or its session or its client has ended. Otherwise, the
 /// session would keep a lock that no guard has.
 async fn until_released(client: Arc<Inner>, release: Command) {
-    let (wishes, shared) = (client.wishes.clone(), client.shared.clone());
+    let submissions = client.submissions.clone();
+    let shared = client.shared.clone();
     let repeat = async {
         let mut refused_in = None;
         loop {
             let (reply, answer) = async_channel::bounded(1);
             // If the client has ended, the reply is dropped.
-            let _ = wishes.send(Wish::Operate(Client::<Store>::operation(&release), reply)).await;
+            let _ = submissions
+                .send(Submission::Operate(Client::<Store>::operation(&release), reply))
+                .await;
             let Ok(Err(error @ (Error::Access(_) | Error::StorageFull | Error::Quota(_)))) =
                 answer.recv().await
             else {
@@ -321,16 +332,16 @@ async fn until_released(client: Arc<Inner>, release: Command) {
 
 /// The state that a guard shares with its watcher.
 #[derive(Debug)]
-struct Told {
+struct GuardState {
     lost: AtomicBool,
-    /// The `here` of its place. Once the loss is certain, other callers need not wait for the
-    /// guard.
-    here: Mutex<Option<MutexGuardArc<()>>>,
+    /// The `local_guard` of its ticket. Once the loss is certain, other callers need not wait for
+    /// the guard.
+    local_guard: Mutex<Option<MutexGuardArc<()>>>,
 }
 
-impl Told {
-    fn take_here(&self) -> Option<MutexGuardArc<()>> {
-        self.here.lock().unwrap_or_else(PoisonError::into_inner).take()
+impl GuardState {
+    fn take_local_guard(&self) -> Option<MutexGuardArc<()>> {
+        self.local_guard.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }
 
@@ -343,22 +354,27 @@ impl Told {
 /// checked by the service that executes them.
 #[derive(Debug)]
 pub struct LockGuard {
-    place: Place,
+    ticket: Ticket,
     session: SessionId,
     token: u64,
-    told: Arc<Told>,
+    state: Arc<GuardState>,
     gone: async_channel::Receiver<()>,
     watcher: Option<JoinHandle<()>>,
 }
 
 impl LockGuard {
-    fn new(mut place: Place, session: SessionId, token: u64, events: Events<Store>) -> Self {
-        let told = Arc::new(Told { lost: false.into(), here: place.here.take().into() });
+    fn new(mut ticket: Ticket, session: SessionId, token: u64, events: Events<Store>) -> Self {
+        let state = Arc::new(GuardState {
+            lost: false.into(),
+            local_guard: ticket.local_guard.take().into(),
+        });
         let (going, gone) = async_channel::bounded(1);
-        let (keys, name, tell) = (place.keys.clone(), place.name.clone(), told.clone());
+        let keys = ticket.keys.clone();
+        let name = ticket.name.clone();
+        let watcher_state = state.clone();
         let watcher = task::spawn(async move {
             let report = || {
-                tell.lost.store(true, Ordering::Release);
+                watcher_state.lost.store(true, Ordering::Release);
                 going.close();
             };
             let doubt = async {
@@ -372,16 +388,16 @@ impl LockGuard {
             let is_certain = or(until_lost(&name, session, token, events), doubt).await;
             report();
             if is_certain {
-                drop(tell.take_here());
+                drop(watcher_state.take_local_guard());
             }
         });
-        Self { place, session, token, told, gone, watcher: Some(watcher) }
+        Self { ticket, session, token, state, gone, watcher: Some(watcher) }
     }
 
     /// Returns the lock's name.
     #[must_use]
     pub fn name(&self) -> &[u8] {
-        &self.place.name
+        &self.ticket.name
     }
 
     /// Returns the fencing token. It is higher than that of every earlier grant of any lock.
@@ -394,10 +410,10 @@ impl LockGuard {
     /// server has confirmed the session for its whole timeout. Once true, it stays true.
     #[must_use]
     pub fn is_lost(&self) -> bool {
-        if outlived(&self.place.keys, self.session).is_none() {
-            self.told.lost.store(true, Ordering::Release);
+        if outlived(&self.ticket.keys, self.session).is_none() {
+            self.state.lost.store(true, Ordering::Release);
         }
-        self.told.lost.load(Ordering::Acquire)
+        self.state.lost.load(Ordering::Acquire)
     }
 
     /// Waits until the lock is lost or may be lost. Drop the guard before you ask for the lock
@@ -420,9 +436,10 @@ impl LockGuard {
         content_type: impl Into<String>,
     ) -> Result<(), Error> {
         let value = LockValue { bytes: value.into(), content_type: content_type.into() };
-        let (lock, token) = (self.name().to_vec(), Some(self.token));
+        let lock = self.name().to_vec();
+        let token = Some(self.token);
         let command = Command::SetLockValue { lock, token, value };
-        match self.place.keys.command(command).await?.output {
+        match self.ticket.keys.command(command).await?.output {
             Output::Granted { .. } => Ok(()),
             Output::TokenStale { .. } => Err(Error::TokenStale),
             _ => Err(Error::Unexpected),
@@ -435,16 +452,17 @@ impl LockGuard {
     /// Returns [`Error::TokenStale`] if the lock is no longer held. See also
     /// [`Client::submit`]. After an error, the lock is released.
     pub async fn downgrade(self) -> Result<Self, Error> {
-        let here = Some(self.told.take_here().ok_or(Error::TokenStale)?);
-        let (keys, name) = (self.place.keys.clone(), self.name().to_vec());
+        let local_guard = Some(self.state.take_local_guard().ok_or(Error::TokenStale)?);
+        let keys = self.ticket.keys.clone();
+        let name = self.name().to_vec();
         let events = keys.client.events();
         let command = Command::Downgrade { lock: name.clone(), token: Some(self.token) };
         // If this future is dropped, the lock is released with either token.
-        let mut place = Place { keys, name, token: None, here };
-        match place.keys.command(command).await?.output {
+        let mut ticket = Ticket { keys, name, token: None, local_guard };
+        match ticket.keys.command(command).await?.output {
             Output::Granted { token, .. } => {
-                place.token = Some(token);
-                Ok(Self::new(place, self.session, token, events))
+                ticket.token = Some(token);
+                Ok(Self::new(ticket, self.session, token, events))
             }
             Output::TokenStale { .. } => Err(Error::TokenStale),
             _ => Err(Error::Unexpected),
@@ -457,17 +475,18 @@ impl LockGuard {
     /// See [`Client::submit`]. After an error, or if this future is dropped, the release is
     /// repeated in the background until it succeeds or the session ends.
     pub async fn unlock(mut self) -> Result<bool, Error> {
-        self.place.here = self.told.take_here();
-        if self.place.here.is_none() {
+        self.ticket.local_guard = self.state.take_local_guard();
+        if self.ticket.local_guard.is_none() {
             return Ok(false);
         }
-        self.place.give_up().await
+        self.ticket.give_up().await
     }
 }
 
 impl Drop for LockGuard {
     fn drop(&mut self) {
-        self.place.here = self.place.here.take().or_else(|| self.told.take_here());
+        self.ticket.local_guard =
+            self.ticket.local_guard.take().or_else(|| self.state.take_local_guard());
         if let Some(watcher) = self.watcher.take() {
             task::spawn(watcher.cancel());
         }
@@ -488,12 +507,12 @@ async fn until_lost(
     token: u64,
     mut events: Events<Store>,
 ) -> bool {
-    while let Some(heard) = events.hear().await {
+    while let Some(heard) = events.receive().await {
         let is_lost = match heard {
-            Heard::Event(event) => matches!(event.event,
+            Notification::Event(event) => matches!(event.event,
                 store::Event::LockLost { lock, token: lost } if lock == name && lost == token),
-            Heard::Lost(lost, _) => lost == session,
-            Heard::Open(_) => false,
+            Notification::Lost(lost, _) => lost == session,
+            Notification::Open(_) => false,
         };
         if is_lost {
             return true;

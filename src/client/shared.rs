@@ -42,7 +42,7 @@ struct Listener {
 
 /// The receiving side of an event listener.
 #[derive(Debug)]
-pub(super) struct Ear {
+pub(super) struct NoticeReceiver {
     /// Pinned so that it can be polled.
     pub(super) notices: Pin<Box<Receiver<Notice>>>,
     taken: Arc<AtomicU64>,
@@ -51,7 +51,7 @@ pub(super) struct Ear {
     nudge: Sender<()>,
 }
 
-impl Ear {
+impl NoticeReceiver {
     /// Records that a batch has left the channel.
     pub(super) fn received(&self, batch: &Batch) {
         self.bytes.fetch_sub(batch.bytes(), Ordering::Relaxed);
@@ -70,7 +70,7 @@ impl Ear {
     }
 }
 
-impl Drop for Ear {
+impl Drop for NoticeReceiver {
     fn drop(&mut self) {
         self.notices.close();
         let _ = self.nudge.try_send(());
@@ -78,7 +78,7 @@ impl Drop for Ear {
 }
 
 #[derive(Debug)]
-struct Standing {
+struct Status {
     state: State,
     /// True once the client's task has ended. Nobody is notified after that.
     ended: bool,
@@ -95,7 +95,7 @@ struct Standing {
 
 #[derive(Debug)]
 pub(super) struct Shared {
-    standing: Mutex<Standing>,
+    status: Mutex<Status>,
     nudge: Sender<()>,
     /// The program wants the client to end.
     to_close: AtomicBool,
@@ -106,7 +106,7 @@ pub(super) struct Shared {
 impl Shared {
     /// Creates the state of a new client. `nudge` wakes the client's task when events were taken.
     pub(super) fn new(nudge: Sender<()>) -> Self {
-        let standing = Standing {
+        let status = Status {
             state: State::Suspended,
             ended: false,
             refused: None,
@@ -117,19 +117,23 @@ impl Shared {
             listeners: Vec::new(),
             delivered: 0,
         };
-        let (to_close, to_recover) = (AtomicBool::new(false), AtomicBool::new(false));
-        Self { standing: Mutex::new(standing), nudge, to_close, to_recover }
+        Self {
+            status: Mutex::new(status),
+            nudge,
+            to_close: AtomicBool::new(false),
+            to_recover: AtomicBool::new(false),
+        }
     }
 
     /// Wakes the client's task.
-    pub(super) fn nudge(&self) {
+    pub(super) fn wake_task(&self) {
         // If the channel is full, the task has already been woken.
         let _ = self.nudge.try_send(());
     }
 
     pub(super) fn ask_to_close(&self) {
         self.to_close.store(true, Ordering::SeqCst);
-        self.nudge();
+        self.wake_task();
     }
 
     pub(super) fn is_to_close(&self) -> bool {
@@ -138,7 +142,7 @@ impl Shared {
 
     pub(super) fn ask_to_recover(&self) {
         self.to_recover.store(true, Ordering::SeqCst);
-        self.nudge();
+        self.wake_task();
     }
 
     /// Returns whether the program has asked for another session since the last call.
@@ -146,8 +150,8 @@ impl Shared {
         self.to_recover.swap(false, Ordering::SeqCst)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Standing> {
-        self.standing.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Status> {
+        self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn state(&self) -> State {
@@ -162,8 +166,8 @@ impl Shared {
     /// Returns the time until which this session is certain to live, on the monotonic clock, or
     /// `None` if it is no longer open.
     pub(super) fn valid_until(&self, session: SessionId) -> Option<Duration> {
-        let standing = self.lock();
-        (standing.session == session).then_some(standing.valid_until)
+        let status = self.lock();
+        (status.session == session).then_some(status.valid_until)
     }
 
     pub(super) fn cluster(&self) -> Cluster {
@@ -174,29 +178,29 @@ impl Shared {
         self.lock().cluster = cluster;
     }
 
-    pub(super) fn stand(&self, session: SessionId, valid_until: Duration) {
-        let mut standing = self.lock();
-        standing.valid_until = valid_until;
-        if standing.session != session {
-            standing.session = session;
+    pub(super) fn set_state(&self, session: SessionId, valid_until: Duration) {
+        let mut status = self.lock();
+        status.valid_until = valid_until;
+        if status.session != session {
+            status.session = session;
             if session != 0 {
-                standing.tell(&Notice::Open(session));
+                status.notify(&Notice::Open(session));
             }
         }
     }
 
     pub(super) fn turn_to(&self, state: State) {
-        let mut standing = self.lock();
-        if std::mem::replace(&mut standing.state, state) != state {
-            standing.states.retain(|listener| listener.try_send(state).is_ok());
+        let mut status = self.lock();
+        if std::mem::replace(&mut status.state, state) != state {
+            status.states.retain(|listener| listener.try_send(state).is_ok());
         }
         if state == State::Closed {
-            standing.session = 0;
+            status.session = 0;
         }
     }
 
     pub(super) fn lost(&self, session: SessionId, how: Lost) {
-        self.lock().tell(&Notice::Lost(session, how));
+        self.lock().notify(&Notice::Lost(session, how));
     }
 
     pub(super) fn note_refused(&self, error: AccessError) {
@@ -209,17 +213,17 @@ impl Shared {
     }
 
     pub(super) fn deliver(&self, batch: Batch) {
-        let mut standing = self.lock();
-        standing.delivered = batch.index;
-        standing.tell(&Notice::Events(Arc::new(batch)));
+        let mut status = self.lock();
+        status.delivered = batch.index;
+        status.notify(&Notice::Events(Arc::new(batch)));
     }
 
     /// Returns the index up to which all listeners have taken the delivered events.
     pub(super) fn taken(&self) -> u64 {
-        let mut standing = self.lock();
-        standing.listeners.retain(|listener| !listener.notices.is_closed());
-        let delivered = standing.delivered;
-        let taken = standing.listeners.iter().filter_map(|listener| listener.taken.as_ref());
+        let mut status = self.lock();
+        status.listeners.retain(|listener| !listener.notices.is_closed());
+        let delivered = status.delivered;
+        let taken = status.listeners.iter().filter_map(|listener| listener.taken.as_ref());
         taken.map(|taken| taken.load(Ordering::Acquire)).min().unwrap_or(delivered)
     }
 
@@ -227,44 +231,44 @@ impl Shared {
     /// client ends.
     pub(super) fn states(&self) -> (State, Receiver<State>) {
         let (sender, states) = async_channel::bounded(STATES);
-        let mut standing = self.lock();
-        if !standing.ended {
-            standing.states.push(sender);
+        let mut status = self.lock();
+        if !status.ended {
+            status.states.push(sender);
         }
-        (standing.state, states)
+        (status.state, states)
     }
 
     /// Starts to listen to what is delivered from now on. Nothing is delivered once the client has
     /// ended. Only if it `holds_back` do acknowledgements wait for this listener.
-    pub(super) fn listen(&self, holds_back: bool) -> Ear {
-        // `tell` bounds the channel: it drops a listener that leaves `UNTAKEN` batches.
+    pub(super) fn listen(&self, holds_back: bool) -> NoticeReceiver {
+        // `notify` bounds the channel: it drops a listener that leaves `UNTAKEN` batches.
         let (sender, notices) = async_channel::unbounded();
-        let mut standing = self.lock();
-        let taken = Arc::new(AtomicU64::new(standing.delivered));
+        let mut status = self.lock();
+        let taken = Arc::new(AtomicU64::new(status.delivered));
         let bytes = Arc::<AtomicU64>::default();
-        if !standing.ended {
-            standing.listeners.push(Listener {
+        if !status.ended {
+            status.listeners.push(Listener {
                 notices: sender,
                 taken: holds_back.then(|| taken.clone()),
                 bytes: bytes.clone(),
             });
         }
-        Ear { notices: Box::pin(notices), taken, bytes, nudge: self.nudge.clone() }
+        NoticeReceiver { notices: Box::pin(notices), taken, bytes, nudge: self.nudge.clone() }
     }
 
     /// Marks the client as ended and drops all listeners.
     pub(super) fn end(&self) {
-        let mut standing = self.lock();
-        standing.state = State::Closed;
-        standing.ended = true;
-        standing.session = 0;
-        standing.states.clear();
-        standing.listeners.clear();
+        let mut status = self.lock();
+        status.state = State::Closed;
+        status.ended = true;
+        status.session = 0;
+        status.states.clear();
+        status.listeners.clear();
     }
 }
 
-impl Standing {
-    fn tell(&mut self, notice: &Notice) {
+impl Status {
+    fn notify(&mut self, notice: &Notice) {
         let bytes = if let Notice::Events(batch) = notice { batch.bytes() } else { 0 };
         self.listeners.retain(|listener| {
             let full = listener.notices.len() >= UNTAKEN

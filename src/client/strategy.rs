@@ -44,7 +44,8 @@ impl ConnectionStrategy {
             let now = pause?.min(most);
             // Limited values do not overflow when they are added or doubled.
             let after = if fibonacci { now + next } else { next * 2 };
-            (pause, next) = (Some(next.min(most)), after.min(most));
+            pause = Some(next.min(most));
+            next = after.min(most);
             Some(now)
         })
     }
@@ -81,7 +82,8 @@ impl ServerSelection {
         let mut members: Vec<_> = cluster.members.iter().collect();
         let mut seeds: Vec<_> = seeds.iter().collect();
         let at = |length: usize| usize::try_from(random % length.max(1) as u64).unwrap_or(0);
-        let (first_member, first_seed) = (at(members.len()), at(seeds.len()));
+        let first_member = at(members.len());
+        let first_seed = at(seeds.len());
         members.rotate_left(first_member);
         seeds.rotate_left(first_seed);
         members.sort_by_key(|(id, _)| !self.prefers(*id, cluster.leader));

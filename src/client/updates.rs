@@ -31,7 +31,8 @@ impl Keys {
     /// # Errors
     /// See [`Client::submit`](super::Client::submit).
     pub async fn touch(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Result<Option<u64>, Error> {
-        let (key, ttl_ms) = (key.as_ref().to_vec(), milliseconds(ttl));
+        let key = key.as_ref().to_vec();
+        let ttl_ms = milliseconds(ttl);
         checked(&key)?;
         let touch = Command::Touch { key, ttl_ms, condition: Condition::Always };
         match self.command(touch).await?.output {
@@ -51,7 +52,8 @@ impl Keys {
         prefix: impl AsRef<[u8]>,
         value: impl Into<Vec<u8>>,
     ) -> Result<Vec<u8>, Error> {
-        let (prefix, value) = (prefix.as_ref().to_vec(), value.into());
+        let prefix = prefix.as_ref().to_vec();
+        let value = value.into();
         if prefix.len() > PREFIX {
             return Err(Error::BadName);
         }
@@ -107,7 +109,8 @@ impl Keys {
         at: Option<u64>,
         consistency: Consistency,
     ) -> Result<u64, Error> {
-        let (mut total, mut from) = (0, None);
+        let mut total = 0;
+        let mut from = None;
         loop {
             let query = Query::Count { range: range.clone(), from };
             let Answer::Count { count, next } = self.read(query, at, consistency).await?.0 else {

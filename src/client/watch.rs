@@ -1,10 +1,10 @@
 //! Watches: streams of the changes to some keys.
 
-use super::events::{Event, Events, Heard};
+use super::events::{Event, Events, Notification};
 use super::keys::checked;
 use super::{Client, Error, Inner, Keys, Lost, Outcome, State};
-use crate::calls::TIMEOUT;
 use crate::engine::{Index, SessionId};
+use crate::reply::TIMEOUT;
 use crate::store::{self, Command, Output, Store, Target};
 use async_std::task;
 use copycat_runtime::timeout;
@@ -114,7 +114,8 @@ impl Watch {
     /// Subscribes in a task that outlives a cancelled call, and then drops the watch, which ends
     /// it.
     async fn begin(keys: &Keys, target: Target) -> Result<Self, Error> {
-        let (time, keys) = (keys.client.timeout, keys.clone());
+        let time = keys.client.timeout;
+        let keys = keys.clone();
         let subscribing = task::spawn(async move {
             let result = Self::subscribe(&keys, target.clone()).await;
             if matches!(result, Err(Error::Timeout(Outcome::Unknown))) {
@@ -128,7 +129,7 @@ impl Watch {
     /// Ends a watch whose subscription timed out, and may still be applied. Subscribing to the same
     /// target again yields that watch, which is then dropped. The wait keeps no client alive.
     async fn withdraw(client: Weak<Inner>, target: Target) {
-        while let Some(inner) = client.upgrade().filter(|inner| !inner.wishes.is_closed()) {
+        while let Some(inner) = client.upgrade().filter(|inner| !inner.submissions.is_closed()) {
             let keys = Keys::new(Client { inner, timeout: TIMEOUT, machine: PhantomData });
             if keys.client.state() == State::Connected
                 && !matches!(Self::subscribe(&keys, target.clone()).await, Err(Error::Timeout(_)))
@@ -144,12 +145,14 @@ impl Watch {
         let mut shared = keys.client.inner.watches.0.lock().await;
         // Listen before the watch begins, so that no event is missed.
         let events = listen(keys);
-        let (values, limit) = (true, WATCHES);
-        let answer = keys.command(Command::Subscribe { target, values, limit }).await?;
+        let answer =
+            keys.command(Command::Subscribe { target, values: true, limit: WATCHES }).await?;
         match answer.output {
             Output::Watching { watch, .. } => {
                 *shared.entry(watch).or_default() += 1;
-                let (keys, session, since) = (keys.clone(), answer.session, answer.index);
+                let keys = keys.clone();
+                let session = answer.session;
+                let since = answer.index;
                 drop(shared);
                 Ok(Self { keys, events, session, watch, since, ended: false })
             }
@@ -210,17 +213,17 @@ impl Stream for Watch {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         while !self.ended {
-            match ready!(self.events.poll_hear(cx)) {
-                Some(Heard::Event(event)) => {
+            match ready!(self.events.poll_receive(cx)) {
+                Some(Notification::Event(event)) => {
                     if let Some(change) = self.change(event) {
                         return Poll::Ready(Some(Ok(change)));
                     }
                 }
-                Some(Heard::Lost(session, lost)) if session == self.session => {
+                Some(Notification::Lost(session, lost)) if session == self.session => {
                     self.ended = true;
                     return Poll::Ready(Some(Err(Error::SessionLost(lost))));
                 }
-                Some(Heard::Lost(..) | Heard::Open(_)) => {}
+                Some(Notification::Lost(..) | Notification::Open(_)) => {}
                 None if self.keys.client.state() == State::Closed => self.ended = true,
                 // The listener was dropped, because too many changes were not taken.
                 None => {
@@ -239,7 +242,9 @@ impl Stream for Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        let (keys, watch, session) = (self.keys.clone(), self.watch, self.session);
+        let keys = self.keys.clone();
+        let watch = self.watch;
+        let session = self.session;
         task::spawn(async move {
             let mut shared = keys.client.inner.watches.0.lock().await;
             let Some(count) = shared.get_mut(&watch) else { return };

@@ -28,7 +28,7 @@ pub const HELLO_LIMIT: u32 = 9 * 1024;
 pub const REQUEST_LIMIT: u32 = 8 * 1024 * 1024;
 /// The maximum length of a frame from a server to a client in bytes.
 pub const ANSWER_LIMIT: u32 = 32 * 1024 * 1024;
-/// The maximum length of an operation that a client sends, in bytes. It leaves room in
+/// The maximum length of an operation that a client sends, in bytes. It leaves capacity in
 /// [`REQUEST_LIMIT`] for the rest of the frame.
 pub const OPERATION_LIMIT: usize = 4 * 1024 * 1024;
 
@@ -55,6 +55,12 @@ impl<C> Decode<C> for Hello {
         let (magic, version) = Decode::decode(decoder)?;
         let has_token = decoder.reader().peek_read(1).is_some();
         Ok(Self { magic, version, token: has_token.then(|| Secret::decode(decoder)).transpose()? })
+    }
+}
+
+impl Default for Hello {
+    fn default() -> Self {
+        Self::new()
     }
 }
 
@@ -85,7 +91,7 @@ pub enum Welcome {
     Elsewhere(String),
     /// The server speaks this other version.
     Version(u16),
-    /// The server has no room for another client.
+    /// The server has no capacity for another client.
     Full,
     /// The client's token is not accepted, or cannot be checked now.
     Refused(Refusal),

@@ -86,7 +86,9 @@ pub(crate) fn read(text: &str) -> Result<Vec<Entry>, Error> {
 
 /// Also returns whether each line outside of quotes ends with a bare LF.
 fn assignments(mut text: &str) -> Result<(Vec<Entry>, bool), Error> {
-    let (mut entries, mut line, mut has_bare_ends) = (Vec::new(), 1, true);
+    let mut entries = Vec::new();
+    let mut line = 1;
+    let mut has_bare_ends = true;
     while !text.is_empty() {
         // Joined files have a mark at the start of each.
         text = text.trim_start_matches('\u{feff}');

@@ -5,8 +5,8 @@ use crate::tree::{Node, Open, Value};
 use std::rc::Rc;
 
 fn invalid(line: usize, error: &serde_json::Error) -> Error {
-    let place = format!(" at line {} column {}", error.line(), error.column());
-    Error::at(line.max(1), format!("invalid JSON: {}", error.to_string().replace(&place, "")))
+    let position = format!(" at line {} column {}", error.line(), error.column());
+    Error::at(line.max(1), format!("invalid JSON: {}", error.to_string().replace(&position, "")))
 }
 
 /// Also takes comments and trailing commas, as the readers of .NET and VS Code do.
@@ -23,9 +23,12 @@ pub(crate) fn read_with_comments(text: &str) -> Result<Rc<Node>, Error> {
 
 pub(crate) fn read(text: &str) -> Result<Rc<Node>, Error> {
     serde_json::from_str::<serde::de::IgnoredAny>(text).map_err(|e| invalid(e.line(), &e))?;
-    let (mut open, mut rest, mut line) = (Open::default(), text, 1);
+    let mut open = Open::default();
+    let mut rest = text;
+    let mut line = 1;
     loop {
-        let (mut length, first) = (1, rest.bytes().next().expect("the text is valid"));
+        let mut length = 1;
+        let first = rest.bytes().next().expect("the text is valid");
         let node = match first {
             b'[' => open.begin(Value::List(Vec::new()), line).map(|()| None)?,
             b'{' => open.begin(Value::Map(Vec::new()), line).map(|()| None)?,
@@ -45,6 +48,7 @@ pub(crate) fn read(text: &str) -> Result<Rc<Node>, Error> {
         if let Some(root) = node.and_then(|node| open.add(node)) {
             return Ok(root);
         }
-        (rest, line) = (&rest[length..], line + usize::from(first == b'\n'));
+        rest = &rest[length..];
+        line += usize::from(first == b'\n');
     }
 }

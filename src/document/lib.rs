@@ -2,6 +2,8 @@
 //!
 //! Nested names join with `/`, a list becomes one value in JSON, and values keep their spelling.
 //! A key's media type says how to read that spelling.
+//!
+//! It works on text in memory, and knows no server and no store.
 
 #![doc(hidden)]
 
@@ -100,8 +102,8 @@ pub fn parse(format: Format, text: &str, options: Options) -> Result<Vec<Entry>,
     let nested = |documents: Vec<_>| {
         let documents =
             documents.into_iter().map(|root: std::rc::Rc<tree::Node>| (root.line, root));
-        let room = tree::Room::new(format, text.len(), options.most_bytes);
-        choose(documents.collect(), options)?.map_or(Ok(Vec::new()), |root| room.keys(&root))
+        let budget = tree::OutputBudget::new(format, text.len(), options.most_bytes);
+        choose(documents.collect(), options)?.map_or(Ok(Vec::new()), |root| budget.keys(&root))
     };
     let flat = |documents| Ok(last_of_each(choose(documents, options)?.unwrap_or_default()));
     match format {
@@ -157,8 +159,9 @@ fn last_of_each(entries: Vec<Entry>) -> Vec<Entry> {
 /// Estimates the most memory that the syntax of a text takes in a parser, in bytes.
 #[must_use]
 pub fn parser_memory(format: Format, text: &[u8]) -> usize {
-    let count = |marks: &[u8]| text.iter().filter(|it| marks.contains(it)).count();
-    let items = || text.windows(2).filter(|it| matches!(it, [b'-' | b'?' | b':', b' ' | b'\t']));
+    let count = |marks: &[u8]| text.iter().filter(|byte| marks.contains(byte)).count();
+    let items =
+        || text.windows(2).filter(|pair| matches!(pair, [b'-' | b'?' | b':', b' ' | b'\t']));
     let values = match format {
         Format::Json => 256 * count(b",[{"),
         Format::Yaml => {

@@ -1,7 +1,7 @@
 //! Keys as nested JSON or YAML, which an import turns into the same keys.
 
 use crate::scalar::{self, Meaning};
-use crate::tree::{self, Node, Room, UNQUOTED, Value, is_hidden, is_literal, quote};
+use crate::tree::{self, Node, OutputBudget, UNQUOTED, Value, is_hidden, is_literal, quote};
 use crate::{Entry, Format, JSON, TOML, YAML, json, sections};
 use std::ops::ControlFlow;
 use std::rc::Rc;
@@ -80,10 +80,12 @@ enum Typed<'a> {
 fn typed(Entry { value, content_type, .. }: &Entry) -> Typed<'_> {
     let trimmed = value.trim_ascii();
     let list = |unquoted| {
-        let (mut again, mut room) = (String::new(), Room::new(Format::Json, value.len(), None));
+        let mut again = String::new();
+        let mut budget = OutputBudget::new(Format::Json, value.len(), None);
         let node = trimmed.starts_with('[').then(|| json::read(value).ok()).flatten();
-        let node = node.filter(|it| it.depth <= LEVELS && room.json(it, &mut again).is_ok());
-        node.map_or(Typed::Text, |it| Typed::List(it, unquoted))
+        let node =
+            node.filter(|node| node.depth <= LEVELS && budget.json(node, &mut again).is_ok());
+        node.map_or(Typed::Text, |node| Typed::List(node, unquoted))
     };
     match &**content_type {
         JSON if is_literal(trimmed) || trimmed == "{}" => Typed::Literal,

@@ -6,7 +6,8 @@ const SPACE: [char; 3] = [' ', '\t', '\x0c'];
 
 fn unescape(text: &str) -> Option<String> {
     // A character may be two escapes.
-    let (mut units, mut rest) = (Vec::new(), text.chars());
+    let mut units = Vec::new();
+    let mut rest = text.chars();
     while let Some(mut c) = rest.next() {
         if c == '\\' {
             c = match rest.next()? {
@@ -48,7 +49,8 @@ fn split(line: &str) -> (&str, &str) {
 pub(crate) fn read(text: &str) -> Result<Vec<(usize, Vec<Entry>)>, Error> {
     let text = text.replace("\r\n", "\n");
     let mut lines = (1..).zip(text.split(['\n', '\r']));
-    let (mut documents, mut entries) = (Vec::new(), Vec::new());
+    let mut documents = Vec::new();
+    let mut entries = Vec::new();
     while let Some((line, written)) = lines.next() {
         if matches!(written.trim_end(), "#---" | "!---") {
             documents.push(std::mem::take(&mut entries));

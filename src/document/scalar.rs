@@ -54,7 +54,7 @@ fn number(text: &str) -> Option<Meaning> {
     if whole.contains(':') {
         let mut minutes = whole.split(':').skip(1);
         let is_sexagesimal =
-            minutes.all(|it| it.len() <= 2 && it.parse().is_ok_and(|n: u8| n < 60));
+            minutes.all(|part| part.len() <= 2 && part.parse().is_ok_and(|n: u8| n < 60));
         return (is_sexagesimal && whole.split(':').all(is_digits) && exponent.is_empty())
             .then_some(Meaning::Disputed);
     }

@@ -18,7 +18,8 @@ impl Source<'_> {
     }
 
     fn map(&self, table: &DeTable<'_>) -> Result<Value, Error> {
-        let (mut fields, mut all) = (Vec::from_iter(table), Vec::new());
+        let mut fields = Vec::from_iter(table);
+        let mut all = Vec::new();
         fields.sort_by_key(|(name, _)| name.span().start);
         for (name, value) in fields {
             let line = self.line(name.span().start);

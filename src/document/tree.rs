@@ -14,7 +14,7 @@ const GROWTH: (usize, usize) = (32, 1 << 20);
 /// The bytes that a value counts as, beside its text.
 const OVERHEAD: usize = 16;
 /// The beginning of the media type of a list with [disputed](Meaning::Disputed) values that had no
-/// quotes. They follow with commas between them, as far as a media type has room.
+/// quotes. They follow with commas between them, as far as a media type has space.
 pub(crate) const UNQUOTED: &str = "application/json; unquoted=\"";
 const TYPE_BYTES: usize = 255;
 
@@ -101,15 +101,15 @@ pub(crate) fn quote(text: &str, to: &mut String) {
 }
 
 /// The bytes that are left for the result. Aliases and long names can multiply a small file.
-pub(crate) struct Room {
+pub(crate) struct OutputBudget {
     bytes: usize,
     format: Format,
     /// The disputed values of the current list, each with `false` if it had quotes anywhere.
     disputed: BTreeMap<String, bool>,
 }
 
-impl Room {
-    /// Creates the room for a file of so many bytes.
+impl OutputBudget {
+    /// Creates the budget for a file of so many bytes.
     pub(crate) fn new(format: Format, bytes: usize, most: Option<usize>) -> Self {
         let bytes = bytes.saturating_mul(GROWTH.0).saturating_add(GROWTH.1);
         Self { bytes: bytes.min(most.unwrap_or(bytes)), format, disputed: BTreeMap::new() }
@@ -128,7 +128,9 @@ impl Room {
         &mut self,
         map: &'a [Rc<Node>],
     ) -> Result<Vec<(&'a str, usize, &'a Node)>, Error> {
-        let (mut fields, mut names, mut merged) = (Vec::new(), BTreeSet::new(), Vec::new());
+        let mut fields = Vec::new();
+        let mut names = BTreeSet::new();
+        let mut merged = Vec::new();
         for [name, value] in map.as_chunks().0 {
             match (&name.value, &value.value) {
                 (Value::Bare(it), Value::List(maps)) if it == "<<" => merged.extend(maps),
@@ -226,15 +228,17 @@ impl Room {
 
     fn flatten(
         &mut self,
-        (prefix, map): (&str, &[Rc<Node>]),
+        prefix: &str,
+        map: &[Rc<Node>],
         to: &mut BTreeMap<String, Entry>,
     ) -> Result<(), Error> {
         for (name, line, node) in self.fields(map)? {
-            let (name, mut json) = (format!("{prefix}{name}"), String::new());
+            let name = format!("{prefix}{name}");
+            let mut json = String::new();
             let (value, content_type) = match &node.value {
                 Value::Map(inner) if !inner.is_empty() => {
                     self.take(name.len(), line)?;
-                    self.flatten((&(name + "/"), inner), to)?;
+                    self.flatten(&(name + "/"), inner, to)?;
                     continue;
                 }
                 Value::Text(it) => (it.clone(), TEXT.into()),
@@ -261,7 +265,7 @@ impl Room {
             return Err(Error::at(root.line, why));
         };
         let mut entries = BTreeMap::new();
-        self.flatten(("", map), &mut entries)?;
+        self.flatten("", map, &mut entries)?;
         Ok(entries.into_values().collect())
     }
 }

@@ -9,7 +9,7 @@ use std::rc::Rc;
 /// The spaces that put a closing bracket behind the name of its list.
 const INDENT: &str = "        ";
 
-/// Returns the events of a text with their places, up to its first error.
+/// Returns the events of a text with their positions, up to its first error.
 fn events(text: &str) -> impl Iterator<Item = Result<(Event<'_>, Span), Error>> {
     let error = |e: ScanError| Error::at(e.marker().line(), format!("invalid YAML: {}", e.info()));
     Parser::new_from_str(text).map(move |next| next.map_err(error))
@@ -31,7 +31,8 @@ fn indented(text: &str, blocks: &BTreeSet<usize>) -> String {
 fn tolerantly<T>(text: &str, read: fn(&str) -> Result<T, Error>) -> Result<T, Error> {
     match read(text) {
         Err(error) if text.lines().nth(error.line.saturating_sub(1)).is_some_and(closes) => {
-            let (all, mut blocks) = (indented(text, &BTreeSet::new()), BTreeSet::new());
+            let all = indented(text, &BTreeSet::new());
+            let mut blocks = BTreeSet::new();
             for (event, span) in events(&all).map_while(Result::ok) {
                 if let Event::Scalar(_, ScalarStyle::Literal | ScalarStyle::Folded, ..) = event {
                     blocks.extend(span.start.line()..=span.end.line());
@@ -66,9 +67,11 @@ pub(crate) fn read(text: &str) -> Result<Vec<Rc<Node>>, Error> {
 }
 
 fn documents(text: &str) -> Result<Vec<Rc<Node>>, Error> {
-    let (mut open, mut roots) = (Open::default(), Vec::new());
+    let mut open = Open::default();
+    let mut roots = Vec::new();
     // The values by their anchors, and the anchors of the open ones.
-    let (mut anchored, mut anchors) = (BTreeMap::<usize, Rc<Node>>::new(), Vec::new());
+    let mut anchored = BTreeMap::<usize, Rc<Node>>::new();
+    let mut anchors = Vec::new();
     for next in events(text) {
         let (event, line) = next.map(|(event, span)| (event, span.start.line()))?;
         let is_map = matches!(event, Event::MappingStart(..));

@@ -403,9 +403,9 @@ impl Bug {
         Self::MoveIgnored,
         Self::PriorityIgnored,
     ];
-    /// Bugs of the request desk, which the simulator's clients do not use. `tests/sim/desk` finds
-    /// all but one of them.
-    pub const DESK: &[Self] = &[
+    /// Bugs of the request table, which the simulator's clients do not use. `tests/sim/requests`
+    /// finds all but one of them.
+    pub const REQUESTS: &[Self] = &[
         Self::JudgedByLeaderOnly,
         Self::ForwardedForgotten,
         Self::FormerLeaderTrusted,

@@ -45,7 +45,8 @@ impl ClusterFields {
             let fields = MemberFields { priority, zone, is_barred, stands_in_for, chosen_type };
             (!fields.is_empty()).then_some((id, fields))
         };
-        let auto = configuration.settings.map(|it| (AUTO_SESSIONS, it.auto_sessions.into()));
+        let auto =
+            configuration.settings.map(|settings| (AUTO_SESSIONS, settings.auto_sessions.into()));
         let members = configuration.members.iter().filter_map(member).collect();
         Self { settings: Vec::from_iter(auto), members }
     }
@@ -55,13 +56,19 @@ impl ClusterFields {
             if number != AUTO_SESSIONS {
                 return Err(DecodeError::OtherString(fields::unknown(number).to_string()));
             }
-            configuration.settings.iter_mut().for_each(|it| it.auto_sessions = value == 1);
+            configuration
+                .settings
+                .iter_mut()
+                .for_each(|settings| settings.auto_sessions = value == 1);
         }
         for (id, fields) in self.members {
             let MemberFields { priority, zone, is_barred, stands_in_for, chosen_type } = fields;
-            if let Some(it) = configuration.members.get_mut(&id) {
-                (it.priority, it.zone, it.is_barred) = (priority, zone, is_barred);
-                (it.stands_in_for, it.chosen_type) = (stands_in_for, chosen_type);
+            if let Some(member) = configuration.members.get_mut(&id) {
+                member.priority = priority;
+                member.zone = zone;
+                member.is_barred = is_barred;
+                member.stands_in_for = stands_in_for;
+                member.chosen_type = chosen_type;
             }
         }
         Ok(())
@@ -117,7 +124,7 @@ impl<C> Decode<C> for Configuration {
             ClusterFields::decode(from)?.add_to(&mut all)?;
         } else if Feature::Priorities.is_in(used) {
             for (id, priority) in Vec::<(ServerId, u8)>::decode(from)? {
-                all.members.entry(id).and_modify(|it| it.priority = Some(priority));
+                all.members.entry(id).and_modify(|member| member.priority = Some(priority));
             }
         }
         Ok(all)

@@ -4,7 +4,7 @@
 //! carries the leader's current *round*. The reply echoes it, which confirms reads and extends the
 //! lease.
 
-use crate::consensus::membership::configuration::Configuration;
+use crate::raft::Configuration;
 use bincode::{Decode, Encode};
 use copycat_protocol::{Index, Payload, Term};
 use copycat_storage::{Entry, EntryRef};
@@ -14,7 +14,7 @@ use copycat_storage::{Entry, EntryRef};
 pub enum Message {
     /// A pre-vote request (Raft dissertation, 9.6): would the receiver vote for the sender in
     /// `term`? It changes no state on either side.
-    Poll {
+    PreVote {
         /// The term in which the sender would request votes: one above its own.
         term: Term,
         /// The index of the sender's last entry.
@@ -22,9 +22,9 @@ pub enum Message {
         /// The term of that entry.
         last_term: Term,
     },
-    /// The reply to a [`Poll`](Self::Poll).
-    PollReply {
-        /// The term of the poll if granted, otherwise the term of the replying server.
+    /// The reply to a [`PreVote`](Self::PreVote).
+    PreVoteReply {
+        /// The term of the pre-vote if granted, otherwise the term of the replying server.
         term: Term,
         /// True if the server would grant its vote.
         granted: bool,
@@ -78,7 +78,7 @@ pub enum Message {
         term: Term,
         /// A random number that identifies this run of the sender. Reports of earlier runs are
         /// void.
-        start: u64,
+        incarnation: u64,
         /// The highest round that the sender has received from this leader.
         round: u64,
         /// The result of the append.
@@ -125,7 +125,7 @@ pub enum Message {
     /// The reply to a feed. Everything that it reports is durable at the sender.
     FeedReply {
         /// A random number that identifies this run of the sender.
-        start: u64,
+        incarnation: u64,
         /// The result of the feed.
         outcome: AppendOutcome,
         /// The sender has requests that wait for entries up to this index.
@@ -135,7 +135,7 @@ pub enum Message {
     /// deliver them.
     FeedRequest {
         /// A random number that identifies this run of the sender.
-        start: u64,
+        incarnation: u64,
         /// The index up to which the sender's log is durable.
         index: Index,
     },
@@ -152,8 +152,8 @@ pub enum Message {
         /// The requested part.
         want: Want,
     },
-    /// A piece of a snapshot.
-    Piece {
+    /// A chunk of a snapshot.
+    Chunk {
         /// The snapshot.
         snapshot: SnapshotId,
         /// The offset of the first byte.
@@ -162,7 +162,7 @@ pub enum Message {
         bytes: Vec<u8>,
     },
     /// Log entries that a snapshot refers to.
-    Pieces {
+    ChunkEntries {
         /// The snapshot.
         snapshot: SnapshotId,
         /// As many of the requested entries as fit into a message.
@@ -171,14 +171,14 @@ pub enum Message {
     /// A request for copies of entries, from a member with damage. Any member answers it.
     Seek {
         /// A random number that identifies this run of the sender.
-        start: u64,
+        incarnation: u64,
         /// The index and the term of each entry. There may be none.
         wanted: Vec<(Index, Term)>,
     },
     /// The answer, about as many of those entries as fit into a message.
     Found {
         /// The number in the request.
-        start: u64,
+        incarnation: u64,
         /// The good copies.
         entries: Vec<WireEntry>,
         /// The other entries, with the damaged data of those that the sender has.
@@ -248,8 +248,8 @@ pub enum AppendOutcome {
 }
 
 impl Message {
-    /// Returns the sender's term. For a poll this is the term that it asks about, and for messages
-    /// that carry no term it is 0.
+    /// Returns the sender's term. For a pre-vote this is the term that it asks about, and for
+    /// messages that carry no term it is 0.
     #[must_use]
     pub fn term(&self) -> Term {
         match self {
@@ -258,13 +258,13 @@ impl Message {
             | Self::FeedRequest { .. }
             | Self::Offer { .. }
             | Self::Fetch { .. }
-            | Self::Piece { .. }
-            | Self::Pieces { .. }
+            | Self::Chunk { .. }
+            | Self::ChunkEntries { .. }
             | Self::Seek { .. }
             | Self::Found { .. }
             | Self::Forfeit { .. } => 0,
-            Self::Poll { term, .. }
-            | Self::PollReply { term, .. }
+            Self::PreVote { term, .. }
+            | Self::PreVoteReply { term, .. }
             | Self::Vote { term, .. }
             | Self::VoteReply { term, .. }
             | Self::Append { term, .. }
@@ -280,17 +280,17 @@ impl Message {
     #[must_use]
     pub fn is_for_followers(&self) -> bool {
         match self {
-            Self::Poll { .. }
+            Self::PreVote { .. }
             | Self::Vote { .. }
             | Self::Append { .. }
             | Self::TimeoutNow { .. }
             | Self::Configure { .. }
             | Self::Feed { .. }
             | Self::Offer { .. }
-            | Self::Piece { .. }
-            | Self::Pieces { .. }
+            | Self::Chunk { .. }
+            | Self::ChunkEntries { .. }
             | Self::Seek { .. } => true,
-            Self::PollReply { .. }
+            Self::PreVoteReply { .. }
             | Self::VoteReply { .. }
             | Self::AppendReply { .. }
             | Self::FeedReply { .. }

@@ -29,9 +29,9 @@ pub struct Options {
     pub append_pace: Duration,
     /// The same for a passive member. No commit ever waits for one, so this may be longer.
     pub feed_pace: Duration,
-    /// Size in bytes of the pieces in which a snapshot is sent, at least 128. Members that differ
+    /// Size in bytes of the chunks in which a snapshot is sent, at least 128. Members that differ
     /// in this exchange snapshots slowly.
-    pub piece_bytes: usize,
+    pub chunk_bytes: usize,
     /// Size in bytes from which a command may wait at a leader while smaller ones overtake it.
     pub large_command: usize,
     /// Maximum number of uncommitted entries of the leader's term. Further commands are refused as
@@ -98,7 +98,7 @@ impl Options {
             inflight_bytes: 8 * 1024 * 1024,
             append_pace: Duration::ZERO,
             feed_pace: Duration::ZERO,
-            piece_bytes: 256 * 1024,
+            chunk_bytes: 256 * 1024,
             large_command: copycat_protocol::payload::LARGE,
             uncommitted_entries: 16 * 1024,
             waiting_queries: 16 * 1024,

@@ -22,7 +22,8 @@ pub fn start(
     mut config: HttpConfig,
     options: Options,
 ) -> JoinHandle<()> {
-    let (id, scheme) = (node.id(), config.scheme());
+    let id = node.id();
+    let scheme = config.scheme();
     tracing::info!("server {id}: etcd API at {scheme}://{advertised}");
     if let Some(at) = monitoring.as_ref().and_then(|it| it.local_addr().ok()) {
         tracing::info!("server {id}: etcd probes and metrics at http://{at}");

@@ -30,7 +30,8 @@ pub struct Server<M: StateMachine> {
 
 impl<M: StateMachine> std::fmt::Debug for Server<M> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (id, http) = (self.id(), self.running.http);
+        let id = self.id();
+        let http = self.running.http;
         f.debug_struct("Server").field("id", &id).field("http", &http).finish_non_exhaustive()
     }
 }
@@ -103,7 +104,8 @@ impl<M: StateMachine> Server<M> {
         &self,
         secret: Option<&str>,
     ) -> impl Future<Output = Result<Option<String>, Error>> + use<M> {
-        let (node, hash) = (self.running.node.clone(), secret.map(secret::hash));
+        let node = self.running.node.clone();
+        let hash = secret.map(secret::hash);
         async move { Ok(node.enable_tokens(hash).await?) }
     }
 
@@ -135,7 +137,7 @@ impl<M: StateMachine> Server<M> {
         query: M::Query,
         consistency: Consistency,
     ) -> Result<Reply<M::Answer>, Error> {
-        self.look(query, consistency, self.seen.load(Ordering::Acquire)).await
+        self.query_from(query, consistency, self.seen.load(Ordering::Acquire)).await
     }
 
     /// Runs a sequential query on a state that includes everything through `index`, such as the
@@ -145,10 +147,10 @@ impl<M: StateMachine> Server<M> {
     /// Returns an error if there is no reply within the server's
     /// [timeout](super::Builder::timeout).
     pub async fn query_at(&self, query: M::Query, index: Index) -> Result<Reply<M::Answer>, Error> {
-        self.look(query, Consistency::Sequential, index).await
+        self.query_from(query, Consistency::Sequential, index).await
     }
 
-    async fn look(
+    async fn query_from(
         &self,
         query: M::Query,
         consistency: Consistency,

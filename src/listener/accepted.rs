@@ -1,9 +1,9 @@
 //! One connection of a listener: its handshake, and hyper under its deadlines.
 
+use super::deadlines::{Order, Registration};
 use super::socket::{Duplex, READ_BUFFER, speaks_tls};
-use super::stream::{Rewrite, WatchedStream};
+use super::stream::{Rewrite, TimedStream};
 use super::timer::HeadTimer;
-use super::watch::{Order, Place};
 use crate::config::HttpConfig;
 use async_channel::Receiver;
 use copycat_protocol::limits::Limit;
@@ -31,7 +31,7 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 pub struct Accepted {
     pub(super) slot: Result<Slot, Limit>,
     /// Its entry in the table of open connections.
-    pub place: Place,
+    pub registration: Registration,
     pub(super) stop: Receiver<()>,
     /// This closes once the port takes no more connections.
     pub(super) listening: Receiver<()>,
@@ -57,9 +57,9 @@ impl Accepted {
         self.slot.as_ref().err().copied()
     }
 
-    /// Returns its place in the memory for connections.
-    pub fn seat(&self) -> std::sync::Arc<super::Seat> {
-        self.place.watched.seat.clone()
+    /// Returns its share of the memory for connections, and its permit to wait.
+    pub fn permit(&self) -> std::sync::Arc<super::WaitPermit> {
+        self.registration.deadlines.permit.clone()
     }
 
     /// Makes the TLS handshake, and detects the version of HTTP. The caller must set a timeout.
@@ -77,7 +77,8 @@ impl Accepted {
             }
             _ => (Box::new(socket), tls.is_some(), None),
         };
-        let (mut first, mut length) = ([0; PREFACE.len()], 0);
+        let mut first = [0; PREFACE.len()];
+        let mut length = 0;
         while length < first.len() && PREFACE.starts_with(&first[..length]) {
             match inner.read(&mut first[length..]).await? {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
@@ -85,8 +86,8 @@ impl Accepted {
             }
         }
         // A client that is still sending must get the last response.
-        self.place.watched.unread.store(true, Ordering::Relaxed);
-        let mut stream = WatchedStream::new(inner, self.place.watched.clone(), None);
+        self.registration.deadlines.unread.store(true, Ordering::Relaxed);
+        let mut stream = TimedStream::new(inner, self.registration.deadlines.clone(), None);
         stream.ahead = first[..length].to_vec();
         let is_http2 = first == PREFACE;
         stream.rewrite = is_http2.then_some(rewrite_http2);
@@ -100,7 +101,7 @@ impl Accepted {
         finish: fn(Pin<&mut C>),
     ) -> impl Future<Output = ()> {
         self.drive_lingering(connection, Order::Finish, move |connection| {
-            self.place.watched.unread.store(false, Ordering::Relaxed);
+            self.registration.deadlines.unread.store(false, Ordering::Relaxed);
             finish(connection);
         })
     }
@@ -119,13 +120,14 @@ impl Accepted {
     /// Makes a response of HTTP/1 the last on its connection, if the server is stopping or full.
     pub async fn announce_stop<B>(&self, mut response: Response<B>) -> Response<B> {
         // Long polls end on the same signal, and may be ahead of the order.
-        let (watched, stops) = (&self.place.watched, self.stop.is_closed());
+        let deadlines = &self.registration.deadlines;
+        let stops = self.stop.is_closed();
         if stops {
             // The client connects again at once. If that met the closing of the port, the system
             // would reset it, and the outcome of its request would be unknown.
             let _ = Box::pin(self.listening.recv()).await;
         }
-        if stops || watched.ordered() >= Order::Leave || watched.seat.must_close() {
+        if stops || deadlines.ordered() >= Order::Leave || deadlines.permit.must_close() {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         response
@@ -134,8 +136,8 @@ impl Accepted {
     /// Fails once a stopping server no longer waits for a handshake.
     pub fn dismissed<T>(&self) -> impl Future<Output = io::Result<T>> {
         poll_fn(|cx| {
-            self.place.watched.waker.register(cx.waker());
-            match self.place.watched.ordered() >= Order::Finish {
+            self.registration.deadlines.waker.register(cx.waker());
+            match self.registration.deadlines.ordered() >= Order::Finish {
                 true => Poll::Ready(Err(io::Error::other("the server stops"))),
                 false => Poll::Pending,
             }
@@ -155,7 +157,7 @@ impl Accepted {
     pub fn http1(&self) -> http1::Builder {
         let mut builder = http1::Builder::new();
         builder
-            .timer(HeadTimer(self.place.watched.clone()))
+            .timer(HeadTimer(self.registration.deadlines.clone()))
             // The timer has the limits; this only switches it on.
             .header_read_timeout(Duration::from_secs(1))
             .max_buf_size(READ_BUFFER)
@@ -172,10 +174,11 @@ impl Accepted {
         finish_at: Order,
         finish: impl Fn(Pin<&mut C>),
     ) -> impl Future<Output = ()> {
-        let (watched, mut finishing) = (&self.place.watched, false);
+        let deadlines = &self.registration.deadlines;
+        let mut finishing = false;
         poll_fn(move |cx| {
-            watched.waker.register(cx.waker());
-            match watched.ordered() {
+            deadlines.waker.register(cx.waker());
+            match deadlines.ordered() {
                 Order::Cut => return Poll::Ready(()),
                 order if order >= finish_at && !finishing => {
                     finishing = true;

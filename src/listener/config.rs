@@ -1,7 +1,7 @@
 //! Configuration of the HTTP server, and the error of a time limit that passes in the middle of a
 //! request.
 
-use crate::public::PublicUrl;
+use crate::public_url::PublicUrl;
 use std::error::Error;
 use std::fmt;
 use std::time::Duration;
@@ -91,7 +91,8 @@ impl HttpConfig {
     /// Returns the limits of an imported key: those of the log, unless these were lowered.
     #[must_use]
     pub fn for_import(&self) -> Self {
-        let (usual, mut raised) = (Self::default(), self.clone());
+        let usual = Self::default();
+        let mut raised = self.clone();
         if self.value_bytes >= usual.value_bytes && self.json_bytes >= usual.json_bytes {
             raised.value_bytes = copycat_protocol::LARGEST_ENTRY.try_into().unwrap_or(usize::MAX);
             // An export writes base64 if text would take more than twice the size.

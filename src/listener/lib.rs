@@ -1,29 +1,32 @@
 //! The listener below the HTTP API and the etcd API: it accepts connections within their limits,
 //! keeps their deadlines, and checks the origin of requests. It knows neither API.
+//!
+//! It uses sockets, TLS and the meter, and never calls a server.
 
 mod accepted;
 pub mod config;
+pub mod deadlines;
 pub mod guard;
-mod owed;
-mod public;
+mod pending_reply;
+mod public_url;
 pub mod scrape;
-mod seat;
 pub mod socket;
 pub mod stream;
 mod timer;
-pub mod watch;
+mod wait_permit;
 
 pub use accepted::{Accepted, Opened};
 pub use config::HttpConfig;
 pub use guard::{Guard, Rejection};
-pub use public::PublicUrl;
-pub use seat::{Seat, limit_in};
+pub use public_url::PublicUrl;
+pub use wait_permit::{WaitPermit, limit_in};
 
 use async_channel::Receiver;
 use copycat_protocol::limits::Limit;
 use copycat_runtime::budget::Budget;
 use copycat_runtime::meter::Meter;
 use copycat_runtime::{self as runtime, Socket};
+use deadlines::{Connections, Order};
 use futures_lite::FutureExt;
 use std::io;
 use std::net::IpAddr;
@@ -31,7 +34,6 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tracing::{debug, warn};
-use watch::{Connections, Order};
 
 /// Maximum number of concurrent refusals. Further connections wait to be accepted, since they may
 /// bring keep-alives. Those above the limit of their address are closed without a response.
@@ -49,7 +51,7 @@ const LOOK: Duration = Duration::from_millis(5);
 const NOTICE: Duration = Duration::from_millis(500);
 /// The number of looks at the memory in each tick, while connections take over half of theirs. The
 /// state can grow by many megabytes in a tick.
-const CROWDED_LOOKS: u32 = 10;
+const TIGHT_CHECKS: u32 = 10;
 /// Time for connections that are cut off to end.
 const LAST_LOOK: Duration = Duration::from_millis(100);
 
@@ -58,7 +60,8 @@ const LAST_LOOK: Duration = Duration::from_millis(100);
 pub async fn accept(
     listener: runtime::Listener,
     config: &HttpConfig,
-    (meter, limit): (&Meter, Limit),
+    meter: &Meter,
+    limit: Limit,
     replies: Budget,
     stop: &Receiver<()>,
     serve: impl Fn(Socket, Accepted),
@@ -68,18 +71,25 @@ pub async fn accept(
     meter.add(Limit::AddressConnections, &connections);
     let HttpConfig { drain, descriptors, .. } = *config;
     let ticking = {
-        let (connections, meter) = (connections.clone(), meter.clone());
+        let connections = connections.clone();
+        let meter = meter.clone();
         runtime::spawn(async move {
             loop {
                 connections.any().await;
-                let turns = if meter.crowd.fits(meter.crowd.usage().0) { 1 } else { CROWDED_LOOKS };
+                let turns = if meter.connection_memory.fits(meter.connection_memory.usage().0) {
+                    1
+                } else {
+                    TIGHT_CHECKS
+                };
                 for _ in 0..turns {
                     runtime::sleep(connections.tick() / turns).await;
-                    if meter.crowd.is_tight() && connections.evict(&meter.crowd) {
+                    if meter.connection_memory.is_tight()
+                        && connections.evict(&meter.connection_memory)
+                    {
                         meter.hit(Limit::ConnectionBytes);
                     }
                 }
-                connections.look();
+                connections.check_deadlines();
                 if replies.is_contended() {
                     connections.shed();
                 }
@@ -87,7 +97,7 @@ pub async fn accept(
         })
     };
     let spare = REFUSED_ABOVE.0.max(descriptors / REFUSED_ABOVE.1);
-    let bytes = seat::PLAIN + if config.tls.is_some() { seat::TLS } else { 0 };
+    let bytes = wait_permit::PLAIN + if config.tls.is_some() { wait_permit::TLS } else { 0 };
     let (listens, listening) = async_channel::bounded::<()>(1);
     // Returns true if the limit of this connection would refuse any other.
     let admit = |stream: Socket, address: IpAddr| {
@@ -102,18 +112,20 @@ pub async fn accept(
             Ok(_) if connections.from(address) >= config.connections_per_address => {
                 Err(meter.hit(Limit::AddressConnections))
             }
-            Ok(_) if !meter.crowd.fits(bytes) => Err(meter.hit(Limit::ConnectionBytes)),
+            Ok(_) if !meter.connection_memory.fits(bytes) => Err(meter.hit(Limit::ConnectionBytes)),
             slot => slot,
         };
         let refusal = slot.as_ref().err().copied();
-        let place = match refusal {
-            None => connections.begin(address, meter.crowd.weigh(bytes)),
+        let registration = match refusal {
+            None => connections.begin(address, meter.connection_memory.charge(bytes)),
             Some(_) if refused.len() >= REFUSALS => return false,
-            Some(_) => refused.begin(address, meter.crowd.weigh(0)),
+            Some(_) => refused.begin(address, meter.connection_memory.charge(0)),
         };
-        refusal.inspect(|&limit| place.watched.seat.deny(limit));
-        let (stop, listening, address) = (stop.clone(), listening.clone(), address.to_canonical());
-        serve(stream.patient(), Accepted { slot, place, stop, listening, address });
+        refusal.inspect(|&limit| registration.deadlines.permit.deny(limit));
+        let stop = stop.clone();
+        let listening = listening.clone();
+        let address = address.to_canonical();
+        serve(stream.read_when_ready(), Accepted { slot, registration, stop, listening, address });
         refusal.is_some_and(|limit| limit != Limit::AddressConnections)
     };
     while let Some((stream, address)) = next(&listener, stop).await {
@@ -139,7 +151,7 @@ pub async fn accept(
 /// Returns the next connection, or `None` once the server must stop.
 async fn next(listener: &runtime::Listener, stop: &Receiver<()>) -> Option<(Socket, IpAddr)> {
     let [longest, mut wait] = BACK_OFF;
-    let mut said = false;
+    let mut is_logged = false;
     // A flood of connections must not keep other tasks from running.
     runtime::yield_now().await;
     loop {
@@ -147,9 +159,9 @@ async fn next(listener: &runtime::Listener, stop: &Receiver<()>) -> Option<(Sock
             Ok((stream, address)) => return Some((stream, address.ip())),
             Err(e) if is_the_clients(&e) => debug!("a client gave up before it was accepted: {e}"),
             Err(e) => {
-                if !said {
+                if !is_logged {
                     warn!("cannot accept connections: {e}; trying again: check ulimit -n");
-                    said = true;
+                    is_logged = true;
                 }
                 unless(stop, runtime::sleep(wait)).await?;
                 wait = (wait * 2).min(longest);
@@ -172,8 +184,8 @@ fn is_the_clients(e: &io::Error) -> bool {
     matches!(e.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset | Interrupted)
 }
 
-async fn all_gone(connections: &Connections, patience: Duration) {
-    let deadline = Instant::now() + patience;
+async fn all_gone(connections: &Connections, timeout: Duration) {
+    let deadline = Instant::now() + timeout;
     while connections.len() > 0 && Instant::now() < deadline {
         runtime::sleep(LOOK).await;
     }

@@ -27,7 +27,7 @@ impl Duplex for Stream<Socket> {}
 pub async fn say(mut stream: Socket, answer: &[u8]) -> io::Result<()> {
     stream.write_all(answer).await?;
     stream.close().await?;
-    let mut piece = [0; 4096];
-    while stream.read(&mut piece).await? > 0 {}
+    let mut chunk = [0; 4096];
+    while stream.read(&mut chunk).await? > 0 {}
     Ok(())
 }

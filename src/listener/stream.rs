@@ -1,7 +1,7 @@
 //! The byte stream of a connection, with its deadlines.
 
+use super::deadlines::Deadlines;
 use super::socket::{Duplex, READ_BUFFER};
-use super::watch::Watched;
 use futures_lite::io::{AsyncRead, AsyncWrite};
 use hyper::rt::ReadBufCursor;
 use std::cell::RefCell;
@@ -14,7 +14,7 @@ use std::task::{Context, Poll, ready};
 /// Number of bytes of an unwanted request that are discarded before the connection is closed
 /// anyway.
 const LINGER_BYTES: usize = 8 << 20;
-const PIECE: usize = 16 * 1024;
+const CHUNK: usize = 16 * 1024;
 
 /// A function that may change bytes before hyper reads them.
 pub(crate) type Rewrite = Box<dyn FnMut(&mut [u8]) + Send>;
@@ -28,9 +28,9 @@ pub trait Replies: Send + Sync {
 }
 
 /// A stream that keeps to the deadlines of its connection.
-pub struct WatchedStream {
+pub struct TimedStream {
     inner: Box<dyn Duplex>,
-    watched: Arc<Watched>,
+    deadlines: Arc<Deadlines>,
     /// Set once our side is closed: the number of bytes that may still be discarded.
     closing: Option<usize>,
     /// Without it, hyper's own replies are sent as they are.
@@ -41,21 +41,21 @@ pub struct WatchedStream {
     hides_end: bool,
     /// True if hyper waits for bytes, and so notices the end of the stream by itself.
     is_awaited: bool,
-    /// Bytes that hyper has not asked for yet, up to about [`READ_BUFFER`].
+    /// Bytes that hyper has not asked for yet, up to about `READ_BUFFER`.
     pub ahead: Vec<u8>,
     pub(crate) rewrite: Option<Rewrite>,
 }
 
-impl WatchedStream {
+impl TimedStream {
     /// Wraps the stream of a connection.
     pub fn new(
         inner: Box<dyn Duplex>,
-        watched: Arc<Watched>,
+        deadlines: Arc<Deadlines>,
         api: Option<Arc<dyn Replies>>,
     ) -> Self {
         Self {
             inner,
-            watched,
+            deadlines,
             closing: None,
             api,
             instead: None,
@@ -69,21 +69,21 @@ impl WatchedStream {
     /// Fails if the client of a wait has left. hyper stops reading once it has bytes of a further
     /// request, so it would not notice.
     fn read_ahead(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        let mut piece = [0; 1024];
+        let mut chunk = [0; 1024];
         while self.ahead.len() < READ_BUFFER
-            && let Poll::Ready(bytes) = Pin::new(&mut self.inner).poll_read(cx, &mut piece)?
+            && let Poll::Ready(bytes) = Pin::new(&mut self.inner).poll_read(cx, &mut chunk)?
         {
             if bytes == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            self.watched.seat.receive(bytes)?;
-            self.ahead.extend_from_slice(&piece[..bytes]);
+            self.deadlines.permit.receive(bytes)?;
+            self.ahead.extend_from_slice(&chunk[..bytes]);
         }
         Ok(())
     }
 }
 
-impl AsyncRead for WatchedStream {
+impl AsyncRead for TimedStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -106,21 +106,21 @@ impl AsyncRead for WatchedStream {
             Poll::Ready(Err(e)) => e.kind() == io::ErrorKind::UnexpectedEof,
             Poll::Pending => false,
         };
-        if has_ended && self.watched.reading.load(Ordering::Relaxed) {
-            self.watched.await_end();
-            self.hides_end = !self.watched.passed(&self.watched.linger);
+        if has_ended && self.deadlines.reading.load(Ordering::Relaxed) {
+            self.deadlines.await_end();
+            self.hides_end = !self.deadlines.passed(&self.deadlines.linger);
             if self.hides_end {
                 return Poll::Pending;
             }
         }
         if polled.is_ready() {
-            self.watched.received();
+            self.deadlines.received();
         }
         polled
     }
 }
 
-impl hyper::rt::Read for WatchedStream {
+impl hyper::rt::Read for TimedStream {
     /// Reads by way of a buffer of the thread. hyper's own would have to be filled with zeros at
     /// every poll, which costs more than copying the few bytes of a request.
     fn poll_read(
@@ -130,30 +130,30 @@ impl hyper::rt::Read for WatchedStream {
     ) -> Poll<io::Result<()>> {
         thread_local!(static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BUFFER]));
         BUFFER.with_borrow_mut(|buffer| {
-            let room = &mut buffer[..cursor.remaining().min(READ_BUFFER)];
-            let bytes = ready!(AsyncRead::poll_read(self.as_mut(), cx, room))?;
+            let window = &mut buffer[..cursor.remaining().min(READ_BUFFER)];
+            let bytes = ready!(AsyncRead::poll_read(self.as_mut(), cx, window))?;
             match &mut self.rewrite {
-                Some(rewrite) => rewrite(&mut room[..bytes]),
-                None => self.watched.seat.receive(bytes)?,
+                Some(rewrite) => rewrite(&mut window[..bytes]),
+                None => self.deadlines.permit.receive(bytes)?,
             }
-            cursor.put_slice(&room[..bytes]);
+            cursor.put_slice(&window[..bytes]);
             Poll::Ready(Ok(()))
         })
     }
 }
 
-impl WatchedStream {
+impl TimedStream {
     fn noted(&self, polled: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if let Poll::Ready(result) = polled {
-            return Poll::Ready(result.inspect(|written| self.watched.wrote(*written)));
+            return Poll::Ready(result.inspect(|written| self.deadlines.wrote(*written)));
         }
         self.stalled()
     }
 
     /// Waits for a client that accepts no bytes, until its deadline.
     fn stalled<T>(&self) -> Poll<io::Result<T>> {
-        self.watched.await_write()?;
-        if self.watched.passed(&self.watched.write) {
+        self.deadlines.await_write()?;
+        if self.deadlines.passed(&self.deadlines.write) {
             return Poll::Ready(Err(io::Error::new(
                 io::ErrorKind::TimedOut,
                 "the client takes the answer too slowly",
@@ -171,10 +171,10 @@ impl WatchedStream {
         len: usize,
     ) -> Option<Poll<io::Result<usize>>> {
         if self.instead.is_none() {
-            let status = self.watched.owed.status(bytes)?;
+            let status = self.deadlines.pending_reply.status(bytes)?;
             self.instead = Some(self.api.as_ref()?.instead_of(status));
             // More bytes of that request may still arrive.
-            self.watched.unread.store(true, Ordering::Relaxed);
+            self.deadlines.unread.store(true, Ordering::Relaxed);
         }
         let instead = self.instead.as_mut()?;
         while !instead.is_empty() {
@@ -190,7 +190,7 @@ impl WatchedStream {
     }
 }
 
-impl hyper::rt::Write for WatchedStream {
+impl hyper::rt::Write for TimedStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -208,7 +208,7 @@ impl hyper::rt::Write for WatchedStream {
         cx: &mut Context<'_>,
         bytes: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let len = bytes.iter().map(|piece| piece.len()).sum();
+        let len = bytes.iter().map(|chunk| chunk.len()).sum();
         if let Some(polled) = self.write_instead(cx, bytes.first().map_or(&[], |first| first), len)
         {
             return polled;
@@ -222,16 +222,16 @@ impl hyper::rt::Write for WatchedStream {
         if polled.is_pending() {
             return self.stalled();
         }
-        self.watched.end_write();
-        if self.watched.owed.flushed()
+        self.deadlines.end_write();
+        if self.deadlines.pending_reply.flushed()
             && let Some(api) = &self.api
         {
             api.sent();
         }
-        if !self.is_awaited && self.watched.waiting.load(Ordering::Relaxed) {
+        if !self.is_awaited && self.deadlines.waiting.load(Ordering::Relaxed) {
             self.read_ahead(cx)?;
         }
-        if self.hides_end && !self.watched.reading.load(Ordering::Relaxed) {
+        if self.hides_end && !self.deadlines.reading.load(Ordering::Relaxed) {
             self.hides_end = false;
             cx.waker().wake_by_ref();
         }
@@ -246,20 +246,20 @@ impl hyper::rt::Write for WatchedStream {
                 return self.stalled();
             }
             self.closing =
-                Some(if self.watched.unread.load(Ordering::Relaxed) { LINGER_BYTES } else { 0 });
+                Some(if self.deadlines.unread.load(Ordering::Relaxed) { LINGER_BYTES } else { 0 });
         }
-        let mut piece = [0; PIECE];
+        let mut chunk = [0; CHUNK];
         while let Some(left @ 1..) = self.closing {
-            self.watched.await_end();
-            let bytes = match Pin::new(&mut self.inner).poll_read(cx, &mut piece) {
+            self.deadlines.await_end();
+            let bytes = match Pin::new(&mut self.inner).poll_read(cx, &mut chunk) {
                 Poll::Ready(Ok(bytes @ 1..)) => bytes,
-                Poll::Pending if !self.watched.passed(&self.watched.linger) => {
+                Poll::Pending if !self.deadlines.passed(&self.deadlines.linger) => {
                     return Poll::Pending;
                 }
                 _ => break,
             };
             self.closing = Some(left.saturating_sub(bytes));
-            self.watched.discarded(LINGER_BYTES - left, bytes);
+            self.deadlines.discarded(LINGER_BYTES - left, bytes);
         }
         Poll::Ready(Ok(()))
     }

@@ -2,14 +2,14 @@
 //! timer, hyper silently disables that limit. A timer of the runtime would be created, registered
 //! and removed for each request. This one sets a number that the ticker checks.
 
-use super::watch::Watched;
+use super::deadlines::Deadlines;
 use hyper::rt::{Sleep, Timer};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-pub(super) struct HeadTimer(pub(super) Arc<Watched>);
+pub(super) struct HeadTimer(pub(super) Arc<Deadlines>);
 
 impl Timer for HeadTimer {
     fn sleep(&self, _: Duration) -> Pin<Box<dyn Sleep>> {
@@ -26,7 +26,7 @@ impl Timer for HeadTimer {
     }
 }
 
-struct HeadSleep(Arc<Watched>);
+struct HeadSleep(Arc<Deadlines>);
 
 impl Future for HeadSleep {
     type Output = ();

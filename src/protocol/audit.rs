@@ -32,7 +32,8 @@ impl Subjects {
     }
 
     fn add_for(&mut self, right: Right, kind: &'static str, name: &[u8]) {
-        let (name, at) = (&name[..name.len().min(4096)], usize::from(right != Right::Write));
+        let name = &name[..name.len().min(4096)];
+        let at = usize::from(right != Right::Write);
         let subject = (kind, name.to_vec());
         if self.added.contains(&subject) {
             return;

@@ -62,19 +62,22 @@ impl Code {
     /// Returns the code's name, which never changes.
     #[must_use]
     pub fn name(self) -> &'static str {
-        self.parts().1
+        let (_, name, _) = self.parts();
+        name
     }
 
     /// Returns the HTTP status sent with this code.
     #[must_use]
     pub fn status(self) -> u16 {
-        self.parts().0
+        let (status, _, _) = self.parts();
+        status
     }
 
     /// Returns a human-readable explanation.
     #[must_use]
     pub fn meaning(self) -> &'static str {
-        self.parts().2
+        let (_, _, meaning) = self.parts();
+        meaning
     }
 
     /// Returns the status, the name and the explanation.

@@ -153,13 +153,13 @@ impl std::fmt::Debug for Encoder {
 
 impl Encoder {
     /// Creates an encoder that appends to `bytes`, and calls `rest` now and then.
-    pub fn resting(bytes: Vec<u8>, rest: impl Fn() + Send + Sync + 'static) -> Self {
+    pub fn with_yield(bytes: Vec<u8>, rest: impl Fn() + Send + Sync + 'static) -> Self {
         Self { bytes, rest: Some(Box::new(rest)), ..Self::default() }
     }
 
     /// Creates an encoder that only [counts](Self::written) bytes, and calls `rest` now and then.
     pub fn counting(rest: impl Fn() + Send + Sync + 'static) -> Self {
-        Self { output: Output::Counted, ..Self::resting(Vec::new(), rest) }
+        Self { output: Output::Counted, ..Self::with_yield(Vec::new(), rest) }
     }
 
     /// Creates an encoder that passes its bytes to `sink`, the last ones when it is finished.
@@ -239,7 +239,7 @@ impl Encoder {
     /// stay in memory until their length is known.
     pub fn put_nested(&mut self, nested: impl FnOnce(Self) -> Self) {
         let output = std::mem::take(&mut self.output);
-        // Lengths from 64 KiB to 4 GiB take this much room, so those bytes do not have to move.
+        // Lengths from 64 KiB to 4 GiB take this much space, so those bytes do not have to move.
         let start = self.bytes.len();
         self.put(&u32::MAX);
         let first = self.bytes.len();
@@ -373,20 +373,20 @@ mod tests {
             (to.written(), to.finish())
         };
         let (length, kept) = fill(Encoder::default());
-        let (sender, pieces) = std::sync::mpsc::channel();
+        let (sender, chunks) = std::sync::mpsc::channel();
         let streaming = Encoder::streaming(move |it| sender.send(it.to_vec()).expect("it is open"));
         for to in [Encoder::counting(|| ()), streaming] {
             assert_eq!(fill(to), (length, Vec::new()));
         }
-        let pieces: Vec<_> = pieces.iter().collect();
-        assert!(pieces.concat() == kept && pieces.iter().all(|piece| piece.len() < 2 * SLICE));
+        let chunks: Vec<_> = chunks.iter().collect();
+        assert!(chunks.concat() == kept && chunks.iter().all(|chunk| chunk.len() < 2 * SLICE));
     }
 
     #[test]
     fn items_larger_in_memory_than_encoded_are_decoded() {
         use crate::sessions::EndReason;
         let ended =
-            vec![Unregister { session: 1, reason: EndReason::Closed, judged_by: 0 }; 10_000];
+            vec![Unregister { session: 1, reason: EndReason::Closed, last_keep_alive: 0 }; 10_000];
         assert_eq!(decode(&encode(&ended)), Ok(ended));
         let alive = vec![KeepAlive::default(); 10_000];
         assert_eq!(decode(&encode(&alive)), Ok(alive));

@@ -205,7 +205,7 @@ pub struct Unregister {
     /// The reason for its end.
     pub reason: EndReason,
     /// For a session that timed out, the index of the last keep-alive known to the leader.
-    pub judged_by: Index,
+    pub last_keep_alive: Index,
 }
 
 /// A [`Kind::KeyedCommand`] entry.
@@ -241,7 +241,7 @@ impl Keyed {
     /// # Errors
     /// If the bytes are malformed.
     pub fn fields(bytes: &[u8]) -> Result<(&str, &[u8], u64), DecodeError> {
-        let ((key, operation), rest) = crate::limited::take(bytes)?;
+        let ((key, operation), rest) = crate::bounded_decoder::take(bytes)?;
         let ((), window_ms) = fields_and_window(rest)?;
         Ok((key, operation, window_ms))
     }

@@ -3,9 +3,12 @@
 //! Each type is defined here once and used by every other crate: the engine, the store, the HTTP
 //! API, the client. The encoding of types on the wire or in the log never changes: new variants and
 //! fields come last, and tests pin the bytes of the existing ones.
+//!
+//! This crate depends on no other crate of Copycat, and touches no file, socket or clock.
 
 pub mod access;
 pub mod audit;
+pub mod bounded_decoder;
 pub mod changes;
 pub mod code;
 pub mod codec;
@@ -13,7 +16,6 @@ pub mod entries;
 pub mod format;
 pub mod ids;
 pub mod layout;
-pub mod limited;
 pub mod limits;
 pub mod locks;
 pub mod members;

@@ -214,7 +214,8 @@ impl Limit {
 
     /// Returns a usage of this limit.
     pub fn at(self, used: impl TryInto<u64>, bound: impl TryInto<u64>) -> Usage {
-        let (used, bound) = (used.try_into().ok(), bound.try_into().ok());
+        let used = used.try_into().ok();
+        let bound = bound.try_into().ok();
         Usage { limit: self, used: used.unwrap_or(u64::MAX), bound: bound.unwrap_or(u64::MAX) }
     }
 

@@ -57,7 +57,7 @@ pub struct LockView {
 
 /// The place of a session at a lock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum LockPlace {
+pub enum LockPosition {
     /// The session holds the lock in the requested mode, or exclusively.
     Holds {
         /// The fencing token.

@@ -252,7 +252,8 @@ impl std::fmt::Display for ConfigurationError {
             }
             Self::OutOfRange(setting) => {
                 let range = setting.range();
-                let (least, most) = (setting.text(*range.start()), setting.text(*range.end()));
+                let least = setting.text(*range.start());
+                let most = setting.text(*range.end());
                 write!(f, "{setting} is out of its range: give {least} to {most}")
             }
             Self::LevelTooLow(needed) => write!(

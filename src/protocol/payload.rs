@@ -48,7 +48,8 @@ impl Payload {
     /// copied.
     #[must_use]
     pub fn part(&self, bytes: &[u8]) -> Self {
-        let (own, part) = (self.as_ptr_range(), bytes.as_ptr_range());
+        let own = self.as_ptr_range();
+        let part = bytes.as_ptr_range();
         let is_within = own.start <= part.start && part.end <= own.end;
         match &self.0 {
             Buffer::Moved(whole)

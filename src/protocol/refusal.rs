@@ -238,7 +238,7 @@ mod tests {
             (R::Timeout { maybe_applied: true }, R::Timeout { maybe_applied: false });
         let (session, configuration) =
             (SessionError::SequenceGap { expected: 300 }, ConfigurationError::LastVoter);
-        for (refusal, bytes, told) in [
+        for (refusal, bytes, decoded) in [
             (R::NoLeader, &[0][..], R::NoLeader),
             (R::ShuttingDown, &[0], R::NoLeader),
             (Limit::Inbox.into(), &[1], R::Overloaded(None)),
@@ -256,8 +256,8 @@ mod tests {
             (R::Configuration(configuration), &[8, 4], R::Configuration(configuration)),
         ] {
             assert_eq!(encode(&refusal), bytes, "{refusal:?}");
-            assert_eq!(decode(bytes), Ok(told.clone()), "{refusal:?}");
-            assert_eq!(refusal.outcome(), told.outcome(), "{refusal:?}");
+            assert_eq!(decode(bytes), Ok(decoded.clone()), "{refusal:?}");
+            assert_eq!(refusal.outcome(), decoded.outcome(), "{refusal:?}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Client requests and their replies.
 
-use crate::access::{ANONYMOUS, AccessChange, Signer, TokenId};
+use crate::access::{ANONYMOUS, AccessChange, ForwardedCaller, TokenId};
 use crate::entries::{CompactionMode, KeepAlive};
 use crate::ids::{Consistency, Index, ServerId, SessionId, Term};
 use crate::members::Change;
@@ -133,15 +133,15 @@ pub enum Submit {
     /// A change of roles and tokens.
     Access(Box<AccessChange>),
     /// Another request, by a caller whose token a member has recognised. See [`by`](Self::by).
-    By(Signer, Inner<Submit>),
+    By(ForwardedCaller, Inner<Submit>),
 }
 
 impl Submit {
     /// Adds the caller's token. Each token has its own idempotency keys, so that no caller gets the
     /// answer that is kept for another.
     #[must_use]
-    pub fn by(mut self, caller: impl Into<Signer>) -> Self {
-        let signer @ Signer { token, .. } = caller.into();
+    pub fn by(mut self, caller: impl Into<ForwardedCaller>) -> Self {
+        let signer @ ForwardedCaller { token, .. } = caller.into();
         if token == ANONYMOUS {
             return self;
         }
@@ -161,7 +161,7 @@ impl Submit {
 
     /// Returns that with the caller's secret.
     #[must_use]
-    pub fn signer(&self) -> Signer {
+    pub fn signer(&self) -> ForwardedCaller {
         if let Self::By(signer, _) = self { *signer } else { ANONYMOUS.into() }
     }
 
@@ -262,13 +262,13 @@ pub enum Ask {
         known: Option<Index>,
     },
     /// Another query, by a caller whose token a member has recognised.
-    By(Signer, Inner<Ask>),
+    By(ForwardedCaller, Inner<Ask>),
 }
 
 impl Ask {
     /// Adds the caller's token.
     #[must_use]
-    pub fn by(self, caller: impl Into<Signer>) -> Self {
+    pub fn by(self, caller: impl Into<ForwardedCaller>) -> Self {
         let signer = caller.into();
         if signer.token == ANONYMOUS { self } else { Self::By(signer, Inner(Box::new(self))) }
     }
@@ -281,7 +281,7 @@ impl Ask {
 
     /// Returns that with the caller's secret.
     #[must_use]
-    pub fn signer(&self) -> Signer {
+    pub fn signer(&self) -> ForwardedCaller {
         if let Self::By(signer, _) = self { *signer } else { ANONYMOUS.into() }
     }
 

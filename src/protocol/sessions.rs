@@ -34,7 +34,7 @@ pub enum Outcome {
     Events(EventPage),
     /// Descriptions of sessions.
     Sessions(Vec<SessionInfo>),
-    /// Nothing was done, since the answers that are kept for repeats leave no room for another.
+    /// Nothing was done, since the answers that are kept for repeats leave no space for another.
     Overloaded,
     /// Nothing was done, since the caller lacks a token or a right.
     Denied(AccessError),

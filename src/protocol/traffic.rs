@@ -4,7 +4,7 @@ use bincode::{Decode, Encode};
 
 /// The kinds of things whose requests are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub enum Used {
+pub enum SubjectKind {
     /// One key.
     Key,
     /// The prefix of a range of keys.
@@ -25,7 +25,7 @@ pub enum Used {
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 pub struct Traffic {
     /// The kind of the thing.
-    pub used: Used,
+    pub used: SubjectKind,
     /// Its name.
     pub name: Vec<u8>,
     /// False for reads.

@@ -22,7 +22,7 @@ const CALL: usize = 4096;
 /// The number of turns that begin in one pass of the executor over its ready tasks.
 const TURNS: usize = 2;
 /// The longest wait for a turn. The connection then goes on without one.
-const PATIENCE: Duration = Duration::from_secs(1);
+const MAX_WAIT: Duration = Duration::from_secs(1);
 
 /// The state of the sockets during one poll.
 #[derive(Clone, Copy)]
@@ -81,7 +81,7 @@ pub(crate) fn transfer(
 /// Waits for a turn, and keeps it until every task that is ready has run.
 async fn take_turn() {
     static LINE: Semaphore = Semaphore::new(TURNS);
-    let _turn = timeout(PATIENCE, LINE.acquire()).await;
+    let _turn = timeout(MAX_WAIT, LINE.acquire()).await;
     task::yield_now().await;
 }
 
@@ -89,7 +89,8 @@ async fn take_turn() {
 /// for a turn, as if the network were slow. The future itself keeps running, so it still counts its
 /// replies against the memory budgets. It must poll its sockets with the waker that it is given.
 pub fn in_line<F: Future>(future: F) -> impl Future<Output = F::Output> + Unpin {
-    let (mut future, mut turn) = (Box::pin(future), None::<JoinHandle<()>>);
+    let mut future = Box::pin(future);
+    let mut turn = None::<JoinHandle<()>>;
     poll_fn(move |cx| {
         turn.take_if(|turn| turn.poll(cx).is_ready());
         let allowed = turn.as_ref().map_or(Allowance::Bytes(ALLOWANCE), |_| Allowance::Suspended);

@@ -3,14 +3,16 @@
 //! Tasks, sockets and timers are those of async-std. This crate adds what its executor lacks: a
 //! task that moves many bytes lets the others run, and connections share a [`budget`] of memory.
 //! It also reads the system's [`clock`]s and limits of [`memory`].
+//!
+//! The [`meter`] counts the requests of all ports. This crate knows no engine, store or front end.
 
 pub mod budget;
 pub mod clock;
-pub mod crowd;
+pub mod connection_memory;
+pub mod dns;
 mod fairness;
 pub mod memory;
 pub mod meter;
-pub mod names;
 pub mod platform;
 pub mod process;
 pub mod requests;

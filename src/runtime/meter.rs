@@ -1,6 +1,6 @@
 //! The meter of a server, below all of its ports: their requests, and their usage of limits.
 
-use crate::crowd::Crowd;
+use crate::connection_memory::ConnectionMemory;
 use crate::requests::Requests;
 use crate::samples::Samples;
 use copycat_protocol::Refusal;
@@ -18,7 +18,7 @@ pub trait Source: Send + Sync {
     fn usage(&self) -> (usize, usize);
 }
 
-impl Source for Crowd {
+impl Source for ConnectionMemory {
     fn usage(&self) -> (usize, usize) {
         Self::usage(self)
     }
@@ -39,16 +39,20 @@ pub struct Meter {
     /// The keys and callers of recent requests.
     pub samples: Arc<Samples>,
     /// The memory of the connections.
-    pub crowd: Arc<Crowd>,
+    pub connection_memory: Arc<ConnectionMemory>,
     gauges: Arc<[Mutex<Gauge>]>,
 }
 
 impl Default for Meter {
     fn default() -> Self {
         let gauges = Limit::ALL.iter().map(|_| Mutex::default()).collect();
-        let (requests, samples, crowd) = Default::default();
-        let meter = Self { requests, samples, crowd, gauges };
-        meter.add(Limit::ConnectionBytes, &meter.crowd);
+        let meter = Self {
+            requests: Default::default(),
+            samples: Default::default(),
+            connection_memory: Default::default(),
+            gauges,
+        };
+        meter.add(Limit::ConnectionBytes, &meter.connection_memory);
         meter
     }
 }

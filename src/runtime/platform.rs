@@ -30,7 +30,8 @@ pub fn boot() -> Option<u128> {
 /// point would also change with each start of a container, which loses nothing.
 pub fn mount(directory: &Path) -> Option<u64> {
     let device = rustix::fs::stat(directory).ok()?.st_dev;
-    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+    let major = rustix::fs::major(device);
+    let minor = rustix::fs::minor(device);
     let link = fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
     let of = |kind| Some(fs::metadata(Path::new(kind).join(link.file_name()?)).ok()?.ino());
     of("/sys/fs/ext4").or_else(|| of("/sys/fs/xfs"))

@@ -42,7 +42,8 @@ fn parse(stat: &str, tick: u64, page: u64) -> Option<(Process, Duration)> {
 /// Returns the figures of this process.
 #[must_use]
 pub fn process() -> Process {
-    let (tick, page) = (rustix::param::clock_ticks_per_second(), rustix::param::page_size());
+    let tick = rustix::param::clock_ticks_per_second();
+    let page = rustix::param::page_size();
     let stat = platform::process_stat();
     let Some((process, started)) = parse(&stat, tick, page as u64) else {
         return Process::default();

@@ -186,7 +186,8 @@ impl Second {
 
     /// Returns the time in microseconds within which `percent` of the requests were answered.
     pub fn within(&self, percent: u64) -> u64 {
-        let (wanted, mut seen) = ((self.count * percent).div_ceil(100).max(1), 0);
+        let wanted = (self.count * percent).div_ceil(100).max(1);
+        let mut seen = 0;
         let bucket = self.buckets.iter().position(|&count| {
             seen += u64::from(count);
             seen >= wanted
@@ -206,7 +207,8 @@ fn bucket(us: u64) -> usize {
 
 /// Returns the highest latency in a bucket.
 fn top(bucket: usize) -> u64 {
-    let (steps, bucket) = (STEPS as u64, bucket as u64);
+    let steps = STEPS as u64;
+    let bucket = bucket as u64;
     if bucket < 2 * steps {
         return bucket;
     }
@@ -240,8 +242,13 @@ impl Requests {
         for request @ Finished { kind, ending, took, .. } in requests {
             let known = all.iter().position(|it| (it.protocol, it.kind) == (protocol, kind));
             let at = known.unwrap_or_else(|| {
-                let (times, endings) = Default::default();
-                all.push(Series { protocol, kind, times, endings, second: Second::EMPTY });
+                all.push(Series {
+                    protocol,
+                    kind,
+                    times: Default::default(),
+                    endings: Default::default(),
+                    second: Second::EMPTY,
+                });
                 all.len() - 1
             });
             all[at].endings[ending as usize] += 1;

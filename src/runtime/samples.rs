@@ -4,8 +4,8 @@
 //! weight of those that it stands for. Any other request costs an atomic addition.
 
 use copycat_protocol::access::{Need, Right, Token};
+use copycat_protocol::traffic::SubjectKind;
 use copycat_protocol::traffic::Traffic;
-use copycat_protocol::traffic::Used;
 use std::collections::VecDeque;
 use std::fmt::Display;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -24,12 +24,12 @@ const BYTES: usize = 512 * 1024;
 
 /// The choice of the requests that are taken.
 #[derive(Debug, Default)]
-struct Sieve {
+struct Sampler {
     second: AtomicU64,
     seen: AtomicU64,
 }
 
-impl Sieve {
+impl Sampler {
     /// Returns the weight of the next request, if it is taken.
     fn weight(&self, now: Duration) -> Option<u64> {
         if self.second.load(Relaxed) < now.as_secs() {
@@ -58,14 +58,14 @@ impl Sample {
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct Retained {
     samples: VecDeque<Sample>,
     bytes: usize,
     /// The time of the last sample that was dropped.
     since: Duration,
 }
 
-impl Kept {
+impl Retained {
     fn add(&mut self, at: Duration, traffic: Traffic) {
         let sample = Sample { at, traffic };
         self.bytes += sample.bytes();
@@ -77,7 +77,8 @@ impl Kept {
         while let Some(oldest) =
             self.samples.pop_front_if(|it| self.bytes > BYTES || it.at + WINDOW <= now)
         {
-            (self.bytes, self.since) = (self.bytes - oldest.bytes(), oldest.at);
+            self.bytes -= oldest.bytes();
+            self.since = oldest.at;
         }
     }
 
@@ -93,20 +94,24 @@ impl Kept {
 #[derive(Debug)]
 pub struct Samples {
     begun: Instant,
-    callers: Sieve,
-    keys: Sieve,
-    kept: Mutex<Kept>,
+    callers: Sampler,
+    keys: Sampler,
+    kept: Mutex<Retained>,
 }
 
 impl Default for Samples {
     fn default() -> Self {
-        let (callers, keys, kept) = Default::default();
-        Self { begun: Instant::now(), callers, keys, kept }
+        Self {
+            begun: Instant::now(),
+            callers: Default::default(),
+            keys: Default::default(),
+            kept: Default::default(),
+        }
     }
 }
 
 impl Samples {
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn kept(&self) -> MutexGuard<'_, Retained> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -114,8 +119,8 @@ impl Samples {
     pub fn count_caller(&self, token: Option<&Token>, address: &dyn Display, is_write: bool) {
         let now = self.begun.elapsed();
         let Some(weight) = self.callers.weight(now) else { return };
-        let token = token.map(|token| (Used::Caller(token.id), token.name.to_string()));
-        for (used, name) in token.into_iter().chain([(Used::Address, address.to_string())]) {
+        let token = token.map(|token| (SubjectKind::Caller(token.id), token.name.to_string()));
+        for (used, name) in token.into_iter().chain([(SubjectKind::Address, address.to_string())]) {
             self.kept()
                 .add(now, Traffic { used, name: name.into(), is_write, rate: weight as f64 });
         }
@@ -129,13 +134,14 @@ impl Samples {
 
     fn count_keys_at(&self, now: Duration, needs: impl FnOnce(&mut dyn FnMut(Need<'_>))) {
         let Some(weight) = self.keys.weight(now) else { return };
-        let (mut taken, mut count) = (Vec::new(), 0_u64);
+        let mut taken = Vec::new();
+        let mut count = 0_u64;
         needs(&mut |need| {
             let (used, name, right) = match need {
-                Need::Key(key, right) => (Used::Key, key, right),
-                Need::Range(range, right) => (Used::Range, &range.prefix[..], right),
-                Need::Part(range) => (Used::Range, &range.prefix[..], Right::Read),
-                Need::Lock(lock, right) => (Used::Lock, lock, right),
+                Need::Key(key, right) => (SubjectKind::Key, key, right),
+                Need::Range(range, right) => (SubjectKind::Range, &range.prefix[..], right),
+                Need::Part(range) => (SubjectKind::Range, &range.prefix[..], Right::Read),
+                Need::Lock(lock, right) => (SubjectKind::Lock, lock, right),
                 _ => return,
             };
             count += 1;
@@ -151,8 +157,9 @@ impl Samples {
         });
         let others = weight as f64 * (count as f64 / taken.len() as f64 - 1.0);
         for it in taken {
-            if others > 0.0 && it.used == Used::Key {
-                self.kept().add(now, Traffic { used: Used::Picked, rate: others, ..it.clone() });
+            if others > 0.0 && it.used == SubjectKind::Key {
+                self.kept()
+                    .add(now, Traffic { used: SubjectKind::Picked, rate: others, ..it.clone() });
             }
             self.kept().add(now, Traffic { rate: weight as f64, ..it });
         }

@@ -67,23 +67,23 @@ impl Drop for Listener {
 
 /// A connection. Its clones share it: one task at a time may read, and one may write.
 #[derive(Clone, Debug)]
-pub struct Socket(TcpStream, Option<Arc<Bell>>);
+pub struct Socket(TcpStream, Option<Arc<ReadWaker>>);
 
-/// The waker of a read, which remembers that it has rung.
+/// The waker of a read, which remembers that it was woken.
 #[derive(Debug, Default)]
-struct Bell {
+struct ReadWaker {
     is_awaited: AtomicBool,
     task: AtomicWaker,
 }
 
-impl Wake for Bell {
+impl Wake for ReadWaker {
     fn wake(self: Arc<Self>) {
         self.is_awaited.store(false, SeqCst);
         self.task.wake();
     }
 }
 
-impl Bell {
+impl ReadWaker {
     /// Reads, unless an earlier attempt still waits.
     fn poll<T>(
         self: &Arc<Self>,
@@ -114,7 +114,7 @@ impl Socket {
     /// Repeats a read only when bytes have arrived. hyper tries one at each poll of its connection,
     /// and async-std would make a system call each time.
     #[must_use]
-    pub fn patient(self) -> Self {
+    pub fn read_when_ready(self) -> Self {
         Self(self.0, Some(Arc::default()))
     }
 
@@ -143,10 +143,10 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        let Self(stream, bell) = &mut *self;
+        let Self(stream, read_waker) = &mut *self;
         let read = |cx: &mut Context<'_>| Pin::new(stream).poll_read(cx, buffer);
-        transfer(cx, |cx| match bell {
-            Some(bell) => bell.poll(cx, read),
+        transfer(cx, |cx| match read_waker {
+            Some(read_waker) => read_waker.poll(cx, read),
             None => read(cx),
         })
     }
@@ -164,9 +164,9 @@ impl AsyncWrite for Socket {
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        pieces: &[IoSlice<'_>],
+        slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        transfer(cx, |cx| Pin::new(&mut self.0).poll_write_vectored(cx, pieces))
+        transfer(cx, |cx| Pin::new(&mut self.0).poll_write_vectored(cx, slices))
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {

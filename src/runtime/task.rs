@@ -11,7 +11,7 @@ use std::{env, thread};
 /// The maximum number of threads that [`start`] chooses. A server's driver uses only one.
 const THREADS: usize = 4;
 /// The memory for each of them. The allocator keeps half-empty pages for each thread, and a small
-/// server has no room for several sets of those.
+/// server has no memory for several sets of those.
 const BYTES_A_THREAD: u64 = 256 << 20;
 
 /// Returns the name that async-std gives the threads of its executor.
@@ -88,7 +88,7 @@ pub async fn scan<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 }
 
 /// Works like [`compute`] for callers that have shown no credential yet. They have a queue of their
-/// own, so they hold up nobody else. Those with the same `tag` take one place in it together.
+/// own, so they hold up nobody else. Those with the same `tag` take one lane in it together.
 ///
 /// # Panics
 /// Panics if the computation does.
@@ -96,9 +96,9 @@ pub async fn compute_for_stranger<T: Send + 'static>(
     tag: u8,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {
-    static PLACES: [Mutex<()>; 256] = [const { Mutex::new(()) }; 256];
+    static LANES: [Mutex<()>; 256] = [const { Mutex::new(()) }; 256];
     static TURN: Mutex<()> = Mutex::new(());
-    let _place = PLACES[usize::from(tag)].lock().await;
+    let _lane = LANES[usize::from(tag)].lock().await;
     in_turn(TURN.lock().await, work).await
 }
 

@@ -61,7 +61,8 @@ impl<F: FnMut(&mut Record)> PendingRecord<'_, F> {
     /// Ends the record with the index of a reply, or a refusal.
     pub fn end(mut self, result: Result<u64, &Refusal>) {
         self.record.outcome = result.map_or_else(|it| it.outcome().name(), |_| "applied");
-        (self.record.index, self.record.code) = (result.ok(), result.err().map(Refusal::code));
+        self.record.index = result.ok();
+        self.record.code = result.err().map(Refusal::code);
         self.is_due |= matches!(result, Err(Refusal::Access(_)));
     }
 }
@@ -125,7 +126,8 @@ fn line(server: ServerId, record: &Record) -> String {
 impl Audit {
     /// Opens the file for appending, and starts the thread. It ends with the last clone.
     pub(crate) fn start(server: ServerId, path: PathBuf) -> io::Result<Self> {
-        let (file, counts) = (open(&path)?, Arc::<Counts>::default());
+        let file = open(&path)?;
+        let counts = Arc::<Counts>::default();
         let (lines, waiting) = async_channel::unbounded();
         let writer = Writer { server, path, file, counts: counts.clone(), is_torn: false };
         let named = thread::Builder::new().name(format!("copycat-{server}-audit"));
@@ -169,7 +171,8 @@ impl Writer {
         while let Ok(first) = waiting.recv_blocking() {
             let rest = (0..waiting.len()).map_while(|_| waiting.try_recv().ok());
             let lines: Vec<String> = [first].into_iter().chain(rest).collect();
-            let (text, lost) = (lines.concat(), self.counts.lost.swap(0, Relaxed));
+            let text = lines.concat();
+            let lost = self.counts.lost.swap(0, Relaxed);
             let why = match self.append(&text, lost) {
                 Ok(()) => (lost > 0).then(|| format!("{lost} were not written in time")),
                 Err(e) => {
@@ -181,7 +184,8 @@ impl Writer {
             self.counts.waiting.fetch_sub(text.len(), Relaxed);
             if let Some(why) = why.filter(|_| warned.is_none_or(|at| at.elapsed() >= WARN_EVERY)) {
                 warned = Some(Instant::now());
-                let (server, path) = (self.server, self.path.display());
+                let server = self.server;
+                let path = self.path.display();
                 tracing::warn!(
                     "server {server}: lines of the audit log {path} are lost: {why}; check its disk"
                 );
@@ -193,7 +197,8 @@ impl Writer {
     fn append(&mut self, text: &str, lost: u64) -> io::Result<()> {
         let inode = self.file.metadata()?.ino();
         if !fs::metadata(&self.path).is_ok_and(|there| there.ino() == inode) {
-            (self.file, self.is_torn) = (open(&self.path)?, false);
+            self.file = open(&self.path)?;
+            self.is_torn = false;
         }
         if std::mem::replace(&mut self.is_torn, true) {
             self.file.write_all(b"\n")?;

@@ -12,7 +12,7 @@ use copycat_client::Error;
 use std::time::Duration;
 
 /// The timeout of a change. A member that becomes active has to catch up first.
-const PATIENCE: Duration = Duration::from_secs(60);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A cluster as one server knew it at one moment. A change that is based on it is refused, without
 /// any effect, if the members have changed since. In that case, look at the cluster again.
@@ -92,7 +92,7 @@ impl Cluster {
     }
 
     async fn change(&self, change: Change) -> Result<Self, Error> {
-        let reply = self.inbox.ask(Request::Change(change), PATIENCE).await?;
+        let reply = self.inbox.ask(Request::Change(change), CHANGE_TIMEOUT).await?;
         let Outcome::Output(bytes) = &reply.output else { return Err(Error::Unknown) };
         let configuration = decode::<Configuration>(bytes).map_err(|_| Error::Unknown)?;
         let settings = configuration.settings.unwrap_or(self.settings);
@@ -166,7 +166,9 @@ impl ClusterMember {
     /// would be left, or if there is no reply within a minute. In the last case the change may
     /// still happen.
     pub async fn set_type(&self, member_type: MemberType) -> Result<Cluster, Error> {
-        let (id, configuration, force) = (self.id, self.cluster.index(), self.force);
+        let id = self.id;
+        let configuration = self.cluster.index();
+        let force = self.force;
         self.change(Change::Type { id, member_type, configuration, force }).await
     }
 
@@ -197,7 +199,8 @@ impl ClusterMember {
     /// a release without priorities, or if there is no reply within a minute. In the last case the
     /// change may still happen.
     pub async fn set_priority(&self, priority: u8) -> Result<Cluster, Error> {
-        let (id, configuration) = (self.id, self.cluster.index());
+        let id = self.id;
+        let configuration = self.cluster.index();
         self.change(Change::Priority { id, priority, configuration }).await
     }
 
@@ -207,7 +210,9 @@ impl ClusterMember {
     /// # Errors
     /// Returns the same errors as [`set_type`](Self::set_type).
     pub async fn remove(&self) -> Result<Cluster, Error> {
-        let (id, configuration, force) = (self.id, self.cluster.index(), self.force);
+        let id = self.id;
+        let configuration = self.cluster.index();
+        let force = self.force;
         self.change(Change::Remove { id, configuration, force }).await
     }
 
@@ -217,7 +222,7 @@ impl ClusterMember {
     /// Returns an error if the member does not vote, cannot be reached, or does not take over in
     /// time. The leader then stays the same.
     pub async fn lead(&self) -> Result<ServerId, Error> {
-        let reply = self.cluster.inbox.ask(Request::Transfer(self.id), PATIENCE).await?;
+        let reply = self.cluster.inbox.ask(Request::Transfer(self.id), CHANGE_TIMEOUT).await?;
         let Outcome::Output(bytes) = &reply.output else { return Err(Error::Unknown) };
         decode(bytes).map_err(|_| Error::Unknown)
     }

@@ -29,7 +29,7 @@ impl Descriptors {
 
     /// Returns whether another client may get a descriptor. The lowest free one shows how many are
     /// in use, for any purpose.
-    pub(crate) fn has_room(self) -> bool {
+    pub(crate) fn has_capacity(self) -> bool {
         match io::stderr().as_fd().try_clone_to_owned() {
             Ok(next) => u64::try_from(next.as_raw_fd()).is_ok_and(|next| next < self.clients),
             Err(e) => !is_scarce(&e),
@@ -83,9 +83,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_have_room_until_the_reserve_begins() {
-        assert!(Descriptors::of_process().has_room());
-        assert!(!Descriptors { clients: 3 }.has_room());
+    fn clients_have_capacity_until_the_reserve_begins() {
+        assert!(Descriptors::of_process().has_capacity());
+        assert!(!Descriptors { clients: 3 }.has_capacity());
         assert!(
             is_scarce(&rustix::io::Errno::MFILE.into())
                 && !is_scarce(&rustix::io::Errno::BADF.into())

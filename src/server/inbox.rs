@@ -1,11 +1,11 @@
 //! The event queue of a driver. Everything that happens to a server goes through it.
 
-use super::attendance::Attendance;
+use super::lock_waits::LockWaits;
 use super::peer::frame::Question;
 use super::peer::greeting::Refused;
 use super::requests::{Refusal, Reply, ReplyTo, Request};
 use super::stop::Stop;
-use crate::engine::consensus::ReadDone;
+use crate::engine::ReadDone;
 use crate::engine::{Engine, Identity, Message, RequestId, ServerId, Traffic, Worked};
 use async_channel::{Receiver, Sender};
 use async_lock::{Semaphore, SemaphoreGuardArc};
@@ -63,12 +63,12 @@ pub struct Compaction {
 
 /// The reason why a snapshot or a compaction was not done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ChoreRefusal {
+pub(crate) enum MaintenanceRefusal {
     /// One is in progress, or too many callers wait for one.
     Busy,
     /// This server currently has no state of its own.
     Stateless,
-    /// The disk has no room for it.
+    /// The disk has no space for it.
     Full,
     /// It failed. The server's log has the reason.
     Failed,
@@ -200,11 +200,11 @@ pub(crate) enum Event {
     /// Compacts this server's log.
     Compact {
         major: bool,
-        reply: Sender<Result<Compaction, ChoreRefusal>>,
+        reply: Sender<Result<Compaction, MaintenanceRefusal>>,
     },
     /// Takes a snapshot.
     TakeSnapshot {
-        reply: Sender<Result<Taken, ChoreRefusal>>,
+        reply: Sender<Result<Taken, MaintenanceRefusal>>,
     },
     /// Opens the latest snapshot and its entries for a backup.
     Backup {
@@ -243,15 +243,15 @@ pub(crate) struct Inbox {
     events: Sender<Queued>,
     slots: Arc<Semaphore>,
     /// The waits that must end before [`Event::Shutdown`] is sent.
-    pub(crate) attendance: Arc<Attendance>,
+    pub(crate) lock_waits: Arc<LockWaits>,
     pub(crate) stop: Stop,
 }
 
 /// The receiving side of a driver's queue. Dropping it refuses the requests that are queued.
 #[derive(Debug)]
-pub(crate) struct Arriving(Receiver<Queued>);
+pub(crate) struct InboxReceiver(Receiver<Queued>);
 
-impl Arriving {
+impl InboxReceiver {
     /// Waits for the next event. Returns `None` if there will be none.
     pub(crate) async fn next(&self) -> Option<Event> {
         Some(self.0.recv().await.ok()?.0)
@@ -267,7 +267,7 @@ impl Arriving {
     }
 }
 
-impl Drop for Arriving {
+impl Drop for InboxReceiver {
     fn drop(&mut self) {
         self.0.close();
         std::iter::from_fn(|| self.take()).for_each(Event::refuse);
@@ -275,13 +275,16 @@ impl Drop for Arriving {
 }
 
 impl Inbox {
-    pub(crate) fn new() -> (Self, Arriving) {
+    pub(crate) fn new() -> (Self, InboxReceiver) {
         let (events, receiver) = async_channel::unbounded();
-        let (slots, attendance) = (Arc::new(Semaphore::new(INBOX)), Attendance::new());
-        (Self { events, slots, attendance, stop: Stop::new() }, Arriving(receiver))
+        let slots = Arc::new(Semaphore::new(INBOX));
+        (
+            Self { events, slots, lock_waits: LockWaits::new(), stop: Stop::new() },
+            InboxReceiver(receiver),
+        )
     }
 
-    /// Adds an event if there is room. Returns whether there was.
+    /// Adds an event unless the queue is full. Returns whether it was added.
     pub(crate) fn offer(&self, event: Event) -> bool {
         self.try_offer(event).is_ok()
     }
@@ -295,13 +298,14 @@ impl Inbox {
         self.events.is_closed()
     }
 
-    /// Adds an event that must not be lost, waiting for room. Does nothing if the driver has ended.
-    pub(crate) async fn bring(&self, event: Event) {
+    /// Adds an event that must not be lost, and waits while the queue is full. Does nothing if the
+    /// driver has ended.
+    pub(crate) async fn send_waiting(&self, event: Event) {
         let slot = self.slots.acquire_arc().await;
         let _ = self.events.try_send((event, Some(slot)));
     }
 
-    /// Adds an event if there is room. Returns an error if there is none or the driver has ended.
+    /// Adds an event. Returns an error if the queue is full or the driver has ended.
     pub(crate) fn try_offer(&self, event: Event) -> Result<(), Refusal> {
         let slot = self.slots.try_acquire_arc().ok_or(Refusal::Overloaded(None))?;
         self.events.try_send((event, Some(slot))).map_err(|_| Refusal::ShuttingDown)

@@ -9,10 +9,9 @@
 //!               └──── Persisted ◄── flusher ◄─┘ flush job
 //! ```
 
-mod attendance;
+mod access_cache;
 pub mod audit;
-mod backups;
-mod bell;
+mod backup_schedule;
 mod budgets;
 pub mod changes;
 mod clock;
@@ -22,12 +21,11 @@ mod disk;
 mod driver;
 mod durability;
 mod error;
-#[cfg(test)]
-mod fuzzed;
-mod gate;
+mod event_listeners;
 mod inbox;
 pub mod keys;
-mod listeners;
+pub mod large_values;
+mod lock_waits;
 mod memory;
 mod monitor;
 mod native;
@@ -37,12 +35,14 @@ mod pods;
 mod probe;
 mod requests;
 mod running;
+#[cfg(test)]
+mod sample_frames;
 mod start;
 mod stop;
 #[cfg(test)]
 mod tests;
-pub mod values;
 mod waiters;
+mod waker;
 
 use copycat_engine as engine;
 use copycat_store as store;
@@ -50,22 +50,22 @@ use copycat_store as store;
 pub use crate::durability::stamp::is_copy;
 pub use crate::durability::{Durability, is_unflushed};
 pub use crate::error::{ServerError, ServerErrorKind};
-pub use backups::Plan as BackupPlan;
+pub use backup_schedule::Plan as BackupPlan;
 pub use cluster::{Cluster, ClusterMember};
 pub use disk::open::remedy;
+pub use event_listeners::EventListeners;
 pub use keys::Keys;
-pub use listeners::Listeners;
 pub use monitor::etcd::EtcdPorts;
 #[cfg(test)]
-pub(crate) use native::understood;
+pub(crate) use native::convert_request;
 pub use node::Node;
 pub use probe::Probe;
 #[cfg(test)]
 pub(crate) use requests::Request;
 pub use running::{Running, Stopper};
+pub use start::data_directory::is_in_data;
 pub use start::founding::allow_new_cluster;
-pub use start::places::is_in_data;
-pub use start::ports::{EtcdSockets, FrontEnd, FrontEnds};
+pub use start::front_ends::{EtcdSockets, FrontEnd, FrontEnds};
 pub use start::settings::{Pods, Restorer, Settings, Storage};
 pub use start::{exposed, start};
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 static SERVERS: AtomicU64 = AtomicU64::new(0);
 
 /// Returns the part of an `RLIMIT_DATA` by which a server sizes itself. Unlike the other limits, it
-/// also counts whole stacks and the allocator's holes. Only a small server lacks room for those.
+/// also counts whole stacks and the allocator's holes. Only a small server lacks memory for those.
 fn usable(data: u64) -> u64 {
     const AMPLE: u64 = 512 << 20;
     data - data.min(AMPLE.saturating_sub(data)) / 8

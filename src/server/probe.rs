@@ -55,7 +55,7 @@ impl Probe {
         let (reply, answer) = async_channel::bounded(1);
         let question = Event::Inspect(Inspector(Box::new(move |_| _ = reply.try_send(()))));
         runtime::wait_for(runtime::timeout(time, async {
-            self.inbox.bring(question).await;
+            self.inbox.send_waiting(question).await;
             answer.recv().await.is_ok()
         }))
         .unwrap_or(false)
@@ -70,15 +70,15 @@ mod tests {
     fn probe_tells_a_running_server_from_an_ended_one() {
         let server = crate::tests::single_server();
         let (probe, begun) = (server.probe(), Instant::now());
-        let patience = Duration::from_secs(60);
-        assert!(probe.responds(patience));
+        let timeout = Duration::from_secs(60);
+        assert!(probe.responds(timeout));
         while !probe.is_ready() {
-            assert!(begun.elapsed() < patience, "{:?}", probe.state());
+            assert!(begun.elapsed() < timeout, "{:?}", probe.state());
             std::thread::sleep(Duration::from_millis(10));
         }
         server.stopper().stop();
         server.wait().expect("an orderly end");
         assert!(probe.has_ended());
-        assert!(!probe.responds(patience) && begun.elapsed() < patience);
+        assert!(!probe.responds(timeout) && begun.elapsed() < timeout);
     }
 }

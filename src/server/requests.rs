@@ -1,6 +1,6 @@
 //! The callers of this server.
 
-use crate::engine::node::Caller;
+use crate::engine::requests::Caller;
 use async_channel::{Receiver, RecvError, Sender};
 pub(crate) use copycat_protocol::{Refusal, Reply, Request};
 use std::sync::Arc;
@@ -17,8 +17,8 @@ pub(crate) enum ReplyTo {
     /// The same for a client that may leave. The flag is set when it does, and the effect of its
     /// request is then undone.
     Leaving(Sender<Result<Reply, Refusal>>, Arc<AtomicBool>),
-    /// A channel for the replies to many requests, with the number of this one. It has room for all
-    /// requests in progress.
+    /// A channel for the replies to many requests, with the number of this one. It has capacity for
+    /// all requests in progress.
     Numbered(u64, Sender<(u64, Result<Reply, Refusal>)>),
     /// No destination: this server made the request itself, and looks at its effect.
     Nobody,

@@ -4,8 +4,8 @@ use crate::ServerError;
 use crate::cluster::Cluster;
 use crate::driver::Stopped;
 use crate::engine::{ConfigurationError, Event as EngineEvent};
+use crate::event_listeners::EventListeners;
 use crate::inbox::{Event, Inbox};
-use crate::listeners::Listeners;
 use crate::monitor::feed::Feeds;
 use crate::node::Node;
 use crate::probe::Probe;
@@ -36,7 +36,7 @@ pub struct Running {
     pub etcd: Option<SocketAddr>,
     pub(super) feeds: Feeds,
     /// The program's listeners for the events of the cluster.
-    pub listeners: Listeners,
+    pub listeners: EventListeners,
     /// The task of the driver. It returns the driver's result, or the panic that ended it.
     pub(super) driving: JoinHandle<thread::Result<Result<(), Stopped>>>,
     /// The tasks that accept connections and ask for tokens. They end when the driver does.
@@ -62,13 +62,13 @@ pub(super) async fn stop_in_order(
     last_work: impl Future<Output = ()>,
 ) {
     inbox.stop.begun().await;
-    inbox.bring(Event::HandOver).await;
+    inbox.send_waiting(Event::HandOver).await;
     for listener in listeners {
         listener.await;
     }
-    inbox.attendance.withdrawn().await;
+    inbox.lock_waits.withdrawn().await;
     last_work.await;
-    inbox.bring(Event::Shutdown).await;
+    inbox.send_waiting(Event::Shutdown).await;
 }
 
 impl Running {

@@ -41,7 +41,7 @@ impl Stop {
         time: Duration,
         it: impl Future<Output = T>,
     ) -> impl Future<Output = Option<T>> {
-        // An async function would have room for the future twice.
+        // An async function would reserve space for the future twice.
         or(it.map(Some), or(runtime::sleep(time), self.begun()).map(|()| None))
     }
 }

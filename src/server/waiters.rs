@@ -3,7 +3,7 @@
 //! Invariant: an entry that touches a topic wakes all waiters that were registered for it before
 //! the entry was applied here. (Later ones query the state, which includes the change.)
 
-use super::bell::Bell;
+use super::waker::RequestWaker;
 use crate::engine::machine::Topic;
 use copycat_protocol::limits::Limit;
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
@@ -18,7 +18,7 @@ const WAITERS: usize = Limit::Waiters.row().default;
 pub(super) const SLICE: usize = 16;
 
 /// The waiters for each topic, in the order in which they came.
-type ByTopic = HashMap<Topic, BTreeMap<u64, Arc<Bell>>>;
+type ByTopic = HashMap<Topic, BTreeMap<u64, Arc<RequestWaker>>>;
 
 /// All waiters of a server. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -37,7 +37,7 @@ pub(super) struct Waiter {
     waiters: Waiters,
     id: u64,
     topic: Topic,
-    woken: Arc<Bell>,
+    woken: Arc<RequestWaker>,
 }
 
 impl Waiters {
@@ -51,7 +51,7 @@ impl Waiters {
             self.0.count.fetch_sub(1, Ordering::SeqCst);
             return None;
         }
-        let woken = Arc::<Bell>::default();
+        let woken = Arc::<RequestWaker>::default();
         let id = self.0.next.fetch_add(1, Ordering::Relaxed);
         self.lock().entry(topic.clone()).or_default().insert(id, woken.clone());
         Some(Waiter { waiters: self.clone(), id, topic, woken })
@@ -69,16 +69,16 @@ impl Waiters {
     /// Wakes the waiters for these topics, which entries through `index` have changed.
     pub(super) fn wake(&self, topics: &[Topic], index: u64) {
         let by_topic = self.lock();
-        for (_, bell) in topics.iter().filter_map(|topic| by_topic.get(topic)).flatten() {
-            bell.ring(index);
+        for (_, waker) in topics.iter().filter_map(|topic| by_topic.get(topic)).flatten() {
+            waker.wake(index);
         }
     }
 
     /// Wakes all waiters, so that they look again. Called when the server ends, has installed a
     /// snapshot, or applies no entries.
     pub(super) fn wake_all(&self) {
-        for bell in self.lock().values().flat_map(BTreeMap::values) {
-            bell.ring(0);
+        for waker in self.lock().values().flat_map(BTreeMap::values) {
+            waker.wake(0);
         }
     }
 }
@@ -89,7 +89,7 @@ impl Waiters {
 /// Invariant: `order` has the same waiters as `indexes`, each once.
 #[derive(Debug, Default)]
 pub(super) struct Due {
-    order: VecDeque<(u64, Arc<Bell>)>,
+    order: VecDeque<(u64, Arc<RequestWaker>)>,
     indexes: HashMap<u64, u64>,
 }
 
@@ -100,15 +100,16 @@ impl Due {
         let by_topic = waiters.lock();
         // An entry may touch one topic thousands of times.
         let mut seen = HashSet::new();
-        let once = topics.iter().filter_map(|it| by_topic.get(it).filter(|_| seen.insert(it)));
-        for (&id, bell) in once.flatten() {
+        let once =
+            topics.iter().filter_map(|topic| by_topic.get(topic).filter(|_| seen.insert(topic)));
+        for (&id, waker) in once.flatten() {
             if self.indexes.insert(id, index).is_none() {
-                self.order.push_back((id, bell.clone()));
+                self.order.push_back((id, waker.clone()));
             }
         }
         drop(by_topic);
-        for (id, bell) in self.order.drain(..self.order.len().min(SLICE)) {
-            bell.ring(self.indexes.remove(&id).unwrap_or(index));
+        for (id, waker) in self.order.drain(..self.order.len().min(SLICE)) {
+            waker.wake(self.indexes.remove(&id).unwrap_or(index));
         }
         !self.order.is_empty()
     }
@@ -117,16 +118,16 @@ impl Due {
 impl Waiter {
     /// Waits for a change. Returns the index that the state must have to include it.
     pub(super) fn woken(&self) -> impl Future<Output = u64> {
-        self.woken.rung()
+        self.woken.woken()
     }
 }
 
 impl Drop for Waiter {
     fn drop(&mut self) {
         let mut by_topic = self.waiters.lock();
-        if let Some(bells) = by_topic.get_mut(&self.topic) {
-            bells.remove(&self.id);
-            if bells.is_empty() {
+        if let Some(wakers) = by_topic.get_mut(&self.topic) {
+            wakers.remove(&self.id);
+            if wakers.is_empty() {
                 by_topic.remove(&self.topic);
             }
         }

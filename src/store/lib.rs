@@ -24,7 +24,6 @@
 //! - A logged entry keeps its effect. A rule changes only with a new feature level.
 //! - No part has anything of a session that has ended, except for a running lock delay.
 
-mod api;
 mod command;
 mod cost;
 mod defrag;
@@ -32,8 +31,8 @@ mod etcd;
 mod history;
 mod hooks;
 mod keys;
-pub mod large;
 mod local;
+mod local_access;
 mod locks;
 mod machine;
 mod memory_limit;
@@ -45,6 +44,7 @@ mod removals;
 pub mod salvage;
 pub mod shipping;
 mod snapshot;
+pub mod split_reads;
 mod timers;
 mod values;
 mod watches;
@@ -52,7 +52,7 @@ mod write;
 
 pub use copycat_protocol::changes::{ChangeKind, Changes, Follow, KeyChange};
 pub use copycat_protocol::locks::{
-    DelayState, HolderState, LockHolder, LockMode, LockPlace, LockState, LockValue, LockView,
+    DelayState, HolderState, LockHolder, LockMode, LockPosition, LockState, LockValue, LockView,
     LockWaiter, Permits, WaiterState,
 };
 pub use copycat_protocol::ranges::{KeyRange, Scan};
@@ -68,7 +68,7 @@ pub use history::reads::states::RangeView;
 pub use locks::wait_topic;
 pub use old_values::OldValues;
 pub use snapshot::keys as keys_in_snapshot;
-pub use snapshot::thinning::Uses;
+pub use snapshot::thinning::LiveValues;
 pub use snapshot::without_history::cut_history;
 
 use command::predicates::PredicateCheck;

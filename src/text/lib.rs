@@ -2,6 +2,8 @@
 //!
 //! Text is UTF-8, or UTF-16 with a byte order mark. No character is ever replaced: damaged text is
 //! an error. Stored values are bytes, and do not pass through here.
+//!
+//! This crate also escapes text for a terminal. It depends on no other crate of Copycat.
 
 #![doc(hidden)]
 

@@ -73,7 +73,8 @@ pub(crate) fn unsupported(
     others: &[CertificateDer<'_>],
     roots: &[CertificateDer<'_>],
 ) -> Option<String> {
-    let (mut link, mut is_root) = (parse_x509_certificate(own).ok()?.1, false);
+    let mut link = parse_x509_certificate(own).ok()?.1;
+    let mut is_root = false;
     for _ in 0..DEPTH {
         let holder = format!("the certificate of {:?}", link.subject().to_string());
         if let Some(kind) = key_type(&link, |bits| (2048..=8192).contains(&bits)) {

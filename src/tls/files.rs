@@ -39,7 +39,8 @@ impl TlsFiles {
     /// exists.
     pub fn client(directory: impl AsRef<Path>) -> Self {
         let file = |name| directory.as_ref().join(name);
-        let (certificate, key) = (file("client.crt"), file("client.key"));
+        let certificate = file("client.crt");
+        let key = file("client.key");
         let exists = certificate.exists() || key.exists();
         Self { ca: file(CA), own: exists.then_some((certificate, key)) }
     }

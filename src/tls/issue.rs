@@ -134,17 +134,17 @@ fn text(file: &Path) -> Result<String, TlsError> {
 }
 
 /// Returns whether a directory has the key of a certificate. A link to it does not count.
-fn has_key(place: &Path, certificate: &Certificate) -> Option<bool> {
-    let file = place.join(if certificate.for_server { "server.key" } else { "client.key" });
+fn has_key(directory: &Path, certificate: &Certificate) -> Option<bool> {
+    let file = directory.join(if certificate.for_server { "server.key" } else { "client.key" });
     let key = Signer::read(&file, &certificate.chain[0]).ok()?;
     let (_, own) = parse_x509_certificate(&certificate.chain[0]).ok()?;
     Some(!file.is_symlink() && own.public_key().subject_public_key.data == key.der_bytes())
 }
 
 /// Completes a renewal that was interrupted after it had replaced the key of this certificate.
-fn complete_renewal(place: &Path, file: &Path) -> Result<(), TlsError> {
+fn complete_renewal(directory: &Path, file: &Path) -> Result<(), TlsError> {
     let fits_key = |file: &Path| {
-        has_key(place, &Certificate::parse(&certificates(file, &read(file).ok()?).ok()?)?)
+        has_key(directory, &Certificate::parse(&certificates(file, &read(file).ok()?).ok()?)?)
     };
     let part = file.with_added_extension("part");
     if fits_key(&part) == Some(true) && fits_key(file) == Some(false) {
@@ -200,7 +200,8 @@ impl Authority {
 
     /// Reads the CA of a directory.
     pub fn open(directory: &Path) -> Result<Self, TlsError> {
-        let (file, key_file) = (directory.join(CA), directory.join(KEY));
+        let file = directory.join(CA);
+        let key_file = directory.join(KEY);
         let bundle = text(&file)?;
         let key = Signer::read(&key_file, &certificates(&file, bundle.as_bytes())?[0])?;
         let own = bundle.split_inclusive("-----END CERTIFICATE-----").find_map(|pem| {
@@ -245,20 +246,20 @@ impl Authority {
 
     /// Returns the certificates in and below the directory, each with its own directory.
     fn issued(&self) -> Result<Vec<(PathBuf, Certificate)>, TlsError> {
-        let mut places = vec![self.directory.clone()];
+        let mut directories = vec![self.directory.clone()];
         for kind in ["servers", "clients"].map(|kind| self.directory.join(kind)) {
             if kind.exists() {
                 let entries = fs::read_dir(&kind).map_err(|e| TlsError::of(&kind, e))?;
-                places.extend(entries.flatten().map(|entry| entry.path()));
+                directories.extend(entries.flatten().map(|entry| entry.path()));
             }
         }
         let mut all = Vec::new();
-        for place in places {
-            let files = ["server.crt", "client.crt"].map(|name| place.join(name));
+        for directory in directories {
+            let files = ["server.crt", "client.crt"].map(|name| directory.join(name));
             for file in files.iter().filter(|file| file.exists()) {
-                complete_renewal(&place, file)?;
+                complete_renewal(&directory, file)?;
                 let found = Certificate::parse(&certificates(file, &read(file)?)?);
-                all.push((place.clone(), found.ok_or_else(|| unreadable(file))?));
+                all.push((directory.clone(), found.ok_or_else(|| unreadable(file))?));
             }
         }
         Ok(all)
@@ -271,18 +272,18 @@ impl Authority {
         let file = self.directory.join(CA);
         let trust = Trust::new(&file, &certificates(&file, self.bundle.as_bytes())?)?;
         let mut all = Vec::new();
-        for (place, old) in self.issued()? {
-            let holder = Holder::of(&old).ok_or_else(|| unreadable(&place))?;
-            let was_issued = has_key(&place, &old) == Some(true)
+        for (directory, old) in self.issued()? {
+            let holder = Holder::of(&old).ok_or_else(|| unreadable(&directory))?;
+            let was_issued = has_key(&directory, &old) == Some(true)
                 && trust.verify_at(&old, Side::Client, old.end).is_ok();
-            if !was_issued && place != self.directory {
+            if !was_issued && directory != self.directory {
                 let why = "its certificate is not of this CA, or lacks its key: delete the \
                            directory, and make it again";
-                return Err(TlsError::of(&place, why));
+                return Err(TlsError::of(&directory, why));
             }
-            all.push((place, holder));
+            all.push((directory, holder));
         }
-        all.iter().try_for_each(|(place, holder)| self.issue(holder, end, place))?;
+        all.iter().try_for_each(|(directory, holder)| self.issue(holder, end, directory))?;
         Ok(all.len())
     }
 
@@ -290,24 +291,28 @@ impl Authority {
     pub fn begin_rotation(self) -> Result<(), TlsError> {
         let all = self.issued()?;
         let new = add_ca(&self.directory, &self.bundle)?;
-        all.iter().try_for_each(|(place, _)| write(&place.join(CA), &new.bundle, PUBLIC))
+        all.iter().try_for_each(|(directory, _)| write(&directory.join(CA), &new.bundle, PUBLIC))
     }
 
     /// Takes all other CAs out of all bundles, unless a certificate still needs one of them.
     pub fn finish_rotation(self) -> Result<(), TlsError> {
-        let (all, file, (own, pem)) = (self.issued()?, self.directory.join(CA), self.own);
+        let all = self.issued()?;
+        let file = self.directory.join(CA);
+        let (own, pem) = self.own;
         if certificates(&file, self.bundle.as_bytes())?.len() == 1 {
             let why = "it has no old CA to take out: a rotation begins without --finish";
             return Err(TlsError::of(&file, why));
         }
         let trust = Trust::new(&file, &[own])?;
-        if let Some((place, _)) = all.iter().find(|(_, c)| trust.verify(c, Side::Client).is_err()) {
+        if let Some((directory, _)) =
+            all.iter().find(|(_, c)| trust.verify(c, Side::Client).is_err())
+        {
             let why = "its certificate would be refused: run `copycat cert renew` first";
-            return Err(TlsError::of(place, why));
+            return Err(TlsError::of(directory, why));
         }
         // The own bundle is the last, so that this can be repeated after an error.
-        let mut below = all.iter().filter(|(place, _)| *place != self.directory);
-        below.try_for_each(|(place, _)| write(&place.join(CA), &pem, PUBLIC))?;
+        let mut below = all.iter().filter(|(directory, _)| *directory != self.directory);
+        below.try_for_each(|(directory, _)| write(&directory.join(CA), &pem, PUBLIC))?;
         write(&file, &pem, PUBLIC)
     }
 }

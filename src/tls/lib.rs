@@ -3,8 +3,10 @@
 //! [`Tls`] holds the certificates of one side, and replaces them when their files change. A
 //! [`Stream`] is a connection that ends as soon as the other side's [`Certificate`] would no longer
 //! be accepted. `docs/tls.md` describes the rules for operators.
+//!
+//! This crate touches the files of certificates and the streams that it is given. It opens no
+//! socket.
 
-mod accepting;
 mod algorithms;
 mod certificate;
 mod error;
@@ -13,6 +15,7 @@ mod files;
 pub mod issue;
 mod key;
 mod loaded;
+mod server_config;
 #[cfg(feature = "issue")]
 mod signer;
 mod stream;

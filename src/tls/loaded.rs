@@ -1,10 +1,10 @@
 //! One version of the files: checked, and made into configurations of rustls.
 
-use crate::accepting::Accepting;
 use crate::algorithms::{provider, unsupported};
 use crate::certificate::{Certificate, first_end};
 use crate::error::{TlsError, flaw};
 use crate::files::{Contents, TlsFiles, certificates};
+use crate::server_config::ServerConfigs;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{self, WebPkiSupportedAlgorithms};
@@ -84,8 +84,10 @@ impl Trust {
             Side::Client => KeyUsage::client_auth(),
             Side::Server => KeyUsage::server_auth(),
         };
-        let (own, others) = (webpki::EndEntityCert::try_from(&shown.chain[0])?, &shown.chain[1..]);
-        let (algorithms, roots) = (self.algorithms.all, &self.roots.roots);
+        let own = webpki::EndEntityCert::try_from(&shown.chain[0])?;
+        let others = &shown.chain[1..];
+        let algorithms = self.algorithms.all;
+        let roots = &self.roots.roots;
         own.verify_for_usage(algorithms, roots, others, time, usage, None, None)?;
         Ok(())
     }
@@ -100,7 +102,8 @@ impl ServerCertVerifier for Trust {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let (parsed, algorithms) = (ParsedCertificate::try_from(own)?, self.algorithms.all);
+        let parsed = ParsedCertificate::try_from(own)?;
+        let algorithms = self.algorithms.all;
         verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, others, now, algorithms)
             .map_err(|e| self.named(e, own, others))?;
         if self.checks_name {
@@ -140,7 +143,7 @@ pub(crate) struct Loaded {
     pub(crate) own: Option<Certificate>,
     /// The files with certificates, and the time at which the first in each ends.
     pub(crate) ends: Vec<(String, SystemTime)>,
-    pub(crate) server: Option<Accepting>,
+    pub(crate) server: Option<ServerConfigs>,
     pub(crate) client: Arc<ClientConfig>,
     /// Like `client`, without the check of the name.
     pub(crate) member: Arc<ClientConfig>,
@@ -194,7 +197,8 @@ impl Loaded {
             .with_custom_certificate_verifier(Arc::new(trust.clone()))
             .with_no_client_auth();
         client.resumption = Resumption::disabled();
-        let (mut own, mut server) = (None, None);
+        let mut own = None;
+        let mut server = None;
         if let (Some((file, key_file)), Some((chain, key))) = (&files.own, &contents.own) {
             let chain = certificates(file, chain)?;
             let own = own.insert(Certificate::parse(&chain).ok_or_else(|| unreadable(file))?);
@@ -204,7 +208,7 @@ impl Loaded {
             client.client_auth_cert_resolver = key.clone();
             if let Role::Server { requires_clients } = role {
                 check(own, &trust, ca).map_err(|why| TlsError::of(file, why))?;
-                let config = Accepting::new(&trust.roots, &key, requires_clients);
+                let config = ServerConfigs::new(&trust.roots, &key, requires_clients);
                 server = Some(config.map_err(|e| TlsError::of(ca, e))?);
             }
         }
@@ -212,7 +216,8 @@ impl Loaded {
         member
             .dangerous()
             .set_certificate_verifier(Arc::new(Trust { checks_name: false, ..trust.clone() }));
-        let (client, member) = (Arc::new(client), Arc::new(member));
+        let client = Arc::new(client);
+        let member = Arc::new(member);
         Ok(Self { contents, trust, own, ends, server, client, member })
     }
 }

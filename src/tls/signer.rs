@@ -27,8 +27,8 @@ impl Signer {
             (Scheme::RSA_PKCS1_SHA256, &rcgen::PKCS_RSA_SHA256),
         ];
         let found = schemes.into_iter().find_map(|(scheme, algorithm)| {
-            let (inner, info) =
-                (AssertUnwindSafe(key.choose_scheme(&[scheme])?), key.public_key()?);
+            let inner = AssertUnwindSafe(key.choose_scheme(&[scheme])?);
+            let info = key.public_key()?;
             let public =
                 SubjectPublicKeyInfo::from_der(&info).ok()?.1.subject_public_key.data.to_vec();
             Some(Self { inner, algorithm, public })

@@ -14,7 +14,7 @@ use std::task::{Context, Poll, ready};
 
 /// The certificate that the other side of a connection has shown.
 #[derive(Debug)]
-pub(crate) struct Shown {
+pub(crate) struct PeerCertificate {
     pub(crate) certificate: Certificate,
     pub(crate) side: Side,
     distrusted: AtomicBool,
@@ -25,7 +25,7 @@ pub(crate) struct Shown {
 const READER: usize = 0;
 const WRITER: usize = 1;
 
-impl Shown {
+impl PeerCertificate {
     pub(crate) fn new(certificate: Certificate, side: Side) -> Self {
         Self { certificate, side, distrusted: AtomicBool::new(false), wakers: Default::default() }
     }
@@ -44,7 +44,7 @@ impl Shown {
 #[derive(Debug)]
 pub struct Stream<S> {
     pub(crate) inner: Box<TlsStream<S>>,
-    pub(crate) shown: Option<Arc<Shown>>,
+    pub(crate) shown: Option<Arc<PeerCertificate>>,
 }
 
 impl<S: Unpin> Stream<S> {
@@ -93,7 +93,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Stream<S> {
         cx: &mut Context<'_>,
         bytes: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        // Both variants put the pieces into one record.
+        // Both variants put the slices into one record.
         match Pin::into_inner(self.trusted(WRITER, cx)?) {
             TlsStream::Client(stream) => Pin::new(stream).poll_write_vectored(cx, bytes),
             TlsStream::Server(stream) => Pin::new(stream).poll_write_vectored(cx, bytes),

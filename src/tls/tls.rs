@@ -4,7 +4,7 @@ use crate::certificate::{Certificate, MEMBER, server_name};
 use crate::error::{TlsError, explain};
 use crate::files::TlsFiles;
 use crate::loaded::{Loaded, Role, Side};
-use crate::stream::{Shown, Stream};
+use crate::stream::{PeerCertificate, Stream};
 use async_executor::Executor;
 use futures_lite::{AsyncRead, AsyncWrite, FutureExt, future};
 use futures_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
@@ -50,7 +50,7 @@ struct Shared {
     /// Locked during a reload.
     demands: Mutex<Demands>,
     /// The connections on which a certificate was shown. Closed ones are removed at each look.
-    open: Mutex<Vec<Weak<Shown>>>,
+    open: Mutex<Vec<Weak<PeerCertificate>>>,
 }
 
 #[derive(Default)]
@@ -107,14 +107,20 @@ impl Tls {
 
     fn new(files: TlsFiles, role: Role) -> Result<Self, TlsError> {
         let loaded = Mutex::new(Arc::new(Loaded::new(&files, files.read()?, role)?));
-        let (version, demands, open) = Default::default();
-        let shared = Arc::new(Shared { files, role, loaded, version, demands, open });
+        let shared = Arc::new(Shared {
+            files,
+            role,
+            loaded,
+            version: Default::default(),
+            demands: Default::default(),
+            open: Default::default(),
+        });
         let weak = Arc::downgrade(&shared);
         let watch = move || {
             loop {
                 thread::sleep(LOOK);
                 let Some(shared) = weak.upgrade() else { return };
-                Self(shared).look();
+                Self(shared).check_files();
             }
         };
         match thread::Builder::new().name("copycat-certs".into()).stack_size(STACK).spawn(watch) {
@@ -184,10 +190,10 @@ impl Tls {
     /// Reads the files now, as is done every 10 s. Logs a WARN if they cannot be used.
     pub fn reload(&self) {
         lock(&self.0.demands).failed = None;
-        self.look();
+        self.check_files();
     }
 
-    fn look(&self) {
+    fn check_files(&self) {
         let mut demands = lock(&self.0.demands);
         let adopted = self.adopt(&demands);
         self.review(adopted == Ok(true));
@@ -226,12 +232,14 @@ impl Tls {
 
     /// Ends the connections whose certificates would be refused now.
     fn review(&self, has_changed: bool) {
-        let open: Vec<Arc<Shown>> = {
+        let open: Vec<Arc<PeerCertificate>> = {
             let mut open = lock(&self.0.open);
             open.retain(|shown| shown.strong_count() > 0);
             open.iter().filter_map(Weak::upgrade).collect()
         };
-        let (loaded, now, mut verdicts) = (self.loaded(), SystemTime::now(), HashMap::new());
+        let loaded = self.loaded();
+        let now = SystemTime::now();
+        let mut verdicts = HashMap::new();
         for shown in open.iter().filter(|shown| has_changed || shown.certificate.end < now) {
             let verify = || loaded.trust.verify(&shown.certificate, shown.side).is_ok();
             if !*verdicts.entry((&shown.certificate.chain, shown.side)).or_insert_with(verify) {
@@ -253,7 +261,7 @@ impl Tls {
         if side == Side::Client && certificate.for_server && chain.len() > 1 {
             certificate.for_server = used.trust.verify(&certificate, Side::Server).is_ok();
         }
-        let shown = Arc::new(Shown::new(certificate, side));
+        let shown = Arc::new(PeerCertificate::new(certificate, side));
         lock(&self.0.open).push(Arc::downgrade(&shown));
         // A reload during the handshake has missed this connection, and the certificate of a
         // resumed session was not verified again.
@@ -282,7 +290,8 @@ impl Tls {
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let (tls, loaded) = (self.clone(), self.loaded());
+        let tls = self.clone();
+        let loaded = self.loaded();
         let protocols = Vec::from_iter(protocols.iter().map(|&it| Vec::from(it)));
         let handshake = async move {
             let server = loaded.server.as_ref().ok_or(io::ErrorKind::Unsupported)?;
@@ -340,7 +349,8 @@ impl Tls {
         stream: S,
         config: fn(&Loaded) -> &Arc<ClientConfig>,
     ) -> io::Result<Stream<S>> {
-        let (loaded, name) = (self.loaded(), server_name(address)?);
+        let loaded = self.loaded();
+        let name = server_name(address)?;
         let handshake = Box::pin(TlsConnector::from(config(&loaded).clone()).connect(name, stream));
         let stream = handshake.await.map_err(|e| match e.kind() {
             io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {

@@ -1,7 +1,7 @@
 //! Lookups and TLS for the blocking HTTP client, which the command line, backups to S3 and the
 //! fetching of issuers' keys share.
 
-use copycat_runtime::{self as runtime, names};
+use copycat_runtime::{self as runtime, dns};
 use copycat_tls::rustls::{ClientConnection, StreamOwned};
 use copycat_tls::{Tls, explain, server_name};
 use std::io::{self, ErrorKind::PermissionDenied, Read, Write};
@@ -33,13 +33,13 @@ pub fn address_of(uri: &Uri) -> io::Result<String> {
     address.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "the URL names no host"))
 }
 
-/// Blocks on a lookup of [`names`].
+/// Blocks on a lookup of [`dns`].
 pub fn await_lookup<T>(lookup: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let slow = |_| io::Error::other("its name is not resolved in time: check the name servers");
     futures_lite::future::block_on(runtime::timeout(LOOKUP, lookup)).map_err(slow)?
 }
 
-/// A resolver with the cache of [`names`]. ureq's own makes a lookup for every request.
+/// A resolver with the cache of [`dns`]. ureq's own makes a lookup for every request.
 #[derive(Debug)]
 pub struct Lookups;
 
@@ -51,7 +51,7 @@ impl Resolver for Lookups {
         _: NextTimeout,
     ) -> Result<ResolvedSocketAddrs, ureq::Error> {
         let mut all = self.empty();
-        let found = await_lookup(names::SYSTEM.resolve(&address_of(uri)?))?;
+        let found = await_lookup(dns::SYSTEM.resolve(&address_of(uri)?))?;
         // The list holds no more.
         found.into_iter().take(16).for_each(|it| all.push(it));
         Ok(all)
@@ -163,8 +163,8 @@ impl Transport for Secured {
             left = &left[conn.writer().write(left)?..];
             if let Err(e) = conn.write_tls(sock) {
                 // A server that refuses the client's certificate has said so before it closed.
-                let said = conn.read_tls(sock).ok().and_then(|_| conn.process_new_packets().err());
-                return Err(said.map_or(e, |said| explain(io::Error::other(said))).into());
+                let alert = conn.read_tls(sock).ok().and_then(|_| conn.process_new_packets().err());
+                return Err(alert.map_or(e, |alert| explain(io::Error::other(alert))).into());
             }
         }
         Ok(())

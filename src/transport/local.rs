@@ -107,9 +107,9 @@ impl Wire {
 
 /// One end of one direction of a connection, until it is cut.
 #[derive(Debug)]
-struct Half<T>(Arc<Mutex<Option<T>>>);
+struct PipeEnd<T>(Arc<Mutex<Option<T>>>);
 
-impl<T> Half<T> {
+impl<T> PipeEnd<T> {
     fn new(end: T) -> Self {
         Self(Arc::new(Mutex::new(Some(end))))
     }
@@ -119,7 +119,7 @@ fn was_cut() -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionReset, "the link was cut")
 }
 
-impl AsyncRead for Half<piper::Reader> {
+impl AsyncRead for PipeEnd<piper::Reader> {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -132,7 +132,7 @@ impl AsyncRead for Half<piper::Reader> {
     }
 }
 
-impl AsyncWrite for Half<piper::Writer> {
+impl AsyncWrite for PipeEnd<piper::Writer> {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -185,9 +185,12 @@ impl Transport for Local {
         if state.cut.contains(&hosts) {
             return Err(io::Error::new(io::ErrorKind::HostUnreachable, "the link is cut"));
         }
-        let (there, back) = (piper::pipe(PIPE), piper::pipe(PIPE));
-        let (reader, writer) = (Half::new(back.0), Half::new(there.1));
-        let (other_reader, other_writer) = (Half::new(there.0), Half::new(back.1));
+        let there = piper::pipe(PIPE);
+        let back = piper::pipe(PIPE);
+        let reader = PipeEnd::new(back.0);
+        let writer = PipeEnd::new(there.1);
+        let other_reader = PipeEnd::new(there.0);
+        let other_writer = PipeEnd::new(back.1);
         state.connections.retain(Wire::stands);
         state.connections.push(Wire {
             hosts,

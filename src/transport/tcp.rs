@@ -3,7 +3,7 @@
 use super::{Connection, Listener, Transport};
 use async_std::net::{TcpListener, TcpStream};
 use async_trait::async_trait;
-use copycat_runtime::{self as runtime, Socket, names};
+use copycat_runtime::{self as runtime, Socket, dns};
 use std::io;
 use std::net::SocketAddr;
 
@@ -21,7 +21,8 @@ struct Bound {
 }
 
 fn connection(stream: Socket, remote: SocketAddr) -> Connection {
-    let (reader, writer) = (Box::new(stream.clone()), Box::new(stream));
+    let reader = Box::new(stream.clone());
+    let writer = Box::new(stream);
     Connection { reader, writer, remote: Some(remote.ip()) }
 }
 
@@ -40,11 +41,11 @@ impl Transport for Tcp {
     }
 
     async fn resolve(&self, address: &str) -> io::Result<()> {
-        names::SYSTEM.prepare(address).await
+        dns::SYSTEM.prepare(address).await
     }
 
     async fn dial(&self, address: &str) -> io::Result<Connection> {
-        let stream = names::SYSTEM.connect(address).await?;
+        let stream = dns::SYSTEM.connect(address).await?;
         let remote = stream.peer_addr()?;
         Ok(connection(to_peer(stream), remote))
     }

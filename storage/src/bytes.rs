@@ -50,7 +50,7 @@ pub(crate) fn is_zero(bytes: &[u8]) -> bool {
     bytes.chunks(PAGE).all(|chunk| chunk == &ZEROS[..chunk.len()])
 }
 
-/// Returns the offset and length of each piece of `bytes` (at most a page) that is not all zeros.
+/// Returns the offset and length of each chunk of `bytes` (at most a page) that is not all zeros.
 /// Zeroing only those leaves the untouched blocks of a file untouched.
 pub(crate) fn not_zero(bytes: &[u8]) -> Vec<(usize, usize)> {
     bytes

@@ -5,11 +5,11 @@ use std::fmt;
 use crate::configuration;
 use crate::disk::Disk;
 use crate::error::OpenError;
+use crate::file_names::{self, is_kept, is_leftover, is_set_aside};
 use crate::log::{self, Part, Plan};
 use crate::meta::{self, Meta, Record};
-use crate::names::{self, is_kept, is_leftover, is_set_aside};
 use crate::snapshot::{SnapshotFile, SnapshotInfo, corrupt};
-use crate::storage::{Found, choose_meta, floor, look, missing_log, read_snapshot};
+use crate::storage::{Examined, choose_meta, examine, floor, missing_log, read_snapshot};
 
 /// The findings of [`check`].
 #[derive(Clone, Debug, Default)]
@@ -115,7 +115,7 @@ impl fmt::Display for Report {
 /// is only half written may be reported as a problem.
 pub fn check(disk: &dyn Disk) -> Report {
     let mut report = Report::default();
-    let names = match names::list(disk) {
+    let names = match file_names::list(disk) {
         Ok(names) => names,
         Err(error) => {
             report.problems.push(error.to_string());
@@ -127,8 +127,8 @@ pub fn check(disk: &dyn Disk) -> Report {
         }
     };
     // This runs the code of an open, so it reports what a start would say, whatever else is wrong.
-    let (refusal, read) = match look(disk, 1) {
-        Ok(Found { record, snapshot, plan, .. }) => {
+    let (refusal, read) = match examine(disk, 1) {
+        Ok(Examined { record, snapshot, plan, .. }) => {
             let missing = missing_log(&record, snapshot.as_ref(), &plan);
             (missing.map(OpenError::from), Some((snapshot, plan)))
         }
@@ -298,7 +298,7 @@ fn check_snapshot(snapshot: &SnapshotFile, parts: &[Part], report: &mut Report) 
 fn log_piecemeal(disk: &dyn Disk, names: &[String], report: &mut Report) {
     let mut problems = Vec::new();
     for name in names.iter().filter(|name| log::parse(name).is_some()) {
-        match log::inspect_alone(disk, name) {
+        match log::inspect_file(disk, name) {
             Err(problem) => problems.push(problem),
             Ok(None) => {}
             Ok(Some(alone)) => {

@@ -64,7 +64,7 @@ pub(crate) fn pause(waiting: usize) -> Option<Duration> {
     (waiting <= FILES * 3 / 4).then(|| REST / hurry)
 }
 
-/// Closes a deleted file on another thread, if that has room for it.
+/// Closes a deleted file on another thread, if that has capacity for it.
 pub(crate) fn close(file: Arc<File>, mapping: Mapping) {
     static QUEUE: LazyLock<SyncSender<(Arc<File>, Mapping)>> = LazyLock::new(|| {
         let (queue, files) = sync_channel::<(Arc<File>, Mapping)>(FILES);

@@ -129,8 +129,8 @@ impl EntryRef<'_> {
 
 /// Reason why there is no valid entry at a position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Bad {
-    /// There is no room for a header, or its length is 0: nothing was ever written here.
+pub(crate) enum InvalidEntry {
+    /// There is no space for a header, or its length is 0: nothing was ever written here.
     Nothing,
     /// The length is impossible.
     Length,
@@ -144,15 +144,15 @@ pub(crate) enum Bad {
     Unreadable,
 }
 
-impl Bad {
+impl InvalidEntry {
     pub(crate) fn text(self) -> &'static str {
         match self {
-            Bad::Nothing => "a flushed entry is missing",
-            Bad::Length => "impossible entry length",
-            Bad::Header => "wrong checksum of an entry's header",
-            Bad::Data => "wrong checksum of an entry's data",
-            Bad::Order => "an entry in the wrong place",
-            Bad::Unreadable => "the disk cannot read it",
+            InvalidEntry::Nothing => "a flushed entry is missing",
+            InvalidEntry::Length => "impossible entry length",
+            InvalidEntry::Header => "wrong checksum of an entry's header",
+            InvalidEntry::Data => "wrong checksum of an entry's data",
+            InvalidEntry::Order => "an entry in the wrong place",
+            InvalidEntry::Unreadable => "the disk cannot read it",
         }
     }
 }
@@ -220,7 +220,7 @@ pub(crate) fn as_written(rest: &[u8], offset: u32, salt: u32) -> Option<(EntryRe
 }
 
 /// Reads and checks the header at `offset` of a segment's `bytes`, but not the data.
-pub(crate) fn header(bytes: &[u8], offset: u32, salt: u32) -> Result<Header, Bad> {
+pub(crate) fn header(bytes: &[u8], offset: u32, salt: u32) -> Result<Header, InvalidEntry> {
     header_in(from(bytes, offset), offset, salt)
 }
 
@@ -230,16 +230,16 @@ pub(crate) fn from(bytes: &[u8], offset: u32) -> &[u8] {
 }
 
 /// Works like [`header`], on the bytes from `offset` on.
-pub(crate) fn header_in(rest: &[u8], offset: u32, salt: u32) -> Result<Header, Bad> {
+pub(crate) fn header_in(rest: &[u8], offset: u32, salt: u32) -> Result<Header, InvalidEntry> {
     if rest.len() < HEADER || u32_at(rest, 0) == 0 {
-        return Err(Bad::Nothing);
+        return Err(InvalidEntry::Nothing);
     }
     let length = at(u32_at(rest, 0));
     if length < HEADER || length > rest.len() {
-        return Err(Bad::Length);
+        return Err(InvalidEntry::Length);
     }
     if u32_at(rest, 4) != header_crc(rest, salt, offset) {
-        return Err(Bad::Header);
+        return Err(InvalidEntry::Header);
     }
     Ok(Header {
         length,
@@ -251,15 +251,23 @@ pub(crate) fn header_in(rest: &[u8], offset: u32, salt: u32) -> Result<Header, B
 }
 
 /// Reads and checks the whole entry at `offset` of a segment's `bytes`.
-pub(crate) fn read(bytes: &[u8], offset: u32, salt: u32) -> Result<(Header, EntryRef<'_>), Bad> {
+pub(crate) fn read(
+    bytes: &[u8],
+    offset: u32,
+    salt: u32,
+) -> Result<(Header, EntryRef<'_>), InvalidEntry> {
     read_in(from(bytes, offset), offset, salt)
 }
 
 /// Works like [`read`], on the bytes from `offset` on.
-pub(crate) fn read_in(rest: &[u8], offset: u32, salt: u32) -> Result<(Header, EntryRef<'_>), Bad> {
+pub(crate) fn read_in(
+    rest: &[u8],
+    offset: u32,
+    salt: u32,
+) -> Result<(Header, EntryRef<'_>), InvalidEntry> {
     let (header, entry) = read_unchecked(rest, offset, salt)?;
     if u32_at(rest, 56) != crc32c::crc32c_append(salt, entry.data) {
-        return Err(Bad::Data);
+        return Err(InvalidEntry::Data);
     }
     Ok((header, entry))
 }
@@ -269,7 +277,7 @@ pub(crate) fn read_unchecked(
     rest: &[u8],
     offset: u32,
     salt: u32,
-) -> Result<(Header, EntryRef<'_>), Bad> {
+) -> Result<(Header, EntryRef<'_>), InvalidEntry> {
     let header = header_in(rest, offset, salt)?;
     let raw = &rest[..header.length];
     let entry = EntryRef {
@@ -289,7 +297,7 @@ pub(crate) fn read_unchecked(
 ///
 /// Entries are written over zeros, the header before the data, and a sector is either old or new.
 /// So the part of the header or of the data in some sector is still all zeros. Data with such a
-/// part of its own cannot be told from that. `bytes` must have room for a header at `offset`.
+/// part of its own cannot be told from that. `bytes` must have space for a header at `offset`.
 pub(crate) fn may_be_torn(bytes: &[u8], offset: u32, salt: u32) -> bool {
     let has_blank_sector = |start: usize, end: usize| {
         let boundary = start.next_multiple_of(SECTOR).min(end);
@@ -336,7 +344,7 @@ mod tests {
         }
     }
 
-    fn place(entry: &Entry, offset: u32, salt: u32) -> Vec<u8> {
+    fn encoded_at(entry: &Entry, offset: u32, salt: u32) -> Vec<u8> {
         let mut bytes = vec![0; 512];
         put(&mut bytes, at(offset), &encode(entry.borrow(), 6, salt, offset));
         put(&mut bytes, at(offset) + HEADER, &entry.data);
@@ -345,7 +353,7 @@ mod tests {
 
     #[test]
     fn an_entry_reads_back() {
-        let bytes = place(&sample(), 64, 99);
+        let bytes = encoded_at(&sample(), 64, 99);
         let (header, entry) = read(&bytes, 64, 99).unwrap();
         assert_eq!(entry.to_owned(), sample());
         assert_eq!(header.mark, 6);
@@ -356,17 +364,17 @@ mod tests {
     fn the_salt_and_the_offset_are_part_of_the_checksum() {
         // Otherwise a client could store the image of an entry in a value, and the search behind a
         // damaged position would take the mark in it for one of the log's own.
-        let bytes = place(&sample(), 64, 99);
-        assert_eq!(read(&bytes, 64, 98).unwrap_err(), Bad::Header);
+        let bytes = encoded_at(&sample(), 64, 99);
+        assert_eq!(read(&bytes, 64, 98).unwrap_err(), InvalidEntry::Header);
         let mut moved = vec![0; 512];
         moved[128..].copy_from_slice(&bytes[64..448]);
-        assert_eq!(read(&moved, 128, 99).unwrap_err(), Bad::Header);
+        assert_eq!(read(&moved, 128, 99).unwrap_err(), InvalidEntry::Header);
         assert_eq!(highest_mark(&moved, 0, 99), 0);
     }
 
     #[test]
     fn every_bit_of_header_and_data_is_covered() {
-        let good = place(&sample(), 64, 99);
+        let good = encoded_at(&sample(), 64, 99);
         for byte in 64..64 + HEADER + 5 {
             for bit in 0..8 {
                 let mut bytes = good.clone();

@@ -31,7 +31,7 @@ impl Corrupt {
     /// Returns whether the disk has failed to read the bytes, rather than returned wrong ones.
     #[must_use]
     pub fn is_unreadable(&self) -> bool {
-        self.reason == crate::entry::Bad::Unreadable.text()
+        self.reason == crate::entry::InvalidEntry::Unreadable.text()
     }
 }
 
@@ -185,7 +185,7 @@ impl AppendError {
     pub(crate) fn create(error: io::Error) -> AppendError {
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => AppendError::Full(error),
-            // The address space has no room for another mapping.
+            // The address space is too full for another mapping.
             io::ErrorKind::OutOfMemory => AppendError::Full(error),
             _ if is_out_of_descriptors(&error) => AppendError::Full(error),
             _ => AppendError::Disk(error),

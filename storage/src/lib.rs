@@ -11,30 +11,30 @@
 //! This crate has no async code, threads, clock, randomness or Raft logic: terms and indexes are
 //! plain numbers here. `docs/file-format.md` describes the bytes on the disk.
 
-mod archive;
 mod bytes;
 mod check;
 mod closer;
 mod configuration;
 mod crc;
+mod damaged_files;
 mod disk;
-mod entries;
 mod entry;
 mod error;
-mod job;
+mod file_names;
+mod flush_job;
 mod log;
 mod mapping;
 mod meta;
-mod names;
+mod offline_entries;
 mod outline;
 mod platform;
-mod remnants;
+mod read_only;
 mod snapshot;
 mod storage;
 
-pub use archive::Archive;
 pub use check::{Report, SegmentReport, check};
 pub use crc::stand_in;
+pub use damaged_files::DamagedFiles;
 pub use disk::file::{
     DirectoryError, FIRST_START, FileDisk, HISTORY, NEW_ADMIN, RESTORED_FROM, clear_directory,
     create_directory,
@@ -42,24 +42,24 @@ pub use disk::file::{
 pub use disk::ram::RamDisk;
 pub use disk::simulated::MemDisk;
 pub use disk::{Disk, DiskFile, FileReader, Flush};
-pub use entries::each_entry;
 pub use entry::{Entry, EntryRef};
 pub use error::{AppendError, Corrupt, OpenError, WorkError};
-pub use job::{FlushJob, Persisted};
+pub use flush_job::{FlushJob, Persisted};
 pub use log::{
     Bounds, Compacted, CompactionJob, LogReader, Lookup, PrepareJob, Prepared, SegmentInfo, Unread,
 };
-pub use meta::{Former, Founding, Meta};
+pub use meta::{FormerEnd, Founding, Meta};
+pub use offline_entries::each_entry;
 pub use outline::Outline;
-pub use remnants::Remnants;
+pub use read_only::ReadOnlyDirectory;
 pub use snapshot::check::SnapshotCheck;
 pub use snapshot::layout::Layout;
 pub use snapshot::{
-    Incoming, InstallError, Reference, Refused, Rest, Sink, Snapshot, SnapshotInfo, SnapshotJob,
-    SnapshotSource, SnapshotState, SnapshotStream, StageJob, Staged, Written, correct_snapshot,
-    renumber_snapshot, snapshot_of_entries, snapshot_without_log,
+    Incoming, InstallError, Reference, Refused, Sink, Snapshot, SnapshotInfo, SnapshotJob,
+    SnapshotSource, SnapshotState, SnapshotStream, StageJob, Staged, Written, YieldFn,
+    correct_snapshot, renumber_snapshot, snapshot_of_entries, snapshot_without_log,
 };
 pub use storage::{
-    DEFAULT_SEGMENT, Keep, MAX_SEGMENT, MIN_SEGMENT, Opened, Options, Seed, Storage,
+    DEFAULT_SEGMENT, Headroom, MAX_SEGMENT, MIN_SEGMENT, Opened, Options, Seed, Storage,
     stored_configuration,
 };

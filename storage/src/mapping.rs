@@ -60,7 +60,7 @@ impl Mapping {
             // bytes cause a wrong checksum, not an out-of-bounds access. Servers never shorten
             // files either. The same holds for a second mapping of a file that this process writes
             // through another one: bytes written earlier change only if they were damaged, and the
-            // reader does not look at those behind them.
+            // reader does not examine at those behind them.
             let map = unsafe { Mmap::map(file)? };
             Ok(Mapping::Read(map))
         }
@@ -83,7 +83,8 @@ impl Mapping {
         if start >= end {
             return;
         }
-        let (advice, length) = (UncheckedAdvice::DontNeed, end - start);
+        let advice = UncheckedAdvice::DontNeed;
+        let length = end - start;
         // SAFETY: the pages are within a shared mapping of a file, so this discards no data: dirty
         // pages stay in the system's cache, which every later access and every flush sees.
         let advised = unsafe {

@@ -24,7 +24,7 @@
 //! | 136 | 24 | index and term of the last entry, and the log time reached after it |
 //! | 160 | 8 | the index after the last skipped one |
 //! | 168 | 8 | the wall time at which the feature level was raised |
-//! | 176 | 16 | index and term of [`Former`] |
+//! | 176 | 16 | index and term of [`FormerEnd`] |
 //! | 192 | 320 | 0 |
 
 use std::io;
@@ -65,7 +65,7 @@ pub(crate) fn era_of(id: u32) -> u32 {
 
 /// The end of a damaged log, which its server must reach again before it votes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Former {
+pub struct FormerEnd {
     /// The last index, which is not 0. Without a term, the log may have been longer.
     pub index: u64,
     /// The term of the last entry, if the damage has not hidden the end.
@@ -111,7 +111,7 @@ pub struct Meta {
     /// The log time in milliseconds at which the server learned of a raised feature level, or 0.
     pub raised_at: u64,
     /// The end of the log while that is `lost` to damage.
-    pub former: Option<Former>,
+    pub former: Option<FormerEnd>,
 }
 
 impl Meta {
@@ -206,26 +206,26 @@ impl Record {
         out
     }
 
-    fn decode(bytes: &[u8]) -> Found {
+    fn decode(bytes: &[u8]) -> CopyContents {
         if is_zero(bytes) {
-            return Found::Blank;
+            return CopyContents::Blank;
         }
         if bytes.len() != RECORD || bytes[..8] != MAGIC[..] {
-            return Found::Damaged;
+            return CopyContents::Damaged;
         }
         let mut copy = [0; RECORD];
         copy.copy_from_slice(bytes);
         put(&mut copy, 12, &[0; 4]);
         if u32_at(bytes, 12) != crc32c::crc32c(&copy) {
-            return Found::Damaged;
+            return CopyContents::Damaged;
         }
         let format = u16_at(bytes, 8);
         if format > FORMAT {
-            return Found::Future(format);
+            return CopyContents::Future(format);
         }
         let flags = u16_at(bytes, 10);
-        let [index, term] = [176, 184].map(|at| Some(u64_at(bytes, at)).filter(|&it| it > 0));
-        Found::Good(Record {
+        let [index, term] = [176, 184].map(|at| Some(u64_at(bytes, at)).filter(|&value| value > 0));
+        CopyContents::Good(Record {
             counter: u64_at(bytes, 16),
             born: flags & BORN != 0,
             era: u32_at(bytes, 104),
@@ -253,7 +253,7 @@ impl Record {
                 promised: u64_at(bytes, 112),
                 committed: u64_at(bytes, 120),
                 raised_at: u64_at(bytes, 168),
-                former: index.map(|index| Former { index, term }),
+                former: index.map(|index| FormerEnd { index, term }),
             },
         })
     }
@@ -261,7 +261,7 @@ impl Record {
 
 /// Contents of one copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Found {
+pub(crate) enum CopyContents {
     /// The file is missing or holds only zeros, because its creation was interrupted.
     Blank,
     /// The file held a record once, but no longer does.
@@ -273,13 +273,17 @@ pub(crate) enum Found {
 }
 
 /// Reads one copy without changing anything.
-pub(crate) fn read(disk: &dyn Disk, names: &[String], name: &str) -> Result<Found, OpenError> {
+pub(crate) fn read(
+    disk: &dyn Disk,
+    names: &[String],
+    name: &str,
+) -> Result<CopyContents, OpenError> {
     if !names.iter().any(|n| n == name) {
-        return Ok(Found::Blank);
+        return Ok(CopyContents::Blank);
     }
     match disk.open(name) {
         Ok(file) => Ok(Record::decode(file.bytes())),
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(Found::Damaged),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(CopyContents::Damaged),
         Err(source) => Err(OpenError::io("open", name, source)),
     }
 }
@@ -290,20 +294,21 @@ pub(crate) struct Survey {
     /// The valid record with the higher counter.
     pub(crate) best: Option<Record>,
     /// The two copies as found.
-    pub(crate) copies: [Found; 2],
+    pub(crate) copies: [CopyContents; 2],
 }
 
 impl Survey {
     /// Returns the name of a copy that is missing or damaged while the other one is intact.
     pub(crate) fn lost(&self) -> Option<&'static str> {
         self.best.as_ref()?;
-        let is_lost = |copy: &Found| matches!(copy, Found::Blank | Found::Damaged);
+        let is_lost =
+            |copy: &CopyContents| matches!(copy, CopyContents::Blank | CopyContents::Damaged);
         NAMES.into_iter().zip(&self.copies).find(|(_, copy)| is_lost(copy)).map(|(name, _)| name)
     }
 
     /// Returns whether a copy holds bytes that are not a record.
     pub(crate) fn damaged(&self) -> bool {
-        self.copies.contains(&Found::Damaged)
+        self.copies.contains(&CopyContents::Damaged)
     }
 }
 
@@ -313,20 +318,22 @@ pub(crate) fn survey(disk: &dyn Disk, names: &[String]) -> Result<Survey, OpenEr
     let mut best: Option<Record> = None;
     for (copy, name) in copies.iter().zip(NAMES) {
         match copy {
-            Found::Future(found) => {
+            CopyContents::Future(found) => {
                 return Err(OpenError::FutureFormat {
                     file: name.to_owned(),
                     found: *found,
                     known: FORMAT,
                 });
             }
-            Found::Good(record) if best.as_ref().is_none_or(|b| b.counter < record.counter) => {
+            CopyContents::Good(record)
+                if best.as_ref().is_none_or(|b| b.counter < record.counter) =>
+            {
                 best = Some(record.clone());
             }
             _ => {}
         }
     }
-    if let [Found::Good(one), Found::Good(other)] = &copies
+    if let [CopyContents::Good(one), CopyContents::Good(other)] = &copies
         && one.meta.identity != other.meta.identity
     {
         let of = [one, other].map(|record| (record.meta.server, record.meta.cluster));
@@ -364,7 +371,7 @@ impl MetaFiles {
             }
             disk.create(name, RECORD as u64)
         };
-        let good = |i: usize| found.copies[i] == Found::Good(record.clone());
+        let good = |i: usize| found.copies[i] == CopyContents::Good(record.clone());
         let first = if good(0) { 1 } else { 0 };
         let mut files = [open(NAMES[0])?, open(NAMES[1])?];
         for i in [first, 1 - first] {
@@ -404,7 +411,7 @@ mod tests {
             idle: [10, 11, 12],
             resumed_at: 13,
             meta: Meta {
-                former: Some(Former { index: 14, term: Some(15) }),
+                former: Some(FormerEnd { index: 14, term: Some(15) }),
                 identity: 1,
                 server: 2,
                 cluster: 3 << 100,
@@ -424,30 +431,30 @@ mod tests {
             },
         };
         let bytes = record.encode();
-        assert_eq!(Record::decode(&bytes), Found::Good(record));
+        assert_eq!(Record::decode(&bytes), CopyContents::Good(record));
         for bit in 0..RECORD * 8 {
             let mut bad = bytes;
             bad[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(Record::decode(&bad), Found::Damaged, "bit {bit}");
+            assert_eq!(Record::decode(&bad), CopyContents::Damaged, "bit {bit}");
         }
-        assert_eq!(Record::decode(&[]), Found::Blank);
+        assert_eq!(Record::decode(&[]), CopyContents::Blank);
     }
 
     type Steps = std::sync::Arc<std::sync::Mutex<Vec<String>>>;
 
     /// A file that records the operations on it in order.
     #[derive(Debug)]
-    struct Told(&'static str, Steps);
-    struct ToldFlush(&'static str, Steps);
+    struct Recording(&'static str, Steps);
+    struct RecordingFlush(&'static str, Steps);
 
-    impl Flush for ToldFlush {
+    impl Flush for RecordingFlush {
         fn run(&self) -> io::Result<()> {
             self.1.lock().expect("no test panics with it").push(format!("flush {}", self.0));
             Ok(())
         }
     }
 
-    impl DiskFile for Told {
+    impl DiskFile for Recording {
         fn len(&self) -> u64 {
             RECORD as u64
         }
@@ -461,14 +468,15 @@ mod tests {
         }
 
         fn flusher(&self, _range: std::ops::Range<u64>) -> Box<dyn Flush> {
-            Box::new(ToldFlush(self.0, Steps::clone(&self.1)))
+            Box::new(RecordingFlush(self.0, Steps::clone(&self.1)))
         }
     }
 
     #[test]
     fn one_copy_is_durable_before_the_other_is_touched() {
         let steps = Steps::default();
-        let files = ["a", "b"].map(|name| Box::new(Told(name, steps.clone())) as Box<dyn DiskFile>);
+        let files =
+            ["a", "b"].map(|name| Box::new(Recording(name, steps.clone())) as Box<dyn DiskFile>);
         let record = Record { counter: 1, born: true, ..Record::default() };
         MetaFiles { files }.save(&record).expect("it works");
         assert_eq!(

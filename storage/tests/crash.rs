@@ -96,15 +96,15 @@ impl Model {
         let found = all(storage);
         let fits = |branch: &&Branch| branch.log.starts_with(&found) && found.len() >= branch.floor;
         let fitting = self.branches.iter().rposition(|branch| fits(&branch));
-        let Some(place) = fitting else {
+        let Some(position) = fitting else {
             let show = |log: &[Entry]| log.iter().map(|e| (e.index, e.term)).collect::<Vec<_>>();
             for branch in &self.branches {
                 eprintln!("floor {} of {:?}", branch.floor, show(&branch.log));
             }
             panic!("found {:?}", show(&found));
         };
-        stats.undone_truncations += u64::from(place + 1 < self.branches.len());
-        stats.lost_suffixes += u64::from(found.len() < self.branches[place].log.len());
+        stats.undone_truncations += u64::from(position + 1 < self.branches.len());
+        stats.lost_suffixes += u64::from(found.len() < self.branches[position].log.len());
         assert_log(storage, &found);
         assert!(
             self.metas.contains(storage.meta()),

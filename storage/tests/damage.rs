@@ -100,8 +100,8 @@ fn outcome(image: &[(String, Vec<u8>)], log: &[Entry], what: &str) -> Outcome {
     for index in 1..=storage.last_index() {
         match storage.get(index) {
             Ok(found) => {
-                let place = usize::try_from(index).unwrap() - 1;
-                assert_eq!(found.unwrap().to_owned(), log[place], "{what}");
+                let position = usize::try_from(index).unwrap() - 1;
+                assert_eq!(found.unwrap().to_owned(), log[position], "{what}");
             }
             Err(corrupt) => {
                 assert_eq!(corrupt.index, index);
@@ -404,6 +404,6 @@ fn marks_count_even_in_a_segment_whose_header_was_lost() {
     let inside = 64 + (last - 2) * 368 + 100;
     damaged.corrupt("0000000001-0001.log", inside, 1).unwrap();
     let error = try_open(&damaged, 4096, 1).unwrap_err();
-    let told = matches!(&error, OpenError::Corrupt(corrupt) if corrupt.index == last - 1);
-    assert!(told, "{error}");
+    let named = matches!(&error, OpenError::Corrupt(corrupt) if corrupt.index == last - 1);
+    assert!(named, "{error}");
 }

@@ -93,9 +93,9 @@ fn outcome(image: &Image, log: &[Entry], what: &str) -> Outcome {
             // A repair can bring the server back.
             let seed = Seed { identity: 1, salt: 1, now_ms: 0 };
             if let OpenError::Corrupt(corrupt) = error {
-                let (storage, told) =
+                let (storage, named) =
                     Storage::open_damaged(Arc::new(disk), options(4096), seed, None).unwrap();
-                assert_eq!(told, Some(corrupt));
+                assert_eq!(named, Some(corrupt));
                 assert!(storage.meta().lost && storage.last_index() == 0, "{what}");
             }
             return Outcome::Refused;
@@ -182,12 +182,12 @@ fn file_that_the_disk_cannot_read_is_damaged() {
             continue;
         }
         let report = check(&disk);
-        let told = format!("{name} is damaged: the disk cannot read all of it");
-        assert!(report.problems.contains(&told), "{name}: {report}");
+        let named = format!("{name} is damaged: the disk cannot read all of it");
+        assert!(report.problems.contains(&named), "{name}: {report}");
         let seed = Seed { identity: 1, salt: 1, now_ms: 0 };
         let (storage, damage) =
             Storage::open_damaged(Arc::new(disk), options(4096), seed, None).unwrap();
-        assert_eq!(damage.map(|damage| damage.to_string()), Some(told));
+        assert_eq!(damage.map(|damage| damage.to_string()), Some(named));
         assert!(storage.meta().lost && storage.last_index() == 0, "{name}");
     }
 }
@@ -208,9 +208,9 @@ fn older_snapshot_is_refused_after_compaction() {
     drop(storage);
     disk.put("snapshot", &old);
     let error = try_open(&disk, 4096, 1).unwrap_err();
-    let told = matches!(&error, OpenError::Corrupt(corrupt)
+    let named = matches!(&error, OpenError::Corrupt(corrupt)
         if corrupt.index > 10 && corrupt.file.ends_with(".log"));
-    assert!(told, "{error}");
+    assert!(named, "{error}");
     assert!(!check(&disk).is_sound());
 }
 
@@ -229,10 +229,10 @@ fn dangling_reference_is_reported_with_its_offset() {
     disk.put("snapshot", &older);
     let report = check(&disk);
     let runs = 2 * 16;
-    let place = format!("offset {} (log index 7)", 96 + runs + 24);
-    let told =
-        report.problems.iter().filter(|p| p.contains(&place) && p.contains("not in the log"));
-    assert_eq!((told.count(), report.problems.len()), (1, 1), "{report}");
+    let location = format!("offset {} (log index 7)", 96 + runs + 24);
+    let named =
+        report.problems.iter().filter(|p| p.contains(&location) && p.contains("not in the log"));
+    assert_eq!((named.count(), report.problems.len()), (1, 1), "{report}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use crate::common::{Directory, all, assert_log, entry, fill, flush, open, settle};
 use copycat_storage::{
-    AppendError, DirectoryError, Disk, FileDisk, Keep, MemDisk, Meta, check, clear_directory,
+    AppendError, DirectoryError, Disk, FileDisk, Headroom, MemDisk, Meta, check, clear_directory,
 };
 
 #[test]
@@ -58,7 +58,7 @@ fn the_reserve_is_kept_at_every_moment() {
     // One segment for the log, one for a compaction, and the space of a first snapshot.
     assert_eq!(storage.reserve(), 4096 * 3);
     let mut log = Vec::new();
-    while storage.has_room(0).unwrap() && storage.fits(100, Keep::Reserve) {
+    while storage.has_space(0).unwrap() && storage.fits(100, Headroom::Reserve) {
         let next = log.len() as u64 + 1;
         fill(&mut storage, &mut log, next, 1, 100);
         if let Some(job) = storage.prepare() {
@@ -69,7 +69,7 @@ fn the_reserve_is_kept_at_every_moment() {
     }
     assert!(storage.segments().len() > 5, "it is used, but for the reserve");
     // The log continues into the reserve, and leaves what a compaction and a snapshot need.
-    while storage.fits(100, Keep::Work) {
+    while storage.fits(100, Headroom::Work) {
         let next = log.len() as u64 + 1;
         fill(&mut storage, &mut log, next, 1, 100);
     }

@@ -50,7 +50,7 @@ fn repair(disk: &MemDisk) -> Storage {
     Storage::open_damaged(Arc::new(disk.clone()), options(4096), seed, None).unwrap().0
 }
 
-fn told(disk: &MemDisk) -> String {
+fn named(disk: &MemDisk) -> String {
     let OpenError::Corrupt(damage) = try_open(disk, 4096, 1).unwrap_err() else {
         panic!("another error")
     };
@@ -64,7 +64,7 @@ fn missing_log_is_refused_without_changes() {
     let whole = image(&disk);
     let away = move_away(&disk);
     let rest = image(&disk);
-    let text = told(&disk);
+    let text = named(&disk);
     assert!(text.contains("the log is missing") && text.contains("snapshot at entry 60"), "{text}");
     let report = check(&disk);
     assert_eq!(report.problems, [text], "check says what a start says");
@@ -84,7 +84,7 @@ fn directory_with_only_meta_files_reports_a_missing_log() {
     for name in disk.list().unwrap().iter().filter(|name| !name.starts_with("meta")) {
         disk.remove(name).unwrap();
     }
-    let text = told(&disk);
+    let text = named(&disk);
     assert!(text.contains("the log is missing"), "{text}");
     assert_eq!(check(&disk).problems, [text]);
 }
@@ -301,9 +301,9 @@ fn missing_segment_is_reported_under_its_original_name() {
     let second = names.iter().filter(|name| name.ends_with(".log")).nth(1).unwrap();
     let unnamed = disk.fork();
     disk.rename(second, &format!("{}-0007.log.damaged", &second[..10])).unwrap();
-    let text = told(&disk);
+    let text = named(&disk);
     assert!(text.starts_with(&format!("{}-0007.log is missing", &second[..10])), "{text}");
     unnamed.remove(second).unwrap();
-    let text = told(&unnamed);
+    let text = named(&unnamed);
     assert!(text.starts_with(&format!("{}-*.log is missing", &second[..10])), "{text}");
 }

@@ -1,7 +1,7 @@
 //! Backups of a running cluster, and new clusters restored from them.
 
 use crate::harness::{Cluster, Directory, Server, ask, beside, copycat, get, json, wait_for};
-use crate::insistent::Insistent;
+use crate::retrying_client::RetryingClient;
 use serde_json::{Value, json as value};
 use std::fs;
 use std::net::SocketAddr;
@@ -45,7 +45,12 @@ fn run(arguments: &[&str]) -> Value {
     serde_json::from_str(&said.out).unwrap()
 }
 
-pub(crate) fn restore(file: &str, data: &Path, id: u64, bootstrap: &str) -> crate::harness::Said {
+pub(crate) fn restore(
+    file: &str,
+    data: &Path,
+    id: u64,
+    bootstrap: &str,
+) -> crate::harness::Printed {
     let (data, id) = (data.display().to_string(), id.to_string());
     copycat(&["snapshot", "restore", file, "--data", &data, "--id", &id, "--bootstrap", bootstrap])
 }
@@ -173,14 +178,14 @@ fn every_restore_is_a_new_history_even_if_its_last_server_comes_late() {
     let directory = Directory::new();
     let file = directory.join("backup").display().to_string();
     let mut cluster = Cluster::start_with(&["--idempotency-window", "1h"], |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     let (session, saved) = (c.session(), c.index("PUT /v1/kv/k", &"x".repeat(100)));
     let window = c.ok("GET /v1/cluster/settings", "")["idempotency_window"].clone();
     run(&["snapshot", "save", &file, "--endpoint", &at(cluster.servers[0].http)]);
     cluster = Cluster::start_with(&["--session-events", "20000"], |id, data, list| {
         assert!(restore(&file, data, id, list).status.success());
     });
-    let undone = Insistent::new(&cluster.addresses(), 0).index("PUT /v1/kv/k", "undone");
+    let undone = RetryingClient::new(&cluster.addresses(), 0).index("PUT /v1/kv/k", "undone");
     cluster.servers.iter_mut().for_each(Server::kill);
     for server in &cluster.servers {
         let list = server.arguments().iter().find(|word| word.starts_with("1=")).unwrap();
@@ -189,7 +194,7 @@ fn every_restore_is_a_new_history_even_if_its_last_server_comes_late() {
     }
     // The third server has the highest index, and is not there for the election.
     cluster.servers[..2].iter_mut().for_each(Server::start);
-    let mut c = Insistent::new(&cluster.addresses()[..2], 0);
+    let mut c = RetryingClient::new(&cluster.addresses()[..2], 0);
     let new = c.index("PUT /v1/kv/new", "new");
     assert!(new > undone);
     cluster.servers[2].start();
@@ -199,7 +204,7 @@ fn every_restore_is_a_new_history_even_if_its_last_server_comes_late() {
     assert_eq!(settings["session_events"], 20000, "a flag takes precedence");
     assert_eq!(c.send(&format!("POST /v1/sessions/{session}/keep-alive"), &[], "").status, 410);
     for server in cluster.addresses() {
-        let mut c = Insistent::new(&[server], 0);
+        let mut c = RetryingClient::new(&[server], 0);
         let own = format!("consistency=sequential&index={new}");
         assert_eq!(c.ask(&format!("GET /v1/kv/new?{own}"), "").text(), "new");
         assert_eq!(c.ask(&format!("GET /v1/kv/k?wait=1ms&after={saved}"), "").status, 304);

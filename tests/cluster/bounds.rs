@@ -3,7 +3,7 @@
 use crate::harness::{
     Cluster, PATIENCE, alone, ask, beside, copycat, json, long, peek, turn, wait_for,
 };
-use crate::insistent::Insistent;
+use crate::retrying_client::RetryingClient;
 use async_std::{future, task};
 use copycat::client::{Change, Client, Error, Keys};
 use copycat_testkit::http;
@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 fn a_watcher_reads_on_and_keeps_its_lock_whatever_others_write() {
     let _turn = turn();
     let cluster = Cluster::start_some(1, &[], |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     for batch in 0..30 {
         let put = |n| json!({"command": {"put": {"key": format!("a/{batch}/{n}"), "value": ""}}});
         c.ok("POST /v1/commands", &(0..1000).map(put).collect::<Value>().to_string());
@@ -54,7 +54,7 @@ async fn native(cluster: &Cluster) -> Keys {
 fn a_native_watch_goes_on_after_a_resync() {
     let _turn = beside();
     let cluster = Cluster::start_some(1, &["--session-event-bytes", "65536"], |_, _, _| {});
-    Insistent::new(&cluster.addresses(), 0);
+    RetryingClient::new(&cluster.addresses(), 0);
     let run = async {
         let (keys, other) = (native(&cluster).await, native(&cluster).await);
         let (mut watch, guard) = (keys.watch("a").await?, keys.lock("l").await?);
@@ -91,7 +91,7 @@ fn a_native_watch_that_is_not_read_leaves_the_queue_of_its_session_empty() {
 fn a_native_watch_that_is_not_read_takes_bounded_memory() {
     let _turn = turn();
     let cluster = Cluster::start_some(1, &["--durability", "never"], |_, _, _| {});
-    Insistent::new(&cluster.addresses(), 0);
+    RetryingClient::new(&cluster.addresses(), 0);
     let run = async {
         let keys = native(&cluster).await;
         let (mut watch, mut last, mut values) = (keys.watch("a").await?, 0, 0);
@@ -116,7 +116,7 @@ fn put_keyed(servers: &[SocketAddr], round: u32, each: u32) {
     thread::scope(|scope| {
         for client in 0..16 {
             scope.spawn(move || {
-                let mut c = Insistent::new(servers, client);
+                let mut c = RetryingClient::new(servers, client);
                 for n in 0..each {
                     let key = format!("modest:{round}-{client}-{n:028}");
                     assert!(c.send("PUT /v1/kv/k", &[("Idempotency-Key", &key)], "").status < 300);
@@ -131,7 +131,7 @@ fn a_caller_that_fills_the_table_of_keys_is_the_one_refused() {
     let _turn = turn();
     let cluster = Cluster::start_some(1, &["--changes", "65536"], |_, _, _| {});
     let (servers, each) = (cluster.addresses(), if long() { 2000 } else { 10 });
-    let mut c = Insistent::new(&servers, 0);
+    let mut c = RetryingClient::new(&servers, 0);
     c.ok("PUT /v1/kv/large", &"x".repeat(60_000));
     let mut greedy = http::Client::new(servers[0], PATIENCE);
     let read = br#"{"if":{"all":[]},"then":[{"get":{"key":"large"}}]}"#;
@@ -171,7 +171,7 @@ fn five_thousand_keyed_puts_a_second_go_on_beyond_the_window() {
     let _turn = alone();
     let cluster = Cluster::start_with(&["--changes", "64MiB"], |_, _, _| {});
     let servers = cluster.addresses();
-    let mut c = Insistent::new(&servers, 0);
+    let mut c = RetryingClient::new(&servers, 0);
     let configuration = &c.ok("GET /v1/cluster/settings", "")["configuration"];
     let settings = json!({"configuration": configuration,
         "idempotency_keys": 3_500_000, "idempotency_key_bytes": 256 << 20});

@@ -3,8 +3,8 @@
 use crate::harness::{
     Cluster, Directory, PATIENCE, beside, binary, get, json, long, turn, wait_for,
 };
-use crate::insistent::Insistent;
 use crate::program::{Program, text};
+use crate::retrying_client::RetryingClient;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use std::fs;
@@ -36,7 +36,7 @@ fn told(page: &Value) -> String {
 fn changes_are_polled_and_streamed_at_any_server() {
     let _turn = beside();
     let cluster = Cluster::start();
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     c.ok("PUT /v1/kv/a/before", "");
     let start = c.index("GET /v1/changes", "");
     let first = c.index("PUT /v1/kv/a/1", "one");
@@ -76,7 +76,7 @@ fn changes_are_polled_and_streamed_at_any_server() {
 fn lists_wait_for_a_change_or_for_a_key() {
     let _turn = beside();
     let cluster = Cluster::start_some(1, &[], |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     let mut any = open(cluster.servers[0].http, "/v1/kv?prefix=q/&wait=1m", "");
     assert_eq!(c.ok("GET /v1/kv?prefix=q/&wait=50ms", "")["items"], json!([]));
     let at = c.index("PUT /v1/kv/q/1", "");
@@ -93,7 +93,7 @@ fn lists_wait_for_a_change_or_for_a_key() {
 fn the_window_leaves_a_late_follower_behind_but_not_a_waiting_one() {
     let _turn = beside();
     let cluster = Cluster::start_some(1, &["--changes", "65536"], |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     let server = cluster.servers[0].http;
     wait_for("the budget", || {
         (json(&c.ask("GET /v1/history", ""))["budget"] == 65536).then_some(())
@@ -126,7 +126,7 @@ fn the_window_leaves_a_late_follower_behind_but_not_a_waiting_one() {
 fn watch_rewrites_a_file_and_runs_a_command() {
     let _turn = beside();
     let cluster = Cluster::start_some(1, &[], |_, _, _| {});
-    let (mut c, files) = (Insistent::new(&cluster.addresses(), 0), Directory::new());
+    let (mut c, files) = (RetryingClient::new(&cluster.addresses(), 0), Directory::new());
     let [template, to, seen] = ["in", "out", "seen"].map(|f| files.join(f).display().to_string());
     fs::write(&template, "{{ keys.port }}{% for name in keys %} {{ name }}{% endfor %};").unwrap();
     c.ok("PUT /v1/kv/web/port", "80");
@@ -152,7 +152,7 @@ fn one_change_reaches_thousands_of_followers() {
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
     let cluster = Cluster::start_with(&["--connections-per-address", "16000"], |_, _, _| {});
     let (servers, server) = (cluster.addresses(), &cluster.servers[cluster.leader()]);
-    let mut c = Insistent::new(&servers, 0);
+    let mut c = RetryingClient::new(&servers, 0);
     let after = c.index("GET /v1/changes", "");
     let path = format!("/v1/changes?prefix=followed/&after={after}&wait=5m&consistency=sequential");
     let mut polls = Vec::new();

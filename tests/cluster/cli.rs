@@ -1,6 +1,6 @@
 //! The command line against a running cluster.
 
-use crate::harness::{Cluster, Said, ask, beside, binary, copycat, get, json, peek, wait_for};
+use crate::harness::{Cluster, Printed, ask, beside, binary, copycat, get, json, peek, wait_for};
 use crate::program::Program;
 use rustix::process::Signal;
 
@@ -10,7 +10,7 @@ fn put_get_delete_list_and_status() {
     let mut cluster = Cluster::start();
     let endpoints: Vec<String> =
         cluster.servers.iter().map(|s| format!("http://{}", s.http)).collect();
-    let run = |endpoint: &str, arguments: &[&str]| -> Said {
+    let run = |endpoint: &str, arguments: &[&str]| -> Printed {
         copycat(&arguments.iter().copied().chain(["--endpoint", endpoint]).collect::<Vec<_>>())
     };
     let fine = |endpoint: &str, arguments: &[&str]| -> String {

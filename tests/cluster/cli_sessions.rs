@@ -1,6 +1,8 @@
 //! `copycat lock`, `watch` and `session`.
 
-use crate::harness::{Cluster, Directory, Said, ask, beside, binary, copycat, get, json, wait_for};
+use crate::harness::{
+    Cluster, Directory, Printed, ask, beside, binary, copycat, get, json, wait_for,
+};
 use crate::program::{ALONE, Program, assert_alone, sessions, text};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -47,13 +49,13 @@ fn lock(endpoint: &str, options: &[&str], script: &str, directory: &Directory) -
     Program::start(binary(), &arguments, &[("DIR", &directory.join("").display().to_string())])
 }
 
-fn run(endpoint: &str, arguments: &[&str]) -> Said {
+fn run(endpoint: &str, arguments: &[&str]) -> Printed {
     copycat(&[arguments, &["--endpoint", endpoint]].concat())
 }
 
 /// Asserts that there is one line of error, and that it contains these names. Messages of the shell
 /// that was run are ignored.
-fn assert_one_line(said: &Said, names: &[&str]) {
+fn assert_one_line(said: &Printed, names: &[&str]) {
     let errors: Vec<&str> = said.err.lines().filter(|line| !line.contains("Terminated")).collect();
     assert!(matches!(errors[..], [line] if line.starts_with("error: ")), "{}", said.err);
     for name in names {

@@ -1,6 +1,6 @@
 //! The flags of the commands for keys, and what the program prints for shells and for `man`.
 
-use crate::harness::{Cluster, Directory, Said, ask, beside, binary, copycat, json};
+use crate::harness::{Cluster, Directory, Printed, ask, beside, binary, copycat, json};
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::path::Path;
@@ -14,7 +14,7 @@ impl Alone {
         Self(Cluster::start_some(1, &[], |_, _, _| {}))
     }
 
-    pub fn run(&self, arguments: &[&str]) -> Said {
+    pub fn run(&self, arguments: &[&str]) -> Printed {
         let endpoint = format!("http://{}", self.0.servers[0].http);
         copycat(&[arguments, &["--endpoint", &endpoint]].concat())
     }

@@ -1,6 +1,6 @@
 //! Bounded logs: disk usage, servers that were away for long, corrupt bytes and full disks.
 
-use crate::harness::{Shape, put};
+use crate::harness::{ChangingCluster, put};
 use crate::harness::{alone, ask, copycat, get, json, long, peek, turn, wait_for};
 use crate::load::Load;
 use copycat_testkit::http::Client;
@@ -65,7 +65,7 @@ fn seen(server: SocketAddr, kind: &str) -> usize {
 #[test]
 fn overwrites_use_bounded_disk_space() {
     let _turn = alone();
-    let mut shape = Shape::start(3, SMALL);
+    let mut shape = ChangingCluster::start(3, SMALL);
     let servers: Vec<SocketAddr> = (1..=3).map(|id| shape.http(id)).collect();
     let writes = if long() { 1_000_000 } else { 60_000 };
     overwrite(&servers, 1000, writes);
@@ -100,7 +100,7 @@ fn overwrites_use_bounded_disk_space() {
 #[test]
 fn pages_of_the_log_skip_compacted_entries() {
     let _turn = turn();
-    let shape = Shape::start(1, SMALL);
+    let shape = ChangingCluster::start(1, SMALL);
     let http = shape.http(1);
     // Each value needs a log file of its own.
     for _ in 0..5 {
@@ -125,7 +125,7 @@ fn pages_of_the_log_skip_compacted_entries() {
 #[ignore = "slow, and a quicker test covers the same: make long-cluster"]
 fn old_and_new_servers_catch_up_by_snapshot_under_load() {
     let _turn = turn();
-    let mut shape = Shape::start(3, SMALL);
+    let mut shape = ChangingCluster::start(3, SMALL);
     let servers: Vec<SocketAddr> = (1..=3).map(|id| shape.http(id)).collect();
     let away = shape.leader() % 3 + 1;
     shape.kill(away);
@@ -180,7 +180,7 @@ fn files(directory: &Path) -> Vec<PathBuf> {
 #[ignore = "slow, and a quicker test covers the same: make long-cluster"]
 fn corruption_is_repaired_in_a_minority_and_in_a_majority() {
     let _turn = turn();
-    let mut shape = Shape::start(3, SMALL);
+    let mut shape = ChangingCluster::start(3, SMALL);
     let servers: Vec<SocketAddr> = (1..=3).map(|id| shape.http(id)).collect();
     overwrite(&servers, 500, 20_000);
     wait_for("snapshots", || (1..=3).all(|id| seen(shape.http(id), "snapshot") > 0).then_some(()));
@@ -253,7 +253,7 @@ fn full_disk_refuses_writes_until_space_is_freed() {
         copycat_testkit::skip("a disk that can be filled needs root");
         return;
     };
-    let mut shape = Shape::start_in(&disk.0, 1, SMALL);
+    let mut shape = ChangingCluster::start_in(&disk.0, 1, SMALL);
     let http = shape.http(1);
     put(http, "before", "v");
     let ballast = disk.0.join("ballast");

@@ -6,9 +6,9 @@ use serde_json::json;
 use std::fs;
 use std::process::Command;
 
-struct Desk(Alone, Directory);
+struct RequestTable(Alone, Directory);
 
-impl Desk {
+impl RequestTable {
     fn new(flags: &[&str]) -> Self {
         Self(Alone(Cluster::start_some(1, flags, |_, _, _| {})), Directory::new())
     }
@@ -30,7 +30,7 @@ impl Desk {
 
 #[test]
 fn each_format_is_imported_with_its_spelling() {
-    let (_turn, desk) = (beside(), Desk::new(&[]));
+    let (_turn, request_table) = (beside(), RequestTable::new(&[]));
     let nested = "db/hosts=[\"a\",1]\ndb/v=1.10\n";
     for (name, text, keys) in [
         ("a.json", "\u{feff}{\r\n \"db\": {\"v\": 1.10, \"hosts\": [\"a\", 1]}\r\n}", nested),
@@ -39,59 +39,61 @@ fn each_format_is_imported_with_its_spelling() {
         (".env.test", "export ID=007\nON=no\n", "ID=007\nON=no\n"),
         ("a.properties", "db.v: 1.10\n", "db.v=1.10\n"),
     ] {
-        desk.0.fine(&["import", &desk.file(name, text), "--prefix", name]);
-        assert_eq!(desk.keys(&format!("{name}/")), keys);
+        request_table.0.fine(&["import", &request_table.file(name, text), "--prefix", name]);
+        assert_eq!(request_table.keys(&format!("{name}/")), keys);
     }
-    let broken = desk.file("b.yaml", "a: 1\nb: c: d\n");
-    let error = desk.0.fails(1, &["import", &broken, "--prefix", "b/"]);
+    let broken = request_table.file("b.yaml", "a: 1\nb: c: d\n");
+    let error = request_table.0.fails(1, &["import", &broken, "--prefix", "b/"]);
     assert!(error.contains("b.yaml: line 2: invalid YAML"), "{error}");
-    desk.0.fails(2, &["import", &desk.file("unknown", "a: 1"), "--prefix", "b/"]);
-    let error = desk.0.fails(1, &["import", &desk.path("a.json")]);
+    request_table.0.fails(2, &["import", &request_table.file("unknown", "a: 1"), "--prefix", "b/"]);
+    let error = request_table.0.fails(1, &["import", &request_table.path("a.json")]);
     assert!(error.contains("--prefix") && !error.contains("invalid"), "{error}");
     // An export keeps its meaning under any name.
-    desk.0.fine(&["import", &desk.file("old.yaml", r#"{"key":"b/k","value":"v"}"#)]);
-    assert_eq!(desk.keys("b/"), "k=v\n");
+    request_table
+        .0
+        .fine(&["import", &request_table.file("old.yaml", r#"{"key":"b/k","value":"v"}"#)]);
+    assert_eq!(request_table.keys("b/"), "k=v\n");
 }
 
 #[test]
 fn export_takes_no_key_from_a_session() {
-    let (_turn, desk) = (beside(), Desk::new(&[]));
-    let session = desk.0.fine(&["session", "create"]);
-    desk.0.fine(&["put", "a/m", "mine", "--session", session.trim(), "--ephemeral"]);
+    let (_turn, request_table) = (beside(), RequestTable::new(&[]));
+    let session = request_table.0.fine(&["session", "create"]);
+    request_table.0.fine(&["put", "a/m", "mine", "--session", session.trim(), "--ephemeral"]);
     let export = |keys: &[&str]| {
         let lines = keys.iter().map(|key| format!("{}\n", json!({ "key": key, "value": "v" })));
-        desk.file("keys.ndjson", String::from_iter(lines))
+        request_table.file("keys.ndjson", String::from_iter(lines))
     };
     for keys in [&["a/m"][..], &["a/a", "a/m"], &["a/z", "a/m"], &["a/z", "a/m", "a/a"]] {
-        let error = desk.0.fails(1, &["import", &export(keys)]);
+        let error = request_table.0.fails(1, &["import", &export(keys)]);
         assert!(error.contains(r#"key "a/m" belongs to a session"#), "{error}");
-        assert_eq!(desk.keys("a/"), "m=mine\n");
+        assert_eq!(request_table.keys("a/"), "m=mine\n");
     }
-    desk.0.fine(&["import", &export(&["a/a", "a/z"])]);
-    desk.0.fine(&["import", &export(&["a/b", "a/m"]), "--create"]);
-    assert_eq!(desk.keys("a/"), "a=v\nb=v\nm=mine\nz=v\n");
+    request_table.0.fine(&["import", &export(&["a/a", "a/z"])]);
+    request_table.0.fine(&["import", &export(&["a/b", "a/m"]), "--create"]);
+    assert_eq!(request_table.keys("a/"), "a=v\nb=v\nm=mine\nz=v\n");
 }
 
 #[test]
 fn import_writes_only_the_difference_in_one_entry_and_is_undone() {
-    let (_turn, desk) = (beside(), Desk::new(&[]));
+    let (_turn, request_table) = (beside(), RequestTable::new(&[]));
     let many = String::from_iter((0..3000).map(|n| format!("k{n}={n}\n")));
-    let file = desk.file("a.env", format!("{many}changed=1\npruned=1\n"));
-    let first = desk.0.parsed(&["import", &file, "--prefix", "app"]);
+    let file = request_table.file("a.env", format!("{many}changed=1\npruned=1\n"));
+    let first = request_table.0.parsed(&["import", &file, "--prefix", "app"]);
     assert_eq!((&first["created"], first["indexes"].as_array().unwrap().len()), (&json!(3002), 1));
-    let session = desk.0.fine(&["session", "create"]);
-    desk.0.fine(&["put", "app/owner", "me", "--session", session.trim(), "--ephemeral"]);
-    desk.0.fine(&["put", "apple", "stays"]);
-    let before = desk.keys("app");
+    let session = request_table.0.fine(&["session", "create"]);
+    request_table.0.fine(&["put", "app/owner", "me", "--session", session.trim(), "--ephemeral"]);
+    request_table.0.fine(&["put", "apple", "stays"]);
+    let before = request_table.keys("app");
 
-    desk.file("a.env", format!("{many}changed=2\nnew=\x1b\n"));
+    request_table.file("a.env", format!("{many}changed=2\nnew=\x1b\n"));
     let line = ["import", &file, "--prefix", "app", "--prune"];
-    let hidden = desk.0.fine(&[&line[..], &["--dry-run"]].concat());
+    let hidden = request_table.0.fine(&[&line[..], &["--dry-run"]].concat());
     assert!(hidden.starts_with("- app/changed\n+ app/changed\t2\n"), "{hidden}");
-    let hidden = desk.0.parsed(&[&line[..], &["--dry-run"]].concat());
+    let hidden = request_table.0.parsed(&[&line[..], &["--dry-run"]].concat());
     let stored = &hidden["differences"][0]["from"];
     assert!(stored["key"] == "app/changed" && stored["value"].is_null(), "{stored}");
-    let preview = desk.0.fine(&[&line[..], &["--dry-run", "--values"]].concat());
+    let preview = request_table.0.fine(&[&line[..], &["--dry-run", "--values"]].concat());
     let (differences, rest) = preview.split_once("to import only").unwrap();
     assert_eq!(
         differences,
@@ -100,115 +102,136 @@ fn import_writes_only_the_difference_in_one_entry_and_is_undone() {
     assert!(
         rest.ends_with("\nwould create keys: 1, change: 1, delete: 1, leave unchanged: 3000\n")
     );
-    assert_eq!(desk.keys("app"), before);
-    let said = desk.0.run(&line);
+    assert_eq!(request_table.keys("app"), before);
+    let said = request_table.0.run(&line);
     assert_eq!(
         said.out, "created keys: 1, changed: 1, deleted: 1, unchanged: 3000\n",
         "{}",
         said.err
     );
-    assert_eq!(desk.0.parsed(&["get", "app/k7"])["version"], first["indexes"][0]);
-    assert_eq!(desk.0.parsed(&line)["indexes"], json!([]));
+    assert_eq!(request_table.0.parsed(&["get", "app/k7"])["version"], first["indexes"][0]);
+    assert_eq!(request_table.0.parsed(&line)["indexes"], json!([]));
     let undo = said.err.split_once("to undo: copycat undo ").expect(&said.err).1;
-    desk.0.fine(&["undo", undo.split(' ').next().unwrap()]);
-    assert_eq!(desk.keys("app"), before);
+    request_table.0.fine(&["undo", undo.split(' ').next().unwrap()]);
+    assert_eq!(request_table.keys("app"), before);
 
-    desk.0.fails(2, &["import", &file, "--prefix", "", "--prune"]);
-    desk.file("a.env", "");
-    assert!(desk.0.fails(1, &line).contains("--allow-empty"));
-    assert_eq!(desk.keys("app"), before);
+    request_table.0.fails(2, &["import", &file, "--prefix", "", "--prune"]);
+    request_table.file("a.env", "");
+    assert!(request_table.0.fails(1, &line).contains("--allow-empty"));
+    assert_eq!(request_table.keys("app"), before);
 }
 
 #[test]
 fn import_that_needs_several_entries_is_refused_unless_they_are_allowed() {
-    let (_turn, desk) = (beside(), Desk::new(&["--json-bytes", "1500000"]));
-    (0..5).for_each(|n| _ = desk.file(&format!("large/{n}"), vec![b'x'; 1_000_000]));
+    let (_turn, request_table) = (beside(), RequestTable::new(&["--json-bytes", "1500000"]));
+    (0..5).for_each(|n| _ = request_table.file(&format!("large/{n}"), vec![b'x'; 1_000_000]));
     let lines = (0..5).map(|n| format!("k{n}={}\n", "x".repeat(500_000)));
-    let small = desk.file("small.env", String::from_iter(lines));
-    for (path, prefix) in [(desk.path("large"), "l/"), (small, "s/")] {
+    let small = request_table.file("small.env", String::from_iter(lines));
+    for (path, prefix) in [(request_table.path("large"), "l/"), (small, "s/")] {
         let line = ["import", &path, "--prefix", prefix];
-        assert!(desk.0.fails(1, &line).contains("--in-steps"));
-        assert_eq!(desk.0.fine(&["list", prefix, "--count"]), "0\n");
-        desk.0.fine(&[&line[..], &["--in-steps"]].concat());
-        assert_eq!(desk.0.fine(&["list", prefix, "--count"]), "5\n");
+        assert!(request_table.0.fails(1, &line).contains("--in-steps"));
+        assert_eq!(request_table.0.fine(&["list", prefix, "--count"]), "0\n");
+        request_table.0.fine(&[&line[..], &["--in-steps"]].concat());
+        assert_eq!(request_table.0.fine(&["list", prefix, "--count"]), "5\n");
     }
 }
 
 #[test]
 fn large_import_with_few_changes_is_one_entry() {
-    let (_turn, desk) = (beside(), Desk::new(&[]));
-    (0..9).for_each(|n| _ = desk.file(&format!("large/{n}"), vec![b'x'; 1_000_000]));
-    let line = ["import", &desk.path("large"), "--prefix", "l/", "--prune"];
-    desk.0.fine(&[&line[..], &["--in-steps"]].concat());
-    ["l/", "l/4a", "l/z"].into_iter().for_each(|key| _ = desk.0.fine(&["put", key, "stray"]));
-    ["large/0", "large/8"].into_iter().for_each(|name| _ = desk.file(name, vec![b'y'; 1_000_000]));
-    let done = desk.0.parsed(&line);
+    let (_turn, request_table) = (beside(), RequestTable::new(&[]));
+    (0..9).for_each(|n| _ = request_table.file(&format!("large/{n}"), vec![b'x'; 1_000_000]));
+    let line = ["import", &request_table.path("large"), "--prefix", "l/", "--prune"];
+    request_table.0.fine(&[&line[..], &["--in-steps"]].concat());
+    ["l/", "l/4a", "l/z"]
+        .into_iter()
+        .for_each(|key| _ = request_table.0.fine(&["put", key, "stray"]));
+    ["large/0", "large/8"]
+        .into_iter()
+        .for_each(|name| _ = request_table.file(name, vec![b'y'; 1_000_000]));
+    let done = request_table.0.parsed(&line);
     let counts = ["changed", "deleted", "unchanged"].map(|it| done[it].as_u64().unwrap());
     assert_eq!((counts, done["indexes"].as_array().unwrap().len()), ([2, 3, 7], 1));
 }
 
 #[test]
 fn folder_follows_inner_links_and_prunes_nothing_that_it_skips() {
-    let (_turn, desk) = (beside(), Desk::new(&[]));
-    desk.file("in/..data/db/main.conf", "a");
-    desk.file("in/app.json", "{");
-    desk.file("in/app.json~", "old");
+    let (_turn, request_table) = (beside(), RequestTable::new(&[]));
+    request_table.file("in/..data/db/main.conf", "a");
+    request_table.file("in/app.json", "{");
+    request_table.file("in/app.json~", "old");
     for (target, link) in [("..data/db", "in/db"), ("..", "in/..data/db/up"), ("/", "in/out")] {
-        std::os::unix::fs::symlink(target, desk.1.join(link)).unwrap();
+        std::os::unix::fs::symlink(target, request_table.1.join(link)).unwrap();
     }
-    let line = ["import", &desk.path("in"), "--prefix", "c/", "--prune"];
-    assert!(desk.0.run(&line).err.contains("app.json: line 1: invalid JSON"));
-    assert_eq!(desk.keys("c/"), "app.json={\ndb/main.conf=a\n");
-    assert_eq!(desk.0.parsed(&["get", "c/app.json"])["content_type"], "text/plain; charset=utf-8");
-    desk.0.fine(&["put", "c/out/x", "1"]);
-    assert!(desk.0.fails(1, &line).contains("c/out/x"));
+    let line = ["import", &request_table.path("in"), "--prefix", "c/", "--prune"];
+    assert!(request_table.0.run(&line).err.contains("app.json: line 1: invalid JSON"));
+    assert_eq!(request_table.keys("c/"), "app.json={\ndb/main.conf=a\n");
+    assert_eq!(
+        request_table.0.parsed(&["get", "c/app.json"])["content_type"],
+        "text/plain; charset=utf-8"
+    );
+    request_table.0.fine(&["put", "c/out/x", "1"]);
+    assert!(request_table.0.fails(1, &line).contains("c/out/x"));
 }
 
 #[test]
 fn name_of_a_file_decides_between_a_document_and_an_export() {
-    let (_turn, desk) = (beside(), Desk::new(&[]));
-    let file = desk.file("a.json", r#"{"key":"k","value":"it's"}"#);
-    desk.0.fails(2, &["import", &file]);
-    desk.0.fine(&["import", &file, "--prefix", "c"]);
-    desk.0.fine(&["export", &desk.path("c.env"), "--prefix", "c"]);
-    assert_eq!(fs::read_to_string(desk.path("c.env")).unwrap(), "key=k\nvalue=\"it's\"\n");
-    desk.0.fails(2, &["export", &desk.path("c.toml"), "--prefix", "c"]);
+    let (_turn, request_table) = (beside(), RequestTable::new(&[]));
+    let file = request_table.file("a.json", r#"{"key":"k","value":"it's"}"#);
+    request_table.0.fails(2, &["import", &file]);
+    request_table.0.fine(&["import", &file, "--prefix", "c"]);
+    request_table.0.fine(&["export", &request_table.path("c.env"), "--prefix", "c"]);
+    assert_eq!(fs::read_to_string(request_table.path("c.env")).unwrap(), "key=k\nvalue=\"it's\"\n");
+    request_table.0.fails(2, &["export", &request_table.path("c.toml"), "--prefix", "c"]);
     for name in ["typo.yaml", "typo.ndjson"] {
-        let line = ["export", &desk.path(name), "--prefix", "typo/"];
-        desk.0.fails(3, &line);
-        assert!(!desk.1.join(name).exists());
-        desk.0.fine(&[&line[..], &["--allow-empty"]].concat());
+        let line = ["export", &request_table.path(name), "--prefix", "typo/"];
+        request_table.0.fails(3, &line);
+        assert!(!request_table.1.join(name).exists());
+        request_table.0.fine(&[&line[..], &["--allow-empty"]].concat());
     }
 }
 
 #[test]
 fn exports_are_imported_unchanged_and_stay_data() {
-    let (_turn, desk) = (beside(), Desk::new(&[]));
+    let (_turn, request_table) = (beside(), RequestTable::new(&[]));
     let value = "'; touch pwned; $(touch pwned)\n";
-    desk.file("in/a b/$(touch pwned)", value);
-    desk.file("in/.git/config", "left out");
-    desk.file("in/app.json", "[1,2]");
-    std::os::unix::fs::symlink(desk.file("outside", "secret"), desk.1.join("in/link")).unwrap();
-    assert_eq!(desk.0.parsed(&["import", &desk.path("in"), "--prefix", "c/"])["created"], 2);
+    request_table.file("in/a b/$(touch pwned)", value);
+    request_table.file("in/.git/config", "left out");
+    request_table.file("in/app.json", "[1,2]");
+    std::os::unix::fs::symlink(
+        request_table.file("outside", "secret"),
+        request_table.1.join("in/link"),
+    )
+    .unwrap();
+    assert_eq!(
+        request_table.0.parsed(&["import", &request_table.path("in"), "--prefix", "c/"])["created"],
+        2
+    );
     for format in ["json", "yaml", "dir"] {
-        let (path, how) = (desk.path(format), ["--prefix", "c", "--format", format]);
-        desk.0.fine(&[&["export", &path], &how[..]].concat());
-        let again = desk.0.parsed(&[&["import", &path, "--prune"], &how[..]].concat());
+        let (path, how) = (request_table.path(format), ["--prefix", "c", "--format", format]);
+        request_table.0.fine(&[&["export", &path], &how[..]].concat());
+        let again = request_table.0.parsed(&[&["import", &path, "--prune"], &how[..]].concat());
         assert_eq!((&again["unchanged"], &again["indexes"]), (&json!(2), &json!([])), "{format}");
     }
-    let env = desk.0.fine(&["export", "--prefix", "c/", "--format", "env"]);
+    let env = request_table.0.fine(&["export", "--prefix", "c/", "--format", "env"]);
     let script = format!("{env}printf %s \"$a_b___touch_pwned_\"");
-    let ran = Command::new("sh").args(["-c", &script]).current_dir(desk.path("")).output().unwrap();
-    assert!(ran.stdout == value.as_bytes() && !desk.1.join("pwned").exists(), "{ran:?}");
+    let ran = Command::new("sh")
+        .args(["-c", &script])
+        .current_dir(request_table.path(""))
+        .output()
+        .unwrap();
+    assert!(ran.stdout == value.as_bytes() && !request_table.1.join("pwned").exists(), "{ran:?}");
 
-    let export = ["export", &desk.path("out/deep"), "--prefix", "c/", "--format", "dir"];
+    let export = ["export", &request_table.path("out/deep"), "--prefix", "c/", "--format", "dir"];
     for key in ["c/../escaped", "c//escaped", "c/app.json/below", "c/.git/config"] {
-        desk.0.fine(&["put", key, "x"]);
-        assert!(desk.0.fails(1, &export).contains(key) && !desk.1.join("out").exists());
-        desk.0.fine(&["delete", key]);
+        request_table.0.fine(&["put", key, "x"]);
+        assert!(
+            request_table.0.fails(1, &export).contains(key)
+                && !request_table.1.join("out").exists()
+        );
+        request_table.0.fine(&["delete", key]);
     }
-    desk.0.fails(1, &["export", &desk.path("in"), "--format", "dir"]);
-    desk.0.fails(2, &["export", &desk.path("in"), "--format", "dir", "--force"]);
+    request_table.0.fails(1, &["export", &request_table.path("in"), "--format", "dir"]);
+    request_table.0.fails(2, &["export", &request_table.path("in"), "--format", "dir", "--force"]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use crate::chaos::fault;
 use crate::harness::{Cluster, json, long, turn};
-use crate::insistent::Insistent;
+use crate::retrying_client::RetryingClient;
 use copycat_testkit::Rng;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -19,14 +19,15 @@ const PAUSE: Duration = Duration::from_millis(30);
 fn under_faults<T: Send>(
     seed: u64,
     count: usize,
-    client: impl Fn(usize, Insistent, &dyn Fn() -> bool) -> T + Sync,
+    client: impl Fn(usize, RetryingClient, &dyn Fn() -> bool) -> T + Sync,
 ) -> Vec<T> {
     let _turn = turn();
     // A snapshot would let the window of a restarted server begin later.
     let mut cluster = Cluster::start_with(&["--snapshot-bytes", "1000000000"], |_, _, _| {});
     let (servers, over) = (cluster.addresses(), AtomicBool::new(false));
-    Insistent::new(&servers, 0);
-    let run = |number| client(number, Insistent::new(&servers, number), &|| !over.load(SeqCst));
+    RetryingClient::new(&servers, 0);
+    let run =
+        |number| client(number, RetryingClient::new(&servers, number), &|| !over.load(SeqCst));
     thread::scope(|scope| {
         let clients: Vec<_> = (0..count).map(|number| scope.spawn(move || run(number))).collect();
         let (mut rng, mut counts) = (Rng::new(seed), BTreeMap::new());
@@ -55,7 +56,7 @@ fn number(value: &Value) -> u64 {
 }
 
 /// Waits for a lock, and returns the token.
-fn acquire(c: &mut Insistent, path: &str, value: &str) -> u64 {
+fn acquire(c: &mut RetryingClient, path: &str, value: &str) -> u64 {
     loop {
         let answer = c.ask(&format!("PUT {path}&wait=2s&queue"), value);
         match answer.status {

@@ -1,27 +1,27 @@
 //! Servers that start on a copy of their directory.
 
-use crate::harness::Shape;
+use crate::harness::ChangingCluster;
 use crate::harness::{get, is_ready, peek, turn, wait_for};
-use crate::insistent::Insistent;
 use crate::recover::copy;
+use crate::retrying_client::RetryingClient;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::Path;
 
 fn put_many(at: SocketAddr, keys: Range<u32>) {
     for key in keys {
-        Insistent::new(&[at], 0).ok(&format!("PUT /v1/kv/many/{key}"), &key.to_string());
+        RetryingClient::new(&[at], 0).ok(&format!("PUT /v1/kv/many/{key}"), &key.to_string());
     }
 }
 
 fn assert_many(at: SocketAddr, keys: Range<u32>) {
     for key in keys {
-        assert_eq!(Insistent::new(&[at], 0).ok(&format!("GET /v1/kv/many/{key}"), ""), key);
+        assert_eq!(RetryingClient::new(&[at], 0).ok(&format!("GET /v1/kv/many/{key}"), ""), key);
     }
 }
 
 /// Returns whether a server gets a leader within several election timeouts of its first poll.
-fn is_led(shape: &Shape, id: u64) -> bool {
+fn is_led(shape: &ChangingCluster, id: u64) -> bool {
     let http = shape.http(id);
     let has_stood = || peek(http, "/v1/server").is_some_and(|it| it["role"] == "candidate");
     wait_for("an election", || (has_stood() || is_ready(http)).then_some(()));
@@ -31,7 +31,7 @@ fn is_led(shape: &Shape, id: u64) -> bool {
 #[test]
 fn older_copy_elects_no_leader_with_a_member_that_lags() {
     let _turn = turn();
-    let mut shape = Shape::start(3, &[]);
+    let mut shape = ChangingCluster::start(3, &[]);
     let (list, data, saved) = (shape.bootstrap(3), shape.data(2), shape.data(9));
     let how = ["--bootstrap", &list];
     put_many(shape.http(1), 0..1);
@@ -65,7 +65,7 @@ fn older_copy_elects_no_leader_with_a_member_that_lags() {
 #[test]
 fn trusted_copy_votes_without_the_third_voter() {
     let _turn = turn();
-    let mut shape = Shape::start(3, &[]);
+    let mut shape = ChangingCluster::start(3, &[]);
     let (list, data, saved) = (shape.bootstrap(3), shape.data(2), shape.data(9));
     put_many(shape.http(1), 0..5);
     (1..=3).for_each(|id| shape.stop(id));

@@ -1,15 +1,15 @@
 //! Circles of waiting sessions, and downgrades.
 
 use crate::harness::{Cluster, beside, binary, json, peek, wait_for};
-use crate::insistent::Insistent;
 use crate::program::Program;
+use crate::retrying_client::RetryingClient;
 use serde_json::json;
 
 #[test]
 fn a_circle_is_refused_on_request_and_shown_otherwise() {
     let _turn = beside();
     let cluster = Cluster::start_some(1, &[], |_, _, _| {});
-    let mut client = Insistent::new(&cluster.addresses(), 0);
+    let mut client = RetryingClient::new(&cluster.addresses(), 0);
     let [a, b, c] = [(); 3].map(|()| client.session());
     for (session, lock, status) in [
         (a, "a?", 200),
@@ -39,7 +39,7 @@ fn a_circle_is_refused_on_request_and_shown_otherwise() {
 fn a_downgrade_admits_readers_and_voids_the_token() {
     let _turn = beside();
     let cluster = Cluster::start_some(1, &[], |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     let [holder, reader, writer] = [(); 3].map(|()| c.session());
     let token = &c.ok(&format!("PUT /v1/locks/l?session={holder}"), "mine")["token"];
     c.ok(&format!("PUT /v1/locks/l?session={reader}&mode=shared&queue"), "");
@@ -57,7 +57,7 @@ fn a_downgrade_admits_readers_and_voids_the_token() {
 fn a_circle_through_nested_sessions_is_shown_after_a_restart() {
     let _turn = beside();
     let mut cluster = Cluster::start_some(1, &[], |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     let mut ask = |lock: &str, outer: u64| {
         let new = json!({ "timeout": "1h", "name": format!("host:1 (within {outer})") });
         let session = c.ok("POST /v1/sessions", &new.to_string())["session"].as_u64().unwrap();

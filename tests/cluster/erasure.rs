@@ -2,7 +2,7 @@
 
 use crate::full::SMALL;
 use crate::harness::{Cluster, Server, ask, copycat, get, json, turn, wait_for};
-use crate::insistent::Insistent;
+use crate::retrying_client::RetryingClient;
 use serde_json::json;
 use std::fs;
 use std::process::Command;
@@ -19,7 +19,7 @@ pub fn has_secret(server: &Server) -> Option<bool> {
 fn compacted_secret_leaves_the_disks_of_an_idle_cluster() {
     let _turn = turn();
     let mut cluster = Cluster::start_with(&SMALL, |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     let (long, live) = (SECRET.repeat(4), "live".repeat(500));
     let put = |key: &str, value: &str| json!({"put": {"key": key, "value": value}});
     c.ok("PUT /v1/kv/s/short", SECRET);
@@ -73,7 +73,7 @@ fn compacted_secret_leaves_the_disks_of_an_idle_cluster() {
 fn compact_of_one_key_leaves_the_history_and_the_times_of_the_others() {
     let _turn = turn();
     let mut cluster = Cluster::start_with(&SMALL, |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     let put = |key: &str, value: &str| json!({"command": {"put": {"key": key, "value": value}}});
     let before = c.index("PUT /v1/kv/other", "1");
     let then = c.index("PUT /v1/kv/s", SECRET);

@@ -1,7 +1,7 @@
 //! User errors: one line that says what to do, without a stack trace or damage.
 
 use crate::harness::{
-    Cluster, Directory, Process, Said, ask, beside, copycat, free_ports, get, local,
+    Cluster, Directory, Printed, Process, ask, beside, copycat, free_ports, get, local,
     server_arguments, wait_for,
 };
 use copycat::server::allow_new_cluster;
@@ -12,7 +12,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// Asserts that a program failed with a single line of error that contains all of `parts`.
-fn assert_refused(said: &Said, parts: &[&str]) {
+fn assert_refused(said: &Printed, parts: &[&str]) {
     assert!(
         !said.status.success() && said.status.code().is_some(),
         "{}: {}",

@@ -1,20 +1,20 @@
 //! Disks that fail under a running server.
 
 use crate::disks::put;
-use crate::harness::Shape;
+use crate::harness::ChangingCluster;
 use crate::harness::{Directory, beside, get, wait_for};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::process::Command;
 
-fn wait_for_line(shape: &Shape, line: &str) {
+fn wait_for_line(shape: &ChangingCluster, line: &str) {
     wait_for(line, || shape.running[&1].output().contains(line).then_some(()));
 }
 
 #[test]
 fn only_voter_outlives_damage_that_it_finds_while_sending() {
     let _turn = beside();
-    let mut shape = Shape::start(1, &[]);
+    let mut shape = ChangingCluster::start(1, &[]);
     // Memory has a copy of a value of this size.
     let (at, value) = (shape.http(1), [7; 1000]);
     put(at, "key", &value);
@@ -57,7 +57,7 @@ fn unflushed_writes_count_as_lost_when_the_disk_was_mounted_anew() {
     if !image.run(&format!("truncate -s 400M image; mkfs.ext4 -q image; mkdir disk; {mount}")) {
         return copycat_testkit::skip("this needs root and a loop device");
     }
-    let mut shape = Shape::start_in(&image.0.join("disk"), 1, &["--durability", "never"]);
+    let mut shape = ChangingCluster::start_in(&image.0.join("disk"), 1, &["--durability", "never"]);
     // On a busy machine, the server may come to rest before it is killed.
     wait_for("a warning", || {
         put(shape.http(1), "key", b"v");

@@ -2,8 +2,8 @@
 
 use crate::harness::put;
 use crate::harness::{Cluster, Server, alone, get, json, long, peek, turn, wait_for};
-use crate::insistent::set_election_timeout;
 use crate::load::{Load, assert_kept};
+use crate::retrying_client::set_election_timeout;
 use copycat_testkit::Rng;
 use copycat_testkit::proxy::Link;
 use rustix::process::Signal;

@@ -1,21 +1,21 @@
 //! Servers that have lost their directories, and clusters that are founded on purpose.
 
-use crate::harness::{Directory, Shape, beside, binary, get, put, turn, wait_for};
+use crate::harness::{ChangingCluster, Directory, beside, binary, get, put, turn, wait_for};
 use crate::program::Program;
 
-fn start(shape: &mut Shape, id: u64, voters: u64) {
+fn start(shape: &mut ChangingCluster, id: u64, voters: u64) {
     shape.run(id, &["--bootstrap", &shape.bootstrap(voters)]);
 }
 
 #[track_caller]
-fn assert_refuses(shape: &mut Shape, id: u64, why: &str) {
+fn assert_refuses(shape: &mut ChangingCluster, id: u64, why: &str) {
     let (is_success, said) = shape.ended(id);
     let last = said.lines().last().unwrap_or_default();
     assert!(!is_success && last.contains(why) && last.contains("--new-cluster"), "{said}");
 }
 
 /// Takes the deliberate step. Returns whether it is accepted.
-fn allow(shape: &mut Shape, id: u64, voters: u64) -> bool {
+fn allow(shape: &mut ChangingCluster, id: u64, voters: u64) -> bool {
     shape.run(id, &["--bootstrap", &shape.bootstrap(voters), "--new-cluster"]);
     shape.ended(id).0
 }
@@ -23,7 +23,7 @@ fn allow(shape: &mut Shape, id: u64, voters: u64) -> bool {
 #[test]
 fn wiped_majority_founds_a_cluster_only_on_purpose() {
     let _turn = turn();
-    let mut shape = Shape::start(3, &[]);
+    let mut shape = ChangingCluster::start(3, &[]);
     put(shape.http(1), "key", "precious");
     (1..=3).for_each(|id| shape.wait_until_caught_up(id));
     [2, 3].into_iter().for_each(|id| shape.kill(id));
@@ -50,7 +50,7 @@ fn wiped_majority_founds_a_cluster_only_on_purpose() {
 #[test]
 fn wiped_founder_stops_when_a_member_of_its_cluster_returns() {
     let _turn = beside();
-    let mut shape = Shape::start(1, &[]);
+    let mut shape = ChangingCluster::start(1, &[]);
     shape.join(2, &[1], "active");
     shape.wait_for_member(1, 2, Some("active available"));
     [1, 2].into_iter().for_each(|id| shape.kill(id));
@@ -67,7 +67,7 @@ fn wiped_founder_stops_when_a_member_of_its_cluster_returns() {
 fn server_does_not_start_empty_beside_its_backups() {
     let (_turn, backups) = (beside(), Directory::new());
     let target = backups.join("").display().to_string();
-    let mut shape = Shape::start(1, &["--backup-to", &target]);
+    let mut shape = ChangingCluster::start(1, &["--backup-to", &target]);
     let is_backup = |it: std::fs::DirEntry| it.path().extension().is_some_and(|it| it == "backup");
     wait_for("a backup", || {
         std::fs::read_dir(&target).ok()?.flatten().any(is_backup).then_some(())

@@ -1,7 +1,7 @@
 //! Servers whose data is at the memory quota have enough memory for everything else.
 
 use crate::harness::{Cluster, Directory, Server, ask, copycat, get, long, turn, wait_for};
-use crate::insistent::{Insistent, STEADY, set_election_timeout};
+use crate::retrying_client::{RetryingClient, STEADY, set_election_timeout};
 use crate::values::wrapped;
 use serde_json::Value;
 use std::thread;
@@ -38,7 +38,7 @@ fn survives(memory: usize, value: usize) {
     set_election_timeout(&cluster.addresses(), STEADY);
     let leader = cluster.leader();
     let (at, behind) = (cluster.servers[leader].http, (leader + 1) % 3);
-    let mut c = Insistent::new(&[at], 0);
+    let mut c = RetryingClient::new(&[at], 0);
     let batch = (MIB / value).min(1000);
     let write = |number: &usize| {
         let value = "x".repeat(value);

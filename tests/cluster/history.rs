@@ -3,9 +3,9 @@
 use crate::backup::restore;
 use crate::full::SMALL;
 use crate::full_rounds::leave_behind;
-use crate::harness::Shape;
+use crate::harness::ChangingCluster;
 use crate::harness::{Cluster, Directory, PATIENCE, Server, beside, json, peek, turn, wait_for};
-use crate::insistent::Insistent;
+use crate::retrying_client::RetryingClient;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -14,16 +14,16 @@ use std::net::{SocketAddr, TcpStream};
 pub(crate) const UNBUFFERED: usize = 12;
 
 /// Returns a client of a server that keeps a history.
-fn client(at: SocketAddr) -> Insistent {
+fn client(at: SocketAddr) -> RetryingClient {
     wait_for("a history", || peek(at, "/v1/history")?["oldest"].as_u64());
-    Insistent::new(&[at], 0)
+    RetryingClient::new(&[at], 0)
 }
 
 fn put(at: SocketAddr, key: &str, value: &str) -> u64 {
-    Insistent::new(&[at], 0).index(&format!("PUT /v1/kv/{key}"), value)
+    RetryingClient::new(&[at], 0).index(&format!("PUT /v1/kv/{key}"), value)
 }
 
-fn single(flags: &[&str]) -> (Cluster, Insistent) {
+fn single(flags: &[&str]) -> (Cluster, RetryingClient) {
     let cluster = Cluster::start_some(1, flags, |_, _, _| {});
     let c = client(cluster.servers[0].http);
     (cluster, c)
@@ -39,7 +39,7 @@ pub(crate) fn brief(items: &Value, fields: &[&str]) -> String {
 }
 
 /// Reads a list one item at a time, and overwrites `a/3` after each.
-fn paged(c: &mut Insistent, path: &str, list: &str, fields: &[&str]) -> String {
+fn paged(c: &mut RetryingClient, path: &str, list: &str, fields: &[&str]) -> String {
     let (mut text, mut cursor) = (String::new(), String::new());
     loop {
         let page = c.ok(&format!("GET {path}&limit=1{cursor}"), "");
@@ -51,14 +51,14 @@ fn paged(c: &mut Insistent, path: &str, list: &str, fields: &[&str]) -> String {
 }
 
 #[track_caller]
-fn refused(c: &mut Insistent, request: &str, body: &str, code: &str) -> Value {
+fn refused(c: &mut RetryingClient, request: &str, body: &str, code: &str) -> Value {
     let problem = json(&c.ask(request, body));
     assert_eq!(problem["code"], code, "{request} {body}: {problem}");
     problem
 }
 
 /// Sets the budget of the history, and returns the one in force.
-fn set_budget(c: &mut Insistent, bytes: Option<u64>) -> Value {
+fn set_budget(c: &mut RetryingClient, bytes: Option<u64>) -> Value {
     wait_for("a change of the settings", || {
         let configuration = c.ok("GET /v1/cluster/settings", "")["configuration"].take();
         let body = json!({ "configuration": configuration, "history_bytes": bytes }).to_string();
@@ -251,7 +251,7 @@ fn history_survives_an_install_and_a_crash_but_not_a_restore() {
         cluster.wait_until_ready();
         cluster.wait_until_caught_up();
         for at in cluster.addresses() {
-            let mut c = Insistent::new(&[at], 0);
+            let mut c = RetryingClient::new(&[at], 0);
             assert_eq!(c.ask(&past, "").text(), value);
             let page = c.ok("GET /v1/changes?key=k&after=0&consistency=sequential", "");
             assert_eq!(brief(&page["changes"], &["index"]), format!("{put};{deleted};"));
@@ -305,7 +305,7 @@ fn a_stream_shows_one_state_without_history() {
 #[test]
 fn a_stream_shows_one_state_at_a_member_without_state() {
     let _turn = beside();
-    let mut shape = Shape::start(1, &[]);
+    let mut shape = ChangingCluster::start(1, &[]);
     shape.join(2, &[1], "reserve");
     shape.wait_until_ready(2);
     client(shape.http(2));

@@ -1,12 +1,12 @@
 //! Files, variables and values in the forms that editors, shells and other systems produce.
 
-use crate::harness::{Cluster, Directory, Said, ask, beside, binary, get};
+use crate::harness::{Cluster, Directory, Printed, ask, beside, binary, get};
 use crate::program::Program;
 use serde_json::json;
 use std::fs;
 
 /// Runs a shell line in a new directory, which is also `~` and has the file `f`.
-fn run(line: &str, file: impl AsRef<[u8]>, variables: &[(&str, &str)]) -> Said {
+fn run(line: &str, file: impl AsRef<[u8]>, variables: &[(&str, &str)]) -> Printed {
     let home = Directory::new();
     fs::write(home.join("f"), file).unwrap();
     let script = format!(r#"export HOME="$1"; cd; copycat() {{ "$0" "$@"; }}; {line}"#);
@@ -14,12 +14,12 @@ fn run(line: &str, file: impl AsRef<[u8]>, variables: &[(&str, &str)]) -> Said {
     Program::start("sh", &["-c", &script, binary(), &home], variables).said()
 }
 
-fn succeeded(said: Said) -> String {
+fn succeeded(said: Printed) -> String {
     assert!(said.status.success(), "{}", said.err);
     said.out + &said.err
 }
 
-fn refused(said: &Said, why: &str) {
+fn refused(said: &Printed, why: &str) {
     assert!(!said.status.success() && said.err.contains(why), "{why}: {}", said.err);
 }
 

@@ -3,13 +3,13 @@
 
 use crate::chaos::LARGE;
 use crate::harness::{Cluster, get, turn};
-use crate::insistent::Insistent;
+use crate::retrying_client::RetryingClient;
 
 #[test]
 fn large_value_is_current_at_every_member() {
     let _turn = turn();
     let cluster = Cluster::start();
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     for round in 0..40 {
         let value = format!("{round:040000}");
         c.ok("PUT /v1/kv/k", &value);
@@ -33,7 +33,7 @@ fn large_value_does_not_travel_to_a_follower_that_has_it() {
     let _turn = turn();
     let cluster = Cluster::start();
     for value in ["x".repeat(4096), "x".repeat(LARGE)] {
-        Insistent::new(&cluster.addresses(), 0).ok("PUT /v1/kv/k", &value);
+        RetryingClient::new(&cluster.addresses(), 0).ok("PUT /v1/kv/k", &value);
         cluster.wait_until_caught_up();
         let between = || cluster.servers.iter().map(|it| it.proxy.bytes()).sum::<u64>();
         let before = between();
@@ -56,7 +56,7 @@ fn large_values_keep_their_bytes_on_every_way_to_a_member() {
             let path = format!("/v1/kv/{}", written.len());
             let mut value: String = (0..size / 8).map(|n| format!("{path}-{n}")).collect();
             value.truncate(size);
-            Insistent::new(&[at], 0).ok(&format!("PUT {path}"), &value);
+            RetryingClient::new(&[at], 0).ok(&format!("PUT {path}"), &value);
             written.push((path + "?consistency=sequential", value));
         }
     }

@@ -1,6 +1,6 @@
 //! The feature level, whole ranges, and the priorities of members.
 
-use crate::harness::Shape;
+use crate::harness::ChangingCluster;
 use crate::harness::{ask, copycat, get, json, turn, wait_for};
 use copycat_engine::LEVEL;
 use serde_json::{Value, json};
@@ -27,7 +27,7 @@ fn transact(at: SocketAddr, operations: &Value) -> (u16, Value) {
 #[test]
 fn upgraded_cluster_keeps_the_way_back_until_it_is_finalized() {
     let _turn = turn();
-    let mut shape = Shape::start(1, &["--hold-level", "8"]);
+    let mut shape = ChangingCluster::start(1, &["--hold-level", "8"]);
     let (at, list) = (shape.http(1), shape.bootstrap(1));
     let level = || json(&get(at, "/v1/cluster/level"));
     assert_eq!(level(), json!({ "level": 8, "held": false, "used": 8 }));
@@ -60,7 +60,7 @@ fn upgraded_cluster_keeps_the_way_back_until_it_is_finalized() {
 
 #[test]
 fn ranges_without_a_limit_are_whole() {
-    let (_turn, shape) = (turn(), Shape::start(1, &[]));
+    let (_turn, shape) = (turn(), ChangingCluster::start(1, &[]));
     let at = shape.http(1);
     fill(at, 12);
     let both = json!([{ "list": { "prefix": "a/1" } }, { "delete": { "prefix": "a/1" } }]);
@@ -86,7 +86,7 @@ fn ranges_without_a_limit_are_whole() {
 
 #[test]
 fn keep_works_with_return_and_in_a_batch() {
-    let (_turn, shape) = (turn(), Shape::start(1, &[]));
+    let (_turn, shape) = (turn(), ChangingCluster::start(1, &[]));
     let at = shape.http(1);
     assert_eq!(ask(at, "PUT", "/v1/kv/k?ttl=1h", &[], b"1").status, 201);
     let returned = ask(at, "PUT", "/v1/kv/k?keep&return", &[], b"2");
@@ -104,12 +104,12 @@ fn keep_works_with_return_and_in_a_batch() {
 #[test]
 fn leadership_returns_to_the_member_with_the_highest_priority() {
     let _turn = turn();
-    let mut shape = Shape::start(3, &[]);
+    let mut shape = ChangingCluster::start(3, &[]);
     let list = shape.bootstrap(3);
     let preferred = shape.leader() % 3 + 1;
     let said = shape.change(1, &["priority", &preferred.to_string(), "9"]);
     assert!(said.contains(&format!("server {preferred} has priority 9")), "{said}");
-    let leads = |shape: &Shape| (shape.leader() == preferred).then_some(());
+    let leads = |shape: &ChangingCluster| (shape.leader() == preferred).then_some(());
     wait_for("the preferred server to lead", || leads(&shape));
     shape.stop(preferred);
     assert_ne!(shape.leader(), preferred);

@@ -1,9 +1,9 @@
 //! A wait for a lock that has ended is never granted, and the requests of a session do not undo
 //! each other.
 
-use crate::harness::Shape;
+use crate::harness::ChangingCluster;
 use crate::harness::{Cluster, PATIENCE, ask, beside, get, json, turn, wait_for};
-use crate::insistent::{BRISK, Insistent, STEADY, set_election_timeout};
+use crate::retrying_client::{BRISK, RetryingClient, STEADY, set_election_timeout};
 use copycat_testkit::http::Answer;
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Write};
@@ -15,8 +15,8 @@ fn lock(server: SocketAddr, method: &str, session: u64, more: &str) -> Answer {
 
 /// Returns a session that holds the lock, and another one.
 fn rivals(server: SocketAddr) -> [u64; 2] {
-    let sessions = [(); 2].map(|()| Insistent::new(&[server], 0).session());
-    Insistent::new(&[server], 0).ok(&format!("PUT /v1/locks/l?session={}", sessions[0]), "");
+    let sessions = [(); 2].map(|()| RetryingClient::new(&[server], 0).session());
+    RetryingClient::new(&[server], 0).ok(&format!("PUT /v1/locks/l?session={}", sessions[0]), "");
     sessions
 }
 
@@ -92,7 +92,7 @@ fn wait_ends_with_a_server_that_dies_or_loses_its_quorum() {
 #[test]
 fn wait_ends_in_an_outage_at_a_member_that_cannot_read_the_lock() {
     let _turn = beside();
-    let mut shape = Shape::start(1, &[]);
+    let mut shape = ChangingCluster::start(1, &[]);
     shape.join(2, &[1], "reserve");
     shape.wait_until_ready(2);
     let [_, waiter] = rivals(shape.http(1));

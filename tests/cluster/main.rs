@@ -101,7 +101,7 @@ mod waiting;
 mod waits;
 mod zones;
 
-use copycat_testkit::servers::insistent;
+use copycat_testkit::servers::retrying_client;
 
 #[test]
 #[cfg(not(target_os = "linux"))]

@@ -2,8 +2,8 @@
 //! demoted, removed and replaced.
 
 use crate::chaos::watched;
+use crate::harness::{ChangingCluster, put};
 use crate::harness::{PATIENCE, ask, get, json, long, peek, turn, wait_for};
-use crate::harness::{Shape, put};
 use crate::load::{Load, assert_kept};
 use serde_json::Value;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 #[test]
 fn cluster_grows_to_five_and_shrinks_to_one_under_load() {
     let _turn = turn();
-    let mut shape = Shape::start(1, &[]);
+    let mut shape = ChangingCluster::start(1, &[]);
     let addresses: Vec<SocketAddr> = (1..=5).map(|id| shape.http(id)).collect();
     let left = addresses[3..4].to_vec();
     let history = watched(&addresses, &left, || {
@@ -47,7 +47,7 @@ fn cluster_grows_to_five_and_shrinks_to_one_under_load() {
 #[test]
 fn a_dead_server_is_replaced_at_its_address_by_an_empty_directory() {
     let _turn = turn();
-    let mut shape = Shape::start(3, &[]);
+    let mut shape = ChangingCluster::start(3, &[]);
     for n in 0..1000 {
         put(shape.http(1 + n % 3), &format!("k/{n}"), "v");
     }
@@ -88,7 +88,7 @@ fn a_dead_server_is_replaced_at_its_address_by_an_empty_directory() {
 #[test]
 fn passive_members_answer_and_reserve_members_forward() {
     let _turn = turn();
-    let mut shape = Shape::start(3, &[]);
+    let mut shape = ChangingCluster::start(3, &[]);
     for n in 0..1000 {
         put(shape.http(1), &format!("k/{n}"), "v");
     }
@@ -170,7 +170,7 @@ fn passive_members_answer_and_reserve_members_forward() {
 #[test]
 fn membership_changes_check_the_configuration_and_the_quorum() {
     let _turn = turn();
-    let mut shape = Shape::start(3, &[]);
+    let mut shape = ChangingCluster::start(3, &[]);
     let at = shape.http(1);
     let configuration = shape.cluster(1)["configuration_index"].clone();
     let turn_to = |id: u64, to: &str, configuration: &Value| {
@@ -219,7 +219,7 @@ fn membership_changes_check_the_configuration_and_the_quorum() {
 #[test]
 fn removed_server_reports_its_removal() {
     let _turn = turn();
-    let mut shape = Shape::start(3, &[]);
+    let mut shape = ChangingCluster::start(3, &[]);
     let list = shape.bootstrap(3);
     // The server is removed while it is down.
     shape.stop(3);
@@ -243,7 +243,7 @@ fn removed_server_reports_its_removal() {
 #[test]
 fn a_leader_is_transferred_and_demotes_itself() {
     let _turn = turn();
-    let shape = Shape::start(3, &[]);
+    let shape = ChangingCluster::start(3, &[]);
     let leader = shape.leader();
     let next = leader % 3 + 1;
     let said = shape.change(next, &["transfer", &next.to_string()]);
@@ -273,7 +273,7 @@ fn a_leader_is_transferred_and_demotes_itself() {
 #[test]
 fn servers_are_restarted_one_by_one_and_no_request_fails_for_good() {
     let _turn = turn();
-    let mut shape = Shape::start(3, &[]);
+    let mut shape = ChangingCluster::start(3, &[]);
     let list = shape.bootstrap(3);
     let addresses: Vec<SocketAddr> = (1..=3).map(|id| shape.http(id)).collect();
     let stop = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
@@ -325,7 +325,7 @@ fn retried(addresses: &[SocketAddr], client: usize, number: usize) {
 #[test]
 fn dead_voter_is_replaced_automatically() {
     let _turn = turn();
-    let mut shape = Shape::start(3, &["--auto-replace"]);
+    let mut shape = ChangingCluster::start(3, &["--auto-replace"]);
     for id in [4, 5] {
         shape.join(id, &[1], "passive");
     }
@@ -380,7 +380,7 @@ fn dead_voter_is_replaced_automatically() {
 #[test]
 fn initial_member_that_starts_late_follows_a_leader_that_joined() {
     let _turn = turn();
-    let mut shape = Shape::start(0, &[]);
+    let mut shape = ChangingCluster::start(0, &[]);
     let list = shape.bootstrap(3);
     (1..=2).for_each(|id| shape.run(id, &["--bootstrap", &list]));
     (1..=2).for_each(|id| shape.wait_until_ready(id));

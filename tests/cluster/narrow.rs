@@ -1,7 +1,7 @@
 //! Links on which a value takes several election timeouts.
 
 use crate::harness::{Cluster, ask, get, json, peek, turn, wait_for};
-use crate::insistent::Insistent;
+use crate::retrying_client::RetryingClient;
 use copycat_testkit::proxy::Link;
 
 const VALUE: usize = 1 << 20;
@@ -30,7 +30,7 @@ fn small_puts_pass_a_large_one_on_both_of_its_hops() {
     cluster.wait_until_caught_up();
     let value: Vec<u8> = (0..=250).cycle().take(VALUE).collect();
     let follower = cluster.servers[(cluster.leader() + 1) % 3].http;
-    let mut client = Insistent::new(&[follower], 0);
+    let mut client = RetryingClient::new(&[follower], 0);
     cluster.servers.iter().for_each(|server| server.link(NARROW));
     // Progress counts in bytes on the links, not in time. An election may spoil a round.
     wait_for("small puts that each wait for less than a value", || {
@@ -66,7 +66,7 @@ fn member_catches_up_while_its_snapshot_grows_old() {
     cluster.wait_until_caught_up();
     cluster.servers[0].kill();
     let others = &cluster.addresses()[1..];
-    let (mut client, value) = (Insistent::new(others, 0), "v".repeat(VALUE / 2));
+    let (mut client, value) = (RetryingClient::new(others, 0), "v".repeat(VALUE / 2));
     let mut put = |key: &str| drop(client.ok(&format!("PUT /v1/kv/{key}"), &value));
     (0..20).for_each(|key| put(&key.to_string()));
     let has_holes = |&at: &_| {
@@ -104,7 +104,7 @@ fn member_catches_up_by_a_snapshot() {
     cluster.wait_until_caught_up();
     cluster.servers[0].kill();
     let others = &cluster.addresses()[1..];
-    let mut client = Insistent::new(others, 0);
+    let mut client = RetryingClient::new(others, 0);
     wait_for("a log that has lost the first entries", || {
         for key in ["a", "b"].repeat(10) {
             client.ok(&format!("PUT /v1/kv/{key}"), &key.repeat(VALUE));

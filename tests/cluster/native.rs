@@ -1,7 +1,7 @@
 //! The native client against real processes, with one test for each kind of scenario.
 //! `src/scenarios` covers them all, at every consistency and storage level, on a simulated clock.
 
-use crate::harness::Shape;
+use crate::harness::ChangingCluster;
 use crate::harness::{ask, turn};
 use async_std::future::timeout;
 use async_std::task::{self, JoinHandle, block_on};
@@ -17,7 +17,7 @@ fn within<T>(what: impl Future<Output = T>) -> T {
     block_on(timeout(Duration::from_secs(60), what)).expect("it happens in time")
 }
 
-async fn connect(shape: &Shape, selection: ServerSelection, session: Duration) -> Keys {
+async fn connect(shape: &ChangingCluster, selection: ServerSelection, session: Duration) -> Keys {
     let servers = (1..=3).map(|id| shape.peer(id).to_string());
     let builder =
         Client::<Store>::builder(servers).server_selection(selection).session_timeout(session);
@@ -67,7 +67,7 @@ fn each_once_in_order(versions: &[u64], seen: &[(String, u64)]) {
 #[test]
 fn commands_and_queries_on_many_servers_of_which_one_is_killed() {
     let _turn = turn();
-    let shape = &mut Shape::start(3, &[]);
+    let shape = &mut ChangingCluster::start(3, &[]);
     let keys = within(connect(shape, ServerSelection::Followers, SESSION));
     let running = pipeline(&keys, "counter", 40);
     let mut watch = within(async {
@@ -102,7 +102,7 @@ fn commands_and_queries_on_many_servers_of_which_one_is_killed() {
 #[test]
 fn sessions_are_closed_expire_and_are_recovered() {
     let _turn = turn();
-    let shape = &Shape::start(3, &[]);
+    let shape = &ChangingCluster::start(3, &[]);
     within(async {
         let watching = connect(shape, ServerSelection::Any, SESSION).await;
         for closed in [true, false] {
@@ -137,7 +137,7 @@ fn sessions_are_closed_expire_and_are_recovered() {
 #[test]
 fn events_for_many_sessions_while_servers_are_killed() {
     let _turn = turn();
-    let shape = &mut Shape::start(3, &[]);
+    let shape = &mut ChangingCluster::start(3, &[]);
     let list = shape.bootstrap(3);
     let selections = [ServerSelection::Leader, ServerSelection::Followers, ServerSelection::Any];
     let (keys, watching) = within(async {
@@ -170,7 +170,7 @@ fn events_for_many_sessions_while_servers_are_killed() {
 #[test]
 fn a_client_goes_on_while_members_come_and_go() {
     let _turn = turn();
-    let shape = &mut Shape::start(3, &[]);
+    let shape = &mut ChangingCluster::start(3, &[]);
     let (keys, mut watch) = within(async {
         let keys = connect(shape, ServerSelection::Any, SESSION).await;
         let watch = keys.watch("counter").await.unwrap();
@@ -199,7 +199,7 @@ fn a_client_goes_on_while_members_come_and_go() {
 #[test]
 fn a_session_and_its_watch_outlive_all_servers() {
     let _turn = turn();
-    let shape = &mut Shape::start(
+    let shape = &mut ChangingCluster::start(
         3,
         &["--segment-size", "2097152", "--largest-entry", "1500000", "--snapshot-bytes", "65536"],
     );

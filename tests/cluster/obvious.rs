@@ -1,14 +1,14 @@
 //! The requests that a new user writes first, with more data than a first test has.
 
 use crate::harness::{Cluster, ask, beside, get, json, put, wait_for};
-use crate::insistent::Insistent;
+use crate::retrying_client::RetryingClient;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 
-fn single() -> (Cluster, SocketAddr, Insistent) {
+fn single() -> (Cluster, SocketAddr, RetryingClient) {
     let cluster = Cluster::start_some(1, &[], |_, _, _| {});
     let at = cluster.servers[0].http;
-    (cluster, at, Insistent::new(&[at], 0))
+    (cluster, at, RetryingClient::new(&[at], 0))
 }
 
 fn length(list: &Value) -> usize {
@@ -95,12 +95,12 @@ fn backup_of_any_server_has_the_last_write() {
     let cluster = Cluster::start_some(3, &[], |_, _, _| {});
     let servers: Vec<_> = cluster.servers.iter().map(|it| it.http).collect();
     for (n, &at) in servers.iter().enumerate() {
-        let stored = Insistent::new(&[at], 0).index("POST /v1/snapshots", "");
-        let written = Insistent::new(&servers, (n + 1) % 3).index("PUT /v1/kv/a", "x");
+        let stored = RetryingClient::new(&[at], 0).index("POST /v1/snapshots", "");
+        let written = RetryingClient::new(&servers, (n + 1) % 3).index("PUT /v1/kv/a", "x");
         let index = |path| get(at, path).header("copycat-index").map(|it| it.parse().unwrap());
         let current = index("/v1/snapshots/latest");
         assert!(current >= Some(written) && written > stored, "{current:?} lacks {written}");
-        Insistent::new(&servers, n).index("PUT /v1/kv/a", "y");
+        RetryingClient::new(&servers, n).index("PUT /v1/kv/a", "y");
         assert_eq!(index("/v1/snapshots/latest?stored"), current);
     }
 }

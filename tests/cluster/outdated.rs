@@ -1,15 +1,15 @@
 //! Members that come back after the others were replaced.
 
-use crate::harness::{Shape, put};
+use crate::harness::{ChangingCluster, put};
 use crate::harness::{free_ports, local, turn, wait_for};
 
-fn add(shape: &mut Shape, id: u64, through: u64) {
+fn add(shape: &mut ChangingCluster, id: u64, through: u64) {
     shape.join(id, &[through], "active");
     shape.wait_until_ready(id);
     shape.wait_for_member(id, id, Some("active available"));
 }
 
-fn remove(shape: &mut Shape, id: u64, at: u64) {
+fn remove(shape: &mut ChangingCluster, id: u64, at: u64) {
     // The server may not know of the last change yet.
     wait_for("the removal", || {
         shape.cli(at, &["remove", &id.to_string()]);
@@ -19,8 +19,8 @@ fn remove(shape: &mut Shape, id: u64, at: u64) {
 }
 
 /// Starts so many voters, and stops those from `first` on once they know the cluster.
-fn without(first: u64, voters: u64) -> Shape {
-    let mut shape = Shape::start(voters, &[]);
+fn without(first: u64, voters: u64) -> ChangingCluster {
+    let mut shape = ChangingCluster::start(voters, &[]);
     put(shape.http(1), "key", "v");
     for id in first..=voters {
         shape.wait_until_caught_up(id);

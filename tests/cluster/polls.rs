@@ -1,7 +1,7 @@
 //! Thousands of waiting clients, and polls at a server that is cut off.
 
 use crate::harness::{Cluster, PATIENCE, Server, ask, json, long, turn};
-use crate::insistent::Insistent;
+use crate::retrying_client::RetryingClient;
 use serde_json::json as value;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -36,7 +36,7 @@ fn event_reaches_the_right_one_of_many_polls() {
     let count = if long() { 2000 } else { 300 };
     let cluster = Cluster::start();
     let mut polls = wait_for_events(cluster.servers[cluster.leader()].http, count);
-    let mut client = Insistent::new(&cluster.addresses(), 0);
+    let mut client = RetryingClient::new(&cluster.addresses(), 0);
     let sessions = client.ok("GET /v1/sessions?limit=1000", "")["sessions"].take();
     assert_eq!(sessions.as_array().unwrap().len(), count.min(1000), "they are alive");
     client.ok(&format!("PUT /v1/kv/polled-{}", sessions[0]["session"]), "x");
@@ -50,7 +50,7 @@ fn event_reaches_the_right_one_of_many_polls() {
 fn poll_that_keeps_nothing_alive_fails_unless_it_has_events() {
     let _turn = turn();
     let mut cluster = Cluster::start();
-    let mut client = Insistent::new(&cluster.addresses(), 0);
+    let mut client = RetryingClient::new(&cluster.addresses(), 0);
     let session = format!("/v1/sessions/{}", client.session());
     client.ok(&format!("POST {session}/watches"), r#"{"key":"k"}"#);
     let index = client.index("PUT /v1/kv/k", "");

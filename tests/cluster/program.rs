@@ -1,6 +1,6 @@
 //! A running program whose output can be read meanwhile.
 
-use crate::harness::{Directory, Said, executor_threads, get, json, wait_for};
+use crate::harness::{Directory, Printed, executor_threads, get, json, wait_for};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde_json::Value;
 use std::fs::{self, File};
@@ -60,9 +60,9 @@ impl Program {
     }
 
     /// Waits until the program has ended. Returns its status and output.
-    pub fn said(mut self) -> Said {
+    pub fn said(mut self) -> Printed {
         let status = wait_for("a program to end", || self.has_ended());
-        Said { status, out: self.out(), err: self.err() }
+        Printed { status, out: self.out(), err: self.err() }
     }
 
     /// Kills this process alone (`kill -9`), and waits until it has ended.

@@ -1,12 +1,12 @@
 //! A server that a proxy offers below a path. `tests/system/proxies` has real proxies.
 
-use crate::harness::Shape;
+use crate::harness::ChangingCluster;
 use crate::harness::{ask, beside, get, json};
 
 #[test]
 fn server_answers_below_its_public_path_and_at_the_root() {
     let _turn = beside();
-    let shape = Shape::start(1, &["--public-url", "https://example.test/a/b/"]);
+    let shape = ChangingCluster::start(1, &["--public-url", "https://example.test/a/b/"]);
     let at = shape.http(1);
     for (root, key) in [("", "x"), ("/a/b", "y")] {
         let put = |from| ask(at, "PUT", &format!("{root}/v1/kv/{key}"), &[("Origin", from)], b"1");

@@ -2,7 +2,7 @@
 //! `tests/clients` cover lost replies and frozen servers.
 
 use crate::commands::Alone;
-use crate::harness::{Cluster, Directory, Said, ask, beside, binary, copycat, wait_for};
+use crate::harness::{Cluster, Directory, Printed, ask, beside, binary, copycat, wait_for};
 use crate::program::{Program, text};
 use serde_json::json;
 use std::io::{self, BufRead, BufReader, Write};
@@ -27,7 +27,7 @@ fn page(head: &str) -> String {
     canned(format!("HTTP/1.1 {head}\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{{}}"))
 }
 
-fn run(line: &str, variables: &[(&str, &str)]) -> Said {
+fn run(line: &str, variables: &[(&str, &str)]) -> Printed {
     Program::start(binary(), &Vec::from_iter(line.split(' ')), variables).said()
 }
 

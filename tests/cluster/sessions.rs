@@ -2,7 +2,7 @@
 //! no event is missed.
 
 use crate::chaos::fault;
-use crate::harness::Shape;
+use crate::harness::ChangingCluster;
 use crate::harness::{Cluster, PATIENCE, ask, get, json, long, turn, wait_for};
 use copycat_testkit::Rng;
 use copycat_testkit::http::{Answer, Client};
@@ -570,7 +570,7 @@ const WINDOW: Duration = Duration::from_secs(5);
 fn idempotency_key_expires_in_an_idle_cluster() {
     let _turn = turn();
     let window = format!("{}s", WINDOW.as_secs());
-    let shape = Shape::start(3, &["--idempotency-window", &window]);
+    let shape = ChangingCluster::start(3, &["--idempotency-window", &window]);
     let keyed = |path: &str, body: &[u8]| {
         ask(shape.http(2), "PUT", path, &[("Idempotency-Key", "same")], body)
     };

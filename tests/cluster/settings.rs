@@ -1,7 +1,7 @@
 //! Settings that all members share. Flags determine them at a cluster's first start, a server with
 //! other flags is refused, and a command changes them while the cluster serves.
 
-use crate::harness::{Shape, put};
+use crate::harness::{ChangingCluster, put};
 use crate::harness::{ask, copycat, get, json, peek, turn, wait_for};
 use crate::load::{Load, assert_kept};
 use rustix::process::Signal;
@@ -20,7 +20,11 @@ fn set(at: SocketAddr, body: &Value) -> (u16, Value) {
 }
 
 /// Waits until these servers use this election timeout.
-fn wait_for_timeout(shape: &Shape, servers: impl IntoIterator<Item = u64>, expected: &str) {
+fn wait_for_timeout(
+    shape: &ChangingCluster,
+    servers: impl IntoIterator<Item = u64>,
+    expected: &str,
+) {
     for id in servers {
         wait_for(&format!("server {id} to go by {expected}"), || {
             let seen = peek(shape.http(id), "/v1/cluster/settings")?;
@@ -30,7 +34,7 @@ fn wait_for_timeout(shape: &Shape, servers: impl IntoIterator<Item = u64>, expec
 }
 
 /// Returns the last line of output of a server, which must have failed.
-fn refused(shape: &mut Shape, id: u64) -> String {
+fn refused(shape: &mut ChangingCluster, id: u64) -> String {
     let (fine, output) = shape.ended(id);
     assert!(!fine, "{output}");
     output.lines().last().unwrap_or_default().to_string()
@@ -39,7 +43,7 @@ fn refused(shape: &mut Shape, id: u64) -> String {
 #[test]
 fn server_with_a_different_flag_is_refused_at_the_first_start() {
     let _turn = turn();
-    let mut shape = Shape::start(0, &[]);
+    let mut shape = ChangingCluster::start(0, &[]);
     let list = shape.bootstrap(3);
     shape.run(1, &["--bootstrap", &list]);
     shape.run(3, &["--bootstrap", &list, "--election-timeout", "10s"]);
@@ -61,7 +65,7 @@ fn server_with_a_different_flag_is_refused_at_the_first_start() {
 #[test]
 fn a_server_that_joins_with_another_flag_is_refused_and_is_no_member() {
     let _turn = turn();
-    let mut shape = Shape::start(1, &[]);
+    let mut shape = ChangingCluster::start(1, &[]);
     let through = shape.peer(1).to_string();
     shape.run(2, &["--join", &through, "--election-timeout", "2s"]);
     let line = refused(&mut shape, 2);
@@ -82,7 +86,7 @@ fn a_server_that_joins_with_another_flag_is_refused_and_is_no_member() {
 fn the_election_timeout_is_changed_while_the_cluster_serves() {
     let _turn = turn();
     let flags = ["--election-timeout", "500ms"];
-    let mut shape = Shape::start(3, &[]);
+    let mut shape = ChangingCluster::start(3, &[]);
     let list = shape.bootstrap(3);
     let load = Load::start("load", 2, &(1..=3).map(|id| shape.http(id)).collect::<Vec<_>>());
     let shown = shape.change(1, &["settings"]);
@@ -130,7 +134,7 @@ fn the_election_timeout_is_changed_while_the_cluster_serves() {
 #[test]
 fn settings_change_over_http_names_its_configuration() {
     let _turn = turn();
-    let shape = Shape::start(1, &[]);
+    let shape = ChangingCluster::start(1, &[]);
     let at = shape.http(1);
     let first = settings(at);
     assert_eq!(
@@ -182,19 +186,20 @@ fn large() -> String {
 #[test]
 fn servers_survive_an_entry_larger_than_a_log_file() {
     let _turn = turn();
-    let mut shape = Shape::start(0, &[]);
+    let mut shape = ChangingCluster::start(0, &[]);
     let list = shape.bootstrap(3);
     shape.run(1, &["--bootstrap", &list]);
     shape.run(2, &["--bootstrap", &list, "--segment-size", "2097152"]);
     shape.run(3, &["--bootstrap", &list]);
     (1..=3).for_each(|id| shape.wait_until_ready(id));
     let large = large();
-    let send = |shape: &Shape, id| {
+    let send = |shape: &ChangingCluster, id| {
         ask(shape.http(id), "POST", "/v1/transactions", &[], large.as_bytes()).status
     };
     // On a slow machine, the leader may change meanwhile.
-    let sent =
-        |shape: &Shape, id| wait_for("it to be taken", || (send(shape, id) == 200).then_some(()));
+    let sent = |shape: &ChangingCluster, id| {
+        wait_for("it to be taken", || (send(shape, id) == 200).then_some(()));
+    };
     sent(&shape, 2);
     for id in 1..=3 {
         shape.wait_until_caught_up(id);
@@ -229,7 +234,7 @@ fn servers_survive_an_entry_larger_than_a_log_file() {
 #[test]
 fn leases_hold_while_the_election_timeout_changes() {
     let _turn = turn();
-    let shape = &mut Shape::start(3, &[]);
+    let shape = &mut ChangingCluster::start(3, &[]);
     put(shape.http(1), "n", "0");
     let timeouts = ["2s", "300ms", "1s", "200ms", "500ms"];
     for (round, timeout) in timeouts.into_iter().enumerate() {

@@ -1,6 +1,8 @@
 //! Servers that fall silent, and responses that a command must not wait for.
 
-use crate::harness::{Directory, PATIENCE, Process, Shape, copycat, get, put, turn, wait_for};
+use crate::harness::{
+    ChangingCluster, Directory, PATIENCE, Process, copycat, get, put, turn, wait_for,
+};
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -8,7 +10,7 @@ use std::net::TcpStream;
 #[test]
 fn watcher_leaves_a_frozen_server_and_misses_nothing() {
     let _turn = turn();
-    let (shape, directory) = (Shape::start(3, &[]), Directory::new());
+    let (shape, directory) = (ChangingCluster::start(3, &[]), Directory::new());
     let frozen = shape.leader();
     let other = shape.http(frozen % 3 + 1);
     let after = put(other, "w/start", "0").to_string();
@@ -27,7 +29,7 @@ fn watcher_leaves_a_frozen_server_and_misses_nothing() {
 #[test]
 fn quiet_stream_shows_that_it_is_alive() {
     let _turn = turn();
-    let shape = Shape::start(1, &[]);
+    let shape = ChangingCluster::start(1, &[]);
     let (at, mut stream) = (shape.http(1), TcpStream::connect(shape.http(1)).unwrap());
     let accept = "Accept: text/event-stream";
     write!(stream, "GET /v1/changes?prefix=q HTTP/1.1\r\nHost: {at}\r\n{accept}\r\n\r\n").unwrap();
@@ -39,7 +41,7 @@ fn quiet_stream_shows_that_it_is_alive() {
 #[test]
 fn acknowledgement_counts_after_its_command_has_exited() {
     let _turn = turn();
-    let shape = Shape::start(3, &[]);
+    let shape = ChangingCluster::start(3, &[]);
     let follower = shape.http(shape.leader() % 3 + 1);
     for _ in 0..5 {
         let said = copycat(&["put", "k", "v", "--endpoint", &follower.to_string()]);

@@ -3,8 +3,8 @@
 //! the store's unit tests shrink all four.
 
 use crate::harness::{Cluster, turn, wait_for};
-use crate::insistent::Insistent;
 use crate::load::read_all;
+use crate::retrying_client::RetryingClient;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ fn value(n: usize) -> String {
     format!("{n:0300}")
 }
 
-fn submit(client: &mut Insistent, commands: impl Iterator<Item = Value>) {
+fn submit(client: &mut RetryingClient, commands: impl Iterator<Item = Value>) {
     let all: Vec<Value> = commands.map(|command| json!({ "command": command })).collect();
     for batch in all.chunks(500) {
         client.ok("POST /v1/commands", &json!(batch).to_string());
@@ -36,7 +36,7 @@ fn listed(cluster: &Cluster, prefix: &str) -> BTreeMap<String, String> {
 /// Checks that exactly these keys exist, before and after a restart from a snapshot.
 fn assert_state(cluster: &mut Cluster, numbers: impl Iterator<Item = usize>) {
     let expected = BTreeMap::from_iter(numbers.map(|n| (key(n), value(n))));
-    let mut client = Insistent::new(&cluster.addresses(), 0);
+    let mut client = RetryingClient::new(&cluster.addresses(), 0);
     assert!(listed(cluster, "k/") == expected, "the keys differ before the restart");
     client.ok("POST /v1/snapshots", "");
     cluster.servers[0].kill();
@@ -49,13 +49,13 @@ fn assert_state(cluster: &mut Cluster, numbers: impl Iterator<Item = usize>) {
 fn large_state_survives_snapshots_deletes_and_expiry() {
     let _turn = turn();
     let mut cluster = Cluster::start_some(1, &[], |_, _, _| {});
-    let mut client = Insistent::new(&cluster.addresses(), 0);
+    let mut client = RetryingClient::new(&cluster.addresses(), 0);
     let put = |n| json!({"put": {"key": key(n), "value": value(n)}});
     // A batch is a single entry, so half of the keys are put one by one.
     submit(&mut client, (KEYS / 2..KEYS).map(put));
     std::thread::scope(|scope| {
         for first in 0..32 {
-            let mut client = Insistent::new(&cluster.addresses(), 0);
+            let mut client = RetryingClient::new(&cluster.addresses(), 0);
             scope.spawn(move || {
                 for n in (first..KEYS / 2).step_by(32) {
                     client.ok(&format!("PUT /v1/kv/{}", key(n)), &value(n));

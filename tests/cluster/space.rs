@@ -5,7 +5,7 @@ use crate::full::{Mounts, SMALL, cluster_of};
 use crate::harness::{
     Cluster, Directory, Process, ask, beside, copycat, get, is_ready, json, peek, wait_for,
 };
-use crate::insistent::Insistent;
+use crate::retrying_client::RetryingClient;
 use crate::values::heavy;
 use std::fs;
 use std::net::SocketAddr;
@@ -67,7 +67,7 @@ fn server_with_less_memory_starts_or_says_what_it_needs() {
     for fits in [true, false] {
         let mut cluster = Cluster::start_some(1, &["--available-memory", "8GiB"], |_, _, _| {});
         let (server, directory) = (&mut cluster.servers[0], Directory::new());
-        let mut c = Insistent::new(&[server.http], 0);
+        let mut c = RetryingClient::new(&[server.http], 0);
         if fits {
             (0..300).for_each(|it| put(server.http, &format!("k{}", it % 200), &vec![1; 1 << 20]));
         } else {

@@ -1,10 +1,10 @@
 //! `copycat status` and `copycat doctor` in the states of a cluster. `full.rs` has full disks.
 
-use crate::harness::Shape;
+use crate::harness::ChangingCluster;
 use crate::harness::{Process, copycat, get, peek, server_arguments, turn, wait_for};
 
 /// Waits until the status at a server has this exit code and all of these parts. Returns it.
-fn says(shape: &Shape, at: u64, code: i32, parts: &[&str]) -> String {
+fn says(shape: &ChangingCluster, at: u64, code: i32, parts: &[&str]) -> String {
     wait_for(&format!("server {at} to say {parts:?}"), || {
         let said = shape.cli(at, &["status"]);
         let text = said.out + &said.err;
@@ -16,7 +16,7 @@ fn says(shape: &Shape, at: u64, code: i32, parts: &[&str]) -> String {
 #[test]
 fn status_is_true_at_each_member_while_voters_fail() {
     let _turn = turn();
-    let mut shape = Shape::start(3, &["--hold-level", "8"]);
+    let mut shape = ChangingCluster::start(3, &["--hold-level", "8"]);
     shape.join(4, &[1], "reserve");
     shape.wait_until_ready(4);
     let healthy = "3 of 3 voters available, can lose 1\n";
@@ -48,7 +48,7 @@ fn status_is_true_at_each_member_while_voters_fail() {
 #[test]
 fn doctor_finds_a_cloned_directory_before_and_after_its_start() {
     let _turn = turn();
-    let mut shape = Shape::start(3, &[]);
+    let mut shape = ChangingCluster::start(3, &[]);
     let (list, copy, endpoint) = (shape.bootstrap(3), shape.data(9), shape.http(1).to_string());
     let doctor =
         |more: &[&str]| copycat(&[&["doctor", "--endpoint", &endpoint], more].concat()).out;

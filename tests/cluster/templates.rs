@@ -1,15 +1,15 @@
 //! `copycat watch` with `--template` and `--exec`.
 
 use crate::harness::{Cluster, Directory, beside, binary, wait_for};
-use crate::insistent::Insistent;
 use crate::program::{Program, text};
+use crate::retrying_client::RetryingClient;
 use rustix::process::{Pid, Signal, test_kill_process};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 
 fn cluster() -> Cluster {
     let cluster = Cluster::start_some(1, &[], |_, _, _| {});
-    let mut client = Insistent::new(&cluster.addresses(), 0);
+    let mut client = RetryingClient::new(&cluster.addresses(), 0);
     client.ok("PUT /v1/kv/w/port", "80");
     client.ok("PUT /v1/kv/w/items", "[1,2]");
     cluster
@@ -132,7 +132,7 @@ fn nginx_keeps_a_valid_file_and_reloads_seldom() {
     let watching = watch(&cluster, &files, template, &flags);
     let reloads = || text(&files.join("reloads")).lines().count();
     wait_for("the first file", || (reloads() == 1).then_some(()));
-    let mut client = Insistent::new(&cluster.addresses(), 0);
+    let mut client = RetryingClient::new(&cluster.addresses(), 0);
     (1..=50)
         .for_each(|n| _ = client.ok(&format!("PUT /v1/kv/w/web/{n}"), &format!("127.0.0.1:{n}")));
     let servers = || text(&files.join("out")).matches("server 127").count();
@@ -152,7 +152,7 @@ fn nginx_keeps_a_valid_file_and_reloads_seldom() {
 fn draft_has_the_extension_of_its_file_and_folders_are_no_keys() {
     let _turn = beside();
     let (cluster, files) = (cluster(), Directory::new());
-    let mut client = Insistent::new(&cluster.addresses(), 0);
+    let mut client = RetryingClient::new(&cluster.addresses(), 0);
     for (key, value) in [("app/", ""), ("app/db/", ""), ("app/db/host", "a")] {
         client.ok(&format!("PUT /v1/kv/{key}"), value);
     }

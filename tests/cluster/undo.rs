@@ -1,7 +1,7 @@
 //! Past reads, undo and consistent lists, with the command line and the Rust client.
 
 use crate::commands::Alone;
-use crate::harness::{Cluster, Directory, Said, ask, beside, binary, copycat};
+use crate::harness::{Cluster, Directory, Printed, ask, beside, binary, copycat};
 use copycat::client::{Client, Consistency, Error, blocking};
 use copycat::store::KeyRange;
 use copycat_testkit::relay::relay;
@@ -40,12 +40,12 @@ impl Alone {
     }
 }
 
-fn through(endpoint: &str, line: &str) -> Said {
+fn through(endpoint: &str, line: &str) -> Printed {
     copycat(&words(&format!("{line} --endpoint {endpoint}")))
 }
 
 /// Runs the command that follows a label on standard error in a shell. Returns its output.
-fn follow(said: &Said, label: &str) -> String {
+fn follow(said: &Printed, label: &str) -> String {
     let (_, hint) = said.err.lines().find_map(|it| it.split_once(label)).expect(&said.err);
     let script = hint.replacen("copycat", "\"$0\"", 1);
     let ran = Command::new("bash").args(["-c", &script, binary()]).output().unwrap();

@@ -275,7 +275,7 @@ fn cluster_at_the_oldest_level_of_the_previous_release_is_upgraded() {
     let held = PREVIOUS_LEVEL - 1;
     let flags = ["--hold-level", &held.to_string()];
     let mut cluster = Cluster::start_as(&previous_release(), 3, &flags, |_, _, _| {});
-    let mut c = crate::insistent::Insistent::new(&cluster.addresses(), 0);
+    let mut c = crate::retrying_client::RetryingClient::new(&cluster.addresses(), 0);
     let [first, _] = ["1", "2"].map(|value| c.index("PUT /v1/kv/k", value));
     cluster.wait_until_caught_up();
 

@@ -3,7 +3,7 @@
 use crate::compaction::bytes;
 use crate::full::SMALL;
 use crate::harness::{Cluster, Server, copycat, get, json, turn, wait_for};
-use crate::insistent::Insistent;
+use crate::retrying_client::RetryingClient;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 
@@ -19,7 +19,7 @@ pub(crate) fn thin_out(servers: &[SocketAddr], batches: u64) {
 }
 
 fn thin_out_values(servers: &[SocketAddr], batches: u64, bytes: usize) {
-    let mut c = Insistent::new(servers, 0);
+    let mut c = RetryingClient::new(servers, 0);
     for batch in 0..batches {
         let put = |n| {
             let key = if n == 0 { format!("kept/{batch}") } else { format!("gone/{batch}/{n}") };
@@ -73,7 +73,7 @@ fn follows_deletes(value_bytes: usize, prepare: impl Fn(SocketAddr)) {
 fn events_of_all_sessions_are_shared_and_bounded() {
     let _turn = turn();
     let cluster = Cluster::start_some(1, &[], |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     let sessions: Vec<u64> = (0..100).map(|_| c.session()).collect();
     for session in &sessions {
         c.ok(&format!("POST /v1/sessions/{session}/watches"), r#"{"key":"k","values":true}"#);
@@ -99,7 +99,7 @@ fn events_of_all_sessions_are_shared_and_bounded() {
 }
 
 /// Writes keys of a kilobyte with empty values.
-fn put_long_keys(c: &mut Insistent, hundreds: u64) {
+fn put_long_keys(c: &mut RetryingClient, hundreds: u64) {
     for batch in 0..hundreds {
         let put =
             |n| json!({"command": {"put": {"key": format!("k{batch}/{n:01000}"), "value": ""}}});
@@ -108,7 +108,7 @@ fn put_long_keys(c: &mut Insistent, hundreds: u64) {
 }
 
 /// Deletes the keys, and pushes them out of the smallest history. Returns the index of that.
-fn delete_and_forget(c: &mut Insistent) -> u64 {
+fn delete_and_forget(c: &mut RetryingClient) -> u64 {
     c.ok("DELETE /v1/kv?prefix=k", "");
     // A value counts for the history once it is replaced.
     c.ok("PUT /v1/kv/newer", &"x".repeat(40_000));
@@ -121,7 +121,7 @@ fn snapshot_follows_deletes_also_after_a_restart() {
     for restarts in [false, true] {
         let mut cluster =
             Cluster::start_some(1, &[&SMALL[..], &["--changes", "65536"]].concat(), |_, _, _| {});
-        let mut c = Insistent::new(&cluster.addresses(), 0);
+        let mut c = RetryingClient::new(&cluster.addresses(), 0);
         put_long_keys(&mut c, 10);
         c.ok("POST /v1/snapshots", "");
         if restarts {
@@ -139,7 +139,7 @@ fn snapshot_follows_deletes_also_after_a_restart() {
 fn events_of_one_entry_are_bounded() {
     let _turn = turn();
     let cluster = Cluster::start_some(1, &[], |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     put_long_keys(&mut c, 10);
     let sessions: Vec<u64> = (0..300).map(|_| c.session()).collect();
     let begun = c.index("PUT /v1/kv/begun", "");
@@ -165,7 +165,7 @@ fn idle_server_returns_the_memory_of_deleted_keys() {
     // A snapshot would give the allocator work.
     let flags = ["--changes", "65536", "--snapshot-bytes", "1000000000"];
     let cluster = Cluster::start_some(1, &flags, |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     let memory = || cluster.servers[0].process().usage().1;
     // Larger values would not be in memory.
     let (before, value) = (memory(), "x".repeat(1000));
@@ -187,7 +187,7 @@ fn idle_server_returns_the_memory_of_deleted_keys() {
 fn metrics_keep_their_figures_beside_entries_of_great_effort() {
     let _turn = turn();
     let cluster = Cluster::start_some(1, &[], |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     for _ in 0..100 {
         let session = c.session();
         c.ok(&format!("POST /v1/sessions/{session}/watches"), r#"{"prefix":"k"}"#);

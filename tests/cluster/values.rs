@@ -5,7 +5,7 @@ use crate::full::{SMALL, cluster_of};
 use crate::harness::{
     Cluster, Directory, Server, ask, beside, binary, copycat, get, json, peek, turn, wait_for,
 };
-use crate::insistent::{Insistent, STEADY, set_election_timeout};
+use crate::retrying_client::{RetryingClient, STEADY, set_election_timeout};
 use crate::sessions::Ends;
 use copycat_testkit::http::Client;
 use serde_json::{Value, json};
@@ -55,9 +55,9 @@ pub fn damage(server: &Server, number: usize) {
 }
 
 /// Starts servers with 30 values of 100 kB, which a snapshot covers.
-fn filled(servers: u16) -> (Cluster, Insistent) {
+fn filled(servers: u16) -> (Cluster, RetryingClient) {
     let cluster = Cluster::start_some(servers, &SMALL, |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     (0..30).for_each(|n| _ = c.ok(&format!("PUT /v1/kv/{n}"), &value(n, 100_000)));
     for at in cluster.addresses() {
         assert!(ask(at, "POST", "/v1/snapshots", &[], b"").status < 300);
@@ -183,7 +183,7 @@ fn value_is_not_given_up_while_a_member_is_down() {
 fn values_beyond_the_memory_quota_pass_through_an_undo_and_a_backup() {
     let _turn = turn();
     let cluster = Cluster::start_some(1, &["--available-memory", "256MiB"], |_, _, _| {});
-    let (at, mut c) = (cluster.servers[0].http, Insistent::new(&cluster.addresses(), 0));
+    let (at, mut c) = (cluster.servers[0].http, RetryingClient::new(&cluster.addresses(), 0));
     let put = |n| json!({"put": {"key": format!("k/{n:03}"), "value": value(n, 400_000)}});
     for n in 0..100 {
         c.ok("POST /v1/transactions", &json!({"then": [put(2 * n), put(2 * n + 1)]}).to_string());
@@ -219,13 +219,13 @@ fn scans_of_a_slow_disk_cause_no_election_and_lose_no_lock() {
                 -e inject=preadv2:error=EAGAIN -e inject=pread64:delay_enter=20000";
     let cluster = Cluster::start_as(&wrapped(&directory, slow), 3, &[], |_, _, _| {});
     set_election_timeout(&cluster.addresses(), STEADY);
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     let put = |n| json!({"put": {"key": format!("k/{n:03}"), "value": value(n, 1400)}});
     for first in (0..500).step_by(100) {
         let puts = Vec::from_iter((first..first + 100).map(put));
         c.ok("POST /v1/transactions", &json!({"then": puts}).to_string());
     }
-    let term = |c: &mut Insistent| c.ok("GET /v1/cluster", "")["term"].as_u64().unwrap();
+    let term = |c: &mut RetryingClient| c.ok("GET /v1/cluster", "")["term"].as_u64().unwrap();
     let (at, before) = (cluster.servers[cluster.leader()].http, term(&mut c));
     let session = c.ok("POST /v1/sessions", r#"{"timeout":"8s"}"#)["session"].take();
     c.ok(&format!("PUT /v1/locks/job?session={session}"), "");
@@ -313,6 +313,6 @@ fn disk_quota_warns_and_then_refuses_only_growth() {
     assert_eq!(json(&refusal)["quota"], "disk", "{}", refusal.text());
     assert!(refusal.text().contains("delete keys, or enlarge the disks"));
     assert!(write(0, 100_000).status < 300 && write(999, 500).status < 300);
-    Insistent::new(&[at], 0).ok("DELETE /v1/kv?prefix=k1", "");
+    RetryingClient::new(&[at], 0).ok("DELETE /v1/kv?prefix=k1", "");
     assert!(write(500, 100_000).status < 300);
 }

@@ -1,16 +1,16 @@
 //! Long polls and reads at their edges: other positions, full servers, stops and outages.
 
 use crate::harness::{Cluster, PATIENCE, ask, beside, get, json, put, turn, wait_for};
-use crate::insistent::Insistent;
+use crate::retrying_client::RetryingClient;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
-fn single(flags: &[&str]) -> (Cluster, SocketAddr, Insistent) {
+fn single(flags: &[&str]) -> (Cluster, SocketAddr, RetryingClient) {
     let cluster = Cluster::start_some(1, flags, |_, _, _| {});
     let at = cluster.servers[0].http;
-    (cluster, at, Insistent::new(&[at], 0))
+    (cluster, at, RetryingClient::new(&[at], 0))
 }
 
 fn open(server: SocketAddr, path: &str, headers: &str) -> TcpStream {

@@ -2,7 +2,7 @@
 //! disconnects.
 
 use crate::harness::{Cluster, PATIENCE, ask, get, json, turn, wait_for};
-use crate::insistent::Insistent;
+use crate::retrying_client::RetryingClient;
 use copycat_testkit::http::Answer;
 use rustix::process::Signal;
 use serde_json::{Value, json as value};
@@ -105,7 +105,8 @@ fn disconnected_waiter_loses_its_place_in_the_queue() {
     let cluster = Cluster::start();
     let [a, b, c] = [0, 1, 2].map(|at| cluster.servers[at].http);
     // Neither a session nor the first wait ends by itself while the test is patient.
-    let [holder, goes, stays, last] = [a, b, b, c].map(|at| Insistent::new(&[at], 0).session());
+    let [holder, goes, stays, last] =
+        [a, b, b, c].map(|at| RetryingClient::new(&[at], 0).session());
     assert_eq!(put(a, &format!("/v1/locks/l?session={holder}")).status, 200);
     let fresh = TcpStream::connect(b).unwrap();
     for (mut stream, further) in [(fresh, ""), (used(b), ""), (used(b), "GET /")] {
@@ -226,7 +227,7 @@ fn poll_from_a_future_index_is_refused() {
 fn wait_for_a_version_ends_if_the_same_entry_deleted_it() {
     let _turn = turn();
     let cluster = Cluster::start_some(1, &[], |_, _, _| {});
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     let both = r#"{"then":[{"put":{"key":"k","value":"x"}},{"delete":{"key":"k"}}]}"#;
     let index = c.index("POST /v1/transactions", both);
     let tag = format!("\"{index}\"");
@@ -257,7 +258,7 @@ fn only_sequential_waits_outlast_an_outage() {
     let _turn = turn();
     let cluster = Cluster::start();
     let server = cluster.servers[0].http;
-    let mut c = Insistent::new(&[server], 0);
+    let mut c = RetryingClient::new(&[server], 0);
     let events = format!("sessions/{}/events?", c.session());
     let open = |path: &str| {
         let mut stream = used(server);

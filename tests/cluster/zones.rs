@@ -1,11 +1,11 @@
 //! Zones as an operator sees them, and a standby at a distant site.
 
 use crate::disks::{assert_many, put_many, recover};
-use crate::harness::{Shape, copycat, get, put, turn, wait_for};
+use crate::harness::{ChangingCluster, copycat, get, put, turn, wait_for};
 use serde_json::{Value, json};
 
 /// Restarts three voters in these zones.
-fn spread(shape: &mut Shape, zones: [&str; 3]) {
+fn spread(shape: &mut ChangingCluster, zones: [&str; 3]) {
     for (id, zone) in (1..).zip(zones) {
         shape.stop(id);
         shape.run(id, &["--bootstrap", &shape.bootstrap(3), "--zone", zone]);
@@ -19,7 +19,7 @@ fn spread(shape: &mut Shape, zones: [&str; 3]) {
 }
 
 /// Returns the output of `status`, that of `doctor`, and the metrics.
-fn reports(shape: &Shape) -> [String; 3] {
+fn reports(shape: &ChangingCluster) -> [String; 3] {
     let run = |command| copycat(&[command, "--endpoint", &shape.http(1).to_string()]).out;
     [run("status"), run("doctor"), get(shape.http(1), "/metrics").text()]
 }
@@ -27,7 +27,7 @@ fn reports(shape: &Shape) -> [String; 3] {
 #[test]
 fn zone_with_the_majority_is_named_everywhere() {
     let _turn = turn();
-    let mut shape = Shape::start(3, &[]);
+    let mut shape = ChangingCluster::start(3, &[]);
     let [status, doctor, metrics] = reports(&shape);
     for text in [status, doctor, shape.cluster(1).to_string()] {
         assert!(!text.to_lowercase().contains("zone"), "{text}");
@@ -62,7 +62,7 @@ fn bad_name_of_a_zone_is_refused() {
 #[test]
 fn standby_recovers_a_lost_site_with_all_that_had_reached_it() {
     let _turn = turn();
-    let mut shape = Shape::start(3, &["--auto-replace"]);
+    let mut shape = ChangingCluster::start(3, &["--auto-replace"]);
     let (site, standby) = (shape.peer(1).to_string(), shape.http(4));
     shape.run(4, &["--join", &site, "--type", "passive", "--zone", "far", "--no-auto-promote"]);
     shape.wait_until_ready(4);

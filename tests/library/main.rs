@@ -10,4 +10,4 @@ mod embedded;
 mod examples;
 mod futures;
 
-use copycat_testkit::turn::{Turn, turn};
+use copycat_testkit::cpu_share::{Turn, turn};

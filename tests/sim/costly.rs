@@ -7,7 +7,7 @@ use copycat_engine::machine::{
     decode_operation, encode_operation,
 };
 use copycat_engine::machine::{Hooks, Notice};
-use copycat_engine::node::{Caller, Refusal, Request};
+use copycat_engine::requests::{Caller, Refusal, Request};
 use copycat_engine::sessions::{KeepAlive, Submit};
 use copycat_engine::{Consistency, Input, Options, Output, Query};
 use copycat_protocol::access::{AccessChange, Rights};

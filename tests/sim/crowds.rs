@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use copycat_engine::machine::{Ask, MachineType, encode_operation};
-use copycat_engine::node::{Refusal, Request};
+use copycat_engine::requests::{Refusal, Request};
 use copycat_engine::sessions::{KeepAlive, Submit};
 use copycat_engine::{Consistency, Index, Options};
 use copycat_sim::{Cluster, News, Nobody, Node};
@@ -78,7 +78,7 @@ fn waiting_reads_are_bounded_in_bytes() {
 }
 
 #[test]
-fn keep_alive_passes_a_full_desk() {
+fn keep_alive_passes_a_full_request_table() {
     let lab = &mut start(Options::default());
     send(lab, [register(None)]);
     let session = lab.engine(1).commit_index();

@@ -6,7 +6,7 @@
 use copycat_engine::machine::{
     Bincode, Commit, Context, MachineType, Persistence, StateMachine, encode_operation,
 };
-use copycat_engine::node::Request;
+use copycat_engine::requests::Request;
 use copycat_engine::sessions::Submit;
 use copycat_engine::{Fatal, Options};
 use copycat_sim::{Cluster, News, Nobody, Node};

@@ -3,7 +3,7 @@
 
 use crate::lab::{Lab, Number, SECOND, call, node, pass};
 use copycat_engine::Change;
-use copycat_engine::node::Request;
+use copycat_engine::requests::Request;
 use copycat_engine::sessions::{KeepAlive, Submit};
 use copycat_store::Store;
 

@@ -4,7 +4,7 @@
 
 use crate::lab::{Lab, Number, SECOND, node, put};
 use copycat_engine::machine::{Ask, encode_operation};
-use copycat_engine::node::Request;
+use copycat_engine::requests::Request;
 use copycat_engine::sessions::Submit;
 use copycat_engine::{Change, Consistency, Kind, LEVEL};
 use copycat_sim::News;

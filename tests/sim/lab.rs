@@ -4,7 +4,7 @@ use copycat_engine::machine::decode_operation;
 use copycat_engine::machine::{
     Ask, CompactionMode, Executor, MachineType, Outcome, encode_operation,
 };
-use copycat_engine::node::{Caller, Request};
+use copycat_engine::requests::{Caller, Request};
 use copycat_engine::sessions::Submit;
 use copycat_engine::{Change, Input, MemberType};
 use copycat_engine::{Options, Refusal, Reply};

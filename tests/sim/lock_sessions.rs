@@ -4,7 +4,7 @@
 use crate::lab::{Lab, Number, SECOND, command, node, pass};
 use copycat_engine::machine::decode_operation;
 use copycat_engine::machine::{CompactionMode, Outcome, StateMachine, encode_operation};
-use copycat_engine::node::Request;
+use copycat_engine::requests::Request;
 use copycat_engine::sessions::Submit;
 use copycat_protocol::store::Output::Locked as Answered;
 use copycat_protocol::{locks::NewSession, store::Locked};

@@ -4,7 +4,7 @@
 
 use copycat_engine::Options;
 use copycat_engine::machine::{CompactionMode, MachineType, Outcome, encode_operation};
-use copycat_engine::node::Request;
+use copycat_engine::requests::Request;
 use copycat_engine::sessions::Submit;
 use copycat_protocol::store::quotas::{Limit, Quota};
 use copycat_sim::{Cluster, News, Nobody, Node};

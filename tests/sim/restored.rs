@@ -6,7 +6,7 @@
 use crate::lab::{Lab, Number, SECOND, alone, call, command, node, pass, put, session};
 use copycat_engine::encode;
 use copycat_engine::machine::{Outcome, encode_operation, renumber_state, restored};
-use copycat_engine::node::Request;
+use copycat_engine::requests::Request;
 use copycat_sim::{Node, bootstrap};
 use copycat_storage::{MemDisk, Meta, renumber_snapshot};
 use copycat_store::{Command, Condition, Output, Store};

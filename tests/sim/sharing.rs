@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 use copycat_engine::machine::{MachineType, StateMachine, encode_operation};
-use copycat_engine::node::Request;
+use copycat_engine::requests::Request;
 use copycat_engine::sessions::Submit;
 use copycat_engine::{Index, Options, Payload};
 use copycat_sim::{Cluster, News, Nobody, Node};

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use copycat_engine::machine::MachineType;
-use copycat_engine::node::Request;
+use copycat_engine::requests::Request;
 use copycat_engine::{Change, NamedSettings, Options, Setting};
 use copycat_sim::{Cluster, Nobody, Node};
 use copycat_storage::MemDisk;

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use crate::lab::{Lab, SECOND, call, node, pass, put};
-use copycat_engine::consensus::{FirstStart, Witness};
+use copycat_engine::{FirstStart, Witness};
 use copycat_sim::Node;
 use copycat_storage::{Founding, Meta};
 use std::collections::BTreeSet;

@@ -6,7 +6,7 @@ use crate::lab::{Lab, Number, SECOND, call, command, node, pass};
 use copycat_engine::Refusal;
 use copycat_engine::machine::encode_operation;
 use copycat_engine::machine::{CompactionMode, StateMachine};
-use copycat_engine::node::Request;
+use copycat_engine::requests::Request;
 use copycat_engine::sessions::Submit;
 use copycat_store::{Answer, Command, Condition, Query, Store};
 

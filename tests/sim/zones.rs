@@ -42,7 +42,7 @@ impl Site {
             let running = Vec::from_iter(self.lab.running());
             for &from in &running {
                 let zone = self.zone(from);
-                self.lab.node_mut(from).engine_mut().set_place(zone.into(), zone == "far");
+                self.lab.node_mut(from).engine_mut().set_zone(zone.into(), zone == "far");
                 let Some(report) = self.lab.engine(from).report() else { continue };
                 for &to in running.iter().filter(|&&to| to != from) {
                     self.lab.node_mut(to).engine_mut().set_report(from, report.clone());

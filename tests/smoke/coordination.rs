@@ -1,14 +1,14 @@
 //! Locks, sessions and their events.
 
-use copycat_testkit::servers::insistent::Insistent;
+use copycat_testkit::cpu_share::turn;
+use copycat_testkit::servers::retrying_client::RetryingClient;
 use copycat_testkit::servers::{Cluster, json};
-use copycat_testkit::turn::turn;
 
 #[test]
 fn lock_has_one_holder_through_a_failover_and_its_tokens_rise() {
     let _turn = turn();
     let mut cluster = Cluster::start();
-    let mut client = Insistent::new(&cluster.addresses(), 0);
+    let mut client = RetryingClient::new(&cluster.addresses(), 0);
     let first = client.ok("PUT /v1/locks/job?ttl=1h", "");
 
     let leader = cluster.leader();
@@ -25,7 +25,7 @@ fn lock_has_one_holder_through_a_failover_and_its_tokens_rise() {
 fn session_gets_the_events_of_its_watch_at_any_server() {
     let _turn = turn();
     let cluster = Cluster::start();
-    let mut client = Insistent::new(&cluster.addresses(), 0);
+    let mut client = RetryingClient::new(&cluster.addresses(), 0);
     let watcher = client.session();
     let watch = r#"{"prefix":"workers/","values":true}"#;
     client.ok(&format!("POST /v1/sessions/{watcher}/watches"), watch);
@@ -36,7 +36,7 @@ fn session_gets_the_events_of_its_watch_at_any_server() {
         (answer["batches"][0]["events"][0].clone(), answer["batches"][0]["index"].as_u64().unwrap())
     };
 
-    let mut worker = Insistent::new(&cluster.addresses(), 0);
+    let mut worker = RetryingClient::new(&cluster.addresses(), 0);
     let session = worker.session();
     worker.ok(&format!("PUT /v1/kv/workers/a?session={session}&ephemeral"), "up");
     let (event, index) = next_event(0);

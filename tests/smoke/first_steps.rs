@@ -1,9 +1,9 @@
 //! What a new user tries first.
 
+use copycat_testkit::cpu_share::turn;
 use copycat_testkit::ports::free_ports;
-use copycat_testkit::servers::insistent::Insistent;
+use copycat_testkit::servers::retrying_client::RetryingClient;
 use copycat_testkit::servers::{Cluster, Directory, Process, ask, copycat, get, local, wait_for};
-use copycat_testkit::turn::turn;
 use rustix::process::Signal;
 
 #[test]
@@ -17,9 +17,15 @@ fn dev_serves_a_put_at_every_server_and_the_dashboard() {
     let mut dev = Process::start(directory.join("dev.log"), &arguments);
     wait_for("dev to be ready", || servers.iter().all(|&at| dev.is_ready(at)).then_some(()));
 
-    assert_eq!(Insistent::new(&servers, 0).ok("PUT /v1/kv/greeting", "hello")["created"], true);
+    assert_eq!(
+        RetryingClient::new(&servers, 0).ok("PUT /v1/kv/greeting", "hello")["created"],
+        true
+    );
     for server in servers {
-        assert_eq!(Insistent::new(&[server], 0).ask("GET /v1/kv/greeting", "").text(), "hello");
+        assert_eq!(
+            RetryingClient::new(&[server], 0).ask("GET /v1/kv/greeting", "").text(),
+            "hello"
+        );
     }
 
     let page = ask(servers[0], "GET", "/", &[("Accept", "text/html")], b"").text();

@@ -4,8 +4,8 @@
 #[path = "../upgrade/fixture.rs"]
 mod fixture;
 
+use copycat_testkit::cpu_share::turn;
 use copycat_testkit::servers::Cluster;
-use copycat_testkit::turn::turn;
 use std::fs;
 
 fn directories_open(release: &str) {

@@ -1,8 +1,8 @@
 //! A backup, and a new cluster from it.
 
-use copycat_testkit::servers::insistent::Insistent;
+use copycat_testkit::cpu_share::turn;
+use copycat_testkit::servers::retrying_client::RetryingClient;
 use copycat_testkit::servers::{Cluster, Directory, copycat, wait_for};
-use copycat_testkit::turn::turn;
 use serde_json::Value;
 use std::cell::RefCell;
 
@@ -20,7 +20,7 @@ fn secret_in(output: &Value) -> String {
 /// Reads the key `k` with a token, and returns the status.
 fn status_with(cluster: &Cluster, secret: &str) -> u16 {
     let headers = [("Authorization", &*format!("Bearer {secret}"))];
-    Insistent::new(&cluster.addresses(), 0).send("GET /v1/kv/k", &headers, "").status
+    RetryingClient::new(&cluster.addresses(), 0).send("GET /v1/kv/k", &headers, "").status
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn restored_cluster_has_the_keys_of_its_backup_and_higher_indexes() {
     let large = "x".repeat(100_000);
 
     let original = Cluster::start_some(1, &[], |_, _, _| {});
-    let mut client = Insistent::new(&original.addresses(), 0);
+    let mut client = RetryingClient::new(&original.addresses(), 0);
     client.ok("PUT /v1/kv/small", "1");
     client.ok("PUT /v1/kv/large", &large);
     let endpoint = format!("--endpoint={}", original.servers[0].http);
@@ -46,7 +46,7 @@ fn restored_cluster_has_the_keys_of_its_backup_and_higher_indexes() {
         let said = copycat(&["snapshot", "restore", &backup, &id, &data, "--bootstrap", members]);
         assert!(said.status.success(), "{}", said.err);
     });
-    let mut client = Insistent::new(&restored.addresses(), 0);
+    let mut client = RetryingClient::new(&restored.addresses(), 0);
     assert_eq!(client.ask("GET /v1/kv/small", "").text(), "1");
     assert_eq!(client.ask("GET /v1/kv/large", "").text(), large);
     assert_eq!(client.ask("GET /v1/kv/later", "").status, 404);
@@ -60,7 +60,7 @@ fn copy_with_new_tokens_accepts_only_those_that_its_restores_have_printed() {
     let backup = directory.join("backup").display().to_string();
 
     let original = Cluster::start_some(1, &[], |_, _, _| {});
-    Insistent::new(&original.addresses(), 0).ok("PUT /v1/kv/k", "1");
+    RetryingClient::new(&original.addresses(), 0).ok("PUT /v1/kv/k", "1");
     let endpoint = format!("--endpoint={}", original.servers[0].http);
     let old_secret = secret_in(&run(&["auth", "enable", &endpoint]));
     run(&["snapshot", "save", &backup, &endpoint, "--token", &old_secret]);

@@ -1,7 +1,7 @@
 //! The stored data of a release, and the answers that it gave when `record` wrote them.
 
 use copycat_testkit::http::Answer;
-use copycat_testkit::servers::insistent::Insistent;
+use copycat_testkit::servers::retrying_client::RetryingClient;
 use copycat_testkit::servers::{Directory, Server, json};
 use flate2::read::GzDecoder;
 use serde::Deserialize;
@@ -69,7 +69,7 @@ pub(crate) fn send(
     body: &str,
 ) -> Answer {
     let headers: Vec<_> = headers.iter().map(|(name, value)| (&**name, &**value)).collect();
-    Insistent::new(&[server.http], 0).send(request, &headers, body)
+    RetryingClient::new(&[server.http], 0).send(request, &headers, body)
 }
 
 pub(crate) fn assert_answers(server: &Server, recorded: &[Exchange]) {

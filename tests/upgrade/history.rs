@@ -5,7 +5,7 @@ use super::{
     wait_for_level,
 };
 use crate::harness::{Cluster, alone, binary, copycat};
-use crate::insistent::Insistent;
+use crate::retrying_client::RetryingClient;
 use serde_json::{Value, json};
 
 const KEYS: u64 = 100;
@@ -16,7 +16,7 @@ fn value(key: u64, round: u64) -> String {
 }
 
 /// Overwrites all keys in a transaction, and returns its index.
-fn write(c: &mut Insistent, round: u64) -> u64 {
+fn write(c: &mut RetryingClient, round: u64) -> u64 {
     let put = |key| json!({"put": {"key": format!("full/{key:03}"), "value": value(key, round)}});
     c.index(
         "POST /v1/transactions",
@@ -29,7 +29,7 @@ fn assert_state(cluster: &Cluster, index: u64, round: u64) {
     for server in &cluster.servers {
         let list =
             format!("GET /v1/kv?prefix=full/&at={index}&consistency=sequential&index={index}");
-        let page = Insistent::new(&[server.http], 0).ok(&list, "");
+        let page = RetryingClient::new(&[server.http], 0).ok(&list, "");
         let found = page["items"].as_array().unwrap().iter().map(|it| &it["value"]);
         assert!(found.eq(&expected), "server {}, round {round}", server.id);
     }
@@ -56,7 +56,7 @@ fn full_history_survives_the_upgrade_and_the_way_back() {
     let endpoint = cluster.servers[0].http.to_string();
     let set = copycat(&["cluster", "settings", "--history-bytes=128MiB", "--endpoint", &endpoint]);
     assert!(set.status.success(), "{}", set.err);
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     let constant = "c".repeat(1 << 20);
     (0..30).for_each(|key| _ = c.ok(&format!("PUT /v1/kv/constant/{key}"), &constant));
     let rounds = Vec::from_iter((0..150).map(|round| write(&mut c, round)));

@@ -121,7 +121,8 @@ pub fn rfc3339(text: &str) -> Option<u64> {
     }
     let (local, zone) = text.split_at(text.len().checked_sub("+00:00".len())?);
     let (sign, offset) = zone.split_at(1);
-    let (local, offset) = (utc(&format!("{local}Z"))?, utc(&format!("1970-01-01T{offset}:00Z"))?);
+    let local = utc(&format!("{local}Z"))?;
+    let offset = utc(&format!("1970-01-01T{offset}:00Z"))?;
     match sign {
         "+" | " " => local.checked_sub(offset),
         "-" => Some(local + offset),

@@ -60,8 +60,10 @@ impl Claims {
     /// Adds the session and the sequence number in the body, each given with the name of its field.
     pub(crate) fn in_body(
         mut self,
-        (session_field, session): (&str, Option<u64>),
-        (sequence_field, sequence): (&str, Option<u64>),
+        session_field: &str,
+        session: Option<u64>,
+        sequence_field: &str,
+        sequence: Option<u64>,
     ) -> Result<Self, Problem> {
         let session = real(session_field, session)?;
         if session.is_some() && self.0.session.is_some_and(|other| Some(other) != session) {

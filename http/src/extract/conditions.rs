@@ -7,7 +7,9 @@ use copycat_protocol::store::Condition;
 
 /// Returns the ETag of a version.
 pub(crate) fn etag(version: u64) -> HeaderValue {
-    crate::values::written(|text| text.extend(["\"", itoa::Buffer::new().format(version), "\""]))
+    crate::header_values::written(|text| {
+        text.extend(["\"", itoa::Buffer::new().format(version), "\""]);
+    })
 }
 
 /// The value of `If-Match` or `If-None-Match`.
@@ -35,8 +37,10 @@ fn tags(
     if list.trim_ascii() == b"*" {
         return Ok(Some(Tags::Any));
     }
-    let (mut strong, mut weak) = (Vec::new(), Vec::new());
-    let (mut rest, mut empty) = (list.as_slice(), true);
+    let mut strong = Vec::new();
+    let mut weak = Vec::new();
+    let mut rest = list.as_slice();
+    let mut empty = true;
     loop {
         rest = rest.trim_ascii_start();
         match rest {
@@ -58,7 +62,8 @@ fn tags(
                 if let Some(version) = version(tag) {
                     if is_weak { &mut weak } else { &mut strong }.push(version);
                 }
-                (rest, empty) = (tail, false);
+                rest = tail;
+                empty = false;
             }
         }
     }

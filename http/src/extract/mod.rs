@@ -1,4 +1,7 @@
 //! Readers for the parts of a request: its path, parameters, headers and body.
+//!
+//! They check the syntax and the limits of each part, and answer a mistake with a problem that
+//! names it. They submit nothing to the cluster.
 
 pub(super) mod at;
 pub(super) mod caller;

@@ -16,10 +16,10 @@ pub(crate) const LARGEST_PAGE: u64 = 1000;
 pub(crate) const PAGE_BYTES: u64 = 1024 * 1024;
 
 /// The name of a wrong parameter, and what is wrong.
-type Wrong = (&'static str, String);
+type BadParameter = (&'static str, String);
 
 /// Converts an error into a response about a query parameter.
-pub(crate) fn refused((name, detail): Wrong) -> Problem {
+pub(crate) fn refused((name, detail): BadParameter) -> Problem {
     Problem::bad_request(name, detail)
 }
 
@@ -28,7 +28,7 @@ pub(crate) fn range(
     prefix: Vec<u8>,
     start: Option<Vec<u8>>,
     end: Option<Vec<u8>>,
-) -> Result<KeyRange, Wrong> {
+) -> Result<KeyRange, BadParameter> {
     for (name, bytes) in [("start", &start), ("end", &end)] {
         if bytes.as_ref().is_some_and(Vec::is_empty) {
             return Err((name, "empty: name a key, or leave it out".into()));
@@ -45,7 +45,7 @@ pub(crate) fn range(
 }
 
 /// Reads the range in the query parameters `prefix`, `start` and `end`.
-pub(crate) fn range_of(params: &Params) -> Result<KeyRange, Wrong> {
+pub(crate) fn range_of(params: &Params) -> Result<KeyRange, BadParameter> {
     let bytes = |name| params.bytes(name).map(<[u8]>::to_vec);
     range(bytes("prefix").unwrap_or_default(), bytes("start"), bytes("end"))
 }
@@ -71,7 +71,7 @@ pub(crate) fn wants_values(params: &Params) -> Result<bool, Problem> {
 
 /// The parameters of a list, before they are checked.
 #[derive(Default)]
-pub(crate) struct Wanted<'a> {
+pub(crate) struct ScanParameters<'a> {
     pub(crate) range: KeyRange,
     pub(crate) cursor: Option<&'a [u8]>,
     pub(crate) descending: bool,
@@ -81,7 +81,7 @@ pub(crate) struct Wanted<'a> {
     pub(crate) no_values: bool,
 }
 
-impl Wanted<'_> {
+impl ScanParameters<'_> {
     /// Reads the query parameters of a list.
     pub(crate) fn parse(params: &Params) -> Result<Scan, Problem> {
         let descending = match params.bytes("order") {
@@ -90,7 +90,7 @@ impl Wanted<'_> {
             Some(_) => return Err(Problem::bad_request("order", "give asc or desc")),
         };
         let no_values = !wants_values(params)?;
-        let wanted = Wanted {
+        let wanted = ScanParameters {
             range: range_of(params).map_err(refused)?,
             cursor: params.bytes("cursor").map(|cursor| at::unpin(cursor).0),
             descending,
@@ -105,7 +105,7 @@ impl Wanted<'_> {
         wanted.scan().map_err(refused)
     }
 
-    pub(crate) fn scan(self) -> Result<Scan, Wrong> {
+    pub(crate) fn scan(self) -> Result<Scan, BadParameter> {
         let Self { range, cursor, descending, limit, max_bytes, separator, no_values } = self;
         if limit.is_some_and(|n| !(1..=LARGEST_PAGE).contains(&n)) {
             return Err(("limit", format!("give 1 to {LARGEST_PAGE}")));

@@ -100,16 +100,17 @@ async fn read(
     refuse_encodings(headers)?;
     // Memory grows with the bytes that arrive, which the budget counts, and not with the announced
     // length. A buffer that doubles would take twice that, and leave its smaller sizes behind.
-    const PIECE: usize = 16 * 1024;
-    let (mut full, mut last) = (Vec::new(), Vec::with_capacity(length.min(PIECE)));
+    const CHUNK: usize = 16 * 1024;
+    let mut full = Vec::new();
+    let mut last = Vec::with_capacity(length.min(CHUNK));
     while let Some(frame) = body.frame().await {
         let Ok(mut data) = frame.map_err(|e| broken(&e))?.into_data() else { continue };
-        if full.len() * PIECE + last.len() + data.len() > limit {
+        if full.len() * CHUNK + last.len() + data.len() > limit {
             return Err(too_large().closing());
         }
-        while last.len() + data.len() > PIECE {
-            last.extend_from_slice(&data.split_to(PIECE - last.len()));
-            full.push(std::mem::replace(&mut last, Vec::with_capacity(PIECE)));
+        while last.len() + data.len() > CHUNK {
+            last.extend_from_slice(&data.split_to(CHUNK - last.len()));
+            full.push(std::mem::replace(&mut last, Vec::with_capacity(CHUNK)));
         }
         last.extend_from_slice(&data);
     }
@@ -162,7 +163,8 @@ pub(crate) fn content_type(headers: &HeaderMap, value: &[u8]) -> Result<String, 
 pub(crate) fn named_type(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
     const FIELD: &str = "Content-Type";
     let mut given = headers.get_all(header::CONTENT_TYPE).iter();
-    let (first, second) = (given.next(), given.next());
+    let first = given.next();
+    let second = given.next();
     if second.is_some() {
         return Err(Problem::bad_request(FIELD, "given twice"));
     }

@@ -89,7 +89,8 @@ fn put<'a>(key: &[u8], created: bool, before: Option<&'a [Item]>, version: u64) 
 
 fn delete<'a>(key: &[u8], version: Option<u64>, before: Option<&'a [Item]>) -> DeleteDone<'a> {
     let (key, key_encoding) = owned(key);
-    let (deleted, previous) = (version.is_some(), before.map(previous));
+    let deleted = version.is_some();
+    let previous = before.map(previous);
     DeleteDone { key, key_encoding, deleted, version, previous }
 }
 

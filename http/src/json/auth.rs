@@ -75,7 +75,8 @@ impl NewRole {
         for (at, Object(rule)) in self.rules.into_iter().enumerate() {
             let wrong = |detail: &str| Problem::bad_request(&format!("rules[{at}]"), detail);
             let prefix = text::bytes(rule.prefix, rule.prefix_encoding).map_err(wrong)?;
-            let (keys, locks) = (rule.keys.map(Into::into), rule.locks.map(Into::into));
+            let keys = rule.keys.map(Into::into);
+            let locks = rule.locks.map(Into::into);
             if prefix.len() > PREFIX_BYTES {
                 return Err(wrong(&format!("a prefix has at most {PREFIX_BYTES} bytes")));
             }

@@ -1,7 +1,7 @@
 //! Shapes of `GET /v1/dashboard`.
 
 use super::FeedEvent;
-use super::history::{Frame, HistoryPoint};
+use super::recording::{Frame, HistoryPoint};
 use copycat_api::cluster::ClusterView;
 use copycat_api::server::ServerView;
 use serde::Serialize;

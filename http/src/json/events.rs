@@ -1,6 +1,6 @@
 //! Events of sessions and of servers.
 
-use crate::machine::Told;
+use crate::machine::Decoded;
 use copycat_api::events::{
     AcquiredEvent, Batch, Event, FeedEvent, GoneEvent, LostEvent, MachineEvent, PutEvent,
     ResyncEvent,
@@ -10,10 +10,12 @@ use copycat_protocol::{sessions, store};
 use copycat_server::node::ClusterEvent;
 use std::borrow::Cow;
 
-fn event<'a>(event: &'a Told<store::Event>) -> Event<'a> {
+fn event<'a>(event: &'a Decoded<store::Event>) -> Event<'a> {
     let event = match event {
-        Told::Keys(event) => event,
-        Told::Other(event) => return Event::Machine(MachineEvent { event: Cow::Borrowed(event) }),
+        Decoded::Keys(event) => event,
+        Decoded::Other(event) => {
+            return Event::Machine(MachineEvent { event: Cow::Borrowed(event) });
+        }
     };
     let gone = |watch: u64, key: &'a [u8], version: u64| {
         let (key, key_encoding) = text::key(key);
@@ -23,7 +25,9 @@ fn event<'a>(event: &'a Told<store::Event>) -> Event<'a> {
         store::Event::Put { watch, key, value, content_type, version, created } => {
             let (key, key_encoding) = text::key(key);
             let (value, encoding) = value.as_ref().map(|value| text::text(value)).unzip();
-            let (watch, version, created) = (*watch, *version, *created);
+            let watch = *watch;
+            let version = *version;
+            let created = *created;
             Event::Put(PutEvent {
                 watch,
                 key,
@@ -59,7 +63,7 @@ fn event<'a>(event: &'a Told<store::Event>) -> Event<'a> {
 }
 
 /// Describes the events of a session at one index.
-pub(crate) fn batch(batch: &sessions::Batch<Told<store::Event>>) -> Batch<'_> {
+pub(crate) fn batch(batch: &sessions::Batch<Decoded<store::Event>>) -> Batch<'_> {
     Batch {
         index: batch.index,
         previous: batch.previous,

@@ -1,6 +1,9 @@
-//! JSON shapes of requests and responses. They are separate from the port's types, so that messages
-//! inside the cluster can change without them. The responses that the command line reads are in
-//! `copycat_api`, and this module builds them from the types of the server.
+//! JSON shapes of requests and responses. They are separate from the types of `copycat_protocol`,
+//! so that messages inside the cluster can change without them. The responses that the command line
+//! reads are in `copycat_api`, and this module builds them from the types of the server.
+//!
+//! Their names and doc comments are those of the schemas in `/openapi.json`, so renaming one
+//! changes the API's description.
 
 pub(crate) mod acknowledgements;
 mod answers;
@@ -14,7 +17,6 @@ mod encode;
 pub(crate) mod etcd;
 mod events;
 mod extended;
-mod history;
 pub(crate) mod issuers;
 mod log;
 mod machine;
@@ -23,6 +25,7 @@ mod object;
 pub(crate) mod quotas;
 mod ranges;
 mod read;
+mod recording;
 mod sessions;
 mod settings;
 mod slow;
@@ -50,12 +53,12 @@ pub(crate) use copycat_api::snapshots::{Compaction, CompactionKind, Snapshot};
 pub(crate) use copycat_api::{history as past, limits};
 pub(crate) use dashboard::{Dashboard, DashboardDelta, DashboardState};
 pub(crate) use events::{batch, feed_event};
-pub(crate) use history::{Frame, FramePage, HistoryPage, HistoryPoint, MemberLag, OperationRate};
 pub(crate) use log::{Entries, Entry, Log};
 pub(crate) use machine::{MachineAnswer, MachineCommand, MachineQuery};
 pub(crate) use members::{NewLeader, NewLevel, NewMemberType, NewPriority};
 pub(crate) use object::Object;
 pub(crate) use read::{JsonBounds, is_array, parse, parse_or_default};
+pub(crate) use recording::{Frame, FramePage, HistoryPage, HistoryPoint, MemberLag, OperationRate};
 pub(crate) use sessions::{
     Acknowledged, NewSession, Unwatched, Watching, alive, begun, listed_session, whole_session,
 };
@@ -73,7 +76,7 @@ pub(crate) fn response(status: StatusCode, body: &impl Serialize) -> Response {
     typed(status, MEDIA_TYPE, line(body))
 }
 
-/// The number of headers that a response has room for. The middleware and hyper add a dozen.
+/// The number of headers that a response has capacity for. The middleware and hyper add a dozen.
 pub(crate) const HEADERS: usize = 16;
 
 /// The media type of JSON.
@@ -84,7 +87,8 @@ pub(crate) fn typed(status: StatusCode, kind: HeaderValue, body: Vec<u8>) -> Res
     let mut headers = HeaderMap::with_capacity(HEADERS);
     headers.insert(header::CONTENT_TYPE, kind);
     let mut response = Response::new(Body::from(body));
-    (*response.status_mut(), *response.headers_mut()) = (status, headers);
+    *response.status_mut() = status;
+    *response.headers_mut() = headers;
     response
 }
 

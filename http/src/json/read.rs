@@ -55,9 +55,9 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], bounds: JsonBounds) -> Res
         let e = e.into_inner();
         // If the text is not JSON at all, no field is to blame.
         let field = if e.is_data() { at(&path, &e.to_string()) } else { "body".into() };
-        told(&e, &field)
+        problem_of(&e, &field)
     })?;
-    json.end().map_err(|e| told(&e, "body"))?;
+    json.end().map_err(|e| problem_of(&e, "body"))?;
     Ok(shape)
 }
 
@@ -87,7 +87,7 @@ fn at(path: &str, message: &str) -> String {
     }
 }
 
-fn told(e: &serde_json::Error, field: &str) -> Problem {
+fn problem_of(e: &serde_json::Error, field: &str) -> Problem {
     let problem = match e.classify() {
         Category::Data => Problem::bad_request(field, e),
         Category::Io | Category::Syntax | Category::Eof => {
@@ -105,14 +105,18 @@ pub(crate) fn is_array(body: &[u8]) -> bool {
 
 /// Returns the deepest nesting of a text, and the memory that it takes once it is parsed.
 fn measure(body: &[u8]) -> (usize, usize) {
-    let (mut depth, mut deepest, mut memory, mut rest) = (0_usize, 0, 0, body);
+    let mut depth = 0_usize;
+    let mut deepest = 0;
+    let mut memory = 0;
+    let mut rest = body;
     while let [byte, after @ ..] = rest {
         rest = after;
         match byte {
             b'"' => rest = after_string(rest),
             b'[' | b'{' => {
                 depth += 1;
-                (deepest, memory) = (deepest.max(depth), memory + CONTAINER);
+                deepest = deepest.max(depth);
+                memory += CONTAINER;
             }
             b']' | b'}' => depth = depth.saturating_sub(1),
             b',' => memory += VALUE,

@@ -54,7 +54,8 @@ impl SlowRequest {
     pub(crate) fn about(mut self, key: Option<&[u8]>) -> Self {
         if let Some(key) = key {
             let (key, encoding) = owned(key);
-            (self.key, self.key_encoding) = (Some(without_secrets(key)), encoding);
+            self.key = Some(without_secrets(key));
+            self.key_encoding = encoding;
         }
         self
     }

@@ -19,7 +19,8 @@ const GRACE: u64 = 3600 * 1000;
 /// Parses a duration of at least so many milliseconds.
 fn milliseconds(field: &str, given: Option<String>, least: u64) -> Result<Option<u64>, Problem> {
     let parse = |text: String| {
-        let ms = parse_duration(&text).and_then(|it| u64::try_from(it.as_millis()).ok());
+        let ms =
+            parse_duration(&text).and_then(|duration| u64::try_from(duration.as_millis()).ok());
         ms.filter(|ms| (least..=LONGEST_TTL).contains(ms)).ok_or_else(|| {
             bad_duration(field, "give a number with a unit, such as 90s or 90d, up to 3650d")
         })
@@ -102,11 +103,7 @@ impl Rotation {
 }
 
 /// Describes a token at a log time and a Unix time.
-pub(crate) fn token(
-    token: &access::Token,
-    last_use: Option<u64>,
-    (time, now): (u64, u64),
-) -> Token {
+pub(crate) fn token(token: &access::Token, last_use: Option<u64>, time: u64, now: u64) -> Token {
     let left = |end: u64| end.saturating_sub(time);
     let (issuer, claims) = token.binding().cloned().map(|it| (it.issuer, it.claims)).unzip();
     Token {
@@ -117,7 +114,7 @@ pub(crate) fn token(
         requests_per_second: Some(token.requests_per_second).filter(|&rate| rate > 0),
         created_at_ms: token.created_at_ms(),
         last_used_at_ms: last_use,
-        expiring: is_expiring(token, last_use, (time, now)),
+        expiring: is_expiring(token, last_use, time, now),
         grace_ms: token.end_of_old_secrets().map(left).filter(|&ms| ms > 0),
         issuer,
         claims,

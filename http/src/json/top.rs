@@ -3,8 +3,8 @@
 use copycat_api::text;
 use copycat_api::top::{Busy, Uncounted};
 pub(crate) use copycat_api::top::{Top, TopSizes};
+use copycat_protocol::traffic::SubjectKind;
 use copycat_protocol::traffic::Traffic;
-use copycat_protocol::traffic::Used;
 use copycat_protocol::traffic::folders;
 use copycat_server::node::Unheard;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,29 +30,34 @@ pub(crate) fn top(members: &[(u64, Result<Vec<Traffic>, Unheard>)], limit: usize
     // Whatever is picked from a large request only once is probably as rare as the rest of it.
     let mut picked = BTreeSet::new();
     for it in members.iter().flat_map(|(_, traffic)| traffic).flatten() {
-        let (name, side) = (&it.name[..], usize::from(it.is_write));
+        let name = &it.name[..];
+        let side = usize::from(it.is_write);
         let own = match it.used {
-            Used::Picked if picked.insert(name) => None,
-            Used::Key | Used::Picked => Some(&mut keys),
-            Used::Range if folders(name).last() == Some(name) => None,
-            Used::Range => Some(&mut prefixes),
-            Used::Lock => Some(&mut locks),
-            Used::Caller(_) => Some(&mut tokens),
-            Used::Retired => None,
-            Used::Address => Some(&mut addresses),
+            SubjectKind::Picked if picked.insert(name) => None,
+            SubjectKind::Key | SubjectKind::Picked => Some(&mut keys),
+            SubjectKind::Range if folders(name).last() == Some(name) => None,
+            SubjectKind::Range => Some(&mut prefixes),
+            SubjectKind::Lock => Some(&mut locks),
+            SubjectKind::Caller(_) => Some(&mut tokens),
+            SubjectKind::Retired => None,
+            SubjectKind::Address => Some(&mut addresses),
         };
-        let id = if let Used::Caller(id) = it.used { Some(id) } else { None };
+        let id = if let SubjectKind::Caller(id) = it.used { Some(id) } else { None };
         own.into_iter().for_each(|all| all.entry((name, id)).or_default()[side] += it.rate);
-        let is_of_keys = matches!(it.used, Used::Key | Used::Picked | Used::Range);
+        let is_of_keys =
+            matches!(it.used, SubjectKind::Key | SubjectKind::Picked | SubjectKind::Range);
         for folder in folders(name).filter(|_| is_of_keys) {
-            if it.used != Used::Picked || !picked.insert(folder) {
+            if it.used != SubjectKind::Picked || !picked.insert(folder) {
                 prefixes.entry((folder, None)).or_default()[side] += it.rate;
             }
         }
     }
     // A folder whose traffic is all in the next one below it says nothing more.
     let pairs = prefixes.iter().zip(prefixes.iter().skip(1));
-    let wrappers = pairs.filter(|(a, b)| b.0.0.starts_with(a.0.0) && a.1 == b.1).map(|it| *it.0.0);
+    let wrappers = pairs.filter_map(|((folder, rates), (next, next_rates))| {
+        let is_wrapper = next.0.starts_with(folder.0) && rates == next_rates;
+        is_wrapper.then_some(*folder)
+    });
     for wrapper in Vec::from_iter(wrappers) {
         prefixes.remove(&wrapper);
     }

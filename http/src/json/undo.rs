@@ -96,7 +96,8 @@ impl UndoRequest {
             }
             (None, Some(index), unchanged_since) => Scope::To { index, unchanged_since },
         };
-        let (key_encoding, has_prefix) = (self.key_encoding, self.prefix.is_some());
+        let key_encoding = self.key_encoding;
+        let has_prefix = self.prefix.is_some();
         let bounds = decode::range(self.take_range())?;
         let range = match self.key.take() {
             Some(_) if has_range => return bad("key", "cannot be combined with a range"),

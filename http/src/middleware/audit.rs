@@ -1,7 +1,7 @@
 //! The audit record of a request.
 
+use super::exchange::Exchange;
 use super::observe::subject;
-use super::visit::Visit;
 use crate::problem::Failure;
 use crate::routes::{INDEX, acknowledgements, snapshots};
 use axum::response::Response;
@@ -14,12 +14,13 @@ const OPERATION: usize = 512;
 /// Begins the record of a request, if there is an audit log. It is written for a mutation, a backup
 /// or a denial.
 pub(super) fn begin<'a>(
-    visit: &'a Visit<'a>,
+    exchange: &'a Exchange<'a>,
 ) -> Option<PendingRecord<'a, impl FnMut(&mut Record)>> {
-    let log = visit.api.app.node.audit()?;
-    let (method, path) = (&visit.method, visit.uri.path());
+    let log = exchange.api.app.node.audit()?;
+    let method = &exchange.method;
+    let path = exchange.uri.path();
     let mut subjects = Subjects::default();
-    if let Some(name) = subject(&visit.uri) {
+    if let Some(name) = subject(&exchange.uri) {
         subjects.add(if path.starts_with("/v1/kv") { "key" } else { "lock" }, &name);
     } else if let Some(member) = path.strip_prefix("/v1/cluster/members/") {
         subjects.add("member", member.as_bytes());
@@ -27,25 +28,26 @@ pub(super) fn begin<'a>(
     let keeps_alive = path.starts_with("/v1/sessions/") && path.ends_with("/keep-alive");
     let is_routine = keeps_alive || path == acknowledgements::PATH;
     // A backup changes nothing, but contains everything.
-    let is_due = visit.is_command() && !is_routine || path == snapshots::LATEST;
+    let is_due = exchange.is_command() && !is_routine || path == snapshots::LATEST;
     let record = Record {
-        request_id: visit.id().into(),
-        address: visit.visitor.address.to_string(),
+        request_id: exchange.id().into(),
+        address: exchange.client.address.to_string(),
         operation: format!("{method} {path}").chars().take(OPERATION).collect(),
         subjects,
         ..Record::default()
     };
     Some(log.begin(record, is_due, |record: &mut Record| {
-        if let Some(app) = &*visit.visitor.app() {
+        if let Some(app) = &*exchange.client.app() {
             app.note(|noted| record.subjects.merge(std::mem::take(noted)));
         }
-        record.token = visit.token.get().cloned();
+        record.token = exchange.token.get().cloned();
     }))
 }
 
 /// Ends a record with the response to its request.
 pub(super) fn end(mut pending: PendingRecord<'_, impl FnMut(&mut Record)>, response: &Response) {
-    let (record, failure) = (&mut pending.record, response.extensions().get::<Failure>());
+    let record = &mut pending.record;
+    let failure = response.extensions().get::<Failure>();
     record.outcome = failure.map_or("applied", |failure| failure.outcome.name());
     record.code = failure.map(|failure| failure.code);
     record.index = response.headers().get(INDEX).and_then(|at| at.to_str().ok()?.parse().ok());

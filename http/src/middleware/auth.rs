@@ -4,8 +4,8 @@
 //! the node, for which each connection has a handle that acts with its token.
 
 use super::Api;
-use super::crowding::renewed_session;
-use super::visit::Visit;
+use super::connection_limit::renewed_session;
+use super::exchange::Exchange;
 use crate::app::{Acting, Shared};
 use crate::extract::params;
 use crate::problem::Problem;
@@ -24,9 +24,9 @@ use std::sync::Arc;
 const TOKEN_ID: HeaderName = HeaderName::from_static("copycat-token-id");
 
 /// Names the caller's token.
-pub(super) fn name_token(visit: &Visit<'_>, response: &mut Response) {
-    if let Some(token) = visit.token.get() {
-        response.headers_mut().insert(TOKEN_ID, crate::values::number(token.id));
+pub(super) fn name_token(exchange: &Exchange<'_>, response: &mut Response) {
+    if let Some(token) = exchange.token.get() {
+        response.headers_mut().insert(TOKEN_ID, crate::header_values::number(token.id));
     }
 }
 
@@ -38,13 +38,17 @@ fn secret(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Checks the caller of a request to the API, and gives its handler the state for its token.
-pub(super) async fn authorize(visit: &Visit<'_>, request: &mut Request) -> Result<(), Problem> {
-    let (node, secret) = (&visit.api.app.node, secret(request.headers()));
+pub(super) async fn authorize(
+    exchange: &Exchange<'_>,
+    request: &mut Request,
+) -> Result<(), Problem> {
+    let node = &exchange.api.app.node;
+    let secret = secret(request.headers());
     let is_anonymous = secret.is_none() && node.audit().is_none() && node.is_open();
-    if visit.is_api() && !is_anonymous {
-        let (token, verdict) = Box::pin(admit(visit, secret)).await;
+    if exchange.is_api() && !is_anonymous {
+        let (token, verdict) = Box::pin(admit(exchange, secret)).await;
         if let Some(token) = &token {
-            visit.token.get_or_init(|| token.clone());
+            exchange.token.get_or_init(|| token.clone());
         }
         verdict.map_err(Problem::of_query)?;
         let expected = params::number_in(request.headers(), "Copycat-Token-Id")?;
@@ -52,36 +56,41 @@ pub(super) async fn authorize(visit: &Visit<'_>, request: &mut Request) -> Resul
             let problem = Problem::of_query(Refusal::Access(AccessError::BadToken));
             return Err(problem.about("this is another token than Copycat-Token-Id names"));
         }
-        let app = acting(visit, token).map_err(Problem::of_query)?;
+        let app = acting(exchange, token).map_err(Problem::of_query)?;
         request.extensions_mut().insert(Acting(app));
     }
     Ok(())
 }
 
-fn acting(visit: &Visit<'_>, token: Option<Bearer>) -> Result<Shared, Refusal> {
-    let (anonymous, mut last) = (&*visit.api.app, visit.visitor.app());
+fn acting(exchange: &Exchange<'_>, token: Option<Bearer>) -> Result<Shared, Refusal> {
+    let anonymous = &*exchange.api.app;
+    let mut last = exchange.client.app();
     if let Some(app) = last.as_ref().filter(|app| app.token == token) {
         return Ok(app.clone());
     }
     let node = match &token {
         Some(token) => anonymous.node.acting(token).or_else(|refusal| {
-            renewed_session(visit.uri.path()).ok_or(refusal)?;
-            visit.visitor.watched.seat.deny(Limit::TokenConnections);
+            renewed_session(exchange.uri.path()).ok_or(refusal)?;
+            exchange.client.deadlines.permit.deny(Limit::TokenConnections);
             Ok::<_, Refusal>(anonymous.node.acting_once(token).into())
         })?,
         None => anonymous.node.clone(),
     };
     let subjects = node.audit().map(|_| Arc::default());
     let mut app = anonymous.on(node);
-    (app.token, app.subjects) = (token, subjects);
+    app.token = token;
+    app.subjects = subjects;
     Ok(last.insert(Arc::new(app)).clone())
 }
 
 /// Recognises a caller, and checks its right to the route.
-async fn admit(visit: &Visit<'_>, secret: Option<&str>) -> (Option<Bearer>, Result<(), Refusal>) {
-    let Api { app, table, .. } = visit.api;
-    let without_route = || table.needs_without_route(&visit.method, visit.uri.path());
-    let right = match visit.route.map_or_else(without_route, |route| route.needs) {
+async fn admit(
+    exchange: &Exchange<'_>,
+    secret: Option<&str>,
+) -> (Option<Bearer>, Result<(), Refusal>) {
+    let Api { app, table, .. } = exchange.api;
+    let without_route = || table.needs_without_route(&exchange.method, exchange.uri.path());
+    let right = match exchange.route.map_or_else(without_route, |route| route.needs) {
         Needs::Nothing | Needs::Token => ClusterRight::None,
         Needs::ClusterRead => ClusterRight::Read,
         Needs::Backup => return app.node.admit_to_backup(secret).await,

@@ -9,7 +9,8 @@ use copycat_protocol::Code;
 
 /// Refuses a request that fails the checks of the listener's guard.
 pub(super) fn check(api: &Api, request: &Request) -> Result<(), Problem> {
-    let (app, headers) = (&api.app, request.headers());
+    let app = &api.app;
+    let headers = request.headers();
     let members = || app.node.cluster().members.into_iter().filter_map(|m| m.http).collect();
     match api.guard.verdict(request, members) {
         Err(e) if e.code == Code::ForeignOrigin && is_sibling(app, headers) => Ok(()),

@@ -1,7 +1,7 @@
 //! The headers that every response has.
 
 use super::Api;
-use super::visit::REQUEST_ID;
+use super::exchange::REQUEST_ID;
 use crate::problem::Problem;
 use crate::routes::{RESOURCE_POLICY, SERVED_BY};
 use axum::http::{HeaderValue, StatusCode, header};
@@ -17,7 +17,9 @@ impl Api {
             headers.insert(RESOURCE_POLICY, HeaderValue::from_static("same-origin"));
         }
         headers.insert(REQUEST_ID, id);
-        headers.entry(SERVED_BY).or_insert_with(|| crate::values::number(self.app.node.id()));
+        headers
+            .entry(SERVED_BY)
+            .or_insert_with(|| crate::header_values::number(self.app.node.id()));
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         // Caches may keep only the dashboard's files, whose ETags are hashes. A version does not
         // cover a lock's queue or a key's remaining time, and a rebuilt cluster uses it again.
@@ -35,7 +37,8 @@ impl Api {
     /// request having been read.
     pub(crate) fn whole(&self, problem: Problem) -> Vec<u8> {
         self.app.meter.requests.record_error(problem.code());
-        let (status, body) = (problem.status(), problem.body());
+        let status = problem.status();
+        let body = problem.body();
         let mut response = problem.closing().into_response();
         self.sign(&mut response, self.ids.next_id(), true);
         let head = format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n", body.len());

@@ -2,14 +2,14 @@
 //! is listed if it was slow or failed.
 
 use super::classify::{self, is_failure};
-use super::visit::{Visit, trace_id};
+use super::exchange::{Exchange, trace_id};
 use crate::app::App;
 use crate::extract::key::{self, decoded};
 use crate::extract::{name, params};
 use crate::json::{SlowRequest, StageTimes};
 use crate::problem::{Failure, FullDisk, Problem};
 use crate::routes::{CONSISTENCY, INDEX, SERVED_BY, changes, queries};
-use crate::slow::is_refusal;
+use crate::slow_requests::is_refusal;
 use crate::timing::{Timing, micros};
 use axum::extract::Request;
 use axum::http::header::CONTENT_LENGTH;
@@ -40,7 +40,7 @@ pub(crate) fn takes_trace(method: &Method, uri: &Uri) -> bool {
 }
 
 /// Reads `?trace` of a command and removes it, so that no route has to know it.
-pub(super) fn take_trace(visit: &Visit<'_>, request: &mut Request) -> Result<(), Problem> {
+pub(super) fn take_trace(exchange: &Exchange<'_>, request: &mut Request) -> Result<(), Problem> {
     let uri = request.uri();
     let query = uri.query().unwrap_or_default();
     let is_trace = |pair: &&str| pair.split('=').next() == Some(TRACE);
@@ -56,7 +56,7 @@ pub(super) fn take_trace(visit: &Visit<'_>, request: &mut Request) -> Result<(),
         [_] => return Err(Problem::bad_request(TRACE, "give true or false")),
         _ => return Err(Problem::bad_request(TRACE, "given twice")),
     };
-    visit.is_traced.store(is_traced, Ordering::Relaxed);
+    exchange.is_traced.store(is_traced, Ordering::Relaxed);
     let mut parts = uri.clone().into_parts();
     let rest = format!("{}?{}", uri.path(), others.join("&"));
     parts.path_and_query = Some(rest.parse().map_err(|e| Problem::bad_request(TRACE, e))?);
@@ -64,7 +64,7 @@ pub(super) fn take_trace(visit: &Visit<'_>, request: &mut Request) -> Result<(),
     Ok(())
 }
 
-impl Visit<'_> {
+impl Exchange<'_> {
     fn is_traced(&self) -> bool {
         self.is_traced.load(Ordering::Relaxed)
     }
@@ -95,9 +95,9 @@ fn number(headers: &HeaderMap, name: &HeaderName) -> Option<u64> {
 
 impl App {
     /// Accounts for a request that is answered with `response`.
-    pub(super) async fn account(&self, request: &Visit<'_>, response: &mut Response) {
+    pub(super) async fn account(&self, request: &Exchange<'_>, response: &mut Response) {
         let took = request.start.elapsed();
-        let recv = request.visitor.arrival.after(request.start).min(took);
+        let recv = request.client.arrival.after(request.start).min(took);
         let timing = self.timing(request, recv, took - recv, response.headers()).await;
         response.headers_mut().insert(SERVER_TIMING, timing.header());
         if let Some(parent) = &request.parent {
@@ -145,10 +145,12 @@ impl App {
     }
 
     /// Counts a request for its caller, and a read for the keys in its URL. Handlers count others.
-    fn sample(&self, request: &Visit<'_>) {
-        let (samples, token) = (&self.meter.samples, request.token.get().map(|it| &**it));
-        samples.count_caller(token, &request.visitor.address, request.is_command());
-        let (uri, path) = (&request.uri, request.uri.path());
+    fn sample(&self, request: &Exchange<'_>) {
+        let samples = &self.meter.samples;
+        let token = request.token.get().map(|it| &**it);
+        samples.count_caller(token, &request.client.address, request.is_command());
+        let uri = &request.uri;
+        let path = request.uri.path();
         if !(request.method.is_safe() && (path.starts_with(key::ALL) || path == changes::PATH)) {
             return;
         }
@@ -176,14 +178,17 @@ impl App {
     /// has served it.
     fn log_trace(
         &self,
-        request: &Visit<'_>,
+        request: &Exchange<'_>,
         parent: &HeaderValue,
         response: &Response,
     ) -> Option<()> {
-        let (trace_id, headers) = (trace_id(parent)?, response.headers());
+        let trace_id = trace_id(parent)?;
+        let headers = response.headers();
         let index = number(headers, &INDEX);
-        let (me, status) = (self.node.id(), response.status().as_u16());
-        let (method, path) = (&request.method, request.path());
+        let me = self.node.id();
+        let status = response.status().as_u16();
+        let method = &request.method;
+        let path = request.path();
         let times = headers.get(SERVER_TIMING)?.to_str().ok()?;
         let line = format_args!("server {me}: {method} {path}: {status} ({times})");
         match request.is_traced() && !is_refusal(status) {
@@ -202,7 +207,7 @@ impl App {
     /// Returns the times of a request's stages. `rest` is the time since its body had arrived.
     async fn timing(
         &self,
-        request: &Visit<'_>,
+        request: &Exchange<'_>,
         recv: Duration,
         rest: Duration,
         headers: &HeaderMap,

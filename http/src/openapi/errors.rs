@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 /// Returns the description of an error response with this status and these codes.
 pub(super) fn answer(status: u16, codes: &[Code]) -> Value {
     let names: Vec<_> = codes.iter().map(|code| code.name()).collect();
-    let told: Vec<_> =
+    let meanings: Vec<_> =
         codes.iter().map(|code| format!("`{}`: {}", code.name(), code.meaning())).collect();
     let mut headers = json!({});
     if matches!(status, 429 | 503) {
@@ -16,7 +16,7 @@ pub(super) fn answer(status: u16, codes: &[Code]) -> Value {
         headers["ETag"] = json!({ "$ref": "#/components/headers/ETag" });
     }
     json!({
-        "description": told.join(" "),
+        "description": meanings.join(" "),
         "headers": headers,
         // With `allOf`, generators would make a class of each error of each operation.
         "content": { "application/problem+json": { "schema": {

@@ -70,7 +70,8 @@ const ABOUT_MACHINE: &str = "This server runs a custom state machine. Its comman
                              It is applied once, and the retry gets the original response.";
 
 fn document(has_keys: bool) -> Value {
-    let (table, mut paths) = (Table::new(has_keys), Map::new());
+    let table = Table::new(has_keys);
+    let mut paths = Map::new();
     for operation in table.routes() {
         let path = paths.entry(operation.path).or_insert_with(|| json!({}));
         path[operation.method.as_str().to_ascii_lowercase()] = described(operation);
@@ -163,7 +164,8 @@ fn described(operation: &Route) -> Value {
 }
 
 fn answers(operation: &Route) -> Value {
-    let (mut answers, is_api) = (BTreeMap::new(), operation.path.starts_with("/v1"));
+    let mut answers = BTreeMap::new();
+    let is_api = operation.path.starts_with("/v1");
     for (status, description, content) in &operation.answers {
         let mut types =
             content.iter().map(|(media, it)| (media.to_string(), json!({ "schema": it.schema })));

@@ -51,7 +51,7 @@ impl Job {
 pub(super) struct Writer {
     jobs: async_channel::Sender<Job>,
     /// Number of bytes that may still be appended; 0 if the file lacks a record.
-    room: usize,
+    bytes_left: usize,
 }
 
 impl Writer {
@@ -66,15 +66,15 @@ impl Writer {
                 file = job.run(file, &paths).inspect_err(|e| tracing::debug!("history: {e}")).ok();
             }
         });
-        Self { jobs, room: 0 }
+        Self { jobs, bytes_left: 0 }
     }
 
     /// Writes the last line of the tape, unless the disk is full: its reserve is for the log.
     pub(super) fn write(&mut self, line: Line, tape: &Tape, is_full: bool) {
-        let (job, room) = match self.room.checked_sub(line.text.len()) {
-            Some(room) => (Job::Append(line), room),
+        let (job, bytes_left) = match self.bytes_left.checked_sub(line.text.len()) {
+            Some(bytes_left) => (Job::Append(line), bytes_left),
             None => (Job::Replace(tape.lines()), GROWTH),
         };
-        self.room = if !is_full && self.jobs.try_send(job).is_ok() { room } else { 0 };
+        self.bytes_left = if !is_full && self.jobs.try_send(job).is_ok() { bytes_left } else { 0 };
     }
 }

@@ -19,9 +19,9 @@
 //! - `election_timeout_ms`: that setting.
 
 mod file;
-mod lags;
 mod quorum;
 mod tape;
+mod time_lags;
 
 pub(crate) use tape::Tape;
 
@@ -29,7 +29,7 @@ use crate::json::limits::LimitInfo;
 use crate::json::{self, Frame, HistoryPoint, MemberLag, OperationRate, SlowRequest, TimeLag};
 use crate::metrics;
 use crate::patch::{apply, patch};
-use crate::slow::Slow;
+use crate::slow_requests::SlowLog;
 use crate::timing::micros;
 use copycat_listener::HttpConfig;
 use copycat_protocol::limits::{Limit, Usage};
@@ -99,7 +99,7 @@ pub(crate) struct Recorder {
     node: Arc<Node>,
     config: Arc<HttpConfig>,
     meter: Meter,
-    slow: Arc<Slow>,
+    slow: Arc<SlowLog>,
     tape: Arc<Tape>,
     sample: Sample,
     flushes: Times,
@@ -116,22 +116,21 @@ impl Recorder {
         node: Arc<Node>,
         config: Arc<HttpConfig>,
         meter: Meter,
-        slow: Arc<Slow>,
+        slow: Arc<SlowLog>,
         tape: Arc<Tape>,
     ) -> Self {
-        let (sample, flushes, quorum, state, seconds, events) = Default::default();
         let mut recorder = Self {
             node,
             config,
             meter,
             slow,
             tape,
-            sample,
-            flushes,
-            quorum,
-            state,
-            seconds,
-            events,
+            sample: Default::default(),
+            flushes: Default::default(),
+            quorum: Default::default(),
+            state: Default::default(),
+            seconds: Default::default(),
+            events: Default::default(),
         };
         recorder.load();
         recorder
@@ -141,7 +140,8 @@ impl Recorder {
     fn load(&mut self) {
         let now = millis(SystemTime::now());
         for record in self.config.history.iter().flat_map(|[path, _]| file::read(path)) {
-            let (frame, last) = (&record.frame, self.tape.last());
+            let frame = &record.frame;
+            let last = self.tape.last();
             if frame.previous_ms != last || !(last + 1..=now).contains(&frame.time_ms) {
                 break;
             }
@@ -172,7 +172,7 @@ impl Recorder {
             let figures = self.node.figures();
             let limits = metrics::limits(&self.node, &self.meter, &self.config, &figures);
             let (limits, inspection) = zip(limits, self.node.inspection()).await;
-            self.publish(operations.clone(), (figures, &limits, &inspection), started);
+            self.publish(operations.clone(), figures, &limits, &inspection, started);
             runtime::sleep(SETTLE).await;
             let previous_ms = self.tape.last();
             // The wall clock may go back, but the times of the records may not.
@@ -193,7 +193,8 @@ impl Recorder {
 
     /// Returns this server's own figures, and whether its disk is full.
     fn point(&self, frame: &Frame, (operations, other_operations): Rates) -> (HistoryPoint, bool) {
-        let (server, members) = (self.node.server(), self.node.cluster().members);
+        let server = self.node.server();
+        let members = self.node.cluster().members;
         let lags = members.iter().filter_map(|member| {
             Some(MemberLag { id: member.id, lag: member.lag?, lag_ms: member.lag_ms.unwrap_or(0) })
         });
@@ -217,7 +218,9 @@ impl Recorder {
     fn publish(
         &mut self,
         (operations, other_operations): Rates,
-        (figures, limits, inspection): (Figures, &[Usage], &Inspection),
+        figures: Figures,
+        limits: &[Usage],
+        inspection: &Inspection,
         started: u64,
     ) {
         let time_ms = millis(SystemTime::now());
@@ -248,7 +251,7 @@ impl Recorder {
             "compacting": inspection.is_compacting,
             "machine": is_current.then(|| figures.machine.into_iter().collect::<Value>()),
             "limits": limits.collect::<Value>(),
-            "checks": self.node.checks().told(),
+            "checks": self.node.checks().to_json(),
         });
         let seconds = &mut self.sample.seconds;
         let since = seconds.last().map_or(0, |second| second.time_ms);
@@ -262,13 +265,14 @@ impl Recorder {
         self.sample.events = recent.map(|event| json!(json::feed_event(event))).collect();
         if let Some(first) = inspection.events.first().filter(|_| started + EVENT_AGE > time_ms) {
             // The feed has no event for the start, but leaves the id before its first one unused.
-            let (id, member) = (first.id.saturating_sub(1), self.node.id());
+            let id = first.id.saturating_sub(1);
+            let member = self.node.id();
             let start = json!({ "id": id, "time_ms": started, "type": "start", "member": member });
             self.sample.events.insert(0, start);
         }
         self.sample.quorum.clone_from(&self.quorum.events);
         let row = |(term, after_ms, lag_ms)| TimeLag { term, after_ms, lag_ms };
-        lags::merge(&mut self.sample.time_lags, self.node.time_lag().map(row));
+        time_lags::merge(&mut self.sample.time_lags, self.node.time_lag().map(row));
         if let Ok(sample) = serde_json::to_string(&self.sample) {
             self.node.publish(sample);
         }
@@ -281,13 +285,16 @@ impl Recorder {
         frame: &mut Frame,
         inspection: Inspection,
     ) -> (Value, BTreeMap<u64, Unheard>) {
-        let (me, own) = (self.node.id(), self.node.cluster());
+        let me = self.node.id();
+        let own = self.node.cluster();
         let mut others: Vec<_> = own.members.iter().filter(|m| m.id != me).collect();
         others.sort_by_key(|m| (Some(m.id) != own.leader, &m.member_type));
         let ids: Vec<u64> =
             [me].into_iter().chain(others.iter().map(|m| m.id)).take(ASKED).collect();
         let reports = self.node.reports(&ids, ANSWER).await;
-        let (mut servers, mut leading, mut unheard) = (Map::new(), None, BTreeMap::new());
+        let mut servers = Map::new();
+        let mut leading = None;
+        let mut unheard = BTreeMap::new();
         for (id, report) in ids.into_iter().zip(reports) {
             let server = match report {
                 Ok(Report { server, cluster, sample, .. }) => {
@@ -299,7 +306,7 @@ impl Recorder {
                     if sample.gauges.is_object() {
                         apply(&mut server, &sample.gauges.take());
                     }
-                    lags::merge(&mut self.sample.time_lags, sample.time_lags.iter().copied());
+                    time_lags::merge(&mut self.sample.time_lags, sample.time_lags.iter().copied());
                     self.take_news(id, sample, frame);
                     // These follow from the frame's time, and would be in every patch.
                     apply(&mut server, &json!({ "uptime_ms": null, "time_ms": null }));
@@ -351,7 +358,8 @@ impl Recorder {
         let seen = self.events.entry(id).or_default();
         for mut event in sample.events {
             if let Some(number) = event["id"].as_u64().filter(|number| number > seen) {
-                (*seen, event["seen_by"]) = (number, id.into());
+                *seen = number;
+                event["seen_by"] = id.into();
                 frame.events.push(event);
             }
         }

@@ -60,7 +60,8 @@ impl Quorum {
         unheard: &BTreeMap<u64, Unheard>,
         frame: &mut Frame,
     ) {
-        let (cluster, me) = (&state["cluster"], &state["id"]);
+        let cluster = &state["cluster"];
+        let me = &state["id"];
         // While there is a leader, a late report shows only that a server is busy.
         let is_missed = |id: &str| match id.parse().ok().and_then(|id| unheard.get(&id)) {
             Some(Unheard::Unconnected(_)) => true,
@@ -107,7 +108,7 @@ mod tests {
                 "id": 1, "source": 1,
                 "cluster": { "cluster_id": "c", "leader": leader, "members": members },
             });
-            let late = is_late.then(|| (2, Unheard::Silent(std::time::Duration::ZERO)));
+            let late = is_late.then_some((2, Unheard::Silent(std::time::Duration::ZERO)));
             survivor.observe(&state, &BTreeMap::from_iter(late), &mut frame(time));
         }
         let seen: Value =

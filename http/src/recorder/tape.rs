@@ -55,7 +55,7 @@ struct Kept {
     /// The `time_lags` of the last state.
     time_lags: Vec<TimeLag>,
     /// A channel that is closed with the next record.
-    bell: Option<(Sender<()>, Receiver<()>)>,
+    signal: Option<(Sender<()>, Receiver<()>)>,
 }
 
 impl Kept {
@@ -72,7 +72,8 @@ impl Kept {
         let slot = |line: &Line| line.time_ms / ROLL_UP;
         let first = self.fine.front().map(slot);
         let count = self.fine.partition_point(|line| Some(slot(line)) == first);
-        let (before, mut sum) = (self.edge.clone(), Record::default());
+        let before = self.edge.clone();
+        let mut sum = Record::default();
         for line in self.fine.drain(..count) {
             let Record { point, frame } = std::mem::replace(&mut sum, line.record());
             apply(&mut self.edge, &sum.frame.patch);
@@ -111,7 +112,8 @@ impl Kept {
 
 fn make_whole(frame: &mut Frame, mut before: Value) {
     apply(&mut before, &frame.patch);
-    (frame.previous_ms, frame.patch) = (0, before);
+    frame.previous_ms = 0;
+    frame.patch = before;
 }
 
 /// The records of the last hour.
@@ -125,7 +127,8 @@ impl Tape {
 
     /// Adds a record that follows the last one, and returns its line.
     pub(super) fn add(&self, record: &Record) -> Line {
-        let (line, mut kept) = (Line::of(record), self.lock());
+        let line = Line::of(record);
+        let mut kept = self.lock();
         kept.fine.push_back(line.clone());
         let is_older = |lines: &VecDeque<Line>, age| {
             lines.front().is_some_and(|first| line.time_ms - first.time_ms > age)
@@ -137,7 +140,7 @@ impl Tape {
             } else if is_older(&kept.fine, ROLL_UP + if is_full { 0 } else { FINE }) {
                 kept.roll_up();
             } else {
-                kept.bell = None;
+                kept.signal = None;
                 return line;
             }
         }
@@ -162,9 +165,9 @@ impl Tape {
 
     /// Waits for a record after this time.
     pub(crate) async fn passed(&self, time_ms: u64) {
-        let bell = self.lock().bell.get_or_insert_with(|| async_channel::bounded(1)).1.clone();
+        let signal = self.lock().signal.get_or_insert_with(|| async_channel::bounded(1)).1.clone();
         if self.last() <= time_ms {
-            let _ = bell.recv().await;
+            let _ = signal.recv().await;
         }
     }
 

@@ -1,9 +1,9 @@
 //! `PUT /v1/locks/{name}`: requests for a lock.
 
-use super::holders::{described, held, limit_mismatch, waiter_removed, would_deadlock};
-use super::saved::Check;
+use super::lock_holders::{described, held, limit_mismatch, waiter_removed, would_deadlock};
+use super::saved_replies::Check;
 use super::submit::{at, internal};
-use super::{Acting, App, sessions, stamped, wait};
+use super::{Acting, App, key_wait, sessions, stamped};
 use crate::extract::caller::{Claims, is_known};
 use crate::extract::name;
 use crate::extract::params::Params;
@@ -52,11 +52,14 @@ pub(crate) async fn acquire(Acting(app): Acting, request: Request) -> Result<Res
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), PARAMS)?;
     let name = name::from_path(parts.uri.path())?;
-    let (caller, new) =
-        (Claims::parse(&params, &parts.headers)?.caller()?, sessions::of_lock(&params)?);
-    let (asked, known) = (params.wait()?.unwrap_or_default(), is_known(&caller));
-    let (mode, permits) = (mode(&params)?, permits(&params)?);
-    let (queue, timeout) = (params.flag("queue")?, params.timeout()?);
+    let caller = Claims::parse(&params, &parts.headers)?.caller()?;
+    let new = sessions::of_lock(&params)?;
+    let asked = params.wait()?.unwrap_or_default();
+    let known = is_known(&caller);
+    let mode = mode(&params)?;
+    let permits = permits(&params)?;
+    let queue = params.flag("queue")?;
+    let timeout = params.timeout()?;
     let wrong = match (caller.session, &new) {
         (None, None) => Some(("session", "missing: write ?ttl=30s to open one, or ?session=42")),
         (Some(_), Some(_)) => Some(("ttl", "opens a session, so it cannot be combined with one")),
@@ -77,8 +80,9 @@ pub(crate) async fn acquire(Acting(app): Acting, request: Request) -> Result<Res
         LockRequest { lock: name.clone(), mode, wait, queue, permits, value, refuse_deadlock };
     let ttl_ms = new.as_ref().map(|it| it.ttl_ms);
     let (Locked { session, waited_ms, output }, from) =
-        ask(&app, (request, new), caller, timeout).await?.split();
-    let (index, answer) = (from.index, from.with(output));
+        ask(&app, request, new, caller, timeout).await?.split();
+    let index = from.index;
+    let answer = from.with(output);
     // A request that opens its session is hardly safe without a key, and still wants the names.
     let refusal = not_granted(&app, &answer, known, !known || ttl_ms.is_some()).await;
     let mut response = match (&answer.output, refusal) {
@@ -95,7 +99,7 @@ pub(crate) async fn acquire(Acting(app): Acting, request: Request) -> Result<Res
         _ => return Err(internal()),
     };
     if let LockOutput::Queued { wait, .. } | LockOutput::Held { wait, .. } = answer.output {
-        wait::tell(&mut response, asked, wait);
+        key_wait::set_wait_header(&mut response, asked, wait);
     }
     Ok(stamped(response, &answer))
 }
@@ -103,7 +107,8 @@ pub(crate) async fn acquire(Acting(app): Acting, request: Request) -> Result<Res
 /// Requests a lock, for the caller's session or for a new one.
 pub(super) async fn ask(
     app: &App,
-    (request, new): (LockRequest, Option<NewSession>),
+    request: LockRequest,
+    new: Option<NewSession>,
     caller: Caller,
     timeout: Duration,
 ) -> Result<Reply<Locked<LockOutput>>, Problem> {
@@ -114,10 +119,13 @@ pub(super) async fn ask(
     app.meter.samples.count_keys(|need| need(Need::Lock(&request.lock, Right::Write)));
     let most = if known { Duration::MAX } else { app.config.wait };
     let wait = request.wait.map(|wait| wait.min(most)).filter(|wait| !wait.is_zero());
-    let (request, session) = (LockRequest { wait, ..request }, caller.session);
-    let (lock, opens, arrived) = (request.lock.clone(), new.is_some(), Instant::now());
+    let request = LockRequest { wait, ..request };
+    let session = caller.session;
+    let lock = request.lock.clone();
+    let opens = new.is_some();
+    let arrived = Instant::now();
     let answer = match new {
-        Some(new) => app.keys()?.lock_in_new_session((request, new), caller, timeout).await,
+        Some(new) => app.keys()?.lock_in_new_session(request, new, caller, timeout).await,
         None => app.keys()?.lock(request, caller, timeout).await.map(|reply| {
             let (output, from) = reply.split();
             from.with(Locked { session, waited_ms: 0, output })

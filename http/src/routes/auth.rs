@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The time that the members have to catch up, before and after tokens are turned on.
-const MEMBERS_PATIENCE: Duration = Duration::from_secs(2);
+const MEMBERS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) type Answered = Result<Response, Problem>;
 
@@ -78,9 +78,10 @@ pub(crate) async fn switch(Acting(app): Acting, request: Request) -> Answered {
     app.note(|subjects| subjects.add("enabled", enabled.to_string().as_bytes()));
     let (secret, hash) = new_secret()?;
     let asked = if enabled { AccessChange::Enable(hash) } else { AccessChange::Disable };
-    let (node, patience) = (&app.node, timeout.min(MEMBERS_PATIENCE));
+    let node = &app.node;
+    let members_timeout = timeout.min(MEMBERS_TIMEOUT);
     let closes = enabled && !node.table().0.is_enabled();
-    if closes && let Some((member, why)) = node.straggler(0, patience).await {
+    if closes && let Some((member, why)) = node.straggler(0, members_timeout).await {
         let detail = format!(
             "server {member} would go on serving its keys without tokens ({why}): start it or \
              remove it, and try again"
@@ -89,7 +90,7 @@ pub(crate) async fn switch(Acting(app): Acting, request: Request) -> Answered {
     }
     let reply = change(&app, asked, timeout).await?;
     // The caller must get the token in any case.
-    if closes && let Some((member, why)) = node.straggler(reply.index, patience).await {
+    if closes && let Some((member, why)) = node.straggler(reply.index, members_timeout).await {
         tracing::warn!("server {member} may not know yet that tokens are on ({why}): check it");
     }
     let (id, token) = enabled.then_some((reply.index, secret)).unzip();
@@ -108,7 +109,8 @@ pub(crate) async fn roles(Acting(app): Acting, uri: Uri) -> Answered {
 }
 
 pub(crate) async fn role(Acting(app): Acting, uri: Uri) -> Answered {
-    let ((access, _), name) = (table(&app, &uri)?, name_in_path("role", &uri)?);
+    let (access, _) = table(&app, &uri)?;
+    let name = name_in_path("role", &uri)?;
     let role = access.role(&name).map(|role| shapes::Role::from((&*name, role)));
     found(&app, role.ok_or(AccessError::NoSuchRole))
 }
@@ -138,7 +140,7 @@ async fn described(
     let uses = app.node.token_uses().await;
     let live = access.tokens().filter(|token| token.is_live(time) && is_wanted(token.id));
     let last_use = |id| uses.get(&id).copied().max(access.last_use(id));
-    Ok(live.map(|token| tokens::token(token, last_use(token.id), (time, now_ms()))).collect())
+    Ok(live.map(|token| tokens::token(token, last_use(token.id), time, now_ms())).collect())
 }
 
 pub(crate) async fn tokens(Acting(app): Acting, uri: Uri) -> Answered {
@@ -162,9 +164,9 @@ pub(crate) async fn create_token(Acting(app): Acting, request: Request) -> Answe
         new.roles.iter().for_each(|role| subjects.add("role", role.as_bytes()));
         if let Some(Binding { issuer, claims }) = &binding {
             subjects.add("issuer", issuer.as_bytes());
-            claims
-                .iter()
-                .for_each(|(name, it)| subjects.add("claim", format!("{name}={it}").as_bytes()));
+            claims.iter().for_each(|(name, value)| {
+                subjects.add("claim", format!("{name}={value}").as_bytes());
+            });
         }
     });
     let (asked, token) = match binding {
@@ -187,7 +189,8 @@ pub(crate) async fn rotate(Acting(app): Acting, request: Request) -> Answered {
         false => json::parse::<Object<_>>(&body, json::JsonBounds::of(&app.config))?.0,
     };
     let (token, hash) = new_secret()?;
-    let (id, rotation) = (number_in_path(&parts.uri, 4, "id")?, asked.checked(hash)?);
+    let id = number_in_path(&parts.uri, 4, "id")?;
+    let rotation = asked.checked(hash)?;
     app.note(|subjects| subjects.add("grace_ms", rotation.grace_ms.to_string().as_bytes()));
     let reply = change(&app, AccessChange::Rotate(id, rotation), timeout).await?;
     let body = tokens::RotatedToken { id, token, index: reply.index };

@@ -1,9 +1,9 @@
 //! `GET /v1/changes`: the changes of keys after an index, as a long poll or as a stream.
 
-use super::sse::{self, Said};
-use super::{Acting, App, stamped, wait};
+use super::sse::{self, Step};
+use super::{Acting, App, key_wait, stamped};
 use crate::extract::params::Params;
-use crate::extract::scan::{LARGEST_PAGE, Wanted, key_or_range};
+use crate::extract::scan::{LARGEST_PAGE, ScanParameters, key_or_range};
 use crate::json::{self, ChangePage};
 use crate::problem::Problem;
 use axum::extract::Request;
@@ -31,7 +31,7 @@ pub(crate) const PARAMS: &[&str] = &[
 ];
 
 fn parse(params: &Params) -> Result<Follow, Problem> {
-    let scan = Wanted::parse(params)?;
+    let scan = ScanParameters::parse(params)?;
     let range = key_or_range(params)?;
     let limit = params.number("limit")?.unwrap_or(LARGEST_PAGE);
     Ok(Follow { range, after: params.number("after")?, limit, values: scan.values })
@@ -85,7 +85,7 @@ impl Page {
 
     /// Returns the page as a message, with the index and the read of the next step. An empty page
     /// is sent too: its id keeps the client's position inside the window.
-    fn said(&self, asked: Read) -> Said<(u64, Read)> {
+    fn messages(&self, asked: Read) -> Step<(u64, Read)> {
         // Silence may mean that this server is cut off, which only the leader can refute.
         let consistency =
             if self.changes.is_empty() { asked.consistency } else { Consistency::Sequential };
@@ -102,22 +102,26 @@ impl Page {
 pub(crate) async fn changes(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let headers = request.headers();
     let params = Params::parse(request.uri().query(), PARAMS)?;
-    let (mut follow, read) = (parse(&params)?, params.read(headers)?);
+    let mut follow = parse(&params)?;
+    let read = params.read(headers)?;
     app.note_range(&follow.range);
     follow.after = sse::begins_at_index(&app, follow.after, headers)?;
     if follow.after.is_none() && params.bytes("index").is_some() {
-        return Err(wait::index_is_no_position());
+        return Err(key_wait::index_is_no_position());
     }
     let asked = params.wait()?.unwrap_or_default();
     let mut response = if sse::is_chosen(&params, headers)? {
         let first = Page::read(&app, follow.clone(), Duration::ZERO, read).await?;
-        let begun = (follow.after.map(|after| (after, read)), first.said(read));
+        let start = follow.after.map(|after| (after, read));
+        let messages = first.messages(read);
         let stream = sse::response(
             &app.clone(),
-            begun,
-            |it| Some(it.0),
+            start,
+            messages,
+            |(after, _)| Some(*after),
             move |(after, step)| {
-                let (app, follow) = (app.clone(), Follow { after: Some(after), ..follow.clone() });
+                let app = app.clone();
+                let follow = Follow { after: Some(after), ..follow.clone() };
                 async move {
                     let page = Page::further(&app, follow, step);
                     // The node takes a sequential step for a caller that accepts stale answers.
@@ -128,19 +132,21 @@ pub(crate) async fn changes(Acting(app): Acting, request: Request) -> Result<Res
                         }
                         Err(Problem::of_query(Refusal::NoLeader))
                     };
-                    Ok(or(page, outage).await?.said(read))
+                    Ok(or(page, outage).await?.messages(read))
                 }
             },
         );
         stamped(stream, &first.stamp())
     } else {
-        let (used, after, begun) = (asked.min(app.config.wait), follow.after, Instant::now());
+        let used = asked.min(app.config.wait);
+        let after = follow.after;
+        let begun = Instant::now();
         let page = Page::read(&app, follow, used, read).await?;
         let mut response = json::response(StatusCode::OK, &page.json());
         if let (None, Some(first)) = (after, page.changes.first()) {
             response.extensions_mut().insert(Again(first.index.saturating_sub(1)));
         }
-        wait::tell(&mut response, asked, wait::held(&app, begun, used));
+        key_wait::set_wait_header(&mut response, asked, key_wait::held(&app, begun, used));
         stamped(response, &page.stamp())
     };
     response.headers_mut().insert(header::VARY, HeaderValue::from_static("Accept"));

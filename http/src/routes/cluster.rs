@@ -33,7 +33,7 @@ pub(super) async fn read<T: DeserializeOwned>(
 }
 
 /// Changes a member. The change is based on one configuration, so a repeat is refused.
-async fn carry_out(app: &App, change: Change, timeout: Duration) -> Result<Response, Problem> {
+async fn apply_change(app: &App, change: Change, timeout: Duration) -> Result<Response, Problem> {
     let answer = app.node.change_member(change, timeout).await;
     let answer = answer.map_err(|failure| Problem::of_command(failure, true))?;
     Ok(stamped(json::response(StatusCode::OK, &answer.output), &answer))
@@ -44,7 +44,7 @@ pub(crate) async fn change(Acting(app): Acting, request: Request) -> Result<Resp
     let (timeout, json::NewMemberType { kind, configuration, force }) = read(&app, request).await?;
     let id = number_in_path(&uri, 4, "member")?;
     let change = Change::Type { id, member_type: kind.into(), configuration, force };
-    carry_out(&app, change, timeout).await
+    apply_change(&app, change, timeout).await
 }
 
 pub(crate) async fn prefer(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
@@ -53,12 +53,13 @@ pub(crate) async fn prefer(Acting(app): Acting, request: Request) -> Result<Resp
     let id = number_in_path(&uri, 4, "member")?;
     let priority = u8::try_from(priority).ok().filter(|&priority| priority <= HIGHEST_PRIORITY);
     let priority = priority.ok_or_else(|| Problem::bad_request("priority", "give 0 to 9"))?;
-    carry_out(&app, Change::Priority { id, priority, configuration }, timeout).await
+    apply_change(&app, Change::Priority { id, priority, configuration }, timeout).await
 }
 
 pub(crate) async fn level(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
-    let (used, at) = (app.node.used_level().into(), app.node.finalizes_at());
+    let used = app.node.used_level().into();
+    let at = app.node.finalizes_at();
     let level = json::Level::new(&app.node.cluster(), used, at);
     Ok(of_server(json::response(StatusCode::OK, &level), &app.node.server()))
 }
@@ -77,7 +78,8 @@ pub(crate) async fn set_level(Acting(app): Acting, request: Request) -> Result<R
 
 pub(crate) async fn remove(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), REMOVE)?;
-    let (timeout, force) = (params.timeout()?, params.flag("force")?);
+    let timeout = params.timeout()?;
+    let force = params.flag("force")?;
     let id = number_in_path(&uri, 4, "member")?;
     let needed = || {
         Problem::bad_request(
@@ -86,7 +88,7 @@ pub(crate) async fn remove(Acting(app): Acting, uri: Uri) -> Result<Response, Pr
         )
     };
     let configuration = params.number("configuration")?.ok_or_else(needed)?;
-    carry_out(&app, Change::Remove { id, configuration, force }, timeout).await
+    apply_change(&app, Change::Remove { id, configuration, force }, timeout).await
 }
 
 pub(crate) async fn transfer(Acting(app): Acting, request: Request) -> Result<Response, Problem> {

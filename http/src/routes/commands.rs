@@ -1,9 +1,9 @@
 //! `POST /v1/commands` and `POST /v1/transactions`: the operations of the state machine as JSON.
 
-use super::holders::{named, stale};
+use super::lock_holders::{named, stale};
 use super::precheck;
 use super::submit::{at, internal, submit};
-use super::{Acting, App, Shared, acquire, machine, stamped};
+use super::{Acting, App, Shared, acquire, custom_machine, stamped};
 use crate::extract::caller::{Claims, is_known};
 use crate::extract::fence::Fence;
 use crate::extract::params::Params;
@@ -77,9 +77,11 @@ async fn read(
 ) -> Result<(Asked, Vec<u8>), Problem> {
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), allowed)?;
-    let (timeout, claims) = (params.timeout()?, Claims::parse(&params, &parts.headers)?);
+    let timeout = params.timeout()?;
+    let claims = Claims::parse(&params, &parts.headers)?;
     let fence = Fence::parse(&params)?;
-    let (prechecks, is_atomic) = (params.flag("precheck")?, params.flag("atomic")?);
+    let prechecks = params.flag("precheck")?;
+    let is_atomic = params.flag("atomic")?;
     let asked = Asked { timeout, claims, fence, prechecks, is_atomic };
     Ok((asked, read_json(&app.config, &parts.headers, body).await?))
 }
@@ -119,7 +121,7 @@ pub(crate) async fn transactions(
 
 pub(crate) async fn commands(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     if let Machine::Json(codec) = app.machine {
-        return machine::command(&app, codec, request).await;
+        return custom_machine::command(&app, codec, request).await;
     }
     let (mut asked, body) = read(&app, request, PARAMS).await?;
     if json::is_array(&body) {
@@ -130,7 +132,7 @@ pub(crate) async fn commands(Acting(app): Acting, request: Request) -> Result<Re
     }
     let Object(CommandRequest { command, session, sequence }) =
         parse(&app, body, &mut asked.timeout).await?;
-    let caller = asked.claims.in_body(("session", session), ("sequence", sequence))?.caller()?;
+    let caller = asked.claims.in_body("session", session, "sequence", sequence)?.caller()?;
     let command = match decode::alone(command, bounds(&app, &caller), asked.fence.is_some())? {
         Alone::Lock(request) => return lock(&app, request, caller, asked.timeout).await,
         Alone::Other(command) => command,
@@ -140,7 +142,7 @@ pub(crate) async fn commands(Acting(app): Acting, request: Request) -> Result<Re
         .await
         .map_err(large)?;
     Ok(stamped(
-        json::response(StatusCode::OK, &told(&answer.output, &names, answer.index)?),
+        json::response(StatusCode::OK, &answer_of(&answer.output, &names, answer.index)?),
         &answer,
     ))
 }
@@ -153,7 +155,7 @@ async fn lock(
     timeout: Duration,
 ) -> Result<Response, Problem> {
     let known = is_known(&caller);
-    let (locked, from) = acquire::ask(app, (request, None), caller, timeout).await?.split();
+    let (locked, from) = acquire::ask(app, request, None, caller, timeout).await?.split();
     let answer = from.with(locked.output);
     if let Some(problem) = acquire::not_granted(app, &answer, known, !known).await {
         return Err(at(problem, &answer));
@@ -164,7 +166,8 @@ async fn lock(
 }
 
 fn bounds<'a>(app: &'a App, caller: &Caller) -> Bounds<'a> {
-    let (session, read_bytes) = (caller.session.is_some(), read_bytes(caller));
+    let session = caller.session.is_some();
+    let read_bytes = read_bytes(caller);
     Bounds { config: &app.config, session, read_bytes }
 }
 
@@ -176,7 +179,8 @@ fn merged(batch: Command) -> Result<Command, Problem> {
     };
     let is_plain = |it: &Operation| matches!(it, Operation::Put { .. } | Operation::Delete { .. });
     let Command::Batch(commands) = batch else { return Err(unfit()) };
-    let (mut conditions, mut operations) = (Vec::new(), Vec::new());
+    let mut conditions = Vec::new();
+    let mut operations = Vec::new();
     for command in commands {
         match command {
             Command::Transaction { condition, then, otherwise, .. }
@@ -188,7 +192,8 @@ fn merged(batch: Command) -> Result<Command, Problem> {
             _ => return Err(unfit()),
         }
     }
-    let (condition, otherwise) = (Predicate::All(conditions), Vec::new());
+    let condition = Predicate::All(conditions);
+    let otherwise = Vec::new();
     Ok(Command::Batch(vec![Command::Transaction {
         condition,
         then: operations,
@@ -199,12 +204,12 @@ fn merged(batch: Command) -> Result<Command, Problem> {
 
 async fn several(app: &Shared, body: Vec<u8>, asked: Asked) -> Result<Response, Problem> {
     let Asked { mut timeout, claims, fence, is_atomic, .. } = asked;
-    let (bytes, shared) = (body.len(), app.clone());
+    let bytes = body.len();
+    let shared = app.clone();
     let decode = move || {
         let requests: Vec<_> = json::parse(&body, json::JsonBounds::of(&shared.config))?;
         let [session, sequence] = decode::claims(&requests)?;
-        let caller =
-            claims.in_body((&session.0, session.1), (&sequence.0, sequence.1))?.caller()?;
+        let caller = claims.in_body(&session.0, session.1, &sequence.0, sequence.1)?.caller()?;
         let command = decode::batch(requests, bounds(&shared, &caller))?;
         let command = if is_atomic { merged(command)? } else { command };
         let names: Vec<_> = match &command {
@@ -214,7 +219,8 @@ async fn several(app: &Shared, body: Vec<u8>, asked: Asked) -> Result<Response, 
         Ok::<_, Problem>((caller, command, names))
     };
     let (caller, command, names) = prepare(bytes, &mut timeout, decode).await?;
-    let (known, fenced) = (is_known(&caller), fence.is_some());
+    let known = is_known(&caller);
+    let fenced = fence.is_some();
     let guard = fence.as_ref().filter(|_| !known).map(|fence| fence.lock().to_vec());
     let answer: Reply<Output> =
         submit(app, Fence::around(fence, command)?, caller, timeout).await.map_err(large)?;
@@ -231,15 +237,21 @@ async fn several(app: &Shared, body: Vec<u8>, asked: Asked) -> Result<Response, 
         return Err(at(stale(&holders), &answer));
     }
     let render = move || {
-        let told =
-            names.iter().zip(&outputs).map(|(names, output)| told(output, names, answer.index));
-        let body = told.collect::<Result<Vec<_>, _>>()?;
+        let answers = names
+            .iter()
+            .zip(&outputs)
+            .map(|(names, output)| answer_of(output, names, answer.index));
+        let body = answers.collect::<Result<Vec<_>, _>>()?;
         Ok(stamped(json::response(StatusCode::OK, &body), &answer))
     };
     work(bytes, render).await
 }
 
-fn told<'a>(output: &'a Output, names: &Names, index: u64) -> Result<CommandAnswer<'a>, Problem> {
+fn answer_of<'a>(
+    output: &'a Output,
+    names: &Names,
+    index: u64,
+) -> Result<CommandAnswer<'a>, Problem> {
     let output = json::command_output(output, names, index).ok_or_else(internal)?;
     Ok(CommandAnswer { index, output })
 }

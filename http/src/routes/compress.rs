@@ -40,7 +40,7 @@ pub(super) fn response(
     at_level(Compression::fast(), status, kind, body, headers)
 }
 
-/// Creates a response as [`response`] does, with this effort.
+/// Creates a response as [`response`] does, with this compression level.
 pub(super) fn at_level(
     level: Compression,
     status: StatusCode,

@@ -1,6 +1,6 @@
 //! `GET /v1/kv?count`: the number of keys in a range.
 
-use super::{App, past};
+use super::{App, history};
 use crate::extract::params::Params;
 use crate::problem::Problem;
 use copycat_protocol::Code;
@@ -29,12 +29,14 @@ pub(super) async fn count(
     mut read: Read,
 ) -> Result<Reply<u64>, Problem> {
     app.note_range(&range);
-    let (mut total, mut from, mut pinned) = (0, None, at);
+    let mut total = 0;
+    let mut from = None;
+    let mut pinned = at;
     loop {
         let query = Query::Count { range: range.clone(), from };
-        let (output, reply) = match past::query(app, query.clone(), pinned, read).await {
+        let (output, reply) = match history::query(app, query.clone(), pinned, read).await {
             Err(problem) if pinned != at && problem.code() == Code::ChangesTrimmed => {
-                past::query(app, query, None, read).await?.split()
+                history::query(app, query, None, read).await?.split()
             }
             reply => reply?.split(),
         };
@@ -43,8 +45,9 @@ pub(super) async fn count(
         if next.is_none() {
             return Ok(reply.with(total));
         }
-        (from, pinned) = (next, Some(reply.index));
-        let (consistency, index) = (Consistency::Sequential, reply.index);
-        read = Read { consistency, index, ..read };
+        from = next;
+        pinned = Some(reply.index);
+        let index = reply.index;
+        read = Read { consistency: Consistency::Sequential, index, ..read };
     }
 }

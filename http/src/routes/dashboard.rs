@@ -4,7 +4,7 @@
 //! The cost is bounded by time, not by the server's load: it reads state that is known anyway,
 //! twice a second and once for each event.
 
-use super::sse::{self, Said};
+use super::sse::{self, Step};
 use super::{Acting, Shared, accept, cluster, of_server};
 use crate::extract::params::Params;
 use crate::json::{self, Dashboard, DashboardDelta, DashboardState};
@@ -27,7 +27,7 @@ const POINTS: usize = 60;
 
 /// The state, event and point that the client has received.
 #[derive(Clone)]
-struct Told {
+struct Delivered {
     state: Value,
     event: u64,
     point: u64,
@@ -40,13 +40,14 @@ pub(crate) async fn dashboard(Acting(app): Acting, request: Request) -> Result<R
     let snapshot = Dashboard { state: state(&app), last_event, last_point: app.tape.last() };
     let mut response = if accept::names(request.headers(), sse::KIND) {
         let state = serde_json::to_value(&snapshot.state).unwrap_or_default();
-        let told = Told { state, event: last_event, point: snapshot.last_point };
+        let delivered = Delivered { state, event: last_event, point: snapshot.last_point };
         let first = sse::message(last_event, "snapshot", &snapshot);
         sse::response(
             &app.clone(),
-            (None, (first, told)),
-            |told| Some(told.event),
-            move |told| next(app.clone(), told),
+            None,
+            (first, delivered),
+            |delivered| Some(delivered.event),
+            move |delivered| next(app.clone(), delivered),
         )
     } else {
         json::response(StatusCode::OK, &snapshot)
@@ -56,7 +57,7 @@ pub(crate) async fn dashboard(Acting(app): Acting, request: Request) -> Result<R
 }
 
 fn state(app: &Shared) -> DashboardState {
-    let checks = app.node.checks().told();
+    let checks = app.node.checks().to_json();
     let keys_and_locks = app.has_keys();
     DashboardState {
         server: app.node.server(),
@@ -80,36 +81,36 @@ async fn events(
 }
 
 /// Waits until there is something to report.
-async fn next(app: Shared, mut told: Told) -> Result<Said<Told>, Problem> {
+async fn next(app: Shared, mut delivered: Delivered) -> Result<Step<Delivered>, Problem> {
     while !app.node.is_stopping() {
         let recorded = async {
-            app.tape.passed(told.point).await;
+            app.tape.passed(delivered.point).await;
             // This also checks the token.
-            events(&app, Some(told.event), Duration::ZERO).await
+            events(&app, Some(delivered.event), Duration::ZERO).await
         };
-        let found = events(&app, Some(told.event), LOOK).or(recorded).await;
+        let found = events(&app, Some(delivered.event), LOOK).or(recorded).await;
         let (last, found) = found.map_err(Problem::of_query)?;
-        told.event = found
+        delivered.event = found
             .as_ref()
-            .map_or(last, |events| events.last().map_or(told.event, |event| event.id));
+            .map_or(last, |events| events.last().map_or(delivered.event, |event| event.id));
         let now = serde_json::to_value(state(&app)).unwrap_or_default();
-        let (records, _) = app.tape.behind(told.point, POINTS);
+        let (records, _) = app.tape.behind(delivered.point, POINTS);
         let (points, frames): (Vec<_>, _) = records.into_iter().map(|r| (r.point, r.frame)).unzip();
-        told.point = points.last().map_or(told.point, |point| point.time_ms);
+        delivered.point = points.last().map_or(delivered.point, |point| point.time_ms);
         let delta = DashboardDelta {
-            patch: patch(&told.state, &now),
+            patch: patch(&delivered.state, &now),
             gap: found.is_none(),
             events: found.iter().flatten().map(json::feed_event).collect(),
             points,
             frames,
         };
-        told.state = now;
+        delivered.state = now;
         if delta.patch.is_some()
             || delta.gap
             || !delta.events.is_empty()
             || !delta.points.is_empty()
         {
-            return Ok((sse::message(told.event, "delta", &delta), told));
+            return Ok((sse::message(delivered.event, "delta", &delta), delivered));
         }
     }
     Err(Problem::of_query(Refusal::ShuttingDown))

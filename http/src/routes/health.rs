@@ -1,6 +1,6 @@
 //! `/livez`, `/readyz`, `/openapi.json`, and the home page.
 
-use super::{Acting, page};
+use super::{Acting, web_ui};
 use crate::extract::params::Params;
 use crate::problem::Problem;
 use axum::http::HeaderValue;
@@ -39,7 +39,7 @@ fn verdict(checks: &Checks, notes: Vec<String>, verbose: bool) -> Result<String,
         checks.0.iter().find_map(|(name, check)| Some((name, check.as_ref().err()?)))
     {
         let problem = Problem::new(Code::NotReady, format!("{name}: {why}")).retryable();
-        let problem = problem.with(|it| it.checks = Some(checks.told()));
+        let problem = problem.with(|it| it.checks = Some(checks.to_json()));
         return Err(if notes.is_empty() {
             problem
         } else {
@@ -65,8 +65,8 @@ pub(crate) async fn openapi(Acting(app): Acting) -> ([(HeaderName, &'static str)
 /// Returns the dashboard to browsers. Other clients get a short introduction with examples, which
 /// use the address that the client itself used.
 pub(crate) async fn home(Acting(app): Acting, headers: HeaderMap) -> Response {
-    if page::wants_page(&headers) {
-        return page::home(&app, &headers);
+    if web_ui::wants_page(&headers) {
+        return web_ui::home(&app, &headers);
     }
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");
     let url = match &app.config.public_url {

@@ -18,7 +18,8 @@ pub(crate) const PATH: &str = "/v1/import";
 pub(crate) async fn import(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), cluster::CHANGE)?;
-    let (timeout, caller) = (params.timeout()?, Claims::parse(&params, &parts.headers)?.caller()?);
+    let timeout = params.timeout()?;
+    let caller = Claims::parse(&params, &parts.headers)?.caller()?;
     let config = app.config.for_import();
     let body = read_json(&config, &parts.headers, body).await?;
     let command = copycat_runtime::compute(move || {

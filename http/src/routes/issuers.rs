@@ -20,7 +20,8 @@ pub(crate) async fn list(Acting(app): Acting, uri: Uri) -> Answered {
 }
 
 pub(crate) async fn one(Acting(app): Acting, uri: Uri) -> Answered {
-    let ((access, _), name) = (table(&app, &uri)?, name_in_path("issuer", &uri)?);
+    let (access, _) = table(&app, &uri)?;
+    let name = name_in_path("issuer", &uri)?;
     let issuer = access.issuer(&name).map(|issuer| shown(&app, &name, issuer));
     found(&app, issuer.ok_or(AccessError::NoSuchIssuer))
 }

@@ -1,7 +1,10 @@
 //! `/v1/kv/{key}`, and `/v1/kv?key=…` for keys whose path a client would normalise: single keys.
 
 use super::submit::{at, internal, mismatch, returned, submit};
-use super::{Acting, App, document, item, list, locate, past, post, remove, stamped, wait};
+use super::{
+    Acting, App, delete_range, document, history, key_response, key_wait, kv_post, list, locate,
+    stamped,
+};
 use crate::extract::at::At;
 use crate::extract::caller::Claims;
 use crate::extract::conditions::{self, Found, ReadConditions, etag};
@@ -112,13 +115,15 @@ const OF_KEYS: &[&str] = &[
 
 /// Handles `/v1/kv/{key}`, `/v1/kv?key=…` and `/v1/kv?prefix=…`.
 pub(crate) async fn handle(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
-    let (app, (key, params)) = (&app, parse(&request)?);
-    let (params, headers) = (&params, request.headers());
+    let app = &app;
+    let (key, params) = parse(&request)?;
+    let params = &params;
+    let headers = request.headers();
     // The other branches are boxed, so that a read or a wait does not carry their state.
     match (request.method(), key) {
         (&Method::PUT, Some(key)) => Box::pin(put(app, key, params, request)).await,
         (&Method::DELETE, Some(key)) => Box::pin(delete(app, key, params, headers)).await,
-        (&Method::POST, Some(key)) => Box::pin(post::change(app, key, params, request)).await,
+        (&Method::POST, Some(key)) => Box::pin(kv_post::change(app, key, params, request)).await,
         (_, Some(key)) => get(app, key, params, headers).await,
         (&Method::PUT, None) if params.bytes("format").is_some() => {
             Box::pin(document::import::import(app, params, request)).await
@@ -130,8 +135,8 @@ pub(crate) async fn handle(Acting(app): Acting, request: Request) -> Result<Resp
         (&Method::PUT, None) => {
             Err(Problem::bad_request("key", "missing: write /v1/kv/{key} or /v1/kv?key=…"))
         }
-        (&Method::DELETE, None) => Box::pin(remove::remove(app, params, headers)).await,
-        (&Method::POST, None) => Box::pin(post::create(app, params, request)).await,
+        (&Method::DELETE, None) => Box::pin(delete_range::remove(app, params, headers)).await,
+        (&Method::POST, None) => Box::pin(kv_post::create(app, params, request)).await,
         (_, None) => {
             conditions::refuse_for_read(headers)?;
             match params.bytes("format") {
@@ -144,12 +149,13 @@ pub(crate) async fn handle(Acting(app): Acting, request: Request) -> Result<Resp
 
 /// Returns the key of a request, if it is about a single one, and its parameters.
 fn parse(request: &Request) -> Result<(Option<Vec<u8>>, Params), Problem> {
-    let (method, uri) = (request.method(), request.uri());
+    let method = request.method();
+    let uri = request.uri();
     if uri.path() != key::ALL {
-        let allowed = allowed(method, [READ, PUT, DELETE, post::ONE]);
+        let allowed = allowed(method, [READ, PUT, DELETE, kv_post::ONE]);
         return Ok((Some(key::from_path(uri.path())?), Params::parse(uri.query(), allowed)?));
     }
-    let allowed = allowed(method, [READ_NAMED, PUT_NAMED, DELETE_NAMED, post::NAMED]);
+    let allowed = allowed(method, [READ_NAMED, PUT_NAMED, DELETE_NAMED, kv_post::NAMED]);
     let params = Params::parse(uri.query(), allowed)?;
     let key = params.bytes("key");
     let (excluded, why) = if key.is_some() {
@@ -188,10 +194,11 @@ async fn put(
     params: &Params,
     request: Request,
 ) -> Result<Response, Problem> {
-    let (timeout, ttl_ms, ephemeral) =
-        (params.timeout()?, params.ttl()?, params.flag("ephemeral")?);
-    let (fence, caller) =
-        (Fence::parse(params)?, Claims::parse(params, request.headers())?.caller()?);
+    let timeout = params.timeout()?;
+    let ttl_ms = params.ttl()?;
+    let ephemeral = params.flag("ephemeral")?;
+    let fence = Fence::parse(params)?;
+    let caller = Claims::parse(params, request.headers())?.caller()?;
     if ephemeral && caller.session.is_none() {
         return Err(Problem::bad_request("ephemeral", "needs a session that the key belongs to"));
     }
@@ -233,14 +240,16 @@ async fn delete(
     headers: &HeaderMap,
 ) -> Result<Response, Problem> {
     let timeout = params.timeout()?;
-    let (fence, caller) = (Fence::parse(params)?, Claims::parse(params, headers)?.caller()?);
+    let fence = Fence::parse(params)?;
+    let caller = Claims::parse(params, headers)?.caller()?;
     let command = Command::Delete { key, condition: conditions::of_write(headers)? };
     let command = returning(command, params.flag("return")?, read_bytes(&caller));
     let answer = submit(app, Fence::around(fence, command)?, caller, timeout).await;
     let answer = answer.map_err(|problem| conditions::explained(problem, headers))?;
     let (output, before) = returned(&answer.output);
     let Output::Deleted { version } = *output else { return Err(internal()) };
-    let (deleted, previous) = (version.is_some(), before.map(json::previous));
+    let deleted = version.is_some();
+    let previous = before.map(json::previous);
     let body = json::Deleted { deleted, version, previous, index: answer.index };
     Ok(stamped(json::response(StatusCode::OK, &body), &answer))
 }
@@ -251,7 +260,8 @@ async fn get(
     params: &Params,
     headers: &HeaderMap,
 ) -> Result<Response, Problem> {
-    let (read, index) = (params.read(headers)?, At::parse(params)?.index());
+    let read = params.read(headers)?;
+    let index = At::parse(params)?.index();
     let preview = params.flag("preview")?;
     let meta = params.flag("meta")? || preview;
     if preview && params.bytes("meta") == Some(b"false") {
@@ -261,22 +271,24 @@ async fn get(
         return Err(Problem::bad_request("preview", "cannot be combined with wait"));
     }
     if let Some(wait) = params.wait()? {
-        return wait::wait(app, key, wait, params, read, headers).await;
+        return key_wait::wait(app, key, wait, params, read, headers).await;
     }
     if params.bytes("after").is_some() {
         return Err(Problem::bad_request("after", "needs wait"));
     }
     let conditions = ReadConditions::parse(headers)?;
-    let answer = past::query(app, item::query(key, meta), index, read).await?;
+    let answer = history::query(app, key_response::query(key, meta), index, read).await?;
     let (output, from) = answer.split();
-    let (item, change) = item::parts(output)?;
-    let Some(item) = item else { return Ok(item::missing(&from)) };
+    let (item, change) = key_response::parts(output)?;
+    let Some(item) = item else { return Ok(key_response::missing(&from)) };
     Ok(match conditions.of(item.version) {
         Found::Mismatch => {
             at(conditions::explained(mismatch(Some(item.version)), headers), &from).into_response()
         }
-        Found::NotModified => item::not_modified(Some(item.version), &from),
-        Found::Send if preview => Box::pin(item::preview(app, item, change, (&from, read))).await?,
-        Found::Send => item::found(item, meta, change, &from),
+        Found::NotModified => key_response::not_modified(Some(item.version), &from),
+        Found::Send if preview => {
+            Box::pin(key_response::preview(app, item, change, &from, read)).await?
+        }
+        Found::Send => key_response::found(item, meta, change, &from),
     })
 }

@@ -1,11 +1,11 @@
 //! `GET /v1/kv?prefix=…`: keys in order, all of them or page by page.
 
-use super::listing::Listing;
-use super::{App, Shared, accept, count, item, stamped, wait, whole};
+use super::list_pages::Listing;
+use super::{App, Shared, accept, count, key_response, key_wait, stamped, unlimited_list};
 use crate::extract::at::At;
 use crate::extract::conditions;
 use crate::extract::params::Params;
-use crate::extract::scan::{self, Wanted};
+use crate::extract::scan::{self, ScanParameters};
 use crate::json;
 use crate::problem::Problem;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -21,7 +21,8 @@ pub(super) async fn list(
     params: &Params,
     headers: &HeaderMap,
 ) -> Result<Response, Problem> {
-    let (read, at) = (params.read(headers)?, At::parse(params)?);
+    let read = params.read(headers)?;
+    let at = At::parse(params)?;
     let Some(asked) = params.wait()? else {
         if params.bytes("after").is_some() {
             return Err(Problem::bad_request("after", "needs wait"));
@@ -29,13 +30,15 @@ pub(super) async fn list(
         return Box::pin(at_once(app, params, headers, at, read)).await;
     };
     conditions::refuse(headers, conditions::NO_POSITION)?;
-    let after = wait::seen(params, headers)?;
+    let after = key_wait::seen(params, headers)?;
     if params.flag("count")? {
         count::check(params)?;
     }
-    let (used, begun) = (asked.min(app.config.wait), Instant::now());
-    let (changed, from) = hold(app, Wanted::parse(params)?, after, used, read).await?.split();
-    let held = wait::held(app, begun, used);
+    let used = asked.min(app.config.wait);
+    let begun = Instant::now();
+    let (changed, from) =
+        hold(app, ScanParameters::parse(params)?, after, used, read).await?.split();
+    let held = key_wait::held(app, begun, used);
     // An empty list would say that no key has come in time.
     if !changed && after.is_none() && held < used {
         return Err(Problem::of_query(copycat_protocol::Refusal::ShuttingDown));
@@ -44,9 +47,9 @@ pub(super) async fn list(
         let read = Read { consistency: Consistency::Sequential, index: from.index, ..read };
         Box::pin(at_once(app, params, headers, at, read)).await?
     } else {
-        item::not_modified(None, &from)
+        key_response::not_modified(None, &from)
     };
-    wait::tell(&mut response, asked, held);
+    key_wait::set_wait_header(&mut response, asked, held);
     Ok(response)
 }
 
@@ -59,7 +62,8 @@ pub(super) async fn hold(
     wait: Duration,
     read: Read,
 ) -> Result<Reply<bool>, Problem> {
-    let (keys, range) = (app.keys()?, scan.range.clone());
+    let keys = app.keys()?;
+    let range = scan.range.clone();
     let mut after = after.map(|it| app.node.index_of(it));
     app.note_range(&range);
     if after.is_none() {
@@ -91,17 +95,17 @@ async fn at_once(
         let body = json::Count { count: answer.output, index: answer.index };
         return Ok(stamped(json::response(StatusCode::OK, &body), &answer));
     }
-    let mut listing = Listing(Wanted::parse(params)?, at);
+    let mut listing = Listing(ScanParameters::parse(params)?, at);
     let given = |name| params.bytes(name).is_some();
     let is_whole = listing.widen(given("limit"), given("max_bytes"));
     app.note_range(&listing.0.range);
-    let streamed = accept::names(headers, whole::LINES);
+    let streamed = accept::names(headers, unlimited_list::LINES);
     let found = listing.read(app, read).await?;
     let mut response = if streamed {
-        Box::pin(whole::lines(app.clone(), listing, read, found)).await?
+        Box::pin(unlimited_list::lines(app.clone(), listing, read, found)).await?
     } else if is_whole && found.next.is_some() {
         let empty = |index| json::Page { items: Vec::new(), next: None, index };
-        Box::pin(whole::document(app.clone(), listing, (read, found), empty)).await?
+        Box::pin(unlimited_list::document(app.clone(), listing, read, found, empty)).await?
     } else {
         let next = found.cursor;
         let link = next

@@ -1,10 +1,10 @@
 //! `/v1/locks`: locks, their holders and their queues.
 
-use super::holders::{for_token, lock_not_found, stale};
+use super::list_stream::{self, Part};
+use super::lock_holders::{for_token, lock_not_found, stale};
 use super::paging::{self, Page};
-use super::stream::{self, Part};
 use super::submit::{at, internal, submit};
-use super::{Acting, App, item, sessions, stamped, wait};
+use super::{Acting, App, key_response, key_wait, sessions, stamped};
 use crate::extract::caller::{Claims, is_known};
 use crate::extract::conditions::etag;
 use crate::extract::cursor;
@@ -39,7 +39,8 @@ pub(crate) async fn set_value(Acting(app): Acting, request: Request) -> Result<R
     let params = Params::parse(parts.uri.query(), VALUE)?;
     let name = name::from_path(parts.uri.path())?;
     let (session, caller) = Claims::parse(&params, &parts.headers)?.session()?;
-    let (token, timeout) = (params.number("token")?, params.timeout()?);
+    let token = params.number("token")?;
+    let timeout = params.timeout()?;
     let value = read_lock_value(&parts.headers, body).await?;
     let command = Command::SetLockValue { lock: name.clone(), token, value };
     let answer = submit(&app, command, caller, timeout).await?;
@@ -82,11 +83,13 @@ pub(crate) async fn release(
 async fn intervene(
     app: &App,
     command: Command,
-    (lock, session): (&[u8], u64),
+    lock: &[u8],
+    session: u64,
     caller: Caller,
     timeout: Duration,
 ) -> Result<Reply<Output>, Problem> {
-    let (dismisses, known) = (matches!(command, Command::Dismiss { .. }), is_known(&caller));
+    let dismisses = matches!(command, Command::Dismiss { .. });
+    let known = is_known(&caller);
     let problem = match submit(app, command, caller, timeout).await {
         Err(problem) if problem.code() == Code::LockNotFound => problem,
         other => return other,
@@ -115,13 +118,14 @@ pub(crate) async fn revoke(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), REVOKE)?;
-    let (lock, session) = (name::from_path(uri.path())?, sessions::at_place(&uri, 5)?);
+    let lock = name::from_path(uri.path())?;
+    let session = sessions::in_segment(&uri, 5)?;
     let caller = Claims::parse(&params, &headers)?.caller()?;
     let mut command = Command::Revoke { lock: lock.clone(), session };
     if let Some(token) = params.number("token")? {
         command = Command::Guarded { lock: lock.clone(), token, command: Box::new(command) };
     }
-    let answer = intervene(&app, command, (&lock, session), caller, params.timeout()?).await?;
+    let answer = intervene(&app, command, &lock, session, caller, params.timeout()?).await?;
     let Output::Revoked { token } = answer.output else { return Err(internal()) };
     let body = json::Revoked { revoked: true, token, index: answer.index };
     Ok(stamped(json::response(StatusCode::OK, &body), &answer))
@@ -133,10 +137,11 @@ pub(crate) async fn dismiss(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), DISMISS)?;
-    let (lock, session) = (name::from_path(uri.path())?, sessions::at_place(&uri, 5)?);
+    let lock = name::from_path(uri.path())?;
+    let session = sessions::in_segment(&uri, 5)?;
     let caller = Claims::parse(&params, &headers)?.caller()?;
     let command = Command::Dismiss { lock: lock.clone(), session, wait: None };
-    let answer = intervene(&app, command, (&lock, session), caller, params.timeout()?).await?;
+    let answer = intervene(&app, command, &lock, session, caller, params.timeout()?).await?;
     let body = json::Dismissed { revoked: true, index: answer.index };
     Ok(stamped(json::response(StatusCode::OK, &body), &answer))
 }
@@ -169,10 +174,11 @@ pub(crate) async fn list(
     if paging::is_whole(&params) && next.is_some() {
         let part =
             |(locks, next): States| Part::of(locks.iter().map(json::Lock::listed), next.map(Some));
-        let (shared, read) = (app.clone(), paging::after(page.read, from.index));
+        let shared = app.clone();
+        let read = paging::after(page.read, from.index);
         let empty = json::Locks { locks: Vec::new(), next: None, index: from.index };
-        let begun = (page.after, Some(part((locks, next))));
-        let response = stream::document(&app, &empty, begun, move |after| {
+        let first = Some(part((locks, next)));
+        let response = list_stream::document(&app, &empty, page.after, first, move |after| {
             let app = shared.clone();
             async move { Ok(part(states(&app, after, page.limit, read).await?.output)) }
         });
@@ -182,7 +188,7 @@ pub(crate) async fn list(
     let body =
         json::Locks { locks, next: next.map(|name| cursor::encode(&name)), index: from.index };
     let mut response = json::response(StatusCode::OK, &body);
-    page.link(&mut response, PATH, &params, (body.next.as_deref(), from.index))?;
+    page.link(&mut response, PATH, &params, body.next.as_deref(), from.index)?;
     Ok(stamped(response, &from))
 }
 
@@ -192,7 +198,8 @@ pub(crate) async fn one(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), READ)?;
-    let (read, lock) = (params.read(&headers)?, name::from_path(uri.path())?);
+    let read = params.read(&headers)?;
+    let lock = name::from_path(uri.path())?;
     app.meter.samples.count_keys(|need| need(Need::Lock(&lock, Right::Read)));
     if let Some(wait) = params.wait()? {
         return watch(&app, lock, wait, &params, read, &headers).await;
@@ -218,19 +225,20 @@ async fn watch(
     read: Read,
     headers: &HeaderMap,
 ) -> Result<Response, Problem> {
-    let (after, used) = (wait::seen(params, headers)?, wait.min(app.config.wait));
+    let after = key_wait::seen(params, headers)?;
+    let used = wait.min(app.config.wait);
     let begun = std::time::Instant::now();
     let answer =
         app.keys()?.watch_lock(lock, after, used, read).await.map_err(Problem::of_query)?;
     let (WatchedLock { lock, version, changed }, from) = answer.split();
     let is_known = after.is_some() && !changed;
     let mut response = match lock {
-        Some(_) if is_known => item::not_modified(Some(version), &from),
+        Some(_) if is_known => key_response::not_modified(Some(version), &from),
         Some(lock) => found(&lock, version, &from),
-        None if is_known => item::not_modified(None, &from),
+        None if is_known => key_response::not_modified(None, &from),
         None => missing(&from),
     };
-    wait::tell(&mut response, wait, wait::held(app, begun, used));
+    key_wait::set_wait_header(&mut response, wait, key_wait::held(app, begun, used));
     Ok(response)
 }
 
@@ -251,7 +259,8 @@ pub(crate) async fn verify(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), VERIFY)?;
-    let (read, lock) = (params.read(&headers)?, name::from_path(uri.path())?);
+    let read = params.read(&headers)?;
+    let lock = name::from_path(uri.path())?;
     let token = params
         .number("token")?
         .ok_or_else(|| Problem::bad_request("token", "missing: name the token to verify"))?;

@@ -6,7 +6,7 @@ use crate::extract::key;
 use crate::extract::params::Params;
 use crate::extract::scan::PAGE;
 use crate::json;
-use crate::machine::{EntryView, Told};
+use crate::machine::{Decoded, EntryView};
 use crate::problem::Problem;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
@@ -82,7 +82,7 @@ async fn list(app: &App, from: u64, limit: u64) -> Result<Page, Refusal> {
 
 /// Returns true if an entry asks to change a key. Its condition may have failed.
 fn writes(entry: &EntryView, key: &[u8]) -> bool {
-    let Some(Told::Keys(command)) = &entry.command else { return false };
+    let Some(Decoded::Keys(command)) = &entry.command else { return false };
     let mut found = false;
     let note = &mut |need: Need<'_>| {
         found |= match need {
@@ -100,7 +100,10 @@ fn writes(entry: &EntryView, key: &[u8]) -> bool {
 
 /// Returns the entries that write a key, from an index downwards.
 async fn search(app: &App, key: &[u8], from: u64, limit: u64) -> Result<Page, Refusal> {
-    let (begun, mut entries, mut bytes, mut next) = (Instant::now(), Vec::new(), 0, Some(from));
+    let begun = Instant::now();
+    let mut entries = Vec::new();
+    let mut bytes = 0;
+    let mut next = Some(from);
     while let Some(from) = next.filter(|&at| at == from || begun.elapsed() < SEARCH) {
         let found;
         (found, next) = app.node.entries_down(from).await?;
@@ -117,5 +120,6 @@ async fn search(app: &App, key: &[u8], from: u64, limit: u64) -> Result<Page, Re
 
 async fn decoded(app: &App, entries: Vec<copycat_storage::Entry>) -> Vec<EntryView> {
     let machine = app.machine;
-    copycat_runtime::compute(move || entries.iter().map(|it| machine.entry(it)).collect()).await
+    copycat_runtime::compute(move || entries.iter().map(|entry| machine.entry(entry)).collect())
+        .await
 }

@@ -1,4 +1,8 @@
 //! The handlers of the routes, which the `table` lists.
+//!
+//! A handler reads its request with `extract`, calls the server's node, and builds its response
+//! with `json`. The middleware has recognised the caller by then. Commands go through `submit`, and
+//! a handler never touches the engine or the disk itself.
 
 mod accept;
 pub(crate) mod acknowledgements;
@@ -6,52 +10,52 @@ pub(crate) mod acquire;
 pub(crate) mod auth;
 pub(crate) mod changes;
 pub(crate) mod cluster;
+pub(crate) mod cluster_events;
 pub(crate) mod commands;
 mod compress;
 mod count;
+pub(crate) mod custom_machine;
 pub(crate) mod dashboard;
+mod delete_range;
 mod document;
-pub(crate) mod documents;
-pub(crate) mod events;
-pub(crate) mod feed;
 pub(crate) mod health;
 pub(crate) mod history;
-mod holders;
 pub(crate) mod import;
 pub(crate) mod issuers;
-mod item;
+mod key_response;
+mod key_wait;
 pub(crate) mod kv;
+pub(crate) mod kv_post;
 mod list;
-mod listing;
+mod list_pages;
+mod list_stream;
+mod lock_holders;
 pub(crate) mod locks;
 pub(crate) mod log;
-pub(crate) mod machine;
 pub(crate) mod monitoring;
-pub(crate) mod page;
 mod paging;
-pub(crate) mod past;
-pub(crate) mod post;
+pub(crate) mod parse_document;
 mod precheck;
 pub(crate) mod queries;
 pub(crate) mod quotas;
-mod remove;
-mod saved;
+pub(crate) mod recording;
+mod saved_replies;
+pub(crate) mod session_events;
 pub(crate) mod sessions;
 pub(crate) mod settings;
 pub(crate) mod snapshots;
 pub(crate) mod sse;
-mod stream;
 mod submit;
 pub(crate) mod top;
-mod wait;
+mod unlimited_list;
 pub(crate) mod watches;
-mod whole;
+pub(crate) mod web_ui;
 
 use crate::app::{Acting, App, Shared};
 use crate::extract::name;
 use crate::extract::params;
+use crate::header_values;
 use crate::problem::Problem;
-use crate::values;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
@@ -75,8 +79,8 @@ pub(crate) async fn other(Acting(app): Acting, request: Request) -> Response {
     {
         return problem.into_response();
     }
-    if request.uri().path().starts_with(page::PATH) {
-        return page::file(&app, request.method(), request.uri().path(), request.headers());
+    if request.uri().path().starts_with(web_ui::PATH) {
+        return web_ui::file(&app, request.method(), request.uri().path(), request.headers());
     }
     // The path of a lock without a name matches no route.
     if request.uri().path().starts_with(name::PATH)
@@ -92,17 +96,17 @@ pub(crate) async fn other(Acting(app): Acting, request: Request) -> Response {
 }
 
 /// Returns the number in this segment of a path.
-fn number_in_path(uri: &Uri, place: usize, field: &str) -> Result<u64, Problem> {
-    params::number(field, uri.path().split('/').nth(place).unwrap_or_default())
+fn number_in_path(uri: &Uri, position: usize, field: &str) -> Result<u64, Problem> {
+    params::number(field, uri.path().split('/').nth(position).unwrap_or_default())
 }
 
 /// Adds headers that say which server sent the reply, and at which index and term.
 fn stamp<T>(headers: &mut HeaderMap, answer: &Reply<T>) {
-    headers.insert(INDEX, values::number(answer.index));
-    headers.insert(TERM, values::number(answer.term));
-    headers.insert(SERVED_BY, values::number(answer.served_by));
+    headers.insert(INDEX, header_values::number(answer.index));
+    headers.insert(TERM, header_values::number(answer.term));
+    headers.insert(SERVED_BY, header_values::number(answer.served_by));
     if let Some(index) = answer.event_index {
-        headers.insert(EVENT_INDEX, values::number(index));
+        headers.insert(EVENT_INDEX, header_values::number(index));
     }
     if let Some(consistency) = answer.consistency {
         headers.insert(CONSISTENCY, HeaderValue::from_static(consistency.name()));

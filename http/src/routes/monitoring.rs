@@ -5,7 +5,7 @@ use crate::extract::params::Params;
 use crate::json;
 use crate::metrics;
 use crate::problem::Problem;
-use crate::slow::KEPT;
+use crate::slow_requests::KEPT;
 use crate::timing::micros;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::Response;
@@ -21,7 +21,7 @@ pub(crate) const VIEW: &[&str] = &["all", "timeout"];
 
 /// Maximum time for which a server looks for a leader that can be asked. Pages about the state of a
 /// cluster are needed most when there is none.
-const PATIENCE: Duration = Duration::from_secs(2);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause between two attempts to ask the leader.
 const PAUSE: Duration = Duration::from_millis(50);
 /// The time for which a missing leader is awaited. After a longer one, the caller wants to know.
@@ -36,7 +36,7 @@ pub(crate) async fn metrics(Acting(app): Acting, headers: HeaderMap) -> Response
     let mut figures = app.node.figures();
     let limits = metrics::limits(&app.node, &app.meter, &app.config, &figures).await;
     figures.certificates.extend(app.config.tls.iter().flat_map(copycat_tls::Tls::ends));
-    let text = metrics::text(&app.node, app.has_keys(), &figures, (&app.meter, &limits), format);
+    let text = metrics::text(&app.node, app.has_keys(), &figures, &app.meter, &limits, format);
     let mut response = compress::response(StatusCode::OK, format.kind(), text.into(), &headers);
     let varying = HeaderValue::from_static("Accept, Accept-Encoding");
     response.headers_mut().insert(header::VARY, varying);
@@ -70,7 +70,8 @@ pub(crate) async fn slow(
 
 pub(crate) async fn view(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), VIEW)?;
-    let (timeout, all) = (params.timeout()?, params.flag("all")?);
+    let timeout = params.timeout()?;
+    let all = params.flag("all")?;
     let until = Instant::now() + timeout;
     let Report { cluster, age, .. } = leader_report(&app, until).await?;
     let servers = if all {
@@ -85,7 +86,7 @@ pub(crate) async fn view(Acting(app): Acting, uri: Uri) -> Result<Response, Prob
 
 /// Returns the report of the leader. A server that has just been deposed is not believed.
 async fn leader_report(app: &App, until: Instant) -> Result<Report, Problem> {
-    let [until, elected] = [PATIENCE, HANDOVER].map(|time| until.min(Instant::now() + time));
+    let [until, elected] = [LEADER_TIMEOUT, HANDOVER].map(|time| until.min(Instant::now() + time));
     loop {
         let Some(leader) = app.node.cluster().leader else {
             if Instant::now() + PAUSE < elected {
@@ -111,7 +112,7 @@ async fn leader_report(app: &App, until: Instant) -> Result<Report, Problem> {
 
 async fn reports(app: &App, members: &[u64], until: Instant) -> Vec<ServerReport> {
     let left = until.saturating_duration_since(Instant::now()).min(SILENCE);
-    let told = app.node.reports(members, left).await;
+    let replies = app.node.reports(members, left).await;
     let one = |(&id, report): (&u64, Result<Report, Unheard>)| match report {
         Ok(Report { server, age, .. }) => {
             let age_ms = Some(micros(age).div_ceil(1000));
@@ -119,5 +120,5 @@ async fn reports(app: &App, members: &[u64], until: Instant) -> Vec<ServerReport
         }
         Err(why) => ServerReport { id, age_ms: None, server: None, error: Some(why.to_string()) },
     };
-    members.iter().zip(told).map(one).collect()
+    members.iter().zip(replies).map(one).collect()
 }

@@ -49,7 +49,8 @@ impl Page {
         response: &mut Response,
         path: &str,
         params: &Params,
-        (next, index): (Option<&str>, u64),
+        next: Option<&str>,
+        index: u64,
     ) -> Result<(), Problem> {
         let Some(next) = next else { return Ok(()) };
         let again = read_again(params, self.read, index)?;

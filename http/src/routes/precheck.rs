@@ -13,7 +13,7 @@ use std::hash::{DefaultHasher, Hasher};
 use std::time::Duration;
 
 /// The time after which a request goes on unchecked.
-const PATIENCE: Duration = Duration::from_secs(1);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of conditions that are checked.
 const CONDITIONS: usize = 4;
 
@@ -53,10 +53,18 @@ pub(super) async fn check(app: &App, needs: Vec<(KeyRange, bool)>) -> Result<Tur
     let turn = &app.turns[usize::from(hasher.finish().to_le_bytes()[0])];
     let checked = async {
         let least = turn.lock().await;
-        let read = Read { consistency: Consistency::Sequential, index: *least, timeout: PATIENCE };
+        let read =
+            Read { consistency: Consistency::Sequential, index: *least, timeout: CHECK_TIMEOUT };
         for (range, exists) in needs {
-            let (from, descending, separator, values) = (None, false, None, false);
-            let scan = Scan { range, from, descending, limit: 1, max_bytes: 0, separator, values };
+            let scan = Scan {
+                range,
+                from: None,
+                descending: false,
+                limit: 1,
+                max_bytes: 0,
+                separator: None,
+                values: false,
+            };
             // The command itself reports any error.
             if let Ok(reply) = app.keys()?.query(Query::Scan(scan), read).await
                 && matches!(reply.output, Answer::Page { items, .. } if items.is_empty() == exists)
@@ -67,5 +75,5 @@ pub(super) async fn check(app: &App, needs: Vec<(KeyRange, bool)>) -> Result<Tur
         }
         Ok(Turn(Some(least)))
     };
-    Box::pin(copycat_runtime::timeout(PATIENCE, checked)).await.unwrap_or(Ok(Turn::default()))
+    Box::pin(copycat_runtime::timeout(CHECK_TIMEOUT, checked)).await.unwrap_or(Ok(Turn::default()))
 }

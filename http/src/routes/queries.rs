@@ -1,7 +1,7 @@
 //! `POST /v1/queries`: queries as JSON.
 
-use super::listing::Listing;
-use super::{Acting, count, machine, past, stamped, whole};
+use super::list_pages::Listing;
+use super::{Acting, count, custom_machine, history, stamped, unlimited_list};
 use crate::denial::Named;
 use crate::extract::params::Params;
 use crate::extract::value::read_json;
@@ -20,7 +20,7 @@ pub(crate) const PARAMS: &[&str] = &["consistency", "index", "timeout"];
 
 pub(crate) async fn queries(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     if let Machine::Json(codec) = app.machine {
-        return machine::query(&app, codec, request).await;
+        return custom_machine::query(&app, codec, request).await;
     }
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), PARAMS)?;
@@ -34,7 +34,8 @@ pub(crate) async fn queries(Acting(app): Acting, request: Request) -> Result<Res
             let key = decode::key_of(name).map_err(|fault| fault.within("query.get"))?;
             app.note(|subjects| subjects.add("key", &key));
             app.meter.samples.count_keys(|need| need(Need::Key(&key, Right::Read)));
-            let answer = past::query(&app, Query::Get { key: key.clone() }, at.index(), read).await;
+            let answer =
+                history::query(&app, Query::Get { key: key.clone() }, at.index(), read).await;
             let answer = answer.map_err(|it| it.naming(Some(Named::Key(key.clone()))))?;
             let Answer::Value { item, .. } = &answer.output else {
                 return Err(Problem::internal());
@@ -54,7 +55,7 @@ pub(crate) async fn queries(Acting(app): Acting, request: Request) -> Result<Res
             let found = listing.read(&app, read).await.map_err(|it| it.naming(prefix()))?;
             if is_whole && found.next.is_some() {
                 let empty = |index| QueryAnswer::listed(Vec::new(), None, index);
-                return Box::pin(whole::document(app, listing, (read, found), empty)).await;
+                return Box::pin(unlimited_list::document(app, listing, read, found, empty)).await;
             }
             let body =
                 QueryAnswer::listed(listing.items(&found.items), found.cursor, found.from.index);

@@ -2,7 +2,7 @@
 
 use super::cluster::read;
 use super::submit::internal;
-use super::{Acting, App, past, stamped};
+use super::{Acting, App, history, stamped};
 use crate::extract::params::Params;
 use crate::json::{self, Object, quotas as shapes};
 use crate::problem::Problem;
@@ -26,7 +26,7 @@ pub(crate) async fn usage(
     let read = Params::parse(uri.query(), READ)?.read(&headers)?;
     let reply = app.keys()?.query(Query::Quotas, read).await.map_err(Problem::of_query)?;
     let Answer::Quotas(usage) = &reply.output else { return Err(Problem::internal()) };
-    let body = shapes::Quotas::new(usage, past::summary(&app, reply.index).await);
+    let body = shapes::Quotas::new(usage, history::summary(&app, reply.index).await);
     Ok(stamped(json::response(StatusCode::OK, &body), &reply))
 }
 

@@ -1,8 +1,8 @@
 //! `/v1/sessions`: registers, lists, keeps alive and ends sessions.
 
+use super::list_stream::{self, Part};
 use super::paging::{self, Page};
-use super::saved::Check;
-use super::stream::{self, Part};
+use super::saved_replies::Check;
 use super::{Acting, App, locate, number_in_path, stamped};
 use crate::extract::caller::{Claims, real};
 use crate::extract::cursor;
@@ -40,12 +40,12 @@ const NAME_BYTES: usize = 255;
 
 /// Returns the session in a request's path.
 pub(super) fn in_path(uri: &Uri) -> Result<u64, Problem> {
-    at_place(uri, 3)
+    in_segment(uri, 3)
 }
 
 /// Returns the session in this segment of a request's path.
-pub(super) fn at_place(uri: &Uri, place: usize) -> Result<u64, Problem> {
-    let session = number_in_path(uri, place, "session")?;
+pub(super) fn in_segment(uri: &Uri, position: usize) -> Result<u64, Problem> {
+    let session = number_in_path(uri, position, "session")?;
     real("session", Some(session)).map(|_| session)
 }
 
@@ -62,8 +62,8 @@ pub(crate) async fn register(Acting(app): Acting, request: Request) -> Result<Re
         return Err(Problem::bad_request("timeout", detail));
     }
     let name = short_name("name", new.name.unwrap_or_default())?;
-    let (session_timeout, known) =
-        (session_timeout("timeout", new.timeout.as_deref())?, key.is_some());
+    let session_timeout = session_timeout("timeout", new.timeout.as_deref())?;
+    let known = key.is_some();
     let lock_delay = lock_delay(new.lock_delay.as_deref())?;
     let arrived = Instant::now();
     let answer = app.node.register(session_timeout, lock_delay, name, key, timeout).await;
@@ -136,7 +136,8 @@ async fn principals(
         return Ok(Vec::new());
     }
     let owners = app.keys()?.owners(sessions.iter().map(|s| s.info.session).collect(), read).await;
-    let (owners, (access, _)) = (owners.map_err(Problem::of_query)?, app.node.table());
+    let owners = owners.map_err(Problem::of_query)?;
+    let (access, _) = app.node.table();
     Ok(owners.into_iter().map(|id| Some(access.token(id)?.name.to_string())).collect())
 }
 
@@ -179,10 +180,11 @@ pub(crate) async fn list(
     let answer = Named::read(&app, after, page.limit, page.read).await?;
     let next = answer.output.page.next.map(|id| cursor::encode(&id.to_be_bytes()));
     if paging::is_whole(&params) && next.is_some() {
-        let (shared, read) = (app.clone(), paging::after(page.read, answer.index));
+        let shared = app.clone();
+        let read = paging::after(page.read, answer.index);
         let empty = json::Sessions { sessions: Vec::new(), next: None, index: answer.index };
-        let begun = (after, Some(answer.output.part()));
-        let response = stream::document(&app, &empty, begun, move |after| {
+        let first = Some(answer.output.part());
+        let response = list_stream::document(&app, &empty, after, first, move |after| {
             let app = shared.clone();
             async move { Ok(Named::read(&app, after, page.limit, read).await?.output.part()) }
         });
@@ -191,7 +193,7 @@ pub(crate) async fn list(
     let sessions = answer.output.items().collect();
     let body = json::Sessions { sessions, next, index: answer.index };
     let mut response = json::response(StatusCode::OK, &body);
-    page.link(&mut response, PATH, &params, (body.next.as_deref(), answer.index))?;
+    page.link(&mut response, PATH, &params, body.next.as_deref(), answer.index)?;
     Ok(stamped(response, &answer))
 }
 

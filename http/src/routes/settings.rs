@@ -1,7 +1,7 @@
 //! `/v1/cluster/settings`: the settings in the configuration, and the budget of the history.
 
 use super::cluster::{READ, read};
-use super::{Acting, of_server, past, stamped};
+use super::{Acting, history, of_server, stamped};
 use crate::extract::params::Params;
 use crate::json;
 use crate::problem::Problem;
@@ -12,8 +12,9 @@ use copycat_api::cluster::SettingsView;
 
 pub(crate) async fn settings(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
-    let history_bytes = past::summary(&app, 0).await.map(|summary| summary.budget);
-    let (server, view) = (app.node.server(), app.node.settings());
+    let history_bytes = history::summary(&app, 0).await.map(|summary| summary.budget);
+    let server = app.node.server();
+    let view = app.node.settings();
     Ok(of_server(json::response(StatusCode::OK, &SettingsView { history_bytes, ..view }), &server))
 }
 
@@ -28,10 +29,10 @@ pub(crate) async fn set(Acting(app): Acting, request: Request) -> Result<Respons
     let answer = answer.map_err(|failure| Problem::of_command(failure, true))?;
     let (view, mut from) = answer.split();
     if let Some(budget) = new.history_bytes {
-        from = past::writes::set_budget(&app, budget.0, timeout).await?;
+        from = history::writes::set_budget(&app, budget.0, timeout).await?;
     }
     let history_bytes = match new.history_bytes.and_then(|budget| budget.0) {
-        None => past::summary(&app, from.index).await.map(|summary| summary.budget),
+        None => history::summary(&app, from.index).await.map(|summary| summary.budget),
         set => set,
     };
     Ok(stamped(json::response(StatusCode::OK, &SettingsView { history_bytes, ..view }), &from))

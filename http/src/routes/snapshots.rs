@@ -49,8 +49,8 @@ pub(crate) async fn take(Acting(app): Acting, request: Request) -> Result<Respon
     Ok(response)
 }
 
-/// The usual size of a piece of a backup, in bytes.
-const PIECE: usize = 256 * 1024;
+/// The usual size of a chunk of a backup, in bytes.
+const CHUNK: usize = 256 * 1024;
 
 /// The number of attempts at a snapshot with all writes. Each waits a second for a leader.
 const ATTEMPTS: usize = 3;
@@ -81,20 +81,20 @@ pub(crate) async fn latest(Acting(app): Acting, request: Request) -> Result<Resp
     if !params.flag("stored")? {
         take_current(&app, timeout).await?;
     }
-    app.await_room(timeout).await?;
+    app.await_capacity(timeout).await?;
     let missing = || Problem::new(Code::NoSuchEndpoint, "no snapshot was taken here yet");
     let backup = app.node.backup(timeout).await.map_err(Problem::of_query)?.ok_or_else(missing)?;
-    let state = (backup.pieces, app.budget.answers.clone());
-    let pieces = stream::unfold(state, |(mut pieces, budget)| async move {
+    let state = (backup.chunks, app.budget.answers.clone());
+    let chunks = stream::unfold(state, |(mut chunks, budget)| async move {
         let mut share = budget.share();
-        if !share.fit(PIECE, true) {
-            share.wait_to_fit(PIECE, true).await;
+        if !share.fit(CHUNK, true) {
+            share.wait_to_fit(CHUNK, true).await;
         }
         let broken = |failure| io::Error::other(format!("the backup was interrupted: {failure}"));
-        let piece = pieces.next().await?.map(|data| budget::piece(data, share)).map_err(broken);
-        Some((piece, (pieces, budget)))
+        let chunk = chunks.next().await?.map(|data| budget::chunk(data, share)).map_err(broken);
+        Some((chunk, (chunks, budget)))
     });
-    let mut response = Response::new(Body::from_stream(pieces));
+    let mut response = Response::new(Body::from_stream(chunks));
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(KIND));
     let name = format!("attachment; filename=\"copycat-{}.backup\"", backup.index);

@@ -82,7 +82,8 @@ pub(crate) fn position(uri: &Uri, headers: &HeaderMap) -> Option<u64> {
 /// Returns true if a request for a stream may come from an `EventSource`. Other programs rely on
 /// the status of an error, for example to try another server.
 pub(crate) fn is_event_source(request: &Request) -> bool {
-    let (path, headers) = (request.uri().path(), request.headers());
+    let path = request.uri().path();
+    let headers = request.headers();
     let has_stream = matches!(path, "/v1/changes" | "/v1/cluster/events" | "/v1/dashboard")
         || path.starts_with("/v1/sessions/") && path.ends_with("/events");
     has_stream
@@ -134,7 +135,7 @@ pub(super) fn begins_at_index(
 }
 
 /// The output of one step of a stream, and the state for the next step.
-pub(super) type Said<S> = (Vec<u8>, S);
+pub(super) type Step<S> = (Vec<u8>, S);
 
 /// Streams the output of the first step, which began with the state `start`, and of those that
 /// follow, until one fails. A step runs when the connection asks for more of the body, which it
@@ -143,21 +144,22 @@ pub(super) type Said<S> = (Vec<u8>, S);
 /// state.
 pub(super) fn response<S, F>(
     app: &App,
-    (start, first): (Option<S>, Said<S>),
+    start: Option<S>,
+    first: Step<S>,
     position: fn(&S) -> Option<u64>,
     next: impl Fn(S) -> F + Send + 'static,
 ) -> Response
 where
     S: Clone + Send + 'static,
-    F: Future<Output = Result<Said<S>, Problem>> + Send + 'static,
+    F: Future<Output = Result<Step<S>, Problem>> + Send + 'static,
 {
     let node = app.node.clone();
     let next = move |state| (!node.is_stopping()).then(|| next(state));
     let all = (start, Some(first), next, app.budget.answers.clone());
-    let steps = stream::unfold(all, move |(state, mut said, next, budget)| async move {
+    let steps = stream::unfold(all, move |(state, mut pending, next, budget)| async move {
         let mut share = budget.share();
         loop {
-            let (text, then) = if let Some((text, then)) = said.take() {
+            let (text, then) = if let Some((text, then)) = pending.take() {
                 (text, Some(then))
             } else {
                 let state = state.clone()?;
@@ -169,12 +171,15 @@ where
                     Some(step) => step.await,
                     None => Err(Problem::of_query(Refusal::ShuttingDown)),
                 };
-                step.map_or_else(|it| (ending(id, &it), None), |(text, then)| (text, Some(then)))
+                step.map_or_else(
+                    |problem| (ending(id, &problem), None),
+                    |(text, then)| (text, Some(then)),
+                )
             };
             let bytes = text.len();
             if share.fit(bytes, bytes > BULK) || state.is_none() {
-                let piece = Ok::<_, Infallible>(budget::piece(text, share));
-                return Some((piece, (then, None, next, budget)));
+                let chunk = Ok::<_, Infallible>(budget::chunk(text, share));
+                return Some((chunk, (then, None, next, budget)));
             }
             drop(text);
             share.wait_to_fit(bytes, bytes > BULK).await;

@@ -1,9 +1,9 @@
 //! Submission of commands to the node, and the replies that are errors.
 
-use super::holders::{
+use super::lock_holders::{
     held, limit_mismatch, lock_not_found, named, stale, waiter_removed, would_deadlock,
 };
-use super::saved::{self, Check};
+use super::saved_replies::{self, Check};
 use super::{App, stamp};
 use crate::extract::caller::is_known;
 use crate::extract::conditions::etag;
@@ -39,7 +39,8 @@ pub(super) async fn submit(
     ask_for_expiries(app, &mut command);
     app.meter.samples.count_keys(|need| command.needs(need));
     // The response cannot be made again, so its space is reserved first.
-    let (mut reserved, mut is_long) = (app.budget.answers.share(), false);
+    let mut reserved = app.budget.answers.share();
+    let mut is_long = false;
     if reads(&command) {
         let unknown = if returns_range(&command) { READ_BYTES } else { UNKNOWN_REPLY };
         let bytes = app.keys()?.reply_bytes(&command).unwrap_or(unknown);
@@ -54,13 +55,13 @@ pub(super) async fn submit(
     let lock = lock_of(&command).filter(|_| !known).map(<[u8]>::to_vec);
     let granting: Vec<_> = match &command {
         _ if !known => Vec::new(),
-        Command::Batch(commands) => commands.iter().map(saved::lock_of).collect(),
-        command => saved::lock_of(command).into_iter().map(Some).collect(),
+        Command::Batch(commands) => commands.iter().map(saved_replies::lock_of).collect(),
+        command => saved_replies::lock_of(command).into_iter().map(Some).collect(),
     };
     let denied = app.first_denied(&command);
     let earlier = earlier.map(|command| (command, caller.clone()));
     let (mut answer, _reserved) = match is_long {
-        true => with_long_reply(app.keys()?.clone(), (command, caller, timeout), reserved).await,
+        true => with_long_reply(app.keys()?.clone(), command, caller, timeout, reserved).await,
         false => (app.keys()?.command(command, caller, timeout).await, reserved),
     };
     if let Some((command, caller)) = earlier
@@ -97,7 +98,9 @@ pub(super) async fn submit(
 /// until the reply has come all the same.
 fn with_long_reply(
     keys: Keys,
-    (command, caller, timeout): (Command, Caller, Duration),
+    command: Command,
+    caller: Caller,
+    timeout: Duration,
     reserved: Share,
 ) -> copycat_runtime::JoinHandle<(Result<Reply<Output>, Refusal>, Share)> {
     copycat_runtime::spawn(async move { (keys.command(command, caller, timeout).await, reserved) })

@@ -40,7 +40,8 @@ pub(crate) async fn unwatch(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), PARAMS)?;
-    let (session, watch) = (sessions::in_path(&uri)?, number_in_path(&uri, 5, "watch")?);
+    let session = sessions::in_path(&uri)?;
+    let watch = number_in_path(&uri, 5, "watch")?;
     let caller = Claims::parse(&params, &headers)?.in_path(session)?.caller()?;
     let answer = submit(&app, Command::Unwatch { watch }, caller, params.timeout()?).await?;
     let Output::Unwatched { existed } = answer.output else { return Err(internal()) };

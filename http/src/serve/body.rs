@@ -1,9 +1,9 @@
 //! A request body with a time limit, within the memory budget.
 
-use crate::middleware::visit::Visitor;
+use crate::middleware::exchange::ClientConnection;
 use bytes::Bytes;
 use copycat_listener::config::TooSlow;
-use copycat_listener::watch::Watched;
+use copycat_listener::deadlines::Deadlines;
 use copycat_protocol::limits::Limit;
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
@@ -15,8 +15,8 @@ use std::task::{Context, Poll, ready};
 
 pub(super) struct TimedBody {
     pub(super) inner: Incoming,
-    pub(super) watched: Arc<Watched>,
-    pub(super) visitor: Arc<Visitor>,
+    pub(super) deadlines: Arc<Deadlines>,
+    pub(super) client: Arc<ClientConnection>,
     /// True once the end was read. A chunked body does not report that by itself.
     pub(super) ended: bool,
 }
@@ -31,8 +31,8 @@ impl Body for TimedBody {
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let polled = Pin::new(&mut self.inner).poll_frame(cx);
         if polled.is_pending() {
-            self.watched.await_body();
-            if self.watched.passed(&self.watched.body) {
+            self.deadlines.await_body();
+            if self.deadlines.passed(&self.deadlines.body) {
                 return Poll::Ready(Some(Err(Box::new(TooSlow))));
             }
         }
@@ -40,7 +40,7 @@ impl Body for TimedBody {
         self.ended = frame.is_none();
         if let Some(Ok(frame)) = &frame
             && let Some(data) = frame.data_ref()
-            && !self.visitor.memory().body.add_request(data.len())
+            && !self.client.memory().body.add_request(data.len())
         {
             return Poll::Ready(Some(Err(Box::new(Limit::HttpBytesIn))));
         }
@@ -58,10 +58,10 @@ impl Body for TimedBody {
 
 impl Drop for TimedBody {
     fn drop(&mut self) {
-        self.watched.body.clear();
-        self.visitor.arrival.note();
+        self.deadlines.body.clear();
+        self.client.arrival.note();
         if !self.ended && !self.inner.is_end_stream() {
-            self.watched.unread.store(true, Ordering::Relaxed);
+            self.deadlines.unread.store(true, Ordering::Relaxed);
         }
     }
 }

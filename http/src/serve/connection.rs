@@ -1,10 +1,10 @@
-//! One connection: hyper over a watched stream.
+//! One connection: hyper over a stream with deadlines.
 
 use super::body::TimedBody;
 use super::detach::detached;
-use super::unread;
+use super::malformed;
 use crate::extract::params;
-use crate::middleware::visit::Visitor;
+use crate::middleware::exchange::ClientConnection;
 use crate::middleware::{self, Api};
 use crate::problem::Problem;
 use crate::routes::acknowledgements;
@@ -13,9 +13,9 @@ use axum::http::{HeaderValue, Version, header};
 use axum::response::Response;
 use copycat_listener::Accepted;
 use copycat_listener::HttpConfig;
+use copycat_listener::deadlines::Order;
 use copycat_listener::socket::{self, Duplex};
-use copycat_listener::stream::{Replies, WatchedStream};
-use copycat_listener::watch::Order;
+use copycat_listener::stream::{Replies, TimedStream};
 use copycat_protocol::Code;
 use copycat_runtime::{self as runtime, Socket};
 use futures_lite::FutureExt;
@@ -55,40 +55,42 @@ async fn open(
 /// Passes a request to the service, and keeps track of its body and of that of its response.
 fn answer(
     request: Request<Incoming>,
-    (accepted, visitor): (&Accepted, &Arc<Visitor>),
+    accepted: &Accepted,
+    client: &Arc<ClientConnection>,
 ) -> impl Future<Output = Result<Response, Infallible>> {
-    let watched = &accepted.place.watched;
+    let deadlines = &accepted.registration.deadlines;
     // Set before hyper reads on, which it does before it first polls the future.
     let waits = request.uri().path().ends_with("/events") || params::waits(request.uri());
-    watched.waiting.store(waits, Ordering::Relaxed);
+    deadlines.waiting.store(waits, Ordering::Relaxed);
     // A command sends its acknowledgement and exits.
     let lingers =
         request.method().is_safe() || request.uri().path().ends_with(acknowledgements::PATH);
-    watched.reading.store(lingers && !waits, Ordering::Relaxed);
-    watched.unread.store(false, Ordering::Relaxed);
+    deadlines.reading.store(lingers && !waits, Ordering::Relaxed);
+    deadlines.unread.store(false, Ordering::Relaxed);
     let version = request.version();
     let request = Box::new(detached(request, waits).map(|inner| match inner.is_end_stream() {
         true => Body::empty(),
         false => {
-            let (watched, visitor) = (watched.clone(), visitor.clone());
-            Body::new(TimedBody { inner, watched, visitor, ended: false })
+            let deadlines = deadlines.clone();
+            let client = client.clone();
+            Body::new(TimedBody { inner, deadlines, client, ended: false })
         }
     }));
     async move {
-        watched.owed.begin();
-        let response = middleware::service(visitor).oneshot(request).await?;
+        deadlines.pending_reply.begin();
+        let response = middleware::service(client).oneshot(request).await?;
         let mut response = accepted.announce_stop(response).await;
-        watched.reading.store(false, Ordering::Relaxed);
-        watched.waiting.store(false, Ordering::Relaxed);
+        deadlines.reading.store(false, Ordering::Relaxed);
+        deadlines.waiting.store(false, Ordering::Relaxed);
         // The client may still be sending the body, so the next request cannot be found.
-        if watched.unread.load(Ordering::Relaxed) {
+        if deadlines.unread.load(Ordering::Relaxed) {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         // Otherwise hyper adds `keep-alive` to `close`, if such a client has asked for it.
         if version == Version::HTTP_10 && response.headers().contains_key(header::CONNECTION) {
             *response.version_mut() = version;
         }
-        Ok(unread::tracked(response, watched))
+        Ok(malformed::tracked(response, deadlines))
     }
 }
 
@@ -97,32 +99,33 @@ pub(super) async fn run(socket: Socket, api: Arc<Api>, accepted: Accepted) {
     // Boxed, so that the connection does not keep the memory of its handshake.
     let opened = Box::pin(open(socket, &api, &api.app.config, &accepted)).await;
     match opened {
-        Ok(stream) => serve((stream, Vec::new()), api, &accepted).await,
+        Ok(stream) => serve(stream, Vec::new(), api, &accepted).await,
         Err(e) => debug!("a connection ended before it began: {e}"),
     }
 }
 
 /// Serves a stream from which some bytes have been read.
 pub(super) async fn serve(
-    (stream, ahead): (Box<dyn Duplex>, Vec<u8>),
+    stream: Box<dyn Duplex>,
+    ahead: Vec<u8>,
     api: Arc<Api>,
     accepted: &Accepted,
 ) {
-    let watched = &accepted.place.watched;
-    let visitor = Arc::new(Visitor::new(api, watched.clone(), accepted.address));
+    let deadlines = &accepted.registration.deadlines;
+    let client = Arc::new(ClientConnection::new(api, deadlines.clone(), accepted.address));
     let served = {
-        let mut stream = WatchedStream::new(stream, watched.clone(), Some(visitor.clone()));
+        let mut stream = TimedStream::new(stream, deadlines.clone(), Some(client.clone()));
         stream.ahead = ahead;
-        let service = service_fn(|request| answer(request, (accepted, &visitor)));
+        let service = service_fn(|request| answer(request, accepted, &client));
         let connection = accepted.http1().serve_connection(stream, service);
         accepted.drive_lingering(connection, Order::Finish, http1::Connection::graceful_shutdown)
     };
     served.await;
 }
 
-impl Replies for Visitor {
+impl Replies for ClientConnection {
     fn instead_of(&self, status: u16) -> Vec<u8> {
-        self.api.whole(unread::unreadable(status))
+        self.api.whole(malformed::unreadable(status))
     }
 
     fn sent(&self) {

@@ -1,13 +1,16 @@
 //! The server of the HTTP API: hyper's HTTP/1 on the connections of a [`listener`].
+//!
+//! It knows no route, and passes each request to the middleware. It answers only what never gets
+//! there: connections over the limits, and requests that hyper cannot read.
 
 mod body;
 mod connection;
 mod detach;
+mod incident;
+mod malformed;
 mod refusal;
-mod replay;
-mod unread;
 
-pub use replay::Incident;
+pub use incident::Incident;
 
 use crate::app::App;
 use crate::machine::Machine;
@@ -41,7 +44,8 @@ pub fn start(
 }
 
 pub(crate) async fn serve(listener: TcpListener, app: Arc<App>) -> io::Result<()> {
-    let (local, stop) = (listener.local_addr()?, app.node.stopping());
+    let local = listener.local_addr()?;
+    let stop = app.node.stopping();
     let listener = runtime::Listener::new(listener)?;
     let api = Arc::new(Api::new(app.clone(), local));
     let recording = runtime::spawn(app.recorder().run());
@@ -52,8 +56,9 @@ pub(crate) async fn serve(listener: TcpListener, app: Arc<App>) -> io::Result<()
             runtime::spawn(runtime::in_line(served));
         }
     };
-    let (limit, replies) = ((&app.meter, Limit::HttpConnections), app.budget.answers.clone());
-    listener::accept(listener, &app.config, limit, replies, &stop, serve).await;
+    let limit = Limit::HttpConnections;
+    let replies = app.budget.answers.clone();
+    listener::accept(listener, &app.config, &app.meter, limit, replies, &stop, serve).await;
     recording.cancel().await;
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::connection;
 use crate::middleware::Api;
-use crate::middleware::crowding::renewed_session;
+use crate::middleware::connection_limit::renewed_session;
 use crate::problem::Problem;
 use crate::routes::sse;
 use copycat_listener::Accepted;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Time limit for a client to receive a refusal.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The part of that time for which a refusal waits for the request.
 const GLANCE: Duration = Duration::from_millis(250);
 
@@ -39,7 +39,7 @@ pub(super) async fn refuse(
             tls => (Box::new(socket.clone()) as Box<dyn Duplex>, tls.is_none()),
         })
     };
-    let (mut stream, may_serve) = runtime::io_timeout(PATIENCE, opened).await?;
+    let (mut stream, may_serve) = runtime::io_timeout(REFUSAL_TIMEOUT, opened).await?;
     let mut head = vec![0; 8192];
     let length = runtime::io_timeout(GLANCE, stream.read(&mut head)).await.unwrap_or(0);
     head.truncate(length);
@@ -50,7 +50,7 @@ pub(super) async fn refuse(
         text.starts_with("delete ") && matches!(path.split('/').nth(2), Some("locks" | "sessions"))
     };
     if may_serve && path.is_some_and(|it| renewed_session(it).is_some() || releases(it)) {
-        let served = connection::serve((stream, head), api, &accepted);
+        let served = connection::serve(stream, head, api, &accepted);
         return runtime::timeout(RENEWAL, served).await.map_err(io::Error::other);
     }
     let answer = api.whole(Problem::of_limit(limit));
@@ -66,5 +66,5 @@ pub(super) async fn refuse(
         }
         say(socket, &[]).await
     };
-    runtime::io_timeout(PATIENCE, said).await
+    runtime::io_timeout(REFUSAL_TIMEOUT, said).await
 }

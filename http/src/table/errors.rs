@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn every_refusal_of_the_node_is_documented() {
-        let (mut failure, mut told) = (next(None), Vec::new());
+        let (mut failure, mut codes) = (next(None), Vec::new());
         let known =
             [NODE, SESSION, NUMBERED, KEYED, POLLED, MEMBERS, READY, AUTH, NO_ROLE, NO_TOKEN]
                 .concat();
@@ -160,10 +160,10 @@ mod tests {
             for problem in [Problem::of_command(one.clone(), false), Problem::of_query(one.clone())]
             {
                 assert!(known.contains(&problem.code()), "{one:?}");
-                told.push(problem.code());
+                codes.push(problem.code());
             }
             failure = next(Some(one));
         }
-        assert!(known.iter().all(|code| told.contains(code)), "and nothing else");
+        assert!(known.iter().all(|code| codes.contains(code)), "and nothing else");
     }
 }

@@ -9,7 +9,7 @@ use super::errors::{
 use super::shapes::any_of;
 use super::{ANY, JSON, LINES, OF_COMMAND, Route, TEXT, bytes, shape, text};
 use crate::json;
-use crate::routes::{kv, post};
+use crate::routes::{kv, kv_post};
 use axum::http::Method;
 use serde_json::json;
 
@@ -96,7 +96,7 @@ pub(super) fn one_key() -> Vec<Route> {
         )
         .to(kv::handle, Needs::Token)
         .about(CHANGE)
-        .takes(post::ONE, WRITE)
+        .takes(kv_post::ONE, WRITE)
         .answers(200, "The key was changed.", vec![(JSON, changed())])
         .stamped(&["Copycat-Event-Index", "ETag"])
         .fails(&[NODE, TIMED, NUMBERED, FENCED, CONDITIONAL, BY_PATH])
@@ -184,7 +184,7 @@ pub(super) fn keys() -> Vec<Route> {
         Route::new(Method::POST, PATH, "create_key", "Creates a sequential key under a prefix")
             .to(kv::handle, Needs::Token)
             .about(CREATE)
-            .takes(post::NAMED, WRITE)
+            .takes(kv_post::NAMED, WRITE)
             .maybe(ANY, bytes())
             .answers(200, "With `key`: it was changed.", vec![(JSON, changed())])
             .answers(201, "The key was created.", vec![(JSON, shape::<json::Written<'_>>())])

@@ -6,17 +6,17 @@
 
 mod auth;
 mod changes;
+mod cluster;
+mod commands;
 mod errors;
+mod history;
 mod keys;
 mod locks;
-mod past;
-mod posted;
 mod quotas;
 mod route;
 mod sessions;
 mod shapes;
 mod tools;
-mod views;
 
 pub(crate) use route::{Needs, Route};
 pub(crate) use shapes::Shape;
@@ -55,18 +55,18 @@ impl Table {
             of_keys(keys::one_key),
             of_keys(keys::keys),
             of_keys(|| vec![changes::follow()]),
-            of_keys(past::all),
-            if has_keys { posted::all() } else { posted::of_machine() },
-            of_keys(|| vec![posted::acknowledge()]),
+            of_keys(history::all),
+            if has_keys { commands::all() } else { commands::of_machine() },
+            of_keys(|| vec![commands::acknowledge()]),
             sessions::all(),
             of_keys(sessions::watches),
             sessions::events(),
             of_keys(locks::all),
-            views::all(),
+            cluster::all(),
             of_keys(tools::all),
             of_keys(quotas::all),
             auth::all(),
-            views::pages(),
+            cluster::pages(),
         ];
         Self(groups.into_iter().flatten().collect())
     }
@@ -90,7 +90,10 @@ impl Table {
             near.extend(self.0.iter().filter(|route| start(route.path).eq(start(path))));
         }
         let most = |is_safe: bool| {
-            near.iter().filter(|route| !is_safe || route.method.is_safe()).map(|it| it.needs).max()
+            near.iter()
+                .filter(|route| !is_safe || route.method.is_safe())
+                .map(|route| route.needs)
+                .max()
         };
         match most(false) {
             Some(Needs::Token) => Needs::Token,

@@ -91,7 +91,8 @@ impl Route {
         needs: Needs,
     ) -> Self {
         let method = MethodFilter::try_from(self.method.clone()).expect("it is a standard one");
-        (self.handler, self.needs) = (on(method, handler), needs);
+        self.handler = on(method, handler);
+        self.needs = needs;
         self
     }
 
@@ -101,7 +102,9 @@ impl Route {
             return path.starts_with(start);
         }
         let mut given = path.split('/');
-        let fits = |part: &str| given.next().is_some_and(|it| it == part || part.starts_with('{'));
+        let fits = |part: &str| {
+            given.next().is_some_and(|segment| segment == part || part.starts_with('{'))
+        };
         self.path.split('/').all(fits) && given.next().is_none()
     }
 
@@ -121,7 +124,8 @@ impl Route {
         query: &'static [&'static str],
         headers: &'static [&'static str],
     ) -> Self {
-        (self.query, self.headers) = (query, headers);
+        self.query = query;
+        self.headers = headers;
         self
     }
 
@@ -131,7 +135,8 @@ impl Route {
     }
 
     pub(super) fn maybe(mut self, media: &'static str, schema: Shape) -> Self {
-        (self.body, self.bare) = (Some((media, schema)), true);
+        self.body = Some((media, schema));
+        self.bare = true;
         self
     }
 

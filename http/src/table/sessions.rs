@@ -4,7 +4,7 @@ use super::Needs;
 use super::errors::{JSON_BODY, KEYED, LEVELLED, NODE, NUMBERED, POLLED, READ, SESSION, TIMED};
 use super::{COMMAND, JSON, OF_COMMAND, OF_READ, Route, STREAM, shape, text};
 use crate::json;
-use crate::routes::{events, sessions, watches};
+use crate::routes::{session_events, sessions, watches};
 use axum::http::Method;
 
 const ONE: &str = "/v1/sessions/{session}";
@@ -122,7 +122,7 @@ pub(super) fn events() -> Vec<Route> {
             "poll_events",
             "Polls a session's events",
         )
-        .to(events::events, Needs::Token)
+        .to(session_events::events, Needs::Token)
         .about(
             "The request waits until there are events after the index `after`, or until `wait` \
              ends. It returns one batch for each index, up to about 1 MiB, and says `more` if \
@@ -141,7 +141,7 @@ pub(super) fn events() -> Vec<Route> {
              asks, as over plain HTTP, needs one of the headers `Copycat-Client`, \
              `Copycat-Session` and `Authorization: Bearer …`: 403 `foreign_origin` without.",
         )
-        .takes(events::PARAMS, &["Copycat-Session", "Copycat-Client", "Last-Event-ID"])
+        .takes(session_events::PARAMS, &["Copycat-Session", "Copycat-Client", "Last-Event-ID"])
         .answers(
             200,
             "The batches, perhaps none.",

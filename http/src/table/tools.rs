@@ -4,7 +4,7 @@ use super::Needs;
 use super::errors::{JSON_BODY, NODE, READ, TIMED};
 use super::{JSON, Route, shape};
 use crate::json;
-use crate::routes::{cluster, documents, top};
+use crate::routes::{cluster, parse_document, top};
 use axum::http::Method;
 
 pub(super) fn all() -> Vec<Route> {
@@ -29,11 +29,11 @@ pub(super) fn all() -> Vec<Route> {
             .fails(&[NODE, TIMED, READ]),
         Route::new(
             Method::POST,
-            documents::PATH,
+            parse_document::PATH,
             "parse_document",
             "The keys in a configuration file",
         )
-        .to(documents::parse, Needs::Token)
+        .to(parse_document::parse, Needs::Token)
         .about(
             "It reads a text as `copycat import` does, and stores nothing. The text may have \
                  128 KiB, or 1 MiB for a check of YAML.",

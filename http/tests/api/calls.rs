@@ -23,7 +23,7 @@ pub(crate) enum Call {
     Request { request: Request, timeout: Duration },
     Local { event: String, timeout: Duration },
     Wait { after: Option<u64>, wait: Duration },
-    Piece,
+    Chunk,
 }
 
 impl Call {
@@ -38,7 +38,7 @@ impl Call {
                 Self::Local { event: format!("{event:?}"), timeout }
             }
             node::Call::Wait { after, wait } => Self::Wait { after, wait },
-            node::Call::Piece => Self::Piece,
+            node::Call::Chunk => Self::Chunk,
         };
         (!matches!(call.query(), Some(Query::HasOrphans(_)))).then_some(call)
     }
@@ -136,8 +136,8 @@ impl Server {
     }
 
     /// Returns the number of pieces that were read, once that has stopped growing.
-    pub(crate) fn pieces_at_rest(&self) -> usize {
-        at_rest(|| self.recorded(|call| matches!(call, Call::Piece).then_some(())).len())
+    pub(crate) fn chunks_at_rest(&self) -> usize {
+        at_rest(|| self.recorded(|call| matches!(call, Call::Chunk).then_some(())).len())
     }
 
     /// Replaces the rule for further calls.
@@ -170,7 +170,7 @@ impl Server {
     pub(crate) fn fail_pieces(&self, refusal: Refusal, good: usize) {
         let count = AtomicUsize::new(0);
         self.fail_if(refusal, move |call| {
-            matches!(call, Call::Piece) && count.fetch_add(1, Ordering::SeqCst) >= good
+            matches!(call, Call::Chunk) && count.fetch_add(1, Ordering::SeqCst) >= good
         });
     }
 

@@ -252,9 +252,9 @@ fn pages_are_read_as_fast_as_client_receives() {
     client.send(&request("GET", "/v1/kv?limit=1", &[("Accept", "application/x-ndjson")], b""));
     assert_eq!(client.head().status, 200);
     // The server reads as many pages as the buffers of both ends hold, and then no more.
-    let taken = server.pieces_at_rest();
+    let taken = server.chunks_at_rest();
     assert!(taken < 10, "{taken} pages for a client that takes none");
     let body = client.chunks();
     assert_eq!(body.iter().filter(|byte| **byte == b'\n').count(), 21);
-    assert_eq!(server.pieces_at_rest(), 19, "each page after the first is read once");
+    assert_eq!(server.chunks_at_rest(), 19, "each page after the first is read once");
 }

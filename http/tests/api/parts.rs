@@ -118,7 +118,7 @@ fn freeze(server: &Server) {
         Call::Local { event, .. } => {
             ["Compact", "TakeSnapshot", "Backup"].iter().any(|name| event.starts_with(name))
         }
-        Call::Wait { .. } | Call::Piece => false,
+        Call::Wait { .. } | Call::Chunk => false,
     });
 }
 

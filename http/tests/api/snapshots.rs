@@ -20,7 +20,7 @@ fn filled(values: u8) -> Server {
 /// Returns the backup of a server's last snapshot, as its node makes it.
 fn backup_of(server: &Server) -> Vec<u8> {
     let backup = block_on(server.node.backup(SOON)).expect("no error").expect("a snapshot");
-    stream::block_on(backup.pieces)
+    stream::block_on(backup.chunks)
         .map(|piece| piece.expect("a piece"))
         .collect::<Vec<_>>()
         .concat()
@@ -143,7 +143,7 @@ fn backup_is_created_as_fast_as_client_receives() {
     client.send(&request("GET", "/v1/snapshots/latest", &[], b""));
     assert_eq!(client.head().status, 200);
     // The server creates as many pieces as the buffers of both ends hold, and then no more.
-    let taken = server.pieces_at_rest();
+    let taken = server.chunks_at_rest();
     assert!(taken < 12, "{taken} pieces for a client that takes none");
     assert!(client.chunks() == backup_of(&server));
 }

@@ -78,7 +78,8 @@ impl Chain {
     /// Follows the pieces from a backup as far as they lead, but not beyond an index.
     #[must_use]
     pub fn follow(&self, base: Name, last: u64) -> Route {
-        let (mut pieces, mut index) = (Vec::new(), base.index);
+        let mut pieces = Vec::new();
+        let mut index = base.index;
         let mut all = Vec::from_iter(self.pieces.iter().filter(|it| it.end.index <= last));
         all.sort_by_key(|it| it.after);
         let mut rest = &all[..];

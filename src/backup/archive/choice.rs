@@ -128,7 +128,8 @@ impl Archive {
 
     /// Lists the pieces that the way to a file may need.
     fn around(&self, tail: &Chain, file: Link) -> io::Result<Chain> {
-        let (Name { cluster, index, .. }, backups) = (file.end(), tail.backups.clone());
+        let Name { cluster, index, .. } = file.end();
+        let backups = tail.backups.clone();
         let Some(base) = tail.bases(file).min() else { return Ok(Chain::default()) };
         if backups.last() == Some(&base) {
             return Ok(tail.clone());

@@ -14,7 +14,8 @@ const FLUSHED: u64 = 4 << 20;
 pub(super) struct Directory(pub(super) PathBuf);
 
 fn fill(file: File, from: &mut dyn Read) -> io::Result<u64> {
-    let (mut to, mut bytes) = (BufWriter::with_capacity(1 << 18, file), 0);
+    let mut to = BufWriter::with_capacity(1 << 18, file);
+    let mut bytes = 0;
     loop {
         let copied = io::copy(&mut (&mut *from).take(FLUSHED), &mut to)?;
         to.flush()?;
@@ -78,7 +79,7 @@ impl Medium for Directory {
         };
         let name = |entry: fs::DirEntry| {
             let name = entry.file_name().into_string().ok();
-            let name = name.filter(|it| window.has(it))?;
+            let name = name.filter(|name| window.has(name))?;
             let file = entry.path().metadata().ok().filter(fs::Metadata::is_file)?;
             let version = format!("{}.{}", file.ctime(), file.ctime_nsec());
             Some((name, Stamp { bytes: file.len(), version }))

@@ -1,7 +1,10 @@
 //! Backups and their pieces in a directory or an S3 bucket. Every call blocks.
+//!
+//! A file appears under its name only when it is complete. `chain`, `choice`, `retention`, `spans`
+//! and `timeline` decide by the names of files, and only a `Medium` touches the target.
 
 mod chain;
-mod checked;
+mod checked_write;
 mod choice;
 mod clusters;
 mod directory;
@@ -21,7 +24,7 @@ mod timeline;
 mod verdicts;
 
 pub use chain::{Chain, Link, Route};
-pub use checked::{Cipher, is_encrypted, is_leak};
+pub use checked_write::{Cipher, is_encrypted, is_leak};
 pub use choice::{Among, Choice, NoChoice, Until};
 pub use clusters::Newest;
 pub use location::Location;
@@ -83,8 +86,8 @@ impl Read for Paced {
     }
 }
 
-fn at(place: impl std::fmt::Display, error: &io::Error) -> io::Error {
-    io::Error::new(error.kind(), copycat_text::escape::field(&format!("{place}: {error}")))
+fn at(location: impl std::fmt::Display, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), copycat_text::escape::field(&format!("{location}: {error}")))
 }
 
 impl Location {
@@ -110,8 +113,15 @@ impl Location {
             #[cfg(not(feature = "s3"))]
             Self::S3 { .. } => return Err(at(self, &io::Error::other("this build lacks S3"))),
         };
-        let (location, verdicts) = (self.clone(), Verdicts::default());
-        Ok(Archive { location, medium, verdicts, pause: |_| (), cipher: None, at_most: 0 })
+        let location = self.clone();
+        Ok(Archive {
+            location,
+            medium,
+            verdicts: Verdicts::default(),
+            pause: |_| (),
+            cipher: None,
+            at_most: 0,
+        })
     }
 }
 
@@ -127,7 +137,7 @@ fn check(stored: impl Read, checksum: Option<u32>) -> Result<(), BackupError> {
         ((true, _), None) => {
             damaged("the file with the checksum of its encrypted bytes is missing")
         }
-        ((true, stored), Some(checksum)) => match checked::checksum(stored)? == checksum {
+        ((true, stored), Some(checksum)) => match checked_write::checksum(stored)? == checksum {
             true => Ok(()),
             false => damaged("the checksum of its encrypted bytes is wrong"),
         },
@@ -224,8 +234,8 @@ impl Archive {
     /// Deletes the partial backups that `newer` supersedes.
     fn sweep(&self, newer: Name) -> io::Result<()> {
         let name =
-            |file: &str| Name::parse(file).or(Name::parse_with_checksum(file).map(|it| it.0));
-        let is_stale = |file: &str| name(file).is_some_and(|it| newer.supersedes(it));
+            |file: &str| Name::parse(file).or(Name::parse_with_checksum(file).map(|name| name.0));
+        let is_stale = |file: &str| name(file).is_some_and(|name| newer.supersedes(name));
         self.medium.sweep(&format!("{STEM}{:032x}", newer.cluster), &is_stale)
     }
 
@@ -239,7 +249,7 @@ impl Archive {
     }
 
     /// Remembers that a backup has just been saved, so that it need not be read again.
-    pub fn vouch(&self, name: Name, bytes: u64) {
+    pub fn mark_verified(&self, name: Name, bytes: u64) {
         let listed = self.listing().ok().and_then(|mut all| all.remove(&name));
         if let Some(Listed { stamp, .. }) = listed.filter(|it| it.stamp.bytes == bytes) {
             self.verdicts.set(name, stamp, true);
@@ -253,18 +263,19 @@ impl Archive {
             return Ok(known);
         }
         progress(stamp.bytes);
-        let (place, stored) = (self.location.of(name), self.medium.read(&name.to_string()));
+        let location = self.location.of(name);
+        let stored = self.medium.read(&name.to_string());
         let stored = stored.map(|bytes| Paced(bytes, self.pause)).map_err(BackupError::Io);
         let error = stored.and_then(|stored| check(stored, *checksum)).err();
         match &error {
-            Some(BackupError::Io(e)) if is_outage(e) => return Err(at(place, e)),
+            Some(BackupError::Io(e)) if is_outage(e) => return Err(at(location, e)),
             // Another member has pruned it.
             Some(BackupError::Io(e)) if e.kind() == ErrorKind::NotFound => return Ok(false),
             Some(BackupError::Io(_)) => {}
             _ => self.verdicts.set(name, stamp.clone(), error.is_none()),
         }
         if let Some(error) = &error {
-            tracing::warn!("{place} does not count as a backup: {error}; check the target");
+            tracing::warn!("{location} does not count as a backup: {error}; check the target");
         }
         Ok(error.is_none())
     }
@@ -379,7 +390,7 @@ impl Archive {
             let name = Name::parse(&file)?;
             let checksum = sums.get(&name).copied();
             // A verdict does not outlast the arrival of the checksum.
-            stamp.version.extend(checksum.map(|it| it.to_string()));
+            stamp.version.extend(checksum.map(|checksum| checksum.to_string()));
             Some((name, Listed { stamp, checksum }))
         }));
         self.verdicts.retain(|name| all.contains_key(name));

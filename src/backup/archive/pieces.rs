@@ -13,7 +13,8 @@ impl Archive {
         cluster: u128,
         ends: Range<u64>,
     ) -> io::Result<Vec<(Piece, Stamp)>> {
-        let (stem, after) = (Piece::stem(Some(cluster)), Piece::first(cluster, ends.start));
+        let stem = Piece::stem(Some(cluster));
+        let after = Piece::first(cluster, ends.start);
         let before = (ends.end < u64::MAX).then(|| Piece::first(cluster, ends.end));
         let window = Window { stem: &stem, after: &after, before: before.as_deref() };
         let files = self.medium.list(window).map_err(|e| at(&self.location, &e))?.into_iter();
@@ -39,7 +40,7 @@ impl Archive {
     pub fn save_piece(&self, piece: Piece, from: &mut dyn Read) -> io::Result<u64> {
         let saved = self.write_checked(&piece.to_string(), from, &|_| Ok(()));
         let bytes = saved.map_err(|e| at(&self.location, &e))?;
-        self.verdicts.vouch_for_piece(piece, bytes);
+        self.verdicts.mark_piece_verified(piece, bytes);
         Ok(bytes)
     }
 
@@ -64,7 +65,8 @@ impl Archive {
         let earlier = self.list()?.into_iter().rev().filter(|&it| made.supersedes(it));
         let first = earlier.take(newest.saturating_sub(1)).last().unwrap_or(made).index;
         self.delete_pieces(made.cluster, first + 1)?;
-        let is_stale = |file: &str| Piece::parse(file).is_some_and(|it| it.end.index <= first);
+        let is_stale =
+            |file: &str| Piece::parse(file).is_some_and(|piece| piece.end.index <= first);
         self.medium
             .sweep(&Piece::stem(Some(made.cluster)), &is_stale)
             .map_err(|e| at(&self.location, &e))

@@ -31,7 +31,9 @@ impl Retention {
             return Ok(Vec::new());
         }
         let day = |name: Name| name.time_ms / DAY_MS;
-        let (mut kept, mut days, mut obsolete) = (1, BTreeSet::from([day(made)]), Vec::new());
+        let mut kept = 1;
+        let mut days = BTreeSet::from([day(made)]);
+        let mut obsolete = Vec::new();
         for name in names.into_iter().rev() {
             let is_daily = days.len() as u64 <= self.days && !days.contains(&day(name));
             if kept >= self.newest && !is_daily {

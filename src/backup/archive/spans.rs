@@ -27,9 +27,11 @@ pub enum Span {
 /// Returns the spans of a cluster's files, which are in the order of their states.
 pub fn spans(files: impl IntoIterator<Item = (Link, Health)>) -> Vec<Span> {
     // The newest state that can be restored. A restore begins with the last backup before it.
-    let (mut spans, mut reached) = (Vec::new(), None);
+    let mut spans = Vec::new();
+    let mut reached = None;
     for (file, health) in files {
-        let (state, unverified) = (file.end(), u64::from(health == Health::Unverified));
+        let state = file.end();
+        let unverified = u64::from(health == Health::Unverified);
         let is_continuous = match (file, health) {
             (_, Health::Damaged(why)) => {
                 reached = reached.filter(|_| matches!(file, Link::Piece(_)));
@@ -52,7 +54,9 @@ pub fn spans(files: impl IntoIterator<Item = (Link, Health)>) -> Vec<Span> {
         };
         match spans.last_mut() {
             Some(Span::States { last, count, unverified: all, .. }) if is_continuous => {
-                (*last, *count, *all) = (state, *count + 1, *all + unverified);
+                *last = state;
+                *count += 1;
+                *all += unverified;
             }
             _ => spans.push(Span::States { first: state, last: state, count: 1, unverified }),
         }

@@ -1,11 +1,11 @@
 //! The end of a cluster's chain, and the check of its files.
 
 use super::chain::{Chain, Link};
-use super::checked::{Cipher, is_encrypted};
+use super::checked_write::{Cipher, is_encrypted};
 use super::medium::{Stamp, is_outage};
 use super::name::Piece;
 use super::{Archive, at};
-use crate::{BackupError, ahead, piece};
+use crate::{BackupError, piece, prefetch};
 use std::io::{self, ErrorKind};
 
 /// The size in bytes that no encrypted piece falls below.
@@ -68,20 +68,24 @@ impl Archive {
     /// Reads the pieces of a survey that are new or have changed.
     pub fn verify(&self, mut survey: Survey) -> io::Result<Survey> {
         let check = |(piece, stamp): &(Piece, Stamp)| self.check_piece(*piece, stamp.bytes, None);
-        ahead::in_order(&std::mem::take(&mut survey.unread), &check, |(piece, stamp), health| {
-            let why = match health {
-                Ok(Health::Damaged(why)) => Some(why),
-                // Another member has pruned it.
-                Err(e) if e.kind() == ErrorKind::NotFound => Some(e.to_string()),
-                health => health.map(|_| None)?,
-            };
-            self.verdicts.set_piece(*piece, stamp.clone(), why.is_none());
-            if let Some(why) = why {
-                tracing::warn!("{}: {why}; check the target", self.location.of(piece));
-                survey.damaged.push(*piece);
-            }
-            Ok::<_, io::Error>(())
-        })?;
+        prefetch::in_order(
+            &std::mem::take(&mut survey.unread),
+            &check,
+            |(piece, stamp), health| {
+                let why = match health {
+                    Ok(Health::Damaged(why)) => Some(why),
+                    // Another member has pruned it.
+                    Err(e) if e.kind() == ErrorKind::NotFound => Some(e.to_string()),
+                    health => health.map(|_| None)?,
+                };
+                self.verdicts.set_piece(*piece, stamp.clone(), why.is_none());
+                if let Some(why) = why {
+                    tracing::warn!("{}: {why}; check the target", self.location.of(piece));
+                    survey.damaged.push(*piece);
+                }
+                Ok::<_, io::Error>(())
+            },
+        )?;
         survey.damaged.sort_unstable();
         survey.chain.pieces.retain(|piece| survey.damaged.binary_search(piece).is_err());
         Ok(survey)
@@ -122,7 +126,8 @@ impl Archive {
         cipher: Option<&dyn Cipher>,
         progress: &dyn Fn(),
     ) -> io::Result<Vec<(Link, u64, Health)>> {
-        let (mut files, pieces) = (Vec::new(), self.stamped_pieces(cluster, 0..u64::MAX)?);
+        let mut files = Vec::new();
+        let pieces = self.stamped_pieces(cluster, 0..u64::MAX)?;
         let check = |(piece, stamp): &(Piece, Stamp)| self.check_piece(*piece, stamp.bytes, cipher);
         let mut add = |file, bytes, health: io::Result<Health>| {
             progress();
@@ -132,7 +137,7 @@ impl Archive {
                 health => health.map(|health| files.push((file, bytes, health))),
             }
         };
-        ahead::in_order(&pieces, &check, |(piece, stamp), health| {
+        prefetch::in_order(&pieces, &check, |(piece, stamp), health| {
             add(Link::Piece(*piece), stamp.bytes, health)
         })?;
         for (name, listed) in self.listing()?.into_iter().filter(|it| it.0.cluster == cluster) {

@@ -69,7 +69,7 @@ impl Verdicts {
         self.lock().pieces.insert(piece, PieceVerdict { bytes, version: Some(version), is_good });
     }
 
-    pub(super) fn vouch_for_piece(&self, piece: Piece, bytes: u64) {
+    pub(super) fn mark_piece_verified(&self, piece: Piece, bytes: u64) {
         self.lock().pieces.insert(piece, PieceVerdict { bytes, version: None, is_good: true });
     }
 

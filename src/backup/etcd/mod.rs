@@ -4,7 +4,7 @@
 
 pub mod snapshot;
 
-use super::encoded::adoption;
+use super::from_state::adoption;
 use super::restore::{Restore, Restored};
 use super::{BackupError, Header, Part};
 use crate::engine::LEVEL;
@@ -54,7 +54,8 @@ fn lacks_memory(what: &str, memory: u64) -> Error {
 }
 
 fn check_leases(summary: &Summary, memory: u64) -> Result<(), Error> {
-    let (leases, most) = (summary.leases.len() as u64, sessions_for(memory));
+    let leases = summary.leases.len() as u64;
+    let most = sessions_for(memory);
     let what = format!("it has {leases} leases, and the limit on sessions is {most}");
     if leases <= most { Ok(()) } else { Err(lacks_memory(&what, memory)) }
 }
@@ -73,9 +74,10 @@ impl Report {
 pub type Progress<'a> = &'a mut dyn FnMut(u64);
 
 fn open(file: File, limits: Limits, progress: Progress<'_>) -> Result<Snapshot<File>, Error> {
-    let room = limits.memory.map_or(u64::MAX, share_of);
-    let snapshot = Snapshot::open(file, room, &mut |done, all| progress(60 * done / all))?;
-    let (revision, most) = (snapshot.summary.revision, HIGHEST_BY_TIME - Restore::SKIP);
+    let max_memory = limits.memory.map_or(u64::MAX, share_of);
+    let snapshot = Snapshot::open(file, max_memory, &mut |done, all| progress(60 * done / all))?;
+    let revision = snapshot.summary.revision;
+    let most = HIGHEST_BY_TIME - Restore::SKIP;
     if revision.cast_unsigned() > most {
         return Err(Error::TooLarge(format!(
             "its revision {revision} is above the limit of {most}"
@@ -101,14 +103,15 @@ fn check_key(key: &[u8], bytes: u64, Limits { largest_entry, .. }: Limits) -> Re
     )))
 }
 
-/// Reads and checks all keys. `take` gets each with its place, and the memory of all so far.
+/// Reads and checks all keys. `take` gets each with its location, and the memory of all so far.
 fn read_keys(
     snapshot: &mut Snapshot<File>,
     limits: Limits,
     progress: Progress<'_>,
     mut take: impl FnMut(Row<'_>, Stored, u64),
 ) -> Result<Report, Error> {
-    let (mut memory, mut orphans) = (0, 0);
+    let mut memory = 0;
+    let mut orphans = 0;
     for (done, (key, stored)) in (1..).zip(snapshot.take_keys()) {
         check_key(&key, stored.bytes(), limits)?;
         let KeyValue { create_revision, mod_revision, version, value, lease, .. } =
@@ -136,14 +139,15 @@ pub fn verify(file: File, limits: Limits, progress: Progress<'_>) -> Result<Repo
 }
 
 fn apply(state: &mut Executor<Store>, kind: Kind, data: &[u8]) {
-    let (index, kind) = (state.applied() + 1, kind as u8);
+    let index = state.applied() + 1;
+    let kind = kind as u8;
     let entry =
         EntryRef { index, term: TERM, time: 0, session: 0, sequence: 0, kind, mode: 0, data };
     state.apply(entry).expect("its kind is known");
 }
 
 /// Returns a state with everything but the keys.
-fn found(configuration: &Configuration, summary: &Summary) -> Result<Executor<Store>, Error> {
+fn empty_state(configuration: &Configuration, summary: &Summary) -> Result<Executor<Store>, Error> {
     let mut state = Executor::of_log(Store::default());
     state.read_from(LogReader::default().into());
     // The first leader replaces these settings by its own.
@@ -172,7 +176,7 @@ pub struct Converted {
     header: Header,
     file: Vec<u8>,
     source: Snapshot<File>,
-    /// The index of the entry of each of those, and its place in the source.
+    /// The index of the entry of each of those, and its location in the source.
     large: Vec<(u64, Stored)>,
 }
 
@@ -182,20 +186,23 @@ pub fn convert(
     limits: Limits,
     progress: Progress<'_>,
 ) -> Result<(Converted, Report), Error> {
-    let (mut snapshot, memory) = (open(file, limits, progress)?, limits.memory.unwrap_or(u64::MAX));
+    let mut snapshot = open(file, limits, progress)?;
+    let memory = limits.memory.unwrap_or(u64::MAX);
     check_leases(&snapshot.summary, memory)?;
     let feature_level = FeatureLevel { allowed: LEVEL, used: LEVEL, held: false };
     let configuration = Configuration { feature_level, ..Configuration::default() };
-    let mut state = found(&configuration, &snapshot.summary)?;
-    let (mut large, mut held) = (Vec::new(), Vec::new());
+    let mut state = empty_state(&configuration, &snapshot.summary)?;
+    let mut large = Vec::new();
+    let mut held = Vec::new();
     let report = read_keys(&mut snapshot, limits, progress, |row, stored, used| {
         // The rest is only counted, so that the error can name the need.
         if used > share_of(memory) {
             return;
         }
         state.machine_to_fill().import_etcd(row);
-        if let Some(entry) = adoption((state.applied() + 1, TERM), row.key, row.value) {
-            let (index, digest) = (entry.index, entry.borrow().digest());
+        if let Some(entry) = adoption(state.applied() + 1, TERM, row.key, row.value) {
+            let index = entry.index;
+            let digest = entry.borrow().digest();
             assert!(state.apply(entry.borrow()).is_ok_and(|it| it.held), "a value is adopted");
             let length = entry.data.len().try_into().expect("the largest entry was checked");
             held.push(Reference { index, term: TERM, length, digest });
@@ -203,13 +210,13 @@ pub fn convert(
         }
     })?;
     report.check(memory)?;
-    let (index, frozen) =
-        (state.applied().max(report.summary.revision.cast_unsigned()), state.freeze());
+    let index = state.applied().max(report.summary.revision.cast_unsigned());
+    let frozen = state.freeze();
     drop(state);
     let front = encode(&(1_u64, configuration));
     let length = u32::try_from(front.len()).expect("it has no members").to_le_bytes();
     let payload = frozen.append_to([&length[..], &front].concat());
-    let file = snapshot_of_entries((index, TERM, 0), &held, payload);
+    let file = snapshot_of_entries(index, TERM, 0, &held, payload);
     let header =
         Header { index, term: TERM, snapshot: file.len() as u64, entries: held.len() as u64 };
     Ok((Converted { header, file, source: snapshot, large }, report))
@@ -232,7 +239,7 @@ impl Converted {
             let read = source.read_again(stored).map_err(std::io::Error::other);
             let KeyValue { key, value, .. } = read.map_err(BackupError::Io)?;
             progress(100 * done / header.entries);
-            let entry = adoption((index, TERM), &key, &value);
+            let entry = adoption(index, TERM, &key, &value);
             Ok(Part::Entry(entry.ok_or_else(|| std::io::Error::other("it has changed"))?))
         });
         let mut parts = [Ok(Part::Snapshot(file))].into_iter().chain(entries);

@@ -30,9 +30,9 @@ impl<'a> Base<'a> {
             })?;
             let layout = Layout::read(&file, file.len() as u64)?;
             // A restored cluster begins with the snapshot of another one.
-            let is_restored = one.files.meta().is_none_or(|it| it.origin != 0);
+            let is_restored = one.files.meta().is_none_or(|meta| meta.origin != 0);
             Some(Self { file, layout })
-                .filter(|it| is_restored || [0, one.cluster].contains(&it.cluster()))
+                .filter(|base| is_restored || [0, one.cluster].contains(&base.cluster()))
         });
         all.max_by_key(|it| (it.layout.info().index, matches!(it.file, Cow::Borrowed(_))))
     }
@@ -70,7 +70,8 @@ impl Log {
     pub(super) fn new(survivors: &[Survivor], base: Option<&Base<'_>>, end: (Index, Term)) -> Self {
         let sources = Vec::from_iter(survivors.iter().map(|one| one.files.clone()));
         let all = Outline::join(sources.iter().flat_map(|it| it.outlines().to_vec()).collect());
-        let (mut parts, mut next) = (Vec::new(), (end.0 + 1, end.1));
+        let mut parts = Vec::new();
+        let mut next = (end.0 + 1, end.1);
         for outline in all {
             // Across a gap, only the order of the terms tells what belongs to the same log.
             let part = outline.through(next.0 - 1).filter(|it| it.end().0 <= next.1);
@@ -98,12 +99,13 @@ impl Log {
 
     fn term(&self, index: Index) -> Option<Term> {
         let referred = self.reference(index).map(|it| it.term);
-        referred.or_else(|| self.parts.iter().find_map(|it| it.term(index)))
+        referred.or_else(|| self.parts.iter().find_map(|part| part.term(index)))
     }
 
     /// Returns an entry of the directories, if any has it intact.
     pub(super) fn stored(&self, index: Index) -> Option<EntryRef<'_>> {
-        let (reference, term) = (self.reference(index), self.term(index)?);
+        let reference = self.reference(index);
+        let term = self.term(index)?;
         self.sources.iter().find_map(|it| match reference {
             Some(reference) => it.referred(reference),
             None => it.entry(index, term),
@@ -127,7 +129,7 @@ impl Log {
     /// Returns an entry that is stored or was made.
     pub(super) fn get(&self, index: Index) -> Option<Entry> {
         let made = self.made().get(&index).cloned();
-        made.or_else(|| self.stored(index).map(|it| it.to_owned()))
+        made.or_else(|| self.stored(index).map(|entry| entry.to_owned()))
     }
 
     /// Returns a large value, which may be intact in a damaged entry.
@@ -135,7 +137,8 @@ impl Log {
         let copies = self.get(at.index).map(|it| it.data).into_iter().chain(self.damaged(at.index));
         let mut values = copies.filter_map(|data| data.get(at.range()).map(Vec::from));
         values.find(|value| crc32c::crc32c(value) == at.checksum).ok_or_else(|| {
-            let (file, reason) = ("the log".to_owned(), "no good copy");
+            let file = "the log".to_owned();
+            let reason = "no good copy";
             Unread::Damaged(Corrupt { file, offset: 0, index: at.index, reason })
         })
     }

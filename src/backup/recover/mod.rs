@@ -1,5 +1,8 @@
 //! Recovery of a cluster that has lost its majority for good, or is damaged beyond repair: a new
 //! cluster is made from all that is intact in the data directories that are left.
+//!
+//! `survivor` reads each directory, `log` joins their intact entries, and `replay` applies those.
+//! The result is a backup, which is then restored like any other.
 
 mod log;
 mod replay;
@@ -7,8 +10,8 @@ mod survivor;
 
 pub use survivor::Survivor;
 
-use super::encoded::backup_of;
-use super::target::{Target, at};
+use super::from_state::backup_of;
+use super::recovery_directory::{RecoveryDirectory, at};
 use super::{Restore, Restored};
 use crate::engine::{Configuration, Index, Kind, OLDEST_LEVEL, ServerId, Term, encode};
 use crate::error::RestoreError;
@@ -53,17 +56,19 @@ fn new_token() -> Result<(String, Hash), RestoreError> {
 fn write_backup(
     replay: Replay,
     log: &Log,
-    (term, configuration): (Term, Configuration),
+    term: Term,
+    configuration: Configuration,
     to: &Path,
 ) -> io::Result<()> {
     let time = replay.state.time();
     // Only the history needs the unreadable ones, and a restore discards that.
     let entry = |index: Index| {
-        let (kind, data) = (Kind::Command as u8, salvage::stand_in(index));
+        let kind = Kind::Command as u8;
+        let data = salvage::stand_in(index);
         let other = Entry { index, term, time, session: 0, sequence: 0, kind, mode: 0, data };
         Ok(log.get(index).unwrap_or(other))
     };
-    let mut backup = backup_of(replay.state, (term, configuration), entry)?;
+    let mut backup = backup_of(replay.state, term, configuration, entry)?;
     let mut file =
         BufWriter::new(File::options().write(true).create_new(true).mode(0o600).open(to)?);
     io::copy(&mut backup, &mut file)?;
@@ -95,7 +100,7 @@ impl Remains {
     /// # Errors
     /// Returns an error if there are no directories, or if they belong to different clusters.
     pub fn of(survivors: Vec<Survivor>) -> Result<Self, RestoreError> {
-        let best = (0..survivors.len()).max_by_key(|&place| survivors[place].rank());
+        let best = (0..survivors.len()).max_by_key(|&position| survivors[position].rank());
         let best =
             best.ok_or_else(|| RestoreError::new("name the data directories that are left"))?;
         let cluster = survivors[best].cluster;
@@ -132,14 +137,15 @@ impl Remains {
     fn migrated(&self) -> Configuration {
         let mut migrated = self.survivors[self.best].configuration.clone();
         let level = &mut migrated.feature_level;
-        (level.allowed, level.used) =
-            (level.allowed.max(OLDEST_LEVEL), level.used.max(OLDEST_LEVEL));
+        level.allowed = level.allowed.max(OLDEST_LEVEL);
+        level.used = level.used.max(OLDEST_LEVEL);
         migrated
     }
 
     /// Returns the state of the new cluster, the log that has its values, and all that it lacks.
     fn replay(&self) -> Result<(Replay, Arc<Log>, Losses), RestoreError> {
-        let (best, base) = (&self.survivors[self.best], Base::best(&self.survivors));
+        let best = &self.survivors[self.best];
+        let base = Base::best(&self.survivors);
         let failed = |e: String| at(&best.path, e);
         let log = Arc::new(Log::new(&self.survivors, base.as_ref(), best.last));
         let mut replay = Replay::begin(log.clone(), base.as_ref(), best.last.1).map_err(failed)?;
@@ -165,10 +171,12 @@ impl Remains {
 
     /// Writes a backup of the new cluster. Returns it without members.
     fn save(&self, to: &Path, members: Configuration) -> Result<Recovered, RestoreError> {
-        let (best, (mut replay, log, losses)) = (&self.survivors[self.best], self.replay()?);
+        let best = &self.survivors[self.best];
+        let (mut replay, log, losses) = self.replay()?;
         let failed = |e: String| at(&best.path, e);
         let named = losses.keys.first().map(|key| {
-            let (key, more) = (key.escape_ascii(), losses.keys.len() - 1);
+            let key = key.escape_ascii();
+            let more = losses.keys.len() - 1;
             let more = if more > 0 { format!(" and of {more} more") } else { String::new() };
             format!("no directory has the value of \"{key}\"{more}")
         });
@@ -190,14 +198,14 @@ impl Remains {
         }
         let Configuration { feature_level, settings, .. } = self.migrated();
         let configuration = Configuration { feature_level, settings, ..members };
-        write_backup(replay, &log, (best.last.1, configuration), to).map_err(|e| at(to, e))?;
+        write_backup(replay, &log, best.last.1, configuration, to).map_err(|e| at(to, e))?;
         Ok(Recovered { members: Vec::new(), losses, token: token.map(|(secret, _)| secret) })
     }
 
     /// Creates the data directories of a new cluster: `to` itself for one member, `to/server-N` for
     /// each of several.
     ///
-    /// A backup is first written to a place inside `to`, so its disk needs room for one more copy
+    /// A backup is first written to a place inside `to`, so its disk needs space for one more copy
     /// of the data. For `skip`, see [`Restore::skip`].
     ///
     /// # Errors
@@ -209,23 +217,26 @@ impl Remains {
         bootstrap: &[(ServerId, String)],
         skip: u64,
     ) -> Result<Recovered, RestoreError> {
-        let place = |id: ServerId| {
+        let directory_of = |id: ServerId| {
             if bootstrap.len() == 1 { to.to_owned() } else { to.join(format!("server-{id}")) }
         };
-        let target = Target::claim(to, bootstrap.iter().map(|&(id, _)| place(id)).collect())?;
+        let target = RecoveryDirectory::claim(
+            to,
+            bootstrap.iter().map(|&(id, _)| directory_of(id)).collect(),
+        )?;
         let backup = target.work().join("backup");
         let saved = self.save(&backup, Configuration::bootstrap(bootstrap.iter().cloned()))?;
         let now_ms = copycat_runtime::clock::wall_ms();
         let one = |&(id, _): &(ServerId, String)| {
             let restore = Restore {
                 backup: backup.clone(),
-                data: target.staging().unwrap_or_else(|| place(id)),
+                data: target.staging().unwrap_or_else(|| directory_of(id)),
                 id,
                 bootstrap: bootstrap.to_vec(),
                 skip,
                 admin: None,
             };
-            Ok((id, place(id), restore.run_at(now_ms)?))
+            Ok((id, directory_of(id), restore.run_at(now_ms)?))
         };
         let members = bootstrap.iter().map(one).collect::<Result<_, RestoreError>>()?;
         target.complete().map_err(|e| at(to, e))?;

@@ -41,7 +41,8 @@ impl Replay {
         term: Term,
     ) -> Result<Self, String> {
         let memory = copycat_runtime::memory::process_memory().unwrap_or(u64::MAX);
-        let (mut state, source) = (Executor::of_log(Store::within(memory)), log.clone());
+        let mut state = Executor::of_log(Store::within(memory));
+        let source = log.clone();
         state.read_from(ValueReader::of(move |at| source.value(at)));
         if let Some(base) = base {
             let (_, bytes) =
@@ -53,8 +54,16 @@ impl Replay {
             state.install(bytes, &resolve).map_err(|e| e.to_string())?;
         }
         let unknown = state.machine().unknown_keys(&BTreeSet::new());
-        let (gaps, doubtful, sequences, had_tokens) = (Vec::new(), None, BTreeMap::new(), false);
-        Ok(Self { state, log, term, gaps, unknown, doubtful, sequences, had_tokens })
+        Ok(Self {
+            state,
+            log,
+            term,
+            gaps: Vec::new(),
+            unknown,
+            doubtful: None,
+            sequences: BTreeMap::new(),
+            had_tokens: false,
+        })
     }
 
     /// Applies all entries through `last`, including those that may not have been committed,
@@ -130,7 +139,7 @@ impl Replay {
         let marking = self.log.damaged(index).find_map(|data| {
             let of_kind = |kind| operation(&self.entry(index, kind, data.clone()).borrow());
             let commands = [Kind::KeyedCommand, Kind::Command].map(of_kind);
-            commands.into_iter().flatten().find_map(|it| salvage::marking(&it, index))
+            commands.into_iter().flatten().find_map(|entry| salvage::marking(&entry, index))
         });
         let Some((keys, command)) = marking else { return Ok(()) };
         self.unknown.extend(keys);
@@ -138,7 +147,9 @@ impl Replay {
     }
 
     fn entry(&self, index: Index, kind: Kind, data: Vec<u8>) -> Entry {
-        let (term, time, mode) = (self.term, self.state.time(), CompactionMode::Release as u8);
+        let term = self.term;
+        let time = self.state.time();
+        let mode = CompactionMode::Release as u8;
         Entry { index, term, time, session: 0, sequence: MEMBER, kind: kind as u8, mode, data }
     }
 
@@ -154,7 +165,8 @@ impl Replay {
 
     /// Leaves only keys whose values are in intact entries. Returns all that was lost.
     pub(super) fn drop_unknown(&mut self) -> Result<Losses, String> {
-        let (log, hidden) = (self.log.clone(), self.hidden());
+        let log = self.log.clone();
+        let hidden = self.hidden();
         let damaged = self.state.live_indexes().filter(|&index| log.get(index).is_none()).collect();
         for command in self.state.machine().rescues(&damaged, |at| log.value(at).ok()) {
             self.append(Kind::Command, command)?;

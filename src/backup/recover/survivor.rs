@@ -3,16 +3,16 @@
 use crate::contents::parts;
 use crate::engine::{Configuration, Index, Kind, ServerId, Term, decode};
 use crate::error::RestoreError;
-use crate::target::at;
+use crate::recovery_directory::at;
+use copycat_storage::DamagedFiles;
 use copycat_storage::Meta;
-use copycat_storage::Remnants;
 use copycat_storage::{
-    Archive, DirectoryError, FileDisk, OpenError, Outline, stored_configuration,
+    DirectoryError, FileDisk, OpenError, Outline, ReadOnlyDirectory, stored_configuration,
 };
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub(super) type Files = Remnants;
+pub(super) type Files = DamagedFiles;
 
 /// More bytes than a configuration has.
 const CONFIGURATION: usize = 1 << 20;
@@ -61,7 +61,7 @@ impl Survivor {
             }
             e => RestoreError::new(e),
         })?;
-        let (archive, damage) = match Archive::read(&disk) {
+        let (archive, damage) = match ReadOnlyDirectory::read(&disk) {
             Ok(archive) => {
                 let damage = archive.snapshot_payload().err().map(|it| it.to_string());
                 (Some(archive), damage)
@@ -70,7 +70,8 @@ impl Survivor {
             Err(e) => return Err(at(path, e)),
         };
         let files = Files::of_directory(&disk).map_err(|e| at(path, e))?;
-        let (meta, end) = (files.meta().cloned().unwrap_or_default(), files.end());
+        let meta = files.meta().cloned().unwrap_or_default();
+        let end = files.end();
         let (found_term, found) = files.outlines().first().map(Outline::end).unwrap_or_default();
         let archive = archive.filter(|it| meta.former.is_none() && it.last_term() > 0);
         let (last, durable) = match (&archive, end.term) {
@@ -95,7 +96,8 @@ impl Survivor {
         // configuration is the last one known to be committed, so only entries through its index
         // are known to be committed, too.
         let committed = snapshot.index.max(stored.0.max(meta.committed).min(last.0));
-        let (mut latest, mut time) = (stored, snapshot.time);
+        let mut latest = stored;
+        let mut time = snapshot.time;
         for index in files.indexes().filter(|index| (snapshot.index + 1..=last.0).contains(index)) {
             let term = files.outlines().iter().find_map(|it| it.term(index));
             let Some(entry) = term.and_then(|term| files.entry(index, term)) else { continue };

@@ -64,7 +64,7 @@ pub(in crate::cli) fn servers(directory: PathBuf) -> Vec<PathBuf> {
     within
 }
 
-fn look(directory: &Path) -> Found {
+fn check_directory(directory: &Path) -> Found {
     let disk = match FileDisk::open_read_only(directory) {
         Ok(disk) => disk,
         Err(e) => {
@@ -136,7 +136,7 @@ impl Check {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
         let directories: Vec<PathBuf> = self.directories.into_iter().flat_map(servers).collect();
         let [one] = &directories[..] else { return several(&directories, self.output) };
-        let Found { text, json, bad } = look(one);
+        let Found { text, json, bad } = check_directory(one);
         match self.output {
             // Nothing was checked, and the error gives the reason.
             Format::Text if json["sound"].is_null() => {}
@@ -148,9 +148,10 @@ impl Check {
 }
 
 fn several(directories: &[PathBuf], output: Format) -> Result<(), Failure> {
-    let (mut all, mut bad): (Vec<Value>, Vec<Failure>) = (Vec::new(), Vec::new());
+    let mut all: Vec<Value> = Vec::new();
+    let mut bad: Vec<Failure> = Vec::new();
     for directory in directories {
-        let found = look(directory);
+        let found = check_directory(directory);
         match output {
             Format::Text => out::line(format_args!("{}:\n{}", directory.display(), found.text))?,
             Format::Json => all.push(found.json),
@@ -160,7 +161,8 @@ fn several(directories: &[PathBuf], output: Format) -> Result<(), Failure> {
     if output == Format::Json {
         out::line(Value::Array(all))?;
     }
-    let (of, more) = (directories.len(), bad.len());
+    let of = directories.len();
+    let more = bad.len();
     // An unsound directory is worse than one that is in use.
     match bad.into_iter().min_by_key(|failure| failure.code) {
         Some(worst) if more == 1 => Err(worst),
@@ -178,7 +180,8 @@ fn several(directories: &[PathBuf], output: Format) -> Result<(), Failure> {
 /// Returns warnings about entries that no server can read. They are not damaged, but nobody
 /// intended them.
 fn skipped(disk: &FileDisk) -> Vec<String> {
-    let (mut first, mut more) = (Vec::new(), 0_u64);
+    let mut first = Vec::new();
+    let mut more = 0_u64;
     each_entry(disk, |entry| {
         let Some(reason) = unreadable::<Store>(&entry) else { return };
         if first.len() < SHOWN {

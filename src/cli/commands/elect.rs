@@ -1,6 +1,6 @@
 //! `copycat elect`
 
-use super::lock::{Exit, Patience, Task, Terms, Work, host};
+use super::lock::{Exit, Task, Terms, WaitLimit, Work, host};
 use crate::cli::{Failure, duration};
 use clap::Args;
 use copycat_protocol::locks::LOCK_VALUE_BYTES;
@@ -44,8 +44,8 @@ impl Elect {
             let text = format!("a value has at most {LOCK_VALUE_BYTES} bytes; nothing was sent");
             return Err(Failure::with_code(text, 2));
         }
-        let patience = self.wait.map_or(Patience::Forever, |wait| Patience::of(Some(wait)));
+        let wait_limit = self.wait.map_or(WaitLimit::Forever, |wait| WaitLimit::of(Some(wait)));
         let terms = Terms { what: "elect", shared: false, permits: None, value: Some(value) };
-        Task { name: self.name, terms, patience, work: self.work }.run()
+        Task { name: self.name, terms, wait_limit, work: self.work }.run()
     }
 }

@@ -277,7 +277,8 @@ impl Put {
             headers.push(("Content-Type", copycat_document::JSON.into()));
         }
         let mut query = self.writer.parameters();
-        let (creates, flag) = (name.0 == "prefix", |name| (name, b"true".to_vec()));
+        let creates = name.0 == "prefix";
+        let flag = |name| (name, b"true".to_vec());
         query.push(name);
         query.extend(self.ttl.map(|ttl| ("ttl", lease::text(ttl).into_bytes())));
         query.extend(self.ephemeral.then(|| flag("ephemeral")));
@@ -309,13 +310,16 @@ impl Delete {
 
     /// Prints the keys that a delete would remove.
     fn preview(&self, bounds: Query) -> Result<(), Failure> {
-        let (client, values, limit) = (self.target.client(), self.returns, self.limit);
+        let client = self.target.client();
+        let values = self.returns;
+        let limit = self.limit;
         self.writer.verify(&client)?;
         let mut listing = Wanted { bounds, values, limit, ..Wanted::default() }.open(&client)?;
         if self.target.output == Format::Text {
             return out::line(format_args!("would delete keys: {}", list::print(listing)?));
         }
-        let (items, index) = (list::all(&mut listing)?, listing.index);
+        let items = list::all(&mut listing)?;
+        let index = listing.index;
         out::line(
             json!({ "dry_run": true, "deleted": items.len(), "items": items, "index": index }),
         )
@@ -353,7 +357,8 @@ impl Delete {
             query.extend(takes_steps.then(|| number("limit", left.min(STEP))));
             client.call(&Call { query, ..Call::new("DELETE", PATH) })?.expect(&[200])?.received()
         };
-        let (mut deleted, mut items) = (0, Vec::new());
+        let mut deleted = 0;
+        let mut items = Vec::new();
         let most = self.limit.unwrap_or(u64::MAX);
         let (mut answer, ended) = loop {
             let mut answer: Received<DeletedMany<'_>> = match step(most - deleted) {

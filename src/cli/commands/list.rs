@@ -6,7 +6,7 @@ use crate::cli::http::moment::At;
 use crate::cli::http::range;
 use crate::cli::http::range::PATH;
 use crate::cli::output::items::line;
-use crate::cli::output::{ahead, out};
+use crate::cli::output::{buffered, out};
 use crate::cli::{Failure, Format, Target};
 use clap::Args;
 use copycat_api::keys::Count;
@@ -66,7 +66,9 @@ impl List {
             return self.target.print(&answer, |answer| answer.count.to_string());
         }
         let is_json = self.target.output == Format::Json;
-        let (values, descending, limit) = (self.values || is_json, self.desc, self.limit);
+        let values = self.values || is_json;
+        let descending = self.desc;
+        let limit = self.limit;
         let wanted = Wanted { bounds, values, descending, limit, at, after: None };
         let mut listing = wanted.open(&client)?;
         if is_json { out::line(Value::Array(all(&mut listing)?)) } else { print(listing).map(drop) }
@@ -80,7 +82,7 @@ pub(super) fn all(listing: &mut Listing<'_>) -> Result<Vec<Value>, Failure> {
 
 /// Prints a line for each item of a list. Returns their number.
 pub(super) fn print(mut listing: Listing<'_>) -> Result<u64, Failure> {
-    ahead::write(|to| {
+    buffered::write(|to| {
         let mut count = 0;
         while let Some(item) = listing.next()? {
             to((line(&item) + "\n").as_bytes())?;

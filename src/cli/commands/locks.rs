@@ -77,7 +77,8 @@ fn rows(lock: &Lock<'_>) -> Vec<[String; 7]> {
         Some(permits) => format!("{permits}/{}", optional_cell(lock.limit)),
         None => cell(mode),
     };
-    let (name, none) = (|| items::word(lock), || cell(""));
+    let name = || items::word(lock);
+    let none = || cell("");
     let holders = lock.holders.iter().map(|it| {
         let leads = it.mode == Mode::Exclusive && it.value.is_some();
         [
@@ -140,7 +141,7 @@ impl Locks {
 
 impl Revoke {
     /// Returns the session that is meant, with its token unless it only has a delay.
-    fn place(&self, lock: &Lock<'_>) -> Result<(u64, Option<u64>), Failure> {
+    fn target_session(&self, lock: &Lock<'_>) -> Result<(u64, Option<u64>), Failure> {
         let holders = lock.holders.iter().map(|it| (it.session, Some(it.token)));
         let all = Vec::from_iter(
             holders.chain(lock.delays.iter().flatten().map(|it| (it.session, None))),
@@ -149,16 +150,17 @@ impl Revoke {
         let sessions = Vec::from_iter(all.iter().map(|(session, _)| cell(session))).join(", ");
         let held = format!("the lock {} is held by the sessions {sessions}", items::word(lock));
         match Vec::from_iter(all.into_iter().filter(is_meant))[..] {
-            [place] => Ok(place),
+            [target_session] => Ok(target_session),
             [] => Err(Failure::with_code(format!("{held}, and not by this one"), 3)),
             _ => Err(Failure::with_code(format!("{held}: name one of them"), 2)),
         }
     }
 
     fn run(self) -> Result<(), Failure> {
-        let (client, path) = (self.target.client(), path_of(&self.name));
+        let client = self.target.client();
+        let path = path_of(&self.name);
         let lock: Lock<'_> = get(&client, &path)?;
-        let (session, token) = self.place(&lock)?;
+        let (session, token) = self.target_session(&lock)?;
         let name = items::word(&lock);
         // It cannot be read afterwards. Without the right to read it, the summary is shorter.
         let before: Session<'_> =
@@ -174,10 +176,10 @@ impl Revoke {
             if before.ends_with.as_ref().is_none_or(|lock| items::word(lock) != name) {
                 return done;
             }
-            let locks = before.locks.iter().flatten().map(items::word).filter(|it| *it != name);
+            let locks = before.locks.iter().flatten().map(items::word).filter(|lock| *lock != name);
             let keys = before.ephemeral_keys.iter().flatten().map(items::word);
-            let lost = locks.map(|it| format!("\nreleased {it}"));
-            let lost = String::from_iter(lost.chain(keys.map(|it| format!("\ndeleted {it}"))));
+            let lost = locks.map(|lock| format!("\nreleased {lock}"));
+            let lost = String::from_iter(lost.chain(keys.map(|key| format!("\ndeleted {key}"))));
             let more = if before.more == Some(true) { "\nand more" } else { "" };
             format!("{done}; the session has ended{lost}{more}")
         })

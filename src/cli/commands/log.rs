@@ -57,7 +57,9 @@ impl Compact {
         let done =
             self.target.client().maintain(&call)?.expect(&[200])?.received::<Compaction>()?;
         self.target.print_done(&done, |done| {
-            let (before, after, files) = (done.bytes_before, done.bytes_after, done.segments);
+            let before = done.bytes_before;
+            let after = done.bytes_after;
+            let files = done.segments;
             if done.compacted {
                 format!("{kind}: from {before} to {after} bytes, in {files} files")
             } else {

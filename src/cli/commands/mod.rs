@@ -1,4 +1,7 @@
 //! The subcommands.
+//!
+//! Each has a struct with its arguments, and a `run` method. It calls the cluster through
+//! `cli::http`, and prints through `cli::output`.
 
 pub(super) mod auth;
 mod backup_source;

@@ -2,9 +2,9 @@
 //! backup is compared with those at `--backup-to`.
 
 use super::backup_source::{Source, Tokens, time_text};
-use super::from_etcd::{self, Room};
+use super::from_etcd::{self, EtcdLimits};
 use crate::cli::Failure;
-use crate::cli::age::Identities;
+use crate::cli::encryption::Identities;
 use crate::cli::http::moment::Moment;
 use copycat_backup::archive::{Location, Name};
 use copycat_backup::{BackupError, Reader, Restore};
@@ -96,16 +96,18 @@ fn check(source: &str, is_chosen: bool, given: &Given, target: &Location) -> Res
 
 /// Restores a backup as a cluster of one member, which the other pods then join.
 pub(super) fn restore(
-    (from, options): (&Path, &Options),
+    from: &Path,
+    options: &Options,
     target: Option<&Location>,
     data: &Path,
     id: u64,
     peer: &str,
-    room: Room,
+    etcd_limits: EtcdLimits,
 ) -> Result<(), Failure> {
     let identities = Identities::read(options.restore_identity.as_slice(), "--restore-identity")?;
     let mut source = Source::open(from, options.restore_at.as_ref(), identities)?.beside(data);
-    let (name, bootstrap) = (source.name.clone(), vec![(id, peer.into())]);
+    let name = source.name.clone();
+    let bootstrap = vec![(id, peer.into())];
     let job = Restore {
         backup: (&name).into(),
         data: data.into(),
@@ -115,12 +117,12 @@ pub(super) fn restore(
         admin: None,
     };
     if let Some(file) = source.of_etcd()? {
-        let (converted, report) = from_etcd::convert(&name, file, room)?;
+        let (converted, report) = from_etcd::convert(&name, file, etcd_limits)?;
         let given =
             Given { cluster: None, index: report.summary.revision.cast_unsigned(), time_ms: None };
         target.map_or(Ok(()), |target| check(&name, true, &given, target))?;
         tracing::info!("server {id}: restoring {name}");
-        return from_etcd::restore((converted, report), &job).map(drop);
+        return from_etcd::restore(converted, &report, &job).map(drop);
     }
     let is_chosen = options.restore_at.is_some() || from.file_name() == job.backup.file_name();
     let state = source.state();

@@ -1,6 +1,6 @@
 //! `copycat quota`
 
-use super::cluster::usage::{self, PATH};
+use super::cluster::quota_usage::{self, PATH};
 use crate::cli::http::client::{Call, Client};
 use crate::cli::http::received::Received;
 use crate::cli::{Failure, Format, Target, size};
@@ -112,7 +112,7 @@ impl Quota {
         match self.command.unwrap_or(Command::Show(self.common)) {
             Command::Show(common) => {
                 let target = common.target();
-                target.print(&send(&target.client(), &Call::new("GET", PATH))?, usage::table)
+                target.print(&send(&target.client(), &Call::new("GET", PATH))?, quota_usage::table)
             }
             Command::Set(set) => set.run(),
             Command::Remove(remove) => remove.run(),
@@ -155,7 +155,8 @@ impl Remove {
             (_, Some(name)) => ("token", name.into_bytes()),
             _ => (if self.bytes { "bytes" } else { "sessions" }, b"true".to_vec()),
         };
-        let (target, query) = (self.common.target(), vec![named]);
+        let target = self.common.target();
+        let query = vec![named];
         let done =
             send::<QuotaChanged>(&target.client(), &Call { query, ..Call::new("DELETE", PATH) })?;
         target.print_done(&done, |done| format!("quota removed at index {}", done.index))

@@ -46,7 +46,7 @@ pub(in crate::cli) struct Recover {
 }
 
 /// A directory that cannot be used, and the reason.
-type Useless = (PathBuf, String);
+type Unusable = (PathBuf, String);
 
 fn line(one: &Survivor) -> String {
     let (index, term) = one.last;
@@ -107,12 +107,12 @@ fn losses(losses: &Losses, found: &mut Value) -> String {
     keys.chain(unknown).chain([rest]).collect()
 }
 
-fn text(remains: &Remains, useless: &[Useless]) -> String {
+fn text(remains: &Remains, unusable: &[Unusable]) -> String {
     let mut text = String::new();
     for one in &remains.survivors {
         let _ = writeln!(text, "{}", line(one));
     }
-    for (_, why) in useless {
+    for (_, why) in unusable {
         let _ = writeln!(text, "not usable: {why}");
     }
     let _ = write!(
@@ -124,7 +124,7 @@ fn text(remains: &Remains, useless: &[Useless]) -> String {
     text
 }
 
-fn told(remains: &Remains, useless: &[Useless]) -> Value {
+fn to_json(remains: &Remains, unusable: &[Unusable]) -> Value {
     let survivors = remains.survivors.iter().map(|one| {
         json!({
             "directory": one.path.to_string_lossy(),
@@ -140,11 +140,11 @@ fn told(remains: &Remains, useless: &[Useless]) -> Value {
             "damage": one.damage,
         })
     });
-    let useless = useless
+    let unusable = unusable
         .iter()
         .map(|(path, why)| json!({ "directory": path.to_string_lossy(), "error": why }));
     json!({
-        "directories": survivors.chain(useless).collect::<Vec<_>>(),
+        "directories": survivors.chain(unusable).collect::<Vec<_>>(),
         "best": remains.survivors[remains.best].path.to_string_lossy(),
         "missing_servers": remains.missing,
         "may_lack": remains.may_lack,
@@ -155,7 +155,8 @@ fn told(remains: &Remains, useless: &[Useless]) -> Value {
 /// Describes how to start the new cluster.
 fn start(made: &[(u64, PathBuf, Restored)], Members(list): &Members) -> String {
     let bootstrap: Vec<String> = list.iter().map(|(id, at)| format!("{id}={at}")).collect();
-    let (bootstrap, mut text) = (bootstrap.join(","), String::new());
+    let bootstrap = bootstrap.join(",");
+    let mut text = String::new();
     let index = made.first().map_or(0, |(_, _, restored)| restored.next_index - 1);
     let _ = writeln!(
         text,
@@ -177,17 +178,18 @@ fn start(made: &[(u64, PathBuf, Restored)], Members(list): &Members) -> String {
     text
 }
 
-fn survey(directories: Vec<PathBuf>) -> Result<(Remains, Vec<Useless>), Failure> {
-    let (mut survivors, mut useless) = (Vec::new(), Vec::new());
+fn survey(directories: Vec<PathBuf>) -> Result<(Remains, Vec<Unusable>), Failure> {
+    let mut survivors = Vec::new();
+    let mut unusable = Vec::new();
     for path in directories {
         match Survivor::read(&path, copycat_server::is_unflushed) {
             Ok(one) => survivors.push(one),
-            Err(why) => useless.push((path, why.to_string())),
+            Err(why) => unusable.push((path, why.to_string())),
         }
     }
-    match useless.first() {
+    match unusable.first() {
         Some((_, why)) if survivors.is_empty() => Err(Failure::new(why)),
-        _ => Ok((Remains::of(survivors)?, useless)),
+        _ => Ok((Remains::of(survivors)?, unusable)),
     }
 }
 
@@ -196,24 +198,26 @@ impl Recover {
     pub(in crate::cli) fn run(self, add_admin: bool) -> Result<(), Failure> {
         let directories: Vec<PathBuf> =
             self.directories.into_iter().flat_map(super::check::servers).collect();
-        let (mut remains, useless) = survey(directories)?;
+        let (mut remains, unusable) = survey(directories)?;
         remains.salvages = self.salvage;
         if self.output == Format::Text {
-            out::line(text(&remains, &useless))?;
+            out::line(text(&remains, &unusable))?;
         }
-        let mut found = told(&remains, &useless);
+        let mut found = to_json(&remains, &unusable);
         if let (Some(to), Some(list)) = (self.to, self.bootstrap) {
             // A directory that is in use may belong to a cluster that is not lost at all.
-            if let Some((_, why)) = useless.first() {
+            if let Some((_, why)) = unusable.first() {
                 return Err(Failure::new(format!(
                     "nothing was made: {why}; if you are sure of the others, name only them"
                 )));
             }
             let inside = |one: &&Survivor| {
-                let place = std::path::absolute(&to).ok();
-                let place =
-                    place.and_then(|to| to.ancestors().find_map(|at| at.canonicalize().ok()));
-                place.zip(one.path.canonicalize().ok()).is_some_and(|(to, of)| to.starts_with(of))
+                let shown_path = std::path::absolute(&to).ok();
+                let shown_path =
+                    shown_path.and_then(|to| to.ancestors().find_map(|at| at.canonicalize().ok()));
+                shown_path
+                    .zip(one.path.canonicalize().ok())
+                    .is_some_and(|(to, of)| to.starts_with(of))
             };
             if let Some(one) = remains.survivors.iter().find(inside) {
                 let text =

@@ -1,6 +1,6 @@
 //! `copycat semaphore`
 
-use super::lock::{Exit, Patience, Task, Terms, Work};
+use super::lock::{Exit, Task, Terms, WaitLimit, Work};
 use crate::cli::{Failure, duration};
 use clap::Args;
 use copycat_protocol::locks::LOCK_PERMITS;
@@ -36,13 +36,15 @@ pub(in crate::cli) struct Semaphore {
 
 impl Semaphore {
     pub(in crate::cli) fn run(self) -> Result<Exit, Failure> {
-        let (limit, permits) = (self.limit, self.permits);
+        let limit = self.limit;
+        let permits = self.permits;
         if permits > limit {
             let text = format!("--permits {permits}: the semaphore has only {limit}");
             return Err(Failure::with_code(text, 2));
         }
-        let (permits, patience) = (Some((limit, permits)), Patience::of(self.wait));
+        let permits = Some((limit, permits));
+        let wait_limit = WaitLimit::of(self.wait);
         let terms = Terms { what: "semaphore", shared: false, permits, value: None };
-        Task { name: self.name, terms, patience, work: self.work }.run()
+        Task { name: self.name, terms, wait_limit, work: self.work }.run()
     }
 }

@@ -7,11 +7,11 @@ use crate::cli::config::pods::Pod;
 use crate::cli::config::ports::{self, Ports};
 use crate::cli::config::tokens::Tokens;
 use crate::cli::config::{self, first_start};
-use crate::cli::config::{limits, stored};
+use crate::cli::config::{data_directory, limits};
 use crate::cli::output::logging::Logs;
 use crate::cli::output::out;
 use crate::cli::reload::Reload;
-use crate::cli::{Failure, allocator, duration, service, signals, size_in};
+use crate::cli::{Failure, allocator, duration, signals, size_in, systemd};
 use clap::{Args, ValueEnum};
 use copycat::Builder;
 use copycat::Tls;
@@ -377,10 +377,11 @@ impl Server {
     pub(in crate::cli) fn check_next_start(&self) -> Result<(), Failure> {
         self.check()?;
         let given = self.tuning.cluster.given();
-        let in_force = stored::check(&self.data, self.id()?, &given)?;
+        let in_force = data_directory::check(&self.data, self.id()?, &given)?;
         let is_founder = self.is_founder();
         // Only a start can tell whether an existing cluster has tokens.
-        let (client, etcd) = (self.client.as_deref(), self.etcd.as_deref());
+        let client = self.client.as_deref();
+        let etcd = self.etcd.as_deref();
         if is_founder
             && !self.tuning.tokens.are_required()
             && self.ports.need_tokens(&self.http, &self.peer, client, etcd)
@@ -497,16 +498,25 @@ impl Server {
         let server = match (self.bootstrap, self.replicas) {
             (Some(Members(members)), _) => server.bootstrap(members)?,
             (None, Some(replicas)) => {
-                let (others, data) = (Pod::at(&advertised)?.others(replicas), self.data.clone());
+                let others = Pod::at(&advertised)?.others(replicas);
+                let data = self.data.clone();
                 let restorer = self.restore_from.map(|from| {
                     let to = self.tuning.backups.backup_to.clone();
-                    let room = super::from_etcd::Room {
+                    let etcd_limits = super::from_etcd::EtcdLimits {
                         available_memory: self.tuning.available_memory,
                         largest_entry: self.tuning.cluster.largest_entry,
                     };
                     move || {
-                        restore((&from, &self.restore), to.as_ref(), &data, id, &advertised, room)
-                            .map_err(|it| it.text)
+                        restore(
+                            &from,
+                            &self.restore,
+                            to.as_ref(),
+                            &data,
+                            id,
+                            &advertised,
+                            etcd_limits,
+                        )
+                        .map_err(|failure| failure.text)
                     }
                 });
                 server.among_pods(others, restorer)?
@@ -517,11 +527,11 @@ impl Server {
         allocator::purge_now_and_then();
         signals::serve(hangups, vec![server.stopper()], reload.on_hangup())?;
         self.ports.warn(&self.http, &self.peer, self.client.as_deref(), self.etcd.as_deref());
-        if let Some(warning) = crate::cli::build::warning() {
+        if let Some(warning) = crate::cli::build_warning::warning() {
             tracing::warn!("{warning}");
         }
         self.tuning.tokens.enable(&server, stdout().is_terminal());
-        service::attend(&server);
+        systemd::report_to_manager(&server);
         server.wait()?;
         self.tuning.tokens.check_end()
     }

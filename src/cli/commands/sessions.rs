@@ -102,7 +102,8 @@ impl Session {
 impl List {
     fn run(self) -> Result<(), Failure> {
         let client = self.target.client();
-        let (mut all, mut cursor): (Vec<_>, Option<String>) = (Vec::new(), None);
+        let mut all: Vec<_> = Vec::new();
+        let mut cursor: Option<String> = None;
         loop {
             let mut query = vec![("limit", b"1000".to_vec())];
             query.extend(cursor.take().map(|cursor| ("cursor", cursor.into_bytes())));
@@ -116,7 +117,9 @@ impl List {
         if self.target.output == Format::Json {
             return out::line(Received::from_iter(all).json);
         }
-        let (session, timeout, seen) = ("SESSION", "TIMEOUT", "SEEN");
+        let session = "SESSION";
+        let timeout = "TIMEOUT";
+        let seen = "SEEN";
         let mut text =
             format!("{session:>10} {timeout:>8} {seen:>8} {:>8} {:>8}  NAME", "SEQUENCE", "EVENTS");
         for s in &all {
@@ -146,7 +149,8 @@ impl One {
         client: &Client,
         view: &mut Received<sessions::Session<'static>>,
     ) -> Result<(), Failure> {
-        let (mut listing, mut keys) = (Wanted::default().open(client)?, Vec::new());
+        let mut listing = Wanted::default().open(client)?;
+        let mut keys = Vec::new();
         while let Some(item) = listing.next()? {
             if item.session == Some(self.id) {
                 keys.push(KeyOf { key: item.key, key_encoding: item.key_encoding });
@@ -188,7 +192,10 @@ impl One {
                     "events",
                     format!("{}, acknowledged {}", view.event_index, view.acknowledged_index),
                 ),
-                ("locks", names(view.locks.iter().flatten().map(|it| shown(&it.lock)).collect())),
+                (
+                    "locks",
+                    names(view.locks.iter().flatten().map(|held| shown(&held.lock)).collect()),
+                ),
                 ("keys", names(view.ephemeral_keys.iter().flatten().map(word).collect())),
             ];
             rows.map(|(name, value)| format!("{name:<11} {value}").trim_end().to_string())
@@ -197,22 +204,22 @@ impl One {
     }
 
     /// Makes an idempotent request, and repeats it until it is answered.
-    fn insist(&self, method: &str, rest: &str) -> Result<Answer, Failure> {
+    fn send_until(&self, method: &str, rest: &str) -> Result<Answer, Failure> {
         let path = self.path(rest);
-        self.target.client().insist(
+        self.target.client().send_until(
             &Call::new(method, &path),
             lease::ATTEMPT,
-            Instant::now() + lease::PATIENCE,
+            Instant::now() + lease::ELECTION_WAIT,
         )
     }
 
     fn keep_alive(self) -> Result<(), Failure> {
-        let answer = self.insist("POST", "/keep-alive")?.expect(&[200])?.received::<Alive>()?;
+        let answer = self.send_until("POST", "/keep-alive")?.expect(&[200])?.received::<Alive>()?;
         self.target.print_done(&answer, |a| format!("alive for {}", seconds(a.timeout_ms)))
     }
 
     fn close(self) -> Result<(), Failure> {
-        let answer = self.insist("DELETE", "")?;
+        let answer = self.send_until("DELETE", "")?;
         // An earlier attempt may have closed it, and its answer was lost.
         let answer = if answer.is_closed_session() {
             json!({ "session": self.id, "index": null })
@@ -227,7 +234,8 @@ impl Create {
     fn run(self) -> Result<(), Failure> {
         let client = self.target.client();
         let call = lease::registration(&client, self.timeout, &self.name, self.lock_delay)?;
-        let answer = client.insist(&call, lease::ATTEMPT, Instant::now() + lease::PATIENCE)?;
+        let answer =
+            client.send_until(&call, lease::ATTEMPT, Instant::now() + lease::ELECTION_WAIT)?;
         let answer = answer.expect(&[201])?.received::<Begun>()?;
         self.target.print_done(&answer, |a| a.session.to_string())
     }

@@ -50,12 +50,12 @@ fn table(head: [&str; 3], rows: impl Iterator<Item = [String; 3]>) -> String {
 }
 
 fn tables(top: &api::Top, largest: &[Large], most: usize) -> String {
-    let rates = |it: &Busy| {
-        let id = it.id.map(|id| format!(" ({id})")).unwrap_or_default();
+    let rates = |busy: &Busy| {
+        let id = busy.id.map(|id| format!(" ({id})")).unwrap_or_default();
         [
-            format!("{:.1}", it.reads),
-            format!("{:.1}", it.writes),
-            name(&it.name, it.name_encoding, most) + &id,
+            format!("{:.1}", busy.reads),
+            format!("{:.1}", busy.writes),
+            name(&busy.name, busy.name_encoding, most) + &id,
         ]
     };
     let sizes = |it: &Large| {
@@ -91,7 +91,8 @@ fn ask<T: DeserializeOwned>(
 
 impl Top {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
-        let (client, mut largest) = (self.target.client(), Received::<TopSizes>::default());
+        let client = self.target.client();
+        let mut largest = Received::<TopSizes>::default();
         let height = out::terminal_rows().filter(|_| self.target.output == Format::Text);
         // Each of the six lists has a title and an empty line.
         let limit = self.limit.or(height.map(|rows| (rows / 6).saturating_sub(2).clamp(1, 100)));

@@ -28,7 +28,8 @@ fn sockets(address: &str) -> Vec<SocketAddr> {
 
 /// Returns whether two addresses are the same.
 pub(in crate::cli) fn are_same(a: &str, b: &str) -> bool {
-    let (of_a, of_b) = (sockets(a), sockets(b));
+    let of_a = sockets(a);
+    let of_b = sockets(b);
     a.eq_ignore_ascii_case(b) || of_a.iter().any(|socket| of_b.contains(socket))
 }
 
@@ -129,7 +130,7 @@ impl Addresses<'_> {
     /// Fails if the addresses contradict each other, or if others would be given an unreachable
     /// one.
     pub(in crate::cli) fn advertised(&self) -> Result<String, Failure> {
-        self.look_at_own()?;
+        self.check_own()?;
         let Some(Members(members)) = self.bootstrap else {
             return match self.advertise_peer {
                 None if is_wildcard(self.peer) => wrong(format!(
@@ -172,7 +173,7 @@ impl Addresses<'_> {
     }
 
     /// Fails if no machine could listen on all of the addresses.
-    fn look_at_listeners(&self) -> Result<(), Failure> {
+    fn check_listeners(&self) -> Result<(), Failure> {
         let all = [
             ("--http", Some(self.http), 8700),
             ("--peer", Some(self.peer), 9700),
@@ -198,8 +199,8 @@ impl Addresses<'_> {
         Ok(())
     }
 
-    fn look_at_own(&self) -> Result<(), Failure> {
-        self.look_at_listeners()?;
+    fn check_own(&self) -> Result<(), Failure> {
+        self.check_listeners()?;
         if port(self.peer) == Some(0) {
             return wrong(format!(
                 "--peer {}: name a port, the other servers must know it",
@@ -270,7 +271,7 @@ mod tests {
 
     const LIST: [(u64, &str); 2] = [(1, "127.0.0.1:9700"), (2, "127.0.0.1:9701")];
 
-    fn told(change: impl FnOnce(&mut Addresses<'_>)) -> Result<String, String> {
+    fn outcome(change: impl FnOnce(&mut Addresses<'_>)) -> Result<String, String> {
         let list = Members(LIST.map(|(id, at)| (id, at.to_string())).to_vec());
         let mut addresses = Addresses {
             id: 1,
@@ -347,66 +348,70 @@ mod tests {
 
     #[test]
     fn own_addresses_must_match_bootstrap_list() {
-        assert_eq!(told(|_| {}), Ok("127.0.0.1:9700".into()));
+        assert_eq!(outcome(|_| {}), Ok("127.0.0.1:9700".into()));
         assert_eq!(
-            told(|a| a.peer = "localhost:9700"),
+            outcome(|a| a.peer = "localhost:9700"),
             Ok("127.0.0.1:9700".into()),
             "the same address"
         );
         assert_eq!(
-            told(|a| a.peer = "0.0.0.0:9700"),
+            outcome(|a| a.peer = "0.0.0.0:9700"),
             Ok("127.0.0.1:9700".into()),
             "it listens everywhere"
         );
-        let other = told(|a| a.peer = "127.0.0.1:9800").expect_err("another address");
+        let other = outcome(|a| a.peer = "127.0.0.1:9800").expect_err("another address");
         assert!(
             other.contains("127.0.0.1:9700") && other.contains("--peer says 127.0.0.1:9800"),
             "{other}"
         );
-        assert!(told(|a| a.peer = "0.0.0.0:9800").is_err(), "another port");
+        assert!(outcome(|a| a.peer = "0.0.0.0:9800").is_err(), "another port");
         assert!(
-            told(|a| (a.peer, a.advertise_peer) = ("127.0.0.1:9800", Some("127.0.0.1:9700")))
+            outcome(|a| (a.peer, a.advertise_peer) = ("127.0.0.1:9800", Some("127.0.0.1:9700")))
                 .is_ok()
         );
-        assert!(told(|a| a.advertise_peer = Some("127.0.0.1:9800")).is_err());
-        assert!(told(|a| a.id = 3).expect_err("not listed").contains("server 3"));
+        assert!(outcome(|a| a.advertise_peer = Some("127.0.0.1:9800")).is_err());
+        assert!(outcome(|a| a.id = 3).expect_err("not listed").contains("server 3"));
     }
 
     #[test]
     fn wildcard_and_duplicate_addresses_are_refused() {
         assert!(
-            told(|a| a.http = "0.0.0.0:8700").expect_err("a wildcard").contains("--advertise-http")
+            outcome(|a| a.http = "0.0.0.0:8700")
+                .expect_err("a wildcard")
+                .contains("--advertise-http")
         );
-        assert!(told(|a| (a.http, a.advertise_http) = ("[::]:8700", Some("db1:8700"))).is_ok());
+        assert!(outcome(|a| (a.http, a.advertise_http) = ("[::]:8700", Some("db1:8700"))).is_ok());
         assert!(
-            told(|a| a.client = Some("0.0.0.0:9900")).is_ok(),
+            outcome(|a| a.client = Some("0.0.0.0:9900")).is_ok(),
             "clients use the host that they know"
         );
         let join =
-            told(|a| (a.bootstrap, a.peer) = (None, "0.0.0.0:9700")).expect_err("a wildcard");
+            outcome(|a| (a.bootstrap, a.peer) = (None, "0.0.0.0:9700")).expect_err("a wildcard");
         assert!(join.contains("--advertise-peer"), "{join}");
-        let join = told(|a| {
+        let join = outcome(|a| {
             (a.bootstrap, a.peer, a.advertise_peer) = (None, "0.0.0.0:9700", Some("db1:9700"));
         });
         assert_eq!(join, Ok("db1:9700".into()));
         assert!(
-            told(|a| a.http = a.peer).is_err()
-                && told(|a| a.client = Some("localhost:8700")).is_err()
+            outcome(|a| a.http = a.peer).is_err()
+                && outcome(|a| a.client = Some("localhost:8700")).is_err()
         );
-        assert!(told(|a| a.http = "127.0.0.1:9701").expect_err("of another").contains("server 2"));
-        assert!(told(|a| (a.bootstrap, a.peer) = (None, "127.0.0.1:0")).is_err(), "which port?");
-        let both =
-            told(|a| a.advertise_http = Some("127.0.0.1:9700")).expect_err("peers' and clients'");
+        assert!(
+            outcome(|a| a.http = "127.0.0.1:9701").expect_err("of another").contains("server 2")
+        );
+        assert!(outcome(|a| (a.bootstrap, a.peer) = (None, "127.0.0.1:0")).is_err(), "which port?");
+        let both = outcome(|a| a.advertise_http = Some("127.0.0.1:9700"))
+            .expect_err("peers' and clients'");
         assert!(both.contains("--advertise-http"), "{both}");
         assert!(
-            told(|a| (a.http, a.advertise_peer) = ("127.0.0.1:9700", Some("127.0.0.1:9700")))
+            outcome(|a| (a.http, a.advertise_peer) = ("127.0.0.1:9700", Some("127.0.0.1:9700")))
                 .is_err()
         );
         let itself: &[String] = vec!["127.0.0.1:9700".to_string()].leak();
-        let told_itself = told(|a| (a.bootstrap, a.join) = (None, itself)).expect_err("itself");
-        assert!(told_itself.contains("--join"), "{told_itself}");
+        let of_itself = outcome(|a| (a.bootstrap, a.join) = (None, itself)).expect_err("itself");
+        assert!(of_itself.contains("--join"), "{of_itself}");
         let all: &[String] =
             vec!["127.0.0.1:9701".to_string(), "127.0.0.1:9700".to_string()].leak();
-        assert!(told(|a| (a.bootstrap, a.join) = (None, all)).is_ok(), "the list of all");
+        assert!(outcome(|a| (a.bootstrap, a.join) = (None, all)).is_ok(), "the list of all");
     }
 }

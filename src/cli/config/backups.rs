@@ -2,7 +2,7 @@
 
 use super::values::{duration, expanded};
 use crate::cli::Failure;
-use crate::cli::age::{Recipient, RecipientParser, Recipients};
+use crate::cli::encryption::{Recipient, RecipientParser, Recipients};
 use clap::builder::TypedValueParser;
 use clap::parser::ValueSource;
 use clap::{Arg, Args, Command};

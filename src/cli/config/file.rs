@@ -8,8 +8,8 @@ use clap::{Arg, Command};
 use std::path::{Path, PathBuf};
 use toml::de::{DeTable, DeValue};
 
-/// The places where a file is looked for, in this order, if none is named.
-pub(super) const PLACES: [&str; 2] = ["./copycat.toml", "/etc/copycat.toml"];
+/// The paths at which a file is looked for, in this order, if none is named.
+pub(super) const DEFAULT_PATHS: [&str; 2] = ["./copycat.toml", "/etc/copycat.toml"];
 /// The maximum size of a file in bytes.
 const MOST: u64 = 1024 * 1024;
 
@@ -36,20 +36,21 @@ impl File {
         self.entries.iter().any(|entry| entry.key == key)
     }
 
-    /// Reads the named file, or the first that exists of [`PLACES`]. Returns `None` if there is
-    /// none. `all` tells whether to look at the last place too.
+    /// Reads the named file, or the first that exists of [`DEFAULT_PATHS`]. Returns `None` if there
+    /// is none. `all` tells whether to look at the last path too.
     pub(super) fn find(named: Option<PathBuf>, all: bool) -> Result<Option<Self>, Failure> {
         if let Some(path) = named {
             return Self::read(expanded(path)).map(Some);
         }
-        let places = &PLACES[..if all { 2 } else { 1 }];
-        let found = places.iter().map(Path::new).find(|path| path.exists());
+        let paths = &DEFAULT_PATHS[..if all { 2 } else { 1 }];
+        let found = paths.iter().map(Path::new).find(|path| path.exists());
         found.map(|path| Self::read(path.to_path_buf())).transpose()
     }
 
     fn read(path: PathBuf) -> Result<Self, Failure> {
-        let place = path.display();
-        let wrong = |why: &dyn std::fmt::Display| Failure::with_code(format!("{place}: {why}"), 2);
+        let shown_path = path.display();
+        let wrong =
+            |why: &dyn std::fmt::Display| Failure::with_code(format!("{shown_path}: {why}"), 2);
         let text = copycat_text::read_to_string(&path, MOST).map_err(|e| wrong(&e))?;
         let mut entries =
             parse(&text).map_err(|(line, why)| wrong(&format!("line {line}: {why}")))?;
@@ -62,9 +63,9 @@ impl File {
     /// Returns what is wrong with each setting that is no option of a server or has an invalid
     /// value.
     pub(super) fn faults(&self, command: &Command) -> Vec<String> {
-        let place = self.path.display();
+        let shown_path = self.path.display();
         let faults = self.entries.iter().filter_map(|entry| {
-            Some(format!("{place}: line {}: {}", entry.line, entry.fault(command)?))
+            Some(format!("{shown_path}: line {}: {}", entry.line, entry.fault(command)?))
         });
         faults.collect()
     }

@@ -5,7 +5,7 @@
 //! that are left are put into the command line, so that clap treats them like all others.
 
 use super::file::File;
-use super::{FILE, PRINT, SERVERS, environment, options, unknown, variables};
+use super::{FILE, PRINT, SERVERS, options, overrides, unknown_variables, variables};
 use crate::cli::Failure;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
@@ -51,9 +51,9 @@ pub(in crate::cli) fn complete(
     command: Command,
     mut words: Vec<OsString>,
 ) -> Result<Line, Failure> {
-    let mut command = environment::yielding(command, &words);
+    let mut command = overrides::yielding(command, &words);
     // Errors in the line are reported later.
-    let given = environment::flags(&command, &words);
+    let given = overrides::flags(&command, &words);
     let server = given.as_ref().and_then(ArgMatches::subcommand);
     let server = server
         .filter(|(name, _)| SERVERS.contains(name))
@@ -64,7 +64,7 @@ pub(in crate::cli) fn complete(
     let Some((name, given, server)) = server else {
         return Ok(Line { command, words, settings: Vec::new(), print: false });
     };
-    unknown::check()?;
+    unknown_variables::check()?;
     let named = given.get_raw(FILE).and_then(|mut values| values.next().map(OsStr::to_os_string));
     let config = server.get_arguments().find(|arg| arg.get_id() == FILE);
     let named = named.or_else(|| config.and_then(variables::value)).map(PathBuf::from);
@@ -120,10 +120,10 @@ fn settings(
         let entry = file.and_then(|file| {
             let entry = file.entries.iter().find(|entry| entry.key == key)?;
             let is_given =
-                |id: &str| server.get_arguments().any(|it| it.get_id() == id && counts(it));
+                |id: &str| server.get_arguments().any(|arg| arg.get_id() == id && counts(arg));
             let contradicted =
-                environment::contradicting(server, arg).iter().any(|id| is_given(id.as_str()));
-            (!contradicted && !environment::is_overruled(arg, is_given)).then_some((file, entry))
+                overrides::contradicting(server, arg).iter().any(|id| is_given(id.as_str()));
+            (!contradicted && !overrides::is_overruled(arg, is_given)).then_some((file, entry))
         });
         if let Some((file, entry)) = entry {
             let source = Source::File(file.path.clone(), entry.line);
@@ -140,8 +140,8 @@ fn settings(
 pub(super) fn contradictions(command: &Command, file: &File) -> Result<(), Failure> {
     for name in SERVERS {
         let words = ["copycat", name].map(OsString::from);
-        let command = environment::without(command.clone());
-        let Some(given) = environment::flags(&command, &words) else { continue };
+        let command = overrides::without(command.clone());
+        let Some(given) = overrides::flags(&command, &words) else { continue };
         let (Some(server), Some((_, given))) = (command.find_subcommand(name), given.subcommand())
         else {
             continue;
@@ -171,8 +171,8 @@ mod tests {
             .chain(line.split_whitespace())
             .map(Into::into)
             .collect();
-        let command = environment::yielding(command(), &words);
-        let given = environment::flags(&command, &words).expect("matches");
+        let command = overrides::yielding(command(), &words);
+        let given = overrides::flags(&command, &words).expect("matches");
         let server = command.find_subcommand("server").expect("the subcommand");
         let variable = |arg: &Arg| {
             let name = arg.get_env()?;

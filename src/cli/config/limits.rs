@@ -47,10 +47,10 @@ pub(in crate::cli) struct Requests {
           value_parser = size_in::<u32>(1024..=32 * 1024))]
     header_bytes: u32,
     /// Time limit for a header block
-    #[arg(long, env = "COPYCAT_HEADER_TIMEOUT", default_value = "5s", value_parser = patience)]
+    #[arg(long, env = "COPYCAT_HEADER_TIMEOUT", default_value = "5s", value_parser = time_limit)]
     header_timeout: Duration,
     /// Time limit for a body
-    #[arg(long, env = "COPYCAT_BODY_TIMEOUT", default_value = "30s", value_parser = patience)]
+    #[arg(long, env = "COPYCAT_BODY_TIMEOUT", default_value = "30s", value_parser = time_limit)]
     body_timeout: Duration,
     /// Maximum number of connections
     #[arg(long, env = "COPYCAT_CONNECTIONS", value_name = "N", default_value_t = 64 * 1024,
@@ -78,7 +78,7 @@ pub(in crate::cli) struct Requests {
 }
 
 /// Parses a time limit for clients.
-fn patience(text: &str) -> Result<Duration, String> {
+fn time_limit(text: &str) -> Result<Duration, String> {
     let sane = Duration::from_millis(100)..=Duration::from_secs(600);
     crate::cli::duration(text)
         .and_then(|t| if sane.contains(&t) { Ok(t) } else { Err("give 100ms to 10m".into()) })
@@ -121,7 +121,7 @@ impl Requests {
             server = server.etcd_request_bytes(bytes as usize);
         }
         let size =
-            |given: Option<u32>, most| given.map_or(NATIVE_BYTES.min(most), |it| it as usize);
+            |given: Option<u32>, most| given.map_or(NATIVE_BYTES.min(most), |bytes| bytes as usize);
         server
             .client_bytes_in(size(self.bytes_in, buffer.max(LEAST_NATIVE_IN)))
             .client_bytes_out(size(self.bytes_out, buffer.max(LEAST_OUT)))

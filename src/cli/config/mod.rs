@@ -6,18 +6,18 @@
 
 pub(super) mod addresses;
 pub(super) mod backups;
-pub(super) mod environment;
+pub(super) mod data_directory;
 mod file;
 pub(super) mod first_start;
 mod layers;
 pub(super) mod limits;
+pub(super) mod overrides;
 mod paths;
 pub(super) mod pods;
 pub(super) mod ports;
 mod print;
-pub(super) mod stored;
 pub(super) mod tokens;
-mod unknown;
+mod unknown_variables;
 pub(super) mod values;
 mod variables;
 
@@ -46,7 +46,7 @@ const ONCE: [&str; 2] = ["reset", "new-cluster"];
 
 /// Returns the program's commands, with the flags of the file.
 pub(super) fn command() -> Command {
-    let root = super::overview::grouped(Cli::command());
+    let root = super::help_overview::grouped(Cli::command());
     SERVERS.iter().fold(values::expanding(root), |command, name| {
         command.mut_subcommand(name, |server| {
             server
@@ -156,7 +156,7 @@ fn described<S: FromArgMatches>(command: &Command, file: &File) -> Result<Option
     let mut line = vec!["copycat".to_string(), "server".to_string()];
     line.extend(entries.map(|entry| format!("--{}={}", entry.key, entry.value)));
     // Variables may complete the file, but a wrong one must not hide its faults.
-    let alone = || environment::without(command.clone()).try_get_matches_from(&line);
+    let alone = || overrides::without(command.clone()).try_get_matches_from(&line);
     let matches = command.clone().try_get_matches_from(&line).or_else(|_| alone());
     let is_whole = ["data", "http", "peer"].iter().all(|key| file.has(key))
         && (file.has("replicas") || file.has("id") && (file.has("bootstrap") || file.has("join")));
@@ -176,7 +176,7 @@ impl Config {
     ) -> Result<(), Failure> {
         let Subcommands::Check(Check { file }) = self.command;
         let Some(file) = File::find(file, true)? else {
-            let text = format!("there is no {}: name a file", file::PLACES.join(" and no "));
+            let text = format!("there is no {}: name a file", file::DEFAULT_PATHS.join(" and no "));
             return Err(Failure::with_code(text, 2));
         };
         let command = command();
@@ -186,8 +186,9 @@ impl Config {
             return Err(Failure::with_code(last, 2));
         }
         layers::contradictions(&command, &file)?;
-        let place = file.path.display();
-        let named = |wrong: Failure| Failure { text: format!("{place}: {}", wrong.text), ..wrong };
+        let shown_path = file.path.display();
+        let named =
+            |wrong: Failure| Failure { text: format!("{shown_path}: {}", wrong.text), ..wrong };
         let values = file.entries.iter().map(|entry| (&*entry.key, &*entry.value));
         let paths = Paths::new(values, Some(&file.path));
         let is_dev = file.has("servers") && !file.has("peer");

@@ -109,7 +109,7 @@ impl<'a> Paths<'a> {
                 return Err(wrong(key, path, why));
             }
         }
-        let file = |path: &Path| path.canonicalize().ok().filter(|it| it.is_file());
+        let file = |path: &Path| path.canonicalize().ok().filter(|target| target.is_file());
         for (key, path) in self.named(&LOGS).filter(|(_, path)| file(path).is_some()) {
             if let Some((other, _)) = self.named(&OTHERS).find(|it| file(&it.1) == file(path)) {
                 return Err(wrong(key, path, format!("that is the file of --{other}")));

@@ -43,19 +43,19 @@ mod tests {
 
     #[test]
     fn a_line_is_toml_and_names_its_source() {
-        let told = |value: Option<&str>, source| {
+        let outcome = |value: Option<&str>, source| {
             let (sets, from) =
                 line(&Setting { key: "segment-size".into(), value: value.map(Into::into), source });
             format!("{sets}|{from}")
         };
-        assert_eq!(told(Some("1"), Source::Flag), "segment-size = 1|--segment-size");
+        assert_eq!(outcome(Some("1"), Source::Flag), "segment-size = 1|--segment-size");
         assert_eq!(
-            told(Some("a\"b"), Source::Variable),
+            outcome(Some("a\"b"), Source::Variable),
             r#"segment-size = "a\"b"|COPYCAT_SEGMENT_SIZE"#
         );
         let file = Source::File("/etc/copycat.toml".into(), 3);
-        assert_eq!(told(Some("true"), file), "segment-size = true|/etc/copycat.toml, line 3");
-        assert_eq!(told(Some("007"), Source::Default), "#segment-size = \"007\"|default");
-        assert_eq!(told(None, Source::Default), "#segment-size =|default");
+        assert_eq!(outcome(Some("true"), file), "segment-size = true|/etc/copycat.toml, line 3");
+        assert_eq!(outcome(Some("007"), Source::Default), "#segment-size = \"007\"|default");
+        assert_eq!(outcome(None, Source::Default), "#segment-size =|default");
     }
 }

@@ -21,7 +21,7 @@ const FILE_BYTES: u64 = 4 * BEARER_BYTES as u64;
 /// The time in which another server, which has a token or a terminal, may turn tokens on.
 const OTHERS_TURN: Duration = Duration::from_secs(5);
 
-fn no_place() -> Failure {
+fn no_destination() -> Failure {
     let text = "this server would have to make an admin token, and without a terminal it would end \
         up in a log. If the cluster has never had tokens, give --admin-token-file FILE, made with \
         `echo ct_$(openssl rand -hex 24)`. Otherwise, start the server once at a terminal";
@@ -82,12 +82,12 @@ impl Tokens {
     /// Fails if a new cluster would get a token that this server may not print.
     pub(in crate::cli) fn check_first_token(&self) -> Result<(), Failure> {
         let is_made = self.auth && self.admin_token_file.is_none();
-        if is_made && !stdout().is_terminal() { Err(no_place()) } else { Ok(()) }
+        if is_made && !stdout().is_terminal() { Err(no_destination()) } else { Ok(()) }
     }
 
     /// Fails if [`enable`](Self::enable) has stopped the server.
     pub(in crate::cli) fn check_end(&self) -> Result<(), Failure> {
-        if self.has_stopped.load(Ordering::Relaxed) { Err(no_place()) } else { Ok(()) }
+        if self.has_stopped.load(Ordering::Relaxed) { Err(no_destination()) } else { Ok(()) }
     }
 
     /// With `--auth`, turns tokens on as soon as there is a leader, and prints the first one unless
@@ -99,7 +99,8 @@ impl Tokens {
         let supplied = self.supplied.get().map(String::as_str);
         let enabling = server.enable_tokens_with(supplied);
         let [now, later] = [(); 2].map(|()| server.needs_new_token(supplied.is_some()));
-        let (stopper, has_stopped) = (server.stopper(), self.has_stopped.clone());
+        let stopper = server.stopper();
+        let has_stopped = self.has_stopped.clone();
         // The token is never dropped, so this may wait long for a reader.
         std::thread::spawn(move || {
             if !may_print && block_on(now) != Ok(false) {

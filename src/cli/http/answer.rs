@@ -228,7 +228,7 @@ mod tests {
             ];
             let client = Client::new(&Endpoints { endpoints, ..Endpoints::default() });
             let call = Call::new("DELETE", "/v1/sessions/1");
-            let answer = client.insist(&call, Duration::from_secs(30), Instant::now());
+            let answer = client.send_until(&call, Duration::from_secs(30), Instant::now());
             assert_eq!(answer.expect("a refusal").failure().code, code);
         }
     }

@@ -2,7 +2,7 @@
 
 use super::answer::Answer;
 use super::client::{Call, Client, Query};
-use super::lease::{ATTEMPT, PATIENCE, text};
+use super::lease::{ATTEMPT, ELECTION_WAIT, text};
 use super::received::Received;
 use crate::cli::Failure;
 use copycat_api::changes::{Change, ChangePage};
@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 /// The wait of one request. A server that is silent or cut off is left 2 s after it.
 const WAIT: Duration = Duration::from_millis(2500);
-/// The patience with a cluster that has answered before, and is expected to come back.
+/// The time for which a call waits for a cluster that has answered before, and is expected to come
+/// back.
 const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// A position in the changes of a range of keys.
@@ -41,8 +42,8 @@ impl Follower {
 
     fn get(&mut self, path: &str, more: Query, wait: Duration) -> Result<Answer, Failure> {
         let call = Call { query: [self.query.clone(), more].concat(), ..Call::new("GET", path) };
-        let until = Instant::now() + if self.was_answered { FOREVER } else { PATIENCE };
-        let answer = self.client.insist(&call, wait + ATTEMPT, until)?;
+        let until = Instant::now() + if self.was_answered { FOREVER } else { ELECTION_WAIT };
+        let answer = self.client.send_until(&call, wait + ATTEMPT, until)?;
         self.was_answered = true;
         Ok(answer)
     }
@@ -72,7 +73,8 @@ impl Follower {
     /// Lists the keys, and moves to the index of the first page. Later pages may be newer, so the
     /// list is the state at one index only together with the changes that follow.
     pub(in crate::cli) fn list(&mut self) -> Result<Vec<Key<'static>>, Failure> {
-        let (mut all, mut cursor) = (Vec::new(), None);
+        let mut all = Vec::new();
+        let mut cursor = None;
         self.after = None;
         loop {
             let mut query: Query =

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 pub(in crate::cli) const ATTEMPT: Duration = Duration::from_secs(5);
 /// The time that a cluster may take to elect a leader before a call is given up. A server also
 /// waits for a leader before it reports that there is none.
-pub(in crate::cli) const PATIENCE: Duration = Duration::from_secs(5);
+pub(in crate::cli) const ELECTION_WAIT: Duration = Duration::from_secs(5);
 /// The time for which the session is left to another client that polls it.
 const SUPERSEDED: Duration = Duration::from_secs(1);
 /// The maximum number of keep-alives that wait for their answers, at the usual pace.
@@ -92,7 +92,7 @@ impl Lease {
         let call = registration(client, timeout, name, None)?;
         // Any of the attempts may have begun the session, but none did so before this time.
         let sent = now();
-        let answer = client.insist(&call, ATTEMPT, until)?.expect(&[201])?;
+        let answer = client.send_until(&call, ATTEMPT, until)?.expect(&[201])?;
         Ok(Self::of(client, answer.parse::<Begun>()?.session, timeout, sent))
     }
 
@@ -103,9 +103,15 @@ impl Lease {
         timeout: Duration,
         sent: Duration,
     ) -> Arc<Self> {
-        let (client, ended) = (Arc::clone(client), AtomicBool::new(false));
-        let (alive_until, refusal) = (AtomicU64::new(0), OnceLock::new());
-        let lease = Self { client, session, timeout, alive_until, ended, refusal };
+        let client = Arc::clone(client);
+        let lease = Self {
+            client,
+            session,
+            timeout,
+            alive_until: AtomicU64::new(0),
+            ended: AtomicBool::new(false),
+            refusal: OnceLock::new(),
+        };
         lease.was_alive_at(sent);
         Arc::new(lease)
     }
@@ -164,22 +170,33 @@ impl Lease {
         alive: &(impl Fn() + Clone + Send + 'static),
     ) -> Option<String> {
         let until_due = || self.left().saturating_sub(self.timeout.saturating_sub(interval));
-        let (mut pause, patience) = (until_due(), interval.min(ATTEMPT));
+        let mut pause = until_due();
+        let attempt_timeout = interval.min(ATTEMPT);
         let mut pauses = Pauses::new(&self.client);
         while self.refusal.get().is_none() {
             thread::sleep(pause);
             if self.has_ended() {
                 return None;
             }
-            let (lease, alive, at) = (Arc::clone(self), alive.clone(), self.client.position());
-            let (teller, outcome) = channel();
+            let lease = Arc::clone(self);
+            let alive = alive.clone();
+            let at = self.client.position();
+            let (sender, outcome) = channel();
             // If there is no thread to be had, the attempt counts as failed.
-            let attempt = move || teller.send(lease.renew(patience * OVERLAPPING).then(alive));
+            let attempt =
+                move || sender.send(lease.renew(attempt_timeout * OVERLAPPING).then(alive));
             let _ = thread::Builder::new().spawn(attempt);
             // Neither silent servers nor a long `Retry-After` may use up the rest of the time.
             let is_urgent = self.left() + interval * 5 / 2 < self.timeout && !self.left().is_zero();
-            match outcome.recv_timeout(if is_urgent { patience / HURRY } else { patience }) {
-                Ok(Some(())) => (pause, pauses) = (until_due(), Pauses::new(&self.client)),
+            match outcome.recv_timeout(if is_urgent {
+                attempt_timeout / HURRY
+            } else {
+                attempt_timeout
+            }) {
+                Ok(Some(())) => {
+                    pause = until_due();
+                    pauses = Pauses::new(&self.client);
+                }
                 Ok(None) | Err(Disconnected) => pause = pauses.next().min(interval / 2),
                 Err(Timeout) => {
                     self.client.leave(at);
@@ -192,7 +209,8 @@ impl Lease {
 
     /// Sends a keep-alive. Returns whether it was taken.
     fn renew(&self, time: Duration) -> bool {
-        let (path, sent) = (format!("/v1/sessions/{}/keep-alive", self.session), now());
+        let path = format!("/v1/sessions/{}/keep-alive", self.session);
+        let sent = now();
         let at = self.client.position();
         let Ok(answer) = self.client.attempt(&Call::new("POST", &path), time) else { return false };
         let status = answer.status;
@@ -239,7 +257,7 @@ impl Lease {
             return Ok(());
         }
         let path = format!("/v1/sessions/{}", self.session);
-        let answer = self.client.insist(
+        let answer = self.client.send_until(
             &Call::new("DELETE", &path),
             ATTEMPT.min(time),
             Instant::now() + time,

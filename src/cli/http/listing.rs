@@ -20,7 +20,7 @@ const PAGE: u64 = 1000;
 /// The maximum size of a line in bytes. JSON takes up to six for each byte of a value.
 const LINE_BYTES: u64 = 64 * 1024 * 1024;
 /// The time for which a server may be silent, and for which a broken stream waits for a leader.
-const PATIENCE: Duration = Duration::from_secs(30);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of streams in a row that may break without a new key.
 const FRUITLESS: u32 = 3;
 
@@ -76,12 +76,12 @@ impl Wanted {
     }
 
     /// Requests the list until a server answers or the time is over.
-    pub(in crate::cli) fn insist(
+    pub(in crate::cli) fn send_until(
         &self,
         client: &Client,
         time: Duration,
     ) -> Result<Answer, Failure> {
-        client.insist(&self.call(), PATIENCE, Instant::now() + time)
+        client.send_until(&self.call(), SILENCE_TIMEOUT, Instant::now() + time)
     }
 
     /// Starts the list.
@@ -183,7 +183,7 @@ impl<'a> Listing<'a> {
 
     fn reopen(&mut self) -> Result<(), Failure> {
         self.client.leave(self.client.position());
-        self.lines = stream(self.rest.insist(self.client, PATIENCE)?, self.rest.at)?.1;
+        self.lines = stream(self.rest.send_until(self.client, SILENCE_TIMEOUT)?, self.rest.at)?.1;
         Ok(())
     }
 }

@@ -1,4 +1,7 @@
 //! Calls to a cluster over HTTP.
+//!
+//! Each command reaches its cluster through [`client`], which fails over and retries. The other
+//! files build on it: streamed lists, followed changes, and sessions.
 
 pub(super) mod answer;
 pub(super) mod client;

@@ -71,7 +71,8 @@ pub(in crate::cli) fn accept(path: &Path, offer: Offer, id: u64) {
     if let Some(Ok(own)) = files().get_mut(path)
         && (offer.id.is_some() && own.id == Some(id) || own.secret == offer.secret)
     {
-        (own.secret, own.id) = (offer.secret, Some(id));
+        own.secret = offer.secret;
+        own.id = Some(id);
     }
 }
 

@@ -13,18 +13,19 @@ use std::path::{Path, PathBuf};
 /// Fails if the file exists, unless `force` is set. Always fails for a device, a pipe or a
 /// directory, since the rename would replace it.
 pub(in crate::cli) fn part_of(file: &Path, force: bool) -> Result<PathBuf, Failure> {
-    let place = file.display();
+    let shown_path = file.display();
     match file.metadata() {
         Ok(found) if !found.is_file() => {
-            let text = format!("{place} is not a regular file: name one, or - for standard output");
+            let text =
+                format!("{shown_path} is not a regular file: name one, or - for standard output");
             Err(Failure::with_code(text, 2))
         }
         Ok(_) if !force => Err(Failure::new(format!(
-            "{place} is there already: choose another name, or pass --force"
+            "{shown_path} is there already: choose another name, or pass --force"
         ))),
         _ if matches!(access(parent(file), Access::WRITE_OK), Err(Errno::ROFS)) => {
             Err(Failure::new(format!(
-                "the directory of {place} is read-only: name another, or - for standard output"
+                "the directory of {shown_path} is read-only: name another, or - for standard output"
             )))
         }
         _ => Ok(file.with_added_extension("part")),
@@ -55,7 +56,8 @@ pub(in crate::cli) fn publish(part: &Path, file: &Path, replace: bool) -> io::Re
 
 /// Replaces the contents of a file that is a mount point, and so cannot be replaced itself.
 fn overwrite(part: &Path, file: &Path) -> io::Result<()> {
-    let (mut from, mut to) = (File::open(part)?, File::create(file)?);
+    let mut from = File::open(part)?;
+    let mut to = File::create(file)?;
     io::copy(&mut from, &mut to)?;
     to.sync_all()?;
     fs::remove_file(part)

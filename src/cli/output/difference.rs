@@ -14,7 +14,8 @@ const SEARCH: Duration = Duration::from_secs(1);
 
 /// Returns the changed lines with those around them, unless the values are easier to read whole.
 fn hunks(from: &Key<'_>, to: &Key<'_>) -> Option<String> {
-    let (from, to) = (from.value()?.plain()?, to.value()?.plain()?);
+    let from = from.value()?.plain()?;
+    let to = to.value()?.plain()?;
     [from, to].into_iter().find(|text| text.len() > SHORT && text.trim_end().contains('\n'))?;
     let hunks =
         TextDiff::configure().timeout(SEARCH).diff_lines(from, to).unified_diff().to_string();

@@ -122,8 +122,9 @@ impl Logs {
             .with_target(false)
             .with_ansi(has_colours);
         let (filter, level) = reload::Layer::new(self.filter());
-        let quiet = filter_fn(move |it| {
-            *it.level() <= Level::WARN || !modules.iter().any(|name| it.target().starts_with(name))
+        let quiet = filter_fn(move |metadata| {
+            *metadata.level() <= Level::WARN
+                || !modules.iter().any(|name| metadata.target().starts_with(name))
         });
         let registry = tracing_subscriber::registry().with(filter).with(quiet).with(Repeats);
         // A second call in the same process has no effect.
@@ -155,7 +156,7 @@ impl Logs {
     fn open(&self) -> Result<(), Failure> {
         let open = |path: &PathBuf| {
             // Opening a named pipe only for writing waits for a reader.
-            let is_pipe = path.metadata().is_ok_and(|it| it.file_type().is_fifo());
+            let is_pipe = path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo());
             let open = |read| File::options().read(read).append(true).create(true).open(path);
             let file = open(is_pipe).or_else(|_| open(false)).map(Arc::new);
             file.map_err(|e| Failure::with_code(format!("--log-file {}: {e}", path.display()), 2))
@@ -197,7 +198,8 @@ fn write_line(line: &[u8]) -> io::Result<()> {
 /// and so keep a broken server from ending.
 fn report_panic(panic: &PanicHookInfo<'_>) {
     LINES.drain();
-    let (thread, trace) = (std::thread::current(), Backtrace::capture());
+    let thread = std::thread::current();
+    let trace = Backtrace::capture();
     let name = thread.name().unwrap_or("<unnamed>");
     match trace.status() {
         BacktraceStatus::Captured => out::note(format_args!("thread '{name}' {panic}\n{trace}")),

@@ -1,9 +1,12 @@
 //! Output to terminals, logs and files.
+//!
+//! Everything for standard output and standard error goes through [`out`], which does not panic if
+//! the other end is gone.
 
-pub(super) mod ahead;
-pub(super) mod counted;
+pub(super) mod buffered;
 pub(super) mod destination;
 pub(super) mod difference;
+pub(super) mod file_progress;
 pub(super) mod items;
 pub(super) mod logging;
 pub(super) mod out;

@@ -29,12 +29,12 @@ struct Window {
 struct Recent {
     lines: BTreeMap<Line, Window>,
     /// True while a thread waits to report repeats.
-    is_attended: bool,
+    has_reporter: bool,
 }
 
 impl Recent {
     const fn new() -> Self {
-        Self { lines: BTreeMap::new(), is_attended: false }
+        Self { lines: BTreeMap::new(), has_reporter: false }
     }
 
     /// Returns whether a line is to be written. Counts it otherwise.
@@ -42,7 +42,8 @@ impl Recent {
         self.lines.retain(|_, window| window.repeats > 0 || now < window.until);
         let last = SystemTime::now();
         if let Some(window) = self.lines.get_mut(&line) {
-            (window.repeats, window.last) = (window.repeats + 1, last);
+            window.repeats += 1;
+            window.last = last;
             return false;
         }
         if self.lines.len() < LINES {
@@ -56,9 +57,11 @@ impl Recent {
         let mut reports = Vec::new();
         for ((level, text), window) in &mut self.lines {
             if window.repeats > 0 && window.until <= now {
-                let (count, at) = (window.repeats, humantime::format_rfc3339_millis(window.last));
+                let count = window.repeats;
+                let at = humantime::format_rfc3339_millis(window.last);
                 reports.push((*level, format!("{text} (repeats: {count}, the last at {at})")));
-                (window.until, window.repeats) = (now + WINDOW, 0);
+                window.until = now + WINDOW;
+                window.repeats = 0;
             }
         }
         reports
@@ -79,14 +82,14 @@ fn write(reports: Vec<Line>) {
 }
 
 /// Reports repeats until none is left.
-fn attend() {
+fn report_repeats() {
     let mut more = true;
     while more {
         thread::sleep(Duration::from_secs(1));
         let mut recent = recent();
         let reports = recent.due(Instant::now());
         more = recent.lines.values().any(|window| window.repeats > 0);
-        recent.is_attended = more;
+        recent.has_reporter = more;
         drop(recent);
         write(reports);
     }
@@ -112,8 +115,8 @@ impl<S: Subscriber> Layer<S> for Repeats {
         event.record(&mut |_: &Field, value: &dyn fmt::Debug| text += &format!("{value:?}"));
         let mut recent = recent();
         let is_new = recent.admits((level, text), Instant::now());
-        if !is_new && !recent.is_attended {
-            recent.is_attended = thread::Builder::new().spawn(attend).is_ok();
+        if !is_new && !recent.has_reporter {
+            recent.has_reporter = thread::Builder::new().spawn(report_repeats).is_ok();
         }
         is_new
     }

@@ -7,7 +7,7 @@
 //!   session.
 //! - A number is reused only if it is certain that no server holds or has logged the first command.
 //! - A query is sent once all commands before it are answered, with the highest index seen.
-//! - At most [`WINDOW`] numbers are unacknowledged.
+//! - At most `WINDOW` numbers are unacknowledged.
 
 mod order;
 mod send;
@@ -19,7 +19,7 @@ use super::{Error, Lost, State};
 use crate::engine::sessions::Batch;
 use crate::engine::{Consistency, Index, SessionId};
 use crate::wire::{Request, ToClient, ToServer};
-pub use order::Place;
+pub use order::Ordinal;
 use order::{Next, Order};
 use session::Phase;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +32,7 @@ const ACKNOWLEDGE: u64 = 128;
 /// The delay after which fewer are acknowledged.
 const ACKNOWLEDGE_AFTER: Duration = Duration::from_secs(1);
 /// The time that announced events may take to arrive before the client tries another server.
-const EVENTS_PATIENCE: Duration = Duration::from_secs(2);
+const EVENTS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay before the first retry of a refused request. It doubles with each further retry.
 const RETRY_FIRST: Duration = Duration::from_millis(20);
 /// The longest delay before a retry.
@@ -82,7 +82,7 @@ pub enum Effect {
     /// Send this frame on the connection.
     Send(ToServer),
     /// Hand the result of an operation to the program.
-    Complete(Place, Result<Answered, Error>),
+    Complete(Ordinal, Result<Answered, Error>),
     /// Hand these events to the program.
     Deliver(Batch),
     /// The client's state has changed.
@@ -106,12 +106,12 @@ struct Payload {
 
 /// The purpose of a request.
 #[derive(Clone, Copy, Debug)]
-enum About {
+enum Purpose {
     Register { at: Duration },
     KeepAlive { at: Duration, sequence: u64, events: Index },
     Unregister,
     Abandon(SessionId),
-    Operation(Place),
+    Operation(Ordinal),
 }
 
 /// The delay before refused requests are retried.
@@ -165,17 +165,17 @@ pub struct Core {
     state: State,
     /// The time of connection, if connected.
     connected: Option<Duration>,
-    requests: BTreeMap<u64, About>,
+    requests: BTreeMap<u64, Purpose>,
     next_request: u64,
     /// Commands without an answer.
     ///
     /// Of these, `commands` are to be sent. Those in `failing` are refused for good, and fail once
     /// it is certain that their numbers are free.
-    unanswered: BTreeSet<Place>,
-    commands: BTreeSet<Place>,
-    failing: BTreeMap<Place, Error>,
+    unanswered: BTreeSet<Ordinal>,
+    commands: BTreeSet<Ordinal>,
+    failing: BTreeMap<Ordinal, Error>,
     /// Queries to send.
-    queries: BTreeSet<Place>,
+    queries: BTreeSet<Ordinal>,
     numbers: Numbers,
     /// The program has taken all events up to this index.
     taken: Index,
@@ -249,21 +249,21 @@ impl Core {
     }
 
     /// Accepts an operation from the program.
-    pub fn submit(&mut self, operation: Operation) -> Place {
+    pub fn submit(&mut self, operation: Operation) -> Ordinal {
         let command = matches!(operation, Operation::Command { .. });
-        let place = self
+        let ordinal = self
             .order
             .push(command, Payload { operation, sequence: 0, uncertain: false, in_flight: false });
         if let Some(error) = self.phase.refusal().or_else(|| self.closing.then_some(Error::Closed))
         {
-            self.order.answer(place, Err(error));
+            self.order.answer(ordinal, Err(error));
         } else if command {
-            self.unanswered.insert(place);
-            self.commands.insert(place);
+            self.unanswered.insert(ordinal);
+            self.commands.insert(ordinal);
         } else {
-            self.queries.insert(place);
+            self.queries.insert(ordinal);
         }
-        place
+        ordinal
     }
 
     /// Records that the program has taken all events up to this index.
@@ -299,16 +299,16 @@ impl Core {
 
     /// Marks all requests in flight for sending again.
     fn forget_requests(&mut self) {
-        for (_, about) in std::mem::take(&mut self.requests) {
-            let About::Operation(place) = about else { continue };
-            let Some(payload) = self.order.get_mut(place) else { continue };
+        for (_, purpose) in std::mem::take(&mut self.requests) {
+            let Purpose::Operation(ordinal) = purpose else { continue };
+            let Some(payload) = self.order.get_mut(ordinal) else { continue };
             payload.in_flight = false;
             if let Operation::Command { .. } = payload.operation {
                 payload.uncertain = true;
-                self.commands.insert(place);
+                self.commands.insert(ordinal);
             } else {
-                self.order.unsent(place);
-                self.queries.insert(place);
+                self.order.unsent(ordinal);
+                self.queries.insert(ordinal);
             }
         }
     }
@@ -328,19 +328,19 @@ impl Core {
         }
     }
 
-    fn request(&mut self, about: About, request: Request) {
+    fn request(&mut self, purpose: Purpose, request: Request) {
         self.next_request += 1;
         let id = self.next_request;
-        self.requests.insert(id, about);
+        self.requests.insert(id, purpose);
         self.effects.push(Effect::Send(ToServer::Request { id, request }));
     }
 
     /// Handles a frame from the server.
-    pub fn told(&mut self, now: Duration, told: ToClient) {
-        match told {
+    pub fn receive(&mut self, now: Duration, frame: ToClient) {
+        match frame {
             ToClient::Reply { id, result } => match self.requests.remove(&id) {
-                Some(About::Operation(place)) => self.replied(now, place, result),
-                Some(about) => self.session_replied(now, about, result),
+                Some(Purpose::Operation(ordinal)) => self.replied(now, ordinal, result),
+                Some(purpose) => self.session_replied(now, purpose, result),
                 None => {}
             },
             ToClient::Events { session, batches } => {
@@ -364,10 +364,12 @@ impl Core {
         self.turned = now;
         while let Some(next) = self.order.next() {
             match next {
-                Next::Complete(place, result) => self.effects.push(Effect::Complete(place, result)),
+                Next::Complete(ordinal, result) => {
+                    self.effects.push(Effect::Complete(ordinal, result));
+                }
                 Next::Deliver(batch) => self.effects.push(Effect::Deliver(batch)),
-                Next::Again(place) => {
-                    self.queries.insert(place);
+                Next::Again(ordinal) => {
+                    self.queries.insert(ordinal);
                 }
             }
         }

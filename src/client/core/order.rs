@@ -19,8 +19,8 @@ use crate::engine::Index;
 use crate::engine::sessions::Batch;
 use std::collections::{BTreeSet, VecDeque};
 
-/// An operation's place in the order of submission, from 0.
-pub type Place = u64;
+/// An operation's position in the order of submission, from 0.
+pub type Ordinal = u64;
 
 #[derive(Debug)]
 struct Slot<P> {
@@ -33,19 +33,19 @@ struct Slot<P> {
 #[derive(Debug)]
 struct Held {
     batch: Batch,
-    /// Operations sent before the batch arrived have a lower place.
-    until: Place,
+    /// Operations sent before the batch arrived have a lower ordinal.
+    until: Ordinal,
 }
 
 /// The next step of the order.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Next {
     /// This operation is complete.
-    Complete(Place, Result<Answered, Error>),
+    Complete(Ordinal, Result<Answered, Error>),
     /// Hand these events to the program.
     Deliver(Batch),
     /// The answer to this query is too old: send it again.
-    Again(Place),
+    Again(Ordinal),
 }
 
 /// A batch does not follow the previous one: events are missing or repeated.
@@ -55,13 +55,13 @@ pub(crate) struct Gap;
 #[derive(Debug)]
 pub(crate) struct Order<P> {
     slots: VecDeque<Slot<P>>,
-    /// The place of the first slot.
-    first: Place,
+    /// The ordinal of the first slot.
+    first: Ordinal,
     /// Operations that were sent and not answered: a server may be executing them.
-    commands: BTreeSet<Place>,
-    queries: BTreeSet<Place>,
-    /// Every operation that was ever sent has a lower place.
-    sent: Place,
+    commands: BTreeSet<Ordinal>,
+    queries: BTreeSet<Ordinal>,
+    /// Every operation that was ever sent has a lower ordinal.
+    sent: Ordinal,
     batches: VecDeque<Held>,
     /// The session's last received batch, or 0 if there is none.
     received: Index,
@@ -91,9 +91,9 @@ impl<P> Default for Order<P> {
 }
 
 impl<P> Order<P> {
-    pub(crate) fn push(&mut self, command: bool, payload: P) -> Place {
+    pub(crate) fn push(&mut self, command: bool, payload: P) -> Ordinal {
         self.slots.push_back(Slot { payload, command, answer: None });
-        self.first + self.slots.len() as Place - 1
+        self.first + self.slots.len() as Ordinal - 1
     }
 
     /// Returns the number of incomplete operations.
@@ -105,41 +105,41 @@ impl<P> Order<P> {
         self.slots.is_empty()
     }
 
-    fn slot(&mut self, place: Place) -> Option<&mut Slot<P>> {
-        let at = usize::try_from(place.checked_sub(self.first)?).ok()?;
+    fn slot(&mut self, ordinal: Ordinal) -> Option<&mut Slot<P>> {
+        let at = usize::try_from(ordinal.checked_sub(self.first)?).ok()?;
         self.slots.get_mut(at)
     }
 
-    /// Returns the payload at this place, if the operation is incomplete.
-    pub(crate) fn get_mut(&mut self, place: Place) -> Option<&mut P> {
-        self.slot(place).map(|slot| &mut slot.payload)
+    /// Returns the payload with this ordinal, if the operation is incomplete.
+    pub(crate) fn get_mut(&mut self, ordinal: Ordinal) -> Option<&mut P> {
+        self.slot(ordinal).map(|slot| &mut slot.payload)
     }
 
     /// Marks an operation as sent: from now on it may have an effect or an answer.
-    pub(crate) fn sent(&mut self, place: Place) {
-        let Some(command) = self.slot(place).map(|slot| slot.command) else { return };
+    pub(crate) fn sent(&mut self, ordinal: Ordinal) {
+        let Some(command) = self.slot(ordinal).map(|slot| slot.command) else { return };
         if command {
-            self.commands.insert(place)
+            self.commands.insert(ordinal)
         } else {
-            self.queries.insert(place)
+            self.queries.insert(ordinal)
         };
-        self.sent = self.sent.max(place + 1);
+        self.sent = self.sent.max(ordinal + 1);
     }
 
     /// Marks an operation as not sent: it has no effect until it is sent again.
-    pub(crate) fn unsent(&mut self, place: Place) {
-        self.commands.remove(&place);
-        self.queries.remove(&place);
+    pub(crate) fn unsent(&mut self, ordinal: Ordinal) {
+        self.commands.remove(&ordinal);
+        self.queries.remove(&ordinal);
     }
 
-    pub(crate) fn answer(&mut self, place: Place, answer: Result<Answered, Error>) {
-        let Some(slot) = self.slot(place) else { return };
+    pub(crate) fn answer(&mut self, ordinal: Ordinal, answer: Result<Answered, Error>) {
+        let Some(slot) = self.slot(ordinal) else { return };
         if slot.answer.is_some() {
             return;
         }
         let index = answer.as_ref().map_or(0, |answered| answered.index);
         slot.answer = Some(answer);
-        self.unsent(place);
+        self.unsent(ordinal);
         self.seen = self.seen.max(index);
     }
 
@@ -150,7 +150,8 @@ impl<P> Order<P> {
             if batch.previous > self.received || batch.index <= self.received {
                 return Err(Gap);
             }
-            (self.received, self.heard) = (batch.index, batch.index);
+            self.received = batch.index;
+            self.heard = batch.index;
             self.seen = self.seen.max(batch.index);
             self.batches.push_back(Held { batch, until: self.sent });
         }
@@ -203,7 +204,8 @@ impl<P> Order<P> {
     /// returns true if a query is in progress that may not have seen it.
     fn is_held(&self, queries: bool) -> bool {
         let Some(held) = self.batches.front() else { return false };
-        let before = |sent: &BTreeSet<Place>| sent.first().is_some_and(|&place| place < held.until);
+        let before =
+            |sent: &BTreeSet<Ordinal>| sent.first().is_some_and(|&ordinal| ordinal < held.until);
         before(&self.commands) || queries && before(&self.queries)
     }
 
@@ -213,7 +215,9 @@ impl<P> Order<P> {
             return if self.is_held(true) { None } else { self.deliver(Index::MAX) };
         };
         if let Ok(Answered { index, event_index, .. }) = answer {
-            let (index, event_index, command) = (*index, event_index.unwrap_or(0), *command);
+            let index = *index;
+            let event_index = event_index.unwrap_or(0);
+            let command = *command;
             if event_index > self.heard {
                 return None;
             }
@@ -233,9 +237,9 @@ impl<P> Order<P> {
             }
             self.completed = self.completed.max(index);
         }
-        let place = self.first;
+        let ordinal = self.first;
         self.first += 1;
         let answer = self.slots.pop_front()?.answer?;
-        Some(Next::Complete(place, answer))
+        Some(Next::Complete(ordinal, answer))
     }
 }

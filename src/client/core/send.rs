@@ -1,7 +1,7 @@
 //! Sending operations, handling their answers and refusals, and sending them again.
 
 use super::super::{Error, Lost};
-use super::{About, Answered, Core, Operation, Place, WINDOW};
+use super::{Answered, Core, Operation, Ordinal, Purpose, WINDOW};
 use crate::engine::machine::Outcome;
 use crate::engine::sessions::SessionError;
 use crate::wire::Request;
@@ -18,13 +18,14 @@ impl Core {
         // If the session may be over, commands that could still move to the next session are not
         // sent.
         let over = self.valid_until().is_none_or(|until| now >= until);
-        while let Some(&place) = self.commands.first() {
+        while let Some(&ordinal) = self.commands.first() {
             // The numbers from a failing command on may be free soon.
-            if self.failing.first_key_value().is_some_and(|(&failing, _)| failing < place) {
+            if self.failing.first_key_value().is_some_and(|(&failing, _)| failing < ordinal) {
                 break;
             }
-            let (last, acknowledged) = (self.numbers.last, self.numbers.acknowledged);
-            let Some(payload) = self.order.get_mut(place) else { break };
+            let last = self.numbers.last;
+            let acknowledged = self.numbers.acknowledged;
+            let Some(payload) = self.order.get_mut(ordinal) else { break };
             if payload.sequence == 0 {
                 if over || last - acknowledged >= WINDOW {
                     break;
@@ -34,38 +35,44 @@ impl Core {
             }
             payload.in_flight = true;
             let Operation::Command { mode, ref bytes } = payload.operation else { break };
-            let (sequence, operation) = (payload.sequence, bytes.clone());
-            self.commands.remove(&place);
-            self.order.sent(place);
+            let sequence = payload.sequence;
+            let operation = bytes.clone();
+            self.commands.remove(&ordinal);
+            self.order.sent(ordinal);
             self.request(
-                About::Operation(place),
+                Purpose::Operation(ordinal),
                 Request::Command { session, sequence, mode, operation },
             );
         }
-        while let Some(&place) = self.queries.first() {
-            if self.unanswered.first().is_some_and(|&command| command < place) {
+        while let Some(&ordinal) = self.queries.first() {
+            if self.unanswered.first().is_some_and(|&command| command < ordinal) {
                 break;
             }
             let index = self.order.seen();
-            let Some(payload) = self.order.get_mut(place) else { break };
+            let Some(payload) = self.order.get_mut(ordinal) else { break };
             payload.in_flight = true;
             let Operation::Query { consistency, ref bytes } = payload.operation else { break };
             let operation = bytes.clone();
-            self.queries.remove(&place);
-            self.order.sent(place);
+            self.queries.remove(&ordinal);
+            self.order.sent(ordinal);
             self.request(
-                About::Operation(place),
+                Purpose::Operation(ordinal),
                 Request::Query { session, consistency, index, operation },
             );
         }
     }
 
     /// Handles the reply to an operation.
-    pub(super) fn replied(&mut self, now: Duration, place: Place, result: Result<Reply, Refusal>) {
-        let Some(payload) = self.order.get_mut(place) else { return };
+    pub(super) fn replied(
+        &mut self,
+        now: Duration,
+        ordinal: Ordinal,
+        result: Result<Reply, Refusal>,
+    ) {
+        let Some(payload) = self.order.get_mut(ordinal) else { return };
         payload.in_flight = false;
-        let (sequence, command) =
-            (payload.sequence, matches!(payload.operation, Operation::Command { .. }));
+        let sequence = payload.sequence;
+        let command = matches!(payload.operation, Operation::Command { .. });
         match result {
             Ok(Reply { index, event_index, output, consistency, .. }) => {
                 self.backoff.reset();
@@ -78,28 +85,28 @@ impl Core {
                     // its number.
                     _ => Err(Error::Malformed),
                 };
-                self.answered(place, sequence, answer);
+                self.answered(ordinal, sequence, answer);
             }
-            Err(refusal) if command => self.command_refused(now, place, refusal),
-            Err(Refusal::Malformed) => self.answered(place, 0, Err(Error::Malformed)),
-            Err(Refusal::TooLarge) => self.answered(place, 0, Err(Error::TooLarge)),
+            Err(refusal) if command => self.command_refused(now, ordinal, refusal),
+            Err(Refusal::Malformed) => self.answered(ordinal, 0, Err(Error::Malformed)),
+            Err(Refusal::TooLarge) => self.answered(ordinal, 0, Err(Error::TooLarge)),
             Err(Refusal::Access(error)) if !error.is_passing() => {
-                self.answered(place, 0, Err(Error::Access(error)));
+                self.answered(ordinal, 0, Err(Error::Access(error)));
             }
             Err(refusal) => {
-                self.order.unsent(place);
-                self.queries.insert(place);
+                self.order.unsent(ordinal);
+                self.queries.insert(ordinal);
                 self.refused(now, &refusal);
             }
         }
     }
 
-    fn answered(&mut self, place: Place, sequence: u64, answer: Result<Answered, Error>) {
-        self.unanswered.remove(&place);
+    fn answered(&mut self, ordinal: Ordinal, sequence: u64, answer: Result<Answered, Error>) {
+        self.unanswered.remove(&ordinal);
         if sequence != 0 {
             self.numbers.answer(sequence);
         }
-        self.order.answer(place, answer);
+        self.order.answer(ordinal, answer);
     }
 
     /// Delays the next attempt after a refusal.
@@ -113,29 +120,29 @@ impl Core {
         }
     }
 
-    fn command_refused(&mut self, now: Duration, place: Place, refusal: Refusal) {
-        let Some(payload) = self.order.get_mut(place) else { return };
+    fn command_refused(&mut self, now: Duration, ordinal: Ordinal, refusal: Refusal) {
+        let Some(payload) = self.order.get_mut(ordinal) else { return };
         match refusal {
             Refusal::TooLarge => {
-                self.failing.insert(place, Error::TooLarge);
+                self.failing.insert(ordinal, Error::TooLarge);
                 return;
             }
             Refusal::Malformed => {
                 // Servers refuse such a command before they hold or log it, so no earlier attempt
                 // has its number.
                 payload.uncertain = false;
-                self.failing.insert(place, Error::Malformed);
+                self.failing.insert(ordinal, Error::Malformed);
                 return;
             }
             Refusal::Access(error) if error.is_passing() => {}
             Refusal::Access(_) | Refusal::Configuration(_) => {
                 // An earlier attempt may have been applied before the token lost its right.
                 let error = if payload.uncertain { Error::Unknown } else { refusal.into() };
-                self.failing.insert(place, error);
+                self.failing.insert(ordinal, error);
                 return;
             }
             Refusal::StorageFull | Refusal::Quota(_) if !payload.uncertain => {
-                self.failing.insert(place, refusal.into());
+                self.failing.insert(ordinal, refusal.into());
                 return;
             }
             Refusal::Session(SessionError::SequenceGap { expected })
@@ -144,21 +151,21 @@ impl Core {
             Refusal::Timeout { maybe_applied } => payload.uncertain |= maybe_applied,
             _ => {}
         }
-        self.commands.insert(place);
+        self.commands.insert(ordinal);
         self.refused(now, &refusal);
     }
 
     /// Fails commands that are refused for good, once it is certain that their numbers are unused.
     /// The next commands get these numbers.
     pub(super) fn settle_failing(&mut self, now: Duration) {
-        let Some(&place) = self.unanswered.first() else { return };
-        if !self.failing.contains_key(&place) {
+        let Some(&ordinal) = self.unanswered.first() else { return };
+        if !self.failing.contains_key(&ordinal) {
             return;
         }
-        let numbered: Vec<Place> = self.unanswered.iter().copied().collect();
+        let numbered: Vec<Ordinal> = self.unanswered.iter().copied().collect();
         let mut free = None;
-        for &place in &numbered {
-            let Some(payload) = self.order.get_mut(place).filter(|payload| payload.sequence != 0)
+        for &ordinal in &numbered {
+            let Some(payload) = self.order.get_mut(ordinal).filter(|payload| payload.sequence != 0)
             else {
                 break;
             };
@@ -172,13 +179,13 @@ impl Core {
         }
         let Some(free) = free else { return };
         self.numbers.last = free - 1;
-        for place in numbered {
-            if let Some(payload) = self.order.get_mut(place) {
+        for ordinal in numbered {
+            if let Some(payload) = self.order.get_mut(ordinal) {
                 payload.sequence = 0;
             }
-            self.order.unsent(place);
-            if let Some(error) = self.failing.remove(&place) {
-                self.answered(place, 0, Err(error));
+            self.order.unsent(ordinal);
+            if let Some(error) = self.failing.remove(&ordinal) {
+                self.answered(ordinal, 0, Err(error));
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The client's session: registration, keep-alives, loss, replacement and closing.
 
 use super::super::{Error, Lost, State};
-use super::{ACKNOWLEDGE, ACKNOWLEDGE_AFTER, About, Core, EVENTS_PATIENCE, Effect, Numbers};
+use super::{ACKNOWLEDGE, ACKNOWLEDGE_AFTER, Core, EVENTS_TIMEOUT, Effect, Numbers, Purpose};
 use crate::engine::machine::Outcome;
 use crate::engine::sessions::SessionError;
 use crate::engine::{Index, SessionId};
@@ -12,7 +12,7 @@ use std::time::Duration;
 /// The number of keep-alives per timeout.
 const SIGNS: u32 = 4;
 /// The client leaves a server if no keep-alive succeeds for one part in this many of the timeout.
-const PATIENCE: u32 = 2;
+const LEAVE_DIVISOR: u32 = 2;
 
 #[derive(Debug)]
 pub(super) enum Phase {
@@ -78,12 +78,12 @@ impl Core {
                 let name = self.settings.name.clone();
                 let lock_delay_ms = ms(self.settings.lock_delay);
                 let request = Request::Register { timeout_ms, name, key, lock_delay_ms };
-                self.request(About::Register { at: now }, request);
+                self.request(Purpose::Register { at: now }, request);
             }
             Phase::Open(open) => {
                 let session = open.id;
-                if now >= open.confirmed.max(connected) + open.timeout / PATIENCE
-                    || self.lacking.is_some_and(|since| now >= since + EVENTS_PATIENCE)
+                if now >= open.confirmed.max(connected) + open.timeout / LEAVE_DIVISOR
+                    || self.lacking.is_some_and(|since| now >= since + EVENTS_TIMEOUT)
                 {
                     self.lacking = None;
                     return self.reconnect();
@@ -92,17 +92,19 @@ impl Core {
                     open.closing = true;
                     // Its locks pass on before the answer arrives.
                     self.effects.push(Effect::Lost(session, Lost::GivenUp));
-                    return self.request(About::Unregister, Request::Unregister { session });
+                    return self.request(Purpose::Unregister, Request::Unregister { session });
                 }
                 if open.alive_at.is_some() {
                     return;
                 }
-                (open.sent, open.alive_at, open.hurry) = (now, Some(now), false);
-                let (sequence, events) =
-                    (self.numbers.answered, self.taken.min(self.order.received()));
+                open.sent = now;
+                open.alive_at = Some(now);
+                open.hurry = false;
+                let sequence = self.numbers.answered;
+                let events = self.taken.min(self.order.received());
                 self.taken_batches = 0;
                 let request = Request::KeepAlive { session, sequence, event_index: events };
-                self.request(About::KeepAlive { at: now, sequence, events }, request);
+                self.request(Purpose::KeepAlive { at: now, sequence, events }, request);
                 self.end_abandoned();
             }
             Phase::Lost(_) | Phase::Closed(_) => {}
@@ -115,8 +117,8 @@ impl Core {
         match &self.phase {
             Phase::Absent { asked } => (!asked).then_some(self.backoff.until),
             Phase::Open(open) => {
-                let mut at = open.confirmed.max(connected) + open.timeout / PATIENCE;
-                at = self.lacking.map_or(at, |since| at.min(since + EVENTS_PATIENCE));
+                let mut at = open.confirmed.max(connected) + open.timeout / LEAVE_DIVISOR;
+                at = self.lacking.map_or(at, |since| at.min(since + EVENTS_TIMEOUT));
                 if self.closing && self.order.is_empty() && !open.closing {
                     at = at.min(self.backoff.until);
                 }
@@ -156,7 +158,8 @@ impl Core {
     pub(super) fn follow(&mut self) {
         let after = self.order.received();
         let Phase::Open(open) = &mut self.phase else { return };
-        (open.hurry, open.alive_at) = (true, None);
+        open.hurry = true;
+        open.alive_at = None;
         let session = open.id;
         self.effects.push(Effect::Send(ToServer::Follow { session, after }));
     }
@@ -172,12 +175,12 @@ impl Core {
     pub(super) fn session_replied(
         &mut self,
         now: Duration,
-        about: About,
+        purpose: Purpose,
         result: Result<Reply, Refusal>,
     ) {
-        match (about, result) {
+        match (purpose, result) {
             (
-                About::Register { at },
+                Purpose::Register { at },
                 Ok(Reply { output: Outcome::Registered { session, timeout_ms }, .. }),
             ) => {
                 // A registration may wait for an election. That says nothing against the server.
@@ -185,28 +188,29 @@ impl Core {
                 self.open(session, Duration::from_millis(timeout_ms), at);
             }
             (
-                About::KeepAlive { at, sequence, events },
+                Purpose::KeepAlive { at, sequence, events },
                 Ok(Reply { output: Outcome::KeptAlive { .. }, .. }),
             ) => {
                 let Phase::Open(open) = &mut self.phase else { return };
-                (open.confirmed, open.alive_at) = (open.confirmed.max(at), None);
+                open.confirmed = open.confirmed.max(at);
+                open.alive_at = None;
                 open.acknowledged = open.acknowledged.max(events);
                 self.numbers.acknowledged = self.numbers.acknowledged.max(sequence);
                 self.backoff.reset();
                 self.turn_to(State::Connected);
             }
-            (About::Abandon(session), Ok(_) | Err(Refusal::Session(_) | Refusal::Access(_))) => {
+            (Purpose::Abandon(session), Ok(_) | Err(Refusal::Session(_) | Refusal::Access(_))) => {
                 self.abandoned.remove(&session);
             }
-            (About::Abandon(_), Err(_)) => {}
-            (About::Unregister, Ok(_) | Err(Refusal::Session(_))) => self.end(Error::Closed),
-            (About::KeepAlive { .. }, Err(Refusal::Session(error))) => self.lose(error.into()),
+            (Purpose::Abandon(_), Err(_)) => {}
+            (Purpose::Unregister, Ok(_) | Err(Refusal::Session(_))) => self.end(Error::Closed),
+            (Purpose::KeepAlive { .. }, Err(Refusal::Session(error))) => self.lose(error.into()),
             (_, Err(Refusal::Access(error))) if !error.is_passing() => {
                 self.end(Error::Access(error));
             }
             (_, Err(Refusal::Configuration(error))) => self.end(Error::Configuration(error)),
             // A program that connects learns of a quota. One that replaces its session waits.
-            (About::Register { .. }, Err(full @ (Refusal::StorageFull | Refusal::Quota(_))))
+            (Purpose::Register { .. }, Err(full @ (Refusal::StorageFull | Refusal::Quota(_))))
                 if self.registrations == 0 =>
             {
                 self.end(full.into());
@@ -214,8 +218,13 @@ impl Core {
             (_, refused) => {
                 match &mut self.phase {
                     Phase::Absent { asked } => *asked = false,
-                    Phase::Open(open) if matches!(about, About::Unregister) => open.closing = false,
-                    Phase::Open(open) => (open.alive_at, open.hurry) = (None, true),
+                    Phase::Open(open) if matches!(purpose, Purpose::Unregister) => {
+                        open.closing = false;
+                    }
+                    Phase::Open(open) => {
+                        open.alive_at = None;
+                        open.hurry = true;
+                    }
                     _ => {}
                 }
                 if let Err(Refusal::Session(SessionError::IdempotencyMismatch)) = refused {
@@ -277,7 +286,7 @@ impl Core {
     pub(super) fn end_abandoned(&mut self) {
         if self.connected.is_some() {
             for session in self.abandoned.clone() {
-                self.request(About::Abandon(session), Request::Unregister { session });
+                self.request(Purpose::Abandon(session), Request::Unregister { session });
             }
         }
     }
@@ -287,29 +296,29 @@ impl Core {
             self.effects.push(Effect::Lost(session, lost));
         }
         self.forget_requests();
-        for (place, error) in std::mem::take(&mut self.failing) {
-            self.fail(place, error);
+        for (ordinal, error) in std::mem::take(&mut self.failing) {
+            self.fail(ordinal, error);
         }
-        for place in self.unanswered.clone() {
-            if self.order.get_mut(place).is_some_and(|payload| payload.sequence != 0) {
-                self.fail(place, Error::Unknown);
+        for ordinal in self.unanswered.clone() {
+            if self.order.get_mut(ordinal).is_some_and(|payload| payload.sequence != 0) {
+                self.fail(ordinal, Error::Unknown);
             }
         }
         self.order.end_session();
         self.lacking = None;
     }
 
-    fn fail(&mut self, place: super::Place, error: Error) {
-        self.unanswered.remove(&place);
-        self.commands.remove(&place);
-        self.queries.remove(&place);
-        self.order.answer(place, Err(error));
+    fn fail(&mut self, ordinal: super::Ordinal, error: Error) {
+        self.unanswered.remove(&ordinal);
+        self.commands.remove(&ordinal);
+        self.queries.remove(&ordinal);
+        self.order.answer(ordinal, Err(error));
     }
 
     fn fail_all(&mut self, error: &Error) {
         let all: Vec<_> = self.unanswered.iter().chain(&self.queries).copied().collect();
-        for place in all {
-            self.fail(place, error.clone());
+        for ordinal in all {
+            self.fail(ordinal, error.clone());
         }
     }
 

@@ -1,11 +1,11 @@
 //! Encodings for the operations of a state machine in the log, on the wire and in snapshots.
 
 use super::StateMachine;
-use crate::consensus::membership::configuration::Configuration;
+use crate::raft::Configuration;
 use crate::sessions::{KeepAlive, Keyed, Register, Unregister};
 use bincode::enc::write::SizeWriter;
 use copycat_protocol::access::AccessChange;
-use copycat_protocol::limited;
+use copycat_protocol::bounded_decoder;
 use copycat_protocol::{DecodeError, Kind, decode};
 use copycat_storage::EntryRef;
 use serde::{Serialize, de::DeserializeOwned};
@@ -60,11 +60,11 @@ impl Codec for Bincode {
     }
 
     fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
-        limited::whole(bytes).ok()
+        bounded_decoder::whole(bytes).ok()
     }
 
     fn refusal<T: DeserializeOwned>(bytes: &[u8]) -> Option<String> {
-        limited::whole::<T>(bytes).err().map(|e| e.to_string())
+        bounded_decoder::whole::<T>(bytes).err().map(|e| e.to_string())
     }
 }
 

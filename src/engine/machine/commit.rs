@@ -1,6 +1,6 @@
 //! The input of a state machine's callbacks, and the operations that they may use.
 
-use super::principals::{Principal, Principals};
+use super::access::{Principal, Principals};
 use super::timers::{REPEATS, Timer, TimerId, Timers};
 use crate::sessions::{CommandName, Published, Sessions};
 use copycat_protocol::access::{ANONYMOUS, AccessError, Right, Space, TokenId};
@@ -158,7 +158,10 @@ impl<E> Context<E> {
     /// Sets the current entry. One context serves all entries, so that its lists are not allocated
     /// for each of them.
     pub(super) fn turn_to(&mut self, index: Index, time: u64) {
-        (self.index, self.time, self.work, self.command_start) = (index, time, 0, 0);
+        self.index = index;
+        self.time = time;
+        self.work = 0;
+        self.command_start = 0;
     }
 
     /// Returns bytes for the machine to keep. If they are nearly all of the bytes of the command
@@ -375,7 +378,8 @@ impl<E> Context<E> {
     #[must_use]
     pub fn has_backlog(&self, session: SessionId, most: u64) -> bool {
         let sent = self.published.get(&session).map_or((0, 0), Published::counted);
-        self.sessions.get(session).is_some_and(|it| it.has_backlog(sent, most))
+        let (events, bytes) = sent;
+        self.sessions.get(session).is_some_and(|open| open.has_backlog(events, bytes, most))
     }
 
     /// Returns whether a session is open.
@@ -492,7 +496,8 @@ impl<E> Context<E> {
         let mut unwanted = |event: &[u8]| subject(event).map(|s| subjects.insert(s)).is_some();
         self.work += self.sessions.withdraw(session, self.index, &mut unwanted);
         let sent = self.published.remove(&session).unwrap_or_default();
-        let mut sent: Published = sent.iter().filter(|it| !unwanted(it)).map(Vec::from).collect();
+        let mut sent: Published =
+            sent.iter().filter(|event| !unwanted(event)).map(Vec::from).collect();
         for event in subjects.into_iter().filter_map(summary) {
             let event = (self.encode)(&event);
             self.event_bytes += event.len() as u64;

@@ -10,14 +10,14 @@
 //!   that a snapshot contains.
 
 use super::Notice;
+use super::access::{Principal, changed_access};
 use super::commit::{Commit, Context, Later, Topic};
-use super::live::{Live, Origin};
-use super::principals::{Principal, changed_access};
+use super::held_entries::{HeldEntries, Origin};
 use super::timers::TimerId;
 use super::values::ValueReader;
 use super::{Codec, CompactionMode, StateMachine};
-use crate::consensus::membership::configuration::Configuration;
 use crate::planted_here;
+use crate::raft::Configuration;
 use crate::sessions::{Answer, Keyed, Outcome, Session, Sessions, Tails};
 use copycat_protocol::access::AccessChange;
 use copycat_protocol::access::AccessError;
@@ -91,7 +91,7 @@ pub struct Executor<M: StateMachine> {
     /// The term of the entry at `applied`.
     pub(super) term: Term,
     pub(super) time: u64,
-    pub(super) live: Live,
+    pub(super) live: HeldEntries,
     /// Sessions ended for too many unacknowledged events by the current entry.
     pub(super) overflowed: Vec<SessionId>,
     /// Entries that are no longer held due to the current entry.
@@ -112,7 +112,8 @@ pub struct Executor<M: StateMachine> {
 
 impl<M: StateMachine> std::fmt::Debug for Executor<M> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (applied, live) = (self.applied, self.live.len());
+        let applied = self.applied;
+        let live = self.live.len();
         f.debug_struct("Executor")
             .field("applied", &applied)
             .field("live", &live)
@@ -137,7 +138,7 @@ impl<M: StateMachine> Executor<M> {
             applied: 0,
             term: 0,
             time: 0,
-            live: Live::default(),
+            live: HeldEntries::default(),
             overflowed: Vec::new(),
             released: SmallVec::new(),
             unheld: Vec::new(),
@@ -180,7 +181,7 @@ impl<M: StateMachine> Executor<M> {
     }
 
     /// Returns the set of entries that the machine holds.
-    pub(crate) fn held(&self) -> &Live {
+    pub(crate) fn held(&self) -> &HeldEntries {
         &self.live
     }
 
@@ -233,7 +234,8 @@ impl<M: StateMachine> Executor<M> {
 
     /// Returns a function that tells how many milliseconds a timer has left in the present state.
     pub fn times_left(&self) -> impl Fn(TimerId) -> u64 + Send + use<M> {
-        let (timers, time) = (self.context.timers.clone(), self.time());
+        let timers = self.context.timers.clone();
+        let time = self.time();
         move |timer| timers.due_of(timer).map_or(0, |due| due.saturating_sub(time))
     }
 
@@ -295,9 +297,10 @@ impl<M: StateMachine> Executor<M> {
         let answers = match kind {
             Kind::Command => SmallVec::from([self.numbered(&entry, time)]),
             Kind::KeyedCommand => Keyed::fields(entry.data).map_or_else(malformed, |keyed| {
-                let start = keyed.1.as_ptr().addr().wrapping_sub(entry.data.as_ptr().addr());
+                let (key, operation, window_ms) = keyed;
+                let start = operation.as_ptr().addr().wrapping_sub(entry.data.as_ptr().addr());
                 self.context.command_start = u32::try_from(start).unwrap_or(0);
-                SmallVec::from([self.keyed(&entry, time, keyed)])
+                SmallVec::from([self.keyed(&entry, time, key, operation, window_ms)])
             }),
             Kind::Register => Register::decode(entry.data).map_or_else(malformed, |register| {
                 SmallVec::from([self.register(&entry, time, register)])
@@ -450,10 +453,13 @@ impl<M: StateMachine> Executor<M> {
 
     /// Applies an operation of the state machine.
     pub(super) fn operate(&mut self, session: SessionId, time: u64, operation: &[u8]) -> Outcome {
-        let (index, next_timer) = (self.context.index(), self.context.next_timer);
+        let index = self.context.index();
+        let next_timer = self.context.next_timer;
         let Some(command) = M::hooks().decode(operation) else { return Outcome::Malformed };
         let authorize = |caller: Principal<'_>| command.authorize(&self.machine, &caller);
-        if let Err(error) = self.caller(session).and_then(|it| it.map_or(Ok(()), authorize)) {
+        if let Err(error) =
+            self.caller(session).and_then(|principal| principal.map_or(Ok(()), authorize))
+        {
             return Outcome::Denied(error);
         }
         let commit = Commit { index, time, session, operation };
@@ -465,7 +471,8 @@ impl<M: StateMachine> Executor<M> {
         let output = M::Codec::encode(&output);
         match super::values::withhold() {
             Some(key) => {
-                let (bytes, checksum) = (output.len() as u64, crc32c::crc32c(&output));
+                let bytes = output.len() as u64;
+                let checksum = crc32c::crc32c(&output);
                 Outcome::ValueLost { key, bytes, checksum }
             }
             None => Outcome::Output(output),

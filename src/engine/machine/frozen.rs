@@ -10,9 +10,9 @@
 //!
 //! Derived data is not included: the order of deadlines, and additional indexes of the same data.
 
+use super::access::Principals;
 use super::commit::{Commit, UNRECORDED_LEVEL};
-use super::live::{Live, Origin};
-use super::principals::Principals;
+use super::held_entries::{HeldEntries, Origin};
 use super::snapshot::{Frozen, Resolve, SnapshotError, SnapshotReader, SnapshotWriter};
 use super::timers::{TimerId, Timers};
 use super::{Codec, Executor, StateMachine};
@@ -41,7 +41,7 @@ const VERSION: u8 = 7;
 
 /// The position of an executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub(super) struct Place {
+pub(super) struct Header {
     applied: Index,
     term: Term,
     time: u64,
@@ -56,11 +56,11 @@ enum FrozenMachine {
 
 /// The state of an executor at one index. It can be sent to another thread.
 pub struct FrozenExecutor {
-    place: Place,
+    header: Header,
     settings: Option<Settings>,
     level: u32,
     digests: VecDeque<(Index, u32)>,
-    live: Live,
+    live: HeldEntries,
     /// False only for a planted bug, which this check would stop before it does any harm.
     checks_references: bool,
     timers: Timers,
@@ -74,7 +74,7 @@ pub struct FrozenExecutor {
 
 impl std::fmt::Debug for FrozenExecutor {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("FrozenExecutor").field("place", &self.place).finish_non_exhaustive()
+        f.debug_struct("FrozenExecutor").field("header", &self.header).finish_non_exhaustive()
     }
 }
 
@@ -82,19 +82,19 @@ impl FrozenExecutor {
     /// Returns the last applied index.
     #[must_use]
     pub fn index(&self) -> Index {
-        self.place.applied
+        self.header.applied
     }
 
     /// Returns the term of the last applied entry, or 0 if nothing was applied.
     #[must_use]
     pub fn term(&self) -> Term {
-        self.place.term
+        self.header.term
     }
 
     /// Returns the digest at the last applied index.
     #[must_use]
     pub fn digest(&self) -> u32 {
-        self.place.digest
+        self.header.digest
     }
 
     /// Writes the snapshot. Returns its bytes and the indexes of the entries that it refers to, in
@@ -118,7 +118,7 @@ impl FrozenExecutor {
     pub fn append_to(self, mut bytes: Vec<u8>) -> Vec<u8> {
         let (all, machine) = self.measure(|| ());
         bytes.reserve_exact(all + all / 1024 + 1024 + self.live.len() * Layout::REFERENCE);
-        self.encode(Encoder::resting(bytes, || ()), Some(machine)).finish()
+        self.encode(Encoder::with_yield(bytes, || ()), Some(machine)).finish()
     }
 
     /// Returns the number of held entries, and their indexes in order.
@@ -134,7 +134,7 @@ impl FrozenExecutor {
             self.level
         );
         to.put(&VERSION);
-        to.put(&self.place);
+        to.put(&self.header);
         to.put(&self.settings);
         to.put_all(self.digests.iter());
         self.live.save(to);
@@ -158,7 +158,8 @@ impl FrozenExecutor {
 
     /// Returns the size of the snapshot in bytes, and that of the machine's part.
     pub(crate) fn measure(&self, rest: impl Fn() + Send + Sync + 'static) -> (usize, usize) {
-        let (mut to, mut length) = (Encoder::counting(rest), 0);
+        let mut to = Encoder::counting(rest);
+        let mut length = 0;
         if let FrozenMachine::Whole(machine) = &self.machine {
             to = SnapshotWriter::measure_machine(to, machine.as_ref());
             length = to.written();
@@ -197,7 +198,7 @@ impl FrozenExecutor {
 }
 
 /// Reads the beginning of a snapshot.
-pub(super) fn begin(from: &mut Decoder<'_>) -> Result<(Place, Option<Settings>), SnapshotError> {
+pub(super) fn begin(from: &mut Decoder<'_>) -> Result<(Header, Option<Settings>), SnapshotError> {
     let version: u8 = from.take()?;
     if !(1..=VERSION).contains(&version) {
         return Err(SnapshotError::Version(version));
@@ -208,8 +209,8 @@ pub(super) fn begin(from: &mut Decoder<'_>) -> Result<(Place, Option<Settings>),
 /// Sets the applied index of the snapshot that begins at the offset `start`. Returns `None` if this
 /// version does not read it.
 pub fn renumber_state(bytes: &mut Vec<u8>, start: usize, applied: Index) -> Option<()> {
-    let (place, _) = begin(&mut Decoder::of_snapshot(bytes.get(start..)?)).ok()?;
-    bytes.splice(start + 1..=start + encode(&place).len(), encode(&Place { applied, ..place }));
+    let (header, _) = begin(&mut Decoder::of_snapshot(bytes.get(start..)?)).ok()?;
+    bytes.splice(start + 1..=start + encode(&header).len(), encode(&Header { applied, ..header }));
     Some(())
 }
 
@@ -223,18 +224,19 @@ pub fn sessions_and_machine(bytes: &[u8]) -> Option<(u64, Option<&[u8]>)> {
 /// Returns the table of tokens in the snapshot of a frozen machine, and its log time.
 #[must_use]
 pub fn access_and_time(bytes: &[u8]) -> Option<(Arc<Access>, u64)> {
-    let (place, _) = begin(&mut Decoder::of_snapshot(bytes)).ok()?;
+    let (header, _) = begin(&mut Decoder::of_snapshot(bytes)).ok()?;
     let mut from = Decoder::of_snapshot(bytes);
     pass_machine(&mut from)?.1?;
     let (principals, _) =
-        read_back(&mut from, (bytes[0], place.applied), &mut Sessions::default()).ok()?;
-    Some((principals.access, place.time))
+        read_back(&mut from, bytes[0], header.applied, &mut Sessions::default()).ok()?;
+    Some((principals.access, header.time))
 }
 
 /// Reads all after the machine's part. Returns the principals and the feature level.
 fn read_back(
     from: &mut Decoder<'_>,
-    (version, applied): (u8, Index),
+    version: u8,
+    applied: Index,
     sessions: &mut Sessions,
 ) -> Result<(Principals, u32), SnapshotError> {
     let mut principals = match version {
@@ -258,7 +260,7 @@ fn read_back(
 fn pass_machine<'a>(from: &mut Decoder<'a>) -> Option<(u64, Option<&'a [u8]>)> {
     begin(from).ok()?;
     from.take_all::<(Index, u32), _, Vec<_>>(|digest| digest).ok()?;
-    Live::load(from).ok()?;
+    HeldEntries::load(from).ok()?;
     for _ in 0..from.take::<u64>().ok()? {
         from.take::<(u64, TimerId)>().ok()?;
         from.take_bytes().ok()?;
@@ -274,7 +276,7 @@ impl<M: StateMachine> Executor<M> {
     pub fn freeze(&self) -> FrozenExecutor {
         let planted = planted_here!(self.context, SnapshotWithoutTimers);
         FrozenExecutor {
-            place: Place {
+            header: Header {
                 applied: self.applied,
                 term: self.term,
                 time: self.time,
@@ -326,22 +328,22 @@ impl<M: StateMachine> Executor<M> {
         resolve: &Resolve<'_>,
     ) -> Result<(), SnapshotError> {
         let mut from = Decoder::of_snapshot(bytes);
-        let (place, settings) = begin(&mut from)?;
+        let (header, settings) = begin(&mut from)?;
         assert!(
-            place.applied >= self.applied,
+            header.applied >= self.applied,
             "a snapshot at {} over a state at {}",
-            place.applied,
+            header.applied,
             self.applied
         );
         let digests: VecDeque<(Index, u32)> = from.take_all(|digest: (Index, u32)| digest)?;
-        let live = Live::load(&mut from)?;
+        let live = HeldEntries::load(&mut from)?;
         let timers = Timers::load(&mut from)?;
         let sessions = Sessions::load(&mut from)?;
         self.context.sessions = sessions;
         if from.take()? {
             let reader = SnapshotReader::new(from.take_bytes()?, resolve);
-            let mut reader = reader.at(place.applied).on(threads);
-            reader.is_restored = place.term == RESTORED_TERM;
+            let mut reader = reader.at(header.applied).on(threads);
+            reader.is_restored = header.term == RESTORED_TERM;
             self.machine.install(&mut reader)?;
             reader.end()?;
         } else {
@@ -356,15 +358,20 @@ impl<M: StateMachine> Executor<M> {
             self.origins = origins;
         }
         (self.context.principals, self.context.level) =
-            read_back(&mut from, (bytes[0], place.applied), &mut self.context.sessions)?;
+            read_back(&mut from, bytes[0], header.applied, &mut self.context.sessions)?;
         from.end()?;
-        let Place { applied, term, time, digest, next_timer } = place;
-        (self.applied, self.term, self.time, self.digest) = (applied, term, time, digest);
+        let Header { applied, term, time, digest, next_timer } = header;
+        self.applied = applied;
+        self.term = term;
+        self.time = time;
+        self.digest = digest;
         self.rules_changed = applied;
         self.context.turn_to(applied, time);
         self.context.next_timer = next_timer;
         self.context.settings = settings;
-        (self.live, self.context.timers, self.digests) = (live, timers, digests);
+        self.live = live;
+        self.context.timers = timers;
+        self.digests = digests;
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! The interface between the engine and Copycat's own store, beyond that of any state machine. It
 //! is internal, and may change in any release.
 
-use super::principals::{Principal, Principals};
+use super::access::{Principal, Principals};
 use super::values::ValueReader;
 use super::{Codec, Commit, CompactionMode, Context, Sessions, StateMachine, Task};
 use copycat_protocol::access::{Access, AccessError, Right, Rights};
@@ -63,8 +63,8 @@ pub trait Hooks<M: StateMachine>: Sync {
 
     /// Estimates the bytes that the live data and the history take on the disk.
     fn disk_bytes(&self, machine: &M) -> [u64; 2] {
-        let held = machine.figures().into_iter().find(|it| it.0 == super::HELD_BYTES);
-        [held.map_or(0, |it| it.1), 0]
+        let held = machine.figures().into_iter().find(|&(name, _)| name == super::HELD_BYTES);
+        [held.map_or(0, |(_, bytes)| bytes), 0]
     }
 
     /// Tells the machine the memory limit of its process, in bytes.
@@ -121,7 +121,7 @@ pub trait Hooks<M: StateMachine>: Sync {
         &self,
         _machine: &M,
         _command: &[u8],
-        _room: Capacity,
+        _capacity: Capacity,
         _level: u32,
     ) -> Option<Vec<u8>> {
         None
@@ -266,14 +266,16 @@ impl QueryContext<'_> {
         query: impl FnOnce(&QueryContext<'_>) -> T,
     ) -> T {
         let (sessions, principals) = &Default::default();
-        let (time, level) = (0, crate::LEVEL);
+        let time = 0;
+        let level = crate::LEVEL;
         query(&QueryContext { index, time, level, rights, sessions, principals })
     }
 
     /// Returns the name of each token with the number of its open sessions. Callers without a token
     /// have no name.
     pub fn open_sessions(&self) -> impl Iterator<Item = (Option<&str>, u64)> {
-        let named = self.principals.access.tokens().map(|it| (Some(it.name.as_str()), it.id));
+        let named =
+            self.principals.access.tokens().map(|token| (Some(token.name.as_str()), token.id));
         let all = named.chain([(None, copycat_protocol::access::ANONYMOUS)]);
         all.map(|(name, token)| (name, self.principals.open_sessions(token, self.sessions)))
     }

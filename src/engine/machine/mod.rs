@@ -1,17 +1,17 @@
 //! State machines: the trait that user code implements, and the executor that applies committed
 //! entries to it.
 
-mod amend;
+mod access;
+mod backup_pieces;
 mod codec;
+mod command_sessions;
 mod commit;
 mod effort;
 mod executor;
 mod frozen;
+mod held_entries;
 pub mod hooks;
-mod leases;
-mod live;
 mod persistence;
-mod principals;
 mod queries;
 pub mod replay;
 mod replica;
@@ -27,6 +27,8 @@ mod upkeep;
 pub mod values;
 
 pub use crate::threads::Threads;
+pub use access::Principal;
+pub(crate) use access::changed_access;
 pub use codec::{
     Bincode, Codec, Json, decode_operation, decode_output, decode_query_output, encode_operation,
     unreadable,
@@ -36,11 +38,9 @@ pub use effort::total_effort;
 pub(crate) use executor::DIGEST_EVERY;
 pub use executor::{Applied, ApplyError, Executor};
 pub use frozen::{FrozenExecutor, access_and_time, renumber_state, sessions_and_machine};
+pub(crate) use held_entries::HeldEntries;
 pub use hooks::{Capacity, Decoded, Hooks, Notice, QueryContext, Traits};
-pub(crate) use live::Live;
 pub use persistence::Persistence;
-pub use principals::Principal;
-pub(crate) use principals::changed_access;
 pub use replica::MachineType;
 pub(crate) use replica::Replica;
 pub(crate) use snapshot::operation_in;

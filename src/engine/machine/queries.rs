@@ -68,7 +68,8 @@ impl<M: StateMachine> Executor<M> {
     }
 
     fn ask_as(&self, token: TokenId, ask: &Ask) -> Result<Option<Outcome>, AccessError> {
-        let (sessions, caller) = (self.sessions(), self.context.principal(token, self.time));
+        let sessions = self.sessions();
+        let caller = self.context.principal(token, self.time);
         Ok(Some(match ask {
             Ask::Machine(operation) | Ask::OfSession { operation, .. } => {
                 if let Some(session) = ask.session().filter(|_| self.access().is_enabled()) {
@@ -85,7 +86,8 @@ impl<M: StateMachine> Executor<M> {
                 }
             }
             Ask::Sessions { after, limit } => {
-                let (caller, limit) = (caller?, *limit as usize);
+                let caller = caller?;
+                let limit = *limit as usize;
                 if caller.rights.cluster() >= ClusterRight::Read {
                     return Ok(Some(Outcome::Sessions(sessions.list(*after, limit))));
                 }
@@ -137,8 +139,11 @@ impl<M: StateMachine> Executor<M> {
         token: TokenId,
         operation: &[u8],
     ) -> Result<Option<M::Answer>, AccessError> {
-        let (index, time, principals) = (self.applied, self.time, &self.context.principals);
-        let (rights, level) = (self.access().rights(token, time)?, self.context.level());
+        let index = self.applied;
+        let time = self.time;
+        let principals = &self.context.principals;
+        let rights = self.access().rights(token, time)?;
+        let level = self.context.level();
         let Some(query) = M::Codec::decode(operation) else { return Ok(None) };
         let sessions = self.sessions();
         let context = QueryContext { index, time, level, rights, sessions, principals };

@@ -4,7 +4,7 @@
 use super::Capacity;
 use super::values::ValueReader;
 use super::{
-    Applied, ApplyError, Codec, CompactionMode, Executor, FrozenExecutor, Live, Resolve,
+    Applied, ApplyError, Codec, CompactionMode, Executor, FrozenExecutor, HeldEntries, Resolve,
     SnapshotError, StateMachine, Threads, Topic, Traits, Upkeep,
 };
 use crate::sessions::Sessions;
@@ -27,7 +27,7 @@ pub(crate) trait Replica: Any + Send {
     fn ask(&self, ask: &Ask) -> Option<Outcome>;
     fn authorize(&self, submit: &Submit, is_repeat: bool, time: u64) -> Result<(), AccessError>;
     /// See [`Hooks::decline_command`](super::Hooks::decline_command).
-    fn decline_command(&self, command: &[u8], room: Capacity) -> Option<Vec<u8>>;
+    fn decline_command(&self, command: &[u8], capacity: Capacity) -> Option<Vec<u8>>;
     fn read_from(&mut self, reader: ValueReader);
     fn has_logged_values(&self) -> bool;
     /// See [`Hooks::read_ahead`](super::Hooks::read_ahead).
@@ -52,7 +52,7 @@ pub(crate) trait Replica: Any + Send {
     fn figures(&self) -> Vec<(&'static str, u64)>;
     fn freeze(&self) -> FrozenExecutor;
     fn freezes(&self) -> bool;
-    fn held(&self) -> &Live;
+    fn held(&self) -> &HeldEntries;
     fn install_on(
         &mut self,
         threads: Threads,
@@ -98,8 +98,8 @@ impl<M: StateMachine> Replica for Executor<M> {
     fn authorize(&self, submit: &Submit, is_repeat: bool, time: u64) -> Result<(), AccessError> {
         Self::authorize(self, submit, is_repeat, time)
     }
-    fn decline_command(&self, command: &[u8], room: Capacity) -> Option<Vec<u8>> {
-        M::hooks().decline_command(self.machine(), command, room, self.context.level)
+    fn decline_command(&self, command: &[u8], capacity: Capacity) -> Option<Vec<u8>> {
+        M::hooks().decline_command(self.machine(), command, capacity, self.context.level)
     }
 
     fn read_from(&mut self, reader: ValueReader) {
@@ -167,7 +167,7 @@ impl<M: StateMachine> Replica for Executor<M> {
     fn freezes(&self) -> bool {
         Self::freezes(self)
     }
-    fn held(&self) -> &Live {
+    fn held(&self) -> &HeldEntries {
         Self::held(self)
     }
     fn install_on(
@@ -204,7 +204,7 @@ impl<M: StateMachine> Replica for Executor<M> {
     }
     fn upkeep(&self, upkeep: &Upkeep<'_>) -> Vec<(Vec<u8>, CompactionMode)> {
         let commands = self.machine().upkeep(upkeep);
-        commands.iter().map(|it| (M::Codec::encode(it), M::mode(it))).collect()
+        commands.iter().map(|command| (M::Codec::encode(command), M::mode(command))).collect()
     }
     #[cfg(feature = "planted-bugs")]
     fn plant(&mut self, bug: Option<crate::Bug>) {
@@ -260,8 +260,9 @@ impl MachineType {
             traits: |command| M::hooks().decode_new(command)?.traits(),
             may_read: |command| M::hooks().may_read(command),
             subjects: |command, subjects| {
-                let command = M::hooks().decode_new(command).filter(|it| it.traits().is_some());
-                command.inspect(|it| it.add_subjects(subjects));
+                let command =
+                    M::hooks().decode_new(command).filter(|command| command.traits().is_some());
+                command.inspect(|command| command.add_subjects(subjects));
             },
             query_subjects: |query, subjects| M::hooks().add_query_subjects(query, subjects),
             is_query: |query| M::Codec::decode::<M::Query>(query).is_some(),

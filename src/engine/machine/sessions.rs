@@ -2,8 +2,8 @@
 
 use super::{Context, Executor, StateMachine};
 use crate::sessions::{
-    Admission, Answer, CommandName, EndReason, KeepAlive, Outcome, Pool, Session, Unregister, hash,
-    hash_of,
+    Answer, CommandName, EndReason, KeepAlive, Outcome, Pool, RetryCheck, Session, Unregister,
+    hash, hash_of,
 };
 use copycat_protocol::access::ANONYMOUS;
 use copycat_protocol::entries::Register;
@@ -42,7 +42,8 @@ impl<M: StateMachine> Executor<M> {
 
     /// Applies a command that may belong to a session and may have a sequence number there.
     pub(super) fn numbered(&mut self, entry: &EntryRef<'_>, time: u64) -> Answer {
-        let (session, sequence) = (entry.session, entry.sequence);
+        let session = entry.session;
+        let sequence = entry.sequence;
         if session == 0 {
             let outcome = self.operate(0, time, entry.data);
             return Self::answer(entry, None, outcome);
@@ -51,19 +52,20 @@ impl<M: StateMachine> Executor<M> {
             let error = self.context.sessions.missing(session, entry.index);
             return Self::answer(entry, None, Outcome::Refused(error));
         };
-        let (event_index, (_, kept)) = (Some(open.event_index()), open.kept());
+        let event_index = Some(open.event_index());
+        let (_, kept) = open.kept();
         if sequence == 0 {
             let outcome = self.operate(session, time, entry.data);
             return Self::answer(entry, event_index, outcome);
         }
         let hash = hash(session, entry.data);
         match open.admit(sequence, hash) {
-            Admission::Repeat(answer) => answer,
-            Admission::Refused(error) => Self::answer(entry, event_index, Outcome::Refused(error)),
-            Admission::New if self.is_full(kept, |settings| settings.session_answer_bytes) => {
+            RetryCheck::Repeat(answer) => answer,
+            RetryCheck::Refused(error) => Self::answer(entry, event_index, Outcome::Refused(error)),
+            RetryCheck::New if self.is_full(kept, |settings| settings.session_answer_bytes) => {
                 Self::answer(entry, event_index, Outcome::Overloaded)
             }
-            Admission::New => {
+            RetryCheck::New => {
                 let name = CommandName::Number(sequence);
                 self.context.repeatable = self.freezes.then_some((session, name));
                 let outcome = self.operate(session, time, entry.data);
@@ -74,7 +76,7 @@ impl<M: StateMachine> Executor<M> {
                     return answer;
                 }
                 let sessions = &mut self.context.sessions;
-                sessions.change_answers(session, |it| it.keep(sequence, hash, answer.clone()));
+                sessions.change_answers(session, |open| open.keep(sequence, hash, answer.clone()));
                 answer
             }
         }
@@ -98,7 +100,7 @@ impl<M: StateMachine> Executor<M> {
             || M::hooks().decode(operation).is_some_and(|command| {
                 let caller = context.principal(context.token, time);
                 command.returns_much(machine, session, context)
-                    && caller.is_ok_and(|it| command.authorize(machine, &it).is_ok())
+                    && caller.is_ok_and(|principal| command.authorize(machine, &principal).is_ok())
             })
     }
 
@@ -106,7 +108,9 @@ impl<M: StateMachine> Executor<M> {
         &mut self,
         entry: &EntryRef<'_>,
         time: u64,
-        (key, operation, window_ms): (&str, &[u8], u64),
+        key: &str,
+        operation: &[u8],
+        window_ms: u64,
     ) -> Answer {
         let session = entry.session;
         let event_index = self.context.sessions.get(session).map(Session::event_index);
@@ -116,15 +120,16 @@ impl<M: StateMachine> Executor<M> {
         }
         let hash = hash(session, operation);
         match self.admit_key(key, hash, time) {
-            Admission::Repeat(answer) => answer,
-            Admission::Refused(error) => Self::answer(entry, event_index, Outcome::Refused(error)),
-            Admission::New
-                if self.is_full(self.context.sessions.keys.bytes(), |it| it.key_bytes)
+            RetryCheck::Repeat(answer) => answer,
+            RetryCheck::Refused(error) => Self::answer(entry, event_index, Outcome::Refused(error)),
+            RetryCheck::New
+                if self
+                    .is_full(self.context.sessions.keys.bytes(), |settings| settings.key_bytes)
                     || self.crowds_out(key, operation, session, time) =>
             {
                 Self::answer(entry, event_index, Outcome::Overloaded)
             }
-            Admission::New => {
+            RetryCheck::New => {
                 let name = CommandName::Key(key.into());
                 self.context.repeatable = self.freezes.then_some((session, name));
                 let outcome = self.operate(session, time, operation);
@@ -139,9 +144,9 @@ impl<M: StateMachine> Executor<M> {
     }
 
     /// Decides on an entry with a key. A new key acknowledges the earlier ones of its writer.
-    fn admit_key(&mut self, key: &str, hash: u64, time: u64) -> Admission {
+    fn admit_key(&mut self, key: &str, hash: u64, time: u64) -> RetryCheck {
         let admission = self.context.sessions.keys.admit(key, hash, time);
-        if matches!(admission, Admission::New) {
+        if matches!(admission, RetryCheck::New) {
             self.context.sessions.keys.acknowledge(key, time);
         }
         admission
@@ -163,15 +168,17 @@ impl<M: StateMachine> Executor<M> {
         let named = register.key.clone().map(|key| (key, hash_of(&register)));
         if let Some((key, hash)) = &named {
             match self.admit_key(key, *hash, time) {
-                Admission::Repeat(answer) => return answer,
-                Admission::Refused(error) => {
+                RetryCheck::Repeat(answer) => return answer,
+                RetryCheck::Refused(error) => {
                     return Self::answer(entry, None, Outcome::Refused(error));
                 }
-                Admission::New => {}
+                RetryCheck::New => {}
             }
         }
         let token = self.context.token;
-        if let Err(error) = self.context.principal(token, time).and_then(|it| it.check_own(0)) {
+        if let Err(error) =
+            self.context.principal(token, time).and_then(|principal| principal.check_own(0))
+        {
             return Self::answer(entry, None, Outcome::Denied(error));
         }
         let open = self.context.principals.open_sessions(token, self.sessions());
@@ -234,7 +241,8 @@ impl<M: StateMachine> Executor<M> {
         items: &[Unregister],
     ) -> Vec<Answer> {
         let is_old = self.context.settings.is_none();
-        let (mut ended, mut answers) = (Vec::new(), Vec::new());
+        let mut ended = Vec::new();
+        let mut answers = Vec::new();
         for item in items {
             let outcome = if self.context.sessions.is_open(item.session) {
                 if self.context.sessions.end(time, item, is_old) {

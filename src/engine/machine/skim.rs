@@ -1,6 +1,6 @@
 //! A pass over an encoded state that cuts parts out of it, without loading it.
 
-use super::live::Live;
+use super::held_entries::HeldEntries;
 use super::snapshot::{SnapshotError, SnapshotReader};
 use super::{Held, TimerId};
 use crate::sessions::Sessions;
@@ -12,7 +12,7 @@ use copycat_protocol::{Index, encode};
 pub struct Cutter<'a, 'b> {
     /// The bytes.
     pub bytes: &'a mut Skimmer<'b>,
-    live: Live,
+    live: HeldEntries,
 }
 
 impl Cutter<'_, '_> {
@@ -41,7 +41,7 @@ impl Cutter<'_, '_> {
 
 /// The entries that a state holds after a cut.
 #[derive(Debug)]
-pub struct Holds(Live);
+pub struct Holds(HeldEntries);
 
 impl Holds {
     /// Returns whether an entry is among them.
@@ -68,7 +68,7 @@ pub fn cut_payload(
     }
     bytes.decode(|from| super::frozen::begin(from).map(drop).map_err(DecodeError::of))?;
     bytes.pass_all::<(Index, u32)>()?;
-    let (live, live_at) = bytes.apart(|bytes| bytes.decode(Live::load))?;
+    let (live, live_at) = bytes.apart(|bytes| bytes.decode(HeldEntries::load))?;
     bytes.pass_all::<(u64, TimerId, Vec<u8>)>()?;
     Sessions::pass(bytes)?;
     if !bytes.take::<bool>()? {
@@ -77,7 +77,8 @@ pub fn cut_payload(
     let (length, length_at): (u64, _) = bytes.apart(Skimmer::take)?;
     let mut cutter = Cutter { bytes, live };
     cut(&mut cutter)?;
-    let (live, mut to) = (cutter.live, Encoder::default());
+    let live = cutter.live;
+    let mut to = Encoder::default();
     if bytes.has_cut() {
         let length = length.saturating_add_signed(bytes.growth());
         live.save(&mut to);

@@ -1,13 +1,13 @@
 //! Reading and writing the state of a state machine in a snapshot.
 
 use super::commit::Held;
-use super::live::Live;
+use super::held_entries::HeldEntries;
 use super::{Codec, StateMachine};
 use crate::sessions::Keyed;
 use crate::threads::{ONE_THREAD, Threads};
 use copycat_protocol::Index;
+use copycat_protocol::bounded_decoder;
 use copycat_protocol::codec::{Encoder, config};
-use copycat_protocol::limited;
 use copycat_protocol::{DecodeError, Kind};
 use copycat_storage::EntryRef;
 use serde::{Deserialize, Serialize};
@@ -74,7 +74,7 @@ enum Purpose {
     /// They are ignored.
     Unchecked,
     /// They must be among these held entries.
-    Snapshot(Live),
+    Snapshot(HeldEntries),
 }
 
 impl std::fmt::Debug for SnapshotWriter {
@@ -97,7 +97,7 @@ impl SnapshotWriter {
     pub(super) fn write_machine(
         to: Encoder,
         machine: Box<dyn Frozen>,
-        held: Option<&Live>,
+        held: Option<&HeldEntries>,
     ) -> Encoder {
         let purpose = held.cloned().map_or(Purpose::Unchecked, Purpose::Snapshot);
         let mut writer = Self { to, purpose, ..Self::new() };
@@ -221,7 +221,7 @@ impl<'a> SnapshotReader<'a> {
     /// # Errors
     /// If the bytes do not encode a `T`.
     pub fn read<T: Deserialize<'a>>(&mut self) -> Result<T, SnapshotError> {
-        let (value, rest) = limited::take_trusted(self.bytes)?;
+        let (value, rest) = bounded_decoder::take_trusted(self.bytes)?;
         self.bytes = rest;
         Ok(value)
     }

@@ -69,7 +69,9 @@ impl<M: StateMachine> Driven<M> {
 
     /// Appends an entry to the log and applies it. Returns its last answer.
     fn append(&mut self, time: u64, kind: Kind, of: SessionId, data: &[u8]) -> Option<Outcome> {
-        let (index, session, kind) = (self.executor.applied() + 1, of, kind as u8);
+        let index = self.executor.applied() + 1;
+        let session = of;
+        let kind = kind as u8;
         let entry = EntryRef { index, term: 1, time, session, sequence: 0, kind, mode: 0, data };
         self.log.extend(operation(&entry).map(|operation| (index, operation)));
         let mut applied = self.executor.apply(entry).expect("the entry is of this version");
@@ -117,7 +119,7 @@ impl<M: StateMachine> Driven<M> {
     }
 
     fn end(&mut self, session: SessionId, reason: EndReason) {
-        let items = vec![Unregister { session, reason, judged_by: 0 }];
+        let items = vec![Unregister { session, reason, last_keep_alive: 0 }];
         self.append(self.time(), Kind::Unregister, 0, &encode(&items));
     }
 
@@ -166,7 +168,8 @@ impl<M: StateMachine> Driven<M> {
     /// If the session is not open, since its events are dropped when it ends.
     pub fn events(&mut self, session: SessionId) -> Vec<M::Event> {
         let after = self.taken.get(&session).copied();
-        let (sessions, applied) = (self.executor.sessions(), self.executor.applied());
+        let sessions = self.executor.sessions();
+        let applied = self.executor.applied();
         let page = sessions.events(session, after, usize::MAX, applied);
         let page = page.unwrap_or_else(|error| panic!("{error}"));
         self.taken.insert(session, page.event_index);

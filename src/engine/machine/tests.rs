@@ -1,7 +1,7 @@
 //! The executor, with a machine that reports what its context offers.
 
 use super::*;
-use crate::consensus::membership::configuration::Configuration;
+use crate::raft::Configuration;
 use crate::sessions::{DEFAULT_WINDOW_MS, Keyed, Limits, Register};
 use copycat_protocol::{Kind, Settings, encode};
 use copycat_storage::EntryRef;
@@ -285,7 +285,7 @@ fn snapshot_rests_all_along_and_lets_the_machine_drop_its_parts() {
     }
     let rests = Arc::new(AtomicUsize::new(0));
     let machine = Box::new(Large(rests.clone()));
-    let to = copycat_protocol::codec::Encoder::resting(Vec::new(), move || {
+    let to = copycat_protocol::codec::Encoder::with_yield(Vec::new(), move || {
         rests.fetch_add(1, Ordering::Relaxed);
     });
     assert!(SnapshotWriter::write_machine(to, machine, None).finish().len() > 4 << 20);
@@ -371,7 +371,7 @@ fn snapshot_that_the_machine_reads_only_in_part_is_refused() {
 #[test]
 fn sessions_count_for_their_token_until_they_end() {
     let mut sessions = crate::sessions::Sessions::default();
-    let mut all = principals::Principals::default();
+    let mut all = access::Principals::default();
     for (session, token) in (1..).zip([7, 7, 7, 8, 0]) {
         let register = crate::sessions::Register {
             timeout_ms: 1000,

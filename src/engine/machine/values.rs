@@ -262,7 +262,8 @@ impl Attempt {
     fn fail(&mut self, why: Unread, shown: Option<&[u8]>) {
         let shown = shown.filter(|_| !matches!(why, Unread::Gone(_)));
         if self.failed.is_none() || self.shown.is_some() && shown.is_none() {
-            (self.failed, self.shown) = (Some(why), shown.map(Vec::from));
+            self.failed = Some(why);
+            self.shown = shown.map(Vec::from);
         }
     }
 
@@ -300,7 +301,9 @@ impl Drop for Outer {
 pub fn attempt<T>(reading: Reading<'_>, work: impl FnOnce() -> T) -> (T, Option<Lack>) {
     let (waits, mut earlier) = match reading {
         Reading::Waiting => (true, None),
-        Reading::Cached(it) => (it.as_ref().is_some_and(|it| it.fetches >= FETCHES), it),
+        Reading::Cached(fetched) => {
+            (fetched.as_ref().is_some_and(|values| values.fetches >= FETCHES), fetched)
+        }
     };
     let fetched = earlier.as_deref_mut().map(std::mem::take).unwrap_or_default();
     let own = Attempt { waits, fetched, ..Attempt::default() };
@@ -339,7 +342,8 @@ pub fn waiting<T>(work: impl FnOnce() -> T) -> Result<T, Unread> {
 /// If an effect depends on a value that cannot be read.
 pub fn applying<T>(work: impl FnOnce() -> T) -> Result<T, Unread> {
     waiting(|| {
-        ATTEMPT.with_borrow_mut(|it| it.iter_mut().for_each(|it| it.withholds = true));
+        ATTEMPT
+            .with_borrow_mut(|slot| slot.iter_mut().for_each(|attempt| attempt.withholds = true));
         work()
     })
 }
@@ -360,7 +364,7 @@ pub fn lost(key: &[u8]) {
 /// of the value that this lacks.
 pub(super) fn withhold() -> Option<Vec<u8>> {
     ATTEMPT.with_borrow_mut(|attempt| {
-        let attempt = attempt.as_mut().filter(|it| it.shown.is_some())?;
+        let attempt = attempt.as_mut().filter(|attempt| attempt.shown.is_some())?;
         attempt.failed.take_if(|why| attempt.withholds || matches!(why, Unread::Lost(_)))?;
         attempt.shown.take()
     })

@@ -1,8 +1,8 @@
 //! The event queue of a session. Events are kept until they are acknowledged.
 
-use super::depths::Depth;
+use super::event_sharing::{Queued, Tails};
 use super::published::Published;
-use super::queued::{Queued, Tails};
+use super::queue_sizes::Depth;
 use copycat_protocol::Index;
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
 use copycat_protocol::entries::Limits;
@@ -122,7 +122,8 @@ impl Events {
     /// Removes events, and the batches that are left empty, by the entry at `at`. The chain leads
     /// through the others.
     pub(super) fn withdraw(&mut self, at: Index, mut unwanted: impl FnMut(&[u8]) -> bool) {
-        (self.depth, self.withdrawn) = (Depth::default(), at);
+        self.depth = Depth::default();
+        self.withdrawn = at;
         for link in std::mem::take(&mut self.queue) {
             self.add(link.index, self.end(), link.events.without(&mut unwanted));
         }
@@ -148,7 +149,8 @@ impl Events {
     /// Returns the batches after an index, up to `bytes` in total but at least one.
     pub(super) fn behind(&self, after: Index, bytes: usize) -> Vec<Batch> {
         let first = self.queue.partition_point(|link| link.index <= after);
-        let (mut left, mut found) = (bytes as u64, Vec::new());
+        let mut left = bytes as u64;
+        let mut found = Vec::new();
         for link in self.queue.range(first..) {
             let size = link.events.depth().bytes;
             if !found.is_empty() && size > left {

@@ -16,19 +16,19 @@
 //!   before it is acknowledged, except in a session that is about to be ended for its full queue,
 //!   or if the state machine withdraws its events.
 
-mod copies;
-mod depths;
 mod ended;
+mod erasure;
+mod event_sharing;
 mod events;
+mod idempotency;
 pub mod ids;
-mod keys;
+pub(crate) mod key_shares;
 pub(crate) mod memory;
-mod notes;
 mod published;
-mod queued;
+mod queue_sizes;
 pub(crate) mod sequencing;
 mod session;
-mod shares;
+mod troubles;
 mod writers;
 
 pub use copycat_protocol::Submit;
@@ -38,23 +38,23 @@ pub use copycat_protocol::entries::{
 pub use copycat_protocol::sessions::{
     Answer, Batch, EndReason, EventPage, Outcome, SessionError, SessionInfo,
 };
-pub use depths::Depth;
-pub use notes::Lost;
+pub(crate) use event_sharing::Tails;
 pub(crate) use published::Published;
-pub(crate) use queued::Tails;
-pub(crate) use session::{Admission, Session};
+pub use queue_sizes::Depth;
+pub(crate) use session::{RetryCheck, Session};
+pub use troubles::Lost;
 pub(crate) use writers::Writers;
 
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
 use copycat_protocol::format::skim::Skimmer;
 use copycat_protocol::limits::{Limit, Usage};
 use copycat_protocol::{Index, SessionId, Settings};
-use depths::Depths;
 use ended::Ended;
+pub(crate) use idempotency::Pool;
+pub use idempotency::RecentKeys;
+use idempotency::{FrozenKeys, IdempotencyKeys};
 use imbl::OrdMap;
-pub(crate) use keys::Pool;
-pub use keys::RecentKeys;
-use keys::{FrozenKeys, Keys};
+use queue_sizes::QueueSizes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -77,14 +77,14 @@ pub struct Sessions {
     /// Sessions with too many unacknowledged events.
     full: BTreeSet<SessionId>,
     ended: Ended,
-    pub(crate) keys: Keys,
-    depths: Depths,
+    pub(crate) keys: IdempotencyKeys,
+    depths: QueueSizes,
     /// The sum of [`Session::answer_weight`].
     pub(crate) answer_weight: u64,
     /// The number of sessions that ended here for each [`EndReason`], for monitoring. No snapshot
     /// contains it.
     tally: [u64; 5],
-    notes: notes::Notes,
+    notes: troubles::Troubles,
     /// The index of the last command that opened or renewed a session. No snapshot contains it.
     pub(crate) renewed_by: Index,
     /// The difference between the id of a session and the index of its registration.
@@ -172,10 +172,11 @@ impl Sessions {
                 Limit::SessionEventBytes.at(depth.bytes, most.event_bytes),
             ]
         };
-        let (open, new) =
-            (self.open.clone(), usage((0, 0), Depth::default(), settings.session_limits));
+        let open = self.open.clone();
+        let new = usage((0, 0), Depth::default(), settings.session_limits);
         move || {
-            let each = open.values().flat_map(|it| usage(it.kept(), it.events.depth(), it.limits));
+            let each =
+                open.values().flat_map(|open| usage(open.kept(), open.events.depth(), open.limits));
             Usage::fullest(each.chain(new))
         }
     }
@@ -212,12 +213,12 @@ impl Sessions {
         let full = self.full.iter().map(|&session| Unregister {
             session,
             reason: EndReason::QueueFull,
-            judged_by: 0,
+            last_keep_alive: 0,
         });
         let overdue =
             self.by_deadline.range(..=(time, SessionId::MAX)).filter_map(|&(_, session)| {
-                let judged_by = self.open.get(&session)?.kept_by;
-                Some(Unregister { session, reason: EndReason::TimedOut, judged_by })
+                let last_keep_alive = self.open.get(&session)?.kept_by;
+                Some(Unregister { session, reason: EndReason::TimedOut, last_keep_alive })
             });
         full.chain(overdue).take(limit).collect()
     }
@@ -229,7 +230,8 @@ impl Sessions {
 
     pub(crate) fn register(&mut self, index: Index, time: u64, register: Register) -> Outcome {
         let session = Session::new(index, time, register);
-        let (id, timeout_ms) = (index + self.offset, session.timeout_ms);
+        let id = index + self.offset;
+        let timeout_ms = session.timeout_ms;
         self.by_deadline.insert((session.deadline(), id));
         self.open.insert(id, Arc::new(session));
         Outcome::Registered { session: id, timeout_ms }
@@ -238,7 +240,8 @@ impl Sessions {
     pub(crate) fn touch(&mut self, id: SessionId, index: Index, time: u64) {
         let Some(session) = self.open.get_mut(&id).map(Arc::make_mut) else { return };
         self.by_deadline.remove(&(session.deadline(), id));
-        (session.kept_at, session.kept_by) = (time, index);
+        session.kept_at = time;
+        session.kept_by = index;
         self.by_deadline.insert((session.deadline(), id));
     }
 
@@ -277,7 +280,7 @@ impl Sessions {
 
     /// Returns whether any session was not kept alive since the timeouts were resumed.
     pub(crate) fn has_unheard(&self) -> bool {
-        self.resumed_by > 0 && self.open.values().any(|it| it.kept_by == self.resumed_by)
+        self.resumed_by > 0 && self.open.values().any(|open| open.kept_by == self.resumed_by)
     }
 
     pub(crate) fn keep_alive(&mut self, index: Index, time: u64, item: &KeepAlive) -> Outcome {
@@ -298,7 +301,8 @@ impl Sessions {
         if item.poll {
             session.poll = index;
         }
-        let (timeout_ms, event_index) = (session.timeout_ms, session.events.last());
+        let timeout_ms = session.timeout_ms;
+        let event_index = session.events.last();
         self.depths.change(queued, left);
         Outcome::KeptAlive { timeout_ms, event_index }
     }
@@ -307,7 +311,7 @@ impl Sessions {
     /// an entry of version 0.1.0.
     pub(crate) fn end(&mut self, time: u64, item: &Unregister, is_old: bool) -> bool {
         let Some(session) = self.open.get(&item.session) else { return false };
-        let timed_out = session.kept_by == item.judged_by && time >= session.deadline();
+        let timed_out = session.kept_by == item.last_keep_alive && time >= session.deadline();
         if item.reason == EndReason::TimedOut && !timed_out {
             return false;
         }
@@ -332,7 +336,7 @@ impl Sessions {
     ) {
         match name {
             CommandName::Number(sequence) => {
-                self.change_answers(session, |it| it.answer_again(*sequence, index, answer));
+                self.change_answers(session, |open| open.answer_again(*sequence, index, answer));
             }
             CommandName::Key(key) => self.keys.answer_again(key, index, answer),
         }
@@ -394,18 +398,19 @@ impl Sessions {
 
     pub(crate) fn load(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let count: u64 = from.take()?;
-        let (mut open, mut tails) = (OrdMap::new(), Tails::default());
+        let mut open = OrdMap::new();
+        let mut tails = Tails::default();
         for _ in 0..count {
             open.insert(from.take()?, Arc::new(Session::load(from, &mut tails)?));
         }
         let full: BTreeSet<SessionId> = from.take_all(|id: SessionId| id)?;
         let ended = Ended::load(from)?;
-        let keys = Keys::load(from)?;
+        let keys = IdempotencyKeys::load(from)?;
         let by_deadline = open
             .iter()
             .map(|(&id, session): (_, &Arc<Session>)| (session.deadline(), id))
             .collect();
-        let mut depths = Depths::default();
+        let mut depths = QueueSizes::default();
         for session in open.values() {
             depths.change(Depth::default(), session.events.depth());
         }
@@ -421,7 +426,7 @@ impl Sessions {
         }
         bytes.pass_all::<SessionId>()?;
         bytes.pass_all::<(SessionId, EndReason)>()?;
-        Keys::pass(bytes)
+        IdempotencyKeys::pass(bytes)
     }
 
     /// Returns a description of an open session.

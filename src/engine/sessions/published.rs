@@ -45,7 +45,8 @@ impl Published {
         self.bytes += size as u64;
         // Most batches are small, and would waste a whole chunk.
         let is_large = self.chunks.len() > 1;
-        let last = self.chunks.last_mut().filter(|it| size <= SHORT && it.len() + size <= CHUNK)?;
+        let last =
+            self.chunks.last_mut().filter(|chunk| size <= SHORT && chunk.len() + size <= CHUNK)?;
         if is_large {
             last.reserve_exact(CHUNK - last.len());
         }
@@ -73,7 +74,8 @@ impl Published {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &[u8]> + Clone {
-        let (mut chunks, mut rest) = (self.chunks.iter(), &[][..]);
+        let mut chunks = self.chunks.iter();
+        let mut rest = &[][..];
         self.sizes.iter().map(move |&size| {
             while rest.len() < size {
                 rest = chunks.next().expect("each event is in a chunk");

@@ -11,7 +11,7 @@
 //! - A held command is not in the log, and its sequence number is above the expected one.
 //! - `bytes` is the size of all that is in `held`.
 
-use super::shares::{Shares, Usage};
+use super::key_shares::{Shares, Usage};
 use copycat_protocol::Submit;
 use copycat_protocol::{Index, RequestId, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,18 +38,26 @@ pub(crate) struct Logged {
 
 #[derive(Debug)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
-struct Held {
+struct EarlyCommand {
     requests: Vec<RequestId>,
     hash: u64,
     submit: Submit,
     until: Duration,
 }
 
+/// The reason why a command that came too early is not held.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NotHeld {
+    /// Another command with its number is.
+    Mismatch,
+    Full,
+}
+
 fn size(submit: &Submit) -> usize {
     if let Submit::Command { operation, .. } = submit { operation.len().max(LEAST) } else { LEAST }
 }
 
-impl Held {
+impl EarlyCommand {
     /// Each request has its own copy of the command.
     fn bytes(&self) -> usize {
         self.requests.len() * size(&self.submit)
@@ -73,7 +81,7 @@ pub(crate) struct Sequencing {
     /// The sums of the expected sizes in `by_index`.
     expected: Shares,
     by_index: BTreeMap<Index, LoggedName>,
-    held: BTreeMap<(SessionId, u64), Held>,
+    held: BTreeMap<(SessionId, u64), EarlyCommand>,
     bytes: usize,
     /// Deadlines of the held commands. They are sorted, since the hold time may change.
     ends: BTreeSet<(Duration, (SessionId, u64))>,
@@ -150,33 +158,35 @@ impl Sequencing {
     /// Holds a command that arrived early, or adds the request to the same command if that is
     /// already held.
     ///
-    /// Returns `None` if the command is held, `Some(true)` if another command with this sequence
-    /// number is held, and `Some(false)` if there is no room.
+    /// Returns the reason if it is not held.
     pub(crate) fn hold(
         &mut self,
-        (session, sequence): (SessionId, u64),
+        session: SessionId,
+        sequence: u64,
         id: RequestId,
         hash: u64,
         submit: Submit,
         until: Duration,
-    ) -> Option<bool> {
+    ) -> Option<NotHeld> {
         let own = self.held.range((session, 0)..=(session, u64::MAX));
         let (count, own) = own.fold((0, 0), |(n, bytes), (_, held)| (n + 1, bytes + held.bytes()));
         let more = size(&submit);
         match self.held.get_mut(&(session, sequence)) {
-            Some(held) if held.hash != hash => return Some(true),
-            _ if own + more > BYTES.saturating_sub(self.bytes + more) => return Some(false),
+            Some(held) if held.hash != hash => return Some(NotHeld::Mismatch),
+            _ if own + more > BYTES.saturating_sub(self.bytes + more) => {
+                return Some(NotHeld::Full);
+            }
             Some(held) if held.requests.len() < HELD_OF_ONE => {
                 held.requests.push(id);
                 self.bytes += size(&held.submit);
             }
             None if count < HELD_OF_ONE => {
                 self.ends.insert((until, (session, sequence)));
-                let held = Held { requests: vec![id], hash, submit, until };
+                let held = EarlyCommand { requests: vec![id], hash, submit, until };
                 self.held.insert((session, sequence), held);
                 self.bytes += more;
             }
-            _ => return Some(false),
+            _ => return Some(NotHeld::Full),
         }
         None
     }
@@ -217,7 +227,7 @@ impl Sequencing {
     }
 
     /// Removes all held commands and returns their requests. Called when the leader steps down.
-    pub(crate) fn leave_office(&mut self) -> Vec<RequestId> {
+    pub(crate) fn step_down(&mut self) -> Vec<RequestId> {
         self.bytes = 0;
         std::mem::take(&mut self.held).into_values().flat_map(|held| held.requests).collect()
     }
@@ -237,11 +247,11 @@ mod tests {
         let mut sequencing = Sequencing::default();
         let submit = early();
         let until = Duration::from_millis(100);
-        assert_eq!(sequencing.hold((7, 3), 1, 5, submit.clone(), until), None);
-        assert_eq!(sequencing.hold((7, 3), 2, 5, submit.clone(), until), None, "a repeat joins it");
+        assert_eq!(sequencing.hold(7, 3, 1, 5, submit.clone(), until), None);
+        assert_eq!(sequencing.hold(7, 3, 2, 5, submit.clone(), until), None, "a repeat joins it");
         assert_eq!(
-            sequencing.hold((7, 3), 3, 6, submit, until),
-            Some(true),
+            sequencing.hold(7, 3, 3, 6, submit, until),
+            Some(NotHeld::Mismatch),
             "another command does not"
         );
         assert!(sequencing.overdue(Duration::from_millis(99)).is_empty());
@@ -254,9 +264,9 @@ mod tests {
         let mut sequencing = Sequencing::default();
         let submit = early();
         let ms = Duration::from_millis;
-        assert_eq!(sequencing.hold((7, 3), 1, 5, submit.clone(), ms(5000)), None);
+        assert_eq!(sequencing.hold(7, 3, 1, 5, submit.clone(), ms(5000)), None);
         assert_eq!(
-            sequencing.hold((8, 3), 2, 5, submit, ms(300)),
+            sequencing.hold(8, 3, 2, 5, submit, ms(300)),
             None,
             "the election timeout was made shorter"
         );
@@ -284,7 +294,7 @@ mod tests {
         let large = Submit::Command { operation, mode: 0, session: 7, sequence: 3, key: None };
         let mut all = Sequencing::default();
         // Every second request is a repeat.
-        let mut hold = |id, n| all.hold((id, n / 2), n, 5, large.clone(), Duration::ZERO);
+        let mut hold = |id, n| all.hold(id, n / 2, n, 5, large.clone(), Duration::ZERO);
         let held = [1, 2, 3].map(|id| (0..99).filter(|&n| hold(id, n).is_none()).count());
         assert_eq!(held, [32, 16, 8]);
         all.take(1, 0);

@@ -1,7 +1,7 @@
 //! The state of one open session.
 
+use super::event_sharing::Tails;
 use super::events::Events;
-use super::queued::Tails;
 use bincode::{Decode, Encode};
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
 use copycat_protocol::entries::{Limits, Register};
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// The decision on a numbered command.
 #[derive(Debug)]
-pub(crate) enum Admission {
+pub(crate) enum RetryCheck {
     /// The command is the next one and must be applied.
     New,
     /// The command was applied before, with this answer.
@@ -23,7 +23,7 @@ pub(crate) enum Admission {
 
 /// The answer to a command, with the command's hash.
 #[derive(Debug, Encode, Decode)]
-struct Kept {
+struct NumberedAnswer {
     hash: u64,
     answer: Answer,
 }
@@ -44,7 +44,7 @@ pub(crate) struct Session {
     sequence: u64,
     acknowledged: u64,
     /// Kept answers. The first belongs to the command `acknowledged + 1`.
-    answers: VecDeque<Arc<Kept>>,
+    answers: VecDeque<Arc<NumberedAnswer>>,
     answer_bytes: u64,
     pub(super) events: Events,
 }
@@ -94,7 +94,7 @@ impl Session {
 
     /// Returns whether the queue, with so many further events and bytes, has `most` events or is
     /// half full.
-    pub(crate) fn has_backlog(&self, (events, bytes): (u64, u64), most: u64) -> bool {
+    pub(crate) fn has_backlog(&self, events: u64, bytes: u64, most: u64) -> bool {
         let queued = self.events.depth();
         queued.events + events >= most.min(self.limits.events / 2)
             || queued.bytes + bytes >= self.limits.event_bytes / 2
@@ -110,18 +110,18 @@ impl Session {
     }
 
     /// Decides on the command with this sequence number.
-    pub(crate) fn admit(&self, sequence: u64, hash: u64) -> Admission {
+    pub(crate) fn admit(&self, sequence: u64, hash: u64) -> RetryCheck {
         if sequence <= self.acknowledged {
-            return Admission::Refused(SessionError::SequenceAcknowledged {
+            return RetryCheck::Refused(SessionError::SequenceAcknowledged {
                 acknowledged: self.acknowledged,
             });
         }
         let at = usize::try_from(sequence - self.acknowledged - 1).unwrap_or(usize::MAX);
         match self.answers.get(at) {
-            Some(kept) if kept.hash == hash => Admission::Repeat(kept.answer.clone()),
-            Some(_) => Admission::Refused(SessionError::SequenceMismatch),
-            None if sequence == self.sequence + 1 => Admission::New,
-            None => Admission::Refused(SessionError::SequenceGap { expected: self.sequence + 1 }),
+            Some(kept) if kept.hash == hash => RetryCheck::Repeat(kept.answer.clone()),
+            Some(_) => RetryCheck::Refused(SessionError::SequenceMismatch),
+            None if sequence == self.sequence + 1 => RetryCheck::New,
+            None => RetryCheck::Refused(SessionError::SequenceGap { expected: self.sequence + 1 }),
         }
     }
 
@@ -133,7 +133,7 @@ impl Session {
         assert_eq!(sequence, self.sequence + 1, "commands of a session are applied in order");
         self.sequence = sequence;
         self.answer_bytes += answer.outcome.bytes();
-        self.answers.push_back(Arc::new(Kept { hash, answer }));
+        self.answers.push_back(Arc::new(NumberedAnswer { hash, answer }));
     }
 
     /// Replaces the answer to the command with this sequence number, if its entry has this index.
@@ -147,7 +147,7 @@ impl Session {
         };
         self.answer_bytes =
             self.answer_bytes - kept.answer.outcome.bytes() + answer.outcome.bytes();
-        *kept = Arc::new(Kept { hash: kept.hash, answer });
+        *kept = Arc::new(NumberedAnswer { hash: kept.hash, answer });
     }
 
     /// Drops the answers up to this sequence number, which the client has received. Commands
@@ -174,10 +174,11 @@ impl Session {
         let name = from.take()?;
         let (timeout_ms, limits, kept_at, kept_by, server, poll) = from.take()?;
         let (sequence, acknowledged) = from.take()?;
-        let answers: VecDeque<Arc<Kept>> = from.take_all(Arc::new)?;
+        let answers: VecDeque<Arc<NumberedAnswer>> = from.take_all(Arc::new)?;
         let answer_bytes = answers.iter().map(|kept| kept.answer.outcome.bytes()).sum();
         let events = Events::load(from, tails)?;
-        let (sequence, acknowledged): (u64, u64) = (sequence, acknowledged);
+        let sequence: u64 = sequence;
+        let acknowledged: u64 = acknowledged;
         if sequence.checked_sub(acknowledged) != Some(answers.len() as u64) {
             return Err(DecodeError::new(
                 "a session's answers are not those above the acknowledged one",

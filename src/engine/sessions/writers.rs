@@ -64,7 +64,10 @@ impl Writers {
 
     /// Returns the highest number of a key's writer, unless it has expired at this log time.
     pub(super) fn highest(&self, key: &Numbered<'_>, time: u64) -> Option<u64> {
-        self.by_id.get(&key.id).filter(|(it, _)| it.end > time).map(|(it, _)| it.number)
+        self.by_id
+            .get(&key.id)
+            .filter(|(writer, _)| writer.end > time)
+            .map(|(writer, _)| writer.number)
     }
 
     /// Records an applied key whose window lasts until `end`, if it is numbered.
@@ -89,8 +92,8 @@ impl Writers {
 
     /// Returns the writers that may have changed after an index, by their ids.
     pub(super) fn after(&self, index: Index) -> Vec<(u64, Writer)> {
-        let changed = self.by_id.iter().filter(|(_, it)| it.1 > index);
-        changed.map(|(&id, it)| (id, it.0)).collect()
+        let changed = self.by_id.iter().filter(|(_, (_, changed_at))| *changed_at > index);
+        changed.map(|(&id, &(writer, _))| (id, writer)).collect()
     }
 
     /// Returns the log times at which the first and the last writer expire.
@@ -115,7 +118,10 @@ impl Writers {
     pub(crate) fn load(from: &mut Decoder<'_>, index: Index) -> Result<Self, DecodeError> {
         let by_id: OrdMap<u64, (Writer, Index)> =
             from.take_all(|(id, writer): (u64, Writer)| (id, (writer, index)))?;
-        Ok(Self { by_end: by_id.iter().map(|(&id, (it, _))| (it.end, id)).collect(), by_id })
+        Ok(Self {
+            by_end: by_id.iter().map(|(&id, (writer, _))| (writer.end, id)).collect(),
+            by_id,
+        })
     }
 }
 

@@ -15,7 +15,8 @@ impl Caller {
         describe: impl FnOnce(&mut Subjects) -> &'static str,
     ) -> Option<PendingRecord<'_>> {
         self.all.audit(mutates, || {
-            let (token, address) = (self.token.clone(), self.address.to_string());
+            let token = self.token.clone();
+            let address = self.address.to_string();
             let mut record = Record { token, address, ..Record::default() };
             record.operation = format!("etcd {}", describe(&mut record.subjects));
             record

@@ -52,7 +52,7 @@ impl Callers {
         }
         let newest = |access: &Access, time| {
             let named =
-                access.tokens().filter(|it| it.name.strip_prefix(CERTIFICATE) == common_name);
+                access.tokens().filter(|token| token.name.strip_prefix(CERTIFICATE) == common_name);
             let token = named.filter(|token| token.is_live(time)).last()?.clone();
             Some(Bearer { token, proof: Proof::Lasting })
         };

@@ -2,8 +2,8 @@
 //! may be dropped before it ends.
 
 mod audit;
+mod audit_subjects;
 mod callers;
-mod describe;
 mod export;
 mod reads;
 mod renewals;
@@ -11,9 +11,10 @@ mod status;
 mod watches;
 
 pub(crate) use callers::Callers;
-pub(crate) use status::Standing;
+pub(crate) use status::ServerStatus;
 pub(crate) use watches::Subscriber;
 
+use audit_subjects::{describe_command, describe_query};
 use copycat_engine::machine::values;
 use copycat_protocol::access::{Bearer, ClusterRight};
 use copycat_protocol::store::etcd::Found;
@@ -22,7 +23,6 @@ use copycat_protocol::{Read, Refusal, Reply, Request, ServerId};
 use copycat_runtime::{self as runtime, clock};
 use copycat_server::node::Typed;
 use copycat_store::Store;
-use describe::{describe_command, describe_query};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +62,7 @@ impl Caller {
     fn sample(&self, operation: Option<&etcd::Operation>, is_write: bool) {
         let samples = &self.node.meter().samples;
         samples.count_caller(self.token.as_deref(), &self.address, is_write);
-        operation.inspect(|it| samples.count_keys(|need| it.needs(need)));
+        operation.inspect(|operation| samples.count_keys(|need| operation.needs(need)));
     }
 
     /// Counts a query, unless it is a step of another call.

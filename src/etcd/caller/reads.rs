@@ -76,14 +76,14 @@ impl Caller {
         query: &etcd::Query,
         seen: Reply<()>,
         timeout: Duration,
-        room: u64,
+        max_memory: u64,
     ) -> Result<Shared, Refusal> {
         if self.node.status().member_type == Some(MemberType::Reserve) {
             return Err(Refusal::Stateless);
         }
         let attempts = async {
             loop {
-                match self.read_here(query, seen.clone(), timeout, room).await? {
+                match self.read_here(query, seen.clone(), timeout, max_memory).await? {
                     Some(reply) => return Ok(reply),
                     None => runtime::sleep(RETRY).await,
                 }
@@ -97,11 +97,12 @@ impl Caller {
     /// Answers a query on another thread.
     async fn read_view(
         view: EtcdView,
-        (query, room): (etcd::Query, u64),
+        query: etcd::Query,
+        max_memory: u64,
         permit: SemaphoreGuardArc,
     ) -> Result<etcd::Reply<Found>, Refusal> {
         let reads_log = view.compares_values(&query);
-        let read = move || (values::waiting(|| view.read(&query, room)), permit).0;
+        let read = move || (values::waiting(|| view.read(&query, max_memory)), permit).0;
         let found = match reads_log {
             true => runtime::read_disk(true, read).await,
             false => runtime::compute(read).await,
@@ -109,23 +110,25 @@ impl Caller {
         found.map_err(|_| UNREAD)
     }
 
-    /// Reads at most `room` bytes from a local state that is as new as one that was `seen`.
+    /// Reads at most `max_memory` bytes from a local state that is as new as one that was `seen`.
     /// Returns `None` if it has no such state at the moment.
     async fn read_here(
         &self,
         query: &etcd::Query,
         seen: Reply<()>,
         timeout: Duration,
-        room: u64,
+        max_memory: u64,
     ) -> Result<Option<Shared>, Refusal> {
         let read = Read { consistency: Consistency::Sequential, index: seen.index, timeout };
         let mut permit = None;
         loop {
-            let (node, own) = (self.node.clone(), query.clone());
-            let take = move |it: &Executor<Store>| {
-                let found =
-                    node.with_rights(it.access(), |rights| it.machine().read_etcd(&own, rights));
-                (found, it.applied(), own)
+            let node = self.node.clone();
+            let own = query.clone();
+            let take = move |executor: &Executor<Store>| {
+                let found = node.with_rights(executor.access(), |rights| {
+                    executor.machine().read_etcd(&own, rights)
+                });
+                (found, executor.applied(), own)
             };
             let Some((found, index, query)) = self.node.inspect(read, take).await else {
                 return Ok(None);
@@ -139,7 +142,7 @@ impl Caller {
                         permit = Some(self.all.copies.acquire_arc().await);
                         continue;
                     };
-                    Self::read_view(view, (query, room), permit).await?
+                    Self::read_view(view, query, max_memory, permit).await?
                 }
             };
             return Ok(Some(Reply { index, ..seen.with(output) }));

@@ -73,8 +73,9 @@ impl Batch {
 impl Caller {
     /// Renews a lease together with others. Any of them may be the cause of a denial.
     pub(super) async fn renew_together(&self, id: i64) -> Renewed {
-        let (all, token) = (&self.all.renewals, self.token.as_ref().map_or(ANONYMOUS, |it| it.id));
-        let (place, result) = {
+        let all = &self.all.renewals;
+        let token = self.token.as_ref().map_or(ANONYMOUS, |it| it.id);
+        let (position, result) = {
             let mut rounds = all.lock();
             let batches = rounds.entry(token).or_insert_with(|| {
                 runtime::spawn(all.clone().submit(token, self.node.clone()));
@@ -90,7 +91,7 @@ impl Caller {
         let reply = result.0.get().ok_or(Refusal::Internal)?.as_ref().map_err(Refusal::clone)?;
         let Reply { index, term, event_index, ref output, consistency, served_by } = *reply;
         let Ok(Response::Renewed(ttls)) = &output.result else { return Err(Refusal::Internal) };
-        let ttl = ttls.get(place).ok_or(Refusal::Internal)?;
+        let ttl = ttls.get(position).ok_or(Refusal::Internal)?;
         let result = ttl.map(|ttl| Response::Lease { id, ttl }).ok_or(Error::LeaseNotFound);
         let output = etcd::Reply { revision: output.revision, result };
         Ok(Reply { index, term, event_index, output, consistency, served_by })

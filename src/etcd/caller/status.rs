@@ -18,7 +18,7 @@ pub(crate) struct Member {
 
 /// The state of a server.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Standing {
+pub(crate) struct ServerStatus {
     /// A number that follows from the cluster's id.
     pub(crate) cluster: u64,
     /// The server's id.
@@ -44,7 +44,8 @@ pub(crate) struct Standing {
 impl Caller {
     /// Returns the members.
     pub(crate) fn members(&self) -> Vec<Member> {
-        let (etcd, own) = (self.node.etcd_ports(), self.node.id());
+        let etcd = self.node.etcd_ports();
+        let own = self.node.id();
         let knows_all = self.node.may_know_members() && !self.node.awaits_tokens();
         let url = etcd.url(own).unwrap_or_default();
         let (scheme, _) = url.split_once(':').unwrap_or_default();
@@ -59,11 +60,12 @@ impl Caller {
     }
 
     /// Returns the state of this server. It is cheap enough for each response.
-    pub(crate) fn standing(&self) -> Standing {
-        let (s, is_cut_off) = (self.node.status(), self.node.is_cut_off());
+    pub(crate) fn server_status(&self) -> ServerStatus {
+        let s = self.node.status();
+        let is_cut_off = self.node.is_cut_off();
         // Some clients read the id as a signed number.
         let folded = (s.cluster ^ (s.cluster >> 64)) & u128::from(u64::MAX >> 1);
-        Standing {
+        ServerStatus {
             cluster: u64::try_from(folded).unwrap_or_default(),
             id: s.id,
             leader: s.leader,

@@ -15,7 +15,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The timeout of the query that prepares a wait.
-const PATIENCE: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size in bytes from which the events of one revision are gathered on another thread.
 const LARGE: u64 = 4 << 20;
 
@@ -53,7 +53,8 @@ impl Subscriber {
 
     /// Takes the news, and tells whether the caller's rights may have changed.
     pub(crate) fn notice(&self) -> (Notice, bool) {
-        let (notice, mut rights) = (self.inner.notice(), self.rights());
+        let notice = self.inner.notice();
+        let mut rights = self.rights();
         let has_new_rights = rights.is_closed();
         if has_new_rights {
             *rights = self.node.next_table();
@@ -67,16 +68,18 @@ impl Subscriber {
         &self,
         keys: &Keys,
         prev_kv: bool,
-        indexes: (Index, Index),
+        after: Index,
+        through: Index,
         bytes: u64,
     ) -> Option<Found> {
         let range = keys.range();
         self.node.with_own_rights(|rights| rights.check_range(&range, Right::Read)).ok()?;
         let span = range.span();
-        let read =
-            move |window: &Window, room| window.events((&span, prev_kv), indexes, (bytes, room));
-        let small = |it: &Window, _| read(it, LARGE).map_err(|_| Box::new(it.clone()));
-        match self.node.changes().read(indexes.0, small)? {
+        let read = move |window: &Window, max_memory| {
+            window.events(&span, prev_kv, after, through, bytes, max_memory)
+        };
+        let small = |window: &Window, _| read(window, LARGE).map_err(|_| Box::new(window.clone()));
+        match self.node.changes().read(after, small)? {
             Ok(found) => Some(found),
             Err(window) => runtime::compute(move || read(&window, u64::MAX)).await.ok(),
         }
@@ -99,8 +102,8 @@ impl Caller {
             // Nothing would wake this wait for the changes in between.
             let follow =
                 Follow { range: range.clone(), after: Some(after), limit: 1, values: false };
-            let read = Read { consistency: Consistency::Sequential, index, timeout: PATIENCE };
-            match Box::pin(self.node.look(&store::Query::Changes(follow), read)).await?.1 {
+            let read = Read { consistency: Consistency::Sequential, index, timeout: QUERY_TIMEOUT };
+            match Box::pin(self.node.ask_machine(&store::Query::Changes(follow), read)).await?.1 {
                 store::Answer::Changes(Changes::Page { changes, through: None })
                     if changes.is_empty() => {}
                 _ => return Ok(after),
@@ -108,7 +111,7 @@ impl Caller {
         }
         let needs = |rights: Rights<'_>| rights.check_range(&range, Right::Read);
         let woken = runtime::timeout(wait, subscriber.woken());
-        let _ = self.node.pause((Consistency::Sequential, after), needs, woken).await?;
+        let _ = self.node.pause(Consistency::Sequential, after, needs, woken).await?;
         Ok(subscriber.notice().quiet().max(after))
     }
 }

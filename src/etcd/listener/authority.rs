@@ -46,7 +46,7 @@ impl Fields<'_> {
         }
     }
 
-    /// Returns the place of a string, and whether it has the Huffman code.
+    /// Returns the position of a string, and whether it has the Huffman code.
     fn string(&mut self) -> Option<(Range<usize>, bool)> {
         let is_coded = *self.frame.get(self.at)? >= 0x80;
         let length = self.number(0x7f)?;
@@ -110,27 +110,30 @@ impl Mask {
         while !bytes.is_empty() {
             if self.left == 0 {
                 self.frame.clear();
-                (self.seen, self.left, self.is_skipping) = (0, HEAD, false);
+                self.seen = 0;
+                self.left = HEAD;
+                self.is_skipping = false;
             }
-            let piece;
-            (piece, bytes) = bytes.split_at_mut(self.left.min(bytes.len()));
-            self.left -= piece.len();
+            let chunk;
+            (chunk, bytes) = bytes.split_at_mut(self.left.min(bytes.len()));
+            self.left -= chunk.len();
             if !self.is_skipping {
-                self.inspect(piece);
+                self.inspect(chunk);
             }
         }
     }
 
-    fn inspect(&mut self, piece: &mut [u8]) {
-        self.frame.extend_from_slice(&piece[..piece.len().min(SEARCHED - self.frame.len())]);
+    fn inspect(&mut self, chunk: &mut [u8]) {
+        self.frame.extend_from_slice(&chunk[..chunk.len().min(SEARCHED - self.frame.len())]);
         if let [high, middle, low, kind, flags, _, _, _, _] = self.frame[..] {
             self.left = u32::from_be_bytes([0, high, middle, low]) as usize;
             self.is_skipping = kind != HEADERS || flags & EXTRAS != 0;
-        } else if let Some((place, first, other)) = replacement(&self.frame) {
-            for (at, byte) in (self.seen..).zip(&mut *piece).filter(|(at, _)| place.contains(at)) {
-                *byte = if at == place.start { first } else { other };
+        } else if let Some((position, first, other)) = replacement(&self.frame) {
+            for (at, byte) in (self.seen..).zip(&mut *chunk).filter(|(at, _)| position.contains(at))
+            {
+                *byte = if at == position.start { first } else { other };
             }
         }
-        self.seen += piece.len();
+        self.seen += chunk.len();
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Left to h2, each connection could fill its windows, and no budget would know. So every stream is
 //! drained at once into a buffer that counts towards the budget. A client may thus have wide
-//! windows. A stream on which it sends while there is no room ends with an error.
+//! windows. A stream on which it sends while there is no space ends with an error.
 
 use super::{Port, lock};
 use crate::services::{overloaded, truncated};
@@ -41,7 +41,7 @@ impl http_body::Body for Reader {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let backlog = &mut *lock(&self.0);
-        let piece = match backlog.bytes.len() {
+        let chunk = match backlog.bytes.len() {
             0 if backlog.end.is_some() => {
                 return Poll::Ready(backlog.end.replace(Ok(())).and_then(Result::err).map(Err));
             }
@@ -50,13 +50,13 @@ impl http_body::Body for Reader {
                 return Poll::Pending;
             }
             length if length > FREE / 2 => backlog.bytes.split_to(FREE / 2),
-            // Only the last piece frees the memory.
+            // Only the last chunk frees the memory.
             _ => {
                 backlog.share.give_back(usize::MAX);
                 std::mem::take(&mut backlog.bytes)
             }
         };
-        Poll::Ready(Some(Ok(Frame::data(piece.freeze()))))
+        Poll::Ready(Some(Ok(Frame::data(chunk.freeze()))))
     }
 }
 
@@ -69,7 +69,8 @@ impl Drop for Reader {
 impl Backlog {
     /// Ends the body without its unread bytes.
     fn discard(&mut self, end: Result<(), Status>) {
-        (self.bytes, self.end) = (BytesMut::new(), Some(end));
+        self.bytes = BytesMut::new();
+        self.end = Some(end);
         self.share.give_back(usize::MAX);
         self.drainer.take().into_iter().chain(self.reader.take()).for_each(Waker::wake);
     }
@@ -113,13 +114,20 @@ pub(super) fn drain(
     mut body: Incoming,
     port: &Arc<Port>,
 ) -> (Body, Option<impl Future<Output = ()> + use<>>) {
-    let (share, (bytes, end, reader, drainer)) = (port.requests.share(), Default::default());
-    let mut backlog = Backlog { bytes, share, end, reader, drainer };
+    let share = port.requests.share();
+    let mut backlog = Backlog {
+        bytes: Default::default(),
+        share,
+        end: None,
+        reader: Default::default(),
+        drainer: Default::default(),
+    };
     let _ = backlog.poll_fill(&mut body, &mut Context::from_waker(Waker::noop()));
     if matches!(backlog.end, Some(Ok(()))) && backlog.bytes.len() <= LITTLE {
         return (backlog.bytes.freeze().into(), None);
     }
-    let (backlog, port) = (Arc::new(Mutex::new(backlog)), port.clone());
+    let backlog = Arc::new(Mutex::new(backlog));
+    let port = port.clone();
     let reader = Body::new(Reader(backlog.clone()));
     let drainer = async move {
         let mut is_open = true;

@@ -1,7 +1,7 @@
 //! The bodies of responses, from the services to the socket.
 
+use super::exchange::{ClientConnection, Exchange};
 use super::lock;
-use super::visit::{Visit, Visitor};
 use crate::services::{stream_error, trailers};
 use axum::body::Body;
 use bytes::Bytes;
@@ -21,13 +21,13 @@ type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
 struct Unsent {
     data: Bytes,
     id: u64,
-    visit: Arc<Visit>,
+    exchange: Arc<Exchange>,
 }
 
 impl Unsent {
-    fn track(data: Bytes, visit: &Arc<Visit>) -> Bytes {
-        let id = lock(&visit.visitor.unsent).add(data.len(), visit.is_long());
-        Bytes::from_owner(Self { data, id, visit: visit.clone() })
+    fn track(data: Bytes, exchange: &Arc<Exchange>) -> Bytes {
+        let id = lock(&exchange.client.unsent).add(data.len(), exchange.is_long());
+        Bytes::from_owner(Self { data, id, exchange: exchange.clone() })
     }
 }
 
@@ -39,17 +39,18 @@ impl AsRef<[u8]> for Unsent {
 
 impl Drop for Unsent {
     fn drop(&mut self) {
-        lock(&self.visit.visitor.unsent).accept(self.id, self.data.len());
+        lock(&self.exchange.client.unsent).accept(self.id, self.data.len());
     }
 }
 
 /// Waits until a client has held a message back for too long by HTTP/2's flow control, which the
-/// socket's deadline does not see. It may pause a stream for as long as nobody waits for room.
-pub(super) async fn stalled(visitor: &Visitor) {
-    let (replies, timeout) = (&visitor.port.replies, visitor.port.config.write_timeout);
+/// socket's deadline does not see. It may pause a stream for as long as nobody waits for space.
+pub(super) async fn stalled(client: &ClientConnection) {
+    let replies = &client.port.replies;
+    let timeout = client.port.config.write_timeout;
     loop {
         let is_contended = runtime::timeout(timeout / 2, replies.contention()).await.is_ok();
-        if lock(&visitor.unsent).is_late(is_contended, timeout) {
+        if lock(&client.unsent).is_late(is_contended, timeout) {
             return tracing::debug!("an etcd client accepts its responses too slowly");
         }
         if is_contended {
@@ -61,7 +62,7 @@ pub(super) async fn stalled(visitor: &Visitor) {
 /// A body that tracks its messages, and records the code with which its call ends.
 pub(super) struct Tracked {
     pub(super) inner: Body,
-    pub(super) visit: Arc<Visit>,
+    pub(super) exchange: Arc<Exchange>,
 }
 
 impl http_body::Body for Tracked {
@@ -70,13 +71,13 @@ impl http_body::Body for Tracked {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
         let Some(frame) = ready!(Pin::new(&mut self.inner).poll_frame(cx)?) else {
-            self.visit.code.get_or_init(|| Code::Ok);
+            self.exchange.code.get_or_init(|| Code::Ok);
             return Poll::Ready(None);
         };
         if let Some(code) = frame.trailers_ref().and_then(|all| all.get(Status::GRPC_STATUS)) {
-            self.visit.code.get_or_init(|| Code::from_bytes(code.as_bytes()));
+            self.exchange.code.get_or_init(|| Code::from_bytes(code.as_bytes()));
         }
-        Poll::Ready(Some(Ok(frame.map_data(|data| Unsent::track(data, &self.visit)))))
+        Poll::Ready(Some(Ok(frame.map_data(|data| Unsent::track(data, &self.exchange)))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -121,7 +122,8 @@ impl http_body::Body for Interruptible {
             }
             return Poll::Ready(frame.map(Ok));
         };
-        (self.inner, self.end) = (Body::empty(), None);
+        self.inner = Body::empty();
+        self.end = None;
         let last =
             if self.is_grpc { trailers(&status) } else { Frame::data(stream_error(&status)) };
         Poll::Ready(Some(Ok(last)))

@@ -1,7 +1,7 @@
 //! One connection, of either version of HTTP.
 
 use super::authority::Mask;
-use super::visit::Visitor;
+use super::exchange::ClientConnection;
 use super::{Port, Scope, http2, layers};
 use axum::body::Body;
 use copycat_listener::{Accepted, Opened};
@@ -18,7 +18,7 @@ use std::time::Duration;
 use tonic::Status;
 
 /// The time that a refused connection has for its handshake, and then to learn the reason.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The memory that HTTP/2 adds to a connection, in bytes.
 const HTTP2_BYTES: usize = 40 * 1024;
 
@@ -28,7 +28,7 @@ pub(super) async fn run(port: Arc<Port>, socket: Socket, accepted: Accepted) {
     let rewrite = Box::new(move |bytes: &mut [u8]| mask.apply(bytes));
     let opening =
         or(accepted.open(socket, port.config.tls.as_ref(), rewrite), accepted.dismissed());
-    let limit = accepted.refusal().map_or(accepted.time_to_open(&port.config), |_| PATIENCE);
+    let limit = accepted.refusal().map_or(accepted.time_to_open(&port.config), |_| REFUSAL_TIMEOUT);
     let Opened { stream, is_http2, lacks_tls, common_name } =
         match runtime::io_timeout(limit, opening).await {
             Ok(opened) => opened,
@@ -42,29 +42,42 @@ pub(super) async fn run(port: Arc<Port>, socket: Socket, accepted: Accepted) {
     let refusal = accepted.refusal().map(|limit| Status::unavailable(limit.to_string()));
     let refusal = refusal.or_else(|| lacks_tls.then(|| Status::failed_precondition(plain)));
     let streams = port.services.meter.fixed_slots(Limit::ConnectionStreams);
-    let (address, (acting, unsent)) = (accepted.address, Default::default());
-    let seat = accepted.seat();
-    seat.weight.add(if is_http2 && refusal.is_none() { HTTP2_BYTES } else { 0 });
-    let visitor = Visitor { port, seat, address, common_name, refusal, streams, acting, unsent };
-    let visitor = Arc::new(visitor);
+    let address = accepted.address;
+    let permit = accepted.permit();
+    permit.charge.add(if is_http2 && refusal.is_none() { HTTP2_BYTES } else { 0 });
+    let client = ClientConnection {
+        port,
+        permit,
+        address,
+        common_name,
+        refusal,
+        streams,
+        acting: Default::default(),
+        unsent: Default::default(),
+    };
+    let client = Arc::new(client);
     let dismissed = async {
-        if visitor.refusal.is_some() { runtime::sleep(PATIENCE).await } else { pending().await }
+        if client.refusal.is_some() {
+            runtime::sleep(REFUSAL_TIMEOUT).await;
+        } else {
+            pending::<()>().await;
+        }
     };
     if is_http2 {
         // Until a gRPC client has this server's settings, it uses its other endpoints.
-        if visitor.refusal.is_none() {
-            visitor.port.hold().await;
+        if client.refusal.is_none() {
+            client.port.hold().await;
         }
-        or(dismissed, http2::serve(&accepted, &visitor, stream)).await;
+        or(dismissed, http2::serve(&accepted, &client, stream)).await;
     } else {
         let service = service_fn(|request: Request<Incoming>| {
-            let responding = layers::respond(visitor.clone(), request.map(Body::new));
+            let responding = layers::respond(client.clone(), request.map(Body::new));
             async {
                 let response = responding.await;
                 Ok::<_, Infallible>(accepted.announce_stop(response?).await)
             }
         });
-        let is_served = visitor.refusal.is_none();
+        let is_served = client.refusal.is_none();
         let connection = accepted.http1().keep_alive(is_served).serve_connection(stream, service);
         let served = accepted.drive(connection, http1::Connection::graceful_shutdown);
         or(dismissed, runtime::in_line(served)).await;

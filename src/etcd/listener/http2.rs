@@ -3,7 +3,7 @@
 //! The streams of a connection run in its task. They thus end with it, and responses that are ready
 //! together share a write.
 
-use super::visit::Visitor;
+use super::exchange::ClientConnection;
 use super::{backlog, body, layers, lock};
 use copycat_listener::Accepted;
 use copycat_protocol::limits::Limit;
@@ -79,18 +79,21 @@ impl rt::Sleep for Sleep {}
 /// Serves a connection. It may be idle for ever, as long as its client answers pings.
 pub(super) fn serve<'a>(
     accepted: &'a Accepted,
-    visitor: &'a Arc<Visitor>,
+    client: &'a Arc<ClientConnection>,
     stream: impl Read + Write + Send + Unpin + 'static,
 ) -> impl Future<Output = ()> + Send {
-    let (config, executor) = (&visitor.port.config, Executor::default());
-    let (client, drainers) = (visitor.clone(), executor.clone());
+    let config = &client.port.config;
+    let executor = Executor::default();
+    let service_client = client.clone();
+    let drainers = executor.clone();
     let service = service_fn(move |request: Request<Incoming>| {
         let request = request.map(|body| {
-            let (body, drainer) = backlog::drain(body, &client.port);
-            lock(&drainers.0).extend(drainer.map(|it| it.map(|()| Ended::Stream).boxed()));
+            let (body, drainer) = backlog::drain(body, &service_client.port);
+            lock(&drainers.0)
+                .extend(drainer.map(|drainer| drainer.map(|()| Ended::Stream).boxed()));
             body
         });
-        layers::respond(client.clone(), request)
+        layers::respond(service_client.clone(), request)
     });
     let connection = Builder::new(executor.clone())
         .timer(Timer)
@@ -108,7 +111,7 @@ pub(super) fn serve<'a>(
     let served = runtime::in_line(accepted.drive_http2(connection, Connection::graceful_shutdown));
     let mut parts = FuturesUnordered::<BoxFuture<'a, Ended>>::new();
     parts.push(served.map(|()| Ended::Connection).boxed());
-    parts.push(body::stalled(visitor).map(|()| Ended::Connection).boxed());
+    parts.push(body::stalled(client).map(|()| Ended::Connection).boxed());
     poll_fn(move |cx| {
         for _ in 0..TURN {
             let polled = parts.poll_next_unpin(cx);

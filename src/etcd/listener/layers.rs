@@ -2,7 +2,7 @@
 
 use super::Scope;
 use super::body::{Interruptible, Tracked};
-use super::visit::{Visit, Visitor};
+use super::exchange::{Admission, ClientConnection, Exchange};
 use crate::services::{self, Call, refuse, status_of};
 use axum::body::Body;
 use axum::extract::Request;
@@ -22,25 +22,27 @@ use tower::ServiceExt;
 
 /// The memory of a short call and of a long one, in bytes.
 const CALL_BYTES: [usize; 2] = [8 * 1024, 16 * 1024];
-/// The weight up to which a connection's short calls and renewals are always served, in bytes.
+/// The charge up to which a connection's short calls and renewals are always served, in bytes.
 const LIGHT: usize = 256 * 1024;
 
 /// Passes a request to the service.
 pub(super) fn respond(
-    visitor: Arc<Visitor>,
+    client: Arc<ClientConnection>,
     request: Request,
 ) -> Boxed<Result<Response, Infallible>> {
-    let visit = Arc::new(Visit::new(visitor, &request));
-    tower::service_fn(observe).oneshot((visit, request)).boxed()
+    let exchange = Arc::new(Exchange::new(client, &request));
+    tower::service_fn(|(exchange, request)| observe(exchange, request))
+        .oneshot((exchange, request))
+        .boxed()
 }
 
 /// Runs the steps of a call in order.
-async fn pass(visit: &Arc<Visit>, request: Request) -> Result<Response, Status> {
-    guard(visit, &request)?;
-    take_slots(visit, request.method())?;
-    hold(visit).await?;
-    authorize(visit, secret(request.headers())).await?;
-    call(visit, request).await
+async fn pass(exchange: &Arc<Exchange>, request: Request) -> Result<Response, Status> {
+    guard(exchange, &request)?;
+    take_slots(exchange, request.method())?;
+    hold(exchange).await?;
+    authorize(exchange, secret(request.headers())).await?;
+    call(exchange, request).await
 }
 
 fn is_grpc(kind: Option<&HeaderValue>) -> bool {
@@ -53,12 +55,12 @@ fn refuse_as(kind: Option<HeaderValue>, status: Status) -> Response {
 }
 
 /// Measures a call, and turns a panic into an error.
-async fn observe((visit, request): (Arc<Visit>, Request)) -> Result<Response, Infallible> {
-    let is_api = visit.visitor.port.scope == Scope::Api;
+async fn observe(exchange: Arc<Exchange>, request: Request) -> Result<Response, Infallible> {
+    let is_api = exchange.client.port.scope == Scope::Api;
     let kind = request.headers().get(header::CONTENT_TYPE).filter(|_| is_api).cloned();
     let result =
-        AssertUnwindSafe(pass(&visit, request)).catch_unwind().await.unwrap_or_else(|_| {
-            tracing::error!("the etcd call {} panicked; please report it", visit.name());
+        AssertUnwindSafe(pass(&exchange, request)).catch_unwind().await.unwrap_or_else(|_| {
+            tracing::error!("the etcd call {} panicked; please report it", exchange.name());
             Err(status_of(&Refusal::Internal))
         });
     let is_grpc = is_grpc(kind.as_ref());
@@ -66,18 +68,19 @@ async fn observe((visit, request): (Arc<Visit>, Request)) -> Result<Response, In
     if is_grpc {
         response.headers_mut().insert("grpc-accept-encoding", HeaderValue::from_static("gzip"));
     }
-    visit.responded(&response);
-    if let Some(code) = visit.final_code(&response) {
-        visit.code.get_or_init(|| code);
+    exchange.responded(&response);
+    if let Some(code) = exchange.final_code(&response) {
+        exchange.code.get_or_init(|| code);
     }
-    Ok(response.map(|inner| Body::new(Tracked { inner, visit })))
+    Ok(response.map(|inner| Body::new(Tracked { inner, exchange })))
 }
 
 /// Refuses requests outside the listener's scope, or that a page of another site may have sent.
-fn guard(visit: &Visit, request: &Request) -> Result<(), Status> {
+fn guard(exchange: &Exchange, request: &Request) -> Result<(), Status> {
     let headers = request.headers();
-    let port = &visit.visitor.port;
-    if port.scope == Scope::Monitoring && !visit.method.is_some_and(services::Method::is_monitoring)
+    let port = &exchange.client.port;
+    if port.scope == Scope::Monitoring
+        && !exchange.method.is_some_and(services::Method::is_monitoring)
     {
         let why = "this port serves only /health, /livez, /readyz and /metrics";
         return Err(Status::not_found(why));
@@ -95,59 +98,64 @@ fn guard(visit: &Visit, request: &Request) -> Result<(), Status> {
         if !matches!(code, Code::ForeignHost | Code::ForeignOrigin) {
             return Err(Status::invalid_argument(why));
         }
-        visit.audit(None, code);
+        exchange.audit(None, code);
         return Err(Status::permission_denied(why));
     }
     Ok(())
 }
 
 /// Refuses calls beyond the limits of their connection and of the port.
-fn take_slots(visit: &Visit, method: &Method) -> Result<(), Status> {
-    let (visitor, port) = (&visit.visitor, &visit.visitor.port);
-    if let Some(refusal) = &visitor.refusal {
+fn take_slots(exchange: &Exchange, method: &Method) -> Result<(), Status> {
+    let client = &exchange.client;
+    let port = &exchange.client.port;
+    if let Some(refusal) = &client.refusal {
         return Err(refusal.clone());
     }
-    let is_scrape = visit.method == Some(services::Method::Metrics);
+    let is_scrape = exchange.method == Some(services::Method::Metrics);
     // The sender of a probe would take a busy server for a dead one.
-    if visit.is_public() && method.is_safe() && !is_scrape {
+    if exchange.is_public() && method.is_safe() && !is_scrape {
         return Ok(());
     }
     let full = |_| status_of(&Refusal::Overloaded(None));
-    let slots = if is_scrape {
+    let (at_port, at_connection) = if is_scrape {
         (port.scrapes.take().map_err(full)?, None)
-    } else if visit.admits_strangers() {
+    } else if exchange.is_open_to_all() {
         (port.public.take().map_err(full)?, None)
-    } else if visit.is_long() {
-        let own =
-            visitor.streams.take().map_err(|it| Status::resource_exhausted(it.to_string()))?;
+    } else if exchange.is_long() {
+        let own = client.streams.take().map_err(|it| Status::resource_exhausted(it.to_string()))?;
         (port.streams.take().map_err(full)?, Some(own))
     } else {
         (port.calls.take().map_err(full)?, None)
     };
-    let (meter, bytes) = (&port.services.meter, CALL_BYTES[usize::from(visit.is_long())]);
-    let renews = visit.method == Some(services::Method::LeaseKeepAlive);
-    let has_room = match visit.is_long() && !renews {
-        true => meter.crowd.has_seat(bytes),
-        false => meter.crowd.fits(bytes) || visitor.seat.weight.bytes() < LIGHT,
+    let meter = &port.services.meter;
+    let bytes = CALL_BYTES[usize::from(exchange.is_long())];
+    let renews = exchange.method == Some(services::Method::LeaseKeepAlive);
+    let has_capacity = match exchange.is_long() && !renews {
+        true => meter.connection_memory.admits_wait(bytes),
+        false => meter.connection_memory.fits(bytes) || client.permit.charge.bytes() < LIGHT,
     };
-    if !has_room {
+    if !has_capacity {
         return Err(Status::unavailable(meter.hit(Limit::ConnectionBytes).to_string()));
     }
     if renews {
-        visitor.seat.note_session();
+        client.permit.note_session();
     }
-    visitor.seat.weight.add(bytes);
-    visit.slots.get_or_init(|| (slots.0, slots.1, bytes));
+    client.permit.charge.add(bytes);
+    exchange.slots.get_or_init(|| Admission {
+        _at_port: at_port,
+        _at_connection: at_connection,
+        bytes,
+    });
     Ok(())
 }
 
 /// Holds the calls of a server that has not been ready yet, except for probes.
-async fn hold(visit: &Visit) -> Result<(), Status> {
-    if !visit.is_public() {
-        let port = &visit.visitor.port;
+async fn hold(exchange: &Exchange) -> Result<(), Status> {
+    if !exchange.is_public() {
+        let port = &exchange.client.port;
         port.hold().await;
         // etcd's Go client would end a watch for good on "no leader". It retries on other texts.
-        if visit.is_long() && !port.started.is_closed() {
+        if exchange.is_long() && !port.started.is_closed() {
             return Err(Status::unavailable("copycat: the server is starting"));
         }
     }
@@ -164,53 +172,51 @@ fn secret(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Recognises the token. `Caller` checks its rights to keys and to the cluster.
-async fn authorize(visit: &Visit, secret: Option<&str>) -> Result<(), Status> {
-    let visitor = &visit.visitor;
-    let is_backup = visit.method == Some(services::Method::Snapshot);
-    let (token, mut verdict) = match visit.is_public() {
+async fn authorize(exchange: &Exchange, secret: Option<&str>) -> Result<(), Status> {
+    let client = &exchange.client;
+    let is_backup = exchange.method == Some(services::Method::Snapshot);
+    let (token, mut verdict) = match exchange.is_public() {
         true => (None, Ok(())),
-        false => {
-            visitor.port.callers.admit(secret, visitor.common_name.as_deref(), is_backup).await
-        }
+        false => client.port.callers.admit(secret, client.common_name.as_deref(), is_backup).await,
     };
-    if verdict == Err(Refusal::Access(AccessError::NoToken)) && visit.admits_strangers() {
+    if verdict == Err(Refusal::Access(AccessError::NoToken)) && exchange.is_open_to_all() {
         verdict = Ok(());
     }
-    match verdict.and_then(|()| visitor.caller(token.as_ref())) {
+    match verdict.and_then(|()| client.caller(token.as_ref())) {
         Ok(caller) => {
-            visit.caller.get_or_init(|| caller);
+            exchange.caller.get_or_init(|| caller);
             Ok(())
         }
         Err(refusal) => {
-            visit.audit(token, refusal.code());
+            exchange.audit(token, refusal.code());
             Err(status_of(&refusal))
         }
     }
 }
 
 /// Waits until a long call must end, because the server stops or the caller loses its token.
-async fn interruption(visit: Arc<Visit>) -> Status {
+async fn interruption(exchange: Arc<Exchange>) -> Status {
     let stopped = async {
-        let _ = visit.visitor.port.stop.recv().await;
+        let _ = exchange.client.port.stop.recv().await;
         // A download cannot be resumed, so it gets as much time as a short call.
-        if visit.method == Some(services::Method::Snapshot) {
+        if exchange.method == Some(services::Method::Snapshot) {
             std::future::pending::<()>().await;
         }
         Refusal::ShuttingDown
     };
-    let status = status_of(&match visit.caller.get().filter(|_| !visit.is_public()) {
+    let status = status_of(&match exchange.caller.get().filter(|_| !exchange.is_public()) {
         Some(caller) => or(stopped, caller.revoked()).await,
         None => stopped.await,
     });
-    visit.code.get_or_init(|| status.code());
+    exchange.code.get_or_init(|| status.code());
     status
 }
 
 /// Runs the service of a call.
-async fn call(visit: &Arc<Visit>, request: Request) -> Result<Response, Status> {
-    let port = &visit.visitor.port;
+async fn call(exchange: &Arc<Exchange>, request: Request) -> Result<Response, Status> {
+    let port = &exchange.client.port;
     let call = Call {
-        caller: visit.caller.get().cloned().expect("the caller was admitted"),
+        caller: exchange.caller.get().cloned().expect("the caller was admitted"),
         shared: port.services.clone(),
         requests: port.requests.clone(),
         replies: port.replies.clone(),
@@ -218,12 +224,12 @@ async fn call(visit: &Arc<Visit>, request: Request) -> Result<Response, Status> 
     };
     let is_grpc = is_grpc(request.headers().get(header::CONTENT_TYPE));
     let responding = services::respond(request, call).boxed();
-    if !visit.is_long() {
+    if !exchange.is_long() {
         return Ok(responding.await);
     }
-    let mut end = interruption(visit.clone()).boxed();
+    let mut end = interruption(exchange.clone()).boxed();
     let response = or(async { Ok(responding.await) }, async { Err((&mut end).await) }).await?;
-    if visit.final_code(&response).is_some() {
+    if exchange.final_code(&response).is_some() {
         return Ok(response);
     }
     Ok(response.map(|inner| Body::new(Interruptible { inner, end: Some(end), is_grpc, left: 0 })))

@@ -1,13 +1,16 @@
 //! The etcd port: HTTP/1 and HTTP/2 on one socket, with the protection of the HTTP port.
+//!
+//! It applies the limits, recognises the caller, and passes each call to the services. It decodes
+//! no message of etcd.
 
 mod authority;
 mod backlog;
 mod body;
 mod connection;
+mod exchange;
 mod http2;
 mod layers;
 mod outbox;
-mod visit;
 
 use crate::caller::Callers;
 use crate::services::{Options, Shared};
@@ -88,7 +91,8 @@ pub(crate) async fn serve(
     mut config: HttpConfig,
     options: Options,
 ) -> io::Result<()> {
-    let (mut meter, stop) = (callers.node.meter().clone(), callers.node.stopping());
+    let mut meter = callers.node.meter().clone();
+    let stop = callers.node.stopping();
     if scope == Scope::Monitoring {
         // All ports share the process's descriptors, so strangers get few of them.
         let share = usize::try_from(config.descriptors.div_ceil(8)).unwrap_or(usize::MAX);
@@ -120,11 +124,13 @@ pub(crate) async fn serve(
     let serve = |socket, accepted| {
         runtime::spawn(connection::run(port.clone(), socket, accepted));
     };
-    let (listener, limit) = (runtime::Listener::new(listener)?, Limit::EtcdConnections);
+    let listener = runtime::Listener::new(listener)?;
+    let limit = Limit::EtcdConnections;
     listener::accept(
         listener,
         &port.config,
-        (&meter, limit),
+        &meter,
+        limit,
         port.replies.clone(),
         &port.stop,
         serve,

@@ -48,14 +48,14 @@ pub(super) async fn members(
 
 /// Returns the alarm that a full quota or disk causes.
 fn own_alarm(cx: &Context) -> Alarm {
-    Alarm { kind: AlarmKind::NoSpace, member: cx.standing().id }
+    Alarm { kind: AlarmKind::NoSpace, member: cx.server_status().id }
 }
 
 /// Returns a header, the size of the data, and the alarms.
 async fn usage(cx: &Context) -> Result<(Option<ResponseHeader>, i64, Vec<Alarm>)> {
     match cx.open(cx.serializable(Query::Status).await)? {
         (header, Response::Status { bytes, is_full, mut alarms }) => {
-            if (is_full || cx.standing().is_full) && !alarms.contains(&own_alarm(cx)) {
+            if (is_full || cx.server_status().is_full) && !alarms.contains(&own_alarm(cx)) {
                 alarms.push(own_alarm(cx));
             }
             Ok((header, bytes.cast_signed(), alarms))
@@ -67,8 +67,9 @@ async fn usage(cx: &Context) -> Result<(Option<ResponseHeader>, i64, Vec<Alarm>)
 pub(super) async fn status(cx: &Context, _: Empty) -> Result<StatusResponse> {
     let (header, bytes, alarms) = usage(cx).await?;
     let members = cx.call.caller.members();
-    let standing = cx.standing();
-    let no_leader = standing.leader.is_none().then(|| errors::no_leader().message().to_owned());
+    let server_status = cx.server_status();
+    let no_leader =
+        server_status.leader.is_none().then(|| errors::no_leader().message().to_owned());
     let alarms =
         alarms.iter().map(|it| format!("memberID:{} alarm:{} ", it.member, it.kind.name()));
     // etcd's database is never empty, and tools divide by its size.
@@ -77,13 +78,13 @@ pub(super) async fn status(cx: &Context, _: Empty) -> Result<StatusResponse> {
         header,
         version: VERSION.into(),
         db_size: bytes,
-        leader: standing.leader.unwrap_or_default(),
-        raft_index: standing.commit,
-        raft_term: standing.term,
-        raft_applied_index: standing.applied,
+        leader: server_status.leader.unwrap_or_default(),
+        raft_index: server_status.commit,
+        raft_term: server_status.term,
+        raft_applied_index: server_status.applied,
         errors: no_leader.into_iter().chain(alarms).collect(),
         db_size_in_use: bytes,
-        is_learner: members.iter().any(|member| member.id == standing.id && member.is_learner),
+        is_learner: members.iter().any(|member| member.id == server_status.id && member.is_learner),
     })
 }
 
@@ -125,8 +126,8 @@ pub(super) async fn move_leader(
     cx: &Context,
     request: MoveLeaderRequest,
 ) -> Result<HeaderResponse> {
-    let standing = cx.standing();
-    if standing.leader != Some(standing.id) {
+    let server_status = cx.server_status();
+    if server_status.leader != Some(server_status.id) {
         return Err(etcd(Code::FailedPrecondition, "not leader"));
     }
     match cx.call.caller.transfer(request.target_id, cx.timeout()).await {
@@ -172,7 +173,7 @@ pub(super) async fn auth_status(cx: &Context, _: Empty) -> Result<AuthStatusResp
 }
 
 fn serving(cx: &Context, request: &HealthCheckRequest) -> i32 {
-    match (request.service.is_empty(), cx.standing().is_cut_off) {
+    match (request.service.is_empty(), cx.server_status().is_cut_off) {
         (false, _) => SERVICE_UNKNOWN,
         (true, true) => NOT_SERVING,
         (true, false) => SERVING,
@@ -194,7 +195,8 @@ pub(super) async fn watch_health(
     mut input: Incoming,
     mut output: Outgoing,
 ) -> Result<()> {
-    let (mut request, mut last) = (input.only::<HealthCheckRequest>().await?, None);
+    let mut request = input.only::<HealthCheckRequest>().await?;
+    let mut last = None;
     // The call needs no token, so it must not keep a long request in the budget.
     request.service = request.service.chars().take(1).collect();
     drop(input);
@@ -214,8 +216,8 @@ pub(super) fn version() -> http::Response<Body> {
 
 pub(super) async fn health(cx: &Context, query: &str) -> http::Response<Body> {
     let has = |parameter: &str| query.split('&').any(|one| one == parameter);
-    let standing = cx.standing();
-    let known = |_| standing.is_full.then(|| own_alarm(cx)).into_iter().collect();
+    let server_status = cx.server_status();
+    let known = |_| server_status.is_full.then(|| own_alarm(cx)).into_iter().collect();
     let alarms = usage(cx).await.map_or_else(known, |(_, _, alarms)| alarms);
     let alarm = alarms.iter().map(|it| it.kind.name()).find(|it| !has(&format!("exclude={it}")));
     let (code, reason) = if let Some(name) = alarm {

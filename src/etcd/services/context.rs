@@ -2,7 +2,7 @@
 
 use super::errors::{self, is_transient, of_error, of_refusal};
 use super::{Method, Protocol, Result};
-use crate::caller::{Caller, Standing};
+use crate::caller::{Caller, ServerStatus};
 use crate::messages::ResponseHeader;
 use axum::http::HeaderMap;
 use copycat_protocol::limits::Limit;
@@ -71,7 +71,8 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub(crate) fn new(meter: &Meter, options: Options) -> Self {
-        let (bytes, watches) = (Limit::EtcdWatchBytes, meter.fixed_slots(Limit::EtcdWatches));
+        let bytes = Limit::EtcdWatchBytes;
+        let watches = meter.fixed_slots(Limit::EtcdWatches);
         let memory = Budget::new(bytes.row().default).metered(meter, bytes);
         Self { meter: meter.clone(), options, watches, memory, replied: 0.into() }
     }
@@ -83,7 +84,7 @@ impl Shared {
         if !self.memory.admits(bytes) {
             return Err(errors::overloaded());
         }
-        if !self.meter.crowd.has_seat(bytes) {
+        if !self.meter.connection_memory.admits_wait(bytes) {
             self.meter.hit(Limit::ConnectionBytes);
             return Err(errors::overloaded());
         }
@@ -126,8 +127,8 @@ impl Context {
         let name = if protocol == Protocol::Grpc { "hasleader" } else { "grpc-metadata-hasleader" };
         let needs_leader = headers.get(name).is_some_and(|value| value == "true");
         // Clients reopen their watches just when the next leader is being elected.
-        let is_leaderless = |it: Standing| it.leader.is_none() && it.is_cut_off;
-        if needs_leader && is_leaderless(call.caller.standing()) {
+        let is_leaderless = |it: ServerStatus| it.leader.is_none() && it.is_cut_off;
+        if needs_leader && is_leaderless(call.caller.server_status()) {
             return Err(errors::no_leader());
         }
         let time = headers.get("grpc-timeout").map(|value| parse_timeout(value.to_str().ok()?));
@@ -144,12 +145,12 @@ impl Context {
         Self { deadline: None, ..self.clone() }
     }
 
-    pub(super) fn standing(&self) -> Standing {
-        self.call.caller.standing()
+    pub(super) fn server_status(&self) -> ServerStatus {
+        self.call.caller.server_status()
     }
 
     pub(super) fn header(&self, revision: i64) -> Option<ResponseHeader> {
-        let Standing { cluster, id, term, .. } = self.standing();
+        let ServerStatus { cluster, id, term, .. } = self.server_status();
         Some(ResponseHeader { cluster_id: cluster, member_id: id, revision, raft_term: term })
     }
 
@@ -170,7 +171,7 @@ impl Context {
             }
             loop {
                 sleep(CHECK).await;
-                if self.standing().is_cut_off {
+                if self.server_status().is_cut_off {
                     return Err(errors::no_leader());
                 }
             }
@@ -191,7 +192,8 @@ impl Context {
         command: Command,
         reserved: Share,
     ) -> Result<Answer, Refusal> {
-        let (caller, timeout) = (self.call.caller.clone(), self.timeout());
+        let caller = self.call.caller.clone();
+        let timeout = self.timeout();
         let run = async move { (caller.execute(command, timeout).await, reserved) };
         let (answer, _reserved) = copycat_runtime::spawn(run).await;
         Ok(self.note(answer?))
@@ -214,7 +216,7 @@ impl Context {
 
     /// Returns the index that a serializable read must see.
     pub(super) fn acknowledged(&self) -> Index {
-        self.standing().leader.map_or(0, |_| self.call.shared.replied.load(Relaxed))
+        self.server_status().leader.map_or(0, |_| self.call.shared.replied.load(Relaxed))
     }
 
     /// Reads keys or events without a copy: locally from an index on, or else linearizably.

@@ -235,7 +235,7 @@ fn count_parts(mut bytes: &[u8], depth: usize, parts: &mut usize) -> Result<()> 
     Ok(())
 }
 
-/// Finds the end of a JSON object that arrives in pieces, and looks at each byte once.
+/// Finds the end of a JSON object that arrives in chunks, and looks at each byte once.
 #[derive(Default)]
 struct Scanner {
     position: usize,
@@ -255,7 +255,10 @@ impl Scanner {
             match (self.in_string, byte) {
                 (_, b'"') => self.in_string = !self.in_string,
                 (true, b'\\') => self.position += 1,
-                (false, b'{') => (self.depth, self.objects) = (self.depth + 1, self.objects + 1),
+                (false, b'{') => {
+                    self.depth += 1;
+                    self.objects += 1;
+                }
                 (false, b'}') => self.depth -= 1,
                 (false, b',' | b'[') => self.values += 1,
                 _ => continue,

@@ -30,22 +30,23 @@ pub(super) async fn revoke(cx: &Context, request: LeaseRevokeRequest) -> Result<
 
 /// Returns whether a stream may add to its waiting keep-alives. The more it has, the more of the
 /// budget it leaves to others.
-fn has_room(waiting: usize, budget: &Budget) -> bool {
+fn has_capacity(waiting: usize, budget: &Budget) -> bool {
     match waiting {
         ..16 => true,
-        16..512 => budget.has_room(budget.figures().1 / 4),
-        512..8192 => budget.has_room(budget.figures().1 / 2),
+        16..512 => budget.has_capacity(budget.figures().1 / 4),
+        512..8192 => budget.has_capacity(budget.figures().1 / 2),
         _ => false,
     }
 }
 
 pub(super) async fn keep_alive(cx: Context, input: Incoming, mut output: Outgoing) -> Result<()> {
-    let (mut requests, mut pending) = (input.all().fuse(), FuturesOrdered::new());
+    let mut requests = input.all().fuse();
+    let mut pending = FuturesOrdered::new();
     let mut share = cx.call.requests.share();
     loop {
         let has_output = !output.buffer.is_empty();
         let next = poll_fn(|task| {
-            while has_room(pending.len(), &cx.call.requests)
+            while has_capacity(pending.len(), &cx.call.requests)
                 && let Poll::Ready(Some(request)) = requests.poll_next_unpin(task)
             {
                 share.add(RENEWAL_BYTES);
@@ -76,7 +77,8 @@ async fn renew(
     cx: &Context,
     request: Result<LeaseKeepAliveRequest>,
 ) -> Result<LeaseKeepAliveResponse> {
-    let (id, begun) = (request?.id, Instant::now());
+    let id = request?.id;
+    let begun = Instant::now();
     let answer = retry(TIMEOUT, || cx.renew(id)).await;
     let ending = match &answer {
         Ok(answer) => answer.result.as_ref().map_or(Ending::Refused, |_| Ending::Ok),
@@ -102,7 +104,7 @@ pub(super) async fn time_to_live(
     let (ttl, granted_ttl, keys) = match answer.result {
         Ok(Response::TimeToLive { deadline, granted_ttl, keys }) => {
             // Some time has passed since the last renewal, and etcd rounds down.
-            let seconds = deadline.saturating_sub(cx.standing().time) / 1000;
+            let seconds = deadline.saturating_sub(cx.server_status().time) / 1000;
             (seconds.cast_signed().min(granted_ttl - 1).max(0), granted_ttl, keys)
         }
         Ok(_) => return Err(unexpected()),

@@ -21,7 +21,7 @@ use tonic::{Code, Status};
 /// The TTL in seconds of the lease that a contender gets if it brings none.
 const DEFAULT_TTL: i64 = 60;
 /// The time for which a step is retried. A key that cannot be deleted ends with its lease.
-const PATIENCE: Duration = Duration::from_secs(20);
+const RETRY_TIME: Duration = Duration::from_secs(20);
 /// The time after which a waiter checks its keys even if none has changed.
 const WAIT: Duration = Duration::from_secs(30);
 const NOT_LEADER: &str = "election: not leader";
@@ -112,7 +112,7 @@ async fn next_events(
     let quiet = changed(cx, keys, *after).await?.max(*after);
     let start = quiet.cast_signed() + 1;
     let query = Query::Events { keys: keys.clone(), start, prev_kv: false, bytes: FREE as u64 };
-    let answer = retry(PATIENCE, || cx.local(query.clone(), quiet)).await.map_err(of_refusal)?;
+    let answer = retry(RETRY_TIME, || cx.local(query.clone(), quiet)).await.map_err(of_refusal)?;
     match answer.result {
         Ok(Response::Events { events, through }) => {
             *after = if through < answer.revision { through.cast_unsigned() } else { answer.index };
@@ -138,13 +138,14 @@ struct Ticket {
 impl Drop for Ticket {
     fn drop(&mut self) {
         // The client of a stopping server repeats its call at another, as after a crash.
-        if self.is_kept || self.cx.standing().is_stopping {
+        if self.is_kept || self.cx.server_status().is_stopping {
             return;
         }
-        let (cx, slot) = (self.cx.clone(), self.slot.take());
+        let cx = self.cx.clone();
+        let slot = self.slot.take();
         let delete = Command::Kv(guarded(&self.key, Target::Mod(self.modified), delete(&self.key)));
         spawn(async move {
-            if let Err(refusal) = retry(PATIENCE, || cx.execute(delete.clone())).await {
+            if let Err(refusal) = retry(RETRY_TIME, || cx.execute(delete.clone())).await {
                 tracing::debug!(%refusal, "a cancelled waiter keeps its key until its lease ends");
             }
             drop(slot);
@@ -180,11 +181,13 @@ async fn enqueue(cx: Context, name: Vec<u8>, put: Put, slot: Slot) -> Result<(Ti
     let key = put.key.clone();
     let reads = [key_only(&key), Range { keys_only: true, ..oldest(&name) }].map(Operation::Range);
     let txn = all([Operation::Put(put)].into_iter().chain(reads).collect())?;
-    let answer = retry(PATIENCE, || cx.execute(Command::Kv(txn.clone()))).await;
+    let answer = retry(RETRY_TIME, || cx.execute(Command::Kv(txn.clone()))).await;
     let [Some(own), Some(holder)] = firsts(answer.map_err(of_refusal)?)? else {
         return Err(unexpected());
     };
-    let (created, modified, is_first) = (own.create_revision, own.mod_revision, holder.key == key);
+    let created = own.create_revision;
+    let modified = own.mod_revision;
+    let is_first = holder.key == key;
     // Cancelling this call must not release a lock that an earlier one acquired.
     let is_kept = is_first && created != modified;
     Ok((Ticket { cx, key, created, modified, is_kept, slot: Some(slot) }, is_first))
@@ -205,13 +208,16 @@ async fn await_turn(cx: &Context, name: &[u8], ticket: &Ticket) -> Result<Option
             return Ok(None);
         }
         let Some(previous) = previous else { return Ok(Some(revision)) };
-        let (own, previous) = (single(&ticket.key), single(&previous.key));
+        let own = single(&ticket.key);
+        let previous = single(&previous.key);
         changed(cx, &previous, index).or(changed(cx, &own, index)).await?;
     }
 }
 
 async fn changed(cx: &Context, keys: &Keys, after: Index) -> Result<Index> {
-    retry(PATIENCE, || cx.call.caller.changed(keys.range(), after, WAIT)).await.map_err(of_refusal)
+    retry(RETRY_TIME, || cx.call.caller.changed(keys.range(), after, WAIT))
+        .await
+        .map_err(of_refusal)
 }
 
 /// Reads the first key of each range from one state, and returns its index and revision too.
@@ -220,7 +226,7 @@ async fn first_keys<const N: usize>(
     ranges: [Range; N],
 ) -> Result<(Index, i64, [Option<etcd::KeyValue>; N])> {
     let query = Query::Kv(all(ranges.map(Operation::Range).into())?);
-    let answer = retry(PATIENCE, || cx.linearizable(query.clone())).await.map_err(of_refusal)?;
+    let answer = retry(RETRY_TIME, || cx.linearizable(query.clone())).await.map_err(of_refusal)?;
     Ok((answer.index, answer.revision, firsts(answer)?))
 }
 
@@ -268,8 +274,13 @@ fn key_only(key: &[u8]) -> Range {
 }
 
 fn oldest(name: &[u8]) -> Range {
-    let (sort_order, sort_target) = (SortOrder::Ascend, SortTarget::Create);
-    Range { keys: contenders(name), limit: 1, sort_order, sort_target, ..Range::default() }
+    Range {
+        keys: contenders(name),
+        limit: 1,
+        sort_order: SortOrder::Ascend,
+        sort_target: SortTarget::Create,
+        ..Range::default()
+    }
 }
 
 fn delete(key: &[u8]) -> Operation {

@@ -24,21 +24,31 @@ const SIZES: [(&str, &str, &str); 3] = [
 
 pub(super) fn respond(cx: &Context) -> Response<Body> {
     let node = &cx.call.caller.node;
-    let (figures, requests) = (node.figures(), node.meter().requests.totals());
+    let figures = node.figures();
+    let requests = node.meter().requests.totals();
     let round_trips = node.etcd_ports().round_trips().clone();
-    let (standing, mut scrape) = (cx.standing(), Scrape::default());
+    let server_status = cx.server_status();
+    let mut scrape = Scrape::default();
     scrape.process(&figures.process);
     let help = "The version of etcd whose API is served.";
     scrape.gauges("etcd_server_version", help, "server_version", [(VERSION.into(), 1_u64)]);
-    let has_leader = u64::from(standing.leader.is_some());
+    let has_leader = u64::from(server_status.leader.is_some());
     scrape.gauge("etcd_server_has_leader", "1 if a leader is known, else 0.", has_leader);
-    let leads = u64::from(standing.leader == Some(standing.id));
+    let leads = u64::from(server_status.leader == Some(server_status.id));
     scrape.gauge("etcd_server_is_leader", "1 if this server leads, else 0.", leads);
     let help = "New leaders that this server learned of, itself included.";
     scrape.counter("etcd_server_leader_changes_seen", help, figures.leader_changes);
     // These two are gauges in etcd, despite their names.
-    scrape.gauge("etcd_server_proposals_committed_total", "The commit index.", standing.commit);
-    scrape.gauge("etcd_server_proposals_applied_total", "The applied index.", standing.applied);
+    scrape.gauge(
+        "etcd_server_proposals_committed_total",
+        "The commit index.",
+        server_status.commit,
+    );
+    scrape.gauge(
+        "etcd_server_proposals_applied_total",
+        "The applied index.",
+        server_status.applied,
+    );
     let help = "Writes that the cluster could not take, or whose outcome is unknown.";
     scrape.counter("etcd_server_proposals_failed", help, failed_writes(&requests));
     for (figure, name, help) in SIZES {
@@ -65,7 +75,8 @@ fn failed_writes(requests: &Totals) -> u64 {
 
 /// Returns the counts and latencies of the gRPC methods that have been called.
 fn calls(requests: &Totals) -> (Samples<u64>, Samples<Times>) {
-    let (mut counts, mut times) = (Vec::new(), Vec::new());
+    let mut counts = Vec::new();
+    let mut times = Vec::new();
     for &(method, path) in Method::ALL {
         // Pages such as `/health` belong to no service.
         let Some((service, name)) = path[1..].split_once('/') else { continue };
@@ -80,7 +91,7 @@ fn calls(requests: &Totals) -> (Samples<u64>, Samples<Times>) {
         for (&code, &count) in codes {
             counts.push(([&[("grpc_code", code.into())], &labels[..]].concat(), count));
         }
-        times.extend(took.map(|took| (labels.into(), took.into())));
+        times.extend(took.map(|took| (labels.into(), took)));
     }
     (counts, times)
 }

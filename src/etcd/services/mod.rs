@@ -1,12 +1,15 @@
 //! etcd's services, over gRPC and the JSON gateway.
+//!
+//! A service decodes its request, has its `Caller` carry it out, and encodes the response. Clients
+//! match etcd's codes and the exact texts of its errors, which are in `errors`.
 
 mod cluster;
 mod context;
 mod errors;
-mod held;
 mod incoming;
 mod kv;
 mod leases;
+mod loaded_rows;
 mod locks;
 mod methods;
 mod metrics;
@@ -153,6 +156,7 @@ async fn stream<F: Future<Output = Result<()>> + Send + 'static>(
     serve: impl FnOnce(Context, Incoming, Outgoing) -> F,
 ) -> Result<Response<Body>> {
     let (output, chunks) = Outgoing::new(cx.protocol, &cx.call.replies);
-    let (protocol, service) = (cx.protocol, serve(cx.clone(), input, output).boxed());
+    let protocol = cx.protocol;
+    let service = serve(cx.clone(), input, output).boxed();
     outgoing::stream(protocol, chunks, async move { cx.supervise(service).await }.boxed()).await
 }

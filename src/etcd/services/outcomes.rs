@@ -14,15 +14,18 @@ pub(super) fn of_outcome(outcome: Outcome, outermost: Option<ResponseHeader>) ->
     let mut response = ResponseOp::default();
     match outcome {
         Outcome::Range { revision, kvs, more, count } => {
-            let (header, kvs) = (header(revision), convert(kvs));
+            let header = header(revision);
+            let kvs = convert(kvs);
             response.response_range = Some(RangeResponse { header, kvs, more, count });
         }
         Outcome::Put { revision, prev_kv } => {
-            let (header, prev_kv) = (header(revision), prev_kv.map(Into::into));
+            let header = header(revision);
+            let prev_kv = prev_kv.map(Into::into);
             response.response_put = Some(PutResponse { header, prev_kv });
         }
         Outcome::Delete { revision, deleted, prev_kvs } => {
-            let (header, prev_kvs) = (header(revision), convert(prev_kvs));
+            let header = header(revision);
+            let prev_kvs = convert(prev_kvs);
             response.response_delete_range =
                 Some(DeleteRangeResponse { header, deleted, prev_kvs });
         }

@@ -72,7 +72,8 @@ pub(crate) fn trailers(status: &Status) -> Frame<Bytes> {
 
 /// Returns the response to a call that failed before its first message.
 pub(super) fn error(protocol: Protocol, status: Status) -> Response<Body> {
-    let (code, text) = (status.code(), status.message());
+    let code = status.code();
+    let text = status.message();
     let ending = errors::ending(code, text);
     let mut response = if protocol == Protocol::Json {
         let error = json!({"error": text, "code": code as i32, "message": text});
@@ -87,7 +88,8 @@ pub(super) fn error(protocol: Protocol, status: Status) -> Response<Body> {
 
 /// Returns the last line of a JSON stream that failed, with the fields of both gateway versions.
 pub(crate) fn stream_error(status: &Status) -> Bytes {
-    let (code, http) = (status.code() as i32, http_status(status.code()));
+    let code = status.code() as i32;
+    let http = http_status(status.code());
     let error = json!({"error": {
         "grpc_code": code,
         "http_code": http.as_u16(),
@@ -126,13 +128,15 @@ pub(super) async fn stream(
     chunks: Receiver<Bytes>,
     service: Boxed<Result<()>>,
 ) -> Result<Response<Body>> {
-    let (mut service, mut end) = (Some(service), None);
+    let mut service = Some(service);
+    let mut end = None;
     // The last item is the status, also if that is OK.
     let mut items = stream::poll_fn(move |task| {
         if chunks.is_empty()
             && let Some(Poll::Ready(result)) = service.as_mut().map(|service| service.poll(task))
         {
-            (service, end) = (None, Some(result.err().unwrap_or_else(|| Status::ok(""))));
+            service = None;
+            end = Some(result.err().unwrap_or_else(|| Status::ok("")));
         }
         match chunks.try_recv() {
             Ok(chunk) => Poll::Ready(Some(Ok(chunk))),
@@ -162,7 +166,7 @@ pub(super) struct Outgoing {
     pub(super) buffer: Vec<u8>,
     /// The size from which the buffer is sent in the middle of a message.
     pub(super) chunk: usize,
-    /// The room that is reserved for the next chunks.
+    /// The space that is reserved for the next chunks.
     pub(super) reserved: Share,
     budget: Budget,
     chunks: Sender<Bytes>,
@@ -170,9 +174,10 @@ pub(super) struct Outgoing {
 
 impl Outgoing {
     pub(super) fn new(protocol: Protocol, budget: &Budget) -> (Self, Receiver<Bytes>) {
-        let ((chunks, receiver), reserved) = (async_channel::bounded(1), budget.share());
-        let (buffer, budget) = (Vec::new(), budget.clone());
-        (Self { protocol, buffer, chunk: CHUNK, reserved, budget, chunks }, receiver)
+        let (chunks, receiver) = async_channel::bounded(1);
+        let reserved = budget.share();
+        let budget = budget.clone();
+        (Self { protocol, buffer: Vec::new(), chunk: CHUNK, reserved, budget, chunks }, receiver)
     }
 
     /// Adds a message. The caller flushes after the last.
@@ -199,7 +204,8 @@ impl Outgoing {
         if self.buffer.is_empty() {
             return;
         }
-        let (bytes, mut share) = (std::mem::take(&mut self.buffer), self.budget.share());
+        let bytes = std::mem::take(&mut self.buffer);
+        let mut share = self.budget.share();
         let is_long = bytes.len() > FREE;
         share.add(bytes.len());
         self.reserved.give_back(bytes.len());

@@ -1,8 +1,8 @@
 //! Ranges and read-only transactions. A long response is encoded while it is sent, and waits for
-//! room in the budget first.
+//! space in the budget first.
 
 use super::errors::{self, of_error, unexpected};
-use super::held::Held;
+use super::loaded_rows::LoadedRows;
 use super::outgoing::{self, to_json};
 use super::rows::{self, Cost, field_length, open_field};
 use super::{Context, Outgoing, Protocol, Result, outcomes};
@@ -17,8 +17,8 @@ use futures_util::future::BoxFuture;
 use prost::Message;
 use std::time::{Duration, Instant};
 
-/// The time for which a call without a deadline waits for room.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The time for which a call without a deadline waits for space.
+const BUDGET_TIMEOUT: Duration = Duration::from_secs(60);
 /// The numbers of the fields `RangeResponse::kvs` and `TxnResponse::responses`.
 const KVS: u32 = 2;
 const RESPONSES: u32 = 3;
@@ -26,7 +26,7 @@ const RESPONSES: u32 = 3;
 /// A part of an encoded response.
 enum Part {
     Bytes(Vec<u8>),
-    Kvs(Held),
+    Kvs(LoadedRows),
 }
 
 /// Answers an operation that cannot write.
@@ -36,7 +36,8 @@ pub(super) async fn respond(
     is_serializable: bool,
 ) -> Result<Response<Body>> {
     operation.validate().map_err(of_error)?;
-    let (mut share, mut end) = (cx.call.replies.share(), None);
+    let mut share = cx.call.replies.share();
+    let mut end = None;
     loop {
         let index = is_serializable.then(|| cx.acknowledged());
         let (header, Found::Kv(outcome)) =
@@ -44,9 +45,10 @@ pub(super) async fn respond(
         else {
             return Err(unexpected());
         };
-        let sizes = (outcome.sum(&|it| rows::memory(&**it)), outcome.sum(&|it| it.bytes()));
-        // As JSON, too, such a response always has room.
-        if sizes.1 + 256 * outcome.sum(&|it| 1 + it.count()) <= FREE / 2
+        let memory = outcome.sum(&|it| rows::memory(&**it));
+        let bytes = outcome.sum(&|it| it.bytes());
+        // As JSON, too, such a response always has space.
+        if bytes + 256 * outcome.sum(&|it| 1 + it.count()) <= FREE / 2
             && let Some(copy) = outcome.try_map(&|kvs| kvs.cached())
         {
             let response = outcomes::of_outcome(copy, header);
@@ -55,9 +57,10 @@ pub(super) async fn respond(
                 (_, txn) => outgoing::single(cx, &txn.ok_or_else(unexpected)?),
             };
         }
-        // Lists leave room for the responses to writes, which cannot wait.
+        // Lists leave space for the responses to writes, which cannot wait.
         let in_bulk = outcome.sum(&|it| it.count()) > 1;
-        let (cost, outcome) = (Cost::new(sizes, false, &cx.call.replies), outcome.map(&Held::new));
+        let cost = Cost::new(memory, bytes, false, &cx.call.replies);
+        let outcome = outcome.map(&LoadedRows::new);
         if share.fit(cost.bytes(), in_bulk) {
             let (mut output, chunks) = Outgoing::new(cx.protocol, &cx.call.replies);
             cost.divide(&mut share, &mut output);
@@ -69,7 +72,7 @@ pub(super) async fn respond(
             return outgoing::stream(cx.protocol, chunks, service.boxed()).await;
         }
         drop(outcome);
-        let end = *end.get_or_insert_with(|| Instant::now() + PATIENCE);
+        let end = *end.get_or_insert_with(|| Instant::now() + BUDGET_TIMEOUT);
         let left = cx.time_left().unwrap_or(end.saturating_duration_since(Instant::now()));
         timeout(left, share.wait_to_fit(cost.bytes(), in_bulk))
             .await
@@ -79,7 +82,7 @@ pub(super) async fn respond(
 
 async fn parts(
     protocol: Protocol,
-    outcome: Outcome<Held>,
+    outcome: Outcome<LoadedRows>,
     header: Option<ResponseHeader>,
 ) -> Result<Vec<Part>> {
     let mut parts = vec![Part::Bytes(Vec::new())];
@@ -96,7 +99,7 @@ async fn parts(
 
 /// Adds the parts of a response, and returns their size.
 fn add_protobuf(
-    outcome: Outcome<Held>,
+    outcome: Outcome<LoadedRows>,
     outermost: Option<ResponseHeader>,
     parts: &mut Vec<Part>,
 ) -> BoxFuture<'_, usize> {
@@ -121,7 +124,9 @@ fn add_protobuf(
                 let mut length = head.len();
                 parts.push(Part::Bytes(head));
                 for one in responses {
-                    let (at, tag, mut opening) = (parts.len(), field_of(&one).0, Vec::new());
+                    let at = parts.len();
+                    let tag = field_of(&one).0;
+                    let mut opening = Vec::new();
                     let inner = add_protobuf(one, None, parts).await;
                     open_field(RESPONSES, field_length(inner), &mut opening);
                     open_field(tag, inner, &mut opening);
@@ -136,11 +141,15 @@ fn add_protobuf(
 }
 
 /// Returns the field of `ResponseOp` for an outcome.
-fn field_of(outcome: &Outcome<Held>) -> (u32, &'static str) {
+fn field_of(outcome: &Outcome<LoadedRows>) -> (u32, &'static str) {
     if let Outcome::Txn { .. } = outcome { (4, "response_txn") } else { (1, "response_range") }
 }
 
-fn add_json(outcome: Outcome<Held>, outermost: Option<ResponseHeader>, parts: &mut Vec<Part>) {
+fn add_json(
+    outcome: Outcome<LoadedRows>,
+    outermost: Option<ResponseHeader>,
+    parts: &mut Vec<Part>,
+) {
     // An empty list is omitted.
     let open = |mut head: String, name: &str, count: usize| {
         if count > 0 {
@@ -215,7 +224,7 @@ mod tests {
         let outcome = txn(vec![range((0..99).map(kv).collect()), inner, txn(vec![])]);
         let [grpc, json] = [Protocol::Grpc, Protocol::Json].map(|protocol| {
             let (mut output, chunks) = Outgoing::new(protocol, &Budget::new(0));
-            let held = outcome.clone().map(&|kvs| Held::new(Box::new(kvs)));
+            let held = outcome.clone().map(&|kvs| LoadedRows::new(Box::new(kvs)));
             let sent =
                 async move { send(parts(protocol, held, None).await.unwrap(), &mut output).await };
             let (sent, all): (_, Vec<_>) = future::block_on(future::zip(sent, chunks.collect()));

@@ -31,7 +31,8 @@ pub(super) struct Cost {
 
 /// Returns the memory that a list counts as.
 pub(super) fn memory(list: &dyn Rows) -> usize {
-    let (count, bytes) = (list.count(), list.bytes());
+    let count = list.count();
+    let bytes = list.bytes();
     let read = if list.lacks_values() { bytes.min(BATCH + bytes / count.max(1)) } else { 0 };
     count * ROW + read.max(bytes / if list.is_shared() { SHARED } else { 1 })
 }
@@ -39,7 +40,7 @@ pub(super) fn memory(list: &dyn Rows) -> usize {
 impl Cost {
     /// Returns the cost of rows with this [`memory`] and size. Unless they are encoded `whole`,
     /// they take at most half of the budget.
-    pub(super) fn new((memory, bytes): (usize, usize), whole: bool, budget: &Budget) -> Self {
+    pub(super) fn new(memory: usize, bytes: usize, whole: bool, budget: &Budget) -> Self {
         match bytes {
             ..=FREE => Self { rows: 0, chunks: bytes },
             _ if whole => Self { rows: memory, chunks: bytes / 3 * 4 },
@@ -99,14 +100,14 @@ impl Outgoing {
             open_field(tag, bytes.len(), &mut self.buffer);
         }
         // Base64 needs no padding after a multiple of three.
-        for piece in bytes.chunks(CHUNK / 8 * 3) {
-            if self.buffer.len() + piece.len() > self.chunk {
+        for chunk in bytes.chunks(CHUNK / 8 * 3) {
+            if self.buffer.len() + chunk.len() > self.chunk {
                 self.flush().await;
                 self.buffer.reserve(CHUNK + 128);
             }
             match self.protocol {
-                Protocol::Grpc => self.buffer.extend_from_slice(piece),
-                Protocol::Json => self.text(&STANDARD.encode(piece)),
+                Protocol::Grpc => self.buffer.extend_from_slice(chunk),
+                Protocol::Json => self.text(&STANDARD.encode(chunk)),
             }
         }
     }

@@ -13,11 +13,12 @@ struct File(Option<Encoder>);
 impl File {
     /// Returns the next bytes, which are none at the end. Blocks.
     fn read(&mut self) -> Result<Vec<u8>> {
-        let (encoder, mut bytes) = (self.0.as_mut().expect("only a drop takes it"), Vec::new());
+        let encoder = self.0.as_mut().expect("only a drop takes it");
+        let mut bytes = Vec::new();
         while bytes.len() < 4 * CHUNK
-            && let Some(piece) = encoder.next()
+            && let Some(chunk) = encoder.next()
         {
-            bytes.extend(piece);
+            bytes.extend(chunk);
         }
         encoder.failure().map_or(Ok(bytes), |why| Err(unread(why)))
     }
@@ -36,11 +37,12 @@ pub(super) async fn serve(cx: Context, mut input: Incoming, mut output: Outgoing
     let (export, _turn) = cx.call.caller.export(cx.timeout()).await.map_err(of_refusal)?;
     let header = cx.header(export.revision);
     let encoder = runtime::compute(|| Encoder::new(export)).await;
-    let (mut remaining_bytes, mut file) = (encoder.bytes(), File(Some(encoder)));
+    let mut remaining_bytes = encoder.bytes();
+    let mut file = File(Some(encoder));
     while remaining_bytes > 0 {
-        let piece;
-        (piece, file) = runtime::read_disk(true, move || (file.read(), file)).await;
-        for blob in piece?.chunks(CHUNK) {
+        let chunk;
+        (chunk, file) = runtime::read_disk(true, move || (file.read(), file)).await;
+        for blob in chunk?.chunks(CHUNK) {
             remaining_bytes -= blob.len() as u64;
             let header = header.clone();
             output.push(&SnapshotResponse { header, remaining_bytes, blob: blob.into() }).await;

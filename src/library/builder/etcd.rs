@@ -7,7 +7,8 @@ use std::time::Duration;
 #[cfg(feature = "etcd")]
 impl<M: copycat_engine::machine::StateMachine> Builder<M> {
     pub(super) fn etcd_front_end(&self) -> copycat_server::FrontEnd<copycat_server::EtcdSockets> {
-        let (settings, usual) = (&self.settings, copycat_etcd::Options::default());
+        let settings = &self.settings;
+        let usual = copycat_etcd::Options::default();
         let options = copycat_etcd::Options {
             request_bytes: settings.etcd_request_bytes.unwrap_or(usual.request_bytes),
             progress_interval: self.etcd_progress_interval.unwrap_or(usual.progress_interval),

@@ -90,7 +90,9 @@ impl Builder<Store> {
 
     /// Encrypts all that is written to the target of the backups, which must be set before.
     pub fn encrypt_backups(self, cipher: Arc<dyn Cipher>) -> Self {
-        self.with(|s| s.backups = s.backups.take().map(|it| Plan { cipher: Some(cipher), ..it }))
+        self.with(|s| {
+            s.backups = s.backups.take().map(|plan| Plan { cipher: Some(cipher), ..plan });
+        })
     }
 
     /// Adds keys and locks to the HTTP API.

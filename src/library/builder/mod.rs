@@ -1,4 +1,7 @@
 //! The builder of a server: its storage, its addresses and its limits.
+//!
+//! It collects settings, and opens nothing until `bootstrap`, `join` or another method that starts
+//! the server is called.
 
 mod etcd;
 #[cfg(feature = "http")]

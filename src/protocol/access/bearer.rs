@@ -41,7 +41,8 @@ impl Proof {
     /// If it has ended.
     pub fn left_ms(
         &self,
-        (access, token): (&Access, TokenId),
+        access: &Access,
+        token: TokenId,
         time: u64,
         wall_ms: impl FnOnce() -> u64,
     ) -> Result<Option<u64>, AccessError> {

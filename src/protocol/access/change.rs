@@ -47,7 +47,8 @@ impl NewToken {
     /// Returns a token that has all rights and no end.
     #[must_use]
     pub fn admin(hash: Hash) -> Self {
-        let (name, roles) = (ADMIN.into(), vec![ADMIN.into()]);
+        let name = ADMIN.into();
+        let roles = vec![ADMIN.into()];
         Self { name, hash, roles, ttl_ms: 0, requests_per_second: 0 }
     }
 }

@@ -1,7 +1,7 @@
 //! Access control: tokens, roles, and the rights that they give.
 //!
-//! The [`Access`] table is replicated state. Only applied entries change it, so all servers judge a
-//! logged command alike.
+//! The [`Access`] table is replicated state. Only applied entries change it, so all servers
+//! authorize a logged command alike.
 
 mod bearer;
 mod change;
@@ -28,7 +28,7 @@ pub use rights::{Rights, Space, Visible};
 pub use role::{Role, Rule, check_literal};
 pub use secret::{BEARER_BYTES, SECRET_DIGITS, SECRET_PREFIX, is_jwt, without_secrets};
 pub use table::Access;
-pub use token::{Signer, Token};
+pub use token::{ForwardedCaller, Token};
 
 /// The id of a token: the index of the entry that created it.
 pub type TokenId = u64;

@@ -30,7 +30,8 @@ pub fn hash(secret: &str) -> Hash {
 
 /// Returns a new secret and its hash.
 pub fn generate() -> Result<(String, Hash), getrandom::Error> {
-    let (mut bytes, mut secret) = ([0; SECRET_DIGITS / 2], SECRET_PREFIX.to_string());
+    let mut bytes = [0; SECRET_DIGITS / 2];
+    let mut secret = SECRET_PREFIX.to_string();
     getrandom::fill(&mut bytes)?;
     for byte in bytes {
         let _ = write!(secret, "{byte:02x}");
@@ -51,11 +52,15 @@ pub fn without_secrets(mut text: String) -> String {
     let starts: Vec<usize> =
         text.match_indices(SECRET_PREFIX).map(|(at, it)| at + it.len()).collect();
     for digits in starts.into_iter().map(|start| start..start + SECRET_DIGITS) {
-        if text.get(digits.clone()).is_some_and(|it| it.bytes().all(|b| b.is_ascii_hexdigit())) {
+        if text
+            .get(digits.clone())
+            .is_some_and(|digits| digits.bytes().all(|b| b.is_ascii_hexdigit()))
+        {
             text.replace_range(digits, &"*".repeat(SECRET_DIGITS));
         }
     }
-    let (is_foreign, mut from) = (|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c), 0);
+    let is_foreign = |c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c);
+    let mut from = 0;
     while let Some(start) = text[from..].find(JWT_PREFIX).map(|at| from + at) {
         from = text[start..].find(is_foreign).map_or(text.len(), |length| start + length);
         if let Some((dot, _)) = text[start..from].match_indices('.').nth(1) {

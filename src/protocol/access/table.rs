@@ -5,7 +5,7 @@ use super::error::{AccessError, ClusterRight};
 use super::issuer::Issuer;
 use super::rights::{IndexedRole, Rights, RoleSet};
 use super::role::Role;
-use super::token::{Signer, Token, TokenFields};
+use super::token::{ForwardedCaller, Token, TokenFields};
 use super::{ANONYMOUS, Hash, ISSUERS, MEMBER, ROLES, TOKENS, TokenId};
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::format::WithFields;
@@ -106,7 +106,7 @@ impl Access {
     ///
     /// # Errors
     /// If it was replaced, and its grace period is over.
-    pub fn check_secret(&self, signer: Signer, time: u64) -> Result<(), AccessError> {
+    pub fn check_secret(&self, signer: ForwardedCaller, time: u64) -> Result<(), AccessError> {
         match self.token(signer.token).and_then(|token| token.end_of(signer.secret)) {
             Some(end) if end <= time => Err(AccessError::BadToken),
             _ => Ok(()),
@@ -161,7 +161,7 @@ impl Access {
             AccessChange::Enable(hash) => {
                 self.tokens().for_each(|unclaimed| next.remove(unclaimed));
                 next.roles.insert(ADMIN.into(), IndexedRole::new(Role::admin()));
-                next.insert(&[Token::new(NewToken::admin(hash), None, (index, time)).into()])?;
+                next.insert(&[Token::new(NewToken::admin(hash), None, index, time).into()])?;
             }
             _ if !self.is_enabled() => return Err(AccessError::Disabled),
             AccessChange::Disable => next = Self { index, ..Self::default() },
@@ -181,11 +181,11 @@ impl Access {
                 next.roles.remove(&name).ok_or(AccessError::NoSuchRole)?;
             }
             AccessChange::CreateToken(new) => {
-                next.insert(&[Token::new(new, None, (index, time)).into()])?;
+                next.insert(&[Token::new(new, None, index, time).into()])?;
             }
             AccessChange::CreateBound(new, binding) => {
                 self.issuer(&binding.issuer).ok_or(AccessError::NoSuchIssuer)?;
-                next.insert(&[Token::new(new, Some(binding), (index, time)).into()])?;
+                next.insert(&[Token::new(new, Some(binding), index, time).into()])?;
             }
             AccessChange::Revoke(id) => {
                 next.remove(self.token(id).ok_or(AccessError::NoSuchToken)?);
@@ -193,7 +193,7 @@ impl Access {
             }
             AccessChange::Rotate(id, rotation) => {
                 let token = next.token(id).ok_or(AccessError::NoSuchToken)?;
-                next.replace(token.rotated(&rotation, (index, time))?)?;
+                next.replace(token.rotated(&rotation, index, time)?)?;
                 next.require_admin()?;
             }
             AccessChange::PutIssuer(name, new) => {
@@ -201,7 +201,9 @@ impl Access {
                 next.issuers.insert(name, issuer.into());
             }
             AccessChange::DeleteIssuer(name) => {
-                let is_bound = |it: &&Arc<Token>| it.binding().is_some_and(|it| it.issuer == name);
+                let is_bound = |token: &&Arc<Token>| {
+                    token.binding().is_some_and(|binding| binding.issuer == name)
+                };
                 if let Some(user) = next.tokens().find(is_bound) {
                     return Err(AccessError::IssuerInUse(user.id));
                 }
@@ -288,7 +290,8 @@ impl Access {
 
     fn insert(&mut self, tokens: &[Arc<Token>]) -> Result<(), AccessError> {
         let known = self.tokens.values().map(|(token, set)| (&token.roles, set.clone()));
-        let (mut sets, mut linked) = (known.collect::<BTreeMap<_, _>>(), Vec::new());
+        let mut sets = known.collect::<BTreeMap<_, _>>();
+        let mut linked = Vec::new();
         for token in tokens {
             let roles = token.roles.iter().map(|name| self.roles.get(name).cloned());
             let roles = roles.collect::<Option<_>>().ok_or(AccessError::NoSuchRole)?;

@@ -70,10 +70,10 @@ fn end_after(ttl_ms: u64, time: u64) -> Option<u64> {
 }
 
 impl Token {
-    pub(super) fn new(new: NewToken, binding: Option<Binding>, (id, time): (Index, u64)) -> Self {
+    pub(super) fn new(new: NewToken, binding: Option<Binding>, id: Index, time: u64) -> Self {
         let NewToken { name, hash, roles, ttl_ms, requests_per_second } = new;
-        let (end, fields) =
-            (end_after(ttl_ms, time), TokenFields { binding, ..Default::default() });
+        let end = end_after(ttl_ms, time);
+        let fields = TokenFields { binding, ..Default::default() };
         Self { id, name: Arc::new(name), roles, end, requests_per_second, hash, fields }
     }
 
@@ -151,7 +151,8 @@ impl Token {
     pub(super) fn rotated(
         &self,
         &Rotation { hash, grace_ms, ttl_ms }: &Rotation,
-        (index, time): (Index, u64),
+        index: Index,
+        time: u64,
     ) -> Result<Self, AccessError> {
         if self.binding().is_some() {
             return Err(AccessError::NoSecret);
@@ -173,14 +174,14 @@ impl Token {
 /// A caller, as one member names it to another. The first may not know yet that its secret has
 /// been replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Signer {
+pub struct ForwardedCaller {
     /// The token.
     pub token: TokenId,
     /// See [`Proof::Secret`](super::Proof::Secret).
     pub secret: Index,
 }
 
-impl From<TokenId> for Signer {
+impl From<TokenId> for ForwardedCaller {
     fn from(token: TokenId) -> Self {
         Self { token, secret: 0 }
     }

@@ -4,8 +4,8 @@
 //! default value is left out, so a new field changes no bytes until it is used. A number is never
 //! reused.
 
+use crate::bounded_decoder;
 use crate::codec::{DecodeError, Decoder, config};
-use crate::limited;
 pub use bincode;
 pub use serde;
 use serde::{Serialize, de::DeserializeOwned};
@@ -62,7 +62,7 @@ pub fn put<T: Default + PartialEq + Serialize>(number: u32, value: &T) -> Option
 
 /// Decodes a field.
 pub fn take<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    match limited::take_trusted(bytes)? {
+    match bounded_decoder::take_trusted(bytes)? {
         (value, []) => Ok(value),
         (_, rest) => Err(DecodeError::behind(rest.len())),
     }

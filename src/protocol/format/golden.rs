@@ -5,7 +5,7 @@
 use crate::changes::{ChangeKind, Changes, Follow, KeyChange};
 use crate::entries::{DEFAULT_WINDOW_MS, KeepAlive, Keyed, Limits, Register, Unregister};
 use crate::locks::{
-    DelayState, HolderState, LockHolder, LockMode, LockPlace, LockState, LockValue, LockView,
+    DelayState, HolderState, LockHolder, LockMode, LockPosition, LockState, LockValue, LockView,
     LockWaiter, Permits, WaiterState,
 };
 use crate::ranges::{KeyRange, Scan};
@@ -16,7 +16,7 @@ use crate::store::{
 };
 use crate::{
     Ask, Change, ConfigurationError, Consistency, MemberType, NamedSettings, Outcome, Reply,
-    Request, Setting, Submit, decode, encode, limited,
+    Request, Setting, Submit, bounded_decoder, decode, encode,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use std::fmt::Debug;
@@ -29,7 +29,7 @@ fn hex(bytes: &[u8]) -> String {
 fn said<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) -> String {
     let bytes =
         bincode::serde::encode_to_vec(value, bincode::config::standard()).expect("it is written");
-    assert_eq!(limited::whole::<T>(&bytes).as_ref(), Ok(value));
+    assert_eq!(bounded_decoder::whole::<T>(&bytes).as_ref(), Ok(value));
     hex(&bytes)
 }
 
@@ -331,9 +331,9 @@ fn answers() -> Vec<Answer> {
         Answer::Locks { locks: vec![view()], next: None },
         Answer::Holdings { locks: vec![text("l")], keys: vec![text("k")] },
         Answer::Stays(true),
-        Answer::Place(LockPlace::Holds { token: 9, mode: LockMode::Shared }),
-        Answer::Place(LockPlace::Waits { position: 1, view: Some(view()) }),
-        Answer::Place(LockPlace::Neither { view: view() }),
+        Answer::Place(LockPosition::Holds { token: 9, mode: LockMode::Shared }),
+        Answer::Place(LockPosition::Waits { position: 1, view: Some(view()) }),
+        Answer::Place(LockPosition::Neither { view: view() }),
         Answer::Count { count: 300, next: Some(text("l")) },
         Answer::LockState { lock: Some(lock_state()), changed: 7 },
         Answer::LockStates { locks: vec![lock_state()], next: Some(text("l")) },
@@ -480,7 +480,7 @@ fn entries() -> Vec<String> {
         hex(&keyed(DEFAULT_WINDOW_MS).encode()),
         hex(&keyed(1000).encode()),
         sent(&vec![keep_alive()]),
-        sent(&vec![Unregister { session: 4, reason: EndReason::TimedOut, judged_by: 7 }]),
+        sent(&vec![Unregister { session: 4, reason: EndReason::TimedOut, last_keep_alive: 7 }]),
         hex(&register(DEFAULT_WINDOW_MS, 15_000).encode()),
     ]
 }

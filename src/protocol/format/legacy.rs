@@ -47,8 +47,9 @@ impl Founding {
     /// Reads a cluster's id.
     #[must_use]
     pub fn of(cluster: u128) -> Self {
-        #[allow(clippy::cast_possible_truncation)] // the two halves
-        let (high, low) = ((cluster >> 64) as u64, cluster as u64);
+        let high = (cluster >> 64) as u64;
+        #[allow(clippy::cast_possible_truncation)] // the lower half
+        let low = cluster as u64;
         let offset = Self::LEAST_OFFSET + high % Self::LEAST_OFFSET;
         Self {
             restored_at: (low != 0 && low.is_multiple_of(2)).then_some(low >> 1),
@@ -78,7 +79,7 @@ pub const RESTORED_TERM: Term = Term::MAX;
 pub fn outer_sessions(name: &str) -> Vec<u64> {
     let list = name.strip_suffix(')').and_then(|it| it.rsplit_once(" (within "));
     let within: Option<_> =
-        list.and_then(|(_, it)| it.rsplit(',').take(8).map(|id| id.parse().ok()).collect());
+        list.and_then(|(_, ids)| ids.rsplit(',').take(8).map(|id| id.parse().ok()).collect());
     within.unwrap_or_default()
 }
 

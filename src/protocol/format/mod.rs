@@ -1,4 +1,7 @@
 //! The bytes of everything that is stored or sent between releases. They never change.
+//!
+//! A new field is a numbered field, and a new variant gets a new tag and a feature level. The
+//! golden tests pin the existing bytes.
 
 mod entries;
 pub mod fields;
@@ -11,8 +14,8 @@ mod levels;
 mod roles;
 mod rules;
 pub mod skim;
-mod spellings;
 mod submit;
+mod tag_macro;
 pub mod tags;
 
 pub(crate) use roles::WithFields;

@@ -1,4 +1,4 @@
-//! A reader of encoded values that arrive in pieces. It notes the parts that are to be cut or
+//! A reader of encoded values that arrive in chunks. It notes the parts that are to be cut or
 //! replaced, and has only one value in memory at a time.
 
 use crate::codec::{DecodeError, Decoder};
@@ -7,14 +7,14 @@ use std::ops::Range;
 
 /// A part of the result.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Piece {
+pub enum Fragment {
     /// These bytes of the input.
     Old(Range<u64>),
     /// Other bytes, or a copy.
     New(Vec<u8>),
 }
 
-impl Piece {
+impl Fragment {
     /// Returns its size in bytes.
     #[must_use]
     pub fn size(&self) -> u64 {
@@ -38,28 +38,36 @@ pub struct Skimmer<'a> {
     is_cutting: bool,
     has_cut: bool,
     /// The last one takes the bytes that are read.
-    pieces: Vec<Piece>,
+    fragments: Vec<Fragment>,
 }
 
 impl<'a> Skimmer<'a> {
-    /// Begins to read. With `copies`, the result has no [`Piece::Old`].
+    /// Begins to read. With `copies`, the result has no [`Fragment::Old`].
     pub fn new(input: &'a mut dyn Iterator<Item = Vec<u8>>, copies: bool) -> Self {
-        let (window, read, offset, is_cutting, has_cut, pieces) = Default::default();
-        let mut skimmer = Self { input, window, read, offset, copies, is_cutting, has_cut, pieces };
-        skimmer.begin_piece();
+        let mut skimmer = Self {
+            input,
+            window: Default::default(),
+            read: Default::default(),
+            offset: Default::default(),
+            copies,
+            is_cutting: Default::default(),
+            has_cut: Default::default(),
+            fragments: Default::default(),
+        };
+        skimmer.begin_fragment();
         skimmer
     }
 
-    fn begin_piece(&mut self) {
-        let old = Piece::Old(self.offset..self.offset);
-        self.pieces.push(if self.copies { Piece::New(Vec::new()) } else { old });
+    fn begin_fragment(&mut self) {
+        let old = Fragment::Old(self.offset..self.offset);
+        self.fragments.push(if self.copies { Fragment::New(Vec::new()) } else { old });
     }
 
     fn advance(&mut self, length: usize) {
         self.offset += length as u64;
-        match self.pieces.last_mut().filter(|_| !self.is_cutting) {
-            Some(Piece::Old(range)) => range.end = self.offset,
-            Some(Piece::New(bytes)) => bytes.extend(&self.window[self.read..][..length]),
+        match self.fragments.last_mut().filter(|_| !self.is_cutting) {
+            Some(Fragment::Old(range)) => range.end = self.offset,
+            Some(Fragment::New(bytes)) => bytes.extend(&self.window[self.read..][..length]),
             None => {}
         }
         self.read += length;
@@ -117,15 +125,16 @@ impl<'a> Skimmer<'a> {
         (0..self.take::<u64>()?).try_for_each(|_| self.take::<T>().map(drop))
     }
 
-    /// Makes what a function reads a piece of its own, and returns its place for [`Self::replace`].
+    /// Makes what a function reads a fragment of its own, and returns its position for
+    /// [`Self::replace`].
     pub fn apart<T>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T, DecodeError>,
     ) -> Result<(T, usize), DecodeError> {
-        let place = self.split();
+        let position = self.split();
         let value = read(self)?;
         self.split();
-        Ok((value, place))
+        Ok((value, position))
     }
 
     /// Returns the number of bytes of the input that were read.
@@ -134,21 +143,22 @@ impl<'a> Skimmer<'a> {
         self.offset
     }
 
-    /// Begins a new piece, and returns its place.
+    /// Begins a new fragment, and returns its position.
     pub fn split(&mut self) -> usize {
-        self.begin_piece();
-        self.pieces.len() - 1
+        self.begin_fragment();
+        self.fragments.len() - 1
     }
 
-    /// Replaces a piece that has ended.
-    pub fn replace(&mut self, place: usize, bytes: Vec<u8>) {
-        self.pieces[place] = Piece::New(bytes);
+    /// Replaces a fragment that has ended.
+    pub fn replace(&mut self, position: usize, bytes: Vec<u8>) {
+        self.fragments[position] = Fragment::New(bytes);
     }
 
     /// Begins or ends a part that the result lacks.
     pub fn cut(&mut self, is_cutting: bool) {
-        (self.is_cutting, self.has_cut) = (is_cutting, true);
-        self.begin_piece();
+        self.is_cutting = is_cutting;
+        self.has_cut = true;
+        self.begin_fragment();
     }
 
     /// Returns whether anything was cut.
@@ -160,16 +170,17 @@ impl<'a> Skimmer<'a> {
     /// Returns the bytes by which the result is longer than the input.
     #[must_use]
     pub fn growth(&self) -> i64 {
-        self.pieces.iter().map(Piece::size).sum::<u64>().cast_signed() - self.offset.cast_signed()
+        self.fragments.iter().map(Fragment::size).sum::<u64>().cast_signed()
+            - self.offset.cast_signed()
     }
 
     /// Keeps the rest of the input, and returns the result.
     #[must_use]
-    pub fn finish(mut self) -> Vec<Piece> {
+    pub fn finish(mut self) -> Vec<Fragment> {
         loop {
             self.advance(self.window.len() - self.read);
             if !self.fill() {
-                return self.pieces;
+                return self.fragments;
             }
         }
     }

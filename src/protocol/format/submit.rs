@@ -1,20 +1,23 @@
 //! The bytes of a submission and of a query between servers. A registration has two tags, one
 //! without its lock delay. So has a request with a token, one for the token's first secret.
 
-use crate::access::Signer;
+use crate::access::ForwardedCaller;
 use crate::request::{Ask, BY, BY_ROTATED, Submit};
 use bincode::de::Decoder;
 use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode, impl_borrow_decode};
 
-fn put_signer<E: Encoder>(Signer { token, secret }: Signer, to: &mut E) -> Result<(), EncodeError> {
+fn put_signer<E: Encoder>(
+    ForwardedCaller { token, secret }: ForwardedCaller,
+    to: &mut E,
+) -> Result<(), EncodeError> {
     if secret == 0 { (BY, token).encode(to) } else { (BY_ROTATED, token, secret).encode(to) }
 }
 
-fn take_signer<D: Decoder>(tag: u8, from: &mut D) -> Result<Signer, DecodeError> {
+fn take_signer<D: Decoder>(tag: u8, from: &mut D) -> Result<ForwardedCaller, DecodeError> {
     let token = u64::decode(from)?;
-    Ok(Signer { token, secret: if tag == BY { 0 } else { u64::decode(from)? } })
+    Ok(ForwardedCaller { token, secret: if tag == BY { 0 } else { u64::decode(from)? } })
 }
 
 impl Encode for Submit {

@@ -2,8 +2,8 @@
 //!
 //! A tag is never reused, and a row never changes. A new field needs a new tag.
 
-use super::spellings::{field, spellings};
-use crate::limited;
+use super::tag_macro::{field, spellings};
+use crate::bounded_decoder;
 use crate::store::{Answer, Command, Condition, Output, Put, Query};
 use serde::de::{Error, SeqAccess};
 use serde::ser::SerializeTupleVariant;
@@ -192,7 +192,7 @@ mod bytes {
 
 /// A request for a lock, as a byte string with its encoding.
 mod lock_request {
-    use super::{ACQUIRE, ByteBuf, CLAIM, Command, Error, encoded, limited};
+    use super::{ACQUIRE, ByteBuf, CLAIM, Command, Error, bounded_decoder, encoded};
 
     pub(super) fn wrap(request: &Command) -> ByteBuf {
         encoded(request)
@@ -200,8 +200,8 @@ mod lock_request {
 
     pub(super) fn unwrap<E: Error>(bytes: &[u8]) -> Result<Box<Command>, E> {
         // Any other command could nest without a bound.
-        match limited::take::<u32>(bytes).map(|(tag, _)| u8::try_from(tag)) {
-            Ok(Ok(ACQUIRE | CLAIM)) => limited::whole(bytes).map_err(E::custom),
+        match bounded_decoder::take::<u32>(bytes).map(|(tag, _)| u8::try_from(tag)) {
+            Ok(Ok(ACQUIRE | CLAIM)) => bounded_decoder::whole(bytes).map_err(E::custom),
             _ => Err(E::custom("no request for a lock")),
         }
     }
@@ -238,14 +238,16 @@ impl<'a> BorrowedPut<'a> {
     #[inline]
     fn read_plain(command: &'a [u8], keep: bool) -> Option<Self> {
         let (guard, command) = match command {
-            [GUARDED, rest @ ..] => limited::take(rest).ok().map(|(it, rest)| (Some(it), rest))?,
+            [GUARDED, rest @ ..] => {
+                bounded_decoder::take(rest).ok().map(|(it, rest)| (Some(it), rest))?
+            }
             _ => (None, command),
         };
         let [PUT, fields @ ..] = command else { return None };
-        let ((key, value, content_type), options) = limited::take(fields).ok()?;
+        let ((key, value, content_type), options) = bounded_decoder::take(fields).ok()?;
         let (ttl_ms, ephemeral, condition) = match options {
             [0, 0, 0] => (0, false, Condition::Always),
-            _ => limited::whole(options).ok()?,
+            _ => bounded_decoder::whole(options).ok()?,
         };
         let put = Put { key, value, content_type, ttl_ms, ephemeral, keep };
         Some(Self { guard, put, condition })
@@ -255,7 +257,9 @@ impl<'a> BorrowedPut<'a> {
 impl From<BorrowedPut<'_>> for Command {
     fn from(BorrowedPut { guard, put, condition }: BorrowedPut<'_>) -> Self {
         let Put { key, value, content_type, ttl_ms, ephemeral, keep } = put;
-        let (key, value, content_type) = (key.into(), value.into(), content_type.into());
+        let key = key.into();
+        let value = value.into();
+        let content_type = content_type.into();
         let put = Self::Put { key, value, content_type, ttl_ms, ephemeral, keep, condition };
         match guard {
             Some((lock, token)) => Self::Guarded { lock: lock.into(), token, command: put.into() },
@@ -267,7 +271,7 @@ impl From<BorrowedPut<'_>> for Command {
 /// Returns the command without `keep` in the bytes of one with the tag [`REWRITE`].
 #[must_use]
 pub fn rewritten(command: &[u8]) -> Option<&[u8]> {
-    let (put, rest) = limited::take(command.strip_prefix(&[EXTENDED, REWRITE])?).ok()?;
+    let (put, rest) = bounded_decoder::take(command.strip_prefix(&[EXTENDED, REWRITE])?).ok()?;
     rest.is_empty().then_some(put)
 }
 

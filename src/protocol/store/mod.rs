@@ -1,5 +1,9 @@
 //! The commands, queries and events of the store. [`format`](crate::format) has their encoding.
+//!
+//! They are plain data with their checks of validity. `copycat_store` has the state that they act
+//! on.
 
+mod audit;
 mod command;
 pub mod etcd;
 mod event;
@@ -9,7 +13,6 @@ mod output;
 mod put;
 mod queries;
 pub mod quotas;
-mod subjects;
 mod transactions;
 pub mod values;
 pub mod waits;

@@ -1,28 +1,28 @@
 //! A memory budget for long requests or replies, shared by all connections of a port. Memory is
 //! taken as bytes arrive, not by the announced length.
 
-mod line;
+mod wait_queue;
 
 use crate::meter::{Meter, Source};
 use async_std::channel::{self, Receiver, Sender};
 use copycat_protocol::limits::Limit;
-use line::{Line, Want};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::{Duration, Instant};
+use wait_queue::{WaitQueue, Want};
 
-/// The time that a connection waits for room before it may be closed in favour of the others.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The time that a connection waits for space before it may be closed in favour of the others.
+const CLOSE_AFTER: Duration = Duration::from_secs(5);
 /// The minimum interval between two such closings, because the memory freed by one may be enough
 /// for the others.
 const CLOSING: Duration = Duration::from_millis(250);
 /// An interval for callers that poll a budget.
 pub const LOOK: Duration = Duration::from_millis(20);
 
-/// The time for which a client may accept nothing while others wait for room.
+/// The time for which a client may accept nothing while others wait for space.
 pub const STALL: Duration = Duration::from_secs(3);
-/// The time for which a budget counts as contended after somebody has found no room.
+/// The time for which a budget counts as contended after somebody has found no space.
 const CONTENDED: Duration = Duration::from_secs(1);
 
 /// The number of bytes that a connection may hold even if its budget is used up. Short requests are
@@ -45,14 +45,14 @@ pub struct Budget {
 struct State {
     limit: usize,
     held: usize,
-    /// The number of frames that found no room.
+    /// The number of frames that found no space.
     full: u64,
     closed_at: Option<Instant>,
     meter: Option<(Meter, Limit)>,
-    /// The last time that somebody found no room, and a channel that closes at the next.
+    /// The last time that somebody found no space, and a channel that closes at the next.
     wanted_at: Option<Instant>,
     wanted: (Sender<()>, Receiver<()>),
-    line: Line,
+    line: WaitQueue,
 }
 
 impl State {
@@ -107,7 +107,7 @@ impl Budget {
             meter: None,
             wanted_at: None,
             wanted: channel::bounded(1),
-            line: Line::default(),
+            line: WaitQueue::default(),
         };
         Self { state: Arc::new(Mutex::new(state)), trusted: 0 }
     }
@@ -137,7 +137,7 @@ impl Budget {
         Share { budget: self.clone(), bytes: 0 }
     }
 
-    /// Returns the bytes that are held, the limit, and the number of frames that found no room.
+    /// Returns the bytes that are held, the limit, and the number of frames that found no space.
     pub fn figures(&self) -> (usize, usize, u64) {
         let state = self.lock();
         (state.held, state.limit, state.full)
@@ -145,34 +145,34 @@ impl Budget {
 
     /// Returns whether nothing more fits.
     pub fn is_full(&self) -> bool {
-        !self.has_room(1)
+        !self.has_capacity(1)
     }
 
     /// Returns whether a frame of this size fits. One that is longer than half of the budget needs
     /// that half, so that none is too long to be sent.
-    pub fn has_room(&self, bytes: usize) -> bool {
+    pub fn has_capacity(&self, bytes: usize) -> bool {
         let state = self.lock();
         state.held + bytes.min(state.limit.div_ceil(2)) <= state.limit
     }
 
-    /// Works like [`has_room`](Self::has_room), and counts a frame that does not fit.
+    /// Works like [`has_capacity`](Self::has_capacity), and counts a frame that does not fit.
     pub fn admits(&self, bytes: usize) -> bool {
-        let has_room = self.has_room(bytes);
-        self.lock().count(has_room)
+        let has_capacity = self.has_capacity(bytes);
+        self.lock().count(has_capacity)
     }
 
-    /// Records that somebody lacks room, so that stalled clients are shed.
+    /// Records that somebody lacks space, so that stalled clients are shed.
     pub fn contend(&self) {
         self.lock().contend();
     }
 
-    /// Returns whether somebody has just lacked room.
+    /// Returns whether somebody has just lacked space.
     pub fn is_contended(&self) -> bool {
         let state = self.lock();
         !state.line.is_empty() || state.wanted_at.is_some_and(|at| at.elapsed() < CONTENDED)
     }
 
-    /// Waits until somebody lacks room.
+    /// Waits until somebody lacks space.
     pub async fn contention(&self) {
         let wanted = self.lock().wanted.1.clone();
         if !self.is_contended() {
@@ -181,7 +181,7 @@ impl Budget {
     }
 
     /// Waits until the budget is not full.
-    pub async fn relief(&self) {
+    pub async fn until_not_full(&self) {
         if !self.admits(1) {
             // The callers take their bytes later, so they pass a few at a time.
             let level = |it: &State| it.limit.saturating_sub(1);
@@ -212,7 +212,7 @@ impl Budget {
     }
 }
 
-/// A place in the line. Whoever leaves it passes on the space that is left.
+/// A position in the queue. Whoever leaves it passes on the space that is left.
 struct Ticket<'a>(&'a Budget, u64);
 
 impl Drop for Ticket<'_> {
@@ -272,7 +272,8 @@ impl Share {
     /// the others, and so do those that are `in_bulk`, such as the pages of a watch that is behind.
     pub fn fit(&mut self, bytes: usize, in_bulk: bool) -> bool {
         let mut state = self.budget.lock();
-        let (others, limit) = (state.held - self.bytes, state.limit);
+        let others = state.held - self.bytes;
+        let limit = state.limit;
         let fits = bytes <= FREE.max(self.bytes) || others <= state.level_for(bytes, in_bulk);
         if fits {
             self.bytes = bytes;
@@ -313,7 +314,7 @@ impl Share {
     /// Waits until the share has at least `bytes` bytes.
     ///
     /// # Errors
-    /// Returns an error if there is no room for too long. The caller must then close the
+    /// Returns an error if there is no space for too long. The caller must then close the
     /// connection.
     pub async fn grow(&mut self, bytes: usize) -> io::Result<()> {
         if self.try_grow(bytes) {
@@ -321,13 +322,14 @@ impl Share {
         }
         self.budget.lock().count(false);
         let begun = Instant::now();
-        let (budget, more) = (self.budget.clone(), bytes.saturating_sub(self.bytes));
+        let budget = self.budget.clone();
+        let more = bytes.saturating_sub(self.bytes);
         let level = |it: &State| it.limit.saturating_sub(more);
         while crate::timeout(CLOSING, budget.wait(more, level, || self.try_grow(bytes)))
             .await
             .is_err()
         {
-            if begun.elapsed() >= PATIENCE && self.may_close() {
+            if begun.elapsed() >= CLOSE_AFTER && self.may_close() {
                 return Err(io::Error::new(
                     io::ErrorKind::OutOfMemory,
                     "too many long frames are under way",
@@ -384,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn bulk_leaves_room_and_waiting_shows_contention() {
+    fn bulk_leaves_capacity_and_waiting_shows_contention() {
         crate::tests::run(async {
             let budget = Budget::new(64 * FREE);
             let [mut long, mut page, mut short] = [0; 3].map(|_| budget.share());

@@ -14,7 +14,7 @@ fn has_memory(list: &str) -> bool {
 /// Returns the files that one mount has for one group.
 fn files(group: &str, mount: &str) -> Option<Vec<PathBuf>> {
     let (controllers, group) = group.split_once(':')?.1.split_once(':')?;
-    let (place, system) = mount.split_once(" - ")?;
+    let (location, system) = mount.split_once(" - ")?;
     let names: &[&str] = match system.split(' ').collect::<Vec<_>>()[..] {
         // Above `memory.high`, the kernel throttles a process almost to a halt.
         ["cgroup2", ..] if controllers.is_empty() => &["memory.max", "memory.high"],
@@ -25,9 +25,10 @@ fn files(group: &str, mount: &str) -> Option<Vec<PathBuf>> {
         _ => return None,
     };
     let unescaped = |path: &str| PathBuf::from(path.replace(r"\040", " ").replace(r"\134", r"\"));
-    let mut paths = place.split(' ').skip(3).map(unescaped);
+    let mut paths = location.split(' ').skip(3).map(unescaped);
     // A container may have only its own part of the hierarchy mounted.
-    let (root, point) = (paths.next()?, paths.next()?);
+    let root = paths.next()?;
+    let point = paths.next()?;
     let groups = Path::new(group).strip_prefix(root).ok()?.ancestors().map(|it| point.join(it));
     Some(groups.flat_map(|group| names.iter().map(move |name| group.join(name))).collect())
 }
@@ -35,7 +36,8 @@ fn files(group: &str, mount: &str) -> Option<Vec<PathBuf>> {
 impl Cgroups {
     /// Finds the files from the texts of `/proc/self/cgroup` and `/proc/self/mountinfo`.
     pub(super) fn find(groups: &str, mounts: &str) -> Self {
-        let all = groups.lines().flat_map(|group| mounts.lines().filter_map(|it| files(group, it)));
+        let all =
+            groups.lines().flat_map(|group| mounts.lines().filter_map(|mount| files(group, mount)));
         Self(all.flatten().map(|file| (file, AtomicU64::new(u64::MAX))).collect())
     }
 
@@ -45,7 +47,7 @@ impl Cgroups {
         let limits = self.0.iter().map(|(file, last)| {
             if let Ok(text) = std::fs::read_to_string(file) {
                 let inherited =
-                    text.lines().find_map(|it| it.strip_prefix("hierarchical_memory_limit "));
+                    text.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
                 last.store(
                     inherited.unwrap_or(&text).trim().parse().unwrap_or(u64::MAX),
                     Ordering::Relaxed,

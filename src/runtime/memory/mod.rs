@@ -1,4 +1,7 @@
 //! The memory that this process may use.
+//!
+//! That is the least of the machine's memory and the limits of the process. This module only reads
+//! them.
 
 mod cgroup;
 

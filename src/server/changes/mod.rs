@@ -12,8 +12,8 @@ mod tests;
 
 pub(super) use relay::run as relay;
 
-use super::bell::Bell;
 use super::waiters::SLICE;
+use super::waker::RequestWaker;
 use crate::engine::Index;
 use crate::store::{Store, Window};
 use async_channel::{Receiver, Sender};
@@ -36,7 +36,7 @@ struct Shared {
     state: State,
     /// The index after which the store's journal begins.
     taken: Index,
-    bells: HashMap<u64, Arc<Bell>>,
+    wakers: HashMap<u64, Arc<RequestWaker>>,
     last_number: u64,
 }
 
@@ -88,25 +88,26 @@ impl ChangeFeed {
 
     /// Matches some changes, and wakes some subscribers. Returns whether there is more to do.
     pub(super) fn work(&self) -> bool {
-        let Shared { state, bells, .. } = &mut *self.lock();
+        let Shared { state, wakers, .. } = &mut *self.lock();
         let more = state.work(STEPS);
         let woken = state.due.drain(..state.due.len().min(SLICE));
-        woken.filter_map(|number| bells.get(&number)).for_each(|bell| bell.ring(0));
+        woken.filter_map(|number| wakers.get(&number)).for_each(|waker| waker.wake(0));
         more || !state.due.is_empty()
     }
 
     /// Wakes all subscribers, whose next reads then learn that the server has ended.
     pub(super) fn end(&self) {
         self.asks.0.close();
-        self.lock().bells.values().for_each(|bell| bell.ring(0));
+        self.lock().wakers.values().for_each(|waker| waker.wake(0));
     }
 
     /// Adds a subscriber. The limits of requests and of etcd watches bound their number.
     pub fn subscribe(&self) -> Subscriber {
-        let (mut shared, woken) = (self.lock(), Arc::<Bell>::default());
+        let mut shared = self.lock();
+        let woken = Arc::<RequestWaker>::default();
         shared.last_number += 1;
         let number = shared.last_number;
-        shared.bells.insert(number, woken.clone());
+        shared.wakers.insert(number, woken.clone());
         shared.state.join(number);
         Subscriber { feed: self.clone(), number, woken }
     }
@@ -122,7 +123,7 @@ impl ChangeFeed {
 pub struct Subscriber {
     feed: ChangeFeed,
     number: u64,
-    woken: Arc<Bell>,
+    woken: Arc<RequestWaker>,
 }
 
 impl Subscriber {
@@ -140,7 +141,7 @@ impl Subscriber {
 
     /// Waits until there may be news.
     pub async fn woken(&self) {
-        self.woken.rung().await;
+        self.woken.woken().await;
     }
 
     /// Takes the news.
@@ -152,7 +153,7 @@ impl Subscriber {
 impl Drop for Subscriber {
     fn drop(&mut self) {
         let mut shared = self.feed.lock();
-        shared.bells.remove(&self.number);
+        shared.wakers.remove(&self.number);
         shared.state.leave(self.number);
     }
 }

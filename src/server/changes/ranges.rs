@@ -56,7 +56,8 @@ impl Ranges {
     /// Removes and reports the subscriptions that have a key. Returns the number of ranges that it
     /// has looked at.
     pub(super) fn take(&mut self, key: &[u8], mut report: impl FnMut(Name)) -> usize {
-        let (mut rest, mut examined) = (Some(key), 0);
+        let mut rest = Some(key);
+        let mut examined = 0;
         while let Some(last) = rest
             && let Some((stem, groups)) =
                 self.0.range_mut::<[u8], _>((Bound::Unbounded, Bound::Included(last))).next_back()

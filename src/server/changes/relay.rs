@@ -9,18 +9,22 @@ use copycat_runtime as runtime;
 use std::sync::Arc;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Answers the requests of the driver until the server ends.
 pub(crate) async fn run(node: Arc<Node>) {
     let feed = &node.changes;
     while feed.asks.1.recv().await.is_ok() {
-        let (range, index) = (KeyRange::default(), feed.lock().state.reach());
-        let query =
-            Query::Changes(Follow { range, after: Some(index), limit: u64::MAX, values: false });
-        let read = Read { consistency: Consistency::Sequential, index, timeout: PATIENCE };
+        let index = feed.lock().state.reach();
+        let query = Query::Changes(Follow {
+            range: KeyRange::default(),
+            after: Some(index),
+            limit: u64::MAX,
+            values: false,
+        });
+        let read = Read { consistency: Consistency::Sequential, index, timeout: REPLY_TIMEOUT };
         let own = Typed::<Store>::new(node.own().await);
-        let Ok((seen, answer)) = own.look(&query, read).await else { continue };
+        let Ok((seen, answer)) = own.ask_machine(&query, read).await else { continue };
         let changes = match answer {
             Answer::Changes(Changes::Page { changes, through: None }) => Some(changes),
             _ => None,

@@ -168,7 +168,8 @@ impl State {
             {
                 let examined = self.ranges.take(key, |name| self.matched.push((name, index - 1)));
                 self.window.take_from(journal);
-                (left, self.is_amid) = (left.saturating_sub(MOVE + examined), true);
+                left = left.saturating_sub(MOVE + examined);
+                self.is_amid = true;
             }
             if batch.journal.as_ref().is_some_and(|it| it.first().is_some()) {
                 self.backlog.push_front(batch);
@@ -200,7 +201,8 @@ impl State {
             self.floor = oldest.through;
             self.memory -= oldest.memory;
         }
-        (self.position, self.is_amid) = (batch.through, false);
+        self.position = batch.through;
+        self.is_amid = false;
         self.revision = self.revision.max(batch.revision);
         for ((number, id), quiet) in self.matched.drain(..) {
             if let Some(subscriber) = self.subscribers.get_mut(&number) {

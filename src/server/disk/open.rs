@@ -4,20 +4,20 @@ use crate::clock;
 use crate::durability::prepare;
 use crate::durability::stamp::{self, Stamp};
 use crate::engine::{Configuration, Index, decode};
-use crate::start::settings::{Settings, Storage as Place};
+use crate::start::settings::{Settings, Storage as StorageKind};
 use crate::{ServerError, ServerErrorKind};
 use copycat_storage::{
-    Corrupt, DirectoryError, Disk, FileDisk, Former, Meta, OpenError, RamDisk, Remnants, Seed,
-    Storage, stored_configuration,
+    Corrupt, DamagedFiles, DirectoryError, Disk, FileDisk, FormerEnd, Meta, OpenError, RamDisk,
+    Seed, Storage, stored_configuration,
 };
 use std::path::PathBuf;
 use std::sync::Arc;
 
 /// Returns the location of the storage for messages.
-pub(crate) fn place(settings: &Settings) -> String {
+pub(crate) fn storage_name(settings: &Settings) -> String {
     match &settings.storage {
-        Some(Place::Mapped(directory)) => directory.display().to_string(),
-        Some(Place::Memory) | None => "memory".to_owned(),
+        Some(StorageKind::Mapped(directory)) => directory.display().to_string(),
+        Some(StorageKind::Memory) | None => "memory".to_owned(),
     }
 }
 
@@ -52,7 +52,7 @@ pub fn remedy(others: Option<bool>) -> &'static str {
 }
 
 /// The directories that a start creates. They are deleted again if the start fails.
-pub(crate) struct Traces {
+pub(crate) struct CreatedDirectories {
     data: Option<PathBuf>,
     /// The number of directories that did not exist: the data directory and its parents.
     made: usize,
@@ -63,9 +63,9 @@ pub(crate) struct Traces {
     pub(crate) is_wiped: bool,
 }
 
-impl Traces {
+impl CreatedDirectories {
     pub(crate) fn of(settings: &Settings) -> Self {
-        let data = if let Some(Place::Mapped(data)) = &settings.storage {
+        let data = if let Some(StorageKind::Mapped(data)) = &settings.storage {
             Some(data.clone())
         } else {
             None
@@ -87,12 +87,12 @@ impl Traces {
     }
 
     /// Keeps the directories, because the start has come so far that they are needed.
-    pub(crate) fn stay(&mut self) {
+    pub(crate) fn keep(&mut self) {
         self.data = None;
     }
 }
 
-impl Drop for Traces {
+impl Drop for CreatedDirectories {
     fn drop(&mut self) {
         let Some(data) = &self.data else { return };
         if self.filled {
@@ -106,7 +106,7 @@ impl Drop for Traces {
 }
 
 /// The opened storage of a server.
-pub(crate) struct Kept {
+pub(crate) struct OpenedStorage {
     pub(crate) storage: Storage,
     /// True if the server ran with a durability below `always`, and a power failure may have lost
     /// the writes that it acknowledged last.
@@ -115,50 +115,55 @@ pub(crate) struct Kept {
 }
 
 /// Warns if other users may read the directory.
-pub(crate) fn look_at_rights(settings: &Settings, storage: &Storage) {
+pub(crate) fn check_permissions(settings: &Settings, storage: &Storage) {
     if let Some(disk) = storage.disk().downcast_ref::<FileDisk>()
         && let Some(mode) = disk.others_may()
     {
-        let (id, place) = (settings.id, place(settings));
+        let id = settings.id;
+        let storage_name = storage_name(settings);
         tracing::warn!(
-            "server {id}: users other than its owner can access {place} ({mode:04o}), where all \
-             keys and values are: chmod -R go= {place}"
+            "server {id}: users other than its owner can access {storage_name} ({mode:04o}), where \
+             all keys and values are: chmod -R go= {storage_name}"
         );
     }
 }
 
 /// Opens the disk and the storage on it.
-pub(crate) fn open(settings: &Settings, traces: &mut Traces) -> Result<Kept, ServerError> {
+pub(crate) fn open(
+    settings: &Settings,
+    created: &mut CreatedDirectories,
+) -> Result<OpenedStorage, ServerError> {
     let disk: Arc<dyn Disk> = match &settings.storage {
-        Some(Place::Mapped(directory)) => {
+        Some(StorageKind::Mapped(directory)) => {
             let disk = FileDisk::open(directory).map_err(|e| {
                 let kind = match e {
                     DirectoryError::InUse { .. } => ServerErrorKind::InUse,
                     _ => ServerErrorKind::Failed,
                 };
-                ServerError::of_kind(kind, format!("{}: {e}", place(settings)))
+                ServerError::of_kind(kind, format!("{}: {e}", storage_name(settings)))
             })?;
-            traces.begin(&disk);
+            created.begin(&disk);
             Arc::new(disk)
         }
-        Some(Place::Memory) => Arc::new(RamDisk::new(settings.memory)),
+        Some(StorageKind::Memory) => Arc::new(RamDisk::new(settings.memory)),
         None => return Err(ServerError::new("no storage is given: name a directory, or memory")),
     };
     match Storage::open(disk.clone(), log_options(settings), seed()?) {
         Err(OpenError::Corrupt(damage)) => repair(settings, disk, &damage, false),
-        opened => opened.map_err(|e| ServerError::new(format!("{}: {e}", place(settings)))),
+        opened => opened.map_err(|e| ServerError::new(format!("{}: {e}", storage_name(settings)))),
     }
     .and_then(|storage| prepared(settings, storage))
 }
 
 /// Logs which copy of the meta file was written anew. Checks whether the configuration file can be
 /// read. If not, it is rebuilt from the log, or without a log requested from other members.
-fn look_at_small_files(settings: &Settings, storage: &Storage) -> Result<(), ServerError> {
-    let (id, place) = (settings.id, place(settings));
+fn check_small_files(settings: &Settings, storage: &Storage) -> Result<(), ServerError> {
+    let id = settings.id;
+    let storage_name = storage_name(settings);
     if let Some(name) = storage.opened().meta_lost {
         tracing::warn!(
-            "server {id}: {place}: {name} was missing or damaged; it is rebuilt from its copy; \
-             check the disk"
+            "server {id}: {storage_name}: {name} was missing or damaged; it is rebuilt from its \
+             copy; check the disk"
         );
     }
     let missing = storage.configuration().is_empty()
@@ -170,16 +175,17 @@ fn look_at_small_files(settings: &Settings, storage: &Storage) -> Result<(), Ser
     };
     if storage.last_index() > 0 {
         tracing::warn!(
-            "server {id}: {place}: {damage}; it is rebuilt from the log; check the disk"
+            "server {id}: {storage_name}: {damage}; it is rebuilt from the log; check the disk"
         );
     } else if !settings.join.is_empty() {
         tracing::warn!(
-            "server {id}: {place}: {damage}; the members of --join are asked for it; check the disk"
+            "server {id}: {storage_name}: {damage}; the members of --join are asked for it; check \
+             the disk"
         );
     } else if storage.meta().cluster != 0 {
         return Err(ServerError::new(format!(
-            "{place}: {damage}, and without a log only other members know it: start the server \
-             with --join and the peer address of one of them instead of --bootstrap"
+            "{storage_name}: {damage}, and without a log only other members know it: start the \
+             server with --join and the peer address of one of them instead of --bootstrap"
         )));
     }
     Ok(())
@@ -187,7 +193,7 @@ fn look_at_small_files(settings: &Settings, storage: &Storage) -> Result<(), Ser
 
 /// Refuses a directory with files of two clusters. A server on it would belong to neither, and
 /// would wait for a leader in vain.
-fn look_for_mixed_files(settings: &Settings, storage: &Storage) -> Result<(), ServerError> {
+fn refuse_mixed_files(settings: &Settings, storage: &Storage) -> Result<(), ServerError> {
     let own = storage.meta().cluster;
     let known = decode::<(Index, Configuration)>(storage.configuration())
         .map_or(0, |(_, known)| known.cluster);
@@ -198,7 +204,7 @@ fn look_for_mixed_files(settings: &Settings, storage: &Storage) -> Result<(), Se
         "{}: meta-0 and meta-1 are of cluster {own:032x}, and configuration is of cluster \
          {known:032x}; nothing was changed: bring back the files of this server; if only the \
          file configuration is from another cluster, delete it: a start rebuilds it from the log",
-        place(settings)
+        storage_name(settings)
     )))
 }
 
@@ -212,17 +218,18 @@ pub(crate) fn seed() -> Result<Seed, ServerError> {
 
 /// Treats the log as lost if it is an older copy. After an orderly stop, the server knows its last
 /// entry, so the log counts again when its files of then are put back.
-fn look_for_older_log(
+fn detect_older_log(
     settings: &Settings,
     storage: &Storage,
     meta: &mut Meta,
 ) -> Result<(), ServerError> {
     let last = storage.last_index();
-    let (place, id) = (place(settings), settings.id);
+    let storage_name = storage_name(settings);
+    let id = settings.id;
     let Some(what) = meta.older_copy(last) else {
         if meta.lost && meta.promised > 0 {
             let promised = meta.promised;
-            tracing::info!("server {id}: {place}: the log is back through entry {promised}");
+            tracing::info!("server {id}: {storage_name}: the log is back through entry {promised}");
             meta.lost = false;
         }
         meta.promised = 0;
@@ -238,25 +245,28 @@ fn look_for_older_log(
     };
     if alone {
         return Err(ServerError::new(format!(
-            "{place}: {what}; nothing was changed; bring back the latest files, or make a new \
-             cluster of what is here: copycat recover {place} --to DIR --bootstrap {id}=ADDR"
+            "{storage_name}: {what}; nothing was changed; bring back the latest files, or make a \
+             new cluster of what is here: copycat recover {storage_name} --to DIR --bootstrap \
+             {id}=ADDR"
         )));
     }
     tracing::warn!(
-        "server {id}: {place}: {what}; it does not count towards a quorum until it has all of \
-         the log again from its leader; wait for that"
+        "server {id}: {storage_name}: {what}; it does not count towards a quorum until it has all \
+         of the log again from its leader; wait for that"
     );
     let index = meta.promised.max(meta.committed);
-    meta.former = meta.former.or(Some(Former { index, term: None }));
+    meta.former = meta.former.or(Some(FormerEnd { index, term: None }));
     meta.lost = true;
     Ok(())
 }
 
 /// Reads the stamp of the directory, and marks the storage if that is a copy.
-fn look_for_copy(settings: &Settings, storage: &mut Storage) -> Option<Stamp> {
-    let Some(Place::Mapped(directory)) = &settings.storage else { return None };
+fn detect_copy(settings: &Settings, storage: &mut Storage) -> Option<Stamp> {
+    let Some(StorageKind::Mapped(directory)) = &settings.storage else { return None };
     let (mut stamp, is_copy) = Stamp::read(directory, storage.meta_counter());
-    let (id, place, last) = (settings.id, place(settings), storage.last_index());
+    let id = settings.id;
+    let storage_name = storage_name(settings);
+    let last = storage.last_index();
     // A new directory has a new identity, and nothing to forget.
     if is_copy && !storage.opened().fresh || storage.is_copy() {
         stamp.is_of_copy = true;
@@ -269,35 +279,35 @@ fn look_for_copy(settings: &Settings, storage: &mut Storage) -> Option<Stamp> {
              the other voters, or if the original has not run since, start it with --trust-copy"
         };
         tracing::warn!(
-            "server {id}: {place} was copied or put back, and ends at entry {last}: {rule}"
+            "server {id}: {storage_name} was copied or put back, and ends at entry {last}: {rule}"
         );
     }
     Some(stamp)
 }
 
 /// Checks the opened storage, and records this start on the disk.
-fn prepared(settings: &Settings, mut storage: Storage) -> Result<Kept, ServerError> {
+fn prepared(settings: &Settings, mut storage: Storage) -> Result<OpenedStorage, ServerError> {
     let mut meta = storage.meta().clone();
     if meta.server != 0 && meta.server != settings.id {
         return Err(ServerError::new(format!(
             "{} belongs to server {}, not to server {}: give the right --id or another --data",
-            place(settings),
+            storage_name(settings),
             meta.server,
             settings.id
         )));
     }
     meta.server = settings.id;
-    look_for_mixed_files(settings, &storage)?;
-    look_at_small_files(settings, &storage)?;
-    look_for_older_log(settings, &storage, &mut meta)?;
-    let stamp = look_for_copy(settings, &mut storage);
+    refuse_mixed_files(settings, &storage)?;
+    check_small_files(settings, &storage)?;
+    detect_older_log(settings, &storage, &mut meta)?;
+    let stamp = detect_copy(settings, &mut storage);
     let directory = match &settings.storage {
-        Some(Place::Mapped(directory)) => Some(directory.as_path()),
-        Some(Place::Memory) | None => None,
+        Some(StorageKind::Mapped(directory)) => Some(directory.as_path()),
+        Some(StorageKind::Memory) | None => None,
     };
     let unflushed = prepare(&mut meta, settings.durability, directory) && !meta.lost;
     storage.set_meta(meta);
-    Ok(Kept { storage, unflushed, stamp })
+    Ok(OpenedStorage { storage, unflushed, stamp })
 }
 
 /// Opens the storage again after damage was found while reading it.
@@ -305,7 +315,7 @@ pub(crate) fn reopen(
     settings: &Settings,
     disk: Arc<dyn Disk>,
     damage: &Corrupt,
-) -> Result<Kept, ServerError> {
+) -> Result<OpenedStorage, ServerError> {
     prepared(settings, repair(settings, disk, damage, !damage.is_in_snapshot())?)
 }
 
@@ -322,14 +332,16 @@ fn repair(
     damage: &Corrupt,
     is_needed: bool,
 ) -> Result<Storage, ServerError> {
-    let (directory, id) = (place(settings), settings.id);
+    let directory = storage_name(settings);
+    let id = settings.id;
     let failed = |e| ServerError::new(format!("{directory}: {e}"));
     let stored = stored_configuration(&*disk)
         .and_then(|bytes| decode::<(Index, Configuration)>(&bytes).ok());
     let (_, stored) = stored.unwrap_or_default();
     let members = stored.members.keys().chain(settings.bootstrap.iter().map(|(id, _)| id));
     let is_alone = settings.join.is_empty() && members.into_iter().all(|&member| member == id);
-    if is_alone && (is_needed || !Remnants::of_directory(&*disk).map_err(failed)?.are_enough()) {
+    if is_alone && (is_needed || !DamagedFiles::of_directory(&*disk).map_err(failed)?.are_enough())
+    {
         let remedy = remedy(Some(false));
         return Err(ServerError::new(format!(
             "{directory}: {damage}; nothing was changed; {remedy}"

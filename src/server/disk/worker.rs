@@ -1,7 +1,7 @@
 //! The thread that writes snapshots and compacts logs. It works slowly, so that the disk is free
 //! for flushes, and the cores for requests.
 
-use super::pace::{Pace, Used};
+use super::throttle::{Throttle, Used};
 use crate::engine::Work;
 use crate::inbox::{Event, Inbox};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -58,8 +58,9 @@ fn run(queue: &Receiver<Work>, inbox: &Inbox, flags: &[Arc<AtomicBool>; 2]) {
     while let Ok(work) = queue.recv() {
         let [stopping, hurries] = flags.clone();
         // A compaction must free the disk as fast as writers fill it.
-        let pace = Mutex::new(Pace::new(Used::now(), matches!(work, Work::Compact(_))));
-        let pause = move || pace.lock().unwrap_or_else(PoisonError::into_inner).pause(Used::now());
+        let throttle = Mutex::new(Throttle::new(Used::now(), matches!(work, Work::Compact(_))));
+        let pause =
+            move || throttle.lock().unwrap_or_else(PoisonError::into_inner).pause(Used::now());
         let rest = move || {
             let goes_on = !stopping.load(Ordering::Acquire);
             if goes_on && !hurries.load(Ordering::Relaxed) {

@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn only_a_conflict_with_committed_entries_is_blamed_on_an_older_copy() {
-        let texts = include_str!("../../engine/consensus/judging.rs").split('"').skip(1).step_by(2);
+        let texts = include_str!("../../engine/raft/validation.rs").split('"').skip(1).step_by(2);
         let blamed: Vec<_> = texts.filter(|why| advice(why).contains("older copy")).collect();
         assert_eq!(blamed, ["it would replace entries that are committed here"]);
     }

@@ -4,7 +4,7 @@ use super::settings::Learned;
 use super::{Driver, Stopped};
 use crate::clock;
 use crate::engine::{Configuration, Now, Role, ServerId};
-use crate::inbox::{Arriving, Event};
+use crate::inbox::{Event, InboxReceiver};
 use crate::peer::claim_of;
 use crate::peer::greeting::{Refused, Rejection};
 use copycat_runtime as runtime;
@@ -18,7 +18,7 @@ const OVERTIME: Duration = Duration::from_secs(2);
 
 /// Returns whether a majority of the voters does not refuse this server. Refusals by other members
 /// do not matter.
-fn has_willing_majority(configuration: &Configuration, refused: &BTreeSet<ServerId>) -> bool {
+fn has_accepting_majority(configuration: &Configuration, refused: &BTreeSet<ServerId>) -> bool {
     let voters = configuration.voters().count();
     let willing = configuration.voters().filter(|voter| !refused.contains(voter)).count();
     voters == 0 || willing > voters / 2
@@ -44,8 +44,8 @@ impl Driver {
 
     /// Replies to all callers, wakes all waiters and stops the threads.
     pub(super) fn end(mut self) {
-        self.desk.end();
-        self.carry_out(clock::now());
+        self.request_table.end();
+        self.apply_effects(clock::now());
         self.waiters.wake_all();
         self.feeds.end();
         self.changes.end();
@@ -89,7 +89,7 @@ impl Driver {
         }
         self.state.refused.insert(peer);
         if !self.state.heard_leader
-            && !has_willing_majority(self.engine.configuration(), &self.state.refused)
+            && !has_accepting_majority(self.engine.configuration(), &self.state.refused)
         {
             return Err(Stopped::Refused { peer, refused });
         }
@@ -119,7 +119,7 @@ impl Driver {
     pub(super) fn leave(&mut self, now: Now, how: &str) {
         self.state.is_removed = true;
         if self.state.shutting_down.is_none() {
-            self.desk.close();
+            self.request_table.close();
             warn!(
                 "server {}: {how} it was removed from the cluster: it stops; to take it back, \
                  start it with an empty directory and --join",
@@ -131,16 +131,16 @@ impl Driver {
 
     /// Returns whether a server that is shutting down may end. This is the case once it is no
     /// longer the leader and all of its callers have their replies, or when its time is up.
-    pub(super) fn has_left_office(&mut self, now: Now) -> bool {
+    pub(super) fn may_stop(&mut self, now: Now) -> bool {
         let Some(deadline) = self.state.shutting_down else { return false };
         let alone = self.links.is_empty();
         let left = self.engine.role() != Role::Leader || alone;
-        left && self.desk.is_finished(now.monotonic, alone) && self.links.are_drained()
-            || now.monotonic >= deadline && self.desk.is_finished(now.monotonic, true)
+        left && self.request_table.is_finished(now.monotonic, alone) && self.links.are_drained()
+            || now.monotonic >= deadline && self.request_table.is_finished(now.monotonic, true)
             || now.monotonic >= deadline + OVERTIME
     }
 
-    /// Returns the next time at which [`has_left_office`](Self::has_left_office) may turn true.
+    /// Returns the next time at which [`may_stop`](Self::may_stop) may turn true.
     pub(super) fn stop_deadline(&self) -> Option<Duration> {
         let deadline = self.state.shutting_down?;
         Some(if clock::monotonic() < deadline { deadline } else { deadline + OVERTIME })
@@ -148,7 +148,7 @@ impl Driver {
 
     /// Flushes everything and records on disk that the whole log is durable, so that a bad tail
     /// that is found later is known to be disk corruption. Blocks until these last writes are done.
-    pub(super) fn close(&mut self, inbox: &Arriving) -> Result<(), Stopped> {
+    pub(super) fn close(&mut self, inbox: &InboxReceiver) -> Result<(), Stopped> {
         // A meta record that reached the disk before the last entries would make this directory
         // look like an older copy after a power failure.
         if !self.flush_all(inbox)? {
@@ -172,9 +172,10 @@ impl Driver {
     }
 
     /// Flushes until nothing is left. Returns false if the result of a flush cannot arrive.
-    fn flush_all(&mut self, inbox: &Arriving) -> Result<bool, Stopped> {
+    fn flush_all(&mut self, inbox: &InboxReceiver) -> Result<bool, Stopped> {
         let now = clock::now();
-        let (stall, mut has_warned) = (self.engine.flush_stall(), false);
+        let stall = self.engine.flush_stall();
+        let mut has_warned = false;
         loop {
             self.engine.storage_mut().mark_idle();
             if let Some(job) = self.engine.flush(now) {
@@ -214,7 +215,7 @@ mod tests {
                 MemberType::Passive;
         }
         let of = |refused: &[ServerId]| {
-            has_willing_majority(&configuration, &refused.iter().copied().collect())
+            has_accepting_majority(&configuration, &refused.iter().copied().collect())
         };
         assert!(of(&[4, 5]), "two passive members of another version leave three voters");
         assert!(of(&[3, 4, 5, 9]));

@@ -3,7 +3,7 @@
 use super::{Driver, Stopped, reports};
 use crate::clock;
 use crate::engine::Input;
-use crate::engine::node::Origin;
+use crate::engine::requests::Origin;
 use crate::inbox::Event;
 use crate::monitor::votes::Ballot;
 use crate::requests::Reply;
@@ -64,7 +64,7 @@ impl Driver {
                 return Ok(());
             }
             Event::Report { from, report } => {
-                self.door.monitor.reports().insert(from, report.clone());
+                self.context.monitor.reports().insert(from, report.clone());
                 self.engine.set_report(from, report);
                 return Ok(());
             }
@@ -73,7 +73,7 @@ impl Driver {
                 return Ok(());
             }
             Event::Found { id, peer } => {
-                self.links.meet(id, peer);
+                self.links.add_address(id, peer);
                 self.links.follow(
                     now.monotonic,
                     self.engine.configuration(),
@@ -82,7 +82,7 @@ impl Driver {
                 return Ok(());
             }
             Event::Request { request, timeout, reply } => {
-                return Ok(self.desk.admit(
+                return Ok(self.request_table.admit(
                     &mut self.engine,
                     now,
                     Origin::Local(reply),
@@ -93,11 +93,17 @@ impl Driver {
             Event::Forwarded { from, id, request, timeout, share } => {
                 drop(share);
                 let origin = Origin::Remote { server: from, id };
-                return Ok(self.desk.admit(&mut self.engine, now, origin, request, timeout)?);
+                return Ok(self.request_table.admit(
+                    &mut self.engine,
+                    now,
+                    origin,
+                    request,
+                    timeout,
+                )?);
             }
             Event::ForwardReply { from, id, result } => {
                 let result = result.map(|reply| Reply { served_by: from, ..reply });
-                self.desk.returned(&self.engine, now, from, id, result);
+                self.request_table.returned(&self.engine, now, from, id, result);
                 return Ok(());
             }
             Event::Question { from, id, question } => {
@@ -113,29 +119,29 @@ impl Driver {
                 return Ok(());
             }
             Event::Answered { from, id, answer } => {
-                self.hear(from, id, answer);
+                self.on_answer(from, id, answer);
                 return Ok(());
             }
             Event::Disconnected { id } => {
                 self.forget_questions(id);
-                self.desk.disconnected(&self.engine, now, id);
+                self.request_table.disconnected(&self.engine, now, id);
                 Input::Disconnected(id)
             }
             Event::ConnectionRefused(id) => {
-                self.desk.connection_refused(&mut self.engine, now, id);
+                self.request_table.connection_refused(&mut self.engine, now, id);
                 return Ok(());
             }
             Event::Traffic(peer, traffic) => Input::Traffic(peer, traffic),
             Event::Preloaded { to, id, is_ready } => {
-                self.desk.preloaded(now, to, id, is_ready);
+                self.request_table.preloaded(now, to, id, is_ready);
                 return Ok(());
             }
             Event::RepliesLost { id } => {
-                self.desk.disconnected(&self.engine, now, id);
+                self.request_table.disconnected(&self.engine, now, id);
                 return Ok(());
             }
             Event::Entries { from, limit, bytes, reply } => {
-                self.send_entries((from, limit, bytes), reply);
+                self.send_entries(from, limit, bytes, reply);
                 return Ok(());
             }
             Event::InspectState(inspector)
@@ -173,11 +179,11 @@ impl Driver {
             Event::Claimed { peer, cluster } => return self.claimed(peer, cluster),
             Event::HandOver => {
                 info!("server {}: shutting down", self.id);
-                self.desk.hurry();
+                self.request_table.hurry();
                 Input::Transfer { target: None, reply: None }
             }
             Event::Shutdown => {
-                self.desk.close();
+                self.request_table.close();
                 let deadline = now.monotonic + self.engine.election_timeout();
                 self.state.shutting_down.get_or_insert(deadline);
                 self.state.owes_handover = true;

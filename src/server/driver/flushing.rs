@@ -16,20 +16,25 @@ impl Driver {
     /// Starts to make new writes durable. Returns whether the engine was stepped.
     pub(super) fn flush(&mut self, now: Now) -> Result<bool, Stopped> {
         if let Some(stamp) = &mut self.stamp {
-            stamp.look(self.engine.storage());
+            stamp.update(self.engine.storage());
         }
         let mut again = false;
         let last = self.engine.storage().last_index();
         if last != self.state.last_index {
-            (self.state.last_index, self.state.last_change, self.state.idle_marked) =
-                (last, now.monotonic, false);
+            self.state.last_index = last;
+            self.state.last_change = now.monotonic;
+            self.state.idle_marked = false;
         } else if !self.state.idle_marked && now.monotonic >= self.state.last_change + IDLE {
             self.state.idle_marked = true;
             self.engine.storage_mut().mark_idle();
         }
-        self.state.rest.look(self.durability, self.state.idle_marked, self.engine.storage_mut());
+        self.state.idle_record.update(
+            self.durability,
+            self.state.idle_marked,
+            self.engine.storage_mut(),
+        );
         if self.durability == Durability::Always {
-            self.state.commit_record.look(now.monotonic, &mut self.engine);
+            self.state.commit_record.update(now.monotonic, &mut self.engine);
         }
         self.save_again(now);
         let whole = match self.durability {
@@ -40,7 +45,8 @@ impl Driver {
         let is_far_ahead = last > self.state.flushed_to + UNFLUSHED && self.engine.quorum() == 1;
         if whole || is_far_ahead || self.state.idle_marked {
             if let Some(job) = self.engine.flush(now) {
-                (self.state.flushed_at, self.state.flushed_to) = (now.monotonic, last);
+                self.state.flushed_at = now.monotonic;
+                self.state.flushed_to = last;
                 self.flusher.flush(job);
             }
         } else if let Some(job) = self.engine.flush_promises(now) {
@@ -60,7 +66,8 @@ impl Driver {
 
     /// Retries writing the configuration file until it succeeds. The failure is logged once.
     fn save_again(&mut self, now: Now) {
-        let (id, storage) = (self.id, self.engine.storage_mut());
+        let id = self.id;
+        let storage = self.engine.storage_mut();
         let due = now.monotonic + SAVE_AGAIN;
         self.state.save_at = match (storage.unsaved(), self.state.save_at) {
             (Some(why), None) => {

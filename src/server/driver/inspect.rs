@@ -34,10 +34,11 @@ impl Driver {
         self.engine.executor()
     }
 
-    /// Logs that the disk of a member is full, or that it has room again.
-    pub(super) fn note_room(&self, member: ServerId, is_full: bool) {
-        let (id, storage) = (self.id, self.engine.storage());
-        let advice = self.door.monitor.disk_advice(member);
+    /// Logs that the disk of a member is full, or that it has space again.
+    pub(super) fn note_disk_space(&self, member: ServerId, is_full: bool) {
+        let id = self.id;
+        let storage = self.engine.storage();
+        let advice = self.context.monitor.disk_advice(member);
         let mib = |bytes: u64| bytes.div_ceil(1 << 20);
         if !is_full {
             let whose = if member == id {
@@ -65,9 +66,10 @@ impl Driver {
 
     pub(super) fn segments(&self) -> Vec<Segment> {
         let storage = self.engine.storage();
-        let (durable, global) =
-            (storage.snapshot().map_or(0, |s| s.index), self.engine.global_index());
-        let (segments, bound) = (storage.segments(), self.engine.compaction_bound());
+        let durable = storage.snapshot().map_or(0, |s| s.index);
+        let global = self.engine.global_index();
+        let segments = storage.segments();
+        let bound = self.engine.compaction_bound();
         let last = segments.last().map_or(0, |segment| segment.id);
         let pinned_by = |segment: &copycat_storage::SegmentInfo| match () {
             () if segment.id == last => Some("active"),
@@ -80,11 +82,11 @@ impl Driver {
             () => None,
         };
         let segments = segments.into_iter();
-        let told = |info: copycat_storage::SegmentInfo| Segment {
+        let describe = |info: copycat_storage::SegmentInfo| Segment {
             live: self.engine.live_between(info.first, info.last),
             pinned_by: pinned_by(&info),
             info,
         };
-        segments.map(told).collect()
+        segments.map(describe).collect()
     }
 }

@@ -12,7 +12,6 @@ mod events;
 mod flushing;
 mod inspect;
 pub(super) mod machine;
-mod memory;
 mod monitoring;
 mod outputs;
 mod pauses;
@@ -21,24 +20,24 @@ mod reports;
 mod requests;
 pub(super) mod settings;
 
+use super::access_cache::AccessCache;
 use super::changes::ChangeFeed;
 use super::clock;
 use super::disk::flusher::Flusher;
 use super::disk::maintenance::Maintenance;
 use super::disk::worker::Worker;
-use super::gate::Gate;
-use super::inbox::{Arriving, Event, Inbox, Inspector};
+use super::inbox::{Event, Inbox, InboxReceiver, Inspector};
 use super::memory::MemoryLimit;
 use super::monitor::feed::Feeds;
 use super::monitor::view::{View, Views};
 use super::monitor::watchdog::Watchdog;
 use super::peer::greeting::{Refused, Rejection};
-use super::peer::{Door, Links, REMEDY};
+use super::peer::{Links, PeerContext, REMEDY};
 use super::requests::ReplyTo;
 use super::waiters::{Due, Waiters};
 use crate::durability::stamp::Stamp;
-use crate::durability::{CommitRecord, Durability, Rest};
-use crate::engine::node::Desk;
+use crate::durability::{CommitRecord, Durability, IdleRecord};
+use crate::engine::requests::RequestTable;
 use crate::engine::{Engine, Fatal, Input, MemberType, Now, RequestId, Role, ServerId};
 use crate::error::ServerErrorKind;
 use copycat_runtime as runtime;
@@ -94,13 +93,13 @@ pub(crate) struct Wiring {
     /// The thread for the entries that the engine lends.
     pub(crate) machine: MachineThread,
     pub(crate) links: Links,
-    pub(crate) door: Door,
+    pub(crate) context: PeerContext,
     pub(crate) views: Views,
     pub(crate) waiters: Waiters,
     pub(crate) feeds: Feeds,
     pub(crate) changes: ChangeFeed,
     pub(crate) flags: Flags,
-    pub(crate) gate: Gate,
+    pub(crate) access_cache: AccessCache,
     pub(crate) stamp: Option<Stamp>,
     pub(crate) memory: MemoryLimit,
 }
@@ -117,7 +116,7 @@ fn lock(shared: &Shared) -> MutexGuard<'_, Option<Driver>> {
 /// that ended the driver. In both cases, all callers have their replies by then.
 pub(crate) async fn run(
     shared: Arc<Shared>,
-    inbox: Arriving,
+    inbox: InboxReceiver,
     watchdog: Watchdog,
 ) -> thread::Result<Result<(), Stopped>> {
     let result = AssertUnwindSafe(drive(&shared, &inbox, watchdog)).catch_unwind().await;
@@ -126,10 +125,11 @@ pub(crate) async fn run(
     runtime::spawn_blocking(|| catch_unwind(end).flatten()).await
 }
 
-async fn drive(shared: &Shared, inbox: &Arriving, watchdog: Watchdog) -> Result<(), Stopped> {
+async fn drive(shared: &Shared, inbox: &InboxReceiver, watchdog: Watchdog) -> Result<(), Stopped> {
     let mut next = Turn::Again;
     // Setting a timer wakes the reactor, so one that is due earlier than needed is kept.
-    let (mut timer, mut set_for) = (std::pin::pin!(runtime::sleep(Duration::ZERO)), Duration::MAX);
+    let mut timer = std::pin::pin!(runtime::sleep(Duration::ZERO));
+    let mut set_for = Duration::MAX;
     loop {
         // Readers run the state machine on their own tasks.
         assert!(!shared.is_poisoned(), "a query has panicked");
@@ -163,7 +163,7 @@ async fn drive(shared: &Shared, inbox: &Arriving, watchdog: Watchdog) -> Result<
 
 fn end(
     shared: &Shared,
-    inbox: Arriving,
+    inbox: InboxReceiver,
     result: thread::Result<Result<(), Stopped>>,
 ) -> thread::Result<Result<(), Stopped>> {
     // Taken first, so that readers find that the driver is gone, not that it is busy. After a
@@ -207,15 +207,15 @@ pub(crate) struct Driver {
     worker: Worker,
     machine: MachineThread,
     links: Links,
-    door: Door,
+    context: PeerContext,
     views: Views,
     waiters: Waiters,
     feeds: Feeds,
     changes: ChangeFeed,
-    desk: Desk<ReplyTo>,
+    request_table: RequestTable<ReplyTo>,
     maintenance: Maintenance,
     flags: Flags,
-    gate: Gate,
+    access_cache: AccessCache,
     stamp: Option<Stamp>,
     memory: MemoryLimit,
     durability: Durability,
@@ -256,8 +256,8 @@ struct Progress {
     /// The time at which the progress of a snapshot from a peer is next logged.
     fetching_at: Option<Duration>,
     due: Due,
-    feeding: changes::Pace,
-    rest: Rest,
+    publisher: changes::Publisher,
+    idle_record: IdleRecord,
     commit_record: CommitRecord,
 }
 
@@ -274,18 +274,18 @@ impl Driver {
             worker,
             machine,
             mut links,
-            door,
+            context,
             views,
             waiters,
             feeds,
             changes,
             flags,
-            gate,
+            access_cache,
             stamp,
             memory,
         } = wiring;
-        let id = door.me.id;
-        let desk = Desk::new(id, first_request);
+        let id = context.me.id;
+        let request_table = RequestTable::new(id, first_request);
         let state = Progress::default();
         links.follow(clock::monotonic(), engine.configuration(), engine.committed_configuration());
         let maintenance = Maintenance::default();
@@ -297,15 +297,15 @@ impl Driver {
             worker,
             machine,
             links,
-            door,
+            context,
             views,
             waiters,
             feeds,
             changes,
-            desk,
+            request_table,
             maintenance,
             flags,
-            gate,
+            access_cache,
             stamp,
             memory,
             durability,
@@ -316,24 +316,25 @@ impl Driver {
     }
 
     /// Handles a batch of events and everything that follows from it. Returns the next step.
-    fn turn(&mut self, first: Option<Event>, inbox: &Arriving) -> Result<Turn, Stopped> {
+    fn turn(&mut self, first: Option<Event>, inbox: &InboxReceiver) -> Result<Turn, Stopped> {
         let now = clock::now();
         let mut drained = true;
         if let Some(event) = first {
             self.handle(event)?;
-            let mut room = BATCH - 1;
-            while room > 0
+            let mut remaining = BATCH - 1;
+            while remaining > 0
                 && let Some(event) = inbox.take()
             {
                 self.handle(event)?;
-                room -= 1;
+                remaining -= 1;
             }
-            drained = room > 0;
+            drained = remaining > 0;
         }
         if drained {
             self.engine.step(now, Input::Drained)?;
         }
-        let (began, now) = (now.monotonic, clock::now());
+        let began = now.monotonic;
+        let now = clock::now();
         if self.engine.role() == Role::Leader && std::mem::take(&mut self.state.owes_handover) {
             self.engine.step(now, Input::Transfer { target: None, reply: None })?;
         }
@@ -346,8 +347,8 @@ impl Driver {
             self.state.due.wake(&self.waiters, &self.engine.take_touched(), self.engine.applied());
         more |= self.flush(now)?;
         self.publish_access();
-        // Readers of the feed are judged by the gate, which must know the same entries.
-        more |= self.feed_changes(now.monotonic);
+        // Readers of the feed are authorized by the access cache, which must know the same entries.
+        more |= self.state.publisher.publish(&mut self.engine, &self.changes, now.monotonic);
         self.report_memory(now.monotonic);
         if let Some(work) = self.engine.work() {
             self.record_work(now.monotonic, &work);
@@ -355,12 +356,12 @@ impl Driver {
         }
         self.report_disk(now.monotonic);
         self.report_fetching(now.monotonic);
-        self.maintenance.look(&self.engine);
+        self.maintenance.update(&self.engine);
         self.route(now)?;
         more |= self.serve(now)?;
         self.start_reads();
         self.publish(now)?;
-        if self.has_left_office(now) {
+        if self.may_stop(now) {
             return Ok(Turn::End);
         }
         // Last, because all of the above may need the state.
@@ -374,9 +375,9 @@ impl Driver {
     fn deadline(&self) -> Duration {
         let mut until = self.engine.deadline();
         let others = [
-            self.desk.deadline(),
+            self.request_table.deadline(),
             self.stop_deadline(),
-            self.links.next_parting(),
+            self.links.next_removal(),
             self.state.save_at,
         ];
         for at in others.into_iter().flatten() {
@@ -388,14 +389,15 @@ impl Driver {
         until
     }
 
-    /// Passes the applied roles and tokens to the gate, before the executor is lent out again.
+    /// Passes the applied roles and tokens to the access cache, before the executor is lent out
+    /// again.
     fn publish_access(&self) {
         let status = self.engine.status();
         let is_stateless = matches!(status.member_type, None | Some(MemberType::Reserve));
         if is_stateless || status.lost_log && status.applied == 0 || self.engine.is_loading() {
-            self.gate.lose_state();
+            self.access_cache.lose_state();
         } else if let Some(access) = self.engine.access() {
-            self.gate.follow(access, status.ready, status.clock);
+            self.access_cache.follow(access, status.ready, status.clock);
         }
     }
 
@@ -403,21 +405,22 @@ impl Driver {
         if now.monotonic >= self.state.released_at + RELEASE
             && (self.state.released_to != self.engine.applied() || self.engine.fetching().is_some())
         {
-            (self.state.released_at, self.state.released_to) =
-                (now.monotonic, self.engine.applied());
+            self.state.released_at = now.monotonic;
+            self.state.released_to = self.engine.applied();
             self.engine.storage().release_memory();
         }
         let status = self.engine.status_at(now);
         self.measure(&status);
         self.report_directory(now);
         let committed = self.engine.committed_configuration();
-        let news = self.door.update(self.engine.cluster(), self.engine.configuration(), committed);
+        let news =
+            self.context.update(self.engine.cluster(), self.engine.configuration(), committed);
         if news {
             self.links.follow(now.monotonic, self.engine.configuration(), committed);
         }
         self.links.part(now.monotonic);
-        self.door.follow(status.leader);
-        self.door.set_ready(status.ready);
+        self.context.follow(status.leader);
+        self.context.set_ready(status.ready);
         // Nothing is applied on a reserve member, so nothing would wake the waiters there. Wake
         // them to ask the leader again.
         if status.member_type == Some(MemberType::Reserve)
@@ -430,8 +433,12 @@ impl Driver {
         let news = news || self.state.is_removed || self.state.lacks_figures && !is_lent;
         self.views.publish(now.monotonic, status, news, || {
             self.state.lacks_figures = is_lent;
-            memory::bound_connections(&self.engine, self.state.memory, &self.door.monitor.meter);
-            let queues = self.desk.limits(&self.engine);
+            reports::bound_connections(
+                &self.engine,
+                self.state.memory,
+                &self.context.monitor.meter,
+            );
+            let queues = self.request_table.limits(&self.engine);
             View { is_removed: self.state.is_removed, queues, ..View::of(&self.engine) }
         });
         self.learn_settings()

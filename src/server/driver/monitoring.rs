@@ -43,7 +43,8 @@ pub(super) struct Measured {
 impl Driver {
     /// Records how far the log is after a batch that began at `began`, while this server leads.
     pub(super) fn record_progress(&mut self, began: Duration, now: Duration) {
-        let (measured, timeline) = (&mut self.measured, &self.door.monitor.timeline);
+        let measured = &mut self.measured;
+        let timeline = &self.context.monitor.timeline;
         let leads = self.engine.role() == Role::Leader;
         if std::mem::replace(&mut measured.leads, leads) && !leads {
             timeline.clear();
@@ -66,7 +67,7 @@ impl Driver {
         if let Message::Append { entries, .. } = message
             && let Some(last) = entries.last()
         {
-            self.door.monitor.timeline.sent(to, last.index, now);
+            self.context.monitor.timeline.sent(to, last.index, now);
         }
     }
 
@@ -75,13 +76,14 @@ impl Driver {
         if let Message::AppendReply { outcome: AppendOutcome::Matched(index), .. } = message
             && self.measured.leads
         {
-            self.door.monitor.timeline.acknowledged(from, *index, now);
+            self.context.monitor.timeline.acknowledged(from, *index, now);
         }
     }
 
     /// Reports a slow disk, and a copied directory that has caught up.
     pub(super) fn report_directory(&mut self, now: Now) {
-        let (id, signs) = (self.id, &self.door.monitor.copies);
+        let id = self.id;
+        let signs = &self.context.monitor.directory_warnings;
         let is_copy = self.engine.storage().is_copy();
         if signs.set_probation(is_copy) && !is_copy {
             tracing::info!("server {id}: its copied directory has caught up");
@@ -100,7 +102,8 @@ impl Driver {
 
     /// Counts what has happened since the last call.
     pub(super) fn measure(&mut self, status: &Status) {
-        let (measured, monitor) = (&mut self.measured, &self.door.monitor);
+        let measured = &mut self.measured;
+        let monitor = &self.context.monitor;
         match (std::mem::replace(&mut measured.is_hung, status.is_hung), status.is_hung) {
             (false, true) => tracing::warn!(
                 "server {}: a flush hangs, so this server cannot acknowledge writes: check the \
@@ -139,7 +142,7 @@ impl Driver {
             }
             Work::Compact(job) => {
                 self.measured.is_major = job.is_major();
-                self.door.monitor.is_compacting.store(true, Ordering::Relaxed);
+                self.context.monitor.is_compacting.store(true, Ordering::Relaxed);
             }
             Work::Stage(_) => {}
         }
@@ -147,7 +150,7 @@ impl Driver {
 
     /// Records the end of a snapshot or a compaction, if it has not failed.
     pub(super) fn record_worked(&mut self, now: Duration, worked: &Worked) {
-        let monitor = &self.door.monitor;
+        let monitor = &self.context.monitor;
         if matches!(worked, Worked::Compacted(_)) {
             monitor.is_compacting.store(false, Ordering::Relaxed);
         }
@@ -192,11 +195,11 @@ impl Driver {
 
     /// Answers a question of another server.
     pub(super) fn answer(&mut self, from: ServerId, id: RequestId, question: Question) {
-        let monitor = &self.door.monitor;
+        let monitor = &self.context.monitor;
         let answer = match question {
             Question::Report => monitor.report(),
             Question::Traffic => encode(&monitor.meter.samples.traffic()),
-            Question::TokenUses => encode(&self.gate.uses(crate::clock::wall_ms())),
+            Question::TokenUses => encode(&self.access_cache.uses(crate::clock::wall_ms())),
             Question::Followers(index) => encode(&monitor.timeline.followers(index)),
             Question::Retired => return,
             Question::Traced { trace, index, is_asked } => {
@@ -212,7 +215,7 @@ impl Driver {
     }
 
     /// Handles the answer to a question of this server.
-    pub(super) fn hear(&mut self, from: ServerId, id: RequestId, answer: Option<Vec<u8>>) {
+    pub(super) fn on_answer(&mut self, from: ServerId, id: RequestId, answer: Option<Vec<u8>>) {
         if let Some((member, reply)) = self.measured.questions.remove(&id)
             && member == from
         {

@@ -22,12 +22,13 @@ impl Driver {
                     self.links.send(to, Frame::Consensus(message));
                 }
                 Output::Reply { id, result, valid_until } => {
-                    self.desk.answered(
+                    self.request_table.answered(
                         &mut self.engine,
                         now,
                         clock::monotonic(),
                         id,
-                        (result, valid_until),
+                        result,
+                        valid_until,
                     )?;
                 }
                 // A member goes on sending until it learns that it was removed.
@@ -90,7 +91,7 @@ impl Driver {
             EngineEvent::NotTaken { peer, why } => {
                 advice::warn(self.id, &format!("a message of server {peer} was not taken: {why}"));
             }
-            EngineEvent::Room { member, is_full } => self.note_room(*member, *is_full),
+            EngineEvent::Room { member, is_full } => self.note_disk_space(*member, *is_full),
             EngineEvent::Trouble { text } => advice::warn(self.id, text),
             EngineEvent::Removed { index } => {
                 self.leave(now, &format!("by configuration {index}"));
@@ -98,13 +99,13 @@ impl Driver {
             EngineEvent::Role { role, term, reason } => {
                 if *role == Role::Leader {
                     self.state.heard_leader = true;
-                    self.door.monitor.leader_changes.fetch_add(1, Ordering::Relaxed);
+                    self.context.monitor.leader_changes.fetch_add(1, Ordering::Relaxed);
                 }
                 info!("server {}: {role} in term {term}: {reason}", self.id);
             }
             EngineEvent::Leader { leader, term } => {
                 self.state.heard_leader = true;
-                self.door.monitor.leader_changes.fetch_add(1, Ordering::Relaxed);
+                self.context.monitor.leader_changes.fetch_add(1, Ordering::Relaxed);
                 info!("server {}: server {leader} leads term {term}", self.id);
             }
         }

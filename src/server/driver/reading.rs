@@ -13,7 +13,8 @@ fn gather(
     entries: impl Iterator<Item = Result<Entry, String>>,
     bytes: usize,
 ) -> Result<Vec<Entry>, String> {
-    let (mut found, mut sum) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut sum = 0;
     for entry in entries {
         let entry = entry?;
         sum += entry.data.len();
@@ -29,7 +30,8 @@ impl Driver {
     /// Starts the engine's reads, whose number it limits.
     pub(super) fn start_reads(&mut self) {
         while let Some(job) = self.engine.read_job() {
-            let (inbox, run) = (self.inbox.clone(), AssertUnwindSafe(|| job.run()));
+            let inbox = self.inbox.clone();
+            let run = AssertUnwindSafe(|| job.run());
             runtime::spawn_blocking(move || inbox.deliver(Event::Read(catch_unwind(run))));
         }
     }
@@ -38,7 +40,9 @@ impl Driver {
     /// dropped, up to `bytes` in total, but at least one.
     pub(super) fn send_entries(
         &mut self,
-        (from, limit, bytes): (Index, usize, usize),
+        from: Index,
+        limit: usize,
+        bytes: usize,
         reply: Sender<Result<Vec<Entry>, String>>,
     ) {
         let log = self.engine.committed_entries().unwrap_or_default().pinned();
@@ -47,7 +51,7 @@ impl Driver {
         let indexes = std::iter::successors(first, |index| storage.next_entry(index + 1));
         let (old, recent): (Vec<_>, Vec<_>) = indexes.take(limit).partition(|&at| log.has(at));
         let get = |index| match storage.get(index) {
-            Ok(entry) => entry.map(|it| Ok(it.to_owned())),
+            Ok(entry) => entry.map(|entry| Ok(entry.to_owned())),
             Err(damage) => Some(Err(damage.to_string())),
         };
         let recent = gather(recent.into_iter().filter_map(get), bytes);

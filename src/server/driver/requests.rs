@@ -1,15 +1,15 @@
-//! Requests. The desk decides about them, and its decisions are carried out here.
+//! Requests. The request table decides about them, and its decisions are carried out here.
 
 use super::{Driver, Stopped};
-use crate::engine::node::{Effect, Return};
+use crate::engine::requests::{Effect, Return};
 use crate::engine::{Now, Refusal};
 use crate::peer::frame::Frame;
 
 impl Driver {
-    /// Sends the requests and replies that the desk has decided on.
-    pub(super) fn carry_out(&mut self, now: Now) {
-        for effect in self.desk.take_effects() {
-            let meter = &self.door.monitor.meter;
+    /// Sends the requests and replies that the request table has decided on.
+    pub(super) fn apply_effects(&mut self, now: Now) {
+        for effect in self.request_table.take_effects() {
+            let meter = &self.context.monitor.meter;
             let hit =
                 |result: &Result<_, Refusal>| Some(meter.hit(result.as_ref().err()?.limit()?));
             match effect {
@@ -28,42 +28,43 @@ impl Driver {
                     self.links.send(server, Frame::Reply { id, result });
                     if let Some(index) = index
                         && let Some(stages) =
-                            self.door.monitor.timeline.stages(index, now.monotonic)
+                            self.context.monitor.timeline.stages(index, now.monotonic)
                     {
                         self.links.send(server, Frame::Stages { index, stages });
                     }
                 }
-                Effect::Return(answer) => self.desk.unreturned(now, answer),
+                Effect::Return(answer) => self.request_table.unreturned(now, answer),
                 Effect::Preload(server, preload) => {
                     let id = preload.id;
                     if !self.links.preload(server, preload) {
-                        self.desk.preloaded(now, server, id, false);
+                        self.request_table.preloaded(now, server, id, false);
                     }
                 }
                 Effect::Forward { server, id } => {
                     // Checked first. Otherwise each attempt would copy a large command for a leader
                     // that cannot take it.
-                    let sent = self.desk.forwarded(now, id).is_some_and(|(request, timeout)| {
-                        let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
-                        self.links.takes(server, Some(request))
-                            && self.links.send(
-                                server,
-                                Frame::Request { id, request: request.clone(), timeout_ms },
-                            )
-                    });
+                    let sent =
+                        self.request_table.forwarded(now, id).is_some_and(|(request, timeout)| {
+                            let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
+                            self.links.takes(server, Some(request))
+                                && self.links.send(
+                                    server,
+                                    Frame::Request { id, request: request.clone(), timeout_ms },
+                                )
+                        });
                     if !sent {
-                        self.desk.unsent(now, id);
+                        self.request_table.unsent(now, id);
                     }
                 }
             }
         }
     }
 
-    /// Tells the desk the time and the leader. Returns whether the engine was stepped.
+    /// Tells the request table the time and the leader. Returns whether the engine was stepped.
     pub(super) fn serve(&mut self, now: Now) -> Result<bool, Stopped> {
-        self.desk.pass_time(&mut self.engine, now)?;
-        self.desk.follow_leader(&mut self.engine, now)?;
-        self.carry_out(now);
-        Ok(self.desk.take_stepped())
+        self.request_table.pass_time(&mut self.engine, now)?;
+        self.request_table.follow_leader(&mut self.engine, now)?;
+        self.apply_effects(now);
+        Ok(self.request_table.take_stepped())
     }
 }

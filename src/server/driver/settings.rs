@@ -10,7 +10,9 @@ use crate::engine::{Configuration, NamedSettings, Setting, Settings};
 
 /// Returns the reason why a flag is refused, as one line.
 pub(crate) fn refused(setting: Setting, given: u64, in_force: u64) -> String {
-    let (flag, given, in_force) = (setting.flag(), setting.text(given), setting.text(in_force));
+    let flag = setting.flag();
+    let given = setting.text(given);
+    let in_force = setting.text(in_force);
     format!(
         "{flag} {given} is not what is in force in this cluster, which is {in_force}: leave the \
          flag out, or change it for all servers by `copycat cluster settings {flag} {given}`"

@@ -1,5 +1,8 @@
 //! The durability levels: their record on disk, and the effect of a power failure under the weaker
 //! ones.
+//!
+//! Under a weaker level, a power failure can lose entries that this server has acknowledged. Its
+//! next start must notice that, and treat its log as lost.
 
 mod cache;
 pub(crate) mod stamp;
@@ -112,7 +115,7 @@ pub(crate) fn skip_lost_indexes(
 /// effect as an orderly stop, and is durably removed before anything is acknowledged again. A power
 /// failure while the log is idle therefore loses nothing.
 #[derive(Debug, Default)]
-pub(crate) struct Rest {
+pub(crate) struct IdleRecord {
     /// The value of [`log_writes`] when the record was written.
     noted: Option<u64>,
 }
@@ -122,10 +125,10 @@ fn log_writes(storage: &Storage) -> u64 {
     storage.write_sequence().wrapping_sub(storage.meta_counter())
 }
 
-impl Rest {
+impl IdleRecord {
     /// Writes or removes the record. Must be called after the engine's turn and before its writes
     /// are flushed. `idle` tells that nothing was appended for a while.
-    pub(crate) fn look(&mut self, durability: Durability, idle: bool, storage: &mut Storage) {
+    pub(crate) fn update(&mut self, durability: Durability, idle: bool, storage: &mut Storage) {
         if durability == Durability::Always {
             return;
         }
@@ -152,8 +155,9 @@ pub(crate) struct CommitRecord {
 impl CommitRecord {
     /// Renews the record if that is due and more is committed. Only for the level `always`: at the
     /// others, committed entries may not be on this disk yet.
-    pub(crate) fn look(&mut self, now: Duration, engine: &mut Engine) {
-        let (commit, due) = (engine.commit_index(), self.renewed + engine.record_interval());
+    pub(crate) fn update(&mut self, now: Duration, engine: &mut Engine) {
+        let commit = engine.commit_index();
+        let due = self.renewed + engine.record_interval();
         let storage = engine.storage_mut();
         let committed = commit.min(storage.durable_index());
         if now >= due && committed > storage.meta().committed {
@@ -202,9 +206,9 @@ mod tests {
     fn only_a_single_server_keeps_its_log_after_power_loss() {
         for alone in [true, false] {
             let mut meta = Meta::default();
-            let said = after_power_loss(&mut meta, alone, 7);
-            assert_eq!(meta.lost, !alone, "{said}");
-            assert!(said.contains("may be gone") && !said.contains('\n'), "{said}");
+            let warning = after_power_loss(&mut meta, alone, 7);
+            assert_eq!(meta.lost, !alone, "{warning}");
+            assert!(warning.contains("may be gone") && !warning.contains('\n'), "{warning}");
         }
     }
 
@@ -225,12 +229,12 @@ mod tests {
 
     /// Runs the storage like the driver below `always`: writes in memory are acknowledged, and an
     /// idle log is flushed.
-    fn turn(rest: &mut Rest, idle: bool, storage: &mut Storage) {
-        rest.look(INTERVAL, idle, storage);
+    fn turn(rest: &mut IdleRecord, idle: bool, storage: &mut Storage) {
+        rest.update(INTERVAL, idle, storage);
         while let Some(job) = if idle { storage.flush() } else { storage.flush_promises() } {
             let persisted = job.run().expect("a flush");
             storage.persisted(persisted);
-            rest.look(INTERVAL, idle, storage);
+            rest.update(INTERVAL, idle, storage);
         }
     }
 
@@ -244,7 +248,7 @@ mod tests {
             Storage::open(Arc::new(disk.clone()), Options { segment_size: 8192 }, seed)
                 .expect("it opens")
         };
-        let (mut storage, mut rest, mut clean) = (open(&disk), Rest::default(), 0);
+        let (mut storage, mut rest, mut clean) = (open(&disk), IdleRecord::default(), 0);
         for step in 0_u32..200 {
             let idle = step % 10 > 6;
             if !idle {

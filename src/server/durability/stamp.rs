@@ -63,7 +63,8 @@ impl Stamp {
     pub(crate) fn read(directory: &Path, counter: u64) -> (Self, bool) {
         let path = directory.join("LOCK");
         let differs = || {
-            let (text, file) = (fs::read_to_string(&path).ok()?, fs::metadata(&path).ok()?);
+            let text = fs::read_to_string(&path).ok()?;
+            let file = fs::metadata(&path).ok()?;
             let (stamped, of) = text.strip_suffix('\n')?.split_once(' ')?;
             Some(stamped.parse::<u64>().ok()? > counter || of != identity(&file, file.modified()))
         };
@@ -72,7 +73,7 @@ impl Stamp {
     }
 
     /// Writes the stamp once, when this start has changed the meta file durably.
-    pub(crate) fn look(&mut self, storage: &Storage) {
+    pub(crate) fn update(&mut self, storage: &Storage) {
         let is_due = |opened: &mut u64| storage.meta_counter() > *opened && storage.is_flushed();
         if self.opened.take_if(is_due).is_some() {
             self.write(storage.meta_counter());

@@ -2,9 +2,9 @@
 
 use super::Keys;
 use crate::clock;
+use crate::large_values::with_values;
 use crate::node::Call;
 use crate::store::{Answer, Changes, Follow, Query};
-use crate::values::with_values;
 use copycat_protocol::access::{Rights, Space};
 use copycat_protocol::{Consistency, Read, Refusal, Reply};
 use copycat_runtime as runtime;
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 impl Keys {
     async fn page(&self, follow: &Follow, read: Read) -> Result<Reply<Changes>, Refusal> {
-        match self.node.look(&Query::Changes(follow.clone()), read).await? {
+        match self.node.ask_machine(&Query::Changes(follow.clone()), read).await? {
             (reply, Answer::Changes(changes)) => Ok(reply.with(changes)),
             _ => Err(Refusal::Internal),
         }
@@ -29,8 +29,8 @@ impl Keys {
             });
             Some((index, page.ok()?))
         })??;
-        let (term, served_by) =
-            (self.node.views().read(|view, _| view.status.term), self.node.id());
+        let term = self.node.views().read(|view, _| view.status.term);
+        let served_by = self.node.id();
         let consistency = Some(Consistency::Sequential);
         Some(Reply { index, term, event_index: None, output, consistency, served_by })
     }
@@ -46,7 +46,8 @@ impl Keys {
     ) -> Result<Reply<Changes>, Refusal> {
         self.node.interceptor.pass(Call::Wait { after: follow.after, wait }).await?;
         let end = clock::monotonic() + wait;
-        let (asked, mut unchecked) = (read.consistency, follow.after);
+        let asked = read.consistency;
+        let mut unchecked = follow.after;
         let subscriber = self.node.changes.subscribe();
         let mut since = subscriber.follow(0, follow.range.span());
         if is_connected && asked != Consistency::Sequential {
@@ -64,14 +65,14 @@ impl Keys {
                 Changes::Page { changes, through } if changes.is_empty() => *through,
                 _ => return Ok(reply),
             };
-            let at = (asked, reply.index);
-            if self.node.is_beyond(unchecked.take().unwrap_or(0), at).await {
-                return Ok(reply.with(Changes::Trimmed { oldest: at.1 }));
+            let seen_at = reply.index;
+            if self.node.is_beyond(unchecked.take().unwrap_or(0), asked, seen_at).await {
+                return Ok(reply.with(Changes::Trimmed { oldest: seen_at }));
             }
             follow.after = follow.after.max(Some(through.unwrap_or(reply.index)));
             let index = reply.index.max(since);
-            (read, is_connected) =
-                (Read { consistency: Consistency::Sequential, index, ..read }, true);
+            read = Read { consistency: Consistency::Sequential, index, ..read };
+            is_connected = true;
             let left = end.saturating_sub(clock::monotonic());
             if through.is_none() && (left.is_zero() || self.node.stop().has_begun()) {
                 return Ok(reply);
@@ -82,11 +83,13 @@ impl Keys {
                 continue;
             }
             let needs = |rights: Rights<'_>| rights.visible(Space::Keys, &follow.range).map(drop);
-            self.node.pause(at, needs, self.node.stop().wait(left, subscriber.woken())).await?;
+            self.node
+                .pause(asked, seen_at, needs, self.node.stop().wait(left, subscriber.woken()))
+                .await?;
             let notice = subscriber.notice();
             since = notice.position;
-            (follow.after, read.index) =
-                (follow.after.max(Some(notice.quiet())), read.index.max(since));
+            follow.after = follow.after.max(Some(notice.quiet()));
+            read.index = read.index.max(since);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Requests for a lock that open a session for it.
 
 use super::Keys;
-use super::lock_waits::Wait;
+use super::connected_wait::Wait;
 use super::locks::{Waiting, outcome};
 use super::{LockOutput, LockRequest};
 use crate::engine::machine::Topic;
@@ -19,15 +19,18 @@ impl Keys {
     /// Requests a lock for a new session, which ends when it leaves that lock.
     pub async fn lock_in_new_session(
         &self,
-        (request, new): (LockRequest, NewSession),
+        request: LockRequest,
+        new: NewSession,
         caller: Caller,
         timeout: Duration,
     ) -> Result<Reply<Locked<LockOutput>>, Refusal> {
         let window = self.window_of(&caller, timeout).await?;
-        let (lock, asked) = (request.lock.clone(), request.wait.unwrap_or_default());
+        let lock = request.lock.clone();
+        let asked = request.wait.unwrap_or_default();
         let mode = if request.permits.is_some() { LockMode::Shared } else { request.mode };
         let command = request.command(u64::try_from(asked.as_millis()).unwrap_or(u64::MAX));
-        let (begin, wait) = (clock::monotonic(), asked.min(window / 2));
+        let begin = clock::monotonic();
+        let wait = asked.min(window / 2);
         // A client with a key may go on with its wait at any server.
         let is_bound = caller.idempotency_key.is_none();
         let mut begun = Wait::new(&self.node, &lock, None);
@@ -35,7 +38,7 @@ impl Keys {
             begun.bind()?;
         }
         let submit =
-            |to: &mut Wait| to.submit((&command, caller.clone()), Some(new.clone()), timeout);
+            |to: &mut Wait| to.submit(&command, caller.clone(), Some(new.clone()), timeout);
         submit(&mut begun)?;
         let (reply, first) = locked(begun.answer().await?, wait)?;
         let session = match first {

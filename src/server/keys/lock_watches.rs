@@ -39,14 +39,14 @@ impl Keys {
         let waiter = self.node.wait(Topic::Machine([b"l", lock.as_slice()].concat()))?;
         let end = clock::monotonic() + wait;
         // All observers ask at each change, so only the last answer contains the whole queue.
-        let (brief, whole) = (
-            Query::LockState { lock: lock.clone(), most: 1 },
-            Query::LockState { lock: lock.clone(), most: u64::MAX },
-        );
+        let brief = Query::LockState { lock: lock.clone(), most: 1 };
+        let whole = Query::LockState { lock: lock.clone(), most: u64::MAX };
         let needs = |rights: Rights<'_>| rights.check(Space::Locks, &lock, Right::Read);
-        let (asked, mut read, mut unchecked) = (read.consistency, read, after);
+        let asked = read.consistency;
+        let mut read = read;
+        let mut unchecked = after;
         loop {
-            let (seen, answer) = self.node.look(&brief, read).await?;
+            let (seen, answer) = self.node.ask_machine(&brief, read).await?;
             let Answer::LockState { mut lock, changed: version } = answer else {
                 return Err(Refusal::Internal);
             };
@@ -54,12 +54,12 @@ impl Keys {
             let seen = seen.with(());
             lock.iter_mut().flat_map(|it| &mut it.holders).for_each(|holder| holder.value = None);
             let is_held = lock.as_ref().is_some_and(|lock| !lock.holders.is_empty());
-            let at = (asked, seen.index);
+            let seen_at = seen.index;
             let changed = after.map_or(is_held, |after| version > after)
-                || self.node.is_beyond(unchecked.take().unwrap_or(0), at).await;
+                || self.node.is_beyond(unchecked.take().unwrap_or(0), asked, seen_at).await;
             let left = end.saturating_sub(clock::monotonic());
             let woken = self.node.stop().wait(left, waiter.woken());
-            if !changed && let Some(index) = self.node.pause(at, needs, woken).await? {
+            if !changed && let Some(index) = self.node.pause(asked, seen_at, needs, woken).await? {
                 // An entry that this server applies late may be older than the state that was seen.
                 let index = index.max(seen.index);
                 read = Read { consistency: Consistency::Sequential, index, ..read };
@@ -72,7 +72,7 @@ impl Keys {
                 return Ok(seen.with(WatchedLock { lock, version, changed }));
             }
             let own = Read { consistency: Consistency::Sequential, index: seen.index, ..read };
-            let (last, answer) = self.node.look(&whole, own).await?;
+            let (last, answer) = self.node.ask_machine(&whole, own).await?;
             let Answer::LockState { lock, changed: version } = answer else {
                 return Err(Refusal::Internal);
             };

@@ -4,13 +4,13 @@
 //! watches for the result.
 
 use super::Keys;
-use super::lock_waits::{AGAIN, Wait};
+use super::connected_wait::{AGAIN, Wait};
 use super::{LockOutput, LockRequest};
 use crate::clock;
 use crate::engine::machine::{Ask, Outcome, Topic};
 use crate::engine::sessions::{EndReason, SessionError};
 use crate::node::Typed;
-use crate::store::{self, Answer, LockMode, LockPlace, Query, Store};
+use crate::store::{self, Answer, LockMode, LockPosition, Query, Store};
 use crate::waiters::Waiter;
 use copycat_protocol::access::{Right, Rights, Space};
 use copycat_protocol::{Caller, Consistency, Read, Refusal, Reply};
@@ -57,14 +57,16 @@ impl Keys {
         let command = request.command(u64::try_from(asked.as_millis()).unwrap_or(u64::MAX));
         let waiter = self.node.wait(Topic::Machine(store::wait_topic(&lock, session)))?;
         let begin = clock::monotonic();
-        let (end, known_until) = (begin + wait, begin.saturating_add(window));
+        let end = begin + wait;
+        let known_until = begin.saturating_add(window);
         // A client whose repeat is recognised may go on with its wait at any server.
         let known = caller.sequence.is_some() || caller.idempotency_key.is_some();
-        let (mut begun, is_bound) = (Wait::new(&self.node, &lock, Some(session)), !known && !queue);
+        let mut begun = Wait::new(&self.node, &lock, Some(session));
+        let is_bound = !known && !queue;
         if is_bound {
             begun.bind()?;
         }
-        begun.submit((&command, caller.clone()), None, timeout)?;
+        begun.submit(&command, caller.clone(), None, timeout)?;
         let kept = async { if owes_keep_alive { keep_alive().await.err() } else { None } };
         let (answer, unkept) = zip(begun.answer(), kept).await;
         let (reply, output) = Typed::<Store>::output(answer?)?;
@@ -92,17 +94,17 @@ impl Keys {
             timeout,
         };
         let seen = or(self.until_over(&waiting, &waiter, &reply), begun.withdraw_at_stop()).await;
-        let told = match seen {
+        let reply_with = match seen {
             Ok(seen) if known => self.outcome_from_log(&command, caller, &waiting, seen).await,
             seen => seen,
         };
-        if !told.as_ref().is_err_and(Refusal::is_uncertain) {
+        if !reply_with.as_ref().is_err_and(Refusal::is_uncertain) {
             begun.end();
         } else if known && clock::monotonic() >= end {
             // Nothing is left of it to go on with, although log time may have stood still.
             let _ = begun.bind();
         }
-        told
+        reply_with
     }
 
     async fn try_lock(
@@ -154,14 +156,15 @@ impl Keys {
     ) -> Result<Reply<LockOutput>, Refusal> {
         let Waiting { ref lock, session, queue, is_bound, wait, end, timeout, .. } = *waiting;
         let local = Read { consistency: Consistency::Sequential, index: reply.index, timeout };
-        let (mut read, mut position) = (local, 1);
+        let mut read = local;
+        let mut position = 1;
         loop {
             let now = clock::monotonic();
             if now >= end + timeout || self.node.has_ended() {
                 return Err(Refusal::Timeout { maybe_applied: true });
             }
             // The command is in the log. A failed query says nothing about its outcome.
-            let looked = self.look_at_wait(waiting, now >= end, read).await;
+            let looked = self.read_wait(waiting, now >= end, read).await;
             if let Err(Refusal::Access(_)) = looked {
                 return Err(Refusal::Timeout { maybe_applied: true });
             }
@@ -175,24 +178,24 @@ impl Keys {
                 continue;
             };
             let event_index = reply.event_index;
-            let told = |output| Reply { event_index, ..seen.clone().with(output) };
+            let reply_with = |output| Reply { event_index, ..seen.clone().with(output) };
             match place {
-                LockPlace::Holds { token, mode } => {
-                    return Ok(told(LockOutput::Granted { token, mode }));
+                LockPosition::Holds { token, mode } => {
+                    return Ok(reply_with(LockOutput::Granted { token, mode }));
                 }
-                LockPlace::Waits { position, view: Some(view) } => {
-                    return Ok(told(LockOutput::Queued { position, view, wait }));
+                LockPosition::Waits { position, view: Some(view) } => {
+                    return Ok(reply_with(LockOutput::Queued { position, view, wait }));
                 }
-                LockPlace::Waits { position: at, .. } => position = at,
-                LockPlace::Removed => return Ok(told(LockOutput::Removed)),
-                LockPlace::Neither { view } => {
+                LockPosition::Waits { position: at, .. } => position = at,
+                LockPosition::Removed => return Ok(reply_with(LockOutput::Removed)),
+                LockPosition::Neither { view } => {
                     // The session gave up or has ended.
                     let read = Read { index: seen.index, ..local };
                     match self.node.query(Ask::Session(session), read).await {
                         Err(Refusal::Session(SessionError::Ended(EndReason::Revoked)))
                             if waiting.ends_session =>
                         {
-                            return Ok(told(LockOutput::Removed));
+                            return Ok(reply_with(LockOutput::Removed));
                         }
                         Err(ended @ Refusal::Session(_)) if !waiting.ends_session => {
                             return Err(ended);
@@ -206,7 +209,7 @@ impl Keys {
                     if is_bound && now < end && was_absent {
                         return Err(Refusal::NoLeader);
                     }
-                    return Ok(told(LockOutput::Held { position, view, wait }));
+                    return Ok(reply_with(LockOutput::Held { position, view, wait }));
                 }
             }
             let until = match queue {
@@ -216,7 +219,7 @@ impl Keys {
             };
             let sleep = runtime::timeout(until.saturating_sub(now), waiter.woken());
             let may = |rights: Rights<'_>| rights.check(Space::Locks, lock, Right::Read);
-            let woken = self.node.pause((Consistency::Linearizable, seen.index), may, sleep).await;
+            let woken = self.node.pause(Consistency::Linearizable, seen.index, may, sleep).await;
             let woken = woken.map_err(|refusal| match refusal {
                 Refusal::NoLeader => Refusal::LeaderLost,
                 _ => Refusal::Timeout { maybe_applied: true },
@@ -232,14 +235,15 @@ impl Keys {
     }
 
     /// Reads the state of a wait, with the fields of [`Answer::Wait`].
-    async fn look_at_wait(
+    async fn read_wait(
         &self,
         waiting: &Waiting,
         is_due: bool,
         read: Read,
-    ) -> Result<(Reply<()>, LockPlace, bool), Refusal> {
+    ) -> Result<(Reply<()>, LockPosition, bool), Refusal> {
         let Waiting { session, mode, index, .. } = *waiting;
-        let (lock, server) = (waiting.lock.clone(), self.node.id());
+        let lock = waiting.lock.clone();
+        let server = self.node.id();
         let query = Query::Wait { lock, session, mode, index, server, is_due };
         let (answer, seen) = self.node.read(&query, read).await?.split();
         let Answer::Wait { place, was_absent } = answer else { return Err(Refusal::Internal) };

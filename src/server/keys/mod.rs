@@ -1,13 +1,16 @@
 //! Keys and locks: the commands and queries of the store, and the requests that wait for them.
+//!
+//! [`Keys`] keeps no state of its own, and works through a [`Node`]. A wait registers before its
+//! first read, so that no change slips in between.
 
 mod changes;
-mod large;
+mod connected_wait;
+mod large_values;
+mod local_state;
 mod lock_requests;
 mod lock_sessions;
-mod lock_waits;
 mod lock_watches;
 mod locks;
-mod own_state;
 mod sessions;
 #[cfg(test)]
 mod tests;
@@ -64,7 +67,7 @@ impl Keys {
     /// Answers a query.
     pub async fn query(&self, query: Query, read: Read) -> Result<Reply<Answer>, Refusal> {
         if let Query::LockState { .. } | Query::LockStates { .. } = &query {
-            let (reply, found) = Box::pin(self.node.look(&query, read)).await?;
+            let (reply, found) = Box::pin(self.node.ask_machine(&query, read)).await?;
             return Ok(reply.with(found));
         }
         if let Query::Get { key } = &query

@@ -23,14 +23,15 @@ impl Keys {
         read: Read,
     ) -> Result<(Vec<Vec<u8>>, Vec<Vec<u8>>), Refusal> {
         let limit = SessionView::SHOWN as u64 + 1;
-        let (_, holdings) = self.node.look(&Query::Holdings { session, limit }, read).await?;
+        let (_, holdings) =
+            self.node.ask_machine(&Query::Holdings { session, limit }, read).await?;
         let Answer::Holdings { locks, keys } = holdings else { return Err(Refusal::Internal) };
         Ok((locks, keys))
     }
 
     /// Returns a session's lock delay in milliseconds.
     pub(super) async fn lock_delay(&self, session: u64, read: Read) -> Result<u64, Refusal> {
-        match self.node.look(&Query::LockDelay { session }, read).await {
+        match self.node.ask_machine(&Query::LockDelay { session }, read).await {
             Ok((_, Answer::LockDelay(delay))) => Ok(delay),
             Ok(_) => Err(Refusal::Internal),
             Err(refusal) => Err(refusal),
@@ -39,7 +40,7 @@ impl Keys {
 
     /// Returns the lock with which a session ends.
     async fn own_lock(&self, session: u64, read: Read) -> Result<Option<Vec<u8>>, Refusal> {
-        match self.node.look(&Query::OwnLock { session }, read).await {
+        match self.node.ask_machine(&Query::OwnLock { session }, read).await {
             Ok((_, Answer::OwnLock(lock))) => Ok(lock),
             Ok(_) => Err(Refusal::Internal),
             Err(refusal) => Err(refusal),

@@ -9,15 +9,15 @@ use crate::engine::machine::{
 };
 use crate::engine::sessions::Submit;
 use crate::engine::{Configuration, Engine, Now, Options};
-use crate::inbox::{Arriving, Event, Inbox};
+use crate::inbox::{Event, Inbox, InboxReceiver};
 use crate::monitor::feed::Feeds;
 use crate::monitor::view::{View, Views};
 use crate::node::Node;
 use crate::peer::Unreached;
 use crate::requests::{ReplyTo, Request};
-use crate::store::large::without_value;
+use crate::store::split_reads::without_value;
 use crate::store::{
-    Answer, Command, Item, Listed, LockMode, LockPlace, LockView, Output, Query, Store,
+    Answer, Command, Item, Listed, LockMode, LockPosition, LockView, Output, Query, Store,
 };
 use crate::waiters::Waiters;
 use async_std::future::timeout;
@@ -59,7 +59,7 @@ fn view() -> View {
 struct Stage {
     keys: Keys,
     waiters: Waiters,
-    requests: Arriving,
+    requests: InboxReceiver,
 }
 
 impl Stage {
@@ -68,15 +68,18 @@ impl Stage {
     fn new(driver: &Arc<Shared>) -> Self {
         let ((inbox, requests), waiters) = (Inbox::new(), Waiters::default());
         let views = Views::new(view(), Unreached::default());
-        let node = Node::new(
-            (1, MachineType::new(Store::default), true),
+        let parts = crate::node::Parts {
             inbox,
-            driver.clone(),
+            driver: driver.clone(),
             views,
-            (waiters.clone(), Feeds::new(), crate::changes::ChangeFeed::new(None)),
-            Arc::default(),
-            (crate::gate::Gate::new(Default::default(), false, 1), None),
-        );
+            waiters: waiters.clone(),
+            feeds: Feeds::new(),
+            changes: crate::changes::ChangeFeed::new(None),
+            monitor: Arc::default(),
+            access_cache: crate::access_cache::AccessCache::new(Default::default(), false, 1),
+            audit: None,
+        };
+        let node = Node::new(1, MachineType::new(Store::default), true, parts);
         Self { keys: Keys::new(Arc::new(node)), waiters, requests }
     }
 
@@ -189,11 +192,11 @@ fn waits_never_look_at_an_older_state_than_before() {
         assert_eq!(index, 60_001);
         // As after the installation of a snapshot.
         stage.waiters.wake_all();
-        let waits = LockPlace::Waits { position: 1, view: None };
+        let waits = LockPosition::Waits { position: 1, view: None };
         answer(reply, 60_010, said(&Answer::Wait { place: waits, was_absent: false }));
         let (consistency, index, reply) = stage.query(&place(7, 60_001)).await;
         assert_eq!((consistency, index), (Consistency::Sequential, 60_010));
-        let holds = LockPlace::Holds { token: 60_011, mode: LockMode::Exclusive };
+        let holds = LockPosition::Holds { token: 60_011, mode: LockMode::Exclusive };
         answer(reply, 60_011, said(&Answer::Wait { place: holds, was_absent: false }));
     };
     let (held, ()) =
@@ -345,7 +348,7 @@ fn reserve_learns_of_tokens_without_a_caller() {
     at_reserve(async |stage, node| {
         tell_tokens(stage.request().await, true);
         stage.request().await;
-        assert!(node.gate.table().0.is_enabled());
+        assert!(node.access_cache.table().0.is_enabled());
     });
 }
 

@@ -4,9 +4,9 @@ use super::Keys;
 use crate::engine::MemberType;
 use crate::engine::machine::Executor;
 use crate::engine::machine::values::Unread;
+use crate::large_values::with_values;
 use crate::node::{Call, Typed};
 use crate::store::{RangeView, Store};
-use crate::values::with_values;
 use async_channel::Sender;
 use async_lock::Semaphore;
 use copycat_protocol::access::Access;
@@ -21,7 +21,7 @@ use std::time::Duration;
 /// The lifetime of a view. It keeps the records that are replaced meanwhile in memory.
 const LIFETIME: Duration = Duration::from_secs(15 * 60);
 /// The time for which a list waits for a free view, and for a server that lags or is busy.
-const PATIENCE: Duration = Duration::from_secs(3);
+const VIEW_TIMEOUT: Duration = Duration::from_secs(3);
 /// The number of reverted changes from which a view takes megabytes of its own. Only one such view
 /// exists at a time in a process.
 const MANY_CHANGES: u64 = 4096;
@@ -52,7 +52,7 @@ impl KeyView {
 
     /// Returns a page with the caller's current rights, or `None` once the view has expired.
     pub async fn read(&self, scan: Scan) -> Option<Result<Answer, Refusal>> {
-        if let Err(refusal) = self.node.interceptor.pass(Call::Piece).await {
+        if let Err(refusal) = self.node.interceptor.pass(Call::Chunk).await {
             return Some(Err(refusal));
         }
         match with_values(|| self.page(scan.clone())).await {
@@ -76,7 +76,8 @@ impl Keys {
     /// `None` if this server lacks that state, or has too many views.
     pub async fn view(&self, range: KeyRange, at: Option<u64>, read: Read) -> Option<KeyView> {
         self.node.view().status.member_type.filter(|&kind| kind != MemberType::Reserve)?;
-        let (node, at) = (self.node.clone(), at.map(|it| self.node.index_of(it)));
+        let node = self.node.clone();
+        let at = at.map(|it| self.node.index_of(it));
         let view = move |store: &Executor<Store>| {
             let index = at.unwrap_or(store.applied());
             let rebuilt = match store.machine().changes_after(index) {
@@ -84,16 +85,17 @@ impl Keys {
                 _ => Some(REBUILT.try_acquire()?),
             };
             let view = node.with_rights(store.access(), |rights| {
-                Ok(store.machine().view(&range, (index, store.applied()), rights).ok())
+                Ok(store.machine().view(&range, index, store.applied(), rights).ok())
             });
             Some((view.ok()??, rebuilt, index, store.access().clone()))
         };
         let take = async {
             (self.node.view_permits().acquire_arc().await, self.node.inspect_soon(read, view).await)
         };
-        let (permit, taken) = runtime::timeout(read.timeout.min(PATIENCE), take).await.ok()?;
+        let (permit, taken) = runtime::timeout(read.timeout.min(VIEW_TIMEOUT), take).await.ok()?;
         let (view, rebuilt, index, access) = taken?;
-        let (owned, (in_use, unused)) = (Arc::new(view), async_channel::bounded(1));
+        let owned = Arc::new(view);
+        let (in_use, unused) = async_channel::bounded(1);
         let view = Arc::downgrade(&owned);
         drop(runtime::spawn(async move {
             let _ = runtime::timeout(LIFETIME, unused.recv()).await;

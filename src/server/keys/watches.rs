@@ -4,7 +4,7 @@ use super::Keys;
 use crate::clock;
 use crate::engine::machine::Topic;
 use crate::node::Call;
-use crate::store::large::without_value;
+use crate::store::split_reads::without_value;
 use crate::store::{Answer, Item, Listed, Query};
 use copycat_protocol::access::{Right, Rights, Space};
 use copycat_protocol::{Consistency, Read, Refusal, Reply};
@@ -33,7 +33,7 @@ impl Keys {
         wait: Duration,
         read: Read,
     ) -> Result<Reply<Watched>, Refusal> {
-        self.wait_for_key(key, (after.map(|it| self.node.index_of(it)), false), wait, read).await
+        self.wait_for_key(key, after.map(|it| self.node.index_of(it)), false, wait, read).await
     }
 
     /// Works like [`watch`](Self::watch) for a caller that has seen the key exist at this version.
@@ -45,7 +45,7 @@ impl Keys {
         wait: Duration,
         read: Read,
     ) -> Result<Reply<Watched>, Refusal> {
-        self.wait_for_key(key, (Some(version), true), wait, read).await
+        self.wait_for_key(key, Some(version), true, wait, read).await
     }
 
     /// Waits until a key changes above `after`. With `is_version`, the caller has seen the key
@@ -53,7 +53,8 @@ impl Keys {
     async fn wait_for_key(
         &self,
         key: Vec<u8>,
-        (after, is_version): (Option<u64>, bool),
+        after: Option<u64>,
+        is_version: bool,
         wait: Duration,
         read: Read,
     ) -> Result<Reply<Watched>, Refusal> {
@@ -64,21 +65,23 @@ impl Keys {
         let end = clock::monotonic() + wait;
         let query = Query::Get { key: key.clone() };
         let needs = |rights: Rights<'_>| rights.check(Space::Keys, &key, Right::Read);
-        let (asked, mut read, mut unchecked) = (read.consistency, read, after);
+        let asked = read.consistency;
+        let mut read = read;
+        let mut unchecked = after;
         loop {
             let (seen, Answer::Value { mut item, changed }) =
-                Box::pin(self.node.look(&query, read)).await?
+                Box::pin(self.node.ask_machine(&query, read)).await?
             else {
                 return Err(Refusal::Internal);
             };
-            let at = (asked, seen.index);
+            let seen_at = seen.index;
             let is_news = |after| {
                 let is_undone = changed < after && after < self.node.views().restored_at();
                 let is_other = item.as_ref().map_or(0, |item| item.version) != after;
                 changed > after || is_undone || is_version && is_other && after <= seen.index
             };
             if after.map_or(item.is_some(), is_news)
-                || self.node.is_beyond(unchecked.take().unwrap_or(0), at).await
+                || self.node.is_beyond(unchecked.take().unwrap_or(0), asked, seen_at).await
             {
                 return Ok(seen.with(Watched { item, changed: true }));
             }
@@ -88,7 +91,7 @@ impl Keys {
             loop {
                 let left = end.saturating_sub(clock::monotonic());
                 let woken = self.node.stop().wait(left, waiter.woken());
-                let Some(woken) = self.node.pause(at, needs, woken).await? else {
+                let Some(woken) = self.node.pause(asked, seen_at, needs, woken).await? else {
                     self.node.may_end_wait(after, end)?;
                     return Ok(seen.with(Watched { item, changed: false }));
                 };
@@ -106,7 +109,7 @@ impl Keys {
 
     /// Returns whether a key is known to be as it was, without reading its value.
     async fn is_still(&self, item: &Item, read: Read) -> bool {
-        matches!(self.node.look(&without_value(&item.key), read).await,
+        matches!(self.node.ask_machine(&without_value(&item.key), read).await,
             Ok((_, Answer::Page { items, .. })) if items == [Listed::Key(item.clone())])
     }
 }

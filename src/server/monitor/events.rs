@@ -1,7 +1,7 @@
 //! The events of a server's feed, as operators see them.
 
 use crate::engine::{Event, MemberChange, MemberStatus, Role};
-use crate::monitor::feed::{News, Page, What};
+use crate::monitor::feed::{Content, FeedItem, Page};
 use crate::monitor::votes::Ballot;
 
 /// An event of a server or of the cluster, as seen by this server.
@@ -60,12 +60,11 @@ impl From<Page> for Feed {
     }
 }
 
-fn shown(news: News) -> ClusterEvent {
-    let News { id, time_ms, what, .. } = news;
+fn shown(news: FeedItem) -> ClusterEvent {
+    let FeedItem { id, time_ms, what, .. } = news;
     let (server, at, event) = match what {
-        What::Told(server, at, event) => (server, at, event),
-        What::Vote(Ballot { kind, term, candidate: member, voter }) => {
-            let (role, member_type, status, reason) = (None, None, None, None);
+        Content::Engine(server, at, event) => (server, at, event),
+        Content::Vote(Ballot { kind, term, candidate: member, voter }) => {
             return ClusterEvent {
                 id,
                 time_ms,
@@ -73,14 +72,15 @@ fn shown(news: News) -> ClusterEvent {
                 term,
                 member,
                 voter,
-                role,
-                member_type,
-                status,
-                reason,
+                role: None,
+                member_type: None,
+                status: None,
+                reason: None,
             };
         }
     };
-    let (mut member_type, mut status) = (None, None);
+    let mut member_type = None;
+    let mut status = None;
     let (kind, term, member, role, reason) = match event {
         Event::Role { role, term, reason } => {
             let name = match role {

@@ -21,19 +21,19 @@ const REPEATS: usize = 16;
 pub(crate) struct Feeds {
     shared: Arc<Mutex<Recent>>,
     pub(crate) waiters: Waiters,
-    listeners: Arc<Mutex<Heard>>,
+    listeners: Arc<Mutex<Subscribers>>,
 }
 
 /// The listeners, until the feed ends.
 #[derive(Debug, Default)]
-struct Heard {
+struct Subscribers {
     by: Vec<Sender<Event>>,
     ended: bool,
 }
 
 #[derive(Debug)]
 struct Recent {
-    events: VecDeque<News>,
+    events: VecDeque<FeedItem>,
     last: u64,
     /// True while the committed configuration has this server as unavailable.
     is_absent: bool,
@@ -41,27 +41,27 @@ struct Recent {
 
 /// An event in the feed.
 #[derive(Clone, Debug)]
-pub(crate) struct News {
+pub(crate) struct FeedItem {
     pub(crate) id: u64,
     /// The time on this server's clock, in milliseconds since the Unix epoch.
     pub(crate) time_ms: u64,
-    pub(crate) what: What,
+    pub(crate) what: Content,
     /// True if this server learned of it while catching up, so that it happened before `time_ms`.
     pub(crate) is_late: bool,
 }
 
 /// The content of an event.
 #[derive(Clone, Debug)]
-pub(crate) enum What {
+pub(crate) enum Content {
     /// An event that the engine of this server reported in this term.
-    Told(ServerId, Term, Event),
+    Engine(ServerId, Term, Event),
     Vote(Ballot),
 }
 
 /// A part of the feed.
 #[derive(Clone, Debug)]
 pub(crate) struct Page {
-    pub(crate) events: Vec<News>,
+    pub(crate) events: Vec<FeedItem>,
     /// The last id used so far. If events are missing, the id to continue from.
     pub(crate) last: u64,
     /// True if the requested events are no longer kept, or were never recorded by this server.
@@ -83,23 +83,23 @@ impl Feeds {
         }
     }
 
-    fn heard(&self) -> MutexGuard<'_, Heard> {
+    fn subscribers(&self) -> MutexGuard<'_, Subscribers> {
         self.listeners.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns a channel of all future events. It is closed when [`KEPT`] events are unread.
     pub(crate) fn listen(&self) -> Receiver<Event> {
         let (sender, events) = async_channel::bounded(KEPT);
-        let mut heard = self.heard();
-        if !heard.ended {
-            heard.by.push(sender);
+        let mut subscribers = self.subscribers();
+        if !subscribers.ended {
+            subscribers.by.push(sender);
         }
         events
     }
 
     /// Returns whether the feed has ended.
     pub(crate) fn has_ended(&self) -> bool {
-        self.heard().ended
+        self.subscribers().ended
     }
 
     fn lock(&self) -> MutexGuard<'_, Recent> {
@@ -108,20 +108,20 @@ impl Feeds {
 
     /// Ends the feed.
     pub(crate) fn end(&self) {
-        *self.heard() = Heard { by: Vec::new(), ended: true };
+        *self.subscribers() = Subscribers { by: Vec::new(), ended: true };
         self.waiters.wake_all();
     }
 
     /// Adds an event that the engine reported in its term `at`.
     pub(crate) fn note(&self, server: ServerId, at: Term, event: &Event) {
-        self.tell(event);
-        self.add(What::Told(server, at, event.clone()), false);
+        self.notify_listeners(event);
+        self.add(Content::Engine(server, at, event.clone()), false);
     }
 
     /// Adds an event that a restart may repeat. `is_current` is false while the server is
     /// catching up. It can learn of its own absence only when that is over, so this is left out.
     pub(crate) fn note_change(&self, server: ServerId, at: Term, event: &Event, is_current: bool) {
-        self.tell(event);
+        self.notify_listeners(event);
         if let Event::Member { member, change: MemberChange::Status(status), .. } = *event
             && member == server
         {
@@ -132,26 +132,26 @@ impl Feeds {
             }
         }
         let is_late = !is_current || self.lock().is_absent;
-        self.add(What::Told(server, at, event.clone()), is_late);
+        self.add(Content::Engine(server, at, event.clone()), is_late);
     }
 
-    fn tell(&self, event: &Event) {
-        self.heard().by.retain(|listener| listener.try_send(event.clone()).is_ok());
+    fn notify_listeners(&self, event: &Event) {
+        self.subscribers().by.retain(|listener| listener.try_send(event.clone()).is_ok());
     }
 
     /// Adds a vote. Repeated identical votes are reported once.
     pub(crate) fn ballot(&self, ballot: Ballot) {
-        let same = |news: &News| matches!(news.what, What::Vote(known) if known == ballot);
+        let same = |news: &FeedItem| matches!(news.what, Content::Vote(known) if known == ballot);
         if !self.lock().events.iter().rev().take(REPEATS).any(same) {
-            self.add(What::Vote(ballot), false);
+            self.add(Content::Vote(ballot), false);
         }
     }
 
-    fn add(&self, what: What, is_late: bool) {
+    fn add(&self, what: Content, is_late: bool) {
         let time_ms = clock::wall_ms();
         let mut recent = self.lock();
         recent.last += 1;
-        let news = News { id: recent.last, time_ms, what, is_late };
+        let news = FeedItem { id: recent.last, time_ms, what, is_late };
         recent.events.push_back(news);
         if recent.events.len() > KEPT {
             recent.events.pop_front();

@@ -5,7 +5,7 @@
 
 mod backups;
 mod clock;
-mod copies;
+mod directory_warnings;
 pub(crate) mod etcd;
 pub(crate) mod events;
 pub(super) mod feed;
@@ -63,7 +63,7 @@ pub(crate) struct Monitor {
     pub(crate) clients: Arc<AtomicU64>,
     pub(crate) backups: Arc<backups::Backups>,
     pub(crate) budgets: Budgets,
-    pub(crate) copies: copies::Copies,
+    pub(crate) directory_warnings: directory_warnings::DirectoryWarnings,
     pub(crate) etcd: etcd::EtcdPorts,
     pub(crate) timeline: Timeline,
     round_trips: Mutex<BTreeMap<ServerId, Duration>>,

@@ -200,7 +200,8 @@ impl Timeline {
         let state = self.lock();
         let Some(appended) = state.appended(index).map(|step| step.at) else { return Vec::new() };
         let one = |(&id, (sent, durable)): (&ServerId, &(Marks, Marks))| {
-            let (sent, durable) = (sent.first(index), durable.first(index));
+            let sent = sent.first(index);
+            let durable = durable.first(index);
             let flush = sent.zip(durable).map(|(sent, at)| micros(at.saturating_sub(sent)));
             let append = sent.map(|at| micros(at.saturating_sub(appended)));
             FollowerStages { id, append, flush }
@@ -212,17 +213,17 @@ impl Timeline {
     pub(crate) fn learn(&self, index: Index, stages: Stages) {
         let mut state = self.lock();
         state.learned.resize(LEARNED, None);
-        state.learned[place(index)] = Some((index, stages));
+        state.learned[slot(index)] = Some((index, stages));
     }
 
     /// Returns the stages of an entry that another server has logged.
     pub(crate) fn learned(&self, index: Index) -> Option<Stages> {
-        let found = self.lock().learned.get(place(index)).copied().flatten()?;
+        let found = self.lock().learned.get(slot(index)).copied().flatten()?;
         (found.0 == index).then_some(found.1)
     }
 }
 
-fn place(index: Index) -> usize {
+fn slot(index: Index) -> usize {
     usize::try_from(index % LEARNED as u64).unwrap_or_default()
 }
 

@@ -131,50 +131,81 @@ impl View {
 /// election takes less, even after a split vote.
 const GRACE: u32 = 4;
 
+/// A channel on which nothing is sent. Closing it wakes all receivers.
+#[derive(Debug)]
+struct Signal {
+    sender: Sender<()>,
+    receiver: Receiver<()>,
+}
+
+impl Signal {
+    fn new() -> Self {
+        let (sender, receiver) = async_channel::bounded(1);
+        Self { sender, receiver }
+    }
+}
+
 /// The time since which a server has been unready, and a channel that closes after the [`GRACE`].
 #[derive(Debug)]
 struct Outage {
     since: Option<Duration>,
-    signal: (Sender<()>, Receiver<()>),
+    signal: Signal,
     /// A channel that closes when the server is first ready.
-    start: (Sender<()>, Receiver<()>),
+    start: Signal,
 }
 
 impl Outage {
     fn new() -> Self {
-        Self { since: None, signal: async_channel::bounded(1), start: async_channel::bounded(1) }
+        Self { since: None, signal: Signal::new(), start: Signal::new() }
     }
 
     fn note(&mut self, now: Duration, is_ready: bool, grace: Duration) {
         if is_ready {
-            if self.since.take().is_some() && self.signal.0.is_closed() {
-                self.signal = async_channel::bounded(1);
+            if self.since.take().is_some() && self.signal.sender.is_closed() {
+                self.signal = Signal::new();
             }
         } else if now >= *self.since.get_or_insert(now) + grace {
-            self.signal.0.close();
+            self.signal.sender.close();
         }
     }
 }
 
 /// The latest view, shared between the driver and its readers.
 #[derive(Clone, Debug)]
-pub(crate) struct Views(Arc<Mutex<(Duration, View, Lags, Outage)>>, Unreached, Option<Index>);
+pub(crate) struct Views {
+    latest: Arc<Mutex<Latest>>,
+    unreached: Unreached,
+    /// The index of the snapshot that the server found at its start.
+    first_snapshot: Option<Index>,
+}
+
+/// What the driver has last published.
+#[derive(Debug)]
+struct Latest {
+    /// The time at which the whole view was last updated.
+    updated_at: Duration,
+    view: View,
+    lags: Lags,
+    outage: Outage,
+}
 
 /// The minimum interval between two updates of the whole view. Role and indexes are always current.
 const INTERVAL: Duration = Duration::from_millis(50);
 
 impl Views {
     pub(crate) fn new(view: View, unreached: Unreached) -> Self {
-        let snapshot = view.snapshot.map(|snapshot| snapshot.index);
-        Self(
-            Arc::new(Mutex::new((Duration::ZERO, view, Lags::default(), Outage::new()))),
-            unreached,
-            snapshot,
-        )
+        let first_snapshot = view.snapshot.map(|snapshot| snapshot.index);
+        let latest = Latest {
+            updated_at: Duration::ZERO,
+            view,
+            lags: Lags::default(),
+            outage: Outage::new(),
+        };
+        Self { latest: Arc::new(Mutex::new(latest)), unreached, first_snapshot }
     }
 
-    fn lock(&self) -> MutexGuard<'_, (Duration, View, Lags, Outage)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Latest> {
+        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Publishes the engine's state at the time `now` of the monotonic clock. `news` tells that the
@@ -187,80 +218,82 @@ impl Views {
         news: bool,
         whole: impl FnOnce() -> View,
     ) {
-        let mut slot = self.lock();
-        let grace = slot.1.settings.election_timeout * GRACE;
-        let has_found_leader = slot.1.status.leader.is_none() && status.leader.is_some();
+        let mut latest = self.lock();
+        let grace = latest.view.settings.election_timeout * GRACE;
+        let has_found_leader = latest.view.status.leader.is_none() && status.leader.is_some();
         // A server that has just found a leader gets some time to catch up.
-        let is_well = status.ready || has_found_leader && slot.3.signal.0.is_closed();
-        slot.3.note(now, is_well, grace);
-        if status.ready && !slot.3.start.0.is_closed() {
-            slot.3.start.0.close();
+        let is_well = status.ready || has_found_leader && latest.outage.signal.sender.is_closed();
+        latest.outage.note(now, is_well, grace);
+        if status.ready && !latest.outage.start.sender.is_closed() {
+            latest.outage.start.sender.close();
         }
-        let turned = slot.1.status.role != status.role || slot.1.status.leader != status.leader;
-        if turned || news || now >= slot.0 + INTERVAL {
-            let before = slot.1.figures.take();
-            let mut time_lag = slot.1.time_lag;
+        let turned =
+            latest.view.status.role != status.role || latest.view.status.leader != status.leader;
+        if turned || news || now >= latest.updated_at + INTERVAL {
+            let before = latest.view.figures.take();
+            let mut time_lag = latest.view.time_lag;
             if status.role == Role::Leader {
                 time_lag =
                     TimeLag::measure(time_lag, status.term, status.clock, crate::clock::now());
             }
-            (slot.0, slot.1) = (now, View { status, time_lag, ..whole() });
-            slot.1.figures = slot.1.figures.take().or(before);
-            let (_, view, lags, _) = &mut *slot;
+            latest.updated_at = now;
+            latest.view = View { status, time_lag, ..whole() };
+            latest.view.figures = latest.view.figures.take().or(before);
+            let Latest { view, lags, .. } = &mut *latest;
             lags.sample(now, view.matched_of);
             for (id, (_, behind)) in &mut view.contact {
                 *behind = lags.behind(now, view.matched.get(id).copied().unwrap_or(0));
             }
         } else {
-            slot.1.status = status;
+            latest.view.status = status;
         }
     }
 
     /// Returns the log time, and the monotonic time at which it was read.
     pub(crate) fn clock(&self) -> (u64, Duration) {
-        self.lock().1.status.clock
+        self.lock().view.status.clock
     }
 
     /// Reads the latest view without copying it, and whether there is an [outage](Self::outage).
     pub(crate) fn read<T>(&self, read: impl FnOnce(&View, bool) -> T) -> T {
-        let slot = self.lock();
-        read(&slot.1, slot.3.signal.0.is_closed())
+        let latest = self.lock();
+        read(&latest.view, latest.outage.signal.sender.is_closed())
     }
 
     /// Returns the index of the snapshot that the server found at its start.
     pub(crate) fn first_snapshot(&self) -> Option<Index> {
-        self.2
+        self.first_snapshot
     }
 
     /// Returns whether the server was ready when the view was published.
     pub(crate) fn was_ready(&self) -> bool {
-        self.lock().1.status.ready
+        self.lock().view.status.ready
     }
 
     /// Returns the members that cannot be dialed.
     pub(crate) fn unreached(&self) -> &Unreached {
-        &self.1
+        &self.unreached
     }
 
     /// Returns whether a leader is known.
     pub(crate) fn has_leader(&self) -> bool {
-        self.lock().1.status.leader.is_some()
+        self.lock().view.status.leader.is_some()
     }
 
     /// Waits until this server has been unready for longer than an election takes.
     pub(crate) async fn outage(&self) {
-        let signal = self.lock().3.signal.1.clone();
+        let signal = self.lock().outage.signal.receiver.clone();
         let _ = signal.recv().await;
     }
 
     /// Returns a channel that closes when this server is first ready.
     pub(crate) fn started(&self) -> Receiver<()> {
-        self.lock().3.start.1.clone()
+        self.lock().outage.start.receiver.clone()
     }
 
     /// Returns the index after which the cluster began if it was restored, or else 0.
     pub(crate) fn restored_at(&self) -> Index {
-        let view = &self.lock().1;
+        let view = &self.lock().view;
         match view.configuration.cluster {
             0 => view.snapshot.map_or(0, |snapshot| snapshot.index),
             cluster => Founding::of(cluster).restored_at.unwrap_or(0),
@@ -269,13 +302,13 @@ impl Views {
 
     /// Returns the cluster's id, or 0 if this server does not know it yet.
     pub(crate) fn cluster(&self) -> u128 {
-        self.lock().1.configuration.cluster
+        self.lock().view.configuration.cluster
     }
 
     /// Returns the latest view.
     pub(crate) fn get(&self) -> View {
-        let view = self.lock().1.clone();
-        View { unreached: self.1.lines(), ..view }
+        let view = self.lock().view.clone();
+        View { unreached: self.unreached.lines(), ..view }
     }
 }
 
@@ -286,13 +319,13 @@ mod tests {
     #[test]
     fn only_unbroken_unreadiness_is_an_outage() {
         let (mut outage, seconds) = (Outage::new(), Duration::from_secs);
-        let waiting = outage.signal.1.clone();
+        let waiting = outage.signal.receiver.clone();
         for (now, is_ready) in (0..).zip([false, false, true, false, false, false]) {
             assert!(!waiting.is_closed(), "before second {now}");
             outage.note(seconds(now), is_ready, seconds(2));
         }
         assert!(waiting.is_closed());
         outage.note(seconds(6), true, seconds(2));
-        assert!(!outage.signal.1.is_closed());
+        assert!(!outage.signal.receiver.is_closed());
     }
 }

@@ -24,8 +24,8 @@ impl Ballot {
         let (kind, term) = match *message {
             Message::VoteReply { term, granted: true } => ("vote_granted", term),
             Message::VoteReply { term, granted: false } => ("vote_refused", term),
-            Message::PollReply { term, granted: true } => ("poll_granted", term),
-            Message::PollReply { term, granted: false } => ("poll_refused", term),
+            Message::PreVoteReply { term, granted: true } => ("poll_granted", term),
+            Message::PreVoteReply { term, granted: false } => ("poll_refused", term),
             _ => return None,
         };
         Some(Self { kind, term, candidate: to, voter: Some(from) })
@@ -40,9 +40,9 @@ mod tests {
     #[test]
     fn transfer_is_one_ballot_for_all_voters() {
         let vote = |transfer| Message::Vote { term: 7, last_index: 5, last_term: 6, transfer };
-        let told = Some(Ballot { kind: "transfer", term: 7, candidate: 2, voter: None });
-        assert_eq!(Ballot::of(&vote(true), 2, 1), told);
-        assert_eq!(Ballot::of(&vote(true), 2, 3), told);
+        let expected = Some(Ballot { kind: "transfer", term: 7, candidate: 2, voter: None });
+        assert_eq!(Ballot::of(&vote(true), 2, 1), expected);
+        assert_eq!(Ballot::of(&vote(true), 2, 3), expected);
         assert_eq!(Ballot::of(&vote(false), 2, 3), None, "an election is told by its votes");
     }
 

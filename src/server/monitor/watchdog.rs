@@ -18,7 +18,7 @@ pub(crate) struct Watchdog {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum News {
+enum Transition {
     Blocked,
     /// A reported turn has ended after this many looks.
     Freed(u32),
@@ -32,29 +32,30 @@ struct Seen {
 }
 
 impl Seen {
-    fn look(&mut self, edges: u64) -> Option<News> {
+    fn update(&mut self, edges: u64) -> Option<Transition> {
         if edges == self.edges && edges % 2 == 1 {
             self.looks += 1;
-            return (self.looks == LOOKS).then_some(News::Blocked);
+            return (self.looks == LOOKS).then_some(Transition::Blocked);
         }
         let Self { looks, .. } = std::mem::replace(self, Self { edges, looks: 0 });
-        (looks >= LOOKS).then_some(News::Freed(looks + 1))
+        (looks >= LOOKS).then_some(Transition::Freed(looks + 1))
     }
 }
 
 impl Watchdog {
     pub(crate) fn start(name: &str, id: ServerId) -> std::io::Result<Self> {
-        let (edges, (running, ended)) = (Arc::<AtomicU64>::default(), channel());
-        let (watchdog, mut seen) =
-            (Self { edges: edges.clone(), _running: running }, Seen::default());
+        let edges = Arc::<AtomicU64>::default();
+        let (running, ended) = channel();
+        let watchdog = Self { edges: edges.clone(), _running: running };
+        let mut seen = Seen::default();
         copycat_runtime::small_thread().name(format!("{name}-watch")).spawn(move || {
             while ended.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout) {
-                match seen.look(edges.load(Ordering::Relaxed)) {
-                    Some(News::Blocked) => tracing::warn!(
+                match seen.update(edges.load(Ordering::Relaxed)) {
+                    Some(Transition::Blocked) => tracing::warn!(
                         "server {id}: it is blocked and answers nobody: look for a frozen file \
                          system, a lack of memory, or a slow state machine"
                     ),
-                    Some(News::Freed(seconds)) => {
+                    Some(Transition::Freed(seconds)) => {
                         tracing::info!("server {id}: it was blocked for about {seconds} s");
                     }
                     None => {}
@@ -81,9 +82,9 @@ mod tests {
     fn only_one_long_turn_is_reported_and_only_once() {
         let news = |edges: &[u64]| {
             let mut seen = Seen::default();
-            edges.iter().filter_map(|&edges| seen.look(edges)).collect::<Vec<_>>()
+            edges.iter().filter_map(|&edges| seen.update(edges)).collect::<Vec<_>>()
         };
         assert_eq!(news(&[2, 2, 2, 2, 2, 3, 5, 7, 9, 9, 9, 10]), []);
-        assert_eq!(news(&[1, 1, 1, 1, 1, 1, 3, 4]), [News::Blocked, News::Freed(6)]);
+        assert_eq!(news(&[1, 1, 1, 1, 1, 1, 3, 4]), [Transition::Blocked, Transition::Freed(6)]);
     }
 }

@@ -6,11 +6,11 @@
 //! read from it. If its replies are not read, it is closed. All connections together keep to
 //! the budgets of the port: see [`unsent`].
 
-mod gauge;
-mod pace;
+mod audit;
+mod in_flight;
 mod push;
 mod sampling;
-mod trail;
+mod throttle;
 mod unsent;
 
 use super::descriptors::Descriptors;
@@ -23,6 +23,7 @@ use crate::engine::{ServerId, SessionId};
 use async_channel::{Receiver, Sender};
 use async_lock::Mutex;
 use async_std::io::{self, Read, Write, WriteExt};
+use audit::AuditTrail;
 use copycat_client::wire::{self, Cluster, ToClient, ToServer, Welcome};
 use copycat_protocol::access::ClusterRight;
 use copycat_protocol::limits::Limit;
@@ -32,11 +33,10 @@ use copycat_runtime::meter::Slots;
 use copycat_runtime::requests::{Ending, Finished, Kind, Protocol};
 use copycat_transport::framing;
 use futures_lite::future::or;
-use gauge::{Asked, Gauge};
-use pace::Pace;
+use in_flight::{Asked, InFlight};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use trail::Trail;
+use throttle::Throttle;
 use unsent::{Unsent, size, weight};
 
 /// The maximum number of requests of one client in progress.
@@ -73,7 +73,7 @@ pub(crate) struct Clients {
     descriptors: Descriptors,
     /// The address to which clients are redirected, if they are not served on this port.
     elsewhere: Option<Arc<str>>,
-    /// Held by the connection that pauses; see [`pace`].
+    /// Held by the connection that pauses; see [`throttle`].
     pausing: Arc<Mutex<()>>,
 }
 
@@ -90,7 +90,8 @@ fn cluster(node: &Node) -> Cluster {
 
 impl Clients {
     pub(crate) fn new(node: Arc<Node>, descriptors: Descriptors, memory: Option<u64>) -> Self {
-        let (meter, budgets) = (&node.monitor().meter, &node.monitor().budgets);
+        let meter = &node.monitor().meter;
+        let budgets = &node.monitor().budgets;
         budgets.requests.metered(meter, Limit::NativeBytesIn);
         budgets.replies.metered(meter, Limit::NativeBytesOut);
         // These connections are never shed, so they get at most an eighth of the memory.
@@ -109,7 +110,7 @@ impl Clients {
     async fn admit(
         &self,
         hello: &wire::Hello,
-        trail: &mut Trail<'_>,
+        trail: &mut AuditTrail<'_>,
     ) -> Result<Arc<Node>, Refusal> {
         let secret = hello.token.as_ref().map(|secret| secret.0.as_str());
         let (token, verdict) = self.node.admit(secret, ClusterRight::None).await;
@@ -126,19 +127,24 @@ impl Clients {
         &self,
         mut reader: impl Read + Unpin,
         mut writer: impl Write + Unpin,
-        (hello, address): (&wire::Hello, &str),
+        hello: &wire::Hello,
+        address: &str,
         budget: &Budget,
     ) -> io::Result<()> {
         let meter = &self.node.meter();
-        let place = match self.descriptors.has_room() {
-            true => self.slots.take().map(|slot| (slot, meter.crowd.weigh(CONNECTION_BYTES))),
+        let admission = match self.descriptors.has_capacity() {
+            true => self
+                .slots
+                .take()
+                .map(|slot| (slot, meter.connection_memory.charge(CONNECTION_BYTES))),
             false => Err(meter.hit(Limit::Descriptors)),
         };
-        let (mut node, mut trail) = (self.node.clone(), Trail::new(&self.node, address));
+        let mut node = self.node.clone();
+        let mut trail = AuditTrail::new(&self.node, address);
         let welcome = match &self.elsewhere {
             Some(address) => Welcome::Elsewhere(address.to_string()),
             _ if !hello.is_ours() => Welcome::Version(wire::VERSION),
-            _ if place.is_err() => Welcome::Full,
+            _ if admission.is_err() => Welcome::Full,
             _ => match self.admit(hello, &mut trail).await {
                 Ok(acting) => {
                     node = acting;
@@ -178,7 +184,7 @@ impl Clients {
             trail,
             budget,
             unsent: &unsent,
-            gauge: Gauge::default(),
+            in_flight: InFlight::default(),
             answers,
             pushes,
             follow,
@@ -188,12 +194,12 @@ impl Clients {
         let news = push::news(&node, cluster, client.pushes.clone());
         let events = push::events(&node, followed, client.pushes.clone(), &unsent);
         let ended = or(or(read, write), or(news, events)).await;
-        let lost = client.gauge.unanswered().into_iter().map(|Asked { kind, at, .. }| {
+        let lost = client.in_flight.unanswered().into_iter().map(|Asked { kind, at, .. }| {
             let ending = if let Kind::Read(_) = kind { Ending::Failed } else { Ending::Unknown };
             Finished::new(kind, ending, at.elapsed())
         });
         node.monitor().meter.requests.record(Protocol::Native, lost);
-        drop(place);
+        drop(admission);
         ended
     }
 }
@@ -210,7 +216,10 @@ fn checked(timeout_ms: u64, name: &str, key: &str) -> Result<u64, Refusal> {
 ///
 /// # Errors
 /// Returns the reason why the request is invalid.
-pub(crate) fn understood(server: ServerId, request: wire::Request) -> Result<Request, Refusal> {
+pub(crate) fn convert_request(
+    server: ServerId,
+    request: wire::Request,
+) -> Result<Request, Refusal> {
     use wire::Request as R;
     let session = match &request {
         R::KeepAlive { session, .. } | R::Unregister { session } | R::Command { session, .. } => {
@@ -225,7 +234,8 @@ pub(crate) fn understood(server: ServerId, request: wire::Request) -> Result<Req
     Ok(match request {
         R::Register { timeout_ms, name, key, lock_delay_ms } => {
             let timeout_ms = checked(timeout_ms, &name, &key)?;
-            let (lock_delay_ms, key) = (lock_delay_ms.min(*TIMEOUTS_MS.end()), Some(key));
+            let lock_delay_ms = lock_delay_ms.min(*TIMEOUTS_MS.end());
+            let key = Some(key);
             Request::Submit(Submit::Register { timeout_ms, name, key, lock_delay_ms })
         }
         R::KeepAlive { session, sequence, event_index } => {
@@ -282,18 +292,18 @@ fn put(buffer: &mut Vec<u8>, frame: ToClient) -> io::Result<()> {
 /// A connection of a client.
 struct Client<'a> {
     node: &'a Node,
-    trail: Trail<'a>,
+    trail: AuditTrail<'a>,
     /// The memory for long requests, until they are answered.
     budget: &'a Budget,
     unsent: &'a Unsent<'a>,
-    gauge: Gauge,
+    in_flight: InFlight,
     answers: Sender<Answered>,
     pushes: Sender<ToClient>,
     follow: Sender<(SessionId, u64)>,
 }
 
 /// The next step for a request.
-enum Way {
+enum Dispatch {
     /// The driver handles the request.
     Driver(Request),
     /// The request is already answered or refused.
@@ -302,7 +312,8 @@ enum Way {
 
 impl Client<'_> {
     async fn read(&self, reader: &mut (impl Read + Unpin), pausing: &Mutex<()>) -> io::Result<()> {
-        let (mut answered, mut pace) = (0, Pace::default());
+        let mut answered = 0;
+        let mut throttle = Throttle::default();
         loop {
             // Requests that have arrived together may all be answered without a pause. The driver
             // and other connections need this thread in between.
@@ -310,8 +321,8 @@ impl Client<'_> {
                 answered = 0;
                 runtime::yield_now().await;
             }
-            self.gauge.room(OUTSTANDING, OUTSTANDING_BYTES).await;
-            self.unsent.room().await;
+            self.in_flight.until_capacity(OUTSTANDING, OUTSTANDING_BYTES).await;
+            self.unsent.until_capacity().await;
             let mut share = self.budget.share();
             let bytes = runtime::io_timeout(
                 SILENCE,
@@ -326,17 +337,19 @@ impl Client<'_> {
                         wire::Request::Query { consistency, .. } => Kind::Read(consistency),
                         _ => Kind::Session,
                     };
-                    let (asked, is_command) =
-                        (Asked { id, kind, at: Instant::now() }, kind == Kind::Command);
-                    let begun = (is_command && bytes.len() >= pace::TIMED).then(clock::monotonic);
-                    let Trail { token, address, .. } = &self.trail;
+                    let asked = Asked { id, kind, at: Instant::now() };
+                    let is_command = kind == Kind::Command;
+                    let begun =
+                        (is_command && bytes.len() >= throttle::TIMED).then(clock::monotonic);
+                    let AuditTrail { token, address, .. } = &self.trail;
                     sampling::count(self.node, token.as_deref(), address, &request);
-                    let checked = (self.trail.describe(id, &request), self.way(request));
+                    let described = self.trail.describe(id, &request);
+                    let dispatch = self.dispatch(request);
                     let took = begun.map(|begun| clock::monotonic().saturating_sub(begun));
-                    answered += self.request(asked, checked, (bytes.len(), share))?;
+                    answered += self.request(asked, described, dispatch, bytes.len(), share)?;
                     drop(bytes);
                     if let Some(took) = took {
-                        pace.took(took, pausing).await;
+                        throttle.took(took, pausing).await;
                     }
                 }
                 ToServer::Follow { session: 0, .. } => {
@@ -356,62 +369,68 @@ impl Client<'_> {
     fn request(
         &self,
         asked: Asked,
-        (described, way): (Option<trail::Begun>, Way),
-        (bytes, share): (usize, Share),
+        described: Option<audit::Begun>,
+        dispatch: Dispatch,
+        bytes: usize,
+        share: Share,
     ) -> io::Result<usize> {
-        let (answered, expected) = match &way {
-            Way::Back(result) => (size(result), 0),
-            Way::Driver(Request::Query { .. }) => (0, self.gauge.expected()),
+        let (answered, expected) = match &dispatch {
+            Dispatch::Back(result) => (size(result), 0),
+            Dispatch::Driver(Request::Query { .. }) => (0, self.in_flight.expected()),
             // Its output is small, or one of the answers of a session, which are bounded.
-            Way::Driver(_) => (0, 0),
+            Dispatch::Driver(_) => (0, 0),
         };
-        let number = self.gauge.enter(asked, bytes + answered + expected, share);
+        let number = self.in_flight.enter(asked, bytes + answered + expected, share);
         self.trail.begin(number, described);
         self.unsent.expect(number, expected);
         let reply = ReplyTo::Numbered(number, self.answers.clone());
-        match way {
-            Way::Back(result) => reply.answer(result),
-            Way::Driver(request) => match self.node.hand_in_for(request, REQUEST_TIMEOUT, reply) {
-                Ok(()) => {}
-                // Closes the connection, so that the client finds another server.
-                Err(Refusal::ShuttingDown) => return Err(io::Error::other("the server has ended")),
-                Err(refusal) => {
-                    ReplyTo::Numbered(number, self.answers.clone()).answer(Err(refusal));
+        match dispatch {
+            Dispatch::Back(result) => reply.answer(result),
+            Dispatch::Driver(request) => {
+                match self.node.enqueue_for(request, REQUEST_TIMEOUT, reply) {
+                    Ok(()) => {}
+                    // Closes the connection, so that the client finds another server.
+                    Err(Refusal::ShuttingDown) => {
+                        return Err(io::Error::other("the server has ended"));
+                    }
+                    Err(refusal) => {
+                        ReplyTo::Numbered(number, self.answers.clone()).answer(Err(refusal));
+                    }
                 }
-            },
+            }
         }
         Ok(answered)
     }
 
-    fn way(&self, request: wire::Request) -> Way {
+    fn dispatch(&self, request: wire::Request) -> Dispatch {
         // A client that is slowed down must not lose its session for that.
         if let Some(token) = &self.trail.token
             && !matches!(request, wire::Request::KeepAlive { .. })
             && let Err(error) = self.node.count(token)
         {
-            return Way::Back(Err(Refusal::Access(error)));
+            return Dispatch::Back(Err(Refusal::Access(error)));
         }
-        match understood(self.node.id(), request) {
+        match convert_request(self.node.id(), request) {
             // Checked before the request costs other servers anything. The server that logs or
             // answers it checks it again.
             Ok(Request::Submit(Submit::Command { operation, .. }))
                 if self.node.machine().traits(&operation).is_none() =>
             {
-                Way::Back(Err(Refusal::Malformed))
+                Dispatch::Back(Err(Refusal::Malformed))
             }
             Ok(Request::Query { ask: Ask::OfSession { operation, .. }, .. })
                 if !self.node.machine().is_query(&operation) =>
             {
-                Way::Back(Err(Refusal::Malformed))
+                Dispatch::Back(Err(Refusal::Malformed))
             }
             Ok(Request::Query { consistency, index, ask }) => {
                 match self.node.query_at_once(consistency, index, &ask) {
-                    Some(reply) => Way::Back(Ok(reply)),
-                    None => Way::Driver(Request::Query { consistency, index, ask }),
+                    Some(reply) => Dispatch::Back(Ok(reply)),
+                    None => Dispatch::Driver(Request::Query { consistency, index, ask }),
                 }
             }
-            Ok(request) => Way::Driver(request),
-            Err(refusal) => Way::Back(Err(refusal)),
+            Ok(request) => Dispatch::Driver(request),
+            Err(refusal) => Dispatch::Back(Err(refusal)),
         }
     }
 
@@ -445,9 +464,9 @@ impl Client<'_> {
             let finished =
                 ended.into_iter().map(|(it, end)| Finished::new(it.kind, end, now - it.at));
             self.node.meter().requests.record(Protocol::Native, finished);
-            // A client that reads 64 KiB a second takes each piece before it counts as stalled.
-            for piece in buffer.chunks(WRITE_BYTES / 4) {
-                let written = or(writer.write_all(piece), self.unsent.stalled());
+            // A client that reads 64 KiB a second takes each chunk before it counts as stalled.
+            for chunk in buffer.chunks(WRITE_BYTES / 4) {
+                let written = or(writer.write_all(chunk), self.unsent.stalled());
                 runtime::io_timeout(WRITE_TIMEOUT, written).await?;
             }
             self.unsent.sent(counted);
@@ -462,10 +481,10 @@ impl Client<'_> {
     /// Returns the frame of a reply, and adds its request to those that are recorded together.
     fn reply(&self, (number, result): Answered, ended: &mut Vec<(Asked, Ending)>) -> ToClient {
         self.trail.end(number, &result);
-        // A refusal for lack of room does not mean that replies have become shorter.
+        // A refusal for lack of space does not mean that replies have become shorter.
         let is_refused = matches!(result, Err(Refusal::Overloaded(_)));
-        let bytes = if is_refused { self.gauge.expected() } else { size(&result) };
-        let asked = self.gauge.leave(number, bytes);
+        let bytes = if is_refused { self.in_flight.expected() } else { size(&result) };
+        let asked = self.in_flight.leave(number, bytes);
         ended.extend(asked.map(|it| match &result {
             Ok(reply) => {
                 (Asked { kind: reply.consistency.map_or(it.kind, Kind::Read), ..it }, Ending::Ok)
@@ -497,14 +516,14 @@ mod tests {
             ]
         };
         for request in requests(0) {
-            assert!(matches!(understood(1, request), Err(Refusal::Malformed)));
+            assert!(matches!(convert_request(1, request), Err(Refusal::Malformed)));
         }
         for request in requests(1) {
-            assert!(understood(1, request).is_ok());
+            assert!(convert_request(1, request).is_ok());
         }
         let consistency = Consistency::Linearizable;
         let query = wire::Request::Query { session: 0, consistency, index: 0, operation };
-        assert!(understood(1, query).is_ok(), "a query may be of none");
+        assert!(convert_request(1, query).is_ok(), "a query may be of none");
     }
 
     #[test]
@@ -513,8 +532,8 @@ mod tests {
         let batches = vec![crate::engine::sessions::Batch { index: 9, previous: 0, events }];
         let mut bytes = Vec::new();
         put(&mut bytes, ToClient::Events { session: 3, batches }).expect("the connection stays");
-        let told = framing::parse(&bytes[framing::LENGTH..]).expect("one frame");
-        let ToClient::Ended { session: 3, error } = told else { panic!("{told:?}") };
-        assert_eq!(copycat_client::calls::Lost::from(error), copycat_client::calls::Lost::Broken);
+        let frame = framing::parse(&bytes[framing::LENGTH..]).expect("one frame");
+        let ToClient::Ended { session: 3, error } = frame else { panic!("{frame:?}") };
+        assert_eq!(copycat_client::reply::Lost::from(error), copycat_client::reply::Lost::Broken);
     }
 }

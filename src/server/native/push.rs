@@ -33,7 +33,7 @@ pub(super) async fn news(
     mut known: Cluster,
     pushes: Sender<ToClient>,
 ) -> io::Result<()> {
-    let waiter = node.wait_for_news().map_err(|_| io::Error::other("too many wait"))?;
+    let waiter = node.wait_for_event().map_err(|_| io::Error::other("too many wait"))?;
     loop {
         let _ = runtime::timeout(LOOK, waiter.woken()).await;
         runtime::sleep(SETTLES).await;
@@ -60,14 +60,16 @@ pub(super) async fn events(
     let mut now = followed.recv().await.map_err(io::Error::other)?;
     loop {
         let next = async { followed.recv().await.map_err(io::Error::other) };
-        now = or(next, async { follow(node, now, &pushes, unsent).await }).await?;
+        let (session, after) = now;
+        now = or(next, async { follow(node, session, after, &pushes, unsent).await }).await?;
     }
 }
 
 /// Pushes the events of a session. Returns only in case of an error.
 async fn follow(
     node: &Node,
-    (session, mut after): (SessionId, u64),
+    session: SessionId,
+    mut after: u64,
     pushes: &Sender<ToClient>,
     unsent: &Unsent<'_>,
 ) -> io::Result<(SessionId, u64)> {

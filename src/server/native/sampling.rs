@@ -7,15 +7,15 @@ use copycat_protocol::audit::Subjects;
 use copycat_protocol::ranges::KeyRange;
 
 pub(super) fn count(node: &Node, token: Option<&Token>, address: &str, request: &Request) {
-    let (samples, is_write) =
-        (&node.monitor().meter.samples, !matches!(request, Request::Query { .. }));
+    let samples = &node.monitor().meter.samples;
+    let is_write = !matches!(request, Request::Query { .. });
     samples.count_caller(token, &address, is_write);
     let (Request::Command { operation, .. } | Request::Query { operation, .. }) = request else {
         return;
     };
     samples.count_keys(|need| {
-        let (mut subjects, right) =
-            (Subjects::default(), if is_write { Right::Write } else { Right::Read });
+        let mut subjects = Subjects::default();
+        let right = if is_write { Right::Write } else { Right::Read };
         match is_write {
             true => node.machine().add_subjects(operation, &mut subjects),
             false => node.machine().add_query_subjects(operation, &mut subjects),

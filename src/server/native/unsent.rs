@@ -1,6 +1,6 @@
 //! The replies and events that one client has not accepted yet, within the budgets of the port.
 //!
-//! A long reply to a query for which there is no room is replaced with a refusal, and the client
+//! A long reply to a query for which there is no space is replaced with a refusal, and the client
 //! asks again. Events wait. A reply to a command is kept, unless the connection holds many: each
 //! repeat gets its own copy. Its outcome is then unknown until the client repeats it once more.
 
@@ -19,7 +19,7 @@ const ANSWERS: usize = 16 * 1024 * 1024;
 pub(super) struct Unsent<'a> {
     budgets: &'a Budgets,
     state: Mutex<State>,
-    /// A signal that there may be room for another request.
+    /// A signal that there may be space for another request.
     eased: (Sender<()>, Receiver<()>),
 }
 
@@ -58,7 +58,7 @@ impl<'a> Unsent<'a> {
 
     /// Waits while a budget is used up and this client has a part in that. Each client can thus
     /// have one query in progress.
-    pub(super) async fn room(&self) {
+    pub(super) async fn until_capacity(&self) {
         let has_to_wait = || {
             let state = self.lock();
             state.held.bytes() > FREE && self.budgets.replies.is_full()
@@ -84,7 +84,8 @@ impl<'a> Unsent<'a> {
         number: u64,
         result: Result<Reply, Refusal>,
     ) -> Result<Reply, Refusal> {
-        let (mut state, bytes) = (self.lock(), size(&result));
+        let mut state = self.lock();
+        let bytes = size(&result);
         if state.expected.remove(&number).is_some() {
             let _ = self.eased.0.try_send(());
         }
@@ -101,18 +102,19 @@ impl<'a> Unsent<'a> {
         result
     }
 
-    /// Counts and queues events. If there is no room, drops them, waits for some, and returns
+    /// Counts and queues events. If there is no space, drops them, waits for some, and returns
     /// false: the caller reads them again.
     pub(super) async fn push(
         &self,
         events: ToClient,
         to: &Sender<ToClient>,
     ) -> std::io::Result<bool> {
-        let (budget, bytes) = (&self.budgets.replies, weight(&events));
+        let budget = &self.budgets.replies;
+        let bytes = weight(&events);
         let is_short = || self.lock().held.bytes() + bytes <= FREE;
         if !is_short() && !budget.admits(bytes) {
             drop(events);
-            while !is_short() && !budget.has_room(bytes) {
+            while !is_short() && !budget.has_capacity(bytes) {
                 budget.contend();
                 runtime::sleep(LOOK).await;
             }
@@ -127,7 +129,7 @@ impl<'a> Unsent<'a> {
         Ok(true)
     }
 
-    /// Fails once a write has stalled while others wait for room.
+    /// Fails once a write has stalled while others wait for space.
     pub(super) async fn stalled(&self) -> std::io::Result<()> {
         runtime::sleep(STALL).await;
         self.budgets.replies.contention().await;

@@ -1,18 +1,18 @@
 //! Recognising callers by their tokens.
 
 use super::Node;
+use crate::access_cache::{ASK_EVERY, Checker};
 use crate::clock;
 use crate::engine::machine::{Ask, Outcome};
 use crate::engine::sessions::Submit;
 use crate::engine::{Consistency, Index};
-use crate::gate::{ASK_EVERY, Judge};
 use crate::requests::{Refusal, Reply, Request};
 use async_channel::{Receiver, Sender};
 use copycat_protocol::Code;
 use copycat_protocol::access::secret;
 use copycat_protocol::access::{
-    ANONYMOUS, AWAITED, Access, AccessChange, AccessError, Bearer, ClusterRight, Hash, MEMBER,
-    Proof, Right, Rights, SECRET_PREFIX, Signer, Space, Token,
+    ANONYMOUS, AWAITED, Access, AccessChange, AccessError, Bearer, ClusterRight, ForwardedCaller,
+    Hash, MEMBER, Proof, Right, Rights, SECRET_PREFIX, Space, Token,
 };
 use copycat_protocol::codec::Decoder;
 use copycat_protocol::limits::Limit;
@@ -22,23 +22,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The time for which a caller waits for the leader's table, before this server's own decides.
-const PATIENCE: Duration = Duration::from_secs(2);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same for a message of a stream. The dashboard is promised one each second.
-const STREAM_PATIENCE: Duration = Duration::from_millis(400);
+const STREAM_TIMEOUT: Duration = Duration::from_millis(400);
 /// The interval at which a caller with an unknown token looks for a new leader.
-const ELECTION_LOOK: Duration = Duration::from_millis(50);
+const ELECTION_CHECK: Duration = Duration::from_millis(50);
 
 /// The token of a caller, if it is known, and whether the caller is let in.
 type Verdict = (Option<Bearer>, Result<(), Refusal>);
 
 /// A caller that waits for the leader's table.
-pub(super) type Asker = Sender<Result<(), Refusal>>;
+pub(super) type TableWaiter = Sender<Result<(), Refusal>>;
 
 impl Node {
     /// Returns a handle for one connection, whose requests are those of a token.
     pub fn acting(&self, bearer: &Bearer) -> Result<Arc<Self>, Refusal> {
         let connected = self
-            .gate
+            .access_cache
             .connect(bearer.id)
             .inspect_err(|_| _ = self.monitor.meter.hit(Limit::TokenConnections))
             .map_err(Refusal::Access)?;
@@ -61,13 +61,13 @@ impl Node {
         access: &'a Access,
         time: u64,
     ) -> Result<Rights<'a>, AccessError> {
-        self.proof.left_ms((access, self.token), time, clock::wall_ms)?;
+        self.proof.left_ms(access, self.token, time, clock::wall_ms)?;
         access.rights(self.token, time)
     }
 
     /// Returns whether the token of this handle's callers is live, but their secret or JWT is not.
     pub(crate) fn needs_new_proof(&self, error: AccessError) -> bool {
-        let (access, time) = self.gate.table();
+        let (access, time) = self.access_cache.table();
         matches!(error, AccessError::BadToken | AccessError::BadJwt(_))
             && self.token != ANONYMOUS
             && access.rights(self.token, time).is_ok()
@@ -76,30 +76,30 @@ impl Node {
     }
 
     /// Returns the callers of this handle, as other members must know them.
-    pub(super) fn signer(&self) -> Signer {
+    pub(super) fn signer(&self) -> ForwardedCaller {
         let secret = match self.proof {
             Proof::Secret(secret) => secret,
             // A certificate outlasts the rotations of its token.
             Proof::Lasting if !matches!(self.token, ANONYMOUS | MEMBER) => {
-                self.gate.table().0.token(self.token).map_or(0, |token| token.secret())
+                self.access_cache.table().0.token(self.token).map_or(0, |token| token.secret())
             }
             Proof::Lasting | Proof::Jwt(_) => 0,
         };
-        Signer { token: self.token, secret }
+        ForwardedCaller { token: self.token, secret }
     }
 
     /// Counts a request against its token's rate.
     pub fn count(&self, token: &Token) -> Result<(), AccessError> {
-        let counted = self.gate.count(token, clock::monotonic());
+        let counted = self.access_cache.count(token, clock::monotonic());
         counted.inspect_err(|_| _ = self.monitor.meter.hit(Limit::TokenRate))
     }
 
     /// Returns a handle with all rights, for the server itself or the embedding program.
     pub async fn own(self: &Arc<Self>) -> Arc<Self> {
-        if self.gate.is_due(Judge::Engine, clock::monotonic) {
+        if self.access_cache.is_due(Checker::Engine, clock::monotonic) {
             let _ = self.refresh_if_led().await;
         }
-        match self.gate.table().0.is_enabled() {
+        match self.access_cache.table().0.is_enabled() {
             true => Arc::new(Self { token: MEMBER, proof: Proof::Lasting, ..Self::clone(self) }),
             false => self.clone(),
         }
@@ -107,7 +107,7 @@ impl Node {
 
     /// Checks this handle's token by this server's table.
     pub(crate) fn check(&self, need: ClusterRight) -> Result<(), Refusal> {
-        let (access, time) = self.gate.table();
+        let (access, time) = self.access_cache.table();
         let rights = self.rights(&access, time);
         rights.and_then(|rights| rights.check_cluster(need)).map_err(Refusal::Access)
     }
@@ -115,26 +115,26 @@ impl Node {
     /// Returns whether this handle's token may learn the members. A client with a session needs
     /// them to change servers.
     pub fn may_know_members(&self) -> bool {
-        let (access, time) = self.gate.table();
+        let (access, time) = self.access_cache.table();
         let rights = self.rights(&access, time);
         rights.is_ok_and(|it| it.sessions() || it.check_cluster(ClusterRight::Read).is_ok())
     }
 
     /// Returns whether this handle's token has a right to a name, by this server's table.
     pub(crate) fn allows(&self, space: Space, name: &[u8], right: Right) -> bool {
-        let (access, time) = self.gate.table();
+        let (access, time) = self.access_cache.table();
         self.rights(&access, time).and_then(|rights| rights.check(space, name, right)).is_ok()
     }
 
     /// Returns whether a token is live and may take backups, by this server's table.
     pub(crate) fn may_back_up(&self, token: &Token) -> bool {
-        let (access, time) = self.gate.table();
+        let (access, time) = self.access_cache.table();
         access.rights(token.id, time).is_ok_and(Rights::backup)
     }
 
     /// Returns whether a token may take backups and nothing else.
     pub fn may_only_back_up(&self, token: &Token) -> bool {
-        let (access, time) = self.gate.table();
+        let (access, time) = self.access_cache.table();
         access.rights(token.id, time).is_ok_and(Rights::is_backup_only)
     }
 
@@ -148,7 +148,7 @@ impl Node {
         // The log time of an idle state stands still, so it would not end the token.
         self.check(ClusterRight::None)?;
         // An older state may not know the token yet.
-        Ok(index.max(self.gate.confirmed().unwrap_or(0)))
+        Ok(index.max(self.access_cache.confirmed().unwrap_or(0)))
     }
 
     /// Adds this handle's token to a request, and turns the ids of sessions into indexes.
@@ -165,8 +165,8 @@ impl Node {
             Request::Submit(submit) => {
                 // A connection or a wait outlasts its JWT, of which the leader knows nothing.
                 if let Proof::Jwt(_) = self.proof {
-                    let (access, time) = self.gate.table();
-                    let left = self.proof.left_ms((&access, self.token), time, clock::wall_ms);
+                    let (access, time) = self.access_cache.table();
+                    let left = self.proof.left_ms(&access, self.token, time, clock::wall_ms);
                     left.map_err(Refusal::Access)?;
                 }
                 Request::Submit(submit.by(self.signer()))
@@ -180,7 +180,7 @@ impl Node {
 
     /// Brings this server's table up to date by a linearizable read.
     pub async fn refresh(&self, timeout: Duration) -> Result<(), Refusal> {
-        let ask = Ask::Access { known: self.gate.confirmed() };
+        let ask = Ask::Access { known: self.access_cache.confirmed() };
         let query = Request::Query { consistency: Consistency::Linearizable, index: 0, ask };
         let bytes = match self.inbox.ask(query, timeout).await {
             Ok(Reply { output: Outcome::Output(bytes), .. }) => bytes,
@@ -189,18 +189,18 @@ impl Node {
         let mut from = Decoder::new(&bytes);
         let time = from.take().map_err(|_| Refusal::Internal)?;
         let access = (!from.is_empty()).then(|| Access::load(&mut from)).transpose();
-        self.gate.learn(access.map_err(|_| Refusal::Internal)?, time);
+        self.access_cache.learn(access.map_err(|_| Refusal::Internal)?, time);
         Ok(())
     }
 
-    /// Does the same with bounded patience, and shares the read with other callers.
+    /// Does the same with a short timeout, and shares the read with other callers.
     pub async fn refresh_if_led(&self) -> Result<(), Refusal> {
         if !self.views.has_leader() {
             return Err(Refusal::NoLeader);
         }
         let (reply, answer) = async_channel::bounded(1);
-        self.askers.0.try_send(reply).map_err(|_| Refusal::ShuttingDown)?;
-        let answer = runtime::timeout(PATIENCE, answer.recv()).await;
+        self.table_waiters.0.try_send(reply).map_err(|_| Refusal::ShuttingDown)?;
+        let answer = runtime::timeout(LEADER_TIMEOUT, answer.recv()).await;
         answer.map_err(|_| Refusal::NoLeader)?.unwrap_or(Err(Refusal::ShuttingDown))
     }
 
@@ -210,31 +210,32 @@ impl Node {
     /// One question is under way at a time, so callers without rights cannot overload the leader.
     /// Those who come meanwhile share the next one, since no answer may be older than its caller.
     pub(crate) async fn ask_for_tokens(self: Arc<Self>, ended: Receiver<()>) {
-        let waiting = || std::iter::from_fn(|| self.askers.1.try_recv().ok());
+        let waiting = || std::iter::from_fn(|| self.table_waiters.1.try_recv().ok());
         let ask = async {
             loop {
-                let first = runtime::timeout(ASK_EVERY, self.askers.1.recv()).await;
-                let askers: Vec<_> = first.into_iter().flatten().chain(waiting()).collect();
-                if !askers.is_empty()
-                    || self.views.has_leader() && self.gate.is_due(Judge::Engine, clock::monotonic)
+                let first = runtime::timeout(ASK_EVERY, self.table_waiters.1.recv()).await;
+                let table_waiters: Vec<_> = first.into_iter().flatten().chain(waiting()).collect();
+                if !table_waiters.is_empty()
+                    || self.views.has_leader()
+                        && self.access_cache.is_due(Checker::Engine, clock::monotonic)
                 {
-                    let refreshed = self.refresh(PATIENCE).await;
-                    self.gate.note_asked(refreshed.is_ok(), clock::monotonic());
-                    for asker in askers {
-                        let _ = asker.try_send(refreshed.clone());
+                    let refreshed = self.refresh(LEADER_TIMEOUT).await;
+                    self.access_cache.note_asked(refreshed.is_ok(), clock::monotonic());
+                    for waiter in table_waiters {
+                        let _ = waiter.try_send(refreshed.clone());
                     }
                 }
             }
         };
         let _ = or(ended.recv(), ask).await;
-        self.askers.1.close();
+        self.table_waiters.1.close();
         waiting().for_each(drop);
     }
 
     /// Checks this handle's token for a wait or a stream, which outlives the check of its request.
     pub(super) async fn check_again(&self, need: ClusterRight) -> Result<(), Refusal> {
-        if self.gate.is_due(Judge::Gate, clock::monotonic) {
-            let _ = runtime::timeout(STREAM_PATIENCE, self.refresh_if_led()).await;
+        if self.access_cache.is_due(Checker::AccessCache, clock::monotonic) {
+            let _ = runtime::timeout(STREAM_TIMEOUT, self.refresh_if_led()).await;
         }
         self.check(need)
     }
@@ -262,14 +263,17 @@ impl Node {
     async fn admit_jwt(&self, jwt: &str, need: ClusterRight) -> Verdict {
         let bearer = match self.known_jwt(jwt) {
             Some(bearer) => Some(bearer),
-            None if self.gate.is_open() => None,
+            None if self.access_cache.is_open() => None,
             None => match Box::pin(self.recognise_jwt(jwt)).await {
-                Err(refusal) if self.gate.table().0.is_enabled() => return (None, Err(refusal)),
+                Err(refusal) if self.access_cache.table().0.is_enabled() => {
+                    return (None, Err(refusal));
+                }
                 recognised => recognised.ok(),
             },
         };
-        let is_ours = bearer.is_some() || !self.gate.is_open();
-        let find = |access: &Access, _| bearer.clone().filter(|it| access.token(it.id).is_some());
+        let is_ours = bearer.is_some() || !self.access_cache.is_open();
+        let find =
+            |access: &Access, _| bearer.clone().filter(|bearer| access.token(bearer.id).is_some());
         self.admit_by(Some(find), is_ours, need).await
     }
 
@@ -277,14 +281,14 @@ impl Node {
     pub(crate) async fn await_leader(&self) {
         let elected = async {
             while !self.views.has_leader() {
-                runtime::sleep(ELECTION_LOOK).await;
+                runtime::sleep(ELECTION_CHECK).await;
             }
         };
         let outage = async {
             let _ = self.views.started().recv().await;
             self.views.outage().await;
         };
-        let _ = runtime::timeout(PATIENCE, or(elected, outage)).await;
+        let _ = runtime::timeout(LEADER_TIMEOUT, or(elected, outage)).await;
     }
 
     /// Works like [`admit`](Self::admit) for any credential. `find` looks up its token at a log
@@ -295,21 +299,21 @@ impl Node {
         is_ours: bool,
         need: ClusterRight,
     ) -> Verdict {
-        let judge = || {
-            let (access, time) = self.gate.table();
+        let check_caller = || {
+            let (access, time) = self.access_cache.table();
             let token = find.as_ref().and_then(|find| find(&access, time));
             let rights = match &token {
-                None if self.gate.awaits_tokens() => Err(AccessError::NoToken),
+                None if self.access_cache.awaits_tokens() => Err(AccessError::NoToken),
                 None if find.is_some() && access.is_enabled() => Err(AccessError::BadToken),
                 None => access.rights(ANONYMOUS, time),
                 Some(bearer) => bearer
                     .proof
-                    .left_ms((&access, bearer.id), time, clock::wall_ms)
+                    .left_ms(&access, bearer.id, time, clock::wall_ms)
                     .and_then(|_| access.rights(bearer.id, time)),
             };
             (token, rights.and_then(|rights| rights.check_cluster(need)))
         };
-        let (mut token, mut verdict) = judge();
+        let (mut token, mut verdict) = check_caller();
         // A secret that has ended must not use up the rate of its successor.
         let has_ended = verdict.is_err_and(|error| error.code() == Code::Unauthenticated);
         if let Some(Err(error)) = token.as_ref().filter(|_| !has_ended).map(|it| self.count(it)) {
@@ -324,15 +328,18 @@ impl Node {
         let insists = need == ClusterRight::Admin
             && token.is_none()
             && verdict.is_ok()
-            && !self.gate.is_open();
+            && !self.access_cache.is_open();
         let is_passed_on = need == ClusterRight::None && verdict.is_ok();
-        let last = if is_passed_on { Judge::Engine } else { Judge::Gate };
-        if insists || is_ours && doubted || self.gate.is_due(last, clock::monotonic) {
-            let refreshed =
-                if insists { self.refresh(PATIENCE).await } else { self.refresh_if_led().await };
-            (token, verdict) = judge();
+        let last = if is_passed_on { Checker::Engine } else { Checker::AccessCache };
+        if insists || is_ours && doubted || self.access_cache.is_due(last, clock::monotonic) {
+            let refreshed = if insists {
+                self.refresh(LEADER_TIMEOUT).await
+            } else {
+                self.refresh_if_led().await
+            };
+            (token, verdict) = check_caller();
             if refreshed.is_err() && token.is_none() {
-                let is_unsure = self.gate.confirmed().is_none();
+                let is_unsure = self.access_cache.confirmed().is_none();
                 let may_be_new = is_ours && (verdict.is_err() || is_unsure);
                 let knows_nothing = insists && is_unsure && self.view().matched_of == 0;
                 if may_be_new || knows_nothing {
@@ -342,7 +349,7 @@ impl Node {
         }
         // Tokens are about to be turned on, and this may be the first one. The caller should retry.
         let is_unclaimed = || {
-            let (access, _) = self.gate.table();
+            let (access, _) = self.access_cache.table();
             verdict.is_err() && (access.is_unclaimed() || access.find(&AWAITED).is_some())
         };
         if is_ours && (verdict == Err(AccessError::NoToken) || is_unclaimed()) {
@@ -382,8 +389,8 @@ impl Node {
     ) -> Result<Option<String>, Refusal> {
         let (secret, hash) = secret::generate().map_err(|_| Refusal::Internal)?;
         loop {
-            let mut step = self.refresh(PATIENCE).await;
-            let (access, _) = self.gate.table();
+            let mut step = self.refresh(LEADER_TIMEOUT).await;
+            let (access, _) = self.access_cache.table();
             let first = supplied.filter(|_| takes_supplied(&access));
             if step.is_ok() && access.is_enabled() && !access.is_unclaimed() {
                 if supplied.is_some_and(|hash| access.find(&hash).is_none()) {
@@ -397,7 +404,7 @@ impl Node {
             }
             if step.is_ok() {
                 let change = AccessChange::Enable(first.unwrap_or(hash));
-                step = self.own().await.change_access(change, PATIENCE).await.map(drop);
+                step = self.own().await.change_access(change, LEADER_TIMEOUT).await.map(drop);
             }
             match step {
                 Ok(()) => return Ok(first.is_none().then_some(secret)),
@@ -410,20 +417,20 @@ impl Node {
     /// Returns, once there is a leader, whether tokens could be turned on only with a new secret.
     pub async fn needs_new_token(self: &Arc<Self>, is_supplied: bool) -> Result<bool, Refusal> {
         loop {
-            match self.refresh(PATIENCE).await {
+            match self.refresh(LEADER_TIMEOUT).await {
                 Ok(()) => break,
                 Err(Refusal::ShuttingDown) => return Err(Refusal::ShuttingDown),
                 Err(_) => runtime::sleep(Duration::from_millis(100)).await,
             }
         }
-        let (access, _) = self.gate.table();
+        let (access, _) = self.access_cache.table();
         let is_on = access.is_enabled() && !access.is_unclaimed();
         Ok(!is_on && !(is_supplied && takes_supplied(&access)))
     }
 
     /// Returns whether a caller without a token is certain to be let in.
     pub fn is_open(&self) -> bool {
-        self.gate.is_open()
+        self.access_cache.is_open()
     }
 
     /// Works like [`admit`](Self::admit) for a request that takes or downloads a backup.
@@ -440,19 +447,19 @@ impl Node {
 
     /// Returns the roles and tokens as this server knows them, and the log time.
     pub fn table(&self) -> (Arc<Access>, u64) {
-        self.gate.table()
+        self.access_cache.table()
     }
 
     /// Returns whether all callers are refused until tokens are on.
     #[must_use]
     pub fn awaits_tokens(&self) -> bool {
-        self.gate.awaits_tokens()
+        self.access_cache.awaits_tokens()
     }
 
     /// Returns a channel that closes when that table changes.
     #[must_use]
     pub fn next_table(&self) -> Receiver<()> {
-        self.gate.next_change()
+        self.access_cache.next_change()
     }
 }
 

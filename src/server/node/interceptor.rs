@@ -1,7 +1,6 @@
 //! The one switch for the tests of front ends: it shows them a node's calls, and lets them delay or
 //! fail any of these. Without it, a call costs one atomic load.
 
-use super::Node;
 use copycat_protocol::{Refusal, Request};
 use futures_lite::future::Boxed;
 use std::fmt::Debug;
@@ -32,8 +31,8 @@ pub enum Call<'a> {
         /// The longest time to wait.
         wait: Duration,
     },
-    /// The next page of a view of keys, or the next piece of a backup, is read.
-    Piece,
+    /// The next page of a view of keys, or the next chunk of a backup, is read.
+    Chunk,
 }
 
 /// A future that a call awaits first. If it fails, so does the call, without any effect.
@@ -46,6 +45,10 @@ type Intercept = dyn Fn(Call<'_>) -> Option<Detour> + Send + Sync;
 pub(crate) struct Interceptor(Arc<OnceLock<Box<Intercept>>>);
 
 impl Interceptor {
+    pub(super) fn set(&self, intercept: Box<Intercept>) {
+        assert!(self.0.set(intercept).is_ok(), "it is set only once");
+    }
+
     pub(super) fn is_set(&self) -> bool {
         self.0.get().is_some()
     }
@@ -63,20 +66,5 @@ impl Interceptor {
                 None => Ok(()),
             }
         }
-    }
-}
-
-impl Node {
-    /// Shows each further call of this server to `intercept`. Sequential queries then go through
-    /// the driver too, so that it sees them. This is for tests only.
-    ///
-    /// # Panics
-    /// Panics if the server has such a function already.
-    #[doc(hidden)]
-    pub fn intercept(
-        &self,
-        intercept: impl Fn(Call<'_>) -> Option<Detour> + Send + Sync + 'static,
-    ) {
-        assert!(self.interceptor.0.set(Box::new(intercept)).is_ok(), "it is set only once");
     }
 }

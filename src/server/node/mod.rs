@@ -6,53 +6,46 @@
 //! command that was submitted.
 
 mod access;
-mod expiring;
-mod figures;
-mod inspect;
+mod expiring_tokens;
 mod interceptor;
 #[cfg(feature = "jwt")]
 pub(crate) mod jwt;
-mod limits;
-mod log;
 mod members;
-mod new_admin;
-mod pause;
-mod poll;
-mod polls;
-mod readiness;
-mod reports;
+mod monitoring;
+mod poll_order;
+mod restored_token;
 mod sessions;
-mod snapshots;
-mod stale;
 mod status;
+mod storage;
 mod store;
 mod timing;
+mod token_uses;
 mod typed;
-mod uses;
+mod waits;
 
 pub use crate::inbox::Compaction;
 pub use crate::monitor::events::{ClusterEvent, Feed};
 pub(crate) use copycat_protocol::{Caller, Poll, Read};
-pub use expiring::is_expiring;
-pub use figures::{BudgetUse, Figures};
-pub use inspect::{Inspection, SessionNote, Troubles};
+pub use expiring_tokens::is_expiring;
 pub use interceptor::{Call, Detour};
 #[cfg(feature = "jwt")]
 pub use jwt::keys::of_set as public_keys;
-pub use poll::Polled;
-pub use readiness::Checks;
-pub use reports::{Report, Unheard};
-pub use sessions::{KeptAlive, Registered, SessionPage, SessionView};
-pub use snapshots::{Backup, SnapshotTaken};
+pub use members::{Report, Unheard};
+pub use monitoring::{BudgetUse, Figures, Inspection, SessionNote, Troubles};
+pub(crate) use restored_token::add_restored_token;
+pub use sessions::{KeptAlive, Polled, Registered, SessionPage, SessionView};
+pub use status::Checks;
+pub use storage::{Backup, SnapshotTaken};
 pub use timing::{FollowerStages, Stages};
+pub(crate) use token_uses::maintain_tokens;
 pub use typed::Typed;
 
+use super::access_cache::{AccessCache, Connected};
 use super::audit::Audit;
 use super::changes::ChangeFeed;
 use super::clock;
 use super::driver::Shared;
-use super::gate::{Connected, Gate};
-use super::inbox::{Event, Inbox};
+use super::inbox::{Event, Inbox, Inspector};
 use super::monitor::Monitor;
 use super::monitor::etcd::EtcdPorts;
 use super::monitor::feed::{Feeds, Page};
@@ -64,7 +57,7 @@ use super::waiters::{Waiter, Waiters};
 use crate::engine::machine::{Ask, CompactionMode, MachineType, Outcome, Topic};
 use crate::engine::sessions::{EventPage, Submit};
 use crate::engine::{Consistency, Index, ServerId, SessionId};
-use access::Asker;
+use access::TableWaiter;
 use async_channel::{Receiver, Sender};
 use async_lock::Semaphore;
 use copycat_protocol::access::{ANONYMOUS, ClusterRight, Proof, TokenId};
@@ -73,13 +66,15 @@ use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use copycat_runtime::meter::Meter;
 use interceptor::Interceptor;
-use polls::Polls;
+use poll_order::Polls;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The maximum size of the events in one reply, in bytes. One batch is always returned, however
 /// large it is.
 const EVENT_BYTES: u32 = 1024 * 1024;
+/// The pause of a stale read while the server applies its log.
+const STALE_READ_PAUSE: Duration = Duration::from_millis(20);
 
 /// The result of a request.
 type Answered = Result<Reply, Refusal>;
@@ -87,9 +82,11 @@ type Answered = Result<Reply, Refusal>;
 /// Returns the submission of an encoded command by a caller.
 fn submission(operation: Vec<u8>, caller: Caller) -> Submit {
     // The leader chooses the mode.
-    let (operation, mode) = (operation.into(), CompactionMode::Default as u8);
+    let operation = operation.into();
+    let mode = CompactionMode::Default as u8;
     let Caller { session, sequence, idempotency_key: key } = caller;
-    let (session, sequence) = (session.unwrap_or(0), sequence.unwrap_or(0));
+    let session = session.unwrap_or(0);
+    let sequence = sequence.unwrap_or(0);
     Submit::Command { operation, mode, session, sequence, key }
 }
 
@@ -125,8 +122,8 @@ pub struct Node {
     feeds: Feeds,
     pub(crate) changes: ChangeFeed,
     monitor: Arc<Monitor>,
-    pub(crate) gate: Gate,
-    askers: (Sender<Asker>, Receiver<Asker>),
+    pub(crate) access_cache: AccessCache,
+    table_waiters: (Sender<TableWaiter>, Receiver<TableWaiter>),
     pub(crate) audit: Option<Audit>,
     pub(crate) interceptor: Interceptor,
     #[cfg(feature = "jwt")]
@@ -138,16 +135,23 @@ pub struct Node {
     _connected: Option<Arc<Connected>>,
 }
 
+/// The parts of a server that a [`Node`] reaches.
+pub(crate) struct Parts {
+    pub(crate) inbox: Inbox,
+    pub(crate) driver: Arc<Shared>,
+    pub(crate) views: Views,
+    pub(crate) waiters: Waiters,
+    pub(crate) feeds: Feeds,
+    pub(crate) changes: ChangeFeed,
+    pub(crate) monitor: Arc<Monitor>,
+    pub(crate) access_cache: AccessCache,
+    pub(crate) audit: Option<Audit>,
+}
+
 impl Node {
-    pub(crate) fn new(
-        (id, machine, has_store): (ServerId, MachineType, bool),
-        inbox: Inbox,
-        driver: Arc<Shared>,
-        views: Views,
-        (waiters, feeds, changes): (Waiters, Feeds, ChangeFeed),
-        monitor: Arc<Monitor>,
-        (gate, audit): (Gate, Option<Audit>),
-    ) -> Self {
+    pub(crate) fn new(id: ServerId, machine: MachineType, has_store: bool, parts: Parts) -> Self {
+        let Parts { inbox, driver, views, waiters, feeds, changes, monitor, access_cache, audit } =
+            parts;
         let common = Common {
             started: clock::monotonic(),
             sample: Mutex::new("null".into()),
@@ -167,8 +171,8 @@ impl Node {
             feeds,
             changes,
             monitor,
-            gate,
-            askers: async_channel::unbounded(),
+            access_cache,
+            table_waiters: async_channel::unbounded(),
             audit,
             interceptor: Interceptor::default(),
             #[cfg(feature = "jwt")]
@@ -222,17 +226,17 @@ impl Node {
     ///
     /// # Errors
     /// Returns an error if the driver is too busy or has ended. The request then had no effect.
-    pub(crate) fn hand_in(&self, request: Request, timeout: Duration) -> Result<Awaited, Refusal> {
+    pub(crate) fn enqueue(&self, request: Request, timeout: Duration) -> Result<Awaited, Refusal> {
         let (reply, answer) = async_channel::bounded(1);
-        self.hand_in_for(request, timeout, ReplyTo::One(reply))?;
+        self.enqueue_for(request, timeout, ReplyTo::One(reply))?;
         Ok(Awaited(answer))
     }
 
     /// Sends a request to the driver, in the order of the calls. The reply goes to `reply`.
     ///
     /// # Errors
-    /// Returns the same errors as [`hand_in`](Self::hand_in).
-    pub(crate) fn hand_in_for(
+    /// Returns the same errors as [`enqueue`](Self::enqueue).
+    pub(crate) fn enqueue_for(
         &self,
         request: Request,
         timeout: Duration,
@@ -246,7 +250,7 @@ impl Node {
         let inbox = self.inbox.clone();
         runtime::spawn(async move {
             match detour.await {
-                Ok(()) => inbox.bring(Event::Request { request, timeout, reply }).await,
+                Ok(()) => inbox.send_waiting(Event::Request { request, timeout, reply }).await,
                 Err(refusal) => reply.answer(Err(refusal)),
             }
         });
@@ -256,7 +260,7 @@ impl Node {
     /// Sends a request to the driver and waits for the reply.
     pub(crate) async fn ask(&self, request: Request, timeout: Duration) -> Answered {
         let (reply, answer) = futures_channel::oneshot::channel();
-        self.hand_in_for(request, timeout, ReplyTo::Once(reply))?;
+        self.enqueue_for(request, timeout, ReplyTo::Once(reply))?;
         answer.await.map_err(|_| Refusal::LeaderLost)?
     }
 
@@ -321,6 +325,36 @@ impl Node {
         self.driver.try_lock().ok()?.as_ref()?.query_now(index, signed.as_ref().unwrap_or(ask))
     }
 
+    /// Returns a handle whose sequential reads accept any committed state, if those of this one
+    /// need a leader first. They do until the server has caught up after its start.
+    #[must_use]
+    pub fn accepting_stale(&self) -> Option<Self> {
+        let is_needed = !self.started().is_closed();
+        is_needed.then(|| Self { accepts_stale: true, ..self.clone() })
+    }
+
+    /// Answers a query from any committed state, without a leader.
+    async fn query_stale(&self, ask: Ask, read: Read) -> Answered {
+        // The state must be as new as the table that has admitted the caller.
+        let index = self.admit_query(read.index)?.max(self.access_cache.table().0.index());
+        let ask = ask.by(self.signer());
+        let end = clock::monotonic() + read.timeout;
+        self.offer(Event::RecallCommit)?;
+        while let Some(left) = end.checked_sub(clock::monotonic()) {
+            let ask = ask.clone();
+            let event = |reply: Sender<_>| {
+                Event::Inspect(Inspector(Box::new(move |engine| {
+                    drop(reply.try_send(engine.query_stale(index, &ask)));
+                })))
+            };
+            match self.ask_driver(left, event).await? {
+                Some(answered) => return answered,
+                None => runtime::sleep(STALE_READ_PAUSE).await,
+            }
+        }
+        Err(Refusal::Timeout { maybe_applied: false })
+    }
+
     /// Returns a session's events after an index, or after the acknowledged one if it is `None`.
     /// The state is at or above `floor`.
     pub(crate) async fn events(
@@ -338,6 +372,19 @@ impl Node {
             Outcome::Events(page) => Ok((reply, page)),
             _ => Err(Refusal::Internal),
         }
+    }
+
+    /// Shows each further call of this server to `intercept`. Sequential queries then go through
+    /// the driver too, so that it sees them. This is for tests only.
+    ///
+    /// # Panics
+    /// Panics if the server has such a function already.
+    #[doc(hidden)]
+    pub fn intercept(
+        &self,
+        intercept: impl Fn(Call<'_>) -> Option<Detour> + Send + Sync + 'static,
+    ) {
+        self.interceptor.set(Box::new(intercept));
     }
 
     /// Returns the measurements of the server.
@@ -383,7 +430,7 @@ impl Node {
     ///
     /// # Errors
     /// Returns an error if the driver is too busy or has ended.
-    pub(crate) fn inquire(
+    pub(crate) fn ask_member(
         &self,
         member: ServerId,
         question: Question,
@@ -398,7 +445,7 @@ impl Node {
     /// # Errors
     /// Returns an error if the driver does not reply in time, is too busy, or has ended. After a
     /// timeout the requested operation continues.
-    pub(crate) async fn hear<T>(
+    pub(crate) async fn ask_driver<T>(
         &self,
         timeout: Duration,
         event: impl FnOnce(Sender<T>) -> Event,
@@ -452,7 +499,7 @@ impl Node {
     ///
     /// # Errors
     /// Returns an error if there are too many waiters.
-    pub(crate) fn wait_for_news(&self) -> Result<Waiter, Refusal> {
+    pub(crate) fn wait_for_event(&self) -> Result<Waiter, Refusal> {
         self.feeds.wait().ok_or_else(|| self.overloaded(Limit::Waiters))
     }
 

@@ -1,4 +1,5 @@
-//! The state of this server and its cluster, as of a moment ago. Nothing here waits for the driver.
+//! The state of this server and its cluster as of a moment ago, and whether the server is ready.
+//! All ports, and a supervisor's probe, get the same answer. Nothing here waits for the driver.
 
 use super::Node;
 use crate::clock;
@@ -7,24 +8,39 @@ use crate::monitor::view::View;
 use copycat_api::backups::BackupStatus;
 use copycat_api::cluster::{ClusterView, MemberView, SettingsView};
 use copycat_api::disks::DiskUsage;
+use copycat_api::notes::{Note, NoteKind};
 use copycat_api::server::{LogView, ServerView, SnapshotView};
 use copycat_protocol::access::{Right, Space};
 use copycat_protocol::layout::Layout;
+use serde_json::{Map, Value};
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
+
+/// The message of a server that is not ready because its log is lost.
+const LOST: &str = "this server lost its log, or counts as one that did (a power failure under a \
+                    durability below always), and has not yet got from its leader what it may lack";
+/// The message of a server that is not ready because its log is disputed.
+const DISPUTED: &str = "the log of a voter lacks entries that are committed here: see the warning \
+                        in this server's output";
+const UNAPPLIED: &str = "some committed entries are not yet applied on this server";
+const UNMIGRATED: &str = "the cluster is below feature level 8: start a majority of its servers \
+                          with this release, or run `copycat cluster level --finalize` at one of \
+                          0.6.0";
 
 /// Returns the view of a configuration, including the state of its members as known to this server.
 pub(super) fn cluster(view: &View, configuration: &Configuration, layout: &Layout) -> ClusterView {
-    let (last, now) = (view.matched_of, clock::monotonic());
+    let last = view.matched_of;
+    let now = clock::monotonic();
     let members = configuration.members.iter().map(|(&id, m)| {
         let match_index = view.matched.get(&id).copied();
         let contact = view.contact.get(&id).copied();
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let place = layout.members.get(&id);
+        let placement = layout.members.get(&id);
         MemberView {
             id,
             member_type: m.member_type.name().into(),
-            becoming: m.becoming.map(|it| it.name().into()),
+            becoming: m.becoming.map(|kind| kind.name().into()),
             status: m.status.name().into(),
             priority: u64::from(configuration.priority_of(id)),
             identity: m.identity.map(|identity| format!("{identity:016x}")),
@@ -39,9 +55,9 @@ pub(super) fn cluster(view: &View, configuration: &Configuration, layout: &Layou
             }),
             disk_full: (match_index.is_some() || id == view.status.id)
                 .then(|| view.full.contains(&id)),
-            zone: place.map(|it| it.zone.clone()).unwrap_or_default(),
-            auto_promote: place.and_then(|it| it.is_barred.then_some(false)),
-            stands_in_for: place.and_then(|it| it.stands_in_for),
+            zone: placement.map(|placement| placement.zone.clone()).unwrap_or_default(),
+            auto_promote: placement.and_then(|placement| placement.is_barred.then_some(false)),
+            stands_in_for: placement.and_then(|placement| placement.stands_in_for),
         }
     });
     ClusterView {
@@ -128,6 +144,25 @@ pub(super) fn server(view: &View, started: Duration) -> ServerView {
     }
 }
 
+/// The conditions for a server to be ready, by name.
+#[derive(Clone, Debug, Default)]
+pub struct Checks(pub Vec<(&'static str, Result<(), String>)>);
+
+impl Checks {
+    /// Returns true if all checks pass.
+    #[must_use]
+    pub fn pass(&self) -> bool {
+        self.0.iter().all(|(_, check)| check.is_ok())
+    }
+
+    /// Returns the result of each check by name: `ok`, or why it fails.
+    #[must_use]
+    pub fn to_json(&self) -> Map<String, Value> {
+        let text = |check: &Result<(), String>| check.clone().err().unwrap_or_else(|| "ok".into());
+        self.0.iter().map(|(name, check)| ((*name).to_string(), text(check).into())).collect()
+    }
+}
+
 impl Node {
     /// Returns the server's role and term, the leader, and the committed and applied indexes.
     #[must_use]
@@ -191,5 +226,88 @@ impl Node {
         let may_read = |key: &[u8]| self.allows(Space::Keys, key, Right::Read);
         let reports = self.monitor().reports().clone();
         reports.iter().map(|(&id, it)| DiskUsage::new(id, it, may_read)).collect()
+    }
+
+    /// Returns the readiness checks of this server with their results.
+    #[must_use]
+    pub fn checks(&self) -> Checks {
+        let view = self.view();
+        let monitor = self.monitor();
+        let s = &view.status;
+        let check = |ok: bool, why: &str| if ok { Ok(()) } else { Err(why.to_string()) };
+        let mut leaderless =
+            "no leader is known: a majority of the servers must run and reach each other"
+                .to_string();
+        if !view.unreached.is_empty() {
+            leaderless += &format!("; this server cannot reach {}", view.unreached.join("; "));
+        }
+        let log = check(!s.lost_log, LOST).and(check(!s.is_disputed, DISPUTED));
+        // A Service must not send writes to a founder that would store them on one disk only.
+        let is_founding = monitor.has_siblings.load(Ordering::Relaxed)
+            && view.configuration.removed.is_empty()
+            && view.configuration.voters().count() == 1;
+        let founded =
+            check(!is_founding, "only the founder votes: wait for the other pods to join");
+        let migrated = check(!view.configuration.needs_migration(), UNMIGRATED);
+        let mut checks = vec![
+            ("leader", check(s.leader.is_some(), &leaderless).and(founded)),
+            ("log", log.and(check(!s.is_hung, "a flush hangs: check the disk"))),
+            ("caught_up", migrated.and(check(s.ready, UNAPPLIED))),
+        ];
+        if self.is_stopping() {
+            checks.insert(0, ("running", Err("this server is stopping: use another".into())));
+        }
+        Checks(checks)
+    }
+
+    /// Returns whether the server is ready: all of its [checks](Self::checks) pass.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        self.checks().pass()
+    }
+
+    /// Returns whether the server has begun to stop. Its waits then end early, and so do streams.
+    pub fn is_stopping(&self) -> bool {
+        self.stop().has_begun()
+    }
+
+    /// Returns a channel that closes when it begins to stop.
+    #[must_use]
+    pub fn stopping(&self) -> async_channel::Receiver<()> {
+        self.stop().signal()
+    }
+
+    /// Returns whether the server has been unready for longer than an election takes.
+    #[must_use]
+    pub fn is_cut_off(&self) -> bool {
+        self.views.read(|_, is_cut_off| is_cut_off)
+    }
+
+    /// Waits until that is so.
+    pub async fn outage(&self) {
+        self.views.outage().await;
+    }
+
+    /// Returns a channel that closes when the server has first caught up with a leader.
+    #[must_use]
+    pub fn started(&self) -> async_channel::Receiver<()> {
+        self.views.started()
+    }
+
+    /// Returns the problems that do not affect readiness, such as members that this server cannot
+    /// reach, and why.
+    #[must_use]
+    pub fn notes(&self) -> Vec<Note> {
+        let view = self.view();
+        let monitor = self.monitor();
+        let unreached = self.views.unreached().by_member().into_iter();
+        let unreached =
+            unreached.map(|(id, line)| (NoteKind::Unreached(id), format!("cannot reach {line}")));
+        let full = view.full.iter().map(|&id| match id == view.status.id {
+            true => format!("the disk of this server is full: {}", monitor.disk_advice(id)),
+            false => format!("the disk of server {id} is full: {}", monitor.disk_advice(id)),
+        });
+        let full = full.map(|text| (NoteKind::FullDisk, text));
+        unreached.chain(full).chain(monitor.directory_warnings.notes()).collect()
     }
 }

@@ -1,9 +1,9 @@
 //! The handle of a node that runs the store.
 
 use super::{Caller, Read, Typed};
-use crate::attendance::Attendance;
 use crate::engine::machine::Executor;
 use crate::inbox::{Event, Inspector};
+use crate::lock_waits::LockWaits;
 use crate::memory;
 use crate::store::{self, Store};
 use copycat_protocol::Consistency;
@@ -17,13 +17,13 @@ use std::time::Duration;
 const NEEDS_NO_RIGHTS: store::Query = store::Query::LockDelay { session: 0 };
 
 impl Typed<Store> {
-    pub(crate) fn attendance(&self) -> &Arc<Attendance> {
-        &self.inbox.attendance
+    pub(crate) fn lock_waits(&self) -> &Arc<LockWaits> {
+        &self.inbox.lock_waits
     }
 
     /// Returns the name of this run of the server in the tickets of its waits.
     pub(crate) fn host(&self) -> Host {
-        Host { server: self.id(), run: self.attendance().run }
+        Host { server: self.id(), run: self.lock_waits().run }
     }
 
     /// Works like [`operate`](Self::operate), and returns the output in the reply.
@@ -47,22 +47,22 @@ impl Typed<Store> {
         is_large || self.views().read(|view, _| view.status.leader != Some(self.id()))
     }
 
-    /// Reads with this handle's rights by the gate's table.
+    /// Reads with this handle's rights by the cached table.
     pub fn with_own_rights<T>(
         &self,
         read: impl FnOnce(Rights<'_>) -> Result<T, AccessError>,
     ) -> Result<T, AccessError> {
-        let (table, time) = self.gate.table();
+        let (table, time) = self.access_cache.table();
         self.rights(&table, time).and_then(read)
     }
 
-    /// Reads with this handle's current rights. The gate may not have the table `known` yet.
+    /// Reads with this handle's current rights. The cache may not have the table `known` yet.
     pub fn with_rights<T>(
         &self,
         known: &Access,
         read: impl FnOnce(Rights<'_>) -> Result<T, AccessError>,
     ) -> Result<T, Refusal> {
-        let (table, time) = self.gate.table();
+        let (table, time) = self.access_cache.table();
         let newer = if known.index() > table.index() { known } else { &table };
         self.rights(newer, time).and_then(read).map_err(Refusal::Access)
     }
@@ -75,7 +75,7 @@ impl Typed<Store> {
         take: impl FnOnce(&Executor<Store>) -> T + Send + Sync + 'static,
     ) -> Option<T> {
         // A server that lags or distrusts its state forwards the query.
-        let (seen, _) = self.look(&NEEDS_NO_RIGHTS, read).await.ok()?;
+        let (seen, _) = self.ask_machine(&NEEDS_NO_RIGHTS, read).await.ok()?;
         let least = (seen.served_by == self.id()).then_some(seen.index)?;
         if let Ok(driver) = self.driver.try_lock()
             && let Some(store) = driver.as_ref()?.executor().filter(|it| it.applied() >= least)
@@ -88,7 +88,7 @@ impl Typed<Store> {
                 drop(reply.try_send(store.map(take)));
             })))
         };
-        self.hear(read.timeout, event).await.ok()?
+        self.ask_driver(read.timeout, event).await.ok()?
     }
 
     /// Works like [`inspect`](Self::inspect), but tries until this server can answer by itself,
@@ -101,9 +101,10 @@ impl Typed<Store> {
         const PAUSE: Duration = Duration::from_millis(20);
         // The leader answers such a read. This server's state then only has to reach its index.
         while read.consistency != Consistency::Sequential {
-            match self.look(&NEEDS_NO_RIGHTS, read).await {
+            match self.ask_machine(&NEEDS_NO_RIGHTS, read).await {
                 Ok((seen, _)) => {
-                    (read.consistency, read.index) = (Consistency::Sequential, seen.index);
+                    read.consistency = Consistency::Sequential;
+                    read.index = seen.index;
                 }
                 Err(_) => copycat_runtime::sleep(PAUSE).await,
             }
@@ -116,9 +117,9 @@ impl Typed<Store> {
         }
     }
 
-    /// Works like [`look`](Self::look), and returns the answer in the reply.
+    /// Works like [`ask_machine`](Self::ask_machine), and returns the answer in the reply.
     pub async fn read(&self, query: &Query, read: Read) -> Result<Reply<Answer>, Refusal> {
-        let (seen, answer) = self.look(query, read).await?;
+        let (seen, answer) = self.ask_machine(query, read).await?;
         let mut reply = seen.with(answer);
         if let Answer::Quotas(usage) = &mut reply.output {
             usage.memory.most = memory::quota(usage.memory.most, self.view().least_memory);

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 /// The time for which a traced command waits for followers that do not have its entry yet, and the
 /// pause between two looks.
-const TRACE_PATIENCE: Duration = Duration::from_millis(500);
+const TRACE_TIMEOUT: Duration = Duration::from_millis(500);
 const TRACE_PAUSE: Duration = Duration::from_millis(5);
 
 /// The difference that clock readings at different moments may make.
@@ -53,10 +53,10 @@ impl Node {
         if server == self.id() {
             return self.monitor().timeline.followers(index);
         }
-        let Ok(answer) = self.inquire(server, Question::Followers(index)) else {
+        let Ok(answer) = self.ask_member(server, Question::Followers(index)) else {
             return Vec::new();
         };
-        match runtime::timeout(TRACE_PATIENCE, answer.recv()).await {
+        match runtime::timeout(TRACE_TIMEOUT, answer.recv()).await {
             Ok(Ok(Some(found))) => decode(&found).unwrap_or_default(),
             _ => Vec::new(),
         }
@@ -68,7 +68,7 @@ impl Node {
         let begun = Instant::now();
         loop {
             let found = self.followed(index, server).await;
-            if begun.elapsed() >= TRACE_PATIENCE || found.iter().all(|one| one.flush.is_some()) {
+            if begun.elapsed() >= TRACE_TIMEOUT || found.iter().all(|one| one.flush.is_some()) {
                 let shown = |one: Followed| FollowerStages {
                     member: one.id,
                     append: one.append.map(time),
@@ -100,7 +100,8 @@ impl Node {
                 (Some(before.saturating_sub(append)), append)
             }
         };
-        let (flush, replicate) = (stages.flush.map(time), time(stages.replicate));
+        let flush = stages.flush.map(time);
+        let replicate = time(stages.replicate);
         Some(Stages { forward, append, flush, replicate, apply: time(stages.apply) })
     }
 
@@ -108,6 +109,6 @@ impl Node {
     /// its log. `is_asked` means that the request had `?trace`.
     pub fn traced(&self, server: u64, trace: u128, index: u64, is_asked: bool) {
         // A line of the log is not worth a wait.
-        let _ = self.inquire(server, Question::Traced { trace, index, is_asked });
+        let _ = self.ask_member(server, Question::Traced { trace, index, is_asked });
     }
 }

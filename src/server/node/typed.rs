@@ -54,7 +54,7 @@ impl<M: StateMachine> Typed<M> {
     /// the channel is closed.
     ///
     /// # Errors
-    /// Returns the same errors as [`hand_in`](Self::hand_in).
+    /// Returns the same errors as [`enqueue`](Self::enqueue).
     pub(crate) fn operate_for(
         &self,
         command: &M::Command,
@@ -64,7 +64,7 @@ impl<M: StateMachine> Typed<M> {
     ) -> Result<Awaited, Refusal> {
         let (reply, answer) = async_channel::bounded(1);
         let request = Request::Submit(Self::submission(command, caller));
-        self.hand_in_for(request, timeout, ReplyTo::Leaving(reply, left))?;
+        self.enqueue_for(request, timeout, ReplyTo::Leaving(reply, left))?;
         Ok(Awaited(answer))
     }
 
@@ -94,15 +94,20 @@ impl<M: StateMachine> Typed<M> {
     }
 
     /// Runs a query on the state machine, and returns its answer. The reply's output may be empty.
-    pub async fn look(&self, query: &M::Query, read: Read) -> Result<(Reply, M::Answer), Refusal> {
+    pub async fn ask_machine(
+        &self,
+        query: &M::Query,
+        read: Read,
+    ) -> Result<(Reply, M::Answer), Refusal> {
         let query = M::Codec::encode(query);
-        if let Some(answered) = self.look_at_once(&query, read) {
+        if let Some(answered) = self.ask_machine_at_once(&query, read) {
             return Ok(answered);
         }
         Self::answer(self.query(Ask::Machine(query), read).await?)
     }
 
-    /// Works like [`look`](Self::look), and keeps no reference to the query while it waits.
+    /// Works like [`ask_machine`](Self::ask_machine), and keeps no reference to the query while it
+    /// waits.
     pub async fn ask_for(
         &self,
         query: M::Query,
@@ -114,7 +119,7 @@ impl<M: StateMachine> Typed<M> {
     }
 
     /// Works like [`Node::query_at_once`], and spares the answer two copies.
-    fn look_at_once(&self, query: &[u8], read: Read) -> Option<(Reply, M::Answer)> {
+    fn ask_machine_at_once(&self, query: &[u8], read: Read) -> Option<(Reply, M::Answer)> {
         if read.consistency != Consistency::Sequential || self.interceptor.is_set() {
             return None;
         }
@@ -127,7 +132,7 @@ impl<M: StateMachine> Typed<M> {
         self.driver.try_lock().ok()?.as_ref()?.machine_now().map(read)
     }
 
-    /// Works like [`peek`](Self::peek), but waits for the end of the driver's turn.
+    /// Reads this server's state machine after the driver's turn. No rights are checked.
     pub fn peek_soon<T>(&self, read: impl FnOnce(&M) -> T) -> Option<T> {
         self.driver.lock().ok()?.as_ref()?.machine_now().map(read)
     }

@@ -6,7 +6,7 @@
 //! list. An address at which it was reached, and that it names itself, becomes a change of the
 //! configuration.
 
-use super::{Door, Known};
+use super::{Known, PeerContext};
 use crate::engine::{Change, Configuration, Identity, MEMBERS, ServerId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub(super) struct Hints {
     listed: BTreeMap<ServerId, String>,
 }
 
-impl Door {
+impl PeerContext {
     /// Records the bootstrap list that this server was started with.
     pub(crate) fn list(&self, members: impl IntoIterator<Item = (ServerId, String)>) {
         self.lock().hints.listed = members.into_iter().collect();
@@ -88,8 +88,9 @@ impl Door {
         let member = known.configuration.members.get(&id)?;
         let claims = known.hints.claimed.get(&id).is_some_and(|claimed| claimed == address);
         let moved = claims && member.identity == Some(identity) && member.peer != address;
-        let (peer, http, member_type) =
-            (address.to_string(), member.http.clone(), member.member_type);
+        let peer = address.to_string();
+        let http = member.http.clone();
+        let member_type = member.member_type;
         moved.then_some(Change::Join { id, identity, peer, http, member_type })
     }
 }
@@ -100,50 +101,51 @@ mod tests {
     use super::*;
     use crate::engine::NamedSettings;
 
-    fn door() -> Door {
+    fn context() -> PeerContext {
         let mut configuration = Configuration::bootstrap([(1, "a".into()), (2, "b".into())]);
         configuration.members.get_mut(&2).expect("a member").identity = Some(20);
         let (http, peer, given) = (String::new(), "a".into(), NamedSettings::default());
         let me = Me { id: 1, identity: 10, digest: 0, http, peer, given };
-        Door::new(me, 7, configuration)
+        PeerContext::new(me, 7, configuration)
     }
 
     #[test]
     fn moved_member_is_looked_for_at_all_known_addresses() {
-        let door = door();
-        let addresses = |id| door.addresses(id).iter().map(ToString::to_string).collect::<Vec<_>>();
+        let context = context();
+        let addresses =
+            |id| context.addresses(id).iter().map(ToString::to_string).collect::<Vec<_>>();
         assert_eq!(addresses(2), ["b"]);
-        door.list([(1, "a".into()), (2, "b".into()), (3, "c".into())]);
+        context.list([(1, "a".into()), (2, "b".into()), (3, "c".into())]);
         assert_eq!(addresses(2), ["b"], "once");
-        door.list([(2, "listed".into())]);
-        door.claim(2, "claimed".into());
+        context.list([(2, "listed".into())]);
+        context.claim(2, "claimed".into());
         assert_eq!(addresses(2), ["b", "claimed", "listed"]);
         assert!(addresses(3).is_empty());
     }
 
     #[test]
     fn new_address_is_recorded_once_the_member_was_reached_there() {
-        let door = door();
-        assert_eq!(door.moved(2, 20, "new"), None, "it does not say that it is there");
-        door.claim(2, "new".into());
-        assert_eq!(door.moved(2, 20, "b"), None, "it is still where it was");
-        assert_eq!(door.moved(2, 21, "new"), None, "another directory");
-        let change = door.moved(2, 20, "new");
+        let context = context();
+        assert_eq!(context.moved(2, 20, "new"), None, "it does not say that it is there");
+        context.claim(2, "new".into());
+        assert_eq!(context.moved(2, 20, "b"), None, "it is still where it was");
+        assert_eq!(context.moved(2, 21, "new"), None, "another directory");
+        let change = context.moved(2, 20, "new");
         assert!(matches!(&change, Some(Change::Join { id: 2, identity: 20, peer, .. })
             if peer == "new"));
-        let mut configuration = door.lock().configuration.as_ref().clone();
+        let mut configuration = context.lock().configuration.as_ref().clone();
         configuration.members.get_mut(&2).expect("a member").peer = "new".into();
-        door.update(7, &configuration, &configuration);
-        assert_eq!(door.moved(2, 20, "new"), None, "it is recorded");
+        context.update(7, &configuration, &configuration);
+        assert_eq!(context.moved(2, 20, "new"), None, "it is recorded");
     }
 
     #[test]
     fn claimed_addresses_are_bounded() {
-        let door = door();
+        let context = context();
         for id in 2..1000 {
-            door.claim(id, "x".into());
+            context.claim(id, "x".into());
         }
-        assert!(door.lock().hints.claimed.len() <= MEMBERS + 1);
-        assert_eq!(door.addresses(2).len(), 2, "that of a member is kept");
+        assert!(context.lock().hints.claimed.len() <= MEMBERS + 1);
+        assert_eq!(context.addresses(2).len(), 2, "that of a member is kept");
     }
 }

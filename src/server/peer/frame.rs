@@ -52,11 +52,11 @@ pub(crate) enum Frame {
     Reached(String),
     /// The fields of the sender's [`Report`](copycat_protocol::report::Report).
     Report(Vec<(u32, Vec<u8>)>),
-    /// An answer of `length` bytes that is [packed](super::packing).
+    /// An answer of `length` bytes that is [packed](super::compression).
     PackedAnswer { id: RequestId, length: usize, bytes: Vec<u8> },
 }
 
-/// The place in a frame of the chunks with a number.
+/// The position in a frame of the chunks with a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Splice {
     pub(crate) number: u64,

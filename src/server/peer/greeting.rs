@@ -5,7 +5,7 @@ use crate::engine::{
     Configuration, ConfigurationError, Identity, Index, LEVEL, MemberType, NamedSettings, ServerId,
     Setting, Settings,
 };
-use crate::pods::Standing;
+use crate::pods::PodState;
 use async_std::io::{self, WriteExt};
 use bincode::{Decode, Encode};
 use copycat_client::wire;
@@ -152,7 +152,7 @@ pub(crate) enum Welcome {
     /// The connection is refused.
     Rejected(Rejection),
     /// The answer to a survey, from the server that advertises this peer address.
-    Standing { peer: String, standing: Standing },
+    PodState { peer: String, standing: PodState },
 }
 
 /// The reason why a server refuses another that dialed it.
@@ -223,8 +223,9 @@ impl std::fmt::Display for Rejection {
                 f.write_str(&refused(*setting, *given, *in_force))
             }
             Self::Setting { setting, given, here } => {
-                let (flag, given, here) =
-                    (setting.flag(), setting.text(*given), setting.text(*here));
+                let flag = setting.flag();
+                let given = setting.text(*given);
+                let here = setting.text(*here);
                 write!(
                     f,
                     "it was started with {flag} {here}, this server with {given}: give all \

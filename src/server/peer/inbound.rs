@@ -1,15 +1,15 @@
 //! Incoming connections of peers and native clients.
 
-use super::Door;
+use super::PeerContext;
 use super::chunks::Joiner;
+use super::compression::Compressor;
 use super::frame::Frame;
 use super::greeting::{self, Greeting, Hello, Purpose, Rejection, WIRE_VERSION, Welcome};
 use super::join::{JOIN_TIMEOUT, answers};
-use super::packing::Packing;
-use super::places::{Place, Places};
-use super::proving::{ALL_READ, CHUNKS, READING};
-use super::reading::{Reader, Reading, Report};
+use super::reading::{Reader, Reading, TrafficSink};
 use super::refusals::Refusals;
+use super::slots::{Slot, Slots};
+use super::tls_identity::{ALL_READ, CHUNKS, READING};
 use crate::clock;
 use crate::descriptors::{Accepting, Descriptors};
 use crate::engine::machine::Outcome;
@@ -42,8 +42,8 @@ const READ_BUFFER: usize = 64 * 1024;
 const RETRY: Duration = Duration::from_millis(100);
 
 /// The handler of all connections at one address.
-pub(crate) struct Hall {
-    door: Door,
+pub(crate) struct InboundPeers {
+    context: PeerContext,
     inbox: Inbox,
     clients: Clients,
     /// The way to the servers that want to join.
@@ -52,16 +52,21 @@ pub(crate) struct Hall {
     peers: bool,
     /// The maximum interval between two pings of a peer.
     silence: Duration,
-    places: Places,
+    slots: Slots,
     refusals: Refusals,
 }
 
 type Writer = Box<dyn AsyncWrite + Send + Unpin>;
 
 /// Accepts connections until the channel `ended` is closed. The connections then end, too.
-pub(crate) async fn listen(listener: Box<dyn Listener>, hall: Hall, ended: Receiver<()>) {
-    let hall = Arc::new(hall);
-    let (mut accepting, descriptors) = (Accepting::default(), Descriptors::of_process());
+pub(crate) async fn listen(
+    listener: Box<dyn Listener>,
+    inbound: InboundPeers,
+    ended: Receiver<()>,
+) {
+    let inbound = Arc::new(inbound);
+    let mut accepting = Accepting::default();
+    let descriptors = Descriptors::of_process();
     loop {
         let accepted = async { Some(listener.accept().await) };
         let over = async {
@@ -78,29 +83,34 @@ pub(crate) async fn listen(listener: Box<dyn Listener>, hall: Hall, ended: Recei
             }
         };
         accepting.went_well(listener.address());
-        let (hall, ended, place) =
-            (hall.clone(), ended.clone(), hall.places.greet(!descriptors.has_room()));
+        let slot = inbound.slots.greet(!descriptors.has_capacity());
+        let inbound = inbound.clone();
+        let ended = ended.clone();
         runtime::spawn(async move {
             let over = async {
                 let _ = ended.recv().await;
                 Ok(())
             };
-            if let Err(e) = hall.receive(stream, place).or(over).await {
+            if let Err(e) = inbound.receive(stream, slot).or(over).await {
                 debug!("a connection ended: {e}");
             }
         });
-        // A connection that lost its place ends before the next one is accepted.
+        // A connection that lost its slot ends before the next one is accepted.
         runtime::yield_now().await;
     }
 }
 
-/// This server's driver, and a peer with the way back to it.
-struct Ends<'a>(&'a Inbox, ServerId, &'a mut Writer);
+/// Tells this server's driver and the peer that the peer's bytes are arriving.
+struct TrafficReporter<'a> {
+    inbox: &'a Inbox,
+    peer: ServerId,
+    writer: &'a mut Writer,
+}
 
-impl Report for Ends<'_> {
+impl TrafficSink for TrafficReporter<'_> {
     async fn report(&mut self) -> io::Result<()> {
-        self.0.offer(Event::Traffic(self.1, Traffic::Incoming));
-        runtime::io_timeout(GREETING_TIMEOUT, self.2.write_all(&[READING])).await
+        self.inbox.offer(Event::Traffic(self.peer, Traffic::Incoming));
+        runtime::io_timeout(GREETING_TIMEOUT, self.writer.write_all(&[READING])).await
     }
 }
 
@@ -110,9 +120,9 @@ async fn answer(writer: &mut Writer, welcome: Welcome) -> io::Result<()> {
 }
 
 /// A peer that was accepted.
-struct Guest {
+struct AcceptedPeer {
     hello: Hello,
-    place: Place,
+    slot: Slot,
     proof: Proof,
     /// True if the peer is a member of the configuration, and not only of the cluster.
     member: bool,
@@ -126,41 +136,48 @@ enum End {
     Renewed,
 }
 
-impl Hall {
+impl InboundPeers {
     /// Creates a handler. `silence` is the maximum interval between two pings of a peer.
     pub(crate) fn new(
-        door: Door,
+        context: PeerContext,
         inbox: Inbox,
         transport: Arc<dyn Transport>,
         clients: Clients,
         peers: bool,
         silence: Duration,
     ) -> Self {
-        let (places, refusals) = (Places::default(), Refusals::default());
-        Self { door, inbox, clients, transport, peers, silence, places, refusals }
+        Self {
+            context,
+            inbox,
+            clients,
+            transport,
+            peers,
+            silence,
+            slots: Slots::default(),
+            refusals: Refusals::default(),
+        }
     }
 
-    async fn receive(&self, stream: Connection, place: Place) -> io::Result<()> {
+    async fn receive(&self, stream: Connection, slot: Slot) -> io::Result<()> {
         let remote = stream.remote.map(|address| address.to_string()).unwrap_or_default();
         let greeted = runtime::io_timeout(GREETING_TIMEOUT, async {
-            let (mut stream, proof) = secured::accept(self.door.tls.as_ref(), stream).await?;
+            let (mut stream, proof) = secured::accept(self.context.tls.as_ref(), stream).await?;
             Ok((greeting::read_greeting(&mut stream.reader).await?, stream, proof))
         });
-        let (greeting, Connection { reader, writer, .. }, proof) = place.keep(greeted).await?;
+        let (greeting, Connection { reader, writer, .. }, proof) = slot.keep(greeted).await?;
         let reader = BufReader::with_capacity(READ_BUFFER, reader);
         match greeting {
             Greeting::Client(hello) => {
-                // Clients have places of their own.
-                drop(place);
-                let _open = Open::count(&self.door.monitor.clients);
-                let budget = &self.door.monitor.budgets.requests;
-                runtime::in_line(self.clients.serve(reader, writer, (&hello, &remote), budget))
-                    .await
+                // Clients have slots of their own.
+                drop(slot);
+                let _open = Open::count(&self.context.monitor.clients);
+                let budget = &self.context.monitor.budgets.requests;
+                runtime::in_line(self.clients.serve(reader, writer, &hello, &remote, budget)).await
             }
             Greeting::Peer(_) if !self.peers => {
                 Err(io::Error::other("a peer connected to the client port"))
             }
-            Greeting::Peer(hello) => self.greeted(reader, writer, *hello, proof, place).await,
+            Greeting::Peer(hello) => self.greeted(reader, writer, *hello, proof, slot).await,
         }
     }
 
@@ -170,66 +187,64 @@ impl Hall {
         mut writer: Writer,
         mut hello: Hello,
         proof: Proof,
-        place: Place,
+        slot: Slot,
     ) -> io::Result<()> {
-        let door = &self.door;
+        let context = &self.context;
         let is_renewal = matches!(hello.purpose, Purpose::Renewal { .. });
         if let Purpose::Renewal { to } = hello.purpose {
             hello.purpose = Purpose::Peer { to };
         }
         // The proof comes first, because other rejections tell something about the cluster.
-        if let Err(rejection) = door.check_proof(&hello, &proof).and_then(|()| door.judge(&hello)) {
+        if let Err(rejection) =
+            context.check_proof(&hello, &proof).and_then(|()| context.validate(&hello))
+        {
             // A newer server greets again, in this version.
             if hello.version <= WIRE_VERSION
-                && self.refusals.is_news(
-                    (hello.from, hello.identity),
-                    rejection,
-                    clock::monotonic(),
-                )
+                && self.refusals.is_new((hello.from, hello.identity), rejection, clock::monotonic())
             {
                 warn!(
                     "server {}: server {}, whose directory has identity {:016x}, is refused and \
                      told: {rejection}",
-                    door.me.id, hello.from, hello.identity
+                    context.me.id, hello.from, hello.identity
                 );
             }
             if rejection == Rejection::Cluster
-                && hello.purpose == (Purpose::Peer { to: door.me.id })
+                && hello.purpose == (Purpose::Peer { to: context.me.id })
             {
                 self.inbox.offer(Event::Claimed { peer: hello.from, cluster: hello.cluster });
             }
-            return place.keep(answer(&mut writer, Welcome::Rejected(rejection))).await;
+            return slot.keep(answer(&mut writer, Welcome::Rejected(rejection))).await;
         }
         match hello.purpose {
             Purpose::Peer { .. } | Purpose::Renewal { .. } => {}
             Purpose::Join { member_type } => {
                 let Hello { from: id, identity, http, peer, .. } = hello.clone();
                 let change = Change::Join { id, identity, peer, http, member_type };
-                return self.change_for(&hello, change, writer, place).await;
+                return self.change_for(&hello, change, writer, slot).await;
             }
             Purpose::Replace(configuration) => {
                 let change = Change::Remove { id: hello.from, configuration, force: false };
-                return self.change_for(&hello, change, writer, place).await;
+                return self.change_for(&hello, change, writer, slot).await;
             }
-            Purpose::Survey => return place.keep(answer(&mut writer, door.standing())).await,
+            Purpose::Survey => return slot.keep(answer(&mut writer, context.standing())).await,
             Purpose::Look => {
                 // A cluster without an id has only begun. It may be another one than that of the
                 // server that asks.
-                let leader = door.leader().filter(|_| door.has_cluster());
-                return place.keep(answer(&mut writer, Welcome::Leader { leader })).await;
+                let leader = context.leader().filter(|_| context.has_cluster());
+                return slot.keep(answer(&mut writer, Welcome::Leader { leader })).await;
             }
-            Purpose::Members => return place.keep(answer(&mut writer, door.members())).await,
+            Purpose::Members => return slot.keep(answer(&mut writer, context.members())).await,
         }
-        let member = door.admits(hello.from, hello.identity);
-        let place = if member { place.of_member(hello.from) } else { place.of_stranger() };
-        if place.is_contested() && door.monitor.copies.add_twin(hello.from) {
+        let member = context.admits(hello.from, hello.identity);
+        let slot = if member { slot.of_member(hello.from) } else { slot.of_stranger() };
+        if slot.is_contested() && context.monitor.directory_warnings.add_twin(hello.from) {
             warn!(
                 "server {}: two servers run as server {}, and each ends the other's connections: \
                  stop the one that was started on a copy of its directory",
-                door.me.id, hello.from
+                context.me.id, hello.from
             );
         }
-        self.host(reader, writer, Guest { hello, place, proof, member }, is_renewal).await
+        self.host(reader, writer, AcceptedPeer { hello, slot, proof, member }, is_renewal).await
     }
 
     /// Changes the members for a server that wants to join, and sends it the result.
@@ -238,91 +253,104 @@ impl Hall {
         hello: &Hello,
         change: Change,
         mut writer: Writer,
-        place: Place,
+        slot: Slot,
     ) -> io::Result<()> {
-        let place = place.of_stranger();
+        let slot = slot.of_stranger();
         let welcome = async {
-            if !self.door.has_cluster() {
+            if !self.context.has_cluster() {
                 return Ok(Welcome::Later);
             }
             // Otherwise, all members would dial it in vain, and it would be told that it has
             // joined.
-            if !answers(&*self.transport, hello, &self.door.hello(Purpose::Look)).await {
+            if !answers(&*self.transport, hello, &self.context.hello(Purpose::Look)).await {
                 return Ok(Welcome::Rejected(Rejection::Unreachable));
             }
             Ok(propose(change, &self.inbox).await)
         };
-        let welcome = place.keep(welcome).await?;
-        place.keep(answer(&mut writer, welcome)).await
+        let welcome = slot.keep(welcome).await?;
+        slot.keep(answer(&mut writer, welcome)).await
     }
 
-    /// Serves an accepted peer for as long as it has its place.
+    /// Serves an accepted peer for as long as it has its slot.
     async fn host(
         &self,
         reader: Reader,
         mut writer: Writer,
-        guest: Guest,
+        accepted: AcceptedPeer,
         is_renewal: bool,
     ) -> io::Result<()> {
-        let door = &self.door;
-        let _open = Open::count(&door.monitor.peers);
+        let context = &self.context;
+        let _open = Open::count(&context.monitor.peers);
         let serve = async {
-            answer(&mut writer, door.welcome()).await?;
-            self.serve(reader, writer, &guest).await
+            answer(&mut writer, context.welcome()).await?;
+            self.serve(reader, writer, &accepted).await
         };
-        if !guest.member {
-            return guest.place.keep(runtime::io_timeout(STRANGER, serve)).await.map(drop);
+        if !accepted.member {
+            return accepted.slot.keep(runtime::io_timeout(STRANGER, serve)).await.map(drop);
         }
         // Both ends notice independently that a connection broke. Until the sender does, replies
         // are still lost. Requests that are repeated when the connection ends are therefore
         // repeated again when there is a new one.
-        let id = guest.hello.from;
-        door.claim(id, guest.hello.peer.clone());
+        let id = accepted.hello.from;
+        context.claim(id, accepted.hello.peer.clone());
         if !is_renewal {
-            self.inbox.bring(Event::RepliesLost { id }).await;
+            self.inbox.send_waiting(Event::RepliesLost { id }).await;
         }
-        let ended = guest.place.keep(serve).await;
+        let ended = accepted.slot.keep(serve).await;
         if !matches!(ended, Ok(End::Renewed)) {
-            self.inbox.bring(Event::RepliesLost { id }).await;
+            self.inbox.send_waiting(Event::RepliesLost { id }).await;
         }
         ended.map(drop)
     }
 
-    async fn serve(&self, reader: Reader, mut writer: Writer, guest: &Guest) -> io::Result<End> {
-        let (door, inbox, hello) = (&self.door, &self.inbox, &mut guest.hello.clone());
-        let (mut judged, mut shut) = (door.generation(), false);
-        let (from, identity) = (hello.from, hello.identity);
-        if guest.member {
+    async fn serve(
+        &self,
+        reader: Reader,
+        mut writer: Writer,
+        accepted: &AcceptedPeer,
+    ) -> io::Result<End> {
+        let context = &self.context;
+        let inbox = &self.inbox;
+        let hello = &mut accepted.hello.clone();
+        let mut validated = context.generation();
+        let mut shut = false;
+        let from = hello.from;
+        let identity = hello.identity;
+        if accepted.member {
             runtime::io_timeout(GREETING_TIMEOUT, writer.write_all(&[CHUNKS])).await?;
         } else {
             inbox.offer(Event::Stranger { id: from, peer: hello.peer.clone() });
         }
-        let budgets = &door.monitor.budgets;
-        let budget = if guest.member { &budgets.members } else { &budgets.strangers };
+        let budgets = &context.monitor.budgets;
+        let budget = if accepted.member { &budgets.members } else { &budgets.strangers };
         let mut reading = Reading::new(reader, self.silence);
-        let (mut joiner, mut packing, mut reached) = (Joiner::default(), Packing::default(), None);
+        let mut joiner = Joiner::default();
+        let mut compressor = Compressor::default();
+        let mut reached = None;
         loop {
             let mut share = budget.share();
-            let frame = reading.next(&mut share, Ends(inbox, from, &mut writer)).await?;
-            let generation = door.generation();
-            if generation != judged {
+            let frame = reading
+                .next(&mut share, TrafficReporter { inbox, peer: from, writer: &mut writer })
+                .await?;
+            let generation = context.generation();
+            if generation != validated {
                 if hello.cluster == 0 {
-                    hello.cluster = door.cluster_of(from, identity);
+                    hello.cluster = context.cluster_of(from, identity);
                 }
-                judged = generation;
-                if door.check_proof(hello, &guest.proof).is_err() {
+                validated = generation;
+                if context.check_proof(hello, &accepted.proof).is_err() {
                     return Ok(End::Shut);
                 }
-                if let Err(rejection) = door.judge(hello) {
+                if let Err(rejection) = context.validate(hello) {
                     info!(
                         "server {}: server {from} is no longer admitted, and is told when it \
                          reconnects: {rejection}",
-                        door.me.id
+                        context.me.id
                     );
                     shut = true;
                 }
             }
-            let has_chunks = guest.member && !shut;
+            let has_chunks = accepted.member && !shut;
             let frame = if has_chunks { joiner.take(frame, &mut share)? } else { Some(frame) };
             let Some(frame) = frame else { continue };
             match frame {
@@ -334,7 +362,7 @@ impl Hall {
                         (Err(Refusal::SessionBusy(_)), limit) => Err(Refusal::SessionBusy(limit)),
                         (result, _) => result,
                     };
-                    inbox.bring(Event::ForwardReply { from, id, result }).await;
+                    inbox.send_waiting(Event::ForwardReply { from, id, result }).await;
                 }
                 _ if shut => return Ok(End::Shut),
                 Frame::Consensus(message) => {
@@ -348,17 +376,19 @@ impl Hall {
                     });
                 }
                 // Only members may forward requests.
-                Frame::Request { .. } if !guest.member => {
+                Frame::Request { .. } if !accepted.member => {
                     return Err(io::Error::other("a request from a non-member"));
                 }
                 Frame::Request { id, request, timeout_ms } => {
                     let timeout = Duration::from_millis(timeout_ms);
-                    inbox.bring(Event::Forwarded { from, id, request, timeout, share }).await;
+                    inbox
+                        .send_waiting(Event::Forwarded { from, id, request, timeout, share })
+                        .await;
                 }
                 Frame::Ping => {
                     runtime::io_timeout(
                         GREETING_TIMEOUT,
-                        writer.write_all(&[door.pong(&guest.proof)]),
+                        writer.write_all(&[context.pong(&accepted.proof)]),
                     )
                     .await?;
                 }
@@ -367,7 +397,7 @@ impl Hall {
                     return Ok(End::Renewed);
                 }
                 // It may be a leader that this server does not know yet.
-                Frame::Question { .. } if !guest.member => {}
+                Frame::Question { .. } if !accepted.member => {}
                 Frame::Question { id, question } => {
                     inbox.offer(Event::Question { from, id, question });
                 }
@@ -375,22 +405,22 @@ impl Hall {
                     inbox.offer(Event::Answered { from, id, answer: Some(answer) });
                 }
                 Frame::PackedAnswer { id, length, bytes } => {
-                    let answer = Some(packing.unpack(length, &bytes)?);
+                    let answer = Some(compressor.unpack(length, &bytes)?);
                     inbox.offer(Event::Answered { from, id, answer });
                 }
                 Frame::Memory(_) | Frame::EtcdUrl(_) | Frame::BackupNote(_) | Frame::Report(_)
-                    if !guest.member => {}
+                    if !accepted.member => {}
                 Frame::Report(list) => {
                     let list = list.into_iter().map(|(number, it)| (number, it.into())).collect();
                     inbox.offer(Event::Report { from, report: report::Report::read(&list) });
                 }
                 Frame::Reached(name) => reached = Limit::named(&name),
-                Frame::BackupNote(note) => door.monitor.backups.deliver(from, note),
-                Frame::EtcdUrl(url) => door.monitor.etcd.set_url(from, url),
+                Frame::BackupNote(note) => context.monitor.backups.deliver(from, note),
+                Frame::EtcdUrl(url) => context.monitor.etcd.set_url(from, url),
                 Frame::Memory(bytes) => {
                     inbox.offer(Event::Memory { from, bytes });
                 }
-                Frame::Stages { index, stages } => door.monitor.timeline.learn(index, stages),
+                Frame::Stages { index, stages } => context.monitor.timeline.learn(index, stages),
                 Frame::Chunk { .. } | Frame::Spliced { .. } | Frame::Forget { .. } => {
                     return Err(io::Error::other("a chunk that was not asked for"));
                 }

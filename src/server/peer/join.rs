@@ -3,7 +3,7 @@
 use super::greeting::{self, Greeting, Hello, Me, Purpose, Rejection, Welcome, greet};
 use super::outbound::BACKOFF_LAST;
 use crate::engine::{Configuration, ConfigurationError, Index, MemberType, ServerId};
-use crate::pods::Standing;
+use crate::pods::PodState;
 use copycat_runtime as runtime;
 use copycat_tls::Tls;
 use copycat_transport::{Connection, Listener, Transport, secured};
@@ -23,7 +23,7 @@ pub(crate) const PAUSE: Duration = Duration::from_millis(300);
 /// The time that a member has to say whether there is a leader.
 const LOOK: Duration = Duration::from_secs(2);
 /// The time after which a server gives up if it reaches no member, or none that finds a leader.
-const PATIENCE: Duration = Duration::from_secs(60);
+const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
 /// The maximum number of connections that a joining server reads at once. Strangers may be silent.
 const CONNECTIONS: usize = 256;
 /// The time within which members dial an address at which nobody has listened.
@@ -50,18 +50,19 @@ async fn answer_one(
     me: &Me,
     stream: Connection,
     tls: Option<&Tls>,
-    standing: &dyn Fn() -> Result<Standing, Rejection>,
+    standing: &dyn Fn() -> Result<PodState, Rejection>,
 ) -> io::Result<()> {
     let (mut stream, proof) = secured::accept(tls, stream).await?;
     if let Greeting::Peer(hello) = greeting::read_greeting(&mut stream.reader).await?
         && proof.is_of_member(hello.from, &hello.peer)
     {
-        let (identity, http) = (me.identity, me.http.clone());
+        let identity = me.identity;
+        let http = me.http.clone();
         let welcome = match (hello.purpose, standing()) {
             (Purpose::Look, _) => Welcome::Accepted { cluster: 0, identity, http },
             (Purpose::Join { .. }, _) => Welcome::Later,
             (Purpose::Survey, Ok(standing)) => {
-                Welcome::Standing { peer: me.peer.clone(), standing }
+                Welcome::PodState { peer: me.peer.clone(), standing }
             }
             (_, Err(rejection)) if hello.cluster == 0 => Welcome::Rejected(rejection),
             _ => return Ok(()),
@@ -77,7 +78,7 @@ pub(crate) async fn answer<T>(
     me: &Me,
     listener: &dyn Listener,
     tls: Option<&Tls>,
-    standing: &dyn Fn() -> Result<Standing, Rejection>,
+    standing: &dyn Fn() -> Result<PodState, Rejection>,
 ) -> T {
     let accepted = stream::repeat(()).then(|()| listener.accept());
     let serve = async |accepted| match accepted {
@@ -97,20 +98,22 @@ pub(crate) async fn answer<T>(
 /// minute.
 pub(crate) fn join(
     me: &Me,
-    (transport, listener, tls): (&dyn Transport, &dyn Listener, Option<&Tls>),
+    transport: &dyn Transport,
+    listener: &dyn Listener,
+    tls: Option<&Tls>,
     addresses: &[String],
     member_type: MemberType,
 ) -> Result<(Index, Configuration), String> {
     let hello = Hello::new(me, 0, None, Purpose::Join { member_type });
     let begun = Instant::now();
-    let mut said = String::new();
+    let mut logged_reason = String::new();
     loop {
         for address in addresses {
             let asked = ask(transport, address, &hello, JOIN_TIMEOUT + PAUSE).or(answer(
                 me,
                 listener,
                 tls,
-                &|| Ok(Standing::Entering),
+                &|| Ok(PodState::Entering),
             ));
             let why = match runtime::block_on(asked) {
                 Ok(Welcome::Joined { index, configuration }) => {
@@ -130,22 +133,22 @@ pub(crate) fn join(
                     return Err(format!("cannot join through {address}: {rejection}"));
                 }
                 Ok(
-                    Welcome::Accepted { .. } | Welcome::Leader { .. } | Welcome::Standing { .. },
+                    Welcome::Accepted { .. } | Welcome::Leader { .. } | Welcome::PodState { .. },
                 ) => {
                     return Err(format!("{address} speaks another protocol"));
                 }
                 Err(e) => format!("cannot reach {address}: {e}"),
             };
-            if why != said {
+            if why != logged_reason {
                 warn!(
                     "server {}: {why}; trying again: check --join, and that a majority runs",
                     me.id
                 );
-                said = why;
+                logged_reason = why;
             }
         }
-        if begun.elapsed() >= PATIENCE {
-            return Err(format!("cannot join: {said}"));
+        if begun.elapsed() >= GIVE_UP_AFTER {
+            return Err(format!("cannot join: {logged_reason}"));
         }
         runtime::block_on(runtime::sleep(PAUSE));
     }
@@ -184,7 +187,7 @@ pub(crate) fn check_unclaimed(
             greeting::write(&mut stream.writer, &Welcome::Later).await.ok()?;
         }
         if hello.purpose == Purpose::Survey {
-            let welcome = Welcome::Standing { peer: me.peer.clone(), standing: Standing::Entering };
+            let welcome = Welcome::PodState { peer: me.peer.clone(), standing: PodState::Entering };
             greeting::write(&mut stream.writer, &welcome).await.ok()?;
         }
         let is_claim = hello.cluster != 0 && hello.purpose == Purpose::Peer { to: me.id };

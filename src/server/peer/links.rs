@@ -1,10 +1,10 @@
 //! The connections to all other servers: the members of the configuration, and other servers of the
 //! cluster that have connected.
 
-use super::finding::{self, find};
+use super::address_search::{self, find};
 use super::frame::Frame;
-use super::{Door, Peer};
-use crate::engine::node::Preload;
+use super::{Peer, PeerContext};
+use crate::engine::requests::Preload;
 use crate::engine::{Configuration, MEMBERS, ServerId};
 use crate::inbox::Inbox;
 use crate::requests::Request;
@@ -23,9 +23,9 @@ const PARTING: Duration = Duration::from_secs(5);
 /// Invariant: this server dials all members of the configuration in force and of the committed one,
 /// except itself. It also dials members that left a moment ago, and servers of the cluster that
 /// have connected but are missing from this server's outdated configuration: a leader that was
-/// elected while this server was down must get replies. The door knows their addresses.
+/// elected while this server was down must get replies. The context knows their addresses.
 pub(crate) struct Links {
-    door: Door,
+    context: PeerContext,
     inbox: Inbox,
     transport: Arc<dyn Transport>,
     silence: Duration,
@@ -41,20 +41,19 @@ impl Links {
     /// Creates the connections. `silence` is the time for which a peer may leave a ping unanswered
     /// before it is dialed again.
     pub(crate) fn new(
-        door: Door,
+        context: PeerContext,
         inbox: Inbox,
         transport: Arc<dyn Transport>,
         silence: Duration,
     ) -> Self {
-        let (peers, strangers, parting) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
         Self {
-            door,
+            context,
             inbox,
             transport,
             silence,
-            peers,
-            strangers,
-            parting,
+            peers: BTreeMap::new(),
+            strangers: BTreeSet::new(),
+            parting: BTreeMap::new(),
             searched: BTreeMap::new(),
         }
     }
@@ -70,14 +69,15 @@ impl Links {
         self.strangers.retain(|id| !configuration.members.contains_key(id));
         let members = committed.members.keys().chain(configuration.members.keys());
         let mut wanted: BTreeSet<ServerId> = members.chain(&self.strangers).copied().collect();
-        wanted.remove(&self.door.me.id);
+        wanted.remove(&self.context.me.id);
         self.parting.retain(|id, _| !wanted.contains(id));
         for &id in self.peers.keys().filter(|id| !wanted.contains(id)) {
             self.parting.entry(id).or_insert(now + PARTING);
         }
         for id in wanted {
-            let with = (&self.door, &self.inbox, &self.transport);
-            self.peers.entry(id).or_insert_with(|| Peer::connect(id, with, self.silence));
+            self.peers.entry(id).or_insert_with(|| {
+                Peer::connect(id, &self.context, &self.inbox, &self.transport, self.silence)
+            });
         }
     }
 
@@ -90,29 +90,31 @@ impl Links {
         claimed: String,
         configuration: &Configuration,
     ) {
-        self.searched.retain(|_, at| now < *at + finding::PAUSE);
-        let must_wait = self.searched.len() >= finding::AT_ONCE || self.searched.contains_key(&id);
+        self.searched.retain(|_, at| now < *at + address_search::PAUSE);
+        let must_wait =
+            self.searched.len() >= address_search::AT_ONCE || self.searched.contains_key(&id);
         // It may have the id of a former member, and another address.
         if must_wait || self.peers.get(&id).is_some_and(Peer::is_connected) {
             return;
         }
         self.searched.insert(id, now);
-        let others = configuration.members.iter().filter(|&(&id, _)| id != self.door.me.id);
+        let others = configuration.members.iter().filter(|&(&id, _)| id != self.context.me.id);
         let members = others.map(|(_, member)| member.peer.clone()).collect();
-        let with = (self.door.clone(), self.inbox.clone(), self.transport.clone());
-        runtime::spawn(find(with, members, id, claimed));
+        let context = self.context.clone();
+        let transport = self.transport.clone();
+        runtime::spawn(find(context, self.inbox.clone(), transport, members, id, claimed));
     }
 
     /// Records the address of a server of this cluster that is not in the configuration.
-    pub(crate) fn meet(&mut self, id: ServerId, address: String) {
+    pub(crate) fn add_address(&mut self, id: ServerId, address: String) {
         if self.strangers.len() < MEMBERS || self.strangers.contains(&id) {
             self.strangers.insert(id);
-            self.door.claim(id, address);
+            self.context.claim(id, address);
         }
     }
 
     /// Returns the time at which the next removed member is forgotten.
-    pub(crate) fn next_parting(&self) -> Option<Duration> {
+    pub(crate) fn next_removal(&self) -> Option<Duration> {
         self.parting.values().min().copied()
     }
 
@@ -133,7 +135,7 @@ impl Links {
         self.peers.get(&to).is_some_and(|peer| peer.takes(request))
     }
 
-    /// Queues a frame. Returns false, and drops it, if there is no connection or no room.
+    /// Queues a frame. Returns false, and drops it, if there is no connection or the queue is full.
     pub(crate) fn send(&self, to: ServerId, frame: Frame) -> bool {
         self.peers.get(&to).is_some_and(|peer| peer.send(frame))
     }

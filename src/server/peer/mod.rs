@@ -3,12 +3,13 @@
 //! Each server dials every other one and sends its own frames on the connection that it dialed.
 //! Each direction therefore fails and reconnects by itself. The queues to a peer are bounded, and
 //! nothing ever waits for them: frames that do not fit are dropped. (The engine repeats its
-//! messages, and the request desk keeps what does not fit.) A slow peer therefore delays nothing
+//! messages, and the request table keeps what does not fit.) A slow peer therefore delays nothing
 //! else.
 
+mod address_search;
 mod addresses;
 mod chunks;
-mod finding;
+mod compression;
 pub(crate) mod frame;
 pub(crate) mod greeting;
 mod inbound;
@@ -16,14 +17,13 @@ mod join;
 mod links;
 mod outbound;
 mod outgoing;
-mod packing;
-mod places;
-mod proving;
 mod queue;
 mod reading;
 mod refusals;
+mod slots;
 mod speed;
 mod survey;
+mod tls_identity;
 mod unreached;
 mod writing;
 
@@ -31,7 +31,7 @@ use crate::engine::{Configuration, Identity, ServerId};
 use crate::monitor::Monitor;
 use addresses::Hints;
 use greeting::{Hello, Me, Purpose, Rejection, WIRE_VERSION, Welcome, speaks};
-pub(crate) use inbound::{Hall, listen};
+pub(crate) use inbound::{InboundPeers, listen};
 pub(crate) use join::{PAUSE, REMEDY, answer, check_unclaimed, claim_of, join};
 pub(crate) use links::Links;
 use outbound::Peer;
@@ -41,13 +41,13 @@ use std::sync::{Arc, Mutex};
 pub(crate) use survey::{find_cluster, witnesses};
 pub(crate) use unreached::Unreached;
 
-/// The data by which greetings are judged: this server's identity, and the configuration as the
-/// driver last saw it.
+/// What all connections of peers share: this server's identity, and the configuration as the driver
+/// last saw it. Greetings are validated against it.
 #[derive(Clone, Debug)]
-pub(crate) struct Door {
+pub(crate) struct PeerContext {
     pub(crate) me: Me,
     known: Arc<Mutex<Known>>,
-    /// A number that rises when `known` changes. Accepted connections are then judged again.
+    /// A number that rises when `known` changes. Accepted connections are then validated again.
     generation: Arc<AtomicU64>,
     /// The leader, or 0 if none is known.
     leader: Arc<AtomicU64>,
@@ -77,7 +77,7 @@ struct Known {
 /// the cluster had an id.
 const FORMER: usize = 64;
 
-impl Door {
+impl PeerContext {
     pub(crate) fn new(me: Me, cluster: u128, configuration: Configuration) -> Self {
         let configuration = Arc::new(configuration);
         let known = Known {
@@ -88,16 +88,14 @@ impl Door {
             former: VecDeque::new(),
             hints: Hints::default(),
         };
-        let (generation, leader) = (Arc::default(), Arc::default());
-        let (unreached, monitor) = (Unreached::default(), Arc::default());
         Self {
             me,
             known: Arc::new(Mutex::new(known)),
-            generation,
-            leader,
+            generation: Arc::default(),
+            leader: Arc::default(),
             is_ready: Arc::default(),
-            unreached,
-            monitor,
+            unreached: Unreached::default(),
+            monitor: Arc::default(),
             tls: None,
         }
     }
@@ -153,7 +151,7 @@ impl Door {
         Some(self.leader.load(Ordering::Relaxed)).filter(|&leader| leader != 0)
     }
 
-    /// Returns a number that changes when a greeting may be judged differently than before.
+    /// Returns a number that changes when a greeting may get another result than before.
     fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
@@ -218,7 +216,7 @@ impl Door {
     }
 
     /// Returns an error if this server must not be accepted.
-    fn judge(&self, hello: &Hello) -> Result<(), Rejection> {
+    fn validate(&self, hello: &Hello) -> Result<(), Rejection> {
         if !speaks(hello.version, self.level()) {
             return Err(Rejection::Version(WIRE_VERSION));
         }
@@ -237,7 +235,7 @@ impl Door {
             return Err(if is_replaced { Rejection::NotAdmitted } else { Rejection::InitialList });
         }
         if hello.purpose != Purpose::Look {
-            self.judge_settings(&known, hello)?;
+            self.validate_settings(&known, hello)?;
         }
         match hello.purpose {
             Purpose::Peer { to } | Purpose::Renewal { to } if to != self.me.id => {
@@ -262,7 +260,7 @@ impl Door {
 
     /// Returns an error if the dialer would use other settings. A server that knows the cluster has
     /// already compared its own flags with them.
-    fn judge_settings(&self, known: &Known, hello: &Hello) -> Result<(), Rejection> {
+    fn validate_settings(&self, known: &Known, hello: &Hello) -> Result<(), Rejection> {
         match (known.cluster, hello.cluster) {
             (0, 0) if matches!(hello.purpose, Purpose::Peer { .. }) => {
                 let mut own = known.configuration.settings.unwrap_or_else(|| self.me.settings());
@@ -309,48 +307,48 @@ mod tests {
     use super::*;
     use crate::engine::{NamedSettings, Setting};
 
-    fn door(id: ServerId, cluster: u128) -> Door {
+    fn context(id: ServerId, cluster: u128) -> PeerContext {
         let configuration = Configuration::bootstrap([(1, "a".into()), (2, "b".into())]);
         let (http, peer) = (String::new(), String::new());
         let given = NamedSettings::default();
         let me = Me { id, identity: id * 10, digest: configuration.digest(), http, peer, given };
-        Door::new(me, cluster, configuration)
+        PeerContext::new(me, cluster, configuration)
     }
 
-    /// Returns a door with an election timeout of so many milliseconds.
-    fn flagged(id: ServerId, cluster: u128, ms: u64) -> Door {
-        let mut door = door(id, cluster);
-        door.me.given.set(Setting::ElectionTimeout, ms);
-        door
+    /// Returns a context with an election timeout of so many milliseconds.
+    fn flagged(id: ServerId, cluster: u128, ms: u64) -> PeerContext {
+        let mut context = context(id, cluster);
+        context.me.given.set(Setting::ElectionTimeout, ms);
+        context
     }
 
     #[test]
     fn founder_knows_a_later_member_by_the_id_in_its_log() {
-        let ours = door(1, 0);
+        let ours = context(1, 0);
         let mut logged = ours.lock().configuration.as_ref().clone();
         logged.cluster = 7;
         ours.update(0, &logged, &logged);
         for (cluster, is_admitted) in [(7, true), (8, false), (0, false)] {
-            let mut later = door(3, cluster);
+            let mut later = context(3, cluster);
             later.me.digest ^= 1;
-            assert_eq!(ours.judge(&later.hello(to(1))).is_ok(), is_admitted);
+            assert_eq!(ours.validate(&later.hello(to(1))).is_ok(), is_admitted);
             assert_eq!(ours.knows(3, cluster, 30), is_admitted);
         }
     }
 
     #[test]
     fn differing_initial_settings_are_refused_with_both_values() {
-        let ours = door(1, 0);
-        assert_eq!(ours.judge(&flagged(2, 0, 500).hello(to(1))), Ok(()), "it names the default");
+        let ours = context(1, 0);
+        assert_eq!(ours.validate(&flagged(2, 0, 500).hello(to(1))), Ok(()), "it names the default");
         let other =
             Rejection::Setting { setting: Setting::ElectionTimeout, given: 10_000, here: 500 };
-        assert_eq!(ours.judge(&flagged(2, 0, 10_000).hello(to(1))), Err(other));
+        assert_eq!(ours.validate(&flagged(2, 0, 10_000).hello(to(1))), Err(other));
         let line = Refused::ByPeer(other).to_string();
         assert!(line.contains("--election-timeout 500ms, this server with 10s"), "{line}");
         let back =
             Rejection::Setting { setting: Setting::ElectionTimeout, given: 500, here: 10_000 };
         assert_eq!(
-            flagged(2, 0, 10_000).judge(&ours.hello(to(2))),
+            flagged(2, 0, 10_000).validate(&ours.hello(to(2))),
             Err(back),
             "a flag left out means the default"
         );
@@ -359,43 +357,51 @@ mod tests {
     #[test]
     fn founders_agree_while_only_one_has_the_default_that_follows_the_memory() {
         for (sessions, agrees) in [(2 * 8191, true), (1000, false)] {
-            let (ours, theirs) = (door(1, 0), door(2, 0));
+            let (ours, theirs) = (context(1, 0), context(2, 0));
             let mut founding = ours.lock().configuration.as_ref().clone();
             let default = copycat_protocol::Settings::default();
             founding.settings =
                 Some(copycat_protocol::Settings { sessions, auto_sessions: agrees, ..default });
             ours.update(0, &founding, &founding);
-            assert_eq!(ours.judge(&theirs.hello(to(1))).is_ok(), agrees);
-            assert_eq!(theirs.judge(&ours.hello(to(2))).is_ok(), agrees);
+            assert_eq!(ours.validate(&theirs.hello(to(1))).is_ok(), agrees);
+            assert_eq!(theirs.validate(&ours.hello(to(2))).is_ok(), agrees);
         }
     }
 
     #[test]
     fn flags_are_compared_with_settings_in_force() {
-        let ours = door(1, 7);
+        let ours = context(1, 7);
         let mut configuration = ours.lock().configuration.as_ref().clone();
         let join = Purpose::Join { member_type: crate::engine::MemberType::Active };
-        assert_eq!(ours.judge(&flagged(2, 0, 900).hello(to(1))), Ok(()), "nothing is in force yet");
+        assert_eq!(
+            ours.validate(&flagged(2, 0, 900).hello(to(1))),
+            Ok(()),
+            "nothing is in force yet"
+        );
         configuration.settings = Some(flagged(1, 7, 700).me.settings());
         ours.update(7, &configuration, &configuration);
-        assert_eq!(ours.judge(&flagged(2, 0, 700).hello(to(1))), Ok(()));
+        assert_eq!(ours.validate(&flagged(2, 0, 700).hello(to(1))), Ok(()));
         assert_eq!(
-            ours.judge(&door(2, 0).hello(to(1))),
+            ours.validate(&context(2, 0).hello(to(1))),
             Ok(()),
             "a flag left out takes what is in force"
         );
-        assert_eq!(ours.judge(&flagged(2, 7, 900).hello(to(1))), Ok(()), "changed while it runs");
+        assert_eq!(
+            ours.validate(&flagged(2, 7, 900).hello(to(1))),
+            Ok(()),
+            "changed while it runs"
+        );
         let differs =
             Rejection::Flag { setting: Setting::ElectionTimeout, given: 900, in_force: 700 };
         for purpose in [to(1), join] {
-            assert_eq!(ours.judge(&flagged(2, 0, 900).hello(purpose)), Err(differs));
+            assert_eq!(ours.validate(&flagged(2, 0, 900).hello(purpose)), Err(differs));
         }
-        assert_eq!(ours.judge(&flagged(2, 0, 900).hello(Purpose::Look)), Ok(()));
+        assert_eq!(ours.validate(&flagged(2, 0, 900).hello(Purpose::Look)), Ok(()));
         // The new server accepts no member of that cluster, either.
         let refusing =
             Rejection::Setting { setting: Setting::ElectionTimeout, given: 700, here: 900 };
-        assert_eq!(flagged(2, 0, 900).judge(&ours.hello(to(2))), Err(refusing));
-        assert_eq!(door(2, 0).judge(&ours.hello(to(2))), Ok(()));
+        assert_eq!(flagged(2, 0, 900).validate(&ours.hello(to(2))), Err(refusing));
+        assert_eq!(context(2, 0).validate(&ours.hello(to(2))), Ok(()));
     }
 
     fn to(to: ServerId) -> Purpose {
@@ -404,65 +410,69 @@ mod tests {
 
     #[test]
     fn rejection_gives_the_reason() {
-        let ours = door(1, 7);
-        assert_eq!(ours.judge(&door(2, 7).hello(to(1))), Ok(()));
-        assert_eq!(ours.judge(&door(2, 0).hello(to(1))), Ok(()), "a fresh directory, same list");
-        assert_eq!(ours.judge(&door(2, 8).hello(to(1))), Err(Rejection::Cluster));
-        assert_eq!(ours.judge(&door(2, 7).hello(to(3))), Err(Rejection::WrongServer(1)));
-        assert_eq!(ours.judge(&door(3, 0).hello(to(1))), Err(Rejection::NotAdmitted));
+        let ours = context(1, 7);
+        assert_eq!(ours.validate(&context(2, 7).hello(to(1))), Ok(()));
         assert_eq!(
-            ours.judge(&door(3, 7).hello(to(1))),
+            ours.validate(&context(2, 0).hello(to(1))),
+            Ok(()),
+            "a fresh directory, same list"
+        );
+        assert_eq!(ours.validate(&context(2, 8).hello(to(1))), Err(Rejection::Cluster));
+        assert_eq!(ours.validate(&context(2, 7).hello(to(3))), Err(Rejection::WrongServer(1)));
+        assert_eq!(ours.validate(&context(3, 0).hello(to(1))), Err(Rejection::NotAdmitted));
+        assert_eq!(
+            ours.validate(&context(3, 7).hello(to(1))),
             Ok(()),
             "of this cluster, and newer than what is known here"
         );
-        let mut hello = door(2, 0).hello(to(1));
+        let mut hello = context(2, 0).hello(to(1));
         hello.digest += 1;
-        assert_eq!(ours.judge(&hello), Err(Rejection::InitialList));
+        assert_eq!(ours.validate(&hello), Err(Rejection::InitialList));
         hello.version += 1;
-        assert_eq!(ours.judge(&hello), Err(Rejection::Version(WIRE_VERSION)));
+        assert_eq!(ours.validate(&hello), Err(Rejection::Version(WIRE_VERSION)));
     }
 
     #[test]
     fn release_before_is_accepted_until_the_feature_level_rises() {
-        let ours = door(1, 7);
-        let mut hello = door(2, 7).hello(to(1));
+        let ours = context(1, 7);
+        let mut hello = context(2, 7).hello(to(1));
         hello.version -= 1;
-        assert_eq!(ours.judge(&hello), Ok(()));
+        assert_eq!(ours.validate(&hello), Ok(()));
         let mut configuration = ours.lock().configuration.as_ref().clone();
         configuration.feature_level.allowed = crate::engine::LEVEL;
         ours.update(7, &configuration, &configuration);
-        assert_eq!(ours.judge(&hello), Ok(()), "the level may have been lowered since");
+        assert_eq!(ours.validate(&hello), Ok(()), "the level may have been lowered since");
         ours.set_ready(true);
-        assert_eq!(ours.judge(&hello), Err(Rejection::Version(WIRE_VERSION)));
+        assert_eq!(ours.validate(&hello), Err(Rejection::Version(WIRE_VERSION)));
         hello.version += 1;
-        assert_eq!(ours.judge(&hello), Ok(()));
+        assert_eq!(ours.validate(&hello), Ok(()));
         hello.version -= 2;
-        assert_eq!(door(1, 7).judge(&hello), Err(Rejection::Version(WIRE_VERSION)));
+        assert_eq!(context(1, 7).validate(&hello), Err(Rejection::Version(WIRE_VERSION)));
     }
 
     #[test]
     fn wiped_server_is_not_admitted() {
-        let ours = door(1, 7);
+        let ours = context(1, 7);
         let mut configuration = Configuration::bootstrap([(1, "a".into()), (2, "b".into())]);
         configuration.members.get_mut(&2).expect("member").identity = Some(20);
         ours.update(7, &configuration, &configuration);
-        let mut hello = door(2, 0).hello(to(1));
-        assert_eq!(ours.judge(&hello), Ok(()));
+        let mut hello = context(2, 0).hello(to(1));
+        assert_eq!(ours.validate(&hello), Ok(()));
         hello.identity = 21;
-        assert_eq!(ours.judge(&hello), Err(Rejection::NotAdmitted));
+        assert_eq!(ours.validate(&hello), Err(Rejection::NotAdmitted));
         hello.digest += 1;
-        assert_eq!(ours.judge(&hello), Err(Rejection::NotAdmitted), "whatever its list");
-        let mut hello = door(2, 7).hello(to(1));
+        assert_eq!(ours.validate(&hello), Err(Rejection::NotAdmitted), "whatever its list");
+        let mut hello = context(2, 7).hello(to(1));
         hello.identity = 20;
         let mut committed = configuration.clone();
         committed.removed.push(20);
         ours.update(7, &configuration, &committed);
-        assert_eq!(ours.judge(&hello), Err(Rejection::Removed));
+        assert_eq!(ours.validate(&hello), Err(Rejection::Removed));
     }
 
     #[test]
     fn commit_of_a_removal_changes_the_connections() {
-        let ours = door(1, 7);
+        let ours = context(1, 7);
         let before = ours.lock().configuration.as_ref().clone();
         let mut after = before.clone();
         // It was never started, so its directory has no identity to remember.
@@ -473,11 +483,11 @@ mod tests {
     }
 
     #[test]
-    fn accepted_peer_is_judged_again_once_cluster_is_known() {
-        let ours = door(1, 0);
-        let hello = door(2, 8).hello(to(1));
+    fn accepted_peer_is_validated_again_once_cluster_is_known() {
+        let ours = context(1, 0);
+        let hello = context(2, 8).hello(to(1));
         assert_eq!(
-            ours.judge(&hello),
+            ours.validate(&hello),
             Ok(()),
             "it may be the cluster that this fresh server joins"
         );
@@ -488,7 +498,7 @@ mod tests {
         assert_eq!(ours.generation(), before, "nothing is new");
         ours.update(7, &configuration, &configuration);
         assert_ne!(ours.generation(), before);
-        assert_eq!(ours.judge(&hello), Err(Rejection::Cluster));
+        assert_eq!(ours.validate(&hello), Err(Rejection::Cluster));
         assert!(
             !ours.knows(2, 8, 20)
                 && ours.knows(2, 0, 20)

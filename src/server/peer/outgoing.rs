@@ -15,7 +15,7 @@ use copycat_transport::framing::LENGTH;
 pub(super) struct Outgoing {
     /// Everything but the large payloads.
     bytes: Vec<u8>,
-    /// The frames with large payloads, in order, each with the places of those in `bytes`.
+    /// The frames with large payloads, in order, each with the positions of those in `bytes`.
     shared: Vec<(Frame, Vec<usize>)>,
     /// The size of those payloads.
     shared_bytes: usize,
@@ -29,7 +29,7 @@ fn large_payloads(frame: &Frame) -> Vec<&[u8]> {
             Message::Append { entries, .. }
             | Message::Feed { entries, .. }
             | Message::Found { entries, .. }
-            | Message::Pieces { entries, .. },
+            | Message::ChunkEntries { entries, .. },
         ) => return entries.iter().map(|entry| &*entry.data).filter(is_large).collect(),
         Frame::Request { request, .. } => request.command(),
         Frame::Chunk { bytes, .. } | Frame::Spliced { frame: bytes, .. } => Some(&bytes[..]),
@@ -41,18 +41,18 @@ fn large_payloads(frame: &Frame) -> Vec<&[u8]> {
     single.into_iter().filter(is_large).collect()
 }
 
-/// A writer that recognises payloads by their addresses, and notes their places instead of copying
-/// them. They must come in their order.
+/// A writer that recognises payloads by their addresses, and notes their positions instead of
+/// copying them. They must come in their order.
 struct Sharing<'a> {
     bytes: &'a mut Vec<u8>,
-    places: &'a mut Vec<usize>,
+    positions: &'a mut Vec<usize>,
     payloads: &'a [&'a [u8]],
 }
 
 impl Writer for Sharing<'_> {
     fn write(&mut self, bytes: &[u8]) -> Result<(), EncodeError> {
-        match self.payloads.get(self.places.len()) {
-            Some(&payload) if std::ptr::eq(payload, bytes) => self.places.push(self.bytes.len()),
+        match self.payloads.get(self.positions.len()) {
+            Some(&payload) if std::ptr::eq(payload, bytes) => self.positions.push(self.bytes.len()),
             _ => self.bytes.extend_from_slice(bytes),
         }
         Ok(())
@@ -71,11 +71,13 @@ impl Outgoing {
         if payloads.is_empty() {
             return frame::put(&mut self.bytes, frame);
         }
-        let (start, mut places) = (self.bytes.len(), Vec::new());
+        let start = self.bytes.len();
+        let mut positions = Vec::new();
         self.bytes.extend_from_slice(&[0; LENGTH]);
-        let writer = Sharing { bytes: &mut self.bytes, places: &mut places, payloads: &payloads };
+        let writer =
+            Sharing { bytes: &mut self.bytes, positions: &mut positions, payloads: &payloads };
         let is_encoded = bincode::encode_into_writer(&frame, writer, config()).is_ok();
-        let shared: usize = payloads[..places.len()].iter().map(|payload| payload.len()).sum();
+        let shared: usize = payloads[..positions.len()].iter().map(|payload| payload.len()).sum();
         let length = u32::try_from(self.bytes.len() - start - LENGTH + shared).ok();
         let Some(length) = length.filter(|&length| is_encoded && length <= FRAME_LIMIT) else {
             self.bytes.truncate(start);
@@ -84,20 +86,21 @@ impl Outgoing {
         };
         self.bytes[start..start + LENGTH].copy_from_slice(&length.to_le_bytes());
         self.shared_bytes += shared;
-        self.shared.push((frame, places));
+        self.shared.push((frame, positions));
         true
     }
 
     /// Returns the bytes to write, in order.
-    pub(super) fn pieces(&self) -> impl Iterator<Item = &[u8]> {
-        let (mut pieces, mut from) = (Vec::new(), 0);
-        for (frame, places) in &self.shared {
-            for (&at, payload) in places.iter().zip(large_payloads(frame)) {
-                pieces.extend([&self.bytes[from..at], payload]);
+    pub(super) fn chunks(&self) -> impl Iterator<Item = &[u8]> {
+        let mut chunks = Vec::new();
+        let mut from = 0;
+        for (frame, positions) in &self.shared {
+            for (&at, payload) in positions.iter().zip(large_payloads(frame)) {
+                chunks.extend([&self.bytes[from..at], payload]);
                 from = at;
             }
         }
-        pieces.into_iter().chain([&self.bytes[from..]])
+        chunks.into_iter().chain([&self.bytes[from..]])
     }
 
     pub(super) fn clear(&mut self) {
@@ -143,7 +146,7 @@ mod tests {
         for frame in frames {
             assert_eq!(outgoing.put(frame.clone()), frame::put(&mut copied, frame));
         }
-        assert!(outgoing.pieces().flatten().eq(&copied));
+        assert!(outgoing.chunks().flatten().eq(&copied));
         assert_eq!((outgoing.len(), outgoing.shared_bytes), (copied.len(), 5 * LARGE + 1));
         outgoing.clear();
         assert_eq!(outgoing.len(), 0);

@@ -8,7 +8,7 @@
 //! numbered commands need their order, and keep it.
 
 use super::frame::Frame;
-use crate::engine::node::Preload;
+use crate::engine::requests::Preload;
 use async_channel::{Receiver, Sender, unbounded};
 use copycat_protocol::payload::LARGE;
 use copycat_protocol::{Request, Submit};
@@ -19,21 +19,27 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The maximum number of frames in each queue. Further frames are dropped.
 const FRAMES: usize = 4096;
 /// The maximum size of the requests and replies in their queues in bytes, give or take one of them.
-/// The request desk keeps further ones and tries again later.
+/// The request table keeps further ones and tries again later.
 const BYTES: u64 = 64 * 1024 * 1024;
 
 /// Creates the two ends of the queues.
-pub(super) fn queue() -> (Waiting, Leaving) {
-    let (urgent, bulk, long) = (unbounded(), unbounded(), unbounded());
-    let (preloads, bytes) = (unbounded(), Arc::new(AtomicU64::new(0)));
-    let waiting = Waiting {
+pub(super) fn queue() -> (QueueSender, QueueReceiver) {
+    let urgent = unbounded();
+    let bulk = unbounded();
+    let long = unbounded();
+    let preloads = unbounded();
+    let bytes = Arc::new(AtomicU64::new(0));
+    let waiting = QueueSender {
         urgent: urgent.0,
         bulk: bulk.0,
         long: long.0,
         preloads: preloads.0,
         bytes: bytes.clone(),
     };
-    (waiting, Leaving { urgent: urgent.1, bulk: bulk.1, long: long.1, preloads: preloads.1, bytes })
+    (
+        waiting,
+        QueueReceiver { urgent: urgent.1, bulk: bulk.1, long: long.1, preloads: preloads.1, bytes },
+    )
 }
 
 /// An item of one of the queues.
@@ -47,7 +53,7 @@ pub(super) enum Item {
 
 /// The end at which frames are queued.
 #[derive(Clone, Debug)]
-pub(super) struct Waiting {
+pub(super) struct QueueSender {
     urgent: Sender<Frame>,
     bulk: Sender<Frame>,
     long: Sender<Frame>,
@@ -57,7 +63,7 @@ pub(super) struct Waiting {
 
 /// The end at which frames are taken.
 #[derive(Debug)]
-pub(super) struct Leaving {
+pub(super) struct QueueReceiver {
     urgent: Receiver<Frame>,
     bulk: Receiver<Frame>,
     long: Receiver<Frame>,
@@ -99,9 +105,9 @@ fn offer<T>(queue: &Sender<T>, item: T) -> bool {
     queue.len() < FRAMES && queue.try_send(item).is_ok()
 }
 
-impl Waiting {
-    /// Returns whether there is room for this request, or for a reply if there is none.
-    pub(super) fn has_room(&self, request: Option<&Request>) -> bool {
+impl QueueSender {
+    /// Returns whether there is capacity for this request, or for a reply if there is none.
+    pub(super) fn has_capacity(&self, request: Option<&Request>) -> bool {
         if request.is_some_and(is_keep_alive) {
             return self.urgent.len() < FRAMES;
         }
@@ -112,7 +118,7 @@ impl Waiting {
         self.urgent.is_empty() && self.bulk.is_empty() && self.long.is_empty()
     }
 
-    /// Queues a frame. Returns false, and drops it, if there is no room.
+    /// Queues a frame. Returns false, and drops it, if the queue is full.
     pub(super) fn push(&self, frame: Frame) -> bool {
         if is_urgent(&frame) {
             return offer(&self.urgent, frame);
@@ -126,13 +132,13 @@ impl Waiting {
         queued
     }
 
-    /// Queues a preload. Returns false if there is no room.
+    /// Queues a preload. Returns false if the queue is full.
     pub(super) fn preload(&self, preload: Preload) -> bool {
         offer(&self.preloads, preload)
     }
 }
 
-impl Leaving {
+impl QueueReceiver {
     /// Waits for the next item. Returns `None` once the other end is gone and no frame is left.
     pub(super) async fn next(&self) -> Option<Item> {
         let urgent = async { self.urgent.recv().await.ok().map(Item::Urgent) };
@@ -224,18 +230,18 @@ mod tests {
     }
 
     #[test]
-    fn replies_are_bounded_by_number_and_size_and_leave_room_for_heartbeats() {
+    fn replies_are_bounded_by_number_and_size_and_leave_capacity_for_heartbeats() {
         let (waiting, leaving) = queue();
-        while waiting.has_room(None) {
+        while waiting.has_capacity(None) {
             assert!(waiting.push(reply(7, 16 << 20)));
         }
         assert!(waiting.push(Frame::Consensus(Message::TimeoutNow { term: 1 })));
         let keep_alive = Request::Submit(Submit::KeepAlive(KeepAlive::default()));
-        assert!(!waiting.has_room(None) && waiting.has_room(Some(&keep_alive)));
-        assert!(leaving.long().is_some() && waiting.has_room(None));
+        assert!(!waiting.has_capacity(None) && waiting.has_capacity(Some(&keep_alive)));
+        assert!(leaving.long().is_some() && waiting.has_capacity(None));
         leaving.clear();
         assert!(waiting.is_empty());
-        while waiting.has_room(None) {
+        while waiting.has_capacity(None) {
             assert!(waiting.push(reply(7, 0)));
         }
         assert!(!waiting.push(reply(7, 1)), "there are too many");

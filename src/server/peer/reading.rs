@@ -27,7 +27,7 @@ const REPORT_BYTES: usize = 16 * 1024;
 pub(super) type Reader = BufReader<Box<dyn AsyncRead + Send + Unpin>>;
 
 /// The receiver of reports that bytes flow.
-pub(super) trait Report {
+pub(super) trait TrafficSink {
     fn report(&mut self) -> impl Future<Output = io::Result<()>> + Send;
 }
 
@@ -47,12 +47,17 @@ impl Reading {
     }
 
     /// Reads the next frame. It must begin soon, since peers ping, but may then take its time.
-    pub(super) async fn next(&mut self, share: &mut Share, to: impl Report) -> io::Result<Frame> {
+    pub(super) async fn next(
+        &mut self,
+        share: &mut Share,
+        to: impl TrafficSink,
+    ) -> io::Result<Frame> {
         let silent = |_| io::Error::new(io::ErrorKind::TimedOut, "the peer is silent");
         let arrived = runtime::timeout(self.silence * SILENCES, self.reader.fill_buf());
         // Most frames are there at once, and are decoded where they are.
         if let Some(bytes) = framing::arrived(arrived.await.map_err(silent)??, share).await? {
-            let (frame, length) = (framing::parse(bytes), bytes.len());
+            let frame = framing::parse(bytes);
+            let length = bytes.len();
             self.reader.consume(framing::LENGTH + length);
             *self.bytes.get_mut() = self.bytes.get_mut().saturating_add(length);
             return frame;
@@ -60,10 +65,10 @@ impl Reading {
         runtime::timeout(FRAME_TIMEOUT, self.rest(share, to)).await.map_err(silent)?
     }
 
-    async fn rest(&mut self, share: &mut Share, mut to: impl Report) -> io::Result<Frame> {
+    async fn rest(&mut self, share: &mut Share, mut to: impl TrafficSink) -> io::Result<Frame> {
         let mut counted = Counted(&mut self.reader, &self.bytes);
-        let (mut read, mut polled_at) =
-            (pin!(frame::read(&mut counted, share)), clock::monotonic());
+        let mut read = pin!(frame::read(&mut counted, share));
+        let mut polled_at = clock::monotonic();
         loop {
             let frame = poll_fn(|cx| {
                 let now = clock::monotonic();
@@ -107,15 +112,15 @@ mod tests {
     use futures_lite::AsyncWriteExt;
     use futures_lite::future::zip;
 
-    impl Report for &mut usize {
+    impl TrafficSink for &mut usize {
         async fn report(&mut self) -> io::Result<()> {
             **self += 1;
             Ok(())
         }
     }
 
-    /// Sends frames of a size in pieces, with pauses. Returns the number of reports.
-    fn reports(frames: usize, size: usize, piece: usize) -> usize {
+    /// Sends frames of a size in chunks, with pauses. Returns the number of reports.
+    fn reports(frames: usize, size: usize, chunk: usize) -> usize {
         let (frame, mut bytes) = (Frame::Answer { id: 1, answer: vec![7; size] }, Vec::new());
         assert!((0..frames).all(|_| frame::put(&mut bytes, frame.clone())));
         runtime::block_on(async {
@@ -127,8 +132,8 @@ mod tests {
             let (mut share, mut count) = (Budget::new(1 << 20).share(), 0);
             // In all, this takes longer than the peer may be silent.
             let send = async {
-                for piece in bytes.chunks(piece) {
-                    sender.writer.write_all(piece).await.expect("it is read");
+                for chunk in bytes.chunks(chunk) {
+                    sender.writer.write_all(chunk).await.expect("it is read");
                     runtime::sleep(REPORT_TIME).await;
                 }
             };

@@ -16,10 +16,10 @@ const REMEMBERED: usize = 64;
 
 /// The refusals of a port that were reported.
 #[derive(Debug, Default)]
-pub(super) struct Refusals(Mutex<BTreeMap<(ServerId, Identity), Told>>);
+pub(super) struct Refusals(Mutex<BTreeMap<(ServerId, Identity), Reported>>);
 
 #[derive(Debug)]
-struct Told {
+struct Reported {
     rejection: Rejection,
     /// The time of the report.
     at: Duration,
@@ -29,26 +29,26 @@ struct Told {
 
 impl Refusals {
     /// Records that a server is refused. Returns whether this is to be reported.
-    pub(super) fn is_news(
+    pub(super) fn is_new(
         &self,
         server: (ServerId, Identity),
         rejection: Rejection,
         now: Duration,
     ) -> bool {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(told) = all.get_mut(&server) {
-            let returned = now >= told.last + PAUSE;
-            told.last = now;
-            if !returned && (told.rejection == rejection || now < told.at + PAUSE) {
+        if let Some(reported) = all.get_mut(&server) {
+            let returned = now >= reported.last + PAUSE;
+            reported.last = now;
+            if !returned && (reported.rejection == rejection || now < reported.at + PAUSE) {
                 return false;
             }
         } else if all.len() >= REMEMBERED {
-            all.retain(|_, told| now < told.last + PAUSE);
+            all.retain(|_, reported| now < reported.last + PAUSE);
             if all.len() >= REMEMBERED {
                 return false;
             }
         }
-        all.insert(server, Told { rejection, at: now, last: now });
+        all.insert(server, Reported { rejection, at: now, last: now });
         true
     }
 }
@@ -65,20 +65,20 @@ mod tests {
         for n in 0..300 {
             let rejection =
                 if (10..200).contains(&n) { Rejection::Removed } else { Rejection::NotAdmitted };
-            if refusals.is_news((3, 30), rejection, second * n) {
+            if refusals.is_new((3, 30), rejection, second * n) {
                 reported.push(n);
             }
         }
         assert_eq!(reported, [0, 60, 200]);
-        assert!(!refusals.is_news((3, 30), Rejection::NotAdmitted, second * 350));
-        assert!(refusals.is_news((3, 30), Rejection::NotAdmitted, second * 410), "it was away");
+        assert!(!refusals.is_new((3, 30), Rejection::NotAdmitted, second * 350));
+        assert!(refusals.is_new((3, 30), Rejection::NotAdmitted, second * 410), "it was away");
     }
 
     #[test]
     fn reports_about_many_servers_are_bounded() {
         let refusals = Refusals::default();
         let all =
-            |now| (0..1000).filter(|&n| refusals.is_news((n, n), Rejection::Cluster, now)).count();
+            |now| (0..1000).filter(|&n| refusals.is_new((n, n), Rejection::Cluster, now)).count();
         assert_eq!([all(Duration::ZERO), all(PAUSE / 2), all(PAUSE * 2)], [REMEMBERED, 0, 64]);
     }
 }

@@ -1,11 +1,11 @@
 //! The messages of a server without a cluster. [`crate::pods`] decides the steps of a pod.
 
-use super::Door;
+use super::PeerContext;
 use super::greeting::{Hello, Me, Purpose, Rejection, Welcome};
 use super::join::{JOIN_TIMEOUT, PAUSE, answer, ask};
-use crate::engine::consensus::Witness;
+use crate::engine::Witness;
 use crate::engine::{Configuration, Index, MemberType, NamedSettings, ServerId};
-use crate::pods::{Newcomer, Standing, Step, Survey};
+use crate::pods::{Newcomer, PodState, Step, Survey};
 use copycat_runtime as runtime;
 use copycat_tls::Tls;
 use copycat_transport::{Listener, Transport};
@@ -20,24 +20,24 @@ use tracing::{info, warn};
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time after which a pod gives up. It exceeds a kubelet's longest pause between restarts, so
 /// that waiting pods meet.
-const PATIENCE: Duration = Duration::from_secs(20 * 60);
+const GIVE_UP_AFTER: Duration = Duration::from_secs(20 * 60);
 
-impl Door {
+impl PeerContext {
     /// Returns the answer of a running server to a survey.
     pub(super) fn standing(&self) -> Welcome {
         let configuration = Box::new(self.lock().committed.as_ref().clone());
         let standing = match configuration.cluster {
-            0 => Standing::Entering,
-            _ => Standing::Member { configuration, has_leader: self.leader().is_some() },
+            0 => PodState::Entering,
+            _ => PodState::Member { configuration, has_leader: self.leader().is_some() },
         };
-        Welcome::Standing { peer: self.me.peer.clone(), standing }
+        Welcome::PodState { peer: self.me.peer.clone(), standing }
     }
 }
 
 /// Describes a reply that is not the desired one.
 fn failure(address: &str, reply: std::io::Result<Welcome>) -> String {
     match reply {
-        Ok(Welcome::Standing { peer, .. }) => format!("{address} leads to {peer:?}"),
+        Ok(Welcome::PodState { peer, .. }) => format!("{address} leads to {peer:?}"),
         Ok(Welcome::Rejected(rejection)) => format!("{address} refuses: {rejection}"),
         Ok(_) => format!("{address} finds no leader that admits this server"),
         Err(e) => format!("cannot reach {address}: {e}"),
@@ -49,7 +49,7 @@ async fn survey(me: &Me, transport: &dyn Transport, others: &BTreeMap<ServerId, 
     let answers = others.iter().map(|(&id, address)| async move {
         match ask(transport, address, hello, ANSWER_TIMEOUT).await {
             // An outdated DNS record can lead to another pod.
-            Ok(Welcome::Standing { peer, standing }) if peer == *address => (id, Ok(standing)),
+            Ok(Welcome::PodState { peer, standing }) if peer == *address => (id, Ok(standing)),
             reply => (id, Err(failure(address, reply))),
         }
     });
@@ -67,7 +67,7 @@ pub(crate) async fn witnesses(
         &Hello { given: NamedSettings::default(), ..Hello::new(me, 0, None, Purpose::Survey) };
     let answers = others.iter().map(|(&id, address)| async move {
         match ask(transport, address, hello, ANSWER_TIMEOUT).await.ok()? {
-            Welcome::Standing { standing: Standing::Member { configuration, .. }, .. } => {
+            Welcome::PodState { standing: PodState::Member { configuration, .. }, .. } => {
                 Some((id, Witness::Member(configuration)))
             }
             Welcome::Rejected(Rejection::Backups) => Some((id, Witness::Backups)),
@@ -84,22 +84,26 @@ pub(crate) async fn witnesses(
 /// Returns the last reason to wait as one line, if neither happens in time.
 pub(crate) fn find_cluster(
     me: &Me,
-    (transport, listener, tls): (&dyn Transport, &dyn Listener, Option<&Tls>),
+    transport: &dyn Transport,
+    listener: &dyn Listener,
+    tls: Option<&Tls>,
     others: &BTreeMap<ServerId, String>,
     is_unused: bool,
 ) -> Result<Option<(Index, Configuration)>, String> {
     let mut pod = Newcomer::new(me.id, me.identity, me.peer.clone(), is_unused);
     let standing = RefCell::new(pod.standing(None));
     let request = async |through: ServerId, cluster, purpose| {
-        let (address, hello) = (&others[&through], Hello::new(me, cluster, None, purpose));
+        let address = &others[&through];
+        let hello = Hello::new(me, cluster, None, purpose);
         match ask(transport, address, &hello, JOIN_TIMEOUT + PAUSE).await {
             Ok(Welcome::Joined { index, configuration }) => Ok((index, *configuration)),
             reply => Err(failure(address, reply)),
         }
     };
     let steps = async {
-        let (begun, mut said) = (Instant::now(), String::new());
-        while begun.elapsed() < PATIENCE {
+        let begun = Instant::now();
+        let mut logged_reason = String::new();
+        while begun.elapsed() < GIVE_UP_AFTER {
             let step = pod.decide(&survey(me, transport, others).await);
             standing.replace(pod.standing(Some(&step)));
             let why = match step {
@@ -126,13 +130,13 @@ pub(crate) fn find_cluster(
                 Step::Wait(why) => why,
             };
             standing.replace(pod.standing(None));
-            if why != said {
+            if why != logged_reason {
                 info!("server {} is not a member yet: {why}", me.id);
-                said = why;
+                logged_reason = why;
             }
             runtime::sleep(PAUSE).await;
         }
-        Err(format!("cannot found or join a cluster: {said}"))
+        Err(format!("cannot found or join a cluster: {logged_reason}"))
     };
     runtime::block_on(steps.or(answer(me, listener, tls, &|| Ok(standing.borrow().clone()))))
 }

@@ -4,10 +4,10 @@
 //! and one full of short replies long ones. Long payloads go in [chunks](super::chunks).
 
 use super::chunks::Splitter;
+use super::compression::Compressor;
 use super::frame::Frame;
 use super::outgoing::Outgoing;
-use super::packing::Packing;
-use super::queue::{Item, Leaving};
+use super::queue::{Item, QueueReceiver};
 use super::speed::Speed;
 use crate::engine::ServerId;
 use crate::inbox::{Event, Inbox};
@@ -26,7 +26,7 @@ pub(super) struct Writing<'a> {
     splits: bool,
     splitter: Splitter,
     speed: Speed,
-    packing: Packing,
+    compressor: Compressor,
     pub(super) buffer: Outgoing,
 }
 
@@ -37,8 +37,16 @@ fn into(buffer: &mut Outgoing) -> impl FnMut(Frame) {
 
 impl<'a> Writing<'a> {
     pub(super) fn new(me: ServerId, peer: ServerId, inbox: &'a Inbox) -> Self {
-        let (splitter, speed, packing, buffer) = Default::default();
-        Self { me, peer, inbox, splits: false, splitter, speed, packing, buffer }
+        Self {
+            me,
+            peer,
+            inbox,
+            splits: false,
+            splitter: Default::default(),
+            speed: Default::default(),
+            compressor: Default::default(),
+            buffer: Default::default(),
+        }
     }
 
     /// Returns whether there is something to write even with empty queues.
@@ -52,7 +60,7 @@ impl<'a> Writing<'a> {
     }
 
     /// Fills the buffer. `next` is an item that was waited for, while this was not busy.
-    pub(super) fn fill(&mut self, queues: &Leaving, next: Option<Item>) {
+    pub(super) fn fill(&mut self, queues: &QueueReceiver, next: Option<Item>) {
         let has_long = matches!(next, Some(Item::Long(_))) || self.splitter.has_long();
         next.into_iter().for_each(|item| self.take(item));
         while self.buffer.len() < WRITE_BYTES
@@ -93,15 +101,16 @@ impl<'a> Writing<'a> {
     }
 
     pub(super) fn put(&mut self, frame: Frame) {
-        let frame = self.packing.pack(frame);
+        let frame = self.compressor.pack(frame);
         if !self.buffer.put(self.splitter.shorten(frame)) {
-            let (me, peer) = (self.me, self.peer);
+            let me = self.me;
+            let peer = self.peer;
             error!("server {me}: a frame to server {peer} is too long, and is not sent");
         }
     }
 
     /// Adds a ping, and lets the peer forget the preloads that were in vain.
-    pub(super) fn ping(&mut self, queues: &Leaving) {
+    pub(super) fn ping(&mut self, queues: &QueueReceiver) {
         if !queues.has_urgent() {
             self.splitter.sweep(into(&mut self.buffer));
         }
@@ -146,7 +155,7 @@ mod tests {
         }
         std::array::from_fn(|_| {
             writing.fill(&leaving, None);
-            let bytes = std::mem::take(&mut writing.buffer).pieces().collect::<Vec<_>>().concat();
+            let bytes = std::mem::take(&mut writing.buffer).chunks().collect::<Vec<_>>().concat();
             let (mut ids, mut rest) = (Vec::new(), &bytes[..]);
             while let Some(frame) = framing::first_frame(rest) {
                 ids.push(if let Ok(Frame::Request { id, .. }) = framing::parse(frame) {

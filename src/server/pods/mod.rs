@@ -20,7 +20,7 @@ pub(super) const FOUNDER: ServerId = 1;
 
 /// The answer of a pod to a survey.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub(crate) enum Standing {
+pub(crate) enum PodState {
     /// The directory with this identity has never belonged to a cluster.
     Empty(Identity),
     /// The pod is founding or joining a cluster.
@@ -30,7 +30,7 @@ pub(crate) enum Standing {
 }
 
 /// The answer of each other pod, or the reason why there is none.
-pub(super) type Survey = BTreeMap<ServerId, Result<Standing, String>>;
+pub(super) type Survey = BTreeMap<ServerId, Result<PodState, String>>;
 
 /// The next step of a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,10 +67,10 @@ impl Newcomer {
     }
 
     /// Returns the pod's answer to others while it takes a step, or surveys.
-    pub(super) fn standing(&self, step: Option<&Step>) -> Standing {
+    pub(super) fn standing(&self, step: Option<&Step>) -> PodState {
         match step {
-            None | Some(Step::Wait(_)) if self.is_unused => Standing::Empty(self.identity),
-            _ => Standing::Entering,
+            None | Some(Step::Wait(_)) if self.is_unused => PodState::Empty(self.identity),
+            _ => PodState::Entering,
         }
     }
 
@@ -81,7 +81,7 @@ impl Newcomer {
             return step;
         }
         let obstacle = survey.iter().find_map(|(id, answer)| match answer {
-            Ok(Standing::Empty(_)) => None,
+            Ok(PodState::Empty(_)) => None,
             Ok(_) => Some(format!("server {id} is entering a cluster")),
             Err(why) => Some(format!("server {id} may have the data, so it must answer: {why}")),
         });
@@ -97,7 +97,7 @@ impl Newcomer {
     /// Returns the next step if any pod is a member of a cluster.
     fn approach_members(&self, survey: &Survey) -> Option<Step> {
         let mut members = survey.iter().filter_map(|(&id, answer)| match answer {
-            Ok(Standing::Member { configuration, has_leader }) => {
+            Ok(PodState::Member { configuration, has_leader }) => {
                 Some((id, configuration, *has_leader))
             }
             _ => None,

@@ -16,16 +16,16 @@ fn configuration(cluster: u128, members: &[(ServerId, Identity)]) -> Configurati
     Configuration { cluster, ..made }
 }
 
-fn member(configuration: Configuration, has_leader: bool) -> Result<Standing, String> {
-    Ok(Standing::Member { configuration: Box::new(configuration), has_leader })
+fn member(configuration: Configuration, has_leader: bool) -> Result<PodState, String> {
+    Ok(PodState::Member { configuration: Box::new(configuration), has_leader })
 }
 
 #[test]
 fn only_two_equal_surveys_of_empty_pods_found_a_cluster() {
     let answers = [
-        Ok(Standing::Empty(20)),
-        Ok(Standing::Empty(21)),
-        Ok(Standing::Entering),
+        Ok(PodState::Empty(20)),
+        Ok(PodState::Empty(21)),
+        Ok(PodState::Entering),
         Err("silent".into()),
         member(configuration(7, &[(3, 30)]), false),
         member(configuration(7, &[(3, 30)]), true),

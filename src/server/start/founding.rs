@@ -2,13 +2,13 @@
 //! [`FirstStart`] decides.
 
 use super::settings::Settings;
-use crate::disk::open::{Traces, place, seed};
+use crate::disk::open::{CreatedDirectories, seed, storage_name};
 use crate::durability::stamp;
-use crate::engine::consensus::{FirstStart, Witness};
 use crate::engine::{Configuration, ServerId};
+use crate::engine::{FirstStart, Witness};
 use crate::peer::greeting::{Me, Rejection};
 use crate::peer::{PAUSE, REMEDY, answer, check_unclaimed, witnesses};
-use crate::pods::Standing;
+use crate::pods::PodState;
 use crate::{ServerError, ServerErrorKind};
 use copycat_runtime as runtime;
 use copycat_storage::{FileDisk, Founding, Meta, Options, Storage};
@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The time for which a server with backups at its target waits for a member of their cluster.
-const PATIENCE: Duration = Duration::from_secs(60);
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Lets the server on a data directory found a cluster in spite of the signs of an earlier one:
 /// backups at its target, an old lock file, or a peer that knows another directory in its place. It
@@ -49,14 +49,19 @@ pub fn allow_new_cluster(data: impl AsRef<Path>) -> Result<(), ServerError> {
 
 /// Returns the error of a server that must not found a cluster. Another start would not help.
 pub(super) fn refusal(settings: &Settings, evidence: &str) -> ServerError {
-    let (id, place) = (settings.id, place(settings));
-    let text = format!("server {id} will not bootstrap a second cluster in {place}: {evidence}");
+    let id = settings.id;
+    let storage_name = storage_name(settings);
+    let text =
+        format!("server {id} will not bootstrap a second cluster in {storage_name}: {evidence}");
     ServerError::of_kind(ServerErrorKind::Parameters, format!("{text}; {REMEDY}"))
 }
 
 /// Records in the directory that there is an earlier cluster, and keeps the directory.
-pub(super) fn bar(storage: &mut Storage, traces: &mut Traces) -> Result<(), ServerError> {
-    traces.stay();
+pub(super) fn bar(
+    storage: &mut Storage,
+    created: &mut CreatedDirectories,
+) -> Result<(), ServerError> {
+    created.keep();
     storage.set_meta(Meta { founding: Founding::Barred, ..storage.meta().clone() });
     storage.flush_now().map_err(ServerError::new)
 }
@@ -104,7 +109,7 @@ impl Backups {
             Ok(Self { clusters, objection: format!("there are backups: {advice}") })
         };
         let unknown = |e| Self { clusters: None, objection: format!("there may be backups: {e}") };
-        move || target.map_or_else(Self::none, |it| list(it).unwrap_or_else(unknown))
+        move || target.map_or_else(Self::none, |target| list(target).unwrap_or_else(unknown))
     }
 }
 
@@ -123,16 +128,18 @@ fn describe(peer: ServerId, witness: &Witness) -> String {
 
 /// Asks the other servers of the list and the backup target until this server may run. Returns the
 /// evidence of a peer if it never may.
-fn look_around(
+fn search_for_cluster(
     settings: &Settings,
     me: &Me,
     listener: &dyn Listener,
 ) -> Result<Option<String>, ServerError> {
     let others = settings.bootstrap.iter().filter(|(id, _)| *id != me.id).cloned();
-    let (others, has_backups) = (others.collect::<BTreeMap<_, _>>(), Cell::new(false));
+    let others = others.collect::<BTreeMap<_, _>>();
+    let has_backups = Cell::new(false);
     let steps = async {
         let mut backups = runtime::spawn_blocking(Backups::lister(settings)).await;
-        let (begun, mut said) = (Instant::now(), String::new());
+        let begun = Instant::now();
+        let mut logged_reason = String::new();
         loop {
             let found = witnesses(me, &*settings.transport, &others).await;
             match FirstStart::decide((me.id, me.identity), &found, backups.clusters.as_ref()) {
@@ -143,15 +150,15 @@ fn look_around(
             let why = format!(
                 "{} is empty, but {}; to begin without data, run `copycat server --new-cluster` \
                  once on each server, or `copycat dev --reset`",
-                place(settings),
+                storage_name(settings),
                 backups.objection
             );
-            if others.is_empty() || begun.elapsed() >= PATIENCE {
+            if others.is_empty() || begun.elapsed() >= MEMBER_TIMEOUT {
                 return Err(ServerError::new(why));
             }
-            if why != said {
+            if why != logged_reason {
                 tracing::warn!("server {} founds no cluster, and waits for its own: {why}", me.id);
-                said = why;
+                logged_reason = why;
             }
             runtime::sleep(PAUSE).await;
             if backups.clusters.is_none() {
@@ -160,7 +167,7 @@ fn look_around(
         }
     };
     let standing =
-        || if has_backups.get() { Err(Rejection::Backups) } else { Ok(Standing::Entering) };
+        || if has_backups.get() { Err(Rejection::Backups) } else { Ok(PodState::Entering) };
     runtime::wait_for(steps.or(answer(me, listener, settings.tls.as_ref(), &standing)))
 }
 
@@ -171,7 +178,7 @@ pub(super) fn check(
     me: &Me,
     listener: &dyn Listener,
     storage: &mut Storage,
-    traces: &mut Traces,
+    created: &mut CreatedDirectories,
 ) -> Result<(), ServerError> {
     let meta = storage.meta();
     let is_new = meta.cluster == 0 && meta.origin == 0 && storage.last_index() == 0;
@@ -182,10 +189,10 @@ pub(super) fn check(
     let claim = (is_durable && settings.bootstrap.len() == 1)
         .then(|| check_unclaimed(me, listener, settings.tls.as_ref()).err());
     let evidence = match claim.flatten() {
-        None => look_around(settings, me, listener)?,
+        None => search_for_cluster(settings, me, listener)?,
         claim => claim,
     };
     let Some(evidence) = evidence else { return Ok(()) };
-    bar(storage, traces)?;
+    bar(storage, created)?;
     Err(refusal(settings, &evidence))
 }

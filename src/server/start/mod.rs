@@ -1,41 +1,45 @@
 //! The start of a server: its storage, its addresses, its cluster and its threads.
+//!
+//! The addresses are bound before any file is created, so a start at a port in use leaves no trace.
+//! This module creates the parts of a server and connects them, and has no role once the driver
+//! runs.
 
-pub(crate) mod cores;
+pub(crate) mod data_directory;
 pub(crate) mod founding;
+pub(crate) mod front_ends;
 mod migration;
-pub(crate) mod places;
+pub(crate) mod parallel;
 mod pods;
-pub(crate) mod ports;
 pub(crate) mod settings;
 
+use crate::access_cache::AccessCache;
 use crate::audit::Audit;
-use crate::backups;
+use crate::backup_schedule;
 use crate::changes::{self, ChangeFeed};
 use crate::clock;
 use crate::descriptors::Descriptors;
 use crate::disk::flusher::Flusher;
-use crate::disk::open::{self as disks, Kept, Traces, place, random};
+use crate::disk::open::{self as disks, CreatedDirectories, OpenedStorage, random, storage_name};
 use crate::disk::worker::Worker;
 use crate::driver::machine::MachineThread;
 use crate::driver::settings::{Flags, differing};
 use crate::driver::{self, Driver, Wiring};
 use crate::durability;
-use crate::engine::consensus::record_join;
 use crate::engine::machine::MachineType;
+use crate::engine::record_join;
 use crate::engine::{
     Configuration, ConfigurationError, Engine, Fatal, Index, LARGEST_ENTRY, LEVEL, decode,
 };
-use crate::gate::Gate;
+use crate::event_listeners::EventListeners;
 use crate::inbox::{Event, Inbox};
-use crate::listeners::Listeners;
 use crate::memory::MemoryLimit;
 use crate::monitor::feed::Feeds;
 use crate::monitor::view::{View, Views};
 use crate::monitor::watchdog::Watchdog;
 use crate::native::Clients;
-use crate::node::{Node, Typed};
+use crate::node::{Node, Parts, Typed, add_restored_token, maintain_tokens};
 use crate::peer::greeting::Me;
-use crate::peer::{Door, Hall, Links, join, listen};
+use crate::peer::{InboundPeers, Links, PeerContext, join, listen};
 use crate::running::{Running, stop_in_order};
 use crate::store::Store;
 use crate::waiters::Waiters;
@@ -45,7 +49,7 @@ use copycat_runtime as runtime;
 use copycat_storage::Storage;
 use copycat_tls::Tls;
 use copycat_transport::{Listener, secured};
-use ports::{EtcdSockets, FrontEnds};
+use front_ends::{EtcdSockets, FrontEnds};
 use settings::Settings;
 use std::io;
 use std::net::SocketAddr;
@@ -62,7 +66,7 @@ fn no_thread(error: &io::Error) -> ServerError {
 const OWN_ENTRY: u64 = 48 * 1024;
 
 /// The listeners at the addresses of a server.
-struct Doors {
+struct Ports {
     http: Option<(TcpListener, SocketAddr)>,
     etcd: Option<(TcpListener, SocketAddr)>,
     etcd_metrics: Option<TcpListener>,
@@ -70,7 +74,7 @@ struct Doors {
     client: Option<Box<dyn Listener>>,
 }
 
-impl Doors {
+impl Ports {
     fn open(settings: &Settings, peer: &str) -> Result<Self, ServerError> {
         let tcp = |what, at: &String| {
             let bound = runtime::block_on(TcpListener::bind(at));
@@ -156,31 +160,32 @@ fn peer_address(settings: &Settings) -> Result<String, ServerError> {
 }
 
 /// Returns the peer address that other servers are given.
-fn told_address(settings: &Settings, peer: &str) -> Result<String, ServerError> {
+fn advertised_peer_address(settings: &Settings, peer: &str) -> Result<String, ServerError> {
     let listed = settings.bootstrap.iter().find(|(id, _)| *id == settings.id).map(|(_, at)| at);
-    let told = settings.advertise_peer.as_ref().or(listed).map_or(peer, String::as_str);
-    if told.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_unspecified()) {
+    let peer_advertised = settings.advertise_peer.as_ref().or(listed).map_or(peer, String::as_str);
+    if peer_advertised.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_unspecified()) {
         return Err(ServerError::new(format!(
-            "other servers would be given the peer address {told}, which is not dialable: \
-             advertise another one"
+            "other servers would be given the peer address {peer_advertised}, which is not \
+             dialable: advertise another one"
         )));
     }
-    Ok(told.to_string())
+    Ok(peer_advertised.to_string())
 }
 
 /// Returns the HTTP address for clients. A wildcard is replaced by the host at which peers reach
 /// this server.
-fn told_http(bound: SocketAddr, peer: &str) -> String {
+fn advertised_http_address(bound: SocketAddr, peer: &str) -> String {
     match peer.rsplit_once(':') {
         Some((host, _)) if bound.ip().is_unspecified() => format!("{host}:{}", bound.port()),
         _ => bound.to_string(),
     }
 }
 
-/// Makes the server dial with TLS if it has certificates. `told` is its peer address for others.
-fn secure(settings: &mut Settings, told: &str) -> Result<(), ServerError> {
+/// Makes the server dial with TLS if it has certificates. `peer_advertised` is its peer address for
+/// others.
+fn secure(settings: &mut Settings, peer_advertised: &str) -> Result<(), ServerError> {
     if let Some(tls) = &settings.tls {
-        let named = tls.require_member(settings.id, told);
+        let named = tls.require_member(settings.id, peer_advertised);
         named.map_err(|e| ServerError::of_kind(ServerErrorKind::Parameters, e))?;
     }
     settings.transport = secured::dialing(settings.transport.clone(), settings.tls.clone());
@@ -189,15 +194,20 @@ fn secure(settings: &mut Settings, told: &str) -> Result<(), ServerError> {
 
 /// Logs the server, its version, its cluster, its data and its addresses. The end of the log shows
 /// an older copy of a whole directory, which nothing in it can tell from the original.
-fn introduce(settings: &Settings, me: &Me, http: Option<SocketAddr>, storage: &Storage) {
-    let (cluster, last) = (storage.meta().cluster, storage.last_index());
+fn log_start(settings: &Settings, me: &Me, http: Option<SocketAddr>, storage: &Storage) {
+    let cluster = storage.meta().cluster;
+    let last = storage.last_index();
     let cluster = if cluster == 0 {
         "of no cluster yet".to_string()
     } else {
         format!("of cluster {cluster:032x}")
     };
-    let others = |here: &str, told: &str| {
-        if here == told { String::new() } else { format!(" (for others {told})") }
+    let others = |here: &str, peer_advertised: &str| {
+        if here == peer_advertised {
+            String::new()
+        } else {
+            format!(" (for others {peer_advertised})")
+        }
     };
     let peer = settings.peer.as_deref().unwrap_or_default();
     let http = http.map(|at| at.to_string());
@@ -212,11 +222,11 @@ fn introduce(settings: &Settings, me: &Me, http: Option<SocketAddr>, storage: &S
         env!("CARGO_PKG_VERSION"),
         crate::COMMIT.unwrap_or("unknown"),
         settings.id,
-        place(settings),
+        storage_name(settings),
         others(peer, &me.peer),
         settings.durability
     );
-    disks::look_at_rights(settings, storage);
+    disks::check_permissions(settings, storage);
 }
 
 /// Joins a cluster, if the server is to and its storage knows none. What the storage knows takes
@@ -227,17 +237,18 @@ fn enter(
     me: &Me,
     listener: &dyn Listener,
     storage: &mut Storage,
-    traces: &mut Traces,
+    created: &mut CreatedDirectories,
 ) -> Result<Option<(Index, Configuration)>, ServerError> {
     if !storage.configuration().is_empty() {
         let known = decode::<(Index, Configuration)>(storage.configuration());
-        let (_, known) = known
-            .map_err(|e| ServerError::new(format!("{}: configuration: {e}", place(settings))))?;
+        let (_, known) = known.map_err(|e| {
+            ServerError::new(format!("{}: configuration: {e}", storage_name(settings)))
+        })?;
         if known.has_removed(me.identity) {
             let text = format!(
                 "{} was removed from its cluster: start with an empty directory and --join to take \
                  the server back",
-                place(settings)
+                storage_name(settings)
             );
             return Err(ServerError::of_kind(ServerErrorKind::Removed, text));
         }
@@ -247,13 +258,21 @@ fn enter(
         return Ok(None);
     }
     if !settings.bootstrap.is_empty() {
-        founding::check(settings, me, listener, storage, traces)?;
+        founding::check(settings, me, listener, storage, created)?;
     }
     if settings.join.is_empty() || storage.last_index() > 0 {
         return Ok(None);
     }
-    let way = (&*settings.transport, listener, settings.tls.as_ref());
-    join(me, way, &settings.join, settings.member_type).map(Some).map_err(ServerError::new)
+    join(
+        me,
+        &*settings.transport,
+        listener,
+        settings.tls.as_ref(),
+        &settings.join,
+        settings.member_type,
+    )
+    .map(Some)
+    .map_err(ServerError::new)
 }
 
 /// Lets flags replace the settings of a backup until the restored cluster has begun.
@@ -295,11 +314,12 @@ fn lose_unflushed(settings: &Settings, engine: &mut Engine) -> Result<(), Server
     let is_alone = |c: &Configuration| c.voters().eq([settings.id]);
     let alone = is_alone(engine.configuration()) && is_alone(engine.committed_configuration());
     let mut meta = engine.storage().meta().clone();
-    let said = durability::after_power_loss(&mut meta, alone, engine.storage().last_index());
+    let warning = durability::after_power_loss(&mut meta, alone, engine.storage().last_index());
     engine.storage_mut().set_meta(meta);
-    tracing::warn!("server {}: {}: {said}", settings.id, place(settings));
+    tracing::warn!("server {}: {}: {warning}", settings.id, storage_name(settings));
     if alone && let Err(e) = durability::skip_lost_indexes(engine, clock::now()) {
-        let text = format!("{}: cannot skip the indexes of the lost writes: {e}", place(settings));
+        let text =
+            format!("{}: cannot skip the indexes of the lost writes: {e}", storage_name(settings));
         if engine.storage().has_failed() {
             return Err(ServerError::new(text));
         }
@@ -318,14 +338,14 @@ const APPEND_PACE: Duration = Duration::from_millis(4);
 /// there may be that much older.
 const FEED_PACE: Duration = Duration::from_millis(20);
 
-/// Creates the engine on this storage, and the gate for the tokens in it.
+/// Creates the engine on this storage, and the cache of the tokens in it.
 fn engine(
     settings: &Settings,
     initial: &Configuration,
-    kept: Kept,
+    opened: OpenedStorage,
     machine: &MachineType,
     memory: Option<u64>,
-) -> Result<(Engine, Gate), ServerError> {
+) -> Result<(Engine, AccessCache), ServerError> {
     copycat_protocol::layout::check_zone(&settings.zone)
         .map_err(|why| ServerError::of_kind(ServerErrorKind::Parameters, why.to_string()))?;
     let mut own = crate::engine::Settings::default();
@@ -333,26 +353,30 @@ fn engine(
     own.auto_sessions = memory.is_some();
     let own = own.with(&settings.given);
     let mut options = crate::engine::Options::with_settings(own);
-    (options.append_pace, options.feed_pace) = (APPEND_PACE, FEED_PACE);
+    options.append_pace = APPEND_PACE;
+    options.feed_pace = FEED_PACE;
     options.auto_replace = settings.auto_replace;
     options.hold_level = settings.hold_level;
-    options.install_threads = cores::on_each;
+    options.install_threads = parallel::on_each;
     options.lent_effort = crate::engine::machine::GREAT_EFFORT;
     options.machine_thread = settings.machine_thread;
     options.snapshot_bytes =
         settings.snapshot_bytes.unwrap_or(u64::from(settings.segment_size) / 2);
-    let (seed, disk) = (random()?, kept.storage.disk().clone());
+    let seed = random()?;
+    let disk = opened.storage.disk().clone();
     let start = |mut storage: Storage| {
         override_restored_settings(settings, &mut storage);
         fit_segments(settings, &own, &mut storage);
-        let (options, now, machine) = (options.clone(), clock::now(), machine.clone());
+        let options = options.clone();
+        let now = clock::now();
+        let machine = machine.clone();
         let mut engine =
             Engine::new(settings.id, options, seed, now, storage, machine, initial.clone())?;
         engine.offset_sessions();
-        engine.set_place(settings.zone.clone(), !settings.auto_promote);
+        engine.set_zone(settings.zone.clone(), !settings.auto_promote);
         Ok((engine.logged_access()?, engine))
     };
-    let Kept { storage, mut unflushed, .. } = kept;
+    let OpenedStorage { storage, mut unflushed, .. } = opened;
     let engine = match start(storage) {
         // Found only now, when the start reads the entries that it needs.
         Err(Fatal::Corrupt(damage)) => {
@@ -363,8 +387,9 @@ fn engine(
         started => started,
     };
     let (access, mut engine) =
-        engine.map_err(|e| ServerError::new(format!("{}: {e}", place(settings))))?;
-    let (committed, current) = (engine.committed_configuration(), engine.configuration());
+        engine.map_err(|e| ServerError::new(format!("{}: {e}", storage_name(settings))))?;
+    let committed = engine.committed_configuration();
+    let current = engine.configuration();
     if let Some(line) = differing(&settings.given, committed, current) {
         let text = format!("server {}: {line}", settings.id);
         return Err(ServerError::of_kind(ServerErrorKind::Parameters, text));
@@ -393,10 +418,10 @@ fn engine(
              that it knows are in force, and it looks for them at both addresses; correct the list \
              if the change is intended",
             settings.id,
-            place(settings)
+            storage_name(settings)
         );
     }
-    Ok((engine, Gate::new(access, settings.await_tokens, settings.token_connections)))
+    Ok((engine, AccessCache::new(access, settings.await_tokens, settings.token_connections)))
 }
 
 /// Opens the audit log, if there is one.
@@ -430,91 +455,103 @@ pub fn start(
     if settings.id == 0 || settings.bootstrap.iter().any(|(id, _)| *id == 0) {
         return Err(ServerError::new("0 is not a valid server id: the first is 1"));
     }
-    places::check(&settings)?;
+    data_directory::check(&settings)?;
     let peer = peer_address(&settings)?;
-    let told = told_address(&settings, &peer)?;
+    let peer_advertised = advertised_peer_address(&settings, &peer)?;
     settings.peer = Some(peer.clone());
-    secure(&mut settings, &told)?;
+    secure(&mut settings, &peer_advertised)?;
     let initial = |of: &Settings| Configuration::bootstrap(of.bootstrap.iter().cloned());
     // Before anything is created, so that a start at a port in use leaves no trace.
-    let doors = Doors::open(&settings, &peer)?;
+    let ports = Ports::open(&settings, &peer)?;
     if settings.tls.is_none() && !settings.insecure {
-        doors.require_loopback()?;
+        ports.require_loopback()?;
     }
-    migration::check(&settings, &told)?;
+    migration::check(&settings, &peer_advertised)?;
     let audit = audit(&settings)?;
     pods::clear_unfinished_restore(&settings)?;
-    let mut traces = Traces::of(&settings);
-    if traces.is_wiped && !settings.bootstrap.is_empty() {
+    let mut created = CreatedDirectories::of(&settings);
+    if created.is_wiped && !settings.bootstrap.is_empty() {
         let evidence = "it holds nothing but LOCK, so the files of an earlier start are gone";
         return Err(founding::refusal(&settings, evidence));
     }
-    let mut kept = disks::open(&settings, &mut traces)?;
-    if traces.is_wiped && settings.pods.is_some() {
-        founding::bar(&mut kept.storage, &mut traces)?;
+    let mut opened = disks::open(&settings, &mut created)?;
+    if created.is_wiped && settings.pods.is_some() {
+        founding::bar(&mut opened.storage, &mut created)?;
     }
-    let is_exposed = doors.is_open_to_all(&settings);
+    let is_exposed = ports.is_open_to_all(&settings);
     let is_joining = !settings.join.is_empty() && settings.pods.is_none();
-    if is_exposed && !is_joining && kept.storage.opened().fresh {
+    if is_exposed && !is_joining && opened.storage.opened().fresh {
         return Err(exposed());
     }
-    let http = doors.http.as_ref().map(|&(_, at)| at);
-    let reachable = http.map(|at| told_http(at, &told));
+    let http = ports.http.as_ref().map(|&(_, at)| at);
+    let reachable = http.map(|at| advertised_http_address(at, &peer_advertised));
     let advertised = settings.advertise_http.clone().or(reachable).unwrap_or_default();
-    let (id, identity, given) = (settings.id, kept.storage.meta().identity, settings.given.clone());
+    let id = settings.id;
+    let identity = opened.storage.meta().identity;
+    let given = settings.given.clone();
     // Restored servers must not form a cluster with others, or with servers restored from another
     // backup.
-    let digest = initial(&settings).digest() ^ kept.storage.meta().origin;
-    let mut me = Me { id, identity, digest, http: advertised.clone(), peer: told, given };
-    introduce(&settings, &me, http, &kept.storage);
-    let joined = enter(&settings, &me, &*doors.peer, &mut kept.storage, &mut traces)?;
-    let (mut kept, admitted) =
-        pods::enter(&mut settings, &mut me, &*doors.peer, kept, &mut traces)?;
+    let digest = initial(&settings).digest() ^ opened.storage.meta().origin;
+    let mut me =
+        Me { id, identity, digest, http: advertised.clone(), peer: peer_advertised, given };
+    log_start(&settings, &me, http, &opened.storage);
+    let joined = enter(&settings, &me, &*ports.peer, &mut opened.storage, &mut created)?;
+    let (mut opened, admitted) =
+        pods::enter(&mut settings, &mut me, &*ports.peer, opened, &mut created)?;
     let identity = me.identity;
     // From here on, other servers may know this directory.
-    traces.stay();
+    created.keep();
     if let Some((index, configuration)) = joined.or(admitted) {
-        record_join(&mut kept.storage, index, &configuration).map_err(|e| {
-            ServerError::new(format!("{}: cannot store the configuration: {e}", place(&settings)))
+        record_join(&mut opened.storage, index, &configuration).map_err(|e| {
+            ServerError::new(format!(
+                "{}: cannot store the configuration: {e}",
+                storage_name(&settings)
+            ))
         })?;
     }
-    founding::require_unbarred(&settings, &kept.storage)?;
+    founding::require_unbarred(&settings, &opened.storage)?;
     // A server without a log learns the tokens from its leader.
-    settings.await_tokens |= is_exposed && kept.storage.last_index() == 0 && is_joining;
-    let (cluster, stamp) = (kept.storage.meta().cluster, kept.stamp.take());
+    settings.await_tokens |= is_exposed && opened.storage.last_index() == 0 && is_joining;
+    let cluster = opened.storage.meta().cluster;
+    let stamp = opened.stamp.take();
     let memory = MemoryLimit::new(settings.available_memory);
     let mut machine = machine;
     machine.limit_memory(memory.hard());
-    let (engine, gate) = engine(&settings, &initial(&settings), kept, &machine, memory.bytes())?;
-    if doors.is_open_to_all(&settings) && !gate.table().0.is_enabled() {
+    let (engine, access_cache) =
+        engine(&settings, &initial(&settings), opened, &machine, memory.bytes())?;
+    if ports.is_open_to_all(&settings) && !access_cache.table().0.is_enabled() {
         return Err(exposed());
     }
-    let mut door = Door::new(me, cluster, engine.configuration().clone());
-    door.tls.clone_from(&settings.tls);
-    door.monitor.budgets.limit_clients(settings.client_bytes_in, settings.client_bytes_out);
-    door.monitor.copies.set_own(stamp.as_ref().is_some_and(|stamp| stamp.is_of_copy));
+    let mut context = PeerContext::new(me, cluster, engine.configuration().clone());
+    context.tls.clone_from(&settings.tls);
+    context.monitor.budgets.limit_clients(settings.client_bytes_in, settings.client_bytes_out);
+    context
+        .monitor
+        .directory_warnings
+        .set_own(stamp.as_ref().is_some_and(|stamp| stamp.is_of_copy));
     let has_siblings = settings.pods.as_ref().is_some_and(|pods| !pods.others.is_empty());
-    door.monitor.has_siblings.store(has_siblings, Ordering::Relaxed);
-    door.list(settings.bootstrap.iter().cloned());
+    context.monitor.has_siblings.store(has_siblings, Ordering::Relaxed);
+    context.list(settings.bootstrap.iter().cloned());
     let (inbox, events) = Inbox::new();
     inbox.offer(Event::Met { id, identity, cluster, http: advertised, level: LEVEL });
     let silence = (engine.election_timeout() * 2).max(Duration::from_secs(1));
     let known = engine.committed_configuration().settings;
     let flags = Flags::new(settings.given.clone(), known, cluster != 0);
-    let views = Views::new(View::of(&engine), door.unreached.clone());
+    let views = Views::new(View::of(&engine), context.unreached.clone());
     let name = format!("copycat-{id}");
     let waiters = Waiters::default();
     let memory_bytes = memory.bytes();
-    let (feeds, changes) = (Feeds::new(), ChangeFeed::new(memory_bytes));
+    let feeds = Feeds::new();
+    let changes = ChangeFeed::new(memory_bytes);
     let watchdog = Watchdog::start(&name, id).map_err(|e| no_thread(&e))?;
     let wiring = Wiring {
         inbox: inbox.clone(),
-        flusher: Flusher::start(&name, inbox.clone(), door.monitor.clone())
+        flusher: Flusher::start(&name, inbox.clone(), context.monitor.clone())
             .map_err(|e| no_thread(&e))?,
         worker: Worker::start_thread(&name, inbox.clone()).map_err(|e| no_thread(&e))?,
         machine: MachineThread::start(&name, inbox.clone()).map_err(|e| no_thread(&e))?,
-        links: Links::new(door.clone(), inbox.clone(), settings.transport.clone(), silence),
-        door: door.clone(),
+        links: Links::new(context.clone(), inbox.clone(), settings.transport.clone(), silence),
+        context: context.clone(),
         views: views.clone(),
         waiters: waiters.clone(),
         feeds: feeds.clone(),
@@ -522,67 +559,74 @@ pub fn start(
         flags,
         stamp,
         memory,
-        gate: gate.clone(),
+        access_cache: access_cache.clone(),
     };
     let at_start = engine.storage().last_index();
     let driver =
         Arc::new(Mutex::new(Some(Driver::new(engine, wiring, settings.durability, random()?))));
-    let woken = (waiters, feeds.clone(), changes);
-    let monitor = door.monitor.clone();
-    let node = Arc::new(Node::new(
-        (id, machine, settings.has_store),
-        inbox.clone(),
-        driver.clone(),
+    let parts = Parts {
+        inbox: inbox.clone(),
+        driver: driver.clone(),
         views,
-        woken,
-        monitor,
-        (gate, audit),
-    ));
+        waiters,
+        feeds: feeds.clone(),
+        changes,
+        monitor: context.monitor.clone(),
+        access_cache,
+        audit,
+    };
+    let node = Arc::new(Node::new(id, machine, settings.has_store, parts));
     // Open as long as the driver runs. The tasks that serve sockets end when it is closed.
     let (running, ended) = async_channel::bounded::<()>(1);
     let descriptors = Descriptors::of_process();
     let clients = Clients::new(node.clone(), descriptors, memory_bytes);
-    let hall = |clients, peers| {
-        let (door, inbox, transport) = (door.clone(), inbox.clone(), settings.transport.clone());
-        Hall::new(door, inbox, transport, clients, peers, silence)
+    let inbound = |clients, peers| {
+        let context = context.clone();
+        let inbox = inbox.clone();
+        let transport = settings.transport.clone();
+        InboundPeers::new(context, inbox, transport, clients, peers, silence)
     };
     // Clients have their own address, or share that of the peers.
     let at_peers =
-        doors.client.as_ref().map_or_else(|| clients.clone(), |own| clients.send_to(own.address()));
+        ports.client.as_ref().map_or_else(|| clients.clone(), |own| clients.send_to(own.address()));
     let mut tasks = vec![
         runtime::spawn(changes::relay(node.clone())),
         runtime::spawn(node.clone().ask_for_tokens(ended.clone())),
-        runtime::spawn(node.clone().tend_identities(ended.clone())),
-        runtime::spawn(listen(doors.peer, hall(at_peers, true), ended.clone())),
+        runtime::spawn(maintain_tokens(node.clone(), ended.clone())),
+        runtime::spawn(listen(ports.peer, inbound(at_peers, true), ended.clone())),
     ];
     tasks.extend(
-        doors.client.map(|own| runtime::spawn(listen(own, hall(clients, false), ended.clone()))),
+        ports.client.map(|own| runtime::spawn(listen(own, inbound(clients, false), ended.clone()))),
     );
     let data = match &settings.storage {
         Some(crate::Storage::Mapped(data)) => Some(data.clone()),
         _ => None,
     };
     let new_admin = data.as_ref().map(|data| data.join(copycat_storage::NEW_ADMIN));
-    tasks.extend(new_admin.map(|it| runtime::spawn(node.clone().add_new_admin(it, ended.clone()))));
-    tasks.push(runtime::spawn(backups::run(
+    tasks.extend(
+        new_admin.map(|file| runtime::spawn(add_restored_token(node.clone(), file, ended.clone()))),
+    );
+    tasks.push(runtime::spawn(backup_schedule::run(
         node.clone(),
         inbox.clone(),
         settings.backups.take(),
-        (data, at_start),
+        data,
+        at_start,
         ended.clone(),
     )));
     let stop = inbox.stop.clone();
     let mut listeners = Vec::new();
-    if let Some(((socket, _), serve)) = doors.http.zip(front_ends.http) {
+    if let Some(((socket, _), serve)) = ports.http.zip(front_ends.http) {
         listeners.push(serve(socket, node.clone()));
         if settings.has_store {
             runtime::spawn(Typed::<Store>::new(node.clone()).end_orphans());
         }
     }
-    let etcd = doors.etcd.zip(front_ends.etcd).map(|((api, at), serve)| {
+    let etcd = ports.etcd.zip(front_ends.etcd).map(|((api, at), serve)| {
         let advertised = settings.advertise_etcd.take();
-        let advertised = advertised.unwrap_or_else(|| told_http(at, &door.me.peer));
-        let sockets = EtcdSockets { api, monitoring: doors.etcd_metrics, advertised };
+        let advertised =
+            advertised.unwrap_or_else(|| advertised_http_address(at, &context.me.peer));
+        let sockets = EtcdSockets { api, monitoring: ports.etcd_metrics, advertised };
         listeners.push(serve(sockets, node.clone()));
         at
     });
@@ -596,6 +640,6 @@ pub fn start(
         result
     };
     let driving = runtime::spawn(drive);
-    let listeners = Listeners::new(id, feeds.clone());
+    let listeners = EventListeners::new(id, feeds.clone());
     Ok(Running { node, inbox, http, etcd, feeds, listeners, driving, tasks })
 }

@@ -3,7 +3,7 @@
 use crate::budgets;
 use crate::durability::Durability;
 use crate::engine::{LEVEL, MemberType, NamedSettings, ServerId};
-use copycat_client::calls::TIMEOUT;
+use copycat_client::reply::TIMEOUT;
 use copycat_transport::{Tcp, Transport};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -73,7 +73,7 @@ pub struct Settings {
     pub await_tokens: bool,
     pub token_connections: usize,
     pub audit: Option<PathBuf>,
-    pub backups: Option<crate::backups::Plan>,
+    pub backups: Option<crate::backup_schedule::Plan>,
     pub auto_replace: bool,
     pub auto_promote: bool,
     pub zone: String,
@@ -125,7 +125,7 @@ impl Settings {
             etcd_request_bytes: None,
             given: NamedSettings::default(),
             await_tokens: false,
-            token_connections: crate::gate::CONNECTIONS,
+            token_connections: crate::access_cache::CONNECTIONS,
             audit: None,
             backups: None,
             auto_replace: false,

@@ -11,7 +11,7 @@ use crate::engine::{
     AppendOutcome, Change, Configuration, Consistency, Kind, MemberType, Message, SnapshotId, Want,
     WireEntry, decode, encode,
 };
-use crate::fuzzed;
+use crate::sample_frames;
 use crate::store::{
     Command, Condition, KeyRange, LockMode, LockValue, Operation, Permits, Predicate, Query, Scan,
     Store, Target,
@@ -193,7 +193,7 @@ fn register() -> Vec<u8> {
 fn entries() -> Vec<Vec<u8>> {
     let alive =
         KeepAlive { session: 1, sequence: 300, event_index: 2, alive: true, server: 1, poll: true };
-    let ended = Unregister { session: 1, reason: EndReason::TimedOut, judged_by: 70_000 };
+    let ended = Unregister { session: 1, reason: EndReason::TimedOut, last_keep_alive: 70_000 };
     vec![
         register(),
         encode(&vec![alive, KeepAlive { sequence: u64::MAX, event_index: u64::MAX, ..alive }]),
@@ -270,7 +270,7 @@ fn messages() -> Vec<Message> {
     configuration.cluster = 1 << 100;
     let snapshot = SnapshotId { index: 300, term: 3, checksum: 70_000 };
     vec![
-        Message::Poll { term: 3, last_index: 300, last_term: 2 },
+        Message::PreVote { term: 3, last_index: 300, last_term: 2 },
         Message::VoteReply { term: 3, granted: true },
         Message::Append {
             term: 3,
@@ -285,7 +285,7 @@ fn messages() -> Vec<Message> {
         },
         Message::AppendReply {
             term: 3,
-            start: u64::MAX,
+            incarnation: u64::MAX,
             round: 9,
             outcome: AppendOutcome::Rejected {
                 previous_index: 7,
@@ -301,11 +301,11 @@ fn messages() -> Vec<Message> {
         Message::Configure { term: 3, index: 2, configuration: Box::new(configuration) },
         Message::Feed { previous_index: 1, previous_term: 1, entries: vec![entry(2)], commit: 2 },
         Message::Fetch { snapshot, want: Want::Entries(vec![1, 2, 300]) },
-        Message::Piece { snapshot, offset: 300, bytes: vec![7; 100] },
-        Message::Pieces { snapshot, entries: vec![entry(9)] },
-        Message::Seek { start: 1, wanted: vec![(2, 1), (300, 3)] },
+        Message::Chunk { snapshot, offset: 300, bytes: vec![7; 100] },
+        Message::ChunkEntries { snapshot, entries: vec![entry(9)] },
+        Message::Seek { incarnation: 1, wanted: vec![(2, 1), (300, 3)] },
         Message::Found {
-            start: 1,
+            incarnation: 1,
             entries: vec![entry(2)],
             lacking: vec![((3, 1), Some(vec![7; 30].into()))],
             holdings: Box::default(),
@@ -364,11 +364,16 @@ fn response() -> Reply {
 #[test]
 fn frames_of_peers_are_read_or_refused() {
     let refusal = Refusal::Session(SessionError::SequenceGap { expected: 300 });
-    let frames =
-        fuzzed::frames(messages(), submits(), asks(), changes(), [Ok(response()), Err(refusal)]);
-    throw("peers' frames", &frames, fuzzed::is_frame);
-    throw("greetings", &fuzzed::greetings(), fuzzed::is_greeting);
-    throw("welcomes", &fuzzed::welcomes(), fuzzed::is_welcome);
+    let frames = sample_frames::frames(
+        messages(),
+        submits(),
+        asks(),
+        changes(),
+        [Ok(response()), Err(refusal)],
+    );
+    throw("peers' frames", &frames, sample_frames::is_frame);
+    throw("greetings", &sample_frames::greetings(), sample_frames::is_greeting);
+    throw("welcomes", &sample_frames::welcomes(), sample_frames::is_welcome);
 }
 
 #[test]
@@ -399,7 +404,7 @@ fn frames_of_clients_are_read_or_refused() {
     .collect();
     throw("clients' frames", &sent, |bytes| framing::parse::<ToServer>(bytes).is_ok());
     let batch = |index| Batch { index, previous: index - 1, events: vec![vec![1; 30], vec![]] };
-    let told: Vec<Vec<u8>> = [
+    let replies: Vec<Vec<u8>> = [
         ToClient::Reply { id: 7, result: Ok(response()) },
         ToClient::Reply { id: 7, result: Err(Refusal::Timeout { maybe_applied: true }) },
         ToClient::Events { session: 1, batches: vec![batch(300), batch(70_000)] },
@@ -409,7 +414,7 @@ fn frames_of_clients_are_read_or_refused() {
     .iter()
     .map(encode)
     .collect();
-    throw("frames to clients", &told, |bytes| framing::parse::<ToClient>(bytes).is_ok());
+    throw("frames to clients", &replies, |bytes| framing::parse::<ToClient>(bytes).is_ok());
 }
 
 #[test]

@@ -19,7 +19,7 @@ use copycat_protocol::format::tags::{BorrowedPut, EXTENDED};
 use copycat_protocol::store::quotas::{MEMORY_SHARES, disk_share_of, share_of};
 use copycat_protocol::store::values::Command::{Adopt, Move, Rescue};
 use copycat_protocol::store::{etcd, history};
-use copycat_protocol::{OLDEST_LEVEL, limited};
+use copycat_protocol::{OLDEST_LEVEL, bounded_decoder};
 
 /// The size in bytes from which a command with parts is not decoded for an estimate. It counts
 /// as `GREAT_EFFORT` for each so many bytes.
@@ -47,13 +47,13 @@ impl<'a> DecodedCommand<'a> {
 
     /// Decodes a command that may be in a log already, whatever its size.
     pub(crate) fn logged(bytes: &'a [u8]) -> Option<Self> {
-        Self::borrowed(bytes).or_else(|| limited::whole(bytes).ok().map(Self::Other))
+        Self::borrowed(bytes).or_else(|| bounded_decoder::whole(bytes).ok().map(Self::Other))
     }
 
     /// Decodes a new command, but gives up as soon as it has far too many parts.
     pub(crate) fn new(bytes: &'a [u8]) -> Option<Self> {
         Self::borrowed(bytes).or_else(|| {
-            let command: Command = limited::whole_within(bytes, DECODED_BYTES).ok()?;
+            let command: Command = bounded_decoder::whole_within(bytes, DECODED_BYTES).ok()?;
             // Members of earlier releases know these commands only by their shortest tags.
             let is_readable = command.is_composable() || bytes[0] == EXTENDED;
             (is_readable && !command.is_rewrite()).then_some(Self::Other(command))

@@ -7,8 +7,8 @@ pub(crate) use copycat_protocol::store::Put;
 use crate::keys::PutTotals;
 use crate::{Command, Operation, etcd};
 use copycat_engine::machine::{CompactionMode, decode_operation, encode_operation};
+use copycat_protocol::bounded_decoder;
 use copycat_protocol::format::tags::{PUT, rewritten};
-use copycat_protocol::limited;
 use copycat_protocol::store::etcd::Command::Kv;
 use copycat_protocol::store::import::Import;
 
@@ -51,7 +51,7 @@ pub(crate) fn count(command: &Command) -> u32 {
 pub(crate) fn single(operation: &[u8]) -> Option<(&[u8], &[u8])> {
     let operation = rewritten(operation).unwrap_or(operation);
     let fields = operation.strip_prefix(&[PUT]).or_else(|| operation.strip_prefix(etcd::PUT))?;
-    limited::take(fields).ok().map(|(put, _)| put)
+    bounded_decoder::take(fields).ok().map(|(put, _)| put)
 }
 
 /// Visits the value of each put of a command, in the order of their numbers.

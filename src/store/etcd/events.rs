@@ -6,7 +6,7 @@ use crate::keys::record::Record;
 use crate::values::resolver::ValueResolver;
 use copycat_engine::Index;
 use copycat_protocol::ranges::Span;
-use copycat_protocol::store::etcd::{Error, Found, Lacking, Row, Rows, Unread};
+use copycat_protocol::store::etcd::{Error, Found, MissingValues, Row, Rows, Unread};
 use std::collections::BTreeMap;
 
 /// The number of changes, in the range or not, after which a page ends.
@@ -71,14 +71,18 @@ impl Rows for Events {
         self.values.is_some()
     }
 
-    fn lacking(&self, at: usize) -> Lacking {
+    fn lacking(&self, at: usize) -> MissingValues {
         let NetChange { record, is_delete, previous, .. } = &self.all[at];
         let lacking = |record: Option<&Record>| Some(self.values.as_ref()?.lacking(record?));
         [(!is_delete).then_some(record), previous.as_ref()]
             .map(|record| lacking(record).unwrap_or_default())
     }
 
-    fn read(&self, rows: std::ops::Range<usize>, waits: bool) -> Result<Vec<Lacking>, Unread> {
+    fn read(
+        &self,
+        rows: std::ops::Range<usize>,
+        waits: bool,
+    ) -> Result<Vec<MissingValues>, Unread> {
         read_rows(self, rows, waits)
     }
 

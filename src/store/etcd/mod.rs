@@ -37,8 +37,8 @@ use copycat_engine::machine::values::{self, Lack, Reading};
 use copycat_engine::machine::{GREAT_EFFORT, QueryContext};
 use copycat_protocol::access::{AccessError, Rights, Visible};
 use copycat_protocol::store::etcd::{
-    Alarm, Error, Found, Lacking, Operation, Query, Reply, Response, Row, Rows, SortTarget, Target,
-    Unread,
+    Alarm, Error, Found, MissingValues, Operation, Query, Reply, Response, Row, Rows, SortTarget,
+    Target, Unread,
 };
 use plan::Planner;
 use std::ops::Range;
@@ -72,7 +72,11 @@ fn row(record: &Record, has_value: bool) -> Row<'_> {
 }
 
 /// Implements [`Rows::read`].
-fn read_rows(all: &impl Rows, rows: Range<usize>, waits: bool) -> Result<Vec<Lacking>, Unread> {
+fn read_rows(
+    all: &impl Rows,
+    rows: Range<usize>,
+    waits: bool,
+) -> Result<Vec<MissingValues>, Unread> {
     let reading = if waits { Reading::Waiting } else { Reading::Cached(None) };
     match values::attempt(reading, || rows.map(|at| all.lacking(at)).collect()) {
         (lacking, None) => Ok(lacking),

@@ -8,8 +8,8 @@ use crate::values::resolver::ValueResolver;
 use copycat_engine::Index;
 use copycat_protocol::access::Visible;
 use copycat_protocol::store::etcd::{
-    Compare, Error, Keys, Lacking, List, Range, Relation, Row, Rows, SortOrder, SortTarget, Target,
-    Unread,
+    Compare, Error, Keys, List, MissingValues, Range, Relation, Row, Rows, SortOrder, SortTarget,
+    Target, Unread,
 };
 use std::cmp::Ordering;
 
@@ -50,12 +50,16 @@ impl Rows for SelectedRecords {
         self.values.is_some()
     }
 
-    fn lacking(&self, at: usize) -> Lacking {
+    fn lacking(&self, at: usize) -> MissingValues {
         let value = self.values.as_ref().map(|values| values.lacking(&self.records[at]));
         [value.unwrap_or_default(), Vec::new()]
     }
 
-    fn read(&self, rows: std::ops::Range<usize>, waits: bool) -> Result<Vec<Lacking>, Unread> {
+    fn read(
+        &self,
+        rows: std::ops::Range<usize>,
+        waits: bool,
+    ) -> Result<Vec<MissingValues>, Unread> {
         read_rows(self, rows, waits)
     }
 

@@ -8,7 +8,7 @@ use crate::write::{KeyWriter, Lifetime, PutArguments};
 use crate::{Event, Exceeded, Output};
 use copycat_engine::machine::Context;
 use copycat_protocol::access::Rights;
-use copycat_protocol::limited;
+use copycat_protocol::bounded_decoder;
 use copycat_protocol::store::etcd::{Operation, Outcome, Response};
 use std::collections::BTreeMap;
 
@@ -22,7 +22,8 @@ pub(crate) struct PlainPut<'a> {
 
 impl<'a> PlainPut<'a> {
     pub(crate) fn of(command: &'a [u8]) -> Option<Self> {
-        let ((key, value, lease), options) = limited::take(command.strip_prefix(PUT)?).ok()?;
+        let ((key, value, lease), options) =
+            bounded_decoder::take(command.strip_prefix(PUT)?).ok()?;
         let put = Self { key, value, lease };
         (options == [0; 3]
             && !put.key.is_empty()

@@ -173,9 +173,12 @@ impl Window {
     /// If a single revision has more than `max_bytes` bytes.
     pub fn events(
         &self,
-        (span, prev_kv): (&Span, bool),
-        (after, last): (Index, Index),
-        (bytes, max_bytes): (u64, u64),
+        span: &Span,
+        prev_kv: bool,
+        after: Index,
+        last: Index,
+        bytes: u64,
+        max_bytes: u64,
     ) -> Result<Found, Error> {
         let prev_kv_after = if prev_kv { 0 } else { Index::MAX };
         events::page(

@@ -334,7 +334,7 @@ impl Record {
         self.outside()?.large.as_ref()
     }
 
-    /// Returns the value, unless it is only in the log. A [`ValueResolver`] returns all.
+    /// Returns the value, unless it is only in the log. A `ValueResolver` returns all.
     pub(crate) fn resident(&self) -> Option<&[u8]> {
         match self.large() {
             Some(large) => Some(large),

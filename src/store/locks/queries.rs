@@ -6,7 +6,7 @@ use super::lock::{Holder, Lock, RunningDelay, Waiter};
 use super::requests::covers;
 use crate::query_rights::only_visible;
 use crate::{
-    Answer, HolderState, LockMode, LockPlace, LockState, LockValue, LockView, WaiterState,
+    Answer, HolderState, LockMode, LockPosition, LockState, LockValue, LockView, WaiterState,
 };
 use copycat_engine::SessionId;
 use copycat_engine::machine::Sessions;
@@ -80,21 +80,21 @@ impl Locks {
         session: SessionId,
         mode: LockMode,
         view: bool,
-    ) -> LockPlace {
+    ) -> LockPosition {
         let nobody = Lock::default();
         let lock = self.by_name.get(name).unwrap_or(&nobody);
         // The queue is checked first, because a session that waits for an exclusive lock may hold
         // it in shared mode meanwhile.
         if let Some(queue_index) = lock.position(session) {
             let view = view.then(|| lock.bounded_view(name));
-            return LockPlace::Waits { position: queue_index as u64 + 1, view };
+            return LockPosition::Waits { position: queue_index as u64 + 1, view };
         }
         match lock.token(session) {
             Some((token, held)) if held == mode || held == LockMode::Exclusive => {
-                LockPlace::Holds { token, mode: held }
+                LockPosition::Holds { token, mode: held }
             }
             // A session that has waited in vain for an exclusive lock may still share it.
-            _ => LockPlace::Neither { view: lock.bounded_view(name) },
+            _ => LockPosition::Neither { view: lock.bounded_view(name) },
         }
     }
 
@@ -106,25 +106,25 @@ impl Locks {
         mode: LockMode,
         index: u64,
         is_due: bool,
-    ) -> LockPlace {
+    ) -> LockPosition {
         let nobody = Lock::default();
         let lock = self.by_name.get(name).unwrap_or(&nobody);
         if let Some((token, mode)) = lock.token(session).filter(|&(_, held)| covers(held, mode)) {
-            return LockPlace::Holds { token, mode };
+            return LockPosition::Holds { token, mode };
         }
         if let Some((queue_index, waiter)) = lock.waiter(session) {
             let position = queue_index as u64 + 1;
             let is_pending = waiter.requests.iter().any(|request| request.is_wait_of(index));
             if waiter.stays_for(mode) && (is_due || !is_pending) {
-                return LockPlace::Waits { position, view: Some(lock.bounded_view(name)) };
+                return LockPosition::Waits { position, view: Some(lock.bounded_view(name)) };
             }
             if is_pending {
-                return LockPlace::Waits { position, view: None };
+                return LockPosition::Waits { position, view: None };
             }
         }
         match self.dismissals.has(name, session) {
-            true => LockPlace::Removed,
-            false => LockPlace::Neither { view: lock.bounded_view(name) },
+            true => LockPosition::Removed,
+            false => LockPosition::Neither { view: lock.bounded_view(name) },
         }
     }
 

@@ -98,19 +98,20 @@ impl Store {
 
     /// Gives a key its last state. Its value stays in memory. Returns `None` if it lacks the value:
     /// it is to be kept and does not exist, or its value was lost before any file had it.
-    pub fn amend(
+    pub fn apply_effect(
         &mut self,
         key: &[u8],
         effect: &Effect<'_>,
         context: &mut Context<Event>,
     ) -> Option<()> {
-        self.restorer().amend(key, effect, context)
+        self.restorer().apply_effect(key, effect, context)
     }
 
     /// Removes the keys after one key and before another. `None` is no bound.
     pub fn discard_between(
         &mut self,
-        (after, before): (Option<&[u8]>, Option<&[u8]>),
+        after: Option<&[u8]>,
+        before: Option<&[u8]>,
         context: &mut Context<Event>,
     ) {
         self.restorer().discard_between(after, before, context);

@@ -34,8 +34,8 @@ impl Restorer<'_> {
         self.keys.uncount(record, Meta::default(), context);
     }
 
-    /// See [`Store::amend`](crate::Store::amend).
-    pub(super) fn amend(
+    /// See [`Store::apply_effect`](crate::Store::apply_effect).
+    pub(super) fn apply_effect(
         &mut self,
         key: &[u8],
         effect: &Effect<'_>,

@@ -34,7 +34,7 @@ struct LargeValue {
 
 /// The live values that a snapshot has in the log, sorted by their entries.
 #[derive(Debug, Default)]
-pub struct Uses {
+pub struct LiveValues {
     small: Vec<SmallValue>,
     large: Vec<LargeValue>,
     pub(super) values: StoredValues,
@@ -57,7 +57,7 @@ fn padded(number: u32, width: u8) -> impl Iterator<Item = u8> {
     mark.into_iter().chain(number.to_le_bytes()).take(width.into())
 }
 
-impl Uses {
+impl LiveValues {
     /// Adds a record that begins at this offset of the payload.
     pub(super) fn add(&mut self, record: &SkippedRecord, begin: u64) {
         self.small.extend(record.put.map(|(index, put_number)| SmallValue { index, put_number }));

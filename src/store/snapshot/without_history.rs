@@ -1,6 +1,6 @@
 //! The state of a backup: an encoded store without its history.
 
-use super::thinning::Uses;
+use super::thinning::LiveValues;
 use super::{Header, StoreFields, VERSION, records};
 use crate::Store;
 use copycat_engine::DecodeError;
@@ -12,12 +12,12 @@ use std::mem::take;
 const CHUNK: u64 = 900 << 10;
 
 /// Cuts the history out of an encoded store, which is then only fit for a restore. A function can
-/// also [thin](Uses::thin) the entries that remain.
+/// also [thin](LiveValues::thin) the entries that remain.
 pub fn cut_history(
     state: &mut Cutter<'_, '_>,
-    thin: Option<&mut dyn FnMut(&mut Uses)>,
-) -> Result<Uses, DecodeError> {
-    let mut uses = Uses::default();
+    thin: Option<&mut dyn FnMut(&mut LiveValues)>,
+) -> Result<LiveValues, DecodeError> {
+    let mut uses = LiveValues::default();
     let mut last = None;
     let header @ Header { version, keys, .. } = state.take()?;
     if !(6..=VERSION).contains(&version) {

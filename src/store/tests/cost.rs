@@ -59,7 +59,7 @@ fn each_way_to_change_keys_counts_them_and_their_watchers() {
         assert_eq!(cost(Kind::KeyedCommand, 0, keyed.encode()), expected);
         assert_eq!(cost(Kind::Command, 0, keyed.operation), expected);
     }
-    let end = |session| Unregister { session, reason: EndReason::TimedOut, judged_by: 0 };
+    let end = |session| Unregister { session, reason: EndReason::TimedOut, last_keep_alive: 0 };
     assert_eq!(cost(Kind::Unregister, 0, encode(&vec![end(session), end(watcher)])), 8);
     let after = |ms| cost(Kind::Command, ms, encode_operation(&put("c", 0)));
     assert_eq!([49, 50].map(after), [1, 7]);

@@ -90,12 +90,12 @@ impl Machine {
             panic!("another answer")
         };
         match place {
-            LockPlace::Removed => panic!("nobody is removed"),
-            LockPlace::Holds { .. } => "holds",
-            LockPlace::Waits { view: None, .. } => "waits",
-            LockPlace::Waits { .. } => "stays",
-            LockPlace::Neither { .. } if was_absent => "dropped",
-            LockPlace::Neither { .. } => "over",
+            LockPosition::Removed => panic!("nobody is removed"),
+            LockPosition::Holds { .. } => "holds",
+            LockPosition::Waits { view: None, .. } => "waits",
+            LockPosition::Waits { .. } => "stays",
+            LockPosition::Neither { .. } if was_absent => "dropped",
+            LockPosition::Neither { .. } => "over",
         }
     }
 
@@ -109,7 +109,7 @@ impl Machine {
 
     fn evict(&mut self, session: SessionId) {
         self.1 += 1_000_000;
-        let end = Unregister { session, reason: EndReason::TimedOut, judged_by: session };
+        let end = Unregister { session, reason: EndReason::TimedOut, last_keep_alive: session };
         self.entry(Kind::Unregister, 0, &encode(&vec![end]));
     }
 }

@@ -63,7 +63,7 @@ impl Machine {
         }
     }
 
-    fn place(&self, session: SessionId, mode: LockMode, view: bool) -> LockPlace {
+    fn place(&self, session: SessionId, mode: LockMode, view: bool) -> LockPosition {
         match self.ask(&Query::Place { lock: LOCK.to_vec(), session, mode, view }) {
             Answer::Place(place) => place,
             other => panic!("{other:?}"),
@@ -286,18 +286,18 @@ fn place_of_a_waiting_session_names_others_only_if_asked() {
     let [a, b, c, d] = [m.session(), m.session(), m.session(), m.session()];
     let place = |m: &Machine, session, view| m.place(session, SHARED, view);
     let view = LockView { lock: LOCK.to_vec(), holders: Vec::new(), queue: Vec::new() };
-    assert_eq!(place(&m, a, false), LockPlace::Neither { view });
+    assert_eq!(place(&m, a, false), LockPosition::Neither { view });
     m.ask_for(a, SHARED, 0);
     let token = m.0.applied();
     m.ask_for(b, SHARED, 0);
     m.ask_for(c, EXCLUSIVE, 1000);
-    assert_eq!(place(&m, a, true), LockPlace::Holds { token, mode: SHARED });
+    assert_eq!(place(&m, a, true), LockPosition::Holds { token, mode: SHARED });
     // It shares the lock, and waits to have it alone.
     m.ask_for(a, EXCLUSIVE, 1000);
-    assert_eq!(place(&m, a, false), LockPlace::Waits { position: 1, view: None });
-    assert_eq!(place(&m, c, false), LockPlace::Waits { position: 2, view: None });
-    assert_eq!(place(&m, c, true), LockPlace::Waits { position: 2, view: Some(m.view()) });
-    assert_eq!(place(&m, d, false), LockPlace::Neither { view: m.view() });
+    assert_eq!(place(&m, a, false), LockPosition::Waits { position: 1, view: None });
+    assert_eq!(place(&m, c, false), LockPosition::Waits { position: 2, view: None });
+    assert_eq!(place(&m, c, true), LockPosition::Waits { position: 2, view: Some(m.view()) });
+    assert_eq!(place(&m, d, false), LockPosition::Neither { view: m.view() });
 }
 
 #[test]
@@ -309,11 +309,11 @@ fn session_whose_upgrade_timed_out_does_not_hold_the_lock_exclusively() {
     m.ask_for(b, SHARED, 0);
     m.ask_for(a, EXCLUSIVE, 1000);
     m.pass(1000);
-    assert_eq!(m.place(a, SHARED, false), LockPlace::Holds { token, mode: SHARED });
-    assert_eq!(m.place(a, EXCLUSIVE, false), LockPlace::Neither { view: m.view() });
+    assert_eq!(m.place(a, SHARED, false), LockPosition::Holds { token, mode: SHARED });
+    assert_eq!(m.place(a, EXCLUSIVE, false), LockPosition::Neither { view: m.view() });
     m.apply_of(b, &Command::Unlock { lock: LOCK.to_vec(), token: None });
     m.ask_for(a, EXCLUSIVE, 0);
-    let exclusive = LockPlace::Holds { token: m.0.applied(), mode: EXCLUSIVE };
+    let exclusive = LockPosition::Holds { token: m.0.applied(), mode: EXCLUSIVE };
     assert_eq!(m.place(a, EXCLUSIVE, false), exclusive);
     assert_eq!(m.place(a, SHARED, false), exclusive, "more than it has asked for");
 }

@@ -36,7 +36,7 @@ impl Machine {
     }
 
     fn expire(&mut self, session: SessionId) {
-        let items = vec![Unregister { session, reason: EndReason::QueueFull, judged_by: 0 }];
+        let items = vec![Unregister { session, reason: EndReason::QueueFull, last_keep_alive: 0 }];
         self.entry(Kind::Unregister, 0, &encode(&items));
     }
 
@@ -180,7 +180,7 @@ fn only_an_expired_holder_delays_others() {
     m.release(a);
     assert_eq!(m.has(), [(b, 0)], "released");
     m.elect(a, "one");
-    let items = vec![Unregister { session: b, reason: EndReason::Closed, judged_by: 0 }];
+    let items = vec![Unregister { session: b, reason: EndReason::Closed, last_keep_alive: 0 }];
     m.entry(Kind::Unregister, 0, &encode(&items));
     assert_eq!(m.has(), [(c, 0)], "closed by its client");
     m.expire(a);

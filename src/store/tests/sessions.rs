@@ -45,8 +45,11 @@ impl Machine {
 
     /// Closes these sessions with one entry.
     pub(super) fn close(&mut self, sessions: &[SessionId]) {
-        let one =
-            |&session: &SessionId| Unregister { session, reason: EndReason::Closed, judged_by: 0 };
+        let one = |&session: &SessionId| Unregister {
+            session,
+            reason: EndReason::Closed,
+            last_keep_alive: 0,
+        };
         self.entry(Kind::Unregister, 0, &encode(&sessions.iter().map(one).collect::<Vec<_>>()));
     }
 

@@ -11,7 +11,7 @@ use crate::local::Local;
 use crate::{Command, Event, Output};
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Context, Upkeep};
-use copycat_protocol::limited;
+use copycat_protocol::bounded_decoder;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ const FULL_QUEUE: u64 = 1 << 20;
 
 /// Returns the watch of an encoded event, without decoding its key and value.
 fn watch_of(event: &[u8]) -> Option<u64> {
-    match limited::take::<(u32, u64)>(event) {
+    match bounded_decoder::take::<(u32, u64)>(event) {
         Ok(((0 | 1 | 2 | 5, watch), _)) => Some(watch),
         _ => None,
     }

@@ -208,34 +208,34 @@ pub trait Flush: Send + 'static {
 }
 
 /// The number of bytes of a long file that are flushed or released together.
-const PIECE: usize = 2 << 20;
+const CHUNK: usize = 2 << 20;
 
 /// The position of a reader that goes through a long file once. Mapped pages count as the process's
 /// memory until they are released.
 #[derive(Default)]
-pub(crate) struct Trail {
-    piece: usize,
+pub(crate) struct ReadCursor {
+    chunk: usize,
 }
 
-impl Trail {
+impl ReadCursor {
     pub(crate) fn at(offset: usize) -> Self {
-        Self { piece: offset / PIECE }
+        Self { chunk: offset / CHUNK }
     }
 
-    /// Moves to an offset, and releases the pieces that this leaves behind. The one before them is
+    /// Moves to an offset, and releases the chunks that this leaves behind. The one before them is
     /// included, because a page fault also maps its neighbours.
     pub(crate) fn follow(&mut self, file: &dyn DiskFile, offset: usize) {
-        let last = std::mem::replace(&mut self.piece, offset / PIECE);
-        if last < self.piece {
-            file.release((last.saturating_sub(1) * PIECE) as u64..(self.piece * PIECE) as u64);
+        let last = std::mem::replace(&mut self.chunk, offset / CHUNK);
+        if last < self.chunk {
+            file.release((last.saturating_sub(1) * CHUNK) as u64..(self.chunk * CHUNK) as u64);
         }
     }
 }
 
-/// Flushes a long file that is being written, if the bytes just written complete a piece of it. One
+/// Flushes a long file that is being written, if the bytes just written complete a chunk of it. One
 /// flush of the whole file would hold up those of the log for as long as it takes.
-pub(crate) fn flush_piece(file: &dyn DiskFile, written: Range<usize>) -> io::Result<()> {
-    if written.start / PIECE != written.end / PIECE {
+pub(crate) fn flush_chunk(file: &dyn DiskFile, written: Range<usize>) -> io::Result<()> {
+    if written.start / CHUNK != written.end / CHUNK {
         file.release(0..file.len());
         file.flusher(0..file.len()).run()?;
     }

@@ -6,7 +6,7 @@
 use crate::bytes::{align8, at};
 use crate::disk::DiskFile;
 
-/// An entry is buffered if the buffer has room for this many of its size.
+/// An entry is buffered if the buffer has space for this many of its size.
 const ENTRIES: usize = 4;
 
 /// The last entries of a segment, while its file lacks them.

@@ -11,12 +11,12 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::disk::{Disk, Trail};
+use crate::disk::{Disk, ReadCursor};
 use crate::entry;
 use crate::error::WorkError;
 use crate::log::header::{self, SegmentHeader};
 use crate::log::reader::LogReader;
-use crate::log::segment::{Left, Segment, Source};
+use crate::log::segment::{Leftovers, Segment, Source};
 use crate::log::writer::{Contents, Writer};
 use crate::snapshot::SnapshotFile;
 use crate::snapshot::resolver::Unchecked;
@@ -100,7 +100,7 @@ pub struct CompactionJob {
     pub(crate) group: Vec<Scanned>,
     pub(crate) writing: Option<Writing>,
     pub(crate) done: Vec<Output>,
-    pub(crate) looked: Vec<Looked>,
+    pub(crate) scanned_segment: Vec<ScanResult>,
     /// Set if the job ended early for lack of space. More can be done once the replaced files are
     /// deleted.
     pub(crate) is_cut: bool,
@@ -114,25 +114,31 @@ pub(crate) struct Scanned {
     contents: Contents,
     /// The number of entries that go. The remains of truncated ones count as one.
     dropped: usize,
-    looked: Looked,
-    trail: Trail,
+    scanned_segment: ScanResult,
+    cursor: ReadCursor,
 }
 
 impl Scanned {
     fn new(segment: Segment) -> Self {
         let SegmentHeader { id, version, .. } = segment.header;
-        let looked = Looked { id, version, left: Left::default() };
-        let (keep, contents, trail) = Default::default();
-        Self { segment, keep, contents, dropped: 0, looked, trail }
+        let scanned_segment = ScanResult { id, version, left: Leftovers::default() };
+        Self {
+            segment,
+            keep: Default::default(),
+            contents: Default::default(),
+            dropped: 0,
+            scanned_segment,
+            cursor: Default::default(),
+        }
     }
 }
 
 /// The result of the scan of a segment.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Looked {
+pub(crate) struct ScanResult {
     pub(crate) id: u32,
     pub(crate) version: u32,
-    pub(crate) left: Left,
+    pub(crate) left: Leftovers,
 }
 
 /// A new version of a segment that is being written.
@@ -144,7 +150,7 @@ pub(crate) struct Writing {
     /// Number of entries written from the first segment of the group.
     at: usize,
     replaces: Vec<(u32, u32)>,
-    left: Left,
+    left: Leftovers,
 }
 
 /// A new version of a segment that is durable.
@@ -152,14 +158,14 @@ pub(crate) struct Output {
     pub(crate) segment: Segment,
     /// Ids and versions of the segments that it replaces, oldest first.
     pub(crate) replaces: Vec<(u32, u32)>,
-    pub(crate) left: Left,
+    pub(crate) left: Leftovers,
 }
 
 /// The result of a compaction; pass it to [`Storage::compacted`](crate::Storage::compacted).
 #[must_use = "the storage goes on with the old segments before `compacted` is called"]
 pub struct Compacted {
     pub(crate) outputs: Vec<Output>,
-    pub(crate) looked: Vec<Looked>,
+    pub(crate) scanned_segment: Vec<ScanResult>,
     pub(crate) epoch: u32,
     pub(crate) error: Option<WorkError>,
     kind: Kind,
@@ -272,7 +278,7 @@ impl CompactionJob {
         if worth {
             self.group.push(scanned);
         } else {
-            self.looked.push(scanned.looked);
+            self.scanned_segment.push(scanned.scanned_segment);
         }
         Ok(false)
     }
@@ -286,7 +292,7 @@ impl CompactionJob {
         }
         Compacted {
             outputs: self.done,
-            looked: self.looked,
+            scanned_segment: self.scanned_segment,
             epoch: self.epoch,
             error: None,
             kind: self.kind,
@@ -303,11 +309,12 @@ impl CompactionJob {
     /// Hands over the versions that are complete, so that the space of the old ones is freed before
     /// the end. [`Storage::resume`](crate::Storage::resume) returns the job again.
     pub fn pause(mut self) -> Compacted {
-        let (outputs, looked) = (std::mem::take(&mut self.done), std::mem::take(&mut self.looked));
+        let outputs = std::mem::take(&mut self.done);
+        let scanned_segment = std::mem::take(&mut self.scanned_segment);
         let Self { epoch, kind, .. } = self;
         self.has_paused = true;
         let rest = Some(Box::new(self));
-        Compacted { outputs, looked, epoch, error: None, kind, is_cut: false, rest }
+        Compacted { outputs, scanned_segment, epoch, error: None, kind, is_cut: false, rest }
     }
 
     /// Ends the compaction because a step failed.
@@ -329,8 +336,14 @@ impl CompactionJob {
             Some(begun) => begun,
             None => Scanned::new(source.open(&*self.disk)?),
         };
-        let Scanned { segment, keep, contents, dropped, looked: Looked { left, .. }, trail } =
-            &mut scanned;
+        let Scanned {
+            segment,
+            keep,
+            contents,
+            dropped,
+            scanned_segment: ScanResult { left, .. },
+            cursor,
+        } = &mut scanned;
         let from = keep.len() + *dropped;
         let to = segment.entries().min(from + (bytes / entry::HEADER).max(1));
         // For each snapshot, the first of its references that is not passed yet.
@@ -344,7 +357,7 @@ impl CompactionJob {
             // The table has the size of all but the last, so a segment of live values is not read.
             let mut length = segment.size_at(position);
             if !referred || position + 1 == segment.entries() {
-                segment.follow(trail, index);
+                segment.follow(cursor, index);
                 // The snapshot covers a damaged entry, and nobody can be sent it.
                 let header = segment.peek(index).ok().flatten();
                 if !referred && header.is_none_or(|it| self.is_due(index, it.mode, released)) {
@@ -392,7 +405,7 @@ impl CompactionJob {
         let group = std::mem::take(&mut self.group);
         let dropped: usize = group.iter().map(|scanned| scanned.dropped).sum();
         if group.len() == 1 && dropped == 0 {
-            self.looked.extend(group.iter().map(|scanned| scanned.looked));
+            self.scanned_segment.extend(group.iter().map(|scanned| scanned.scanned_segment));
             return Ok(());
         }
         let (Some(first), Some(last)) = (group.first(), group.last()) else {
@@ -400,7 +413,9 @@ impl CompactionJob {
         };
         let version =
             group.iter().map(|scanned| scanned.segment.header.version).max().unwrap_or(1) + 1;
-        let (from, to, id) = (first.segment.first(), last.segment.last, last.segment.header.id);
+        let from = first.segment.first();
+        let to = last.segment.last;
+        let id = last.segment.header.id;
         let header = SegmentHeader {
             sealed: true,
             installed: false,
@@ -442,7 +457,10 @@ impl CompactionJob {
                 .iter()
                 .map(|s| (s.segment.header.id, s.segment.header.version))
                 .collect(),
-            left: group.iter().map(|s| s.looked.left).fold(Left::default(), Left::plus),
+            left: group
+                .iter()
+                .map(|s| s.scanned_segment.left)
+                .fold(Leftovers::default(), Leftovers::plus),
             group: group.into(),
             at: 0,
         });
@@ -464,7 +482,7 @@ impl CompactionJob {
             if left == 0 {
                 return Ok(());
             }
-            scanned.segment.follow(&mut scanned.trail, *index);
+            scanned.segment.follow(&mut scanned.cursor, *index);
             let length = match scanned.segment.get(*index) {
                 Ok(entry) => {
                     let entry = entry.ok_or(WorkError::Missing(*index))?;
@@ -525,15 +543,15 @@ pub(crate) fn runs_between(runs: &[(u64, u64)], first: u64, last: u64) -> Vec<(u
 
 /// Gives a new version the current compact marks of its sources.
 pub(crate) fn carry(sources: &[Segment], new: &mut Segment) {
-    let mut place = 0;
+    let mut new_position = 0;
     for source in sources {
         for position in source.marks.positions() {
             let index = source.index_at(position);
-            while place < new.entries() && new.index_at(place) < index {
-                place += 1;
+            while new_position < new.entries() && new.index_at(new_position) < index {
+                new_position += 1;
             }
-            if place < new.entries() && new.index_at(place) == index {
-                new.release(place);
+            if new_position < new.entries() && new.index_at(new_position) == index {
+                new.release(new_position);
             }
         }
     }

@@ -198,7 +198,8 @@ pub(crate) fn is_temporary(file: &str) -> bool {
 /// Parses id and version from a file name. Returns `None` if it is not a segment's name.
 pub(crate) fn parse(file: &str) -> Option<(u32, u32)> {
     let (id, version) = file.strip_suffix(".log")?.split_once('-')?;
-    let (id, version) = (id.parse().ok()?, version.parse().ok()?);
+    let id = id.parse().ok()?;
+    let version = version.parse().ok()?;
     (id > 0 && name(id, version) == file).then_some((id, version))
 }
 

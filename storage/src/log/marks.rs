@@ -9,7 +9,8 @@ pub(crate) struct Marks {
 
 impl Marks {
     pub(crate) fn set(&mut self, position: usize) {
-        let (word, bit) = (position / 64, 1 << (position % 64));
+        let word = position / 64;
+        let bit = 1 << (position % 64);
         if word >= self.words.len() {
             self.words.resize(word + 1, 0);
         }

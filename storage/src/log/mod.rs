@@ -9,15 +9,15 @@
 
 mod buffer;
 pub(crate) mod compaction;
-mod given_up;
+mod damaged_segment;
+mod deleted_segments;
+mod discarded;
 mod header;
 mod marks;
 mod open;
-mod places;
+mod positions;
 mod prepare;
 mod reader;
-mod remnant;
-mod rewrite;
 mod scan;
 mod segment;
 mod settled;
@@ -34,13 +34,13 @@ pub use prepare::{PrepareJob, Prepared};
 pub use reader::{LogReader, Unread};
 pub use segment::SegmentInfo;
 
-pub(crate) use given_up::inspect;
+pub(crate) use damaged_segment::DamagedSegment;
+pub(crate) use discarded::inspect;
 pub(crate) use header::{SegmentHeader, is_temporary, name as segment_name, parse};
-pub(crate) use open::{found, fresh};
-pub(crate) use remnant::Remnant;
+pub(crate) use open::{fresh, open_planned};
 pub(crate) use scan::{Floor, Part, Plan};
 pub(crate) use segment::{Segment, Source};
-pub(crate) use verify::{entry_at, inspect_alone, verify};
+pub(crate) use verify::{entry_at, inspect_file, verify};
 pub(crate) use writer::{Contents, Writer};
 
 use crate::disk::{Disk, DiskFile, Flush};
@@ -50,7 +50,7 @@ use segment::write_new_header;
 
 /// Parameters of new segments.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Make {
+pub(crate) struct SegmentOptions {
     pub(crate) size: u32,
     /// Random; each segment's salt is derived from it and its id.
     pub(crate) salt: u32,
@@ -58,7 +58,7 @@ pub(crate) struct Make {
     pub(crate) now: u64,
 }
 
-impl Make {
+impl SegmentOptions {
     /// Returns the header of a segment that is not used yet.
     fn header(&self, id: u32) -> SegmentHeader {
         SegmentHeader {
@@ -79,7 +79,7 @@ impl Make {
 }
 
 /// The log's part of a flush job.
-pub(crate) struct Capture {
+pub(crate) struct PendingFlush {
     pub(crate) flushers: Vec<Box<dyn Flush>>,
     /// Rename (from, to) that puts the first segment of a restarted log into effect.
     pub(crate) rename: Option<(String, String)>,
@@ -91,7 +91,7 @@ pub(crate) struct Capture {
 /// durable, the first segment must not have its final name, because its header may reach the disk
 /// at any time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Anew {
+enum Restart {
     /// The log was not restarted, or the restart is durable.
     No,
     /// The first segment, with this id, still has its temporary name.
@@ -108,7 +108,7 @@ pub(crate) fn max_entry(size: u32) -> usize {
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub(crate) struct Log {
     disk: Arc<dyn Disk>,
-    make: Make,
+    make: SegmentOptions,
     /// The chain, oldest segment first; never empty. Only the last segment is appended to.
     segments: Vec<Segment>,
     /// First index and term of each run of equal terms in the log.
@@ -140,7 +140,7 @@ pub(crate) struct Log {
     /// Incremented by every install, and when the log is given up. Work that was planned in an
     /// earlier epoch concerns another log.
     epoch: u32,
-    anew: Anew,
+    restart: Restart,
     reader: LogReader,
     /// Planted bug: a flush leaves out the write buffer.
     #[cfg(feature = "planted-bugs")]
@@ -267,7 +267,7 @@ impl Log {
     /// Continues in a new segment.
     pub(crate) fn roll(&mut self) -> Result<(), AppendError> {
         self.check()?;
-        if self.last_index() == 0 && self.anew != Anew::No {
+        if self.last_index() == 0 && self.restart != Restart::No {
             return self.restart(self.make.size);
         }
         // An active segment without an entry was created by an earlier open with a smaller segment
@@ -283,7 +283,7 @@ impl Log {
         }
         self.check()?;
         let keep = self.segments.partition_point(|s| s.first() <= last);
-        if last == 0 && self.anew != Anew::No {
+        if last == 0 && self.restart != Restart::No {
             self.restart(self.make.size)?;
         } else if self.active().untouched() {
             // Nothing was ever written there, so the segment can begin elsewhere. First index and
@@ -330,7 +330,7 @@ impl Log {
         self.durable = self.durable.min(last);
         self.acknowledged = self.acknowledged.min(last);
         self.in_flight = self.in_flight.map(|index| index.min(last));
-        self.conceal(last);
+        self.unexpose(last);
     }
 
     /// Links the header of a new segment to the current ones, so that it continues at `last + 1`.
@@ -366,7 +366,7 @@ impl Log {
     }
 
     /// Captures everything that was written and not captured yet.
-    pub(crate) fn capture(&mut self) -> Capture {
+    pub(crate) fn capture(&mut self) -> PendingFlush {
         let full = self.segments.len() - 1;
         for i in 0..full {
             let segment = &self.segments[i];
@@ -385,8 +385,8 @@ impl Log {
             self.active_mut().buffer = buffer;
         }
         self.in_flight = Some(self.last_index());
-        let rename = self.name_anew();
-        Capture {
+        let rename = self.restart_rename();
+        PendingFlush {
             flushers,
             rename,
             sync_dir: std::mem::take(&mut self.unsynced),
@@ -400,10 +400,10 @@ impl Log {
     }
 
     /// Returns an empty capture. Everything written outlives the process, and stays to be captured.
-    pub(crate) fn promise(&mut self) -> Capture {
+    pub(crate) fn promise(&mut self) -> PendingFlush {
         self.active_mut().write_buffer();
         self.in_flight = Some(self.last_index());
-        Capture { flushers: Vec::new(), rename: None, sync_dir: false, remove: Vec::new() }
+        PendingFlush { flushers: Vec::new(), rename: None, sync_dir: false, remove: Vec::new() }
     }
 
     /// Handles the end of the job with the last promise.
@@ -418,8 +418,8 @@ impl Log {
         if let Some(index) = self.in_flight.take() {
             self.durable = self.durable.max(index);
         }
-        if self.anew == Anew::Naming {
-            self.anew = Anew::No;
+        if self.restart == Restart::Naming {
+            self.restart = Restart::No;
         }
         for segment in &mut self.segments {
             segment.seal();

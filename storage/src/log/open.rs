@@ -7,18 +7,22 @@ use crate::bytes::{at, not_zero, zeros};
 use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::log::header;
-use crate::log::places::Places;
+use crate::log::positions::Positions;
 use crate::log::reader::LogReader;
 use crate::log::scan::{Content, Plan};
 use crate::log::segment::Segment;
-use crate::log::{Anew, Log, Make, create_segment};
+use crate::log::{Log, Restart, SegmentOptions, create_segment};
 
 /// Opens the log that `plan` describes. On return all of it is durable.
 ///
 /// If a power cut interrupts this, the next open decides the same again: each step leaves a
 /// directory that leads to the same log, and removes none of the marks by which damage is
 /// recognized.
-pub(crate) fn found(disk: &Arc<dyn Disk>, make: Make, plan: Plan) -> Result<Log, OpenError> {
+pub(crate) fn open_planned(
+    disk: &Arc<dyn Disk>,
+    make: SegmentOptions,
+    plan: Plan,
+) -> Result<Log, OpenError> {
     // Delete the highest first and sync after each one. At every moment the rest is a chain without
     // its top, never one with a hole.
     for name in &plan.beyond {
@@ -35,25 +39,27 @@ pub(crate) fn found(disk: &Arc<dyn Disk>, make: Make, plan: Plan) -> Result<Log,
             // Zero the tail before anything is appended to it. Otherwise old entries would come
             // back if the appended ones end where an old one begins.
             let from = at(offset);
-            for (place, len) in not_zero(&file.bytes()[from..]) {
-                file.write((from + place) as u64, zeros(len));
+            for (start, len) in not_zero(&file.bytes()[from..]) {
+                file.write((from + start) as u64, zeros(len));
             }
         }
-        let (places, end, own) = match part.content {
+        let (positions, end, own) = match part.content {
             Content::Sealed(table) => {
-                let (end, runs) = (table.end, table.runs.clone());
-                (Places::Table(table), end, runs)
+                let end = table.end;
+                let runs = table.runs.clone();
+                (Positions::Table(table), end, runs)
             }
             Content::Sparse(table) => {
-                let (end, runs) = (table.end, table.runs.clone());
-                (Places::Sparse(table), end, runs)
+                let end = table.end;
+                let runs = table.runs.clone();
+                (Positions::Sparse(table), end, runs)
             }
             Content::Walked(walk) => {
                 // A killed process leaves pages that exist only in the system's memory.
                 file.flusher(0..file.len())
                     .run()
                     .map_err(|source| OpenError::io("flush", &name, source))?;
-                (Places::Offsets(walk.offsets), walk.end, walk.runs)
+                (Positions::Offsets(walk.offsets), walk.end, walk.runs)
             }
         };
         let inside = own.partition_point(|run| run.0 <= part.last);
@@ -62,7 +68,14 @@ pub(crate) fn found(disk: &Arc<dyn Disk>, make: Make, plan: Plan) -> Result<Log,
                 runs.push(*run);
             }
         }
-        segments.push(Segment::found(file, part.file.header, part.last, end, places, own.len()));
+        segments.push(Segment::recovered(
+            file,
+            part.file.header,
+            part.last,
+            end,
+            positions,
+            own.len(),
+        ));
     }
     disk.sync_dir().map_err(|source| OpenError::directory("sync", source))?;
     remove(&**disk, &plan.dead)?;
@@ -70,7 +83,11 @@ pub(crate) fn found(disk: &Arc<dyn Disk>, make: Make, plan: Plan) -> Result<Log,
 }
 
 /// Starts a log at index 1 and makes it durable.
-pub(crate) fn fresh(disk: &Arc<dyn Disk>, make: Make, plan: &Plan) -> Result<Log, OpenError> {
+pub(crate) fn fresh(
+    disk: &Arc<dyn Disk>,
+    make: SegmentOptions,
+    plan: &Plan,
+) -> Result<Log, OpenError> {
     remove(&**disk, &plan.beyond)?;
     remove(&**disk, &plan.dead)?;
     let mut header = make.header(plan.next_id);
@@ -80,9 +97,9 @@ pub(crate) fn fresh(disk: &Arc<dyn Disk>, make: Make, plan: &Plan) -> Result<Log
         .and_then(|file| file.flusher(0..file.len()).run().map(|()| file))
         .map_err(|source| OpenError::io("create", &name, source))?;
     disk.sync_dir().map_err(|source| OpenError::directory("sync", source))?;
-    let places = Places::Offsets(Vec::new());
+    let positions = Positions::Offsets(Vec::new());
     let end = crate::bytes::narrow(header::HEADER);
-    let segment = Segment::found(file, header, 0, end, places, 0);
+    let segment = Segment::recovered(file, header, 0, end, positions, 0);
     let next_id = plan.next_id.saturating_add(1);
     Ok(log(disk, make, vec![segment], Vec::new(), next_id, (0, 0)))
 }
@@ -99,7 +116,7 @@ fn remove(disk: &dyn Disk, names: &[String]) -> Result<(), OpenError> {
 
 fn log(
     disk: &Arc<dyn Disk>,
-    make: Make,
+    make: SegmentOptions,
     segments: Vec<Segment>,
     runs: Vec<(u64, u64)>,
     next_id: u32,
@@ -107,7 +124,8 @@ fn log(
 ) -> Log {
     let hole = segments.iter().filter_map(Segment::hole).max().unwrap_or(0);
     let active = segments.last().expect("a log has a segment");
-    let (durable, prepare_at) = (active.last, active.header.size / 2);
+    let durable = active.last;
+    let prepare_at = active.header.size / 2;
     Log {
         disk: disk.clone(),
         make,
@@ -126,7 +144,7 @@ fn log(
         base,
         hole,
         epoch: 0,
-        anew: Anew::No,
+        restart: Restart::No,
         reader: LogReader::default(),
         #[cfg(feature = "planted-bugs")]
         skips_buffer: false,

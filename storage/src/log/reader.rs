@@ -1,8 +1,8 @@
 //! Reads of committed entries from any thread, without the mapping.
 //!
 //! # Invariants
-//! - The shelves mirror the first segments of the log, as far as the log has exposed them. Exposed
-//!   entries are in their files, and are never truncated.
+//! - The exposed segments mirror the first segments of the log, as far as the log has exposed them.
+//!   Exposed entries are in their files, and are never truncated.
 //! - The file of a replaced segment stays open while a pin exists that was made while it was in the
 //!   log, but only until [`Log::unpin`] says otherwise.
 
@@ -14,10 +14,10 @@ use std::time::Duration;
 
 use crate::bytes::at;
 use crate::disk::FileReader;
-use crate::entry::{self, Bad, Entry};
+use crate::entry::{self, Entry, InvalidEntry};
 use crate::error::Corrupt;
 use crate::log::Log;
-use crate::log::places::Places;
+use crate::log::positions::Positions;
 
 /// The maximum number of damaged entries that wait to be taken. Others are found again.
 const DAMAGED: usize = 64;
@@ -47,41 +47,52 @@ struct File {
 }
 
 /// The exposed part of a segment.
-struct Shelf {
+struct ExposedSegment {
     file: Arc<File>,
     first: u64,
     last: u64,
-    places: Places,
-    /// The offset at which the entries of `places` end.
+    positions: Positions,
+    /// The offset at which the entries of `positions` end.
     end: u32,
     /// The number of the first pin that may need it.
     first_pin: u64,
 }
 
-/// The place of an entry.
-struct Found {
+/// The location of an entry.
+struct Located {
     file: Arc<File>,
     index: u64,
     bytes: Range<u32>,
 }
 
-fn find(shelves: &[Shelf], index: u64) -> Option<Found> {
-    let shelf = shelves[..shelves.partition_point(|it| it.first <= index)].last()?;
-    let position = shelf.places.position(shelf.first, index).filter(|_| index <= shelf.last)?;
-    let end = shelf.places.offset(position + 1).unwrap_or(shelf.end);
-    Some(Found { file: shelf.file.clone(), index, bytes: shelf.places.offset(position)?..end })
+fn find(exposed_segments: &[ExposedSegment], index: u64) -> Option<Located> {
+    let exposed =
+        exposed_segments[..exposed_segments.partition_point(|it| it.first <= index)].last()?;
+    let position =
+        exposed.positions.position(exposed.first, index).filter(|_| index <= exposed.last)?;
+    let end = exposed.positions.offset(position + 1).unwrap_or(exposed.end);
+    Some(Located {
+        file: exposed.file.clone(),
+        index,
+        bytes: exposed.positions.offset(position)?..end,
+    })
 }
 
-impl Found {
-    fn damaged(&self, bad: Bad) -> Unread {
-        let (file, offset) = (self.file.name.clone(), self.bytes.start.into());
+impl Located {
+    fn damaged(&self, bad: InvalidEntry) -> Unread {
+        let file = self.file.name.clone();
+        let offset = self.bytes.start.into();
         Unread::Damaged(Corrupt { file, offset, index: self.index, reason: bad.text() })
     }
 
     fn read(&self, skipped: usize, length: usize, waits: bool) -> Result<Vec<u8>, Unread> {
-        let (offset, mut bytes) = ((at(self.bytes.start) + skipped) as u64, vec![0; length]);
+        let offset = (at(self.bytes.start) + skipped) as u64;
+        let mut bytes = vec![0; length];
         if waits {
-            self.file.reader.read(offset, &mut bytes).map_err(|_| self.damaged(Bad::Unreadable))?;
+            self.file
+                .reader
+                .read(offset, &mut bytes)
+                .map_err(|_| self.damaged(InvalidEntry::Unreadable))?;
         } else if !self.file.reader.read_cached(offset, &mut bytes) {
             return Err(Unread::Cold);
         }
@@ -92,7 +103,7 @@ impl Found {
         let bytes = self.read(0, self.bytes.len(), waits)?;
         match entry::read_in(&bytes, self.bytes.start, self.file.salt) {
             Ok((_, entry)) if entry.index == self.index => Ok(entry.to_owned()),
-            Ok(_) => Err(self.damaged(Bad::Order)),
+            Ok(_) => Err(self.damaged(InvalidEntry::Order)),
             Err(bad) => Err(self.damaged(bad)),
         }
     }
@@ -114,9 +125,9 @@ impl Found {
 /// A claim on the present files, which is true if it was used since the last look.
 type Pin = AtomicBool;
 
-/// A shelf that the log has replaced.
+/// An exposed segment that the log has replaced.
 struct Retired {
-    shelf: Shelf,
+    exposed: ExposedSegment,
     /// The number of the last pin that may need it.
     last_pin: u64,
     /// The time at which [`Log::unpin`] has first seen it.
@@ -125,7 +136,7 @@ struct Retired {
 
 #[derive(Default)]
 struct State {
-    shelves: Vec<Shelf>,
+    exposed_segments: Vec<ExposedSegment>,
     retired: Vec<Retired>,
     /// The pin on the present files, and its number.
     pin: Arc<Pin>,
@@ -145,16 +156,17 @@ impl State {
         self.number
     }
 
-    fn retire(&mut self, shelves: Vec<Shelf>) {
+    fn retire(&mut self, exposed_segments: Vec<ExposedSegment>) {
         let last_pin = self.next_pin() - 1;
-        let retired = shelves.into_iter().map(|shelf| Retired { shelf, last_pin, since: None });
+        let retired =
+            exposed_segments.into_iter().map(|exposed| Retired { exposed, last_pin, since: None });
         self.retired.extend(retired);
         self.close_unpinned();
     }
 
     fn close_unpinned(&mut self) {
         let pins = &self.pins;
-        self.retired.retain(|it| pins.range(it.shelf.first_pin..=it.last_pin).next().is_some());
+        self.retired.retain(|it| pins.range(it.exposed.first_pin..=it.last_pin).next().is_some());
     }
 }
 
@@ -195,12 +207,12 @@ impl LogReader {
         self.pin.as_ref().map(Arc::as_ptr) == other.pin.as_ref().map(Arc::as_ptr)
     }
 
-    /// Returns the place of an entry, and whether that is still in the log.
-    fn find(&self, index: u64) -> Option<(Found, bool)> {
+    /// Returns the location of an entry, and whether that is still in the log.
+    fn find(&self, index: u64) -> Option<(Located, bool)> {
         let state = self.state();
         let mut retired = state.retired.iter().rev().filter(|_| self.pin.is_some());
-        let current = find(&state.shelves, index).map(|found| (found, true));
-        let old = |it: &Retired| find(std::slice::from_ref(&it.shelf), index);
+        let current = find(&state.exposed_segments, index).map(|found| (found, true));
+        let old = |it: &Retired| find(std::slice::from_ref(&it.exposed), index);
         current.or_else(|| Some((retired.find_map(old)?, false)))
     }
 
@@ -213,7 +225,7 @@ impl LogReader {
     fn read<T>(
         &self,
         index: u64,
-        read: impl FnOnce(&Found) -> Result<T, Unread>,
+        read: impl FnOnce(&Located) -> Result<T, Unread>,
     ) -> Result<T, Unread> {
         self.pin.iter().for_each(|pin| pin.store(true, Relaxed));
         let (found, is_current) = self.find(index).ok_or(Unread::Gone(index))?;
@@ -279,18 +291,23 @@ impl Log {
         self.reader.clone()
     }
 
-    fn shelf(&self, position: usize, first_pin: u64) -> Option<Shelf> {
+    fn exposed(&self, position: usize, first_pin: u64) -> Option<ExposedSegment> {
         let segment = &self.segments[position];
-        let (name, salt, reader) = (segment.name(), segment.header.salt, segment.file.reader()?);
-        let (file, first) = (Arc::new(File { name, salt, reader }), segment.first());
-        let places = Places::Offsets(Vec::new());
-        Some(Shelf { file, first, last: first - 1, places, end: 0, first_pin })
+        let name = segment.name();
+        let salt = segment.header.salt;
+        let reader = segment.file.reader()?;
+        let file = Arc::new(File { name, salt, reader });
+        let first = segment.first();
+        let positions = Positions::Offsets(Vec::new());
+        Some(ExposedSegment { file, first, last: first - 1, positions, end: 0, first_pin })
     }
 
     /// Makes the readers use the present file of a segment.
-    pub(super) fn reopen_shelf(&self, position: usize) {
+    pub(super) fn reopen_exposed(&self, position: usize) {
         let mut state = self.reader.state_mut();
-        if let Some((own, new)) = state.shelves.get_mut(position).zip(self.shelf(position, 0)) {
+        if let Some((own, new)) =
+            state.exposed_segments.get_mut(position).zip(self.exposed(position, 0))
+        {
             own.file = new.file;
         }
     }
@@ -299,50 +316,53 @@ impl Log {
     pub(crate) fn expose(&mut self, through: u64) {
         let reader = self.reader.clone();
         let state = &mut *reader.state_mut();
-        for position in state.shelves.len().saturating_sub(1)..self.segments.len() {
+        for position in state.exposed_segments.len().saturating_sub(1)..self.segments.len() {
             if self.segments[position].first() > through.min(self.segments[position].last) {
                 break;
             }
-            if position == state.shelves.len() {
-                let Some(shelf) = self.shelf(position, state.next_pin()) else { break };
-                state.shelves.push(shelf);
+            if position == state.exposed_segments.len() {
+                let Some(exposed) = self.exposed(position, state.next_pin()) else { break };
+                state.exposed_segments.push(exposed);
             }
-            self.fill(&mut state.shelves[position], position, through);
+            self.fill(&mut state.exposed_segments[position], position, through);
         }
     }
 
-    fn fill(&mut self, shelf: &mut Shelf, position: usize, through: u64) {
+    fn fill(&mut self, exposed: &mut ExposedSegment, position: usize, through: u64) {
         let segment = &mut self.segments[position];
-        shelf.last = shelf.last.max(through.min(segment.last));
-        let count = segment.below(shelf.last + 1);
-        if let (Places::Offsets(all), Places::Offsets(own)) = (&segment.places, &mut shelf.places) {
+        exposed.last = exposed.last.max(through.min(segment.last));
+        let count = segment.below(exposed.last + 1);
+        if let (Positions::Offsets(all), Positions::Offsets(own)) =
+            (&segment.positions, &mut exposed.positions)
+        {
             own.extend_from_slice(&all[own.len()..count]);
-            shelf.end = all.get(count).copied().unwrap_or(segment.end);
+            exposed.end = all.get(count).copied().unwrap_or(segment.end);
         } else {
-            (shelf.places, shelf.end) = (segment.places.clone(), segment.end);
+            exposed.positions = segment.positions.clone();
+            exposed.end = segment.end;
         }
-        if segment.buffer.start().is_some_and(|start| start < shelf.end) {
+        if segment.buffer.start().is_some_and(|start| start < exposed.end) {
             segment.write_for_flush();
         }
     }
 
     /// Makes the readers follow a compaction, which has replaced the segments at some positions by
     /// one. They must have been exposed.
-    pub(super) fn reshelve(&mut self, replaced: Range<usize>) {
-        let Some(mut shelf) = self.shelf(replaced.start, 0) else { return };
-        self.fill(&mut shelf, replaced.start, u64::MAX);
+    pub(super) fn replace_exposed(&mut self, replaced: Range<usize>) {
+        let Some(mut exposed) = self.exposed(replaced.start, 0) else { return };
+        self.fill(&mut exposed, replaced.start, u64::MAX);
         let mut state = self.reader.state_mut();
-        shelf.first_pin = state.number + 1;
-        let old = state.shelves.splice(replaced, [shelf]).collect();
+        exposed.first_pin = state.number + 1;
+        let old = state.exposed_segments.splice(replaced, [exposed]).collect();
         state.retire(old);
     }
 
     /// Takes all entries from the readers, except those through an index. A pinned reader keeps
     /// them if another log takes the place of this one.
-    pub(super) fn conceal(&mut self, kept: u64) {
+    pub(super) fn unexpose(&mut self, kept: u64) {
         let mut state = self.reader.state_mut();
-        if state.shelves.last().is_some_and(|shelf| shelf.last > kept) {
-            let old = std::mem::take(&mut state.shelves);
+        if state.exposed_segments.last().is_some_and(|exposed| exposed.last > kept) {
+            let old = std::mem::take(&mut state.exposed_segments);
             state.retire(old);
             state.damage.clear();
             drop(state);
@@ -367,10 +387,10 @@ impl Log {
         state.close_unpinned();
     }
 
-    /// See [`Storage::mend`](crate::Storage::mend).
-    pub(crate) fn mend(&mut self, entry: entry::EntryRef<'_>) -> bool {
+    /// See [`Storage::repair`](crate::Storage::repair).
+    pub(crate) fn repair(&mut self, entry: entry::EntryRef<'_>) -> bool {
         self.term(entry.index) == Some(entry.term)
-            && self.segment_of(entry.index).is_some_and(|at| self.segments[at].mend(entry))
+            && self.segment_of(entry.index).is_some_and(|at| self.segments[at].repair(entry))
     }
 
     /// See [`Storage::damaged_data`](crate::Storage::damaged_data).

@@ -35,12 +35,12 @@
 
 use crate::bytes::{at, is_zero, narrow, u32_at};
 use crate::disk::{Disk, DiskFile};
-use crate::entry::{self, Bad};
+use crate::entry::{self, InvalidEntry};
 use crate::error::{Corrupt, MISSING, OpenError};
+use crate::file_names::stem_of_set_aside;
 use crate::log::header::{self, SegmentHeader};
 use crate::log::sparse::{self, Sparse};
 use crate::log::table::{self, FOOTER, Table};
-use crate::names::stem_of_set_aside;
 
 /// A segment file with a valid header.
 pub(crate) struct File {
@@ -80,7 +80,7 @@ pub(crate) struct Walk {
     /// Bytes of data in all entries.
     pub(crate) data: u64,
     /// Reason why the walk ended early, if it did.
-    pub(crate) bad: Option<Bad>,
+    pub(crate) bad: Option<InvalidEntry>,
 }
 
 /// Reads and checks the entries of a segment from the first one on, up to index `to` or a bad
@@ -100,7 +100,7 @@ pub(crate) fn walk(bytes: &[u8], header: &SegmentHeader, covered: u64, to: u64) 
         };
         let term = walk.runs.last().map_or(0, |run| run.1);
         if head.index != index || head.term < term {
-            walk.bad = Some(Bad::Order);
+            walk.bad = Some(InvalidEntry::Order);
             break;
         }
         if walk.runs.is_empty() || head.term != term {
@@ -250,7 +250,8 @@ pub(super) fn scan(disk: &dyn Disk, names: &[String], snapshot: Floor) -> Result
 
 /// Returns whether a file is a sealed segment whose header and table can be read.
 pub(super) fn is_sealed(name: &str, file: &dyn DiskFile) -> bool {
-    let (bytes, len) = (file.bytes(), file.len());
+    let bytes = file.bytes();
+    let len = file.len();
     let ends_well = |tail: usize| file.is_readable(len.saturating_sub(tail as u64)..len);
     file.is_readable(0..header::HEADER as u64)
         && matches!(SegmentHeader::decode(name, bytes), Ok(Some(header)) if header.sealed)
@@ -394,7 +395,8 @@ fn read_chain(
         let silent = above.map(|other| &other.file.bytes()[header::HEADER..]).all(is_zero);
         let recorded = file.header.mark.max(floor);
         let clean = bound.is_none() && is_zero(rest) && silent && last >= recorded;
-        let (bad, end) = (walk.bad.unwrap_or(Bad::Nothing), walk.end);
+        let bad = walk.bad.unwrap_or(InvalidEntry::Nothing);
+        let end = walk.end;
         if !reached && !clean {
             let marks = marks_above(&used, unused, file, end, floor);
             if last < marks || !may_be_tail(file, walk) {
@@ -426,7 +428,7 @@ fn read_chain(
 
 /// Returns whether an interrupted write can explain the bytes at which `walk` ended.
 fn may_be_tail(file: &File, walk: &Walk) -> bool {
-    // Where no entry has room, they are part of the table of an interrupted seal.
+    // Where no entry has space, they are part of the table of an interrupted seal.
     let table = table::footprint(walk.offsets.len(), walk.runs.len());
     let is_full = at(walk.end) + entry::HEADER + table > at(file.header.size);
     is_full || entry::may_be_torn(file.file.bytes(), walk.end, file.header.salt)
@@ -444,7 +446,8 @@ fn read_segment(
     covered: u64,
     bound: Option<u64>,
 ) -> Result<(Content, u64), OpenError> {
-    let (bytes, header) = (file.file.bytes(), &file.header);
+    let bytes = file.file.bytes();
+    let header = &file.header;
     if !header.sealed {
         let walk = walk(bytes, header, covered, bound.map_or(u64::MAX, |bound| bound - 1));
         let last = header.first + walk.offsets.len() as u64 - 1;

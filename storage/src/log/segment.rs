@@ -3,13 +3,13 @@
 use std::ops::Range;
 
 use crate::bytes::{at, narrow, put};
-use crate::disk::{Disk, DiskFile, Flush, Trail};
-use crate::entry::{self, Bad, EntryRef};
+use crate::disk::{Disk, DiskFile, Flush, ReadCursor};
+use crate::entry::{self, EntryRef, InvalidEntry};
 use crate::error::Corrupt;
 use crate::log::buffer::Buffer;
 use crate::log::header::{self, SegmentHeader};
 use crate::log::marks::Marks;
-use crate::log::places::Places;
+use crate::log::positions::Positions;
 use crate::log::table::{self, Table};
 use crate::snapshot::Reference;
 
@@ -52,7 +52,7 @@ impl SegmentInfo {
 
 /// The entries that the last compaction of a segment had to leave.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Left {
+pub(crate) struct Leftovers {
     /// Number of those that were released.
     pub(crate) tombstones: u32,
     /// Their size in bytes.
@@ -61,7 +61,7 @@ pub(crate) struct Left {
     pub(crate) stuck: u32,
 }
 
-impl Left {
+impl Leftovers {
     pub(crate) fn plus(self, other: Self) -> Self {
         Self {
             tombstones: self.tombstones + other.tombstones,
@@ -86,7 +86,7 @@ pub(crate) struct Segment {
     /// Number of runs of equal terms among everything ever written here; at least as many as the
     /// table will have.
     pub(crate) runs: usize,
-    pub(crate) places: Places,
+    pub(crate) positions: Positions,
     /// Table that was written after the segment was full, until it is known to be durable.
     pub(crate) tabled: Option<Table>,
     /// Range written since the last capture.
@@ -97,25 +97,27 @@ pub(crate) struct Segment {
     pub(crate) marks: Marks,
     /// The size of the released entries in bytes. A truncation may leave it too high.
     pub(crate) released_bytes: usize,
-    pub(crate) left: Left,
+    pub(crate) left: Leftovers,
 }
 
 impl Segment {
     /// Creates a segment without entries and writes its header.
     pub(crate) fn blank(file: Box<dyn DiskFile>, header: SegmentHeader) -> Segment {
-        let (last, end) = (header.first - 1, narrow(header::HEADER));
-        let mut segment = Segment::found(file, header, last, end, Places::Offsets(Vec::new()), 0);
+        let last = header.first - 1;
+        let end = narrow(header::HEADER);
+        let mut segment =
+            Segment::recovered(file, header, last, end, Positions::Offsets(Vec::new()), 0);
         segment.write_header();
         segment
     }
 
     /// Creates a segment as found at open, with all of it durable.
-    pub(crate) fn found(
+    pub(crate) fn recovered(
         file: Box<dyn DiskFile>,
         header: SegmentHeader,
         last: u64,
         end: u32,
-        places: Places,
+        positions: Positions,
         runs: usize,
     ) -> Segment {
         Segment {
@@ -125,13 +127,13 @@ impl Segment {
             last,
             end,
             runs,
-            places,
+            positions,
             tabled: None,
             dirty: None,
             lazy: false,
             marks: Marks::default(),
             released_bytes: 0,
-            left: Left::default(),
+            left: Leftovers::default(),
         }
     }
 
@@ -155,17 +157,17 @@ impl Segment {
 
     /// Returns the number of its entries that are in the log.
     pub(crate) fn entries(&self) -> usize {
-        match &self.places {
+        match &self.positions {
             // All entries of the table are in the log, because a settled segment is never cut.
-            Places::Sparse(table) => at(table.count),
+            Positions::Sparse(table) => at(table.count),
             _ => self.count(),
         }
     }
 
     /// Returns the highest index without an entry.
     pub(crate) fn hole(&self) -> Option<u64> {
-        match &self.places {
-            Places::Sparse(table) => Some(table.hole),
+        match &self.positions {
+            Positions::Sparse(table) => Some(table.hole),
             _ => None,
         }
     }
@@ -175,21 +177,21 @@ impl Segment {
         if index < self.first() || index > self.last {
             return None;
         }
-        self.places.position(self.first(), index)
+        self.positions.position(self.first(), index)
     }
 
     /// Returns the number of its entries with an index below this one.
     pub(crate) fn below(&self, index: u64) -> usize {
-        match &self.places {
-            Places::Sparse(table) => at(table.below(index)),
+        match &self.positions {
+            Positions::Sparse(table) => at(table.below(index)),
             _ => narrow64(index.clamp(self.first(), self.last + 1) - self.first()),
         }
     }
 
     /// Returns the index of the entry at `position`, which must be one of its entries.
     pub(crate) fn index_at(&self, position: usize) -> u64 {
-        match &self.places {
-            Places::Sparse(table) => table.index(narrow(position)),
+        match &self.positions {
+            Positions::Sparse(table) => table.index(narrow(position)),
             _ => self.first() + position as u64,
         }
     }
@@ -197,9 +199,9 @@ impl Segment {
     /// Returns whether an entry with `data` bytes of data fits, with space left for the index
     /// table.
     pub(crate) fn fits(&self, data: usize) -> bool {
-        let written = match &self.places {
-            Places::Offsets(offsets) => offsets.len(),
-            Places::Table(_) | Places::Sparse(_) => return false,
+        let written = match &self.positions {
+            Positions::Offsets(offsets) => offsets.len(),
+            Positions::Table(_) | Positions::Sparse(_) => return false,
         };
         at(self.end) + entry::footprint(data) + table::footprint(written + 1, self.runs + 1)
             <= at(self.header.size)
@@ -211,7 +213,7 @@ impl Segment {
         let head = entry::encode(entry, mark, self.header.salt, offset);
         self.buffer.append(&mut *self.file, offset, &head, entry.data);
         self.mark_dirty(offset, head.len() + entry.data.len());
-        if let Places::Offsets(offsets) = &mut self.places {
+        if let Positions::Offsets(offsets) = &mut self.positions {
             offsets.push(offset);
         }
         self.end = offset + narrow(entry::footprint(entry.data.len()));
@@ -241,7 +243,7 @@ impl Segment {
         std::mem::take(&mut self.buffer).write_to(&mut *self.file);
         self.last = last;
         let count = self.count();
-        if let Places::Offsets(offsets) = &mut self.places {
+        if let Positions::Offsets(offsets) = &mut self.positions {
             offsets.truncate(count);
         }
         self.marks.truncate(count);
@@ -255,7 +257,7 @@ impl Segment {
 
     /// Writes the index table, but only once. The segment is not appended to any more.
     pub(crate) fn write_table(&mut self, runs: &[(u64, u64)]) {
-        let Places::Offsets(offsets) = &self.places else {
+        let Positions::Offsets(offsets) = &self.positions else {
             return;
         };
         if self.tabled.is_some() {
@@ -264,7 +266,9 @@ impl Segment {
         let bytes = table::encode(offsets, runs, self.end, self.header.salt);
         let start = self.header.size - narrow(bytes.len());
         debug_assert!(start >= self.end, "room for the table was kept");
-        let (count, end, runs) = (narrow(offsets.len()), self.end, runs.to_vec());
+        let count = narrow(offsets.len());
+        let end = self.end;
+        let runs = runs.to_vec();
         self.tabled = Some(Table { start, count, end, runs, bytes: bytes[..].into() });
         // Through the mapping, each page would cost a fault.
         self.file.append(u64::from(start), &bytes, &[]);
@@ -279,7 +283,7 @@ impl Segment {
         };
         self.header.sealed = true;
         self.header.mark = self.first() + u64::from(table.count) - 1;
-        self.places = Places::Table(table);
+        self.positions = Positions::Table(table);
         let bytes = self.header.encode();
         self.file.write(0, &bytes);
         self.file.end_appends();
@@ -326,10 +330,10 @@ impl Segment {
     }
 
     fn table_start(&self) -> u32 {
-        match &self.places {
-            Places::Offsets(_) => self.header.size,
-            Places::Table(table) => table.start,
-            Places::Sparse(table) => table.start,
+        match &self.positions {
+            Positions::Offsets(_) => self.header.size,
+            Positions::Table(table) => table.start,
+            Positions::Sparse(table) => table.start,
         }
     }
 
@@ -344,48 +348,48 @@ impl Segment {
         if !self.file.is_readable(end as u64..self.table_start().into()) {
             return true;
         }
-        let mut trail = Trail::at(end);
+        let mut cursor = ReadCursor::at(end);
         unused.chunks(ZEROS.len()).enumerate().any(|(i, page)| {
-            trail.follow(&*self.file, end + i * ZEROS.len());
+            cursor.follow(&*self.file, end + i * ZEROS.len());
             !ZEROS.starts_with(page)
         })
     }
 
     /// Moves the trail of a reader to the entry at `index`.
-    pub(crate) fn follow(&self, trail: &mut Trail, index: u64) {
+    pub(crate) fn follow(&self, cursor: &mut ReadCursor, index: u64) {
         if let Some(offset) = self.offset(index) {
-            trail.follow(&*self.file, at(offset));
+            cursor.follow(&*self.file, at(offset));
         }
     }
 
     /// Returns the size of the entry at `position` in bytes.
     pub(crate) fn size_at(&self, position: usize) -> usize {
         let [start, end] =
-            [position, position + 1].map(|at| self.places.offset(at).unwrap_or(self.end));
+            [position, position + 1].map(|at| self.positions.offset(at).unwrap_or(self.end));
         at(end.saturating_sub(start))
     }
 
     fn offset(&self, index: u64) -> Option<u32> {
-        self.places.offset(self.position(index)?)
+        self.positions.offset(self.position(index)?)
     }
 
     /// Returns the offset of the entry at `index`, and the bytes from there on. The caller may look
     /// at `most` bytes of the entry.
     fn bytes_from(&self, index: u64, most: usize) -> Result<Option<(u32, &[u8])>, Corrupt> {
         let Some(position) = self.position(index) else { return Ok(None) };
-        let Some(offset) = self.places.offset(position) else { return Ok(None) };
+        let Some(offset) = self.positions.offset(position) else { return Ok(None) };
         if let Some(bytes) = self.buffer.get(offset) {
             return Ok(Some((offset, bytes)));
         }
         let end = at(offset) + self.size_at(position).min(most);
         match self.file.is_readable(offset.into()..end as u64) {
             true => Ok(Some((offset, entry::from(self.file.bytes(), offset)))),
-            false => Err(self.corrupt(offset, index, Bad::Unreadable)),
+            false => Err(self.corrupt(offset, index, InvalidEntry::Unreadable)),
         }
     }
 
     /// Writes an intact copy over a damaged entry of the same size. Returns whether it did.
-    pub(crate) fn mend(&mut self, entry: EntryRef<'_>) -> bool {
+    pub(crate) fn repair(&mut self, entry: EntryRef<'_>) -> bool {
         self.write_buffer();
         let Some(position) = self.position(entry.index) else { return false };
         let Ok(Some((offset, own))) = self.bytes_from(entry.index, usize::MAX) else {
@@ -420,7 +424,8 @@ impl Segment {
     pub(crate) fn reference_as_written(&self, index: u64) -> Option<Reference> {
         let (offset, bytes) = self.bytes_from(index, entry::HEADER).ok()??;
         let (entry, digest) = entry::as_written(bytes, offset, self.header.salt)?;
-        let (term, length) = (entry.term, narrow(entry.data.len()));
+        let term = entry.term;
+        let length = narrow(entry.data.len());
         (entry.index == index).then_some(Reference { index, term, length, digest })
     }
 
@@ -432,21 +437,21 @@ impl Segment {
         let header = entry::header_in(bytes, offset, self.header.salt);
         match header {
             Ok(header) if header.index == index => Ok(Some(header)),
-            Ok(_) => Err(self.corrupt(offset, index, Bad::Order)),
+            Ok(_) => Err(self.corrupt(offset, index, InvalidEntry::Order)),
             Err(bad) => Err(self.corrupt(offset, index, bad)),
         }
     }
 
-    fn corrupt(&self, offset: u32, index: u64, bad: Bad) -> Corrupt {
+    fn corrupt(&self, offset: u32, index: u64, bad: InvalidEntry) -> Corrupt {
         Corrupt { file: self.name(), offset: u64::from(offset), index, reason: bad.text() }
     }
 
     /// Returns what another thread needs to read the entries of this segment up to `last`.
     pub(crate) fn source(&self, last: u64) -> Source {
-        let places = match &self.places {
-            Places::Offsets(offsets) => {
+        let positions = match &self.positions {
+            Positions::Offsets(offsets) => {
                 let count = narrow64((last.min(self.last) + 1).saturating_sub(self.first()));
-                Places::Offsets(offsets[..count.min(offsets.len())].to_vec())
+                Positions::Offsets(offsets[..count.min(offsets.len())].to_vec())
             }
             table => table.clone(),
         };
@@ -454,7 +459,7 @@ impl Segment {
             header: self.header.clone(),
             last: last.min(self.last),
             end: self.end,
-            places,
+            positions,
             buffer: self.buffer.clone(),
             marks: self.marks.clone(),
         }
@@ -465,10 +470,10 @@ impl Segment {
         let Some((offset, bytes)) = self.bytes_from(index, usize::MAX)? else {
             return Ok(None);
         };
-        let corrupt = |bad: Bad| self.corrupt(offset, index, bad);
+        let corrupt = |bad: InvalidEntry| self.corrupt(offset, index, bad);
         let (_, entry) = entry::read_in(bytes, offset, self.header.salt).map_err(corrupt)?;
         if entry.index != index {
-            return Err(corrupt(Bad::Order));
+            return Err(corrupt(InvalidEntry::Order));
         }
         Ok(Some(entry))
     }
@@ -505,7 +510,7 @@ pub(crate) struct Source {
     pub(crate) header: SegmentHeader,
     pub(crate) last: u64,
     end: u32,
-    places: Places,
+    positions: Positions,
     buffer: Buffer,
     /// Compact marks at the time when this was created.
     pub(crate) marks: Marks,
@@ -515,8 +520,10 @@ impl Source {
     /// Maps the file. Entries appended since this was created are not visible.
     pub(crate) fn open(&self, disk: &dyn Disk) -> std::io::Result<Segment> {
         let file = disk.read(&header::name(self.header.id, self.header.version))?;
-        let (places, runs) = (self.places.clone(), self.places.runs().len());
-        let found = Segment::found(file, self.header.clone(), self.last, self.end, places, runs);
+        let positions = self.positions.clone();
+        let runs = self.positions.runs().len();
+        let found =
+            Segment::recovered(file, self.header.clone(), self.last, self.end, positions, runs);
         Ok(Segment { buffer: self.buffer.clone(), ..found })
     }
 }

@@ -10,7 +10,7 @@ use crate::entry::EntryRef;
 use crate::error::{AppendError, Corrupt};
 use crate::log::compaction::{self, Bounds, Compacted, CompactionJob, Kind, MOST_SOURCES, Output};
 use crate::log::segment::{Segment, Source};
-use crate::log::{Anew, Log, SegmentHeader, header};
+use crate::log::{Log, Restart, SegmentHeader, header};
 use crate::snapshot::resolver::Unchecked;
 use crate::snapshot::{SnapshotFile, referred};
 
@@ -173,8 +173,10 @@ impl Log {
         let estimates: Vec<Estimate> =
             (0..youngest + usize::from(!waits)).map(|i| self.estimate(i, &keep)).collect();
         let range = match estimates.iter().position(Estimate::is_worth) {
-            Some(place) => {
-                let (mut from, mut to, mut live) = (place, place + 1, estimates[place].live);
+            Some(position) => {
+                let mut from = position;
+                let mut to = position + 1;
+                let mut live = estimates[position].live;
                 while from > 0 && to - from < MOST_SOURCES / 2 && estimates[from - 1].is_small(size)
                 {
                     live += estimates[from - 1].live;
@@ -237,7 +239,7 @@ impl Log {
             group: Vec::new(),
             writing: None,
             done: Vec::new(),
-            looked: Vec::new(),
+            scanned_segment: Vec::new(),
             is_cut: false,
             has_paused: false,
         }
@@ -251,12 +253,13 @@ impl Log {
             self.dead.extend(compacted.outputs.iter().map(|output| output.segment.name()));
             return !compacted.outputs.is_empty();
         }
-        for looked in &compacted.looked {
-            let place = self.segments.partition_point(|s| s.header.id < looked.id);
-            if let Some(segment) = self.segments.get_mut(place)
-                && (segment.header.id, segment.header.version) == (looked.id, looked.version)
+        for scanned_segment in &compacted.scanned_segment {
+            let position = self.segments.partition_point(|s| s.header.id < scanned_segment.id);
+            if let Some(segment) = self.segments.get_mut(position)
+                && (segment.header.id, segment.header.version)
+                    == (scanned_segment.id, scanned_segment.version)
             {
-                segment.left = looked.left;
+                segment.left = scanned_segment.left;
             }
         }
         let changed = !compacted.outputs.is_empty();
@@ -275,7 +278,8 @@ impl Log {
         let same =
             old.iter().map(|s| (s.header.id, s.header.version)).eq(output.replaces.iter().copied());
         assert!(same, "a new version takes the place of what it was made from");
-        let (first, last) = (old[0].first(), old[old.len() - 1].last);
+        let first = old[0].first();
+        let last = old[old.len() - 1].last;
         assert_eq!((new.first(), new.last), (first, last), "compaction moves no index");
         // Entries that were released while the new version was being written count too.
         compaction::carry(&old, &mut new);
@@ -283,7 +287,7 @@ impl Log {
         self.dead.extend(old.iter().map(Segment::name));
         self.hole = self.hole.max(new.hole().unwrap_or(0));
         self.segments.insert(from, new);
-        self.reshelve(range);
+        self.replace_exposed(range);
     }
 
     /// Reserves `count` consecutive ids and returns the first one.
@@ -318,8 +322,8 @@ impl Log {
         if let Some((_, spare)) = self.spare.take() {
             self.dead.push(header::name(spare.id, spare.version));
         }
-        self.bury();
-        self.anew = Anew::No;
+        self.discard_segments();
+        self.restart = Restart::No;
         let (Some(first), Some(end)) = (segments.first(), segments.last()) else {
             unreachable!("an install brings a segment")
         };
@@ -345,7 +349,8 @@ impl Log {
     pub(crate) fn restart(&mut self, size: u32) -> Result<(), AppendError> {
         self.check()?;
         let mut header = self.make.header(self.next_id);
-        (header.first, header.size) = (1, size);
+        header.first = 1;
+        header.size = size;
         let name = header::temporary(header.id, header.version);
         let file = self.disk.create(&name, u64::from(header.size)).map_err(AppendError::create)?;
         self.next_id += 1;
@@ -353,7 +358,7 @@ impl Log {
         if let Some((_, spare)) = self.spare.take() {
             self.dead.push(header::name(spare.id, spare.version));
         }
-        self.bury();
+        self.discard_segments();
         self.runs = Vec::new();
         self.base = (0, 0);
         self.hole = 0;
@@ -361,17 +366,17 @@ impl Log {
         self.acknowledged = 0;
         self.in_flight = None;
         self.epoch += 1;
-        self.anew = Anew::Unnamed(header.id);
+        self.restart = Restart::Unnamed(header.id);
         self.prepare_at = header.size / 2;
         self.segments.push(Segment::blank(file, header));
         Ok(())
     }
 
     /// Removes all segments from the log. The next flush job deletes their files.
-    fn bury(&mut self) {
-        self.conceal(0);
+    fn discard_segments(&mut self) {
+        self.unexpose(0);
         for segment in self.segments.drain(..) {
-            if self.anew == Anew::Unnamed(segment.header.id) {
+            if self.restart == Restart::Unnamed(segment.header.id) {
                 // The file never had another name. If it remains, the next open deletes it.
                 let _ =
                     self.disk.remove(&header::temporary(segment.header.id, segment.header.version));
@@ -382,16 +387,16 @@ impl Log {
     }
 
     /// Returns the rename for the flush job that is being created.
-    pub(super) fn name_anew(&mut self) -> Option<(String, String)> {
-        let Anew::Unnamed(id) = self.anew else { return None };
-        self.anew = Anew::Naming;
+    pub(super) fn restart_rename(&mut self) -> Option<(String, String)> {
+        let Restart::Unnamed(id) = self.restart else { return None };
+        self.restart = Restart::Naming;
         self.unsynced = true;
         Some((header::temporary(id, header::VERSION), header::name(id, header::VERSION)))
     }
 
     /// Returns whether the log was restarted and no flush has made that durable yet.
-    pub(crate) fn is_anew(&self) -> bool {
-        self.anew != Anew::No
+    pub(crate) fn is_restarting(&self) -> bool {
+        self.restart != Restart::No
     }
 
     pub(crate) fn segment_size(&self) -> u32 {
@@ -413,7 +418,8 @@ fn many_small(estimates: &[Estimate], size: usize) -> Option<std::ops::Range<usi
     let mut live = 0;
     for (i, estimate) in estimates.iter().enumerate() {
         if !estimate.is_small(size) || live + estimate.live > size {
-            (from, live) = (i, 0);
+            from = i;
+            live = 0;
             if !estimate.is_small(size) {
                 from = i + 1;
                 continue;

@@ -79,7 +79,8 @@ impl Sparse {
         let damaged = "wrong checksum of the segment's index table";
         let footer = bytes.len().checked_sub(FOOTER).ok_or(damaged)?;
         let raw = &bytes[footer..];
-        let (count, runs) = (at(u32_at(raw, 8)), at(u32_at(raw, 12)));
+        let count = at(u32_at(raw, 8));
+        let runs = at(u32_at(raw, 12));
         // Check the bounds first: no number from the disk is used as a length unchecked.
         if raw[..8] != MAGIC[..] || count > bytes.len() || runs > bytes.len() || runs == 0 {
             return Err(damaged);
@@ -92,7 +93,7 @@ impl Sparse {
         let at_run = 8 * count + align8(4 * count);
         let list: Vec<(u64, u64)> = (0..runs)
             .map(|i| at_run + 16 * i)
-            .map(|place| (u64_at(table, place), u64_at(table, place + 8)))
+            .map(|position| (u64_at(table, position), u64_at(table, position + 8)))
             .collect();
         let read = Sparse {
             start: narrow(start),
@@ -135,7 +136,8 @@ impl Sparse {
         // holes. Each one that is looked at may cost a cache miss.
         let most = |entries| u32::try_from(entries).unwrap_or(u32::MAX).min(self.count);
         let rest = most(self.index(last).saturating_add(1).saturating_sub(index));
-        let (mut low, mut high) = (self.count - rest, most(index.saturating_sub(self.index(0))));
+        let mut low = self.count - rest;
+        let mut high = most(index.saturating_sub(self.index(0)));
         while low < high {
             let middle = low + (high - low) / 2;
             if self.index(middle) < index {
@@ -161,8 +163,11 @@ mod tests {
         let read = Sparse::read(&bytes, 5, 12, 9).unwrap();
         assert_eq!((read.count, read.end, read.hole), (3, 300, 10));
         assert_eq!(read.runs, [(5, 1), (8, 4)]);
-        let places: Vec<_> = (4..=13).map(|index| read.position(index)).collect();
-        assert_eq!(places, [None, None, Some(0), None, None, Some(1), None, Some(2), None, None]);
+        let positions: Vec<_> = (4..=13).map(|index| read.position(index)).collect();
+        assert_eq!(
+            positions,
+            [None, None, Some(0), None, None, Some(1), None, Some(2), None, None]
+        );
         assert_eq!(read.offset(2), 200);
         assert!(Sparse::read(&bytes, 5, 12, 8).is_err());
         assert!(Sparse::read(&bytes, 6, 12, 9).is_err());

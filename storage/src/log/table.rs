@@ -67,7 +67,8 @@ impl Table {
         let damaged = "wrong checksum of the segment's index table";
         let footer = bytes.len().checked_sub(FOOTER).ok_or(damaged)?;
         let raw = &bytes[footer..];
-        let (count, runs) = (at(u32_at(raw, 8)), at(u32_at(raw, 12)));
+        let count = at(u32_at(raw, 8));
+        let runs = at(u32_at(raw, 12));
         // Check the bounds first: no number from the disk is used as a length unchecked.
         if raw[..8] != MAGIC[..] || count > bytes.len() || runs > count || count == 0 {
             return Err(damaged);
@@ -80,12 +81,14 @@ impl Table {
         let at_run = align8(4 * count);
         let list: Vec<(u64, u64)> = (0..runs)
             .map(|i| at_run + 16 * i)
-            .map(|place| (u64_at(table, place), u64_at(table, place + 8)))
+            .map(|offset| (u64_at(table, offset), u64_at(table, offset + 8)))
             .collect();
         if list.first().map(|run| run.0) != Some(first) {
             return Err("the index table belongs to another segment");
         }
-        let (start, count, end) = (narrow(start), narrow(count), u32_at(raw, 16));
+        let start = narrow(start);
+        let count = narrow(count);
+        let end = u32_at(raw, 16);
         Ok(Table { start, count, end, runs: list, bytes: table.into() })
     }
 

@@ -1,7 +1,7 @@
 //! Reading all entries, for the offline check.
 
 use crate::disk::Disk;
-use crate::entry::{self, Bad, EntryRef};
+use crate::entry::{self, EntryRef, InvalidEntry};
 use crate::error::{Corrupt, OpenError};
 use crate::log::header::SegmentHeader;
 use crate::log::scan::{Content, File, Part, Walk, walk};
@@ -26,27 +26,30 @@ pub(crate) fn verify(part: &Part) -> (Walk, Option<Corrupt>) {
 
 /// Checks every entry of a segment with holes.
 fn verify_sparse(part: &Part, table: &Sparse) -> (Walk, Option<Corrupt>) {
-    let (bytes, salt) = (part.file.file.bytes(), part.file.header.salt);
+    let bytes = part.file.file.bytes();
+    let salt = part.file.header.salt;
     let mut walk = Walk { end: table.end, runs: table.runs.clone(), ..Walk::default() };
     for position in 0..table.count {
-        let (index, offset) = (table.index(position), table.offset(position));
+        let index = table.index(position);
+        let offset = table.offset(position);
         let bad = match entry::read(bytes, offset, salt) {
             Ok((_, entry)) if entry.index == index => {
                 walk.offsets.push(offset);
                 walk.data += entry.data.len() as u64;
                 continue;
             }
-            Ok(_) => Bad::Order,
+            Ok(_) => InvalidEntry::Order,
             Err(bad) => bad,
         };
-        let (file, offset) = (part.file.name.clone(), u64::from(offset));
+        let file = part.file.name.clone();
+        let offset = u64::from(offset);
         return (walk, Some(Corrupt { file, offset, index, reason: bad.text() }));
     }
     (walk, None)
 }
 
 /// Returns the offset of the entry at `index` in a segment of the log, or `None` if there is none.
-fn place(part: &Part, index: u64) -> Option<u32> {
+fn offset_of(part: &Part, index: u64) -> Option<u32> {
     let first = part.file.header.first;
     if index < first || index > part.last {
         return None;
@@ -66,14 +69,15 @@ fn place(part: &Part, index: u64) -> Option<u32> {
 /// Returns the entry at `index` of a log, or `None` if it is missing or damaged. For offline use.
 pub(crate) fn entry_at(parts: &[Part], index: u64) -> Option<EntryRef<'_>> {
     let i = parts.partition_point(|part| part.file.header.first <= index).checked_sub(1)?;
-    let (part, offset) = (&parts[i], place(&parts[i], index)?);
+    let part = &parts[i];
+    let offset = offset_of(&parts[i], index)?;
     let (_, entry) = entry::read(part.file.file.bytes(), offset, part.file.header.salt).ok()?;
     (entry.index == index).then_some(entry)
 }
 
 /// The findings about a single file, for the offline check of a log that is inconsistent as a
 /// whole.
-pub(crate) struct Alone {
+pub(crate) struct FileFindings {
     pub(crate) first: u64,
     pub(crate) sealed: bool,
     pub(crate) walk: Walk,
@@ -81,7 +85,7 @@ pub(crate) struct Alone {
 }
 
 /// Checks a single file by itself. Returns `None` if it is unused.
-pub(crate) fn inspect_alone(disk: &dyn Disk, name: &str) -> Result<Option<Alone>, OpenError> {
+pub(crate) fn inspect_file(disk: &dyn Disk, name: &str) -> Result<Option<FileFindings>, OpenError> {
     let file = disk.open(name).map_err(|source| OpenError::open(name, source))?;
     let header = match SegmentHeader::decode(name, file.bytes())? {
         Some(header) if header.first > 0 => header,
@@ -91,17 +95,23 @@ pub(crate) fn inspect_alone(disk: &dyn Disk, name: &str) -> Result<Option<Alone>
     let header = &file.header;
     if header.sparse {
         let read = Sparse::read(file.file.bytes(), header.first, header.mark, header.salt);
-        let (first, last) = (header.first, header.mark);
+        let first = header.first;
+        let last = header.mark;
         let table = match read {
             Ok(table) => table,
             Err(reason) => {
                 let problem = Some(file.corrupt(header.size, first, reason));
-                return Ok(Some(Alone { first, sealed: true, walk: Walk::default(), problem }));
+                return Ok(Some(FileFindings {
+                    first,
+                    sealed: true,
+                    walk: Walk::default(),
+                    problem,
+                }));
             }
         };
         let part = Part { file, last, content: Content::Sparse(table) };
         let (walk, problem) = verify(&part);
-        return Ok(Some(Alone {
+        return Ok(Some(FileFindings {
             first,
             sealed: true,
             walk,
@@ -121,5 +131,5 @@ pub(crate) fn inspect_alone(disk: &dyn Disk, name: &str) -> Result<Option<Alone>
     {
         problem = Some(file.corrupt(header.size, header.first, reason));
     }
-    Ok(Some(Alone { first: header.first, sealed: header.sealed, walk, problem }))
+    Ok(Some(FileFindings { first: header.first, sealed: header.sealed, walk, problem }))
 }

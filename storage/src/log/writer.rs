@@ -3,11 +3,11 @@
 use std::io;
 
 use crate::bytes::{at, narrow};
-use crate::disk::{Disk, DiskFile, flush_piece};
+use crate::disk::{Disk, DiskFile, flush_chunk};
 use crate::entry::{self, EntryRef};
 use crate::log::buffer::Buffer;
 use crate::log::header::{self, SegmentHeader};
-use crate::log::places::Places;
+use crate::log::positions::Positions;
 use crate::log::segment::Segment;
 use crate::log::sparse::{self, Sparse};
 use crate::log::table::{self, Table};
@@ -99,22 +99,25 @@ impl Writer {
     pub(crate) fn push_flushing(&mut self, entry: EntryRef<'_>) -> io::Result<()> {
         let start = at(self.end);
         self.push(entry);
-        flush_piece(&*self.file, start..at(self.end))
+        flush_chunk(&*self.file, start..at(self.end))
     }
 
     /// Writes the table and the header, without a flush.
     pub(crate) fn finish(mut self) -> Segment {
         self.buffer.write_to(&mut *self.file);
-        let (header, runs) = (self.header, self.runs);
+        let header = self.header;
+        let runs = self.runs;
         if header.sparse {
             let hole = highest_hole(&self.taken, header.first, header.mark);
             let table = sparse::encode(&self.taken, &runs, self.end, hole, header.salt);
             let start = header.size - narrow(table.len());
             self.file.append(u64::from(start), &table, &[]);
-            let (count, end, len) = (narrow(self.taken.len()), self.end, runs.len());
-            let places =
-                Places::Sparse(Sparse { start, count, end, runs, hole, bytes: table.into() });
-            return Self::done(self.file, header, end, places, len);
+            let count = narrow(self.taken.len());
+            let end = self.end;
+            let len = runs.len();
+            let positions =
+                Positions::Sparse(Sparse { start, count, end, runs, hole, bytes: table.into() });
+            return Self::done(self.file, header, end, positions, len);
         }
         assert_eq!(
             self.taken.len() as u64,
@@ -126,21 +129,23 @@ impl Writer {
         let start = header.size - narrow(table.len());
         self.file.append(u64::from(start), &table, &[]);
         let count = runs.len();
-        let (end, bytes) = (self.end, table.into());
-        let places = Places::Table(Table { start, count: narrow(offsets.len()), end, runs, bytes });
-        Self::done(self.file, header, end, places, count)
+        let end = self.end;
+        let bytes = table.into();
+        let positions =
+            Positions::Table(Table { start, count: narrow(offsets.len()), end, runs, bytes });
+        Self::done(self.file, header, end, positions, count)
     }
 
     fn done(
         mut file: Box<dyn DiskFile>,
         header: SegmentHeader,
         end: u32,
-        places: Places,
+        positions: Positions,
         runs: usize,
     ) -> Segment {
         file.write(0, &header.encode());
         let last = header.mark;
-        Segment::found(file, header, last, end, places, runs)
+        Segment::recovered(file, header, last, end, positions, runs)
     }
 }
 

@@ -40,7 +40,8 @@ impl SnapshotCheck {
     /// Returns whether the file is intact. Blocks.
     #[must_use]
     pub fn run(&self) -> bool {
-        let (front, size) = (self.head.front(), usize::try_from(self.head.info.size).unwrap_or(0));
+        let front = self.head.front();
+        let size = usize::try_from(self.head.info.size).unwrap_or(0);
         let blocks = |from, to: usize| {
             (from..to).step_by(BLOCK).map(move |at| self.read(at, to.min(at + BLOCK)))
         };

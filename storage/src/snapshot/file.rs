@@ -29,7 +29,7 @@ use std::ops::Range;
 
 use crate::bytes::{align8, put, u16_at, u32_at, u64_at};
 use crate::crc::correct;
-use crate::disk::{DiskFile, Trail};
+use crate::disk::{DiskFile, ReadCursor};
 use crate::entry::EntryRef;
 use crate::error::{Corrupt, OpenError};
 
@@ -98,7 +98,8 @@ impl Reference {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Self {
-        let (index, term) = (u64_at(bytes, 0), u64_at(bytes, 8));
+        let index = u64_at(bytes, 0);
+        let term = u64_at(bytes, 8);
         Self { index, term, length: u32_at(bytes, 16), digest: u32_at(bytes, 20) }
     }
 
@@ -277,13 +278,15 @@ pub fn correct_snapshot(mut file: Vec<u8>) -> Option<Vec<u8>> {
 /// Returns the snapshot file of a state that no log has led to. It has no log time.
 #[must_use]
 pub fn snapshot_without_log(index: u64, term: u64, payload: Vec<u8>) -> Vec<u8> {
-    snapshot_of_entries((index, term, 0), &[], payload)
+    snapshot_of_entries(index, term, 0, &[], payload)
 }
 
 /// Works like [`snapshot_without_log`] for a state with a log time that holds entries of that term.
 #[must_use]
 pub fn snapshot_of_entries(
-    (index, term, time): (u64, u64, u64),
+    index: u64,
+    term: u64,
+    time: u64,
     held: &[Reference],
     payload: Vec<u8>,
 ) -> Vec<u8> {
@@ -369,10 +372,10 @@ impl SnapshotFile {
         for i in 0..self.references() {
             let reference = self.reference(i);
             if reference.index <= below || reference.index > info.index {
-                let place = self.reference_at(i);
+                let offset = self.reference_at(i);
                 return Err(corrupt(
                     self.name,
-                    place,
+                    offset,
                     reference.index,
                     "the snapshot's reference table is invalid",
                 ));
@@ -389,8 +392,8 @@ impl SnapshotFile {
     /// Returns the first index and term of each run of equal terms from 1 to the snapshot's index.
     pub(crate) fn runs(&self) -> Vec<(u64, u64)> {
         let bytes = self.file.bytes();
-        let places = (0..self.head.runs).map(|i| HEADER + RUN * i);
-        places.map(|place| (u64_at(bytes, place), u64_at(bytes, place + 8))).collect()
+        let offsets = (0..self.head.runs).map(|i| HEADER + RUN * i);
+        offsets.map(|offset| (u64_at(bytes, offset), u64_at(bytes, offset + 8))).collect()
     }
 
     pub(crate) fn references(&self) -> usize {
@@ -410,10 +413,10 @@ impl SnapshotFile {
     /// planning of compactions ask for them often, and a search costs a dozen page faults.
     /// Compaction only merges segments, so it adds no such index.
     pub(crate) fn count_below(&mut self, firsts: impl Iterator<Item = u64>) {
-        let mut trail = Trail::default();
+        let mut cursor = ReadCursor::default();
         for first in firsts {
             let count = self.references_below(first);
-            trail.follow(&*self.file, self.reference_at(count));
+            cursor.follow(&*self.file, self.reference_at(count));
             self.below.insert(first, count);
         }
     }
@@ -426,7 +429,8 @@ impl SnapshotFile {
         if let Some(&count) = self.below.get(&index) {
             return count;
         }
-        let (mut low, mut high) = (0, self.references());
+        let mut low = 0;
+        let mut high = self.references();
         while low < high {
             let middle = low + (high - low) / 2;
             if self.reference(middle).index < index {
@@ -442,9 +446,9 @@ impl SnapshotFile {
     /// number `hint` is tried first, and `hint` moves on to the next one.
     pub(crate) fn reference_to(&self, index: u64, hint: &mut usize) -> Option<Reference> {
         let is_next = *hint < self.references() && self.reference(*hint).index == index;
-        let mut place = if is_next { *hint } else { self.references_below(index) };
-        *hint = place + 1;
-        self.refers_from(&mut place, index).then(|| self.reference(place))
+        let mut offset = if is_next { *hint } else { self.references_below(index) };
+        *hint = offset + 1;
+        self.refers_from(&mut offset, index).then(|| self.reference(offset))
     }
 
     /// Returns whether the snapshot refers to the entry at `index`. The search begins at the
@@ -458,14 +462,14 @@ impl SnapshotFile {
 
     /// Releases the pages that a reader has passed, which now reads this range of the file.
     pub(crate) fn release_behind(&self, range: Range<usize>) {
-        Trail::at(range.start).follow(&*self.file, range.end);
+        ReadCursor::at(range.start).follow(&*self.file, range.end);
     }
 
     /// Checks the whole payload without keeping it in memory.
     pub(crate) fn check_payload(&self) -> Result<(), Corrupt> {
-        let mut trail = Trail::default();
+        let mut cursor = ReadCursor::default();
         (0..self.head.blocks()).try_for_each(|i| {
-            trail.follow(&*self.file, self.head.front() + i * BLOCK);
+            cursor.follow(&*self.file, self.head.front() + i * BLOCK);
             self.block(i).map(drop)
         })
     }

@@ -50,7 +50,7 @@ pub enum InstallError {
     Busy,
     /// The disk has less than this many bytes free, which are needed beside the old log.
     #[error("it needs {} MiB of free space beside the old log", .0.div_ceil(1 << 20))]
-    NoRoom(u64),
+    NoSpace(u64),
     /// No segment to continue in could be created, or an earlier flush failed.
     #[error(transparent)]
     Append(#[from] AppendError),
@@ -112,9 +112,9 @@ impl std::fmt::Debug for Incoming {
 
 /// Fails early if an install would fill the disk in vain. It has `taken` some of its bytes already.
 /// It may use the reserve, since nothing else can free the old log.
-fn require_room(disk: &dyn Disk, needed: u64, taken: u64) -> Result<(), InstallError> {
+fn require_space(disk: &dyn Disk, needed: u64, taken: u64) -> Result<(), InstallError> {
     match disk.available() {
-        Ok(free) if free < needed - taken => Err(InstallError::NoRoom(needed)),
+        Ok(free) if free < needed - taken => Err(InstallError::NoSpace(needed)),
         _ => Ok(()),
     }
 }
@@ -128,7 +128,7 @@ impl Incoming {
     ) -> Result<Incoming, InstallError> {
         let head = Incoming::peek(first)?;
         crate::log::compaction::remove_leftover(&*disk, RECEIVING)?;
-        require_room(&*disk, head.info.size.saturating_add(begun.segment_size as u64), 0)?;
+        require_space(&*disk, head.info.size.saturating_add(begun.segment_size as u64), 0)?;
         let file = disk.create(RECEIVING, head.info.size)?;
         Ok(Incoming {
             disk,
@@ -167,7 +167,7 @@ impl Incoming {
     ///
     /// # Errors
     /// [`InstallError::Offset`], which changes nothing, or [`InstallError::Unusable`] or
-    /// [`InstallError::NoRoom`], after which the snapshot should be abandoned.
+    /// [`InstallError::NoSpace`], after which the snapshot should be abandoned.
     pub fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<bool, InstallError> {
         let info = self.snapshot.info();
         if offset != self.received {
@@ -190,7 +190,7 @@ impl Incoming {
             self.groups = self.plan()?;
             let sizes = self.groups.iter().map(|group| group.contents.size(head.runs));
             let more: u64 = sizes.chain([self.begun.segment_size]).map(|size| size as u64).sum();
-            require_room(&*self.disk, info.size + more, info.size)?;
+            require_space(&*self.disk, info.size + more, info.size)?;
         }
         Ok(self.received >= front)
     }
@@ -198,7 +198,9 @@ impl Incoming {
     /// Distributes the references over segments.
     fn plan(&self) -> Result<Vec<Group>, InstallError> {
         let runs = self.snapshot.head.runs;
-        let (mut groups, mut contents, mut first) = (Vec::new(), Contents::default(), 1);
+        let mut groups = Vec::new();
+        let mut contents = Contents::default();
+        let mut first = 1;
         for i in 0..self.snapshot.references() {
             let reference = self.snapshot.reference(i);
             let mut more = contents;
@@ -236,9 +238,9 @@ impl Incoming {
 
     /// Returns the entries that the snapshot still needs, from the index `first` on.
     pub(crate) fn needs(&self, first: u64) -> impl Iterator<Item = Reference> + '_ {
-        let places =
+        let positions =
             || self.snapshot.references_below(first).max(self.next)..self.snapshot.references();
-        let known = if self.groups.is_empty() { 0..0 } else { places() };
+        let known = if self.groups.is_empty() { 0..0 } else { positions() };
         known.map(|i| self.snapshot.reference(i))
     }
 
@@ -415,7 +417,8 @@ impl StageJob {
     /// # Errors
     /// [`InstallError::Unusable`], or any I/O error. The received files are then deleted.
     pub fn run(self) -> Result<Staged, InstallError> {
-        let (disk, made) = (self.incoming.disk.clone(), self.incoming.made.clone());
+        let disk = self.incoming.disk.clone();
+        let made = self.incoming.made.clone();
         let result = self.steps();
         if result.is_err() {
             for name in made {

@@ -11,7 +11,7 @@ use crate::mapping::discard;
 use crate::snapshot::file::{BLOCK, Head, SnapshotFile, WRITING};
 use crate::snapshot::resolver::Resolver;
 use crate::snapshot::writer::Writer;
-use crate::snapshot::{Rest, Snapshot, SnapshotState};
+use crate::snapshot::{Snapshot, SnapshotState, YieldFn};
 
 /// The source of a payload.
 enum Payload {
@@ -83,7 +83,9 @@ impl SnapshotJob {
     pub(crate) fn new(
         disk: Arc<dyn Disk>,
         log: &Log,
-        (index, term, time): (u64, u64, u64),
+        index: u64,
+        term: u64,
+        time: u64,
         contents: Contents,
         last: Option<Arc<SnapshotFile>>,
     ) -> Self {
@@ -121,7 +123,7 @@ impl SnapshotJob {
     /// of such an entry, or any I/O error. The job is then over, but its error must still be passed
     /// to [`Storage::snapshotted`](crate::Storage::snapshotted).
     pub fn step(&mut self, bytes: usize) -> Result<Option<Written>, WorkError> {
-        self.step_resting(bytes, &(Arc::new(|| true) as Rest))
+        self.step_yielding(bytes, &(Arc::new(|| true) as YieldFn))
     }
 
     /// Works like [`step`](Self::step), and calls `rest` now and then while a [`SnapshotState`] is
@@ -130,10 +132,10 @@ impl SnapshotJob {
     /// # Errors
     /// Those of `step`, [`io::ErrorKind::Interrupted`] if `rest` ends the job, and
     /// [`io::ErrorKind::InvalidInput`] if the state does not have the size that it has announced.
-    pub fn step_resting(
+    pub fn step_yielding(
         &mut self,
         bytes: usize,
-        rest: &Rest,
+        rest: &YieldFn,
     ) -> Result<Option<Written>, WorkError> {
         let writer = match self.writer.take() {
             Some(begun) => begun,
@@ -146,14 +148,15 @@ impl SnapshotJob {
     }
 
     /// Allocates the whole file, so that a full disk is noticed before anything is written.
-    fn create(&mut self, rest: &Rest) -> io::Result<Writer> {
+    fn create(&mut self, rest: &YieldFn) -> io::Result<Writer> {
         let contents = self.contents.get_mut().unwrap_or_else(PoisonError::into_inner);
         let size = match &mut contents.payload {
             Some(Payload::Bytes(bytes, _)) => bytes.len(),
             Some(Payload::State(state)) => state.measure(rest.clone()),
             None => return Err(io::Error::other("the job is over")),
         };
-        let (references, runs) = (contents.references.0, self.runs.len());
+        let references = contents.references.0;
+        let runs = self.runs.len();
         let head = Head::new(self.index, self.term, self.time, size, references, runs);
         remove_leftover(&*self.disk, WRITING)?;
         let file = self.disk.create(WRITING, head.info.size)?;
@@ -166,7 +169,7 @@ impl SnapshotJob {
         &mut self,
         mut writer: Writer,
         mut left: usize,
-        rest: &Rest,
+        rest: &YieldFn,
     ) -> Result<Option<Written>, WorkError> {
         let contents = self.contents.get_mut().unwrap_or_else(PoisonError::into_inner);
         match contents.payload.take() {
@@ -201,7 +204,7 @@ impl SnapshotJob {
 }
 
 /// Lets a state write itself. That cannot be stopped, so its bytes are ignored after an error.
-fn encode(state: Box<dyn SnapshotState>, writer: Writer, rest: Rest) -> io::Result<Writer> {
+fn encode(state: Box<dyn SnapshotState>, writer: Writer, rest: YieldFn) -> io::Result<Writer> {
     let interrupted = || io::Error::from(io::ErrorKind::Interrupted);
     let result = Arc::new(Mutex::new(Ok(writer)));
     let shared = Arc::clone(&result);

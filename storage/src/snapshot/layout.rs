@@ -1,4 +1,4 @@
-//! The places of a snapshot file's parts, for a program that writes a changed copy as a stream.
+//! The offsets of a snapshot file's parts, for a program that writes a changed copy as a stream.
 
 use super::file::{self, Head, NAME, Reference, SnapshotInfo};
 use std::ops::Range;
@@ -25,7 +25,7 @@ impl Layout {
         self.0.info
     }
 
-    /// Returns the place of the references. The runs of terms lie between the header and them.
+    /// Returns the offset of the references. The runs of terms lie between the header and them.
     pub fn references(&self) -> Range<u64> {
         let start = (file::HEADER + file::RUN * self.0.runs) as u64;
         start..start + self.0.info.references * file::REFERENCE as u64
@@ -42,7 +42,7 @@ impl Layout {
         reference.encode()
     }
 
-    /// Returns the place of the payload.
+    /// Returns the offset of the payload.
     pub fn payload(&self) -> Range<u64> {
         self.0.front() as u64..self.0.info.size
     }

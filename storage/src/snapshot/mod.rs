@@ -45,7 +45,7 @@ pub struct Snapshot {
 }
 
 /// A function that a long job calls now and then. It may sleep, and returns false to end the job.
-pub type Rest = Arc<dyn Fn() -> bool + Send + Sync>;
+pub type YieldFn = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// A function that takes the next bytes of a payload. It rests after each call.
 pub type Sink = Box<dyn FnMut(&[u8]) + Send + Sync>;
@@ -56,15 +56,15 @@ pub trait SnapshotState: Send {
     fn references(&self) -> (usize, Box<dyn Iterator<Item = u64> + Send>);
 
     /// Returns the size of the payload in bytes. This is called once, before `write`.
-    fn measure(&mut self, rest: Rest) -> usize;
+    fn measure(&mut self, rest: YieldFn) -> usize;
 
-    /// Passes the payload to `sink`, piece by piece.
+    /// Passes the payload to `sink`, chunk by chunk.
     fn write(self: Box<Self>, sink: Sink);
 }
 
 /// A complete snapshot under a temporary name.
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
-pub(crate) struct Commit {
+pub(crate) struct PendingRename {
     pub(crate) from: &'static str,
     pub(crate) snapshot: Arc<SnapshotFile>,
     /// Set while a flush job that renames it is outstanding.
@@ -90,7 +90,7 @@ pub(crate) struct Snapshots {
     /// Set if the next flush must delete the file of a snapshot that was given up.
     pub(crate) forget: bool,
     /// The snapshot that the next flush makes durable.
-    pub(crate) commit: Option<Commit>,
+    pub(crate) commit: Option<PendingRename>,
     pub(crate) work: Work,
     /// True if the file of `current` is damaged or missing. One at the same index may replace it.
     pub(crate) is_damaged: bool,
@@ -122,13 +122,14 @@ impl Snapshots {
     }
 
     /// Returns the snapshot that is becoming durable.
-    pub(crate) fn pending(&self) -> Option<&Commit> {
+    pub(crate) fn pending(&self) -> Option<&PendingRename> {
         self.commit.as_ref().filter(|commit| !commit.dropped)
     }
 
     /// Gives up all snapshots. Returns the name of a file that is no longer needed.
     pub(crate) fn give_up(&mut self) -> Option<&'static str> {
-        (self.current, self.is_damaged) = (None, false);
+        self.current = None;
+        self.is_damaged = false;
         self.streams.clear();
         self.forget = true;
         if let Some(commit) = self.commit.as_mut().filter(|commit| commit.in_flight) {
@@ -188,13 +189,15 @@ impl SnapshotStream {
         self.snapshot.info()
     }
 
-    /// Returns the log entry reference at this place, in order of index, or `None` behind the last
-    /// one.
-    pub fn reference(&self, place: usize) -> Option<Reference> {
+    /// Returns the log entry reference at this position, in order of index, or `None` behind the
+    /// last one.
+    pub fn reference(&self, position: usize) -> Option<Reference> {
         let snapshot = &self.snapshot;
-        (place < snapshot.references()).then(|| {
-            snapshot.release_behind(snapshot.reference_at(place)..snapshot.reference_at(place + 1));
-            snapshot.reference(place)
+        (position < snapshot.references()).then(|| {
+            snapshot.release_behind(
+                snapshot.reference_at(position)..snapshot.reference_at(position + 1),
+            );
+            snapshot.reference(position)
         })
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::bytes::at;
-use crate::disk::{Disk, Trail};
+use crate::disk::{Disk, ReadCursor};
 use crate::entry;
 use crate::error::{Corrupt, WorkError};
 use crate::log::{Log, LogReader, Segment, Source};
@@ -51,7 +51,9 @@ impl Unchecked {
         let bytes = &snapshot.file.bytes()[self.offset..end];
         self.checksum = crc32c::crc32c_append(self.checksum, bytes);
         snapshot.release_behind(self.offset..end);
-        (self.next, self.offset, *left) = (to, end, left.saturating_sub(bytes.len()));
+        self.next = to;
+        self.offset = end;
+        *left = left.saturating_sub(bytes.len());
         is_last
     }
 }
@@ -64,7 +66,7 @@ struct Earlier {
     /// The number of parts that its entries are divided into, and the part that is read again.
     parts: u64,
     scrubbed: u64,
-    trail: Trail,
+    cursor: ReadCursor,
 }
 
 impl Earlier {
@@ -76,13 +78,13 @@ impl Earlier {
             return None;
         }
         let scrubbed = u64::from(crc32c::crc32c(&index.to_le_bytes())) % parts;
-        Some(Self { snapshot, next: 0, parts, scrubbed, trail: Trail::default() })
+        Some(Self { snapshot, next: 0, parts, scrubbed, cursor: ReadCursor::default() })
     }
 
     /// Returns the reference to an entry, unless the entry must be read. Indexes must rise.
     fn reference(&mut self, index: u64) -> Option<Reference> {
         let is_known = self.snapshot.refers_from(&mut self.next, index);
-        self.trail.follow(&*self.snapshot.file, self.snapshot.reference_at(self.next));
+        self.cursor.follow(&*self.snapshot.file, self.snapshot.reference_at(self.next));
         let is_copied = is_known && index / STRIPE % self.parts != self.scrubbed;
         is_copied.then(|| self.snapshot.reference(self.next))
     }
@@ -94,23 +96,23 @@ struct Reader {
     /// The log's segments, oldest first.
     sources: Vec<Source>,
     open: Option<(usize, Segment)>,
-    trail: Trail,
+    cursor: ReadCursor,
 }
 
 impl Reader {
     fn new(disk: Arc<dyn Disk>, sources: Vec<Source>) -> Reader {
-        Reader { disk, sources, open: None, trail: Trail::default() }
+        Reader { disk, sources, open: None, cursor: ReadCursor::default() }
     }
 
     /// Returns the segment with an entry.
     fn segment(&mut self, index: u64) -> Result<&Segment, WorkError> {
-        let place = self.sources.partition_point(|source| source.header.first <= index);
-        let place = place.checked_sub(1).ok_or(WorkError::Missing(index))?;
-        if self.open.as_ref().is_none_or(|(open, _)| *open != place) {
-            self.open = Some((place, self.sources[place].open(&*self.disk)?));
+        let position = self.sources.partition_point(|source| source.header.first <= index);
+        let position = position.checked_sub(1).ok_or(WorkError::Missing(index))?;
+        if self.open.as_ref().is_none_or(|(open, _)| *open != position) {
+            self.open = Some((position, self.sources[position].open(&*self.disk)?));
         }
         let (_, segment) = self.open.as_ref().ok_or(WorkError::Missing(index))?;
-        segment.follow(&mut self.trail, index);
+        segment.follow(&mut self.cursor, index);
         Ok(segment)
     }
 }
@@ -135,8 +137,10 @@ impl Resolver {
         index: u64,
         last: Option<Arc<SnapshotFile>>,
     ) -> Self {
-        let (segment_size, reporter) = (log.segment_size(), log.reporter());
-        let (log, last) = (Reader::new(disk, log.sources(index)), last.map(Unchecked::new));
+        let segment_size = log.segment_size();
+        let reporter = log.reporter();
+        let log = Reader::new(disk, log.sources(index));
+        let last = last.map(Unchecked::new);
         Self { log, last, earlier: None, intact: None, reporter, index, segment_size }
     }
 
@@ -171,7 +175,9 @@ impl Resolver {
                 ));
             }
         };
-        let (term, digest, size) = (entry.term, entry.digest(), entry.data.len());
+        let term = entry.term;
+        let digest = entry.digest();
+        let size = entry.data.len();
         let length = u32::try_from(size).map_err(|_| WorkError::Missing(index))?;
         Ok((Reference { index, term, length, digest }, entry::HEADER + size))
     }

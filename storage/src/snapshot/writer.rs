@@ -3,7 +3,7 @@
 use std::io;
 
 use crate::bytes::align8;
-use crate::disk::{DiskFile, flush_piece};
+use crate::disk::{DiskFile, flush_chunk};
 use crate::snapshot::file::{BLOCK, HEADER, Head, NAME, SnapshotFile};
 
 /// Fills a file of a known size through a buffer of one block.
@@ -53,7 +53,7 @@ impl Writer {
         self.file.append(range.start as u64, &self.buffer, &[]);
         self.buffer.clear();
         self.offset = range.end;
-        flush_piece(&*self.file, range)
+        flush_chunk(&*self.file, range)
     }
 
     /// Ends the payload, and begins the tables with the runs of equal terms.

@@ -9,9 +9,9 @@ use crate::log::{Bounds, Compacted, CompactionJob, Lookup};
 use crate::meta::Meta;
 use crate::snapshot::check::SnapshotCheck;
 use crate::snapshot::{
-    Begun, Commit, Contents, Incoming, InstallError, NAME, RECEIVING, Reference, Refused, Snapshot,
-    SnapshotInfo, SnapshotJob, SnapshotSource, SnapshotState, SnapshotStream, StageJob, Staged,
-    WRITING, Work, Written,
+    Begun, Contents, Incoming, InstallError, NAME, PendingRename, RECEIVING, Reference, Refused,
+    Snapshot, SnapshotInfo, SnapshotJob, SnapshotSource, SnapshotState, SnapshotStream, StageJob,
+    Staged, WRITING, Work, Written,
 };
 use crate::storage::Storage;
 
@@ -148,7 +148,7 @@ impl Storage {
     /// Returns whether a newer snapshot can be started now.
     pub fn can_take_snapshot(&self) -> bool {
         let is_idle = self.snapshots.work == Work::Idle && self.snapshots.commit.is_none();
-        is_idle && !self.has_failed() && !self.log.is_anew()
+        is_idle && !self.has_failed() && !self.log.is_restarting()
     }
 
     fn snapshot_job(&mut self, index: u64, time: u64, what: Contents) -> Option<SnapshotJob> {
@@ -159,7 +159,7 @@ impl Storage {
         let term = self.log.term(index).expect("a snapshot at an index that is in the log");
         self.snapshots.work = Work::Snapshot;
         let last = self.snapshots.current.clone().filter(|_| !self.snapshots.is_damaged);
-        Some(SnapshotJob::new(self.disk.clone(), &self.log, (index, term, time), what, last))
+        Some(SnapshotJob::new(self.disk.clone(), &self.log, index, term, time, what, last))
     }
 
     /// Takes the result of the outstanding snapshot job. The next flush, which makes the log
@@ -180,7 +180,7 @@ impl Storage {
         }
         self.sequence += 1;
         self.log.expose(written.file.info().index);
-        self.snapshots.commit = Some(Commit {
+        self.snapshots.commit = Some(PendingRename {
             from: WRITING,
             snapshot: Arc::new(written.file),
             in_flight: false,
@@ -319,7 +319,7 @@ impl Storage {
     /// # Errors
     /// [`InstallError::Stale`] or [`InstallError::InLog`] if the snapshot is not needed here,
     /// [`InstallError::Unusable`] if the bytes do not belong to a snapshot,
-    /// [`InstallError::NoRoom`], or any I/O error.
+    /// [`InstallError::NoSpace`], or any I/O error.
     pub fn receive(&mut self, first: &[u8]) -> Result<Incoming, InstallError> {
         let info = Incoming::peek(first)?.info;
         self.is_wanted(&info)?;
@@ -357,12 +357,14 @@ impl Storage {
         incoming.needs(first).take_while(|reference| self.own(reference).is_none())
     }
 
-    /// Returns an entry that a snapshot refers to, if it is intact in the log or in the remnants.
+    /// Returns an entry that a snapshot refers to, if it is intact in the log or in the damaged
+    /// files.
     fn own(&self, reference: &Reference) -> Option<EntryRef<'_>> {
         // Compare the term first, which does not require reading the entry.
-        let logged = (self.log.term(reference.index) == Some(reference.term))
-            .then(|| self.log.get(reference.index).ok()?.filter(|&it| reference.describes(it)));
-        logged.flatten().or_else(|| self.remnants()?.referred(reference))
+        let logged = (self.log.term(reference.index) == Some(reference.term)).then(|| {
+            self.log.get(reference.index).ok()?.filter(|&entry| reference.describes(entry))
+        });
+        logged.flatten().or_else(|| self.damaged_files()?.referred(reference))
     }
 
     /// Takes the next entry that a snapshot being received needs.
@@ -459,7 +461,7 @@ impl Storage {
         // The rename of the new snapshot replaces the old one.
         self.snapshots.forget = false;
         self.snapshots.commit =
-            Some(Commit { from: RECEIVING, snapshot, in_flight: false, dropped: false });
+            Some(PendingRename { from: RECEIVING, snapshot, in_flight: false, dropped: false });
         self.sequence += 1;
         Ok(())
     }
@@ -496,7 +498,8 @@ impl Storage {
     pub(super) fn committed(&mut self) {
         let commit = self.snapshots.commit.take().expect("a snapshot was to be renamed");
         if !commit.dropped {
-            (self.snapshots.current, self.snapshots.is_damaged) = (Some(commit.snapshot), false);
+            self.snapshots.current = Some(commit.snapshot);
+            self.snapshots.is_damaged = false;
         }
     }
 

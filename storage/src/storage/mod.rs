@@ -1,29 +1,32 @@
 //! Durable state of one server: log, snapshot, meta record and configuration.
+//!
+//! [`Storage`] has one owner, and its writes are durable only after a flush. Long work leaves it as
+//! a job that runs on another thread, and takes effect when the job's result is passed back.
 
 mod background;
-mod files;
-mod marks;
+mod examine;
+mod meta_fields;
 mod open;
 mod reading;
 mod repair;
-mod room;
+mod space;
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::damaged_files::DamagedFiles;
 use crate::disk::Disk;
 use crate::entry::{Entry, EntryRef};
 use crate::error::{AppendError, Corrupt, OpenError};
-use crate::job::{FlushJob, Persisted};
+use crate::flush_job::{FlushJob, Persisted};
 use crate::log::{self, Log, Prepared, SegmentInfo};
 use crate::meta::{Meta, MetaFiles, Record};
-use crate::remnants::Remnants;
 use crate::snapshot::Snapshots;
 
-pub use files::stored_configuration;
-pub(crate) use files::{Found, choose_meta, floor, look, missing_log, read_snapshot};
-pub use room::Keep;
+pub use examine::stored_configuration;
+pub(crate) use examine::{Examined, choose_meta, examine, floor, missing_log, read_snapshot};
+pub use space::Headroom;
 
 /// Smallest segment size, in bytes.
 pub const MIN_SEGMENT: u32 = 4096;
@@ -144,7 +147,7 @@ pub struct Storage {
     /// Files that a repair has set aside until it is complete.
     kept: Vec<String>,
     /// Their contents.
-    remnants: Option<Arc<Remnants>>,
+    damaged_files: Option<Arc<DamagedFiles>>,
     /// Sequence number of the last write.
     sequence: u64,
     /// Sequence number of the last write that counts as durable.
@@ -226,7 +229,8 @@ impl Storage {
     /// Replaces the meta record: in memory now, on the disk with the flush that covers this write.
     pub fn set_meta(&mut self, mut meta: Meta) {
         if !meta.lost {
-            (meta.former, self.remnants) = (None, None);
+            meta.former = None;
+            self.damaged_files = None;
         }
         if self.record.meta != meta {
             self.record.meta = meta;
@@ -476,7 +480,7 @@ impl Storage {
         // A snapshot may take effect only after the log that it covers is really durable, and a
         // file may be deleted only after the one that replaces it is. Without a flush, a full disk
         // would keep both.
-        let log = log || rename.is_some() || self.log.is_anew() || self.log.has_replaced();
+        let log = log || rename.is_some() || self.log.is_restarting() || self.log.has_replaced();
         // The configuration must not be ahead of the log either.
         let log = log || self.configuration_dirty || self.log.has_failed_write();
         let configuration =

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use crate::configuration;
+use crate::damaged_files::DamagedFiles;
 use crate::disk::Disk;
 use crate::error::OpenError;
-use crate::log::{self, Make};
+use crate::file_names::{self, is_kept, is_leftover};
+use crate::log::{self, SegmentOptions};
 use crate::meta::MetaFiles;
-use crate::names::{self, is_kept, is_leftover};
-use crate::remnants::Remnants;
 use crate::snapshot::{self, Snapshots};
-use crate::storage::{Missing, Opened, Options, Seed, Storage, files, look, missing_log, repair};
+use crate::storage::{Missing, Opened, Options, Seed, Storage, examine, missing_log, repair};
 
 impl Storage {
     /// Opens a directory. Creates its files if it is empty, repairs what a power cut leaves, and
@@ -45,13 +45,13 @@ impl Storage {
     ) -> Result<Storage, OpenError> {
         options.check()?;
         repair::keep_returned(&*disk, seed.identity)?;
-        let found = look(&*disk, seed.identity)?;
+        let found = examine(&*disk, seed.identity)?;
         let lost = missing_log(&found.record, found.snapshot.as_ref(), &found.plan);
         let log_lost = lost.is_some();
         if let Some(lost) = lost.filter(|_| missing == Missing::Refuse) {
             return Err(lost.into());
         }
-        let files::Found {
+        let examine::Examined {
             names,
             survey,
             mut record,
@@ -90,21 +90,23 @@ impl Storage {
             let delete = |source| OpenError::io("delete", snapshot::NAME, source);
             disk.remove(snapshot::NAME).map_err(delete)?;
         }
-        let (mut kept, mut remnants) = (Vec::new(), None);
+        let mut kept = Vec::new();
+        let mut damaged_files = None;
         if record.meta.lost {
-            kept = names::list(&*disk)?.into_iter().filter(|name| is_kept(name)).collect();
-            remnants = Some(Arc::new(Remnants::set_aside(&*disk)?));
+            kept = file_names::list(&*disk)?.into_iter().filter(|name| is_kept(name)).collect();
+            damaged_files = Some(Arc::new(DamagedFiles::set_aside(&*disk)?));
         } else {
             // These files belong to a completed repair. If one remains it does no harm, and a later
             // open deletes it.
             names.iter().filter(|name| is_kept(name)).for_each(|name| drop(disk.remove(name)));
         }
-        (opened.beyond, opened.dead) = (plan.beyond.clone(), plan.dead.clone());
-        let make = Make { size: options.segment_size, salt: seed.salt, now: seed.now_ms };
+        opened.beyond = plan.beyond.clone();
+        opened.dead = plan.dead.clone();
+        let make = SegmentOptions { size: options.segment_size, salt: seed.salt, now: seed.now_ms };
         let mut log = if plan.parts.is_empty() {
             log::fresh(&disk, make, &plan)?
         } else {
-            log::found(&disk, make, plan)?
+            log::open_planned(&disk, make, plan)?
         };
         if let Some(snapshot) = &mut snapshot {
             log.release_unreferred(snapshot);
@@ -130,7 +132,7 @@ impl Storage {
             configuration_out: false,
             unsaved: None,
             kept,
-            remnants,
+            damaged_files,
             sequence: 0,
             durable: 0,
             flushed: 0,

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use crate::damaged_files::DamagedFiles;
 use crate::entry::EntryRef;
 use crate::log::LogReader;
 use crate::outline::Outline;
-use crate::remnants::Remnants;
 use crate::storage::Storage;
 
 impl Storage {
@@ -33,8 +33,8 @@ impl Storage {
     }
 
     /// Returns the files that a repair has set aside, until it is complete.
-    pub fn remnants(&self) -> Option<&Remnants> {
-        self.remnants.as_deref()
+    pub fn damaged_files(&self) -> Option<&DamagedFiles> {
+        self.damaged_files.as_deref()
     }
 
     /// Returns the bytes in the place of an entry's data, whatever they are, and maybe some more.
@@ -48,8 +48,8 @@ impl Storage {
     ///
     /// Returns false if the log has no entry of that index, term and size, or if the disk cannot
     /// read its place.
-    pub fn mend(&mut self, entry: EntryRef<'_>) -> bool {
-        let is_done = !self.has_failed() && self.log.mend(entry);
+    pub fn repair(&mut self, entry: EntryRef<'_>) -> bool {
+        let is_done = !self.has_failed() && self.log.repair(entry);
         self.sequence += u64::from(is_done);
         is_done
     }

@@ -1,11 +1,11 @@
 //! Opening a damaged directory, so that its server can recover from its peers.
 
+use crate::damaged_files::DamagedFiles;
 use crate::disk::Disk;
 use crate::error::{Corrupt, OpenError};
+use crate::file_names::{self, DAMAGED, KEPT, is_kept, is_leftover};
 use crate::log;
 use crate::meta::{self, MetaFiles};
-use crate::names::{self, DAMAGED, KEPT, is_kept, is_leftover};
-use crate::remnants::Remnants;
 use crate::snapshot::{self, Work};
 use crate::storage::{Missing, Options, Seed, Storage, choose_meta};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 impl Storage {
     /// Opens a directory like [`Storage::open`], but accepts damage. From a damaged directory it
     /// keeps the identity, the term, the vote and the configuration. Log and snapshot become the
-    /// [`remnants`](Self::remnants), and `meta().lost` is durable *before* anything is
+    /// [`damaged_files`](Self::damaged_files), and `meta().lost` is durable *before* anything is
     /// taken away. Nothing is deleted: the damaged file becomes `NAME.damaged` (a newer one
     /// replaces it, and only an erasure deletes it), and the others become `NAME.kept`. The latter
     /// are deleted when `meta().lost` is cleared, that is, when their replacement is durable.
@@ -57,8 +57,11 @@ impl Storage {
             return Ok(false);
         }
         self.flush_now().map_err(|source| OpenError::directory("flush", source))?;
-        let (identity, salt, now_ms) = (self.meta().identity, self.log.salt(), self.log.now());
-        let (seed, known) = (Seed { identity, salt, now_ms }, Some(damage.clone()));
+        let identity = self.meta().identity;
+        let salt = self.log.salt();
+        let now_ms = self.log.now();
+        let seed = Seed { identity, salt, now_ms };
+        let known = Some(damage.clone());
         let (new, _) = Self::open_damaged(self.disk.clone(), self.options, seed, known)?;
         let sequence = self.sequence;
         *self = Self { sequence, durable: sequence, flushed: sequence, ..new };
@@ -87,7 +90,7 @@ impl Storage {
     /// Any I/O error.
     pub fn erase_damaged(&mut self) -> std::io::Result<()> {
         for name in self.disk.list()? {
-            if names::is_set_aside(&name) && !self.kept.contains(&name) {
+            if file_names::is_set_aside(&name) && !self.kept.contains(&name) {
                 self.kept.push(name);
                 self.sequence += 1;
             }
@@ -109,7 +112,7 @@ fn rename(disk: &dyn Disk, name: &str, to: &str) -> Result<(), OpenError> {
 }
 
 fn set_aside(disk: &dyn Disk, seed: Seed, damage: &Corrupt) -> Result<(), OpenError> {
-    let names = names::list(disk)?;
+    let names = file_names::list(disk)?;
     let survey = meta::survey(disk, &names)?;
     let (mut record, _) = choose_meta(&survey, &names, seed.identity)?;
     if !record.meta.lost && names.iter().any(|name| is_kept(name)) {
@@ -122,15 +125,17 @@ fn set_aside(disk: &dyn Disk, seed: Seed, damage: &Corrupt) -> Result<(), OpenEr
     if !record.meta.lost {
         // A server that stops at damage renames the file.
         let is_current = |name: &&String| {
-            let parsed = log::parse(names::stem_of_set_aside(name).unwrap_or(name));
+            let parsed = log::parse(file_names::stem_of_set_aside(name).unwrap_or(name));
             !is_kept(name) && parsed.is_none_or(|(id, _)| id > record.ids_before())
         };
-        let former = Remnants::read(disk, names.iter().filter(is_current))?.former(&record.meta);
+        let former =
+            DamagedFiles::read(disk, names.iter().filter(is_current))?.former(&record.meta);
         record.meta.former = Some(former);
     }
     record.counter += 1;
     record.born = true;
-    (record.meta.lost, record.meta.promised) = (true, 0);
+    record.meta.lost = true;
+    record.meta.promised = 0;
     record.next_era();
     MetaFiles::settle(disk, &names, &survey, &record)
         .map_err(|source| OpenError::io("write", "the meta files", source))?;
@@ -159,10 +164,11 @@ fn set_aside(disk: &dyn Disk, seed: Seed, damage: &Corrupt) -> Result<(), OpenEr
 
 /// Takes a file out of use. Of two snapshots, the better one stays.
 fn keep(disk: &dyn Disk, name: &str) -> Result<(), OpenError> {
-    let (aside, names) = (format!("{name}{KEPT}"), names::list(disk)?);
+    let aside = format!("{name}{KEPT}");
+    let names = file_names::list(disk)?;
     let index_without = |other: &str| {
-        let files = Remnants::read(disk, names.iter().filter(|it| *it != other));
-        files.map(|it| it.snapshot().map(|it| it.index))
+        let files = DamagedFiles::read(disk, names.iter().filter(|name| *name != other));
+        files.map(|files| files.snapshot().map(|snapshot| snapshot.index))
     };
     if name == snapshot::NAME
         && names.contains(&aside)
@@ -177,7 +183,7 @@ fn keep(disk: &dyn Disk, name: &str) -> Result<(), OpenError> {
 /// Sets aside the files of the abandoned log that were put back while its repair is incomplete.
 /// They replace those of the same names, and may show where that log ended.
 pub(crate) fn keep_returned(disk: &dyn Disk, identity: u64) -> Result<(), OpenError> {
-    let names = names::list(disk)?;
+    let names = file_names::list(disk)?;
     let survey = meta::survey(disk, &names)?;
     let (mut record, _) = choose_meta(&survey, &names, identity)?;
     let id = |name: &String| log::parse(name).map(|(id, _)| id);
@@ -189,14 +195,15 @@ pub(crate) fn keep_returned(disk: &dyn Disk, identity: u64) -> Result<(), OpenEr
     }
     if record.meta.former.is_some_and(|it| it.term.is_none()) {
         let is_of_log = |name: &&String| {
-            let stem = names::stem_of_set_aside(name);
-            let is_replaced = old.iter().any(|it| stem == Some(it.as_str()));
+            let stem = file_names::stem_of_set_aside(name);
+            let is_replaced = old.iter().any(|old_name| stem == Some(old_name.as_str()));
             let parsed = log::parse(stem.unwrap_or(name));
             !is_replaced && parsed.map(|(id, _)| meta::era_of(id)) == era
         };
-        let files = Remnants::read(disk, names.iter().filter(is_of_log))?;
+        let files = DamagedFiles::read(disk, names.iter().filter(is_of_log))?;
         let found = Some(files.former(&record.meta)).filter(|it| it.term.is_some());
-        (record.counter, record.meta.former) = (record.counter + 1, found.or(record.meta.former));
+        record.counter += 1;
+        record.meta.former = found.or(record.meta.former);
         MetaFiles::settle(disk, &names, &survey, &record)
             .map_err(|source| OpenError::io("write", "the meta files", source))?;
     }

@@ -37,7 +37,7 @@ impl Life {
 
     /// Panics unless `storage` is in one of the states that may be found. The model then becomes
     /// that state.
-    pub(crate) fn judge(&mut self, storage: &Storage) {
+    pub(crate) fn check(&mut self, storage: &Storage) {
         let found = storage.snapshot();
         let index = found.map_or(0, |found| found.index);
         let payload = storage.snapshot_payload().unwrap();

@@ -123,7 +123,7 @@ impl Life {
         }
         self.stats.superseded_found += u64::from(versions.values().any(|n| *n > 1));
         let mut storage = self.open();
-        self.judge(&storage);
+        self.check(&storage);
         (self.flush, self.snapshot, self.compaction, self.pending) = (None, None, None, None);
         self.receiving = Receiving::No;
         if storage.meta().lost && self.rng.one_in(2) {

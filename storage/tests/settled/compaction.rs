@@ -411,10 +411,10 @@ fn background_work_on_a_full_disk_changes_nothing() {
     fill_mode(&mut storage, &mut log, 100, 1, |_| 2);
     settle(&mut storage);
     snapshot(&mut storage, 90, &[], b"");
-    assert!(storage.has_room(0).unwrap());
+    assert!(storage.has_space(0).unwrap());
     let used = u64::MAX - 1;
     disk.set_capacity(Some(0));
-    assert!(!storage.has_room(0).unwrap() && storage.has_room(used).is_ok());
+    assert!(!storage.has_space(0).unwrap() && storage.has_space(used).is_ok());
     let spec = Snapshot { index: 95, ..Snapshot::default() };
     let result = storage.take_snapshot(spec).unwrap().run();
     assert!(matches!(storage.snapshotted(result), Err(WorkError::Io(_))));

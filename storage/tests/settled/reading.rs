@@ -122,15 +122,15 @@ fn cold_read_waits_only_if_it_may() {
 }
 
 #[test]
-fn damage_is_reported_and_mended_only_by_the_same_entry() {
+fn damage_is_reported_and_repaired_only_by_the_same_entry() {
     let disk = MemDisk::new();
     let (mut storage, log, reader) = filled(&disk);
     damage(&disk);
     assert!(matches!(part(&reader, &log[1], true), Err(Unread::Damaged(it)) if it.index == 2));
     assert_eq!(reader.take_damage().len(), 1);
-    assert!(!storage.mend(Entry { term: 2, ..log[1].clone() }.borrow()));
-    assert!(!storage.mend(Entry { data: vec![2; 900], ..log[1].clone() }.borrow()));
-    assert!(storage.mend(log[1].borrow()));
+    assert!(!storage.repair(Entry { term: 2, ..log[1].clone() }.borrow()));
+    assert!(!storage.repair(Entry { data: vec![2; 900], ..log[1].clone() }.borrow()));
+    assert!(storage.repair(log[1].borrow()));
     assert!(part(&reader, &log[1], true).is_ok());
     flush(&mut storage);
     disk.crash(&mut || 0);
@@ -143,7 +143,7 @@ fn power_cut_in_a_repair_harms_no_other_entry() {
         let (disk, mut rng) = (MemDisk::new(), Rng(seed));
         let (mut storage, log, _) = filled(&disk);
         damage(&disk);
-        assert!(storage.mend(log[1].borrow()));
+        assert!(storage.repair(log[1].borrow()));
         disk.cut_after(rng.below(3));
         let is_durable = storage.flush_now().is_ok();
         drop(storage);

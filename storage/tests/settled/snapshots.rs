@@ -189,7 +189,7 @@ fn flip(disk: &FileDisk, name: &str, offset: u64) {
 }
 
 #[test]
-fn damage_of_a_referred_entry_is_found_and_told_from_another_entry() {
+fn damage_of_a_referred_entry_is_found_and_distinguished_from_another_entry() {
     // The first entry is behind the header of its segment: its index, then its data.
     for offset in [64 + 8, 64 + 64] {
         let directory = Directory::new();

@@ -2,7 +2,9 @@
 
 use super::helpers::snapshot;
 use crate::common::{fill, flush, open};
-use copycat_storage::{Disk, MemDisk, Rest, Sink, SnapshotJob, SnapshotState, Storage, WorkError};
+use copycat_storage::{
+    Disk, MemDisk, Sink, SnapshotJob, SnapshotState, Storage, WorkError, YieldFn,
+};
 use std::io::ErrorKind;
 use std::sync::Arc;
 
@@ -14,7 +16,7 @@ impl SnapshotState for State {
         (2, Box::new([3, 9].into_iter()))
     }
 
-    fn measure(&mut self, _: Rest) -> usize {
+    fn measure(&mut self, _: YieldFn) -> usize {
         self.1
     }
 
@@ -67,8 +69,8 @@ fn failed_stream_leaves_no_file_and_the_old_snapshot() {
         let mut storage = with_snapshot(&disk);
         let before = disk.list().unwrap();
         fault(&disk);
-        let rest: Rest = Arc::new(move || kind != Some(ErrorKind::Interrupted));
-        let result = job(&mut storage, LENGTH, announced).step_resting(usize::MAX, &rest);
+        let rest: YieldFn = Arc::new(move || kind != Some(ErrorKind::Interrupted));
+        let result = job(&mut storage, LENGTH, announced).step_yielding(usize::MAX, &rest);
         let Err(WorkError::Io(error)) = result else { panic!("{kind:?}: {result:?}") };
         assert!(kind.is_none_or(|kind| error.kind() == kind), "{error}");
         assert_eq!(disk.list().unwrap(), before);

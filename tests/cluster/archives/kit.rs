@@ -1,6 +1,6 @@
 //! Backups of any size, and shorthands for commands.
 
-use crate::harness::Said;
+use crate::harness::Printed;
 use copycat_backup::Encoder;
 use copycat_backup::archive::{Archive, Location, Name};
 use std::io::{self, Read};
@@ -53,7 +53,7 @@ pub fn assert_fails<T>(result: io::Result<T>, expected: &str) {
 }
 
 #[track_caller]
-pub fn output(said: Said) -> String {
+pub fn output(said: Printed) -> String {
     assert!(said.status.success(), "{}", said.err);
     said.out
 }

@@ -1,7 +1,7 @@
 //! Servers with tokens and a backup target, which can all be lost and restored.
 
 use super::kit::output;
-use crate::harness::{Directory, Process, Said, binary, free_ports, is_ready, local, wait_for};
+use crate::harness::{Directory, Printed, Process, binary, free_ports, is_ready, local, wait_for};
 use crate::program::Program;
 use copycat_backup::archive::Piece;
 use serde_json::Value;
@@ -73,14 +73,14 @@ impl Site {
     }
 
     /// Runs a command line of words with a token.
-    pub fn run_as(&self, token: &str, line: &str) -> Said {
+    pub fn run_as(&self, token: &str, line: &str) -> Printed {
         let endpoint = format!("http://{}", local(self.port));
         let mut all = vec![("COPYCAT_ENDPOINT", &*endpoint), ("COPYCAT_TOKEN", token)];
         all.extend(self.variables.iter().map(|it| (&*it.0, &*it.1)));
         Program::start(binary(), &Vec::from_iter(line.split_whitespace()), &all).said()
     }
 
-    pub fn run(&self, line: &str) -> Said {
+    pub fn run(&self, line: &str) -> Printed {
         self.run_as(ADMIN, line)
     }
 
@@ -145,7 +145,7 @@ impl Site {
         let _ = fs::remove_dir_all(self.path("data"));
     }
 
-    pub fn restore_one(&self, id: u16, how: &str) -> Said {
+    pub fn restore_one(&self, id: u16, how: &str) -> Printed {
         self.run(&format!("snapshot restore {how} {}", self.member(id).join(" ")))
     }
 

@@ -1,13 +1,13 @@
 //! `copycat init`
 
-use crate::harness::{Directory, Process, Said, binary, copycat, free_ports, turn, wait_for};
+use crate::harness::{Directory, Printed, Process, binary, copycat, free_ports, turn, wait_for};
 use crate::program::{Program, text};
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::Path;
 
-fn init(dir: &Path, flags: &str) -> Said {
+fn init(dir: &Path, flags: &str) -> Printed {
     let line = ["init", dir.to_str().unwrap()].into_iter().chain(flags.split_whitespace());
     copycat(&line.collect::<Vec<_>>())
 }

@@ -2,7 +2,7 @@
 
 use super::{Caller, below, closed, native};
 use crate::harness::{Cluster, Directory, beside, copycat, json, turn, wait_for};
-use crate::insistent::{STEADY, set_election_timeout};
+use crate::retrying_client::{STEADY, set_election_timeout};
 use async_std::task::block_on;
 use copycat::Error;
 use copycat::store::{Exceeded, QuotaLimit};

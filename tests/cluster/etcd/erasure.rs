@@ -5,7 +5,7 @@ use super::start;
 use crate::erasure::{SECRET, has_secret};
 use crate::full::SMALL;
 use crate::harness::{beside, wait_for};
-use crate::insistent::Insistent;
+use crate::retrying_client::RetryingClient;
 use copycat_etcd::messages::{PutRequest, PutResponse};
 use serde_json::json;
 
@@ -13,7 +13,7 @@ use serde_json::json;
 fn overwritten_secret_leaves_the_disk() {
     let _turn = beside();
     let cluster = start(1, &SMALL);
-    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let mut c = RetryingClient::new(&cluster.addresses(), 0);
     let client = Grpc::connect(cluster.servers[0].etcd()).unwrap();
     for value in [SECRET, &SECRET.repeat(1000), &"live".repeat(500)] {
         let (key, value) = ("password".into(), value.into());

@@ -15,7 +15,7 @@ mod services;
 mod switch;
 
 use crate::harness::Cluster;
-use crate::insistent::{STEADY, set_election_timeout};
+use crate::retrying_client::{STEADY, set_election_timeout};
 use std::process::Command;
 
 /// The flags that give each server of a [`Cluster`] an etcd port.

@@ -7,8 +7,8 @@ use crate::harness::{
     Cluster, Directory, PATIENCE, Process, Server, ask, binary, copycat, free_ports, get, json,
     local, server_arguments, turn, wait_for,
 };
-use crate::insistent::{STEADY, set_election_timeout};
 use crate::program::{Program, text};
+use crate::retrying_client::{STEADY, set_election_timeout};
 use copycat_etcd::messages::{
     HealthCheckResponse, MoveLeaderRequest, PutRequest, RangeRequest, RangeResponse, RequestOp,
     TxnRequest, WatchCreateRequest, WatchRequest, WatchResponse,

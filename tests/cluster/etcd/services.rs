@@ -3,7 +3,7 @@
 use super::client::{Grpc, Status, Stream};
 use super::start;
 use crate::harness::{Cluster, PATIENCE, ask, beside, get, json, wait_for};
-use crate::insistent::{BRISK, set_election_timeout};
+use crate::retrying_client::{BRISK, set_election_timeout};
 use copycat_etcd::messages::*;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};

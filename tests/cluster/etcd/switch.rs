@@ -4,7 +4,9 @@ use super::client::Grpc;
 use super::protection::everything;
 use super::real::Etcd;
 use super::{FLAGS, is_installed, start};
-use crate::harness::{Cluster, Directory, Said, ask, binary, copycat, get, json, turn, wait_for};
+use crate::harness::{
+    Cluster, Directory, Printed, ask, binary, copycat, get, json, turn, wait_for,
+};
 use crate::program::Program;
 use copycat_etcd::messages::*;
 use std::net::SocketAddr;
@@ -17,13 +19,13 @@ fn releases() -> Vec<&'static str> {
     usual.into_iter().chain(Command::new("etcdutl-3.5").output().ok().map(|_| "-3.5")).collect()
 }
 
-fn etcdctl(at: SocketAddr, line: &str) -> Said {
+fn etcdctl(at: SocketAddr, line: &str) -> Printed {
     let line = format!("--endpoints {at} --dial-timeout 20s --command-timeout 20s {line}");
     Program::start("etcdctl", &line.split(' ').collect::<Vec<_>>(), &[]).said()
 }
 
 #[track_caller]
-fn done(said: Said) -> String {
+fn done(said: Printed) -> String {
     assert!(said.status.success(), "{}{}", said.out, said.err);
     said.out + &said.err
 }
@@ -32,7 +34,7 @@ fn save(at: SocketAddr, file: &Path) {
     done(etcdctl(at, &format!("snapshot save {}", file.display())));
 }
 
-fn restore(file: &Path, (id, data, members): (u64, &Path, &str), more: &[&str]) -> Said {
+fn restore(file: &Path, (id, data, members): (u64, &Path, &str), more: &[&str]) -> Printed {
     let (file, data, id) = (file.to_str().unwrap(), data.to_str().unwrap(), id.to_string());
     let line = ["snapshot", "restore", file, "--data", data, "--id", &id, "--bootstrap", members];
     copycat(&[&line, more].concat())

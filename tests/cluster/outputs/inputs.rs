@@ -2,11 +2,11 @@
 
 use super::{Row, Stage, To, assert_sane, each, errors, run, run_by};
 use crate::certs::Certs;
-use crate::harness::{Cluster, Said, beside, binary};
+use crate::harness::{Cluster, Printed, beside, binary};
 use std::process::Command;
 
 /// Runs a script in which `"$@"` is the program with these words.
-fn within(script: &str, stage: &Stage, words: &[String]) -> Said {
+fn within(script: &str, stage: &Stage, words: &[String]) -> Printed {
     let mut shell = Command::new("bash");
     shell.args(["-o", "pipefail", "-c", script, "bash", binary()]);
     run_by(shell, stage, words, &To::File, &To::File)

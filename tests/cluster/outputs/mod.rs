@@ -4,7 +4,7 @@
 mod inputs;
 
 use crate::harness::{
-    Directory, Process, Said, ask, beside, binary, copycat, free_ports, is_ready, json, local,
+    Directory, Printed, Process, ask, beside, binary, copycat, free_ports, is_ready, json, local,
     server_arguments, wait_for,
 };
 use crate::program::Program;
@@ -228,12 +228,12 @@ impl To {
 
 /// Runs a command until it ends, without a terminal. Meanwhile, writes to the keys that `watch`
 /// watches.
-fn run(stage: &Stage, words: &[String], out: &To, err: &To) -> Said {
+fn run(stage: &Stage, words: &[String], out: &To, err: &To) -> Printed {
     run_by(Command::new(binary()), stage, words, out, err)
 }
 
 /// Works like [`run`], with a command that starts the program.
-fn run_by(mut command: Command, stage: &Stage, words: &[String], out: &To, err: &To) -> Said {
+fn run_by(mut command: Command, stage: &Stage, words: &[String], out: &To, err: &To) -> Printed {
     let (out_file, err_file) = (stage.new_path(), stage.new_path());
     command.args(words).stdin(Stdio::null()).process_group(0);
     let mut child =
@@ -246,11 +246,11 @@ fn run_by(mut command: Command, stage: &Stage, words: &[String], out: &To, err: 
         child.try_wait().unwrap()
     });
     let text = |path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
-    Said { status, out: text(&out_file), err: text(&err_file) }
+    Printed { status, out: text(&out_file), err: text(&err_file) }
 }
 
 /// Asserts what must hold for every run: it returns an exit code and does not panic.
-fn assert_sane(row: &Row, column: &str, said: &Said) {
+fn assert_sane(row: &Row, column: &str, said: &Printed) {
     let name = row.name;
     assert!(said.status.code().is_some(), "{name}, {column}: {}", said.status);
     assert_ne!(said.status.code(), Some(101), "{name}, {column}: {}", said.err);
@@ -271,7 +271,7 @@ fn looks_around(row: &Row) -> bool {
     row.name == "doctor"
 }
 
-fn errors(said: &Said) -> Vec<&str> {
+fn errors(said: &Printed) -> Vec<&str> {
     said.err.lines().filter(|line| line.starts_with("error: ")).collect()
 }
 

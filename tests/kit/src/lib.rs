@@ -1,6 +1,7 @@
 //! Tools that Copycat's tests share. This crate does not depend on Copycat, so that it cannot share
 //! its mistakes.
 
+pub mod cpu_share;
 pub mod http;
 pub mod linearizability;
 pub mod metrics;
@@ -13,7 +14,6 @@ pub mod servers;
 mod size;
 mod skip;
 pub mod tls;
-pub mod turn;
 
 pub use mutator::Mutator;
 pub use rng::Rng;

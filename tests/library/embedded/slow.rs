@@ -6,7 +6,7 @@ use copycat::{
     Bincode, Commit, Consistency, Context, LocalNetwork, Persistence, Role, Server, StateMachine,
     Storage,
 };
-use copycat_testkit::turn::alone;
+use copycat_testkit::cpu_share::alone;
 use std::time::{Duration, Instant};
 
 /// Ten election timeouts.

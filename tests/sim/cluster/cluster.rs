@@ -4,8 +4,8 @@ use crate::NodeDisk;
 use crate::links::{Burst, Link};
 use crate::node::{Frame, Node, Outgoing, bootstrap};
 use crate::queue::{Queue, Ticket};
-use copycat_engine::consensus::ReadJob;
-use copycat_engine::node::{Caller, Request};
+use copycat_engine::ReadJob;
+use copycat_engine::requests::{Caller, Request};
 use copycat_engine::{
     ApplyJob, Configuration, Engine, Fatal, Input, LEVEL, Now, Output, Payload, Refusal, Reply,
     RequestId, Role, ServerId, encode,
@@ -304,7 +304,7 @@ impl<D: NodeDisk, C: Caller, X> Cluster<D, C, X> {
             Step::Preloaded(to, connection, id) => {
                 let link = self.link(at, to);
                 if link.is_open && link.connection == connection {
-                    self.node_mut(at).desk.preloaded(now, to, id, true);
+                    self.node_mut(at).request_table.preloaded(now, to, id, true);
                 }
             }
             Step::Flushed => {
@@ -426,10 +426,10 @@ impl<D: NodeDisk, C: Caller, X> Cluster<D, C, X> {
         let (time, host) = (self.time, self.host(at));
         if let Some(deadline) = host.stops_at
             && (host.node.engine().role() != Role::Leader
-                && host.node.desk.is_finished(now.monotonic, false)
+                && host.node.request_table.is_finished(now.monotonic, false)
                 || time >= deadline)
         {
-            host.node.desk.end();
+            host.node.request_table.end();
             self.serve(at)?;
             self.peers(at).into_iter().for_each(|peer| self.send(at, peer, Packet::End));
             self.end(at);
@@ -464,7 +464,7 @@ impl<D: NodeDisk, C: Caller, X> Cluster<D, C, X> {
         Ok(())
     }
 
-    /// Carries out the effects of a desk. Returns true if the engine got input.
+    /// Carries out the effects of a request table. Returns true if the engine got input.
     fn serve(&mut self, at: ServerId) -> Result<bool, Fatal> {
         let (now, time) = (self.now(), self.time);
         for outgoing in self.node_mut(at).serve(now)? {
@@ -477,7 +477,9 @@ impl<D: NodeDisk, C: Caller, X> Cluster<D, C, X> {
                     let step = Step::Preloaded(to, self.link(at, to).connection, id);
                     self.after(delay, at, step);
                 }
-                Outgoing::Preload(to, id) => self.node_mut(at).desk.preloaded(now, to, id, false),
+                Outgoing::Preload(to, id) => {
+                    self.node_mut(at).request_table.preloaded(now, to, id, false);
+                }
                 Outgoing::Frame(to, frame) => {
                     let (link, is_request) =
                         (self.link(at, to), matches!(frame, Frame::Request(..)));
@@ -488,7 +490,7 @@ impl<D: NodeDisk, C: Caller, X> Cluster<D, C, X> {
                 }
             }
         }
-        Ok(self.node_mut(at).desk.take_stepped())
+        Ok(self.node_mut(at).request_table.take_stepped())
     }
 
     fn begin_jobs(&mut self, at: ServerId) {
@@ -535,7 +537,7 @@ impl<D: NodeDisk, C: Caller, X> Cluster<D, C, X> {
 
     fn close(&mut self, id: ServerId) {
         self.host(id).stops_at = Some(self.time + STOP);
-        self.node_mut(id).desk.close();
+        self.node_mut(id).request_table.close();
     }
 
     fn end(&mut self, id: ServerId) {

@@ -1,4 +1,4 @@
-//! Simulated servers: the shipped request desk, engine and storage, with a shell that has no
+//! Simulated servers: the shipped request table, engine and storage, with a shell that has no
 //! threads, sockets or clocks.
 //!
 //! A [`Node`] is one server. Tests that decide on every message and flush drive nodes by hand. A

@@ -1,8 +1,8 @@
 //! One server, and the steps of its driver.
 
-use copycat_engine::consensus::record_join;
 use copycat_engine::machine::MachineType;
-use copycat_engine::node::{Caller, Desk, Effect, Origin, Request, Return};
+use copycat_engine::record_join;
+use copycat_engine::requests::{Caller, Effect, Origin, Request, RequestTable, Return};
 use copycat_engine::{
     Configuration, Engine, Fatal, Identity, Index, Input, Now, Options, Output, Refusal, Reply,
     RequestId, ServerId, Unserved, Work,
@@ -26,7 +26,7 @@ impl Caller for Nobody {
     }
 }
 
-/// A message from one desk to another.
+/// A message from one request table to another.
 #[derive(Clone, Debug)]
 pub enum Frame {
     /// A forwarded request with its timeout.
@@ -35,14 +35,14 @@ pub enum Frame {
     Reply(Return),
 }
 
-/// An output of a desk.
+/// An output of a request table.
 #[derive(Debug)]
 pub enum Outgoing<C> {
     /// The reply to a client.
     Answer(C, Result<Reply, Refusal>),
     /// A frame for another server. If it cannot be sent, call [`Node::unsent`].
     Frame(ServerId, Frame),
-    /// A preload for another server. Its end must be reported to the desk.
+    /// A preload for another server. Its end must be reported to the request table.
     Preload(ServerId, RequestId),
 }
 
@@ -90,8 +90,8 @@ pub struct Node<D = MemDisk, C = Nobody> {
     pub life: u64,
     /// The engine, or `None` while the server is down.
     pub engine: Option<Engine>,
-    /// The desk with the pending requests.
-    pub desk: Desk<C>,
+    /// The request table with the pending requests.
+    pub request_table: RequestTable<C>,
     /// The flush that is running.
     pub flush: Option<FlushJob>,
     /// The background work that is running.
@@ -114,7 +114,7 @@ impl<D: NodeDisk, C: Caller> Node<D, C> {
             repairs: false,
             life: 0,
             engine: None,
-            desk: Desk::new(id, 0),
+            request_table: RequestTable::new(id, 0),
             flush: None,
             work: None,
         }
@@ -173,9 +173,9 @@ impl<D: NodeDisk, C: Caller> Node<D, C> {
         }
         self.life += 1;
         // No two lives share the id of a request.
-        self.desk = Desk::new(self.id, self.life << 24);
+        self.request_table = RequestTable::new(self.id, self.life << 24);
         #[cfg(feature = "planted-bugs")]
-        self.desk.plant(self.options.bug);
+        self.request_table.plant(self.options.bug);
         Ok(())
     }
 
@@ -204,8 +204,8 @@ impl<D: NodeDisk, C: Caller> Node<D, C> {
         self.parts().0
     }
 
-    fn parts(&mut self) -> (&mut Engine, &mut Desk<C>) {
-        (self.engine.as_mut().expect("the server is up"), &mut self.desk)
+    fn parts(&mut self) -> (&mut Engine, &mut RequestTable<C>) {
+        (self.engine.as_mut().expect("the server is up"), &mut self.request_table)
     }
 
     /// Passes an input to the engine.
@@ -235,7 +235,7 @@ impl<D: NodeDisk, C: Caller> Node<D, C> {
         Ok(outputs)
     }
 
-    /// Passes a client's request to the desk.
+    /// Passes a client's request to the request table.
     pub fn ask(
         &mut self,
         now: Now,
@@ -243,60 +243,67 @@ impl<D: NodeDisk, C: Caller> Node<D, C> {
         request: Request,
         timeout: Duration,
     ) -> Result<(), Fatal> {
-        let (engine, desk) = self.parts();
-        desk.admit(engine, now, Origin::Local(caller), request, timeout)
+        let (engine, request_table) = self.parts();
+        request_table.admit(engine, now, Origin::Local(caller), request, timeout)
     }
 
-    /// Passes a frame of another server to the desk.
+    /// Passes a frame of another server to the request table.
     pub fn receive(&mut self, now: Now, server: ServerId, frame: Frame) -> Result<(), Fatal> {
-        let (engine, desk) = self.parts();
+        let (engine, request_table) = self.parts();
         match frame {
             Frame::Request(id, request, timeout) => {
-                desk.admit(engine, now, Origin::Remote { server, id }, request, timeout)?;
+                request_table.admit(
+                    engine,
+                    now,
+                    Origin::Remote { server, id },
+                    request,
+                    timeout,
+                )?;
             }
             Frame::Reply(Return { id, result, .. }) => {
-                desk.returned(engine, now, server, id, result);
+                request_table.returned(engine, now, server, id, result);
             }
         }
         Ok(())
     }
 
-    /// Passes a reply of the engine to the desk.
+    /// Passes a reply of the engine to the request table.
     pub fn answered(
         &mut self,
         now: Now,
         id: RequestId,
         reply: (Result<Reply, Unserved>, Option<Duration>),
     ) -> Result<(), Fatal> {
-        let (engine, desk) = self.parts();
-        desk.answered(engine, now, now.monotonic, id, reply)
+        let (engine, request_table) = self.parts();
+        let (result, valid_until) = reply;
+        request_table.answered(engine, now, now.monotonic, id, result, valid_until)
     }
 
-    /// Notifies the desk that frames to or from a server may be lost.
+    /// Notifies the request table that frames to or from a server may be lost.
     pub fn disconnected(&mut self, now: Now, server: ServerId) {
-        let (engine, desk) = self.parts();
-        desk.disconnected(engine, now, server);
+        let (engine, request_table) = self.parts();
+        request_table.disconnected(engine, now, server);
     }
 
     /// Reports that a dial of a server was refused.
     pub fn connection_refused(&mut self, now: Now, server: ServerId) {
-        let (engine, desk) = self.parts();
-        desk.connection_refused(engine, now, server);
+        let (engine, request_table) = self.parts();
+        request_table.connection_refused(engine, now, server);
     }
 
-    /// Passes the time and changes of the leader to the desk, and takes its outputs.
+    /// Passes the time and changes of the leader to the request table, and takes its outputs.
     pub fn serve(&mut self, now: Now) -> Result<Vec<Outgoing<C>>, Fatal> {
-        let (engine, desk) = self.parts();
-        desk.pass_time(engine, now)?;
-        desk.follow_leader(engine, now)?;
-        let effects = desk.take_effects().into_iter();
+        let (engine, request_table) = self.parts();
+        request_table.pass_time(engine, now)?;
+        request_table.follow_leader(engine, now)?;
+        let effects = request_table.take_effects().into_iter();
         let outgoing = |effect| match effect {
             Effect::Answer { caller, result } => Some(Outgoing::Answer(caller, result)),
             Effect::Return(reply) => Some(Outgoing::Frame(reply.server, Frame::Reply(reply))),
             Effect::Preload(to, preload) => Some(Outgoing::Preload(to, preload.id)),
             Effect::Forward { server, id } => {
-                let Some((request, timeout)) = desk.forwarded(now, id) else {
-                    desk.unsent(now, id);
+                let Some((request, timeout)) = request_table.forwarded(now, id) else {
+                    request_table.unsent(now, id);
                     return None;
                 };
                 Some(Outgoing::Frame(server, Frame::Request(id, request.clone(), timeout)))
@@ -308,13 +315,13 @@ impl<D: NodeDisk, C: Caller> Node<D, C> {
     /// Gives a frame back that could not be sent.
     pub fn unsent(&mut self, now: Now, frame: Frame) {
         match frame {
-            Frame::Request(id, ..) => self.desk.unsent(now, id),
-            Frame::Reply(reply) => self.desk.unreturned(now, reply),
+            Frame::Request(id, ..) => self.request_table.unsent(now, id),
+            Frame::Reply(reply) => self.request_table.unreturned(now, reply),
         }
     }
 
     /// Returns the time by which there is something to do even without an input.
     pub fn deadline(&self) -> Duration {
-        self.engine().deadline().min(self.desk.deadline().unwrap_or(Duration::MAX))
+        self.engine().deadline().min(self.request_table.deadline().unwrap_or(Duration::MAX))
     }
 }

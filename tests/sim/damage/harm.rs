@@ -4,7 +4,7 @@ use super::{Harm, Run};
 use crate::history::HEAD;
 use copycat_engine::machine::values::LOGGED;
 use copycat_engine::{Index, Work};
-use copycat_storage::{Archive, Disk, Entry, MemDisk, Outline, Remnants};
+use copycat_storage::{DamagedFiles, Disk, Entry, MemDisk, Outline, ReadOnlyDirectory};
 
 /// All that must happen in some runs.
 pub(super) const KINDS: [&str; 12] = [
@@ -47,7 +47,7 @@ fn place(disk: &MemDisk, entry: &Entry) -> Option<(String, usize)> {
 
 /// Returns the index through which a start finds the log, or knows that it had it.
 fn reach(disk: &MemDisk) -> Index {
-    Archive::read(disk).map_or(Index::MAX, |it| it.last_index())
+    ReadOnlyDirectory::read(disk).map_or(Index::MAX, |it| it.last_index())
 }
 
 impl Run {
@@ -59,10 +59,13 @@ impl Run {
     /// from damage, or `erases` the last entries without a trace.
     fn spoil(&mut self, id: u64, name: &str, erases: bool, change: impl Fn(&MemDisk)) -> bool {
         let (disk, fork) = (self.disk(id), self.disk(id).fork());
-        let end =
-            Remnants::of_directory(&disk).unwrap().outlines().first().map_or(0, |it| it.end().1);
+        let end = DamagedFiles::of_directory(&disk)
+            .unwrap()
+            .outlines()
+            .first()
+            .map_or(0, |it| it.end().1);
         change(&fork);
-        let former = Remnants::of_directory(&fork).unwrap().end();
+        let former = DamagedFiles::of_directory(&fork).unwrap().end();
         if reach(&fork) < end || erases && former.term.is_some() && former.index < end {
             return false;
         }
@@ -93,7 +96,7 @@ impl Run {
     /// Damages any file of some members, if the first one has all that they have.
     fn damage_files(&mut self) {
         let end = |id| {
-            Remnants::of_directory(&self.disk(id)).unwrap().outlines().first().map(Outline::end)
+            DamagedFiles::of_directory(&self.disk(id)).unwrap().outlines().first().map(Outline::end)
         };
         if self.members.iter().any(|&id| end(id) > end(1)) {
             return;
@@ -136,7 +139,8 @@ impl Run {
         };
         let (value, index) = self.values[number].clone();
         let offset_in = |data: &[u8]| data.windows(HEAD).position(|it| *it == value[..HEAD]);
-        let all = self.members.iter().map(|&id| Remnants::of_directory(&self.disk(id)).unwrap());
+        let all =
+            self.members.iter().map(|&id| DamagedFiles::of_directory(&self.disk(id)).unwrap());
         let all = Vec::from_iter(all);
         let entries = all.iter().flat_map(|files| {
             let entry = |at| files.entry(at, files.outlines().iter().find_map(|it| it.term(at))?);

@@ -12,7 +12,7 @@ use crate::lab::{Lab, Number, SECOND, command, node};
 use crate::seeds::{Report, caught, run_seeds, setting, totals};
 use copycat_engine::machine::values::LOGGED;
 use copycat_engine::machine::{Ask, Outcome, decode_query_output, encode_operation};
-use copycat_engine::node::Request;
+use copycat_engine::requests::Request;
 use copycat_engine::sessions::Submit;
 use copycat_engine::{Consistency, Fatal, Index, Options, Refusal, Reply, Status};
 use copycat_protocol::store::{history, import::Import};
@@ -68,8 +68,8 @@ impl Run {
     fn of_size(seed: u64, mut rng: Rng, harm: Harm, size: u64) -> Self {
         let members = Vec::from_iter(1..=size);
         let snapshot_bytes = [3_000, 12_000, 1 << 20][rng.below(3) as usize];
-        let piece_bytes = [512, 1 << 18][rng.below(2) as usize];
-        let options = Options { snapshot_bytes, piece_bytes, ..Options::default() };
+        let chunk_bytes = [512, 1 << 18][rng.below(2) as usize];
+        let options = Options { snapshot_bytes, chunk_bytes, ..Options::default() };
         let segment_size = [8192, 16384, 1 << 16][rng.below(3) as usize];
         let repairing =
             |&id: &u64| Node { options: options.clone(), segment_size, repairs: true, ..node(id) };

@@ -28,7 +28,7 @@ pub(crate) fn is_planted(bug: Bug) -> bool {
     IS_PATCHED || IN_THE_SOURCE.contains(&bug)
 }
 
-/// Returns the bugs of this build that are not in the request desk.
+/// Returns the bugs of this build that are not in the request table.
 pub(crate) fn all() -> impl Iterator<Item = Bug> {
     Bug::ALL.iter().chain(Bug::UNFOUND).copied().filter(|&bug| is_planted(bug))
 }

@@ -47,10 +47,10 @@ pub(super) fn describe(message: &Message) -> String {
         Message::Fetch { snapshot, want } => {
             format!("Fetch of snapshot {}: {want:?}", snapshot.index)
         }
-        Message::Piece { snapshot, offset, .. } => {
-            format!("Piece of snapshot {} at {offset}", snapshot.index)
+        Message::Chunk { snapshot, offset, .. } => {
+            format!("Chunk of snapshot {} at {offset}", snapshot.index)
         }
-        Message::Pieces { snapshot, entries } => {
+        Message::ChunkEntries { snapshot, entries } => {
             let indexes: Vec<u64> = entries.iter().map(|e| e.index).collect();
             format!("Entries of snapshot {}: {indexes:?}", snapshot.index)
         }

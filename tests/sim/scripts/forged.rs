@@ -178,7 +178,7 @@ fn excessively_high_terms_are_not_adopted() {
             (1, MOST, MOST, false, true, (0, 0), MOST);
         Message::AppendReply {
             term,
-            start,
+            incarnation: start,
             round,
             outcome,
             wants,
@@ -200,7 +200,7 @@ fn excessively_high_terms_are_not_adopted() {
                     Message::Vote { term, last_index: MOST, last_term: MOST, transfer: true },
                 );
                 lab.forge(from, to, Message::VoteReply { term, granted: false });
-                lab.forge(from, to, Message::PollReply { term, granted: false });
+                lab.forge(from, to, Message::PreVoteReply { term, granted: false });
                 lab.forge(from, to, Message::TimeoutNow { term });
                 lab.forge(from, to, reply(term));
                 assert_eq!(lab.at(to).1, 1);
@@ -254,7 +254,7 @@ fn leader_survives_forged_replies() {
                 let (digest, configuration, is_full) = ((0, 0), 0, false);
                 let reply = Message::AppendReply {
                     term,
-                    start,
+                    incarnation: start,
                     round,
                     outcome,
                     wants,
@@ -264,21 +264,21 @@ fn leader_survives_forged_replies() {
                     is_full,
                 };
                 lab.forge((2, 22), 3, reply);
-                lab.forge((2, 22), 3, Message::FeedReply { start, outcome, wants });
+                lab.forge((2, 22), 3, Message::FeedReply { incarnation: start, outcome, wants });
             }
         }
-        lab.forge((2, 22), 3, Message::FeedRequest { start: 1, index: previous_index });
+        lab.forge((2, 22), 3, Message::FeedRequest { incarnation: 1, index: previous_index });
         let snapshot =
             SnapshotId { index: previous_index, term: conflict(previous_index), checksum: 1 };
         for to in [1, 3] {
             lab.forge((2, 22), to, Message::Offer { snapshot });
             let wanted = numbers.map(|index| (index, previous_index)).to_vec();
-            lab.forge((2, 22), to, Message::Seek { start: 1, wanted });
+            lab.forge((2, 22), to, Message::Seek { incarnation: 1, wanted });
             let (configuration, commands) = (previous_index, vec![vec![255; 9], Vec::new()]);
             lab.forge((2, 22), to, Message::Forfeit { configuration, commands });
             for offset in numbers {
                 lab.forge((2, 22), to, Message::Fetch { snapshot, want: Want::Bytes(offset) });
-                lab.forge((2, 22), to, Message::Piece { snapshot, offset, bytes: vec![0; 100] });
+                lab.forge((2, 22), to, Message::Chunk { snapshot, offset, bytes: vec![0; 100] });
             }
             lab.forge(
                 (2, 22),
@@ -288,7 +288,7 @@ fn leader_survives_forged_replies() {
             lab.forge(
                 (2, 22),
                 to,
-                Message::Pieces { snapshot, entries: numbers.map(|i| entry(i, i)).to_vec() },
+                Message::ChunkEntries { snapshot, entries: numbers.map(|i| entry(i, i)).to_vec() },
             );
         }
     }
@@ -399,8 +399,8 @@ fn servers_survive_random_messages() {
             };
             let (lost, digest, start) = (a % 2 == 0, (0, 0), b);
             let message = match draw(16) {
-                0 => Message::Poll { term: a, last_index: b, last_term: c },
-                1 => Message::PollReply { term: a, granted: b % 2 == 0 },
+                0 => Message::PreVote { term: a, last_index: b, last_term: c },
+                1 => Message::PreVoteReply { term: a, granted: b % 2 == 0 },
                 2 => Message::Vote { term: a, last_index: b, last_term: c, transfer: d % 2 == 0 },
                 3 => Message::VoteReply { term: a, granted: b % 2 == 0 },
                 4..=6 => {
@@ -412,7 +412,7 @@ fn servers_survive_random_messages() {
                     let (round, wants, configuration, is_full) = (c, d, a, b % 2 == 0);
                     Message::AppendReply {
                         term,
-                        start,
+                        incarnation: start,
                         round,
                         outcome,
                         wants,
@@ -428,11 +428,11 @@ fn servers_survive_random_messages() {
                         (0..draw(3)).map(|i| entry(b.wrapping_add(1 + i as u64), c)).collect();
                     Message::Feed { previous_index: b, previous_term: c, entries, commit: d }
                 }
-                11 => Message::FeedReply { start, outcome, wants: d },
-                12 => Message::FeedRequest { start, index: c },
+                11 => Message::FeedReply { incarnation: start, outcome, wants: d },
+                12 => Message::FeedRequest { incarnation: start, index: c },
                 13 => Message::Offer { snapshot },
                 14 => Message::Fetch { snapshot, want: Want::Entries(vec![a, b, c]) },
-                _ => Message::Piece { snapshot, offset: d, bytes: vec![1; 80] },
+                _ => Message::Chunk { snapshot, offset: d, bytes: vec![1; 80] },
             };
             lab.forge((from, identity), to, message);
             if draw(4) == 0 {

@@ -39,10 +39,10 @@ fn until(lab: &mut Lab, holds: impl Fn(&mut Lab) -> bool) -> Option<usize> {
     })
 }
 
-/// Returns a cluster led by server 3, with the passive member 4 and some values of a piece each.
+/// Returns a cluster led by server 3, with the passive member 4 and some values of a chunk each.
 /// One member is down and needs a snapshot. It has the first `own` of the values.
 pub(super) fn behind(id: u64, (own, values): (usize, usize), mut options: Options) -> Lab {
-    (options.piece_bytes, options.snapshot_bytes) = (512, 4096);
+    (options.chunk_bytes, options.snapshot_bytes) = (512, 4096);
     let mut lab = Lab { options, ..Lab::default() };
     for order in ["cluster 1 2 3 leader=3", "join 3 4 passive", "enter 4 3"] {
         lab.order(order);
@@ -118,7 +118,7 @@ fn one_snapshot_is_enough_for_a_voter_and_for_a_passive_member_with_any_feeder()
 /// Returns a cluster whose server 1 has died while it fetched a snapshot.
 fn deserted(values: usize) -> Lab {
     let mut lab = behind(1, (0, values), Options::default());
-    until(&mut lab, |lab| lab.trace.contains("Piece")).expect("it fetches");
+    until(&mut lab, |lab| lab.trace.contains("Chunk")).expect("it fetches");
     lab.order("crash 1");
     write(&mut lab, 80);
     assert!(keeps(&mut lab));
@@ -172,7 +172,7 @@ fn snapshot_without_room_is_reported_once_and_fetched_when_there_is_room() {
 }
 
 #[test]
-fn many_pieces_arrive_in_each_round_trip_and_a_lost_one_is_fetched_again() {
+fn many_chunks_arrive_in_each_round_trip_and_a_lost_one_is_fetched_again() {
     for lost in [None, Some(25), Some(50)] {
         let lab = &mut behind(1, (0, 800), Options::default());
         let hops = (0..200).find(|&number| {
@@ -182,22 +182,22 @@ fn many_pieces_arrive_in_each_round_trip_and_a_lost_one_is_fetched_again() {
             }
             installs(lab) > 0
         });
-        let pieces = lab.trace.matches("Entries of snapshot").count();
-        assert!(hops.is_some() && (lost.is_some() || pieces == 801), "{hops:?}, {pieces}");
+        let chunks = lab.trace.matches("Entries of snapshot").count();
+        assert!(hops.is_some() && (lost.is_some() || chunks == 801), "{hops:?}, {chunks}");
     }
 }
 
 #[test]
-fn overtaken_piece_is_requested_again_at_once_and_once() {
+fn overtaken_chunk_is_requested_again_at_once_and_once() {
     for is_of_file in [true, false] {
         let lab = &mut behind(1, (0, 800), Options::default());
-        let is_piece = |it: &(u64, u64, Message)| match it.2 {
-            Message::Piece { .. } => is_of_file,
-            Message::Pieces { .. } => !is_of_file,
+        let is_chunk = |it: &(u64, u64, Message)| match it.2 {
+            Message::Chunk { .. } => is_of_file,
+            Message::ChunkEntries { .. } => !is_of_file,
             _ => false,
         };
-        until(lab, |lab| lab.wire.iter().filter(|it| is_piece(it)).count() > 3).expect("it grows");
-        lab.wire.retain(is_piece);
+        until(lab, |lab| lab.wire.iter().filter(|it| is_chunk(it)).count() > 3).expect("it grows");
+        lab.wire.retain(is_chunk);
         lab.wire.remove(0);
         lab.deliver(None);
         assert!(matches!(lab.wire[..], [(1, 3, Message::Fetch { .. })]), "{:?}", lab.wire);

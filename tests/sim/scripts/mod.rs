@@ -3,6 +3,7 @@
 //! `COPYCAT_UPDATE=1 cargo test -p copycat-sim scripts::` rewrites the traces.
 //! [`orders`] lists the orders.
 
+mod chunks;
 mod damage;
 mod describe;
 mod forged;
@@ -10,7 +11,6 @@ mod laggards;
 mod loading;
 mod orders;
 mod pace;
-mod pieces;
 mod rounds;
 mod rules;
 mod time;

@@ -1,8 +1,8 @@
 //! Links on which bytes flow, and no message is complete for long.
 
 use super::Lab;
+use super::chunks::{fetching, sent};
 use super::pace::feeding;
-use super::pieces::{fetching, sent};
 use super::rounds::settle;
 use copycat_engine::Traffic::{self, Incoming, Outgoing};
 use copycat_engine::{Input, Message, Options, Role, Want};
@@ -69,7 +69,7 @@ fn traffic_gives_no_lease_and_confirms_no_read() {
 }
 
 #[test]
-fn piece_is_not_requested_again_while_it_may_be_arriving() {
+fn chunk_is_not_requested_again_while_it_may_be_arriving() {
     for (peer, seconds) in [(2, EXCUSED), (3, 1)] {
         let (mut lab, snapshot) = fetching(Options::default());
         // An offer is accepted as soon as the transfer is given up.
@@ -152,7 +152,7 @@ fn joining_server_votes_only_with_all_entries_from_before_it_joined() {
 }
 
 #[test]
-fn snapshot_is_kept_for_a_member_that_still_reads_a_piece() {
+fn snapshot_is_kept_for_a_member_that_still_reads_a_chunk() {
     for (peer, is_kept) in [(1, true), (3, false)] {
         let (mut lab, snapshot) = fetching(Options::default());
         // Server 2 does not wait for the install of a member that it does not feed.
@@ -170,6 +170,6 @@ fn snapshot_is_kept_for_a_member_that_still_reads_a_piece() {
             }
         }
         let answer = sent(&mut lab, (1, 2), Message::Fetch { snapshot, want: Want::Bytes(0) });
-        assert_eq!(matches!(answer[..], [Message::Piece { .. }]), is_kept, "{}", lab.trace);
+        assert_eq!(matches!(answer[..], [Message::Chunk { .. }]), is_kept, "{}", lab.trace);
     }
 }

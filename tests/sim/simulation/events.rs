@@ -104,7 +104,7 @@ pub(crate) enum Event {
         request: RequestId,
         result: Result<Reply, Refusal>,
     },
-    /// A frame from one server's desk arrives at another's.
+    /// A frame from one server's request table arrives at another's.
     Forwarded {
         to: usize,
         life: u64,

@@ -8,7 +8,7 @@ use copycat_engine::machine::values::if_cached;
 use copycat_engine::machine::{Outcome, decode_query_output, encode_operation};
 use copycat_engine::{Reply, RequestId};
 use copycat_store::Store;
-use copycat_store::large::joined;
+use copycat_store::split_reads::joined;
 
 /// Names in reports of the ways in which the first step of such a read ends.
 pub(crate) const ENDS: [&str; 3] = [AT_LEADER, AT_OTHER, ASKED_AGAIN];

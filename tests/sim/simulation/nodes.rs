@@ -1,11 +1,11 @@
-//! The servers' request desks, which take the requests of clients and forward them to each other.
+//! The servers' request tables, which take the requests of clients and forward them to each other.
 
 use crate::simulation::events::Event;
 use crate::simulation::server::{Place, SimInput};
 use crate::simulation::workload::PATIENCE;
 use crate::simulation::world::World;
 use copycat_engine::machine::Ask;
-use copycat_engine::node::{Caller, Request};
+use copycat_engine::requests::{Caller, Request};
 use copycat_engine::{Consistency, Index, Refusal, Reply, RequestId, ServerId};
 use copycat_sim::{Frame, Outgoing};
 use std::cell::Cell;
@@ -16,7 +16,7 @@ use std::time::Duration;
 /// and messages take time.
 pub(crate) const SLACK: u64 = 250_000;
 
-/// A waiting client, as the desk of its server knows it.
+/// A waiting client, as the request table of its server knows it.
 #[derive(Clone, Debug)]
 pub(crate) struct Waiter {
     pub client: usize,
@@ -49,8 +49,8 @@ impl World {
         self.act(at, None)
     }
 
-    /// Passes the time and changes of the leader to the desk, and carries out its effects. Returns
-    /// true if the engine got input.
+    /// Passes the time and changes of the leader to the request table, and carries out its effects.
+    /// Returns true if the engine got input.
     pub(crate) fn serve(&mut self, at: usize) -> Result<bool, String> {
         let now = self.servers[at].now(self.time);
         if !self.servers[at].is_up() {
@@ -63,11 +63,13 @@ impl World {
         for outgoing in all {
             match outgoing {
                 Outgoing::Answer(caller, result) => self.tell(at, &caller, result)?,
-                Outgoing::Preload(to, id) => self.servers[at].desk.preloaded(now, to, id, false),
+                Outgoing::Preload(to, id) => {
+                    self.servers[at].request_table.preloaded(now, to, id, false);
+                }
                 Outgoing::Frame(to, frame) => self.pass_on(at, to, frame),
             }
         }
-        Ok(self.servers[at].desk.take_stepped())
+        Ok(self.servers[at].request_table.take_stepped())
     }
 
     /// Sends a client its reply. A reply of "not applied" must be true.
@@ -172,9 +174,9 @@ impl World {
         let Some((at, since)) = self.workload.handed_over(client, request) else { return Ok(()) };
         let awake = self.servers[at].is_up() && self.servers[at].paused_until + SLACK < self.time;
         if awake && self.time >= since + PATIENCE + SLACK && !self.profile.jumps {
-            let desk = &self.servers[at].desk;
+            let request_table = &self.servers[at].request_table;
             return Err(format!(
-                "BEYOND ITS TIMEOUT: request {request} since {since} µs: {desk:?}"
+                "BEYOND ITS TIMEOUT: request {request} since {since} µs: {request_table:?}"
             ));
         }
         self.client_gives_up(client, request);
@@ -182,7 +184,7 @@ impl World {
     }
 }
 
-/// Returns the index and the query of a request that goes to the engine without the desk.
+/// Returns the index and the query of a request that goes to the engine without the request table.
 pub(crate) fn at_once(request: &Request) -> Option<(Index, &Ask)> {
     match request {
         Request::Query { consistency: Consistency::Sequential, index, ask } => Some((*index, ask)),

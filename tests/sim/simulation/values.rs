@@ -2,7 +2,7 @@
 
 use crate::simulation::events::Event;
 use crate::simulation::world::{ELECTION_TIMEOUT, World};
-use copycat_engine::consensus::{ReadDone, ReadJob};
+use copycat_engine::{ReadDone, ReadJob};
 use copycat_storage::Disk;
 
 /// Names in reports of what must happen in some runs.

@@ -8,10 +8,10 @@ use crate::simulation::nodes::Waiter;
 use copycat_engine::machine::{
     Ask, Outcome, StateMachine, decode_operation, decode_output, encode_operation,
 };
-use copycat_engine::node::Request;
+use copycat_engine::requests::Request;
 use copycat_engine::sessions::Submit;
 use copycat_engine::{Consistency, Reply, RequestId};
-use copycat_store::large::without_value;
+use copycat_store::split_reads::without_value;
 use copycat_store::{
     Command, Condition, Operation, OperationOutput, Output, Predicate, Query, Store,
 };

@@ -128,7 +128,7 @@ impl World {
             costly_effort: if setup.seed % 9 == 8 { 0 } else { 32 },
             lent_effort: if setup.seed % 8 == 1 { 3 } else { u64::MAX },
             append_pace: Duration::from_millis([0, 4, 20][setup.seed as usize % 3]),
-            piece_bytes: [256 * 1024, 512, 256 * 1024, 2048, 256 * 1024][setup.seed as usize % 5],
+            chunk_bytes: [256 * 1024, 512, 256 * 1024, 2048, 256 * 1024][setup.seed as usize % 5],
             inflight_bytes: if setup.seed % 7 == 6 { 2048 } else { u64::MAX },
             feed_pace: Duration::from_millis([0, 20, 20][setup.seed as usize % 3]),
             // Less than one entry sends, or less than a small queue holds.

@@ -6,7 +6,7 @@ use super::{
     Bounds, DELETED_KEYS, Fault, NO_SESSION, Parts, condition, key, parts, returning, ttl,
 };
 use crate::extract::key::KEY_BYTES;
-use crate::extract::scan::{self, Wanted};
+use crate::extract::scan::{self, ScanParameters};
 use crate::json::command::{AddCommand, AddOp, CreateCommand, Put, TouchCommand};
 use crate::json::cond::{Bound, ValueBetween};
 use crate::json::ranges::{DeleteOp, DeletePrefix, ListQuery, Order, RangeFields};
@@ -56,7 +56,7 @@ fn wrong((name, detail): (&'static str, String)) -> Fault {
 /// Decodes a list.
 pub(crate) fn list(mut query: ListQuery) -> Result<Scan, Fault> {
     let range = range(query.take_range())?;
-    let wanted = Wanted {
+    let wanted = ScanParameters {
         range,
         cursor: query.cursor.as_deref().map(str::as_bytes),
         descending: query.order == Some(Order::Desc),
@@ -98,14 +98,16 @@ pub(super) fn delete_prefix(
     mut shape: DeletePrefix,
     max_bytes: u64,
 ) -> Result<store::Command, Fault> {
-    let (has_prefix, range) = (shape.prefix.is_some(), range(shape.take_range())?);
+    let has_prefix = shape.prefix.is_some();
+    let range = range(shape.take_range())?;
     confirm(&range, has_prefix, shape.all)?;
     let command = delete_range(range, shape.limit, !shape.returns)?;
     Ok(returning(command, shape.returns, max_bytes))
 }
 
 pub(super) fn delete_op(mut shape: DeleteOp) -> Result<Operation, Fault> {
-    let (name, encoding) = (shape.key.take(), shape.key_encoding.take());
+    let name = shape.key.take();
+    let encoding = shape.key_encoding.take();
     if let Some(name) = name {
         if shape != DeleteOp::default() {
             return Err(Fault::bad(
@@ -116,7 +118,8 @@ pub(super) fn delete_op(mut shape: DeleteOp) -> Result<Operation, Fault> {
         return Ok(Operation::Delete { key: key(name, encoding)? });
     }
     unencoded("key", encoding)?;
-    let (has_prefix, range) = (shape.prefix.is_some(), range(shape.take_range())?);
+    let has_prefix = shape.prefix.is_some();
+    let range = range(shape.take_range())?;
     confirm(&range, has_prefix, shape.all)?;
     Ok(match shape.limit {
         None => Operation::DeleteAll { range },
@@ -134,7 +137,9 @@ pub(super) fn list_op(query: ListQuery) -> Result<Operation, Fault> {
 }
 
 pub(super) fn put_op(mut shape: Put, bounds: Bounds<'_>) -> Result<Operation, Fault> {
-    let (ephemeral, keep, session) = (shape.ephemeral, shape.keep, shape.session.take());
+    let ephemeral = shape.ephemeral;
+    let keep = shape.keep;
+    let session = shape.session.take();
     let Parts { key, value, content_type, ttl_ms } = parts(shape, bounds.config)?;
     match (ephemeral, session) {
         (false, None) if keep => Ok(Operation::PutKeeping { key, value, content_type, ttl_ms }),
@@ -202,7 +207,8 @@ pub(super) fn value_between(is: ValueBetween, bounds: Bounds<'_>) -> Result<Pred
         Some(Bound::Number(number)) => Some(*number),
         _ => None,
     };
-    let (above, below) = (number(&is.value.gt), number(&is.value.lt));
+    let above = number(&is.value.gt);
+    let below = number(&is.value.lt);
     if above.is_some() || below.is_some() {
         if is.encoding.is_some() {
             return Err(Fault::bad("encoding", "only bounds that are text have one"));
@@ -213,7 +219,8 @@ pub(super) fn value_between(is: ValueBetween, bounds: Bounds<'_>) -> Result<Pred
         Some(Bound::Text(text)) => super::value(text, is.encoding, bounds.config).map(Some),
         _ => Ok(None),
     };
-    let (above, below) = (bytes(is.value.gt)?, bytes(is.value.lt)?);
+    let above = bytes(is.value.gt)?;
+    let below = bytes(is.value.lt)?;
     Ok(Predicate::ValueBetween { key, above, below })
 }
 

@@ -1,4 +1,7 @@
-//! Conversion of JSON shapes into the port's types, within the limits.
+//! Conversion of JSON shapes into the commands and queries of `copycat_protocol`, within the
+//! limits.
+//!
+//! Each mistake names its field. Nothing here does I/O.
 
 mod keys;
 mod locks;
@@ -194,13 +197,16 @@ pub(crate) fn batch(
     // All results are in memory at the same time.
     let readers = requests.iter().filter(|request| reads(&request.0.command)).count();
     let read_bytes = bounds.read_bytes / (readers as u64).max(1);
-    let (mut deleted, mut listed, mut watches) = (0, 0, 0);
+    let mut deleted = 0;
+    let mut listed = 0;
+    let mut watches = 0;
     let mut commands = Vec::with_capacity(requests.len());
     for (n, Object(request)) in requests.into_iter().enumerate() {
         let within = |fault: Fault| fault.within("command").within(format!("[{n}]"));
         let command = one(request.command, bounds, read_bytes).map_err(within)?;
         let more = keys::counted(&command);
-        (deleted, listed) = (deleted + more.0, listed + more.1);
+        deleted += more.0;
+        listed += more.1;
         if deleted > DELETED_KEYS || listed > keys::LISTED_KEYS {
             let detail = format!("the limits of a batch add up to at most {DELETED_KEYS}");
             let field = match &command {
@@ -525,15 +531,16 @@ fn predicate(shape: Cond, bounds: Bounds<'_>, left: &mut usize) -> Result<Predic
             Ok(Predicate::Exists { key: key(is.key, is.key_encoding)?, exists: is.exists })
         }
         Cond::Value(is) => {
-            let (key, value) =
-                (key(is.key, is.key_encoding)?, value(is.value, is.encoding, config)?);
+            let key = key(is.key, is.key_encoding)?;
+            let value = value(is.value, is.encoding, config)?;
             Ok(Predicate::Value { key, value })
         }
         Cond::Lock(is) => {
             Ok(Predicate::Lock { lock: lock(is.lock, is.lock_encoding)?, token: is.token })
         }
         Cond::VersionBetween(is) => {
-            let (key, bounds) = (key(is.key, is.key_encoding)?, is.version);
+            let key = key(is.key, is.key_encoding)?;
+            let bounds = is.version;
             Ok(Predicate::VersionBetween { key, above: bounds.gt, below: bounds.lt })
         }
         Cond::ValueBetween(is) => keys::value_between(*is, bounds),

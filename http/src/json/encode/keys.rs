@@ -83,8 +83,10 @@ pub(super) fn update(command: &store::Command) -> Option<Command> {
     let lifetime = |ttl_ms: u64| (ttl_ms > 0).then(|| duration::text(ttl_ms));
     Some(match command {
         store::Command::Add { key, by, ttl_ms, condition } => {
-            let ((key, key_encoding), by) = (owned(key), *by);
-            let (ttl, condition) = (lifetime(*ttl_ms), super::when(condition));
+            let (key, key_encoding) = owned(key);
+            let by = *by;
+            let ttl = lifetime(*ttl_ms);
+            let condition = super::when(condition);
             Command::Add(AddCommand { key, key_encoding, by, ttl, condition })
         }
         store::Command::Create { prefix, value, content_type, ttl_ms, ephemeral } => {
@@ -102,7 +104,8 @@ pub(super) fn update(command: &store::Command) -> Option<Command> {
         }
         store::Command::Touch { key, ttl_ms, condition } => {
             let (key, key_encoding) = owned(key);
-            let (ttl, condition) = (duration::text(*ttl_ms), super::when(condition));
+            let ttl = duration::text(*ttl_ms);
+            let condition = super::when(condition);
             Command::Touch(TouchCommand { key, key_encoding, ttl, condition })
         }
         _ => return None,

@@ -1,4 +1,5 @@
-//! Conversion of the port's commands back into JSON shapes: the log shows them as they were sent.
+//! Conversion of commands back into JSON shapes, so that the log shows them as they were sent. It
+//! is the inverse of `decode`, and does no I/O.
 
 mod keys;
 
@@ -9,7 +10,7 @@ use super::command::{
 use super::cond::{AllOf, AnyOf, Cond, ExistsIs, LockIs, NotOf, ValueIs, VersionIs};
 use super::extended::ExtendedCommand;
 use super::ranges::DeleteOp;
-use crate::machine::Told;
+use crate::machine::Decoded;
 use copycat_api::duration;
 use copycat_api::text::{self, owned};
 use copycat_protocol::locks::{LockMode, Permits};
@@ -39,25 +40,25 @@ pub(crate) enum Shown {
     Other(Value),
 }
 
-pub(super) fn shown(logged: &Told<store::Command>) -> Option<Shown> {
+pub(super) fn shown(logged: &Decoded<store::Command>) -> Option<Shown> {
     match logged {
-        Told::Keys(command) => said(command).map(Shown::Said),
-        Told::Other(command) => Some(Shown::Other(command.clone())),
+        Decoded::Keys(command) => as_submitted(command).map(Shown::Said),
+        Decoded::Other(command) => Some(Shown::Other(command.clone())),
     }
 }
 
-fn said(command: &store::Command) -> Option<Said> {
+fn as_submitted(command: &store::Command) -> Option<Said> {
     match command {
         store::Command::Batch(commands) => {
             Some(Said::Several(commands.iter().filter_map(one).collect()))
         }
         store::Command::Wait { request, .. } | store::Command::LockInNewSession { request, .. } => {
-            said(request)
+            as_submitted(request)
         }
         store::Command::Guarded { command, .. }
             if matches!(**command, store::Command::Import(_)) =>
         {
-            said(command)
+            as_submitted(command)
         }
         other if !other.is_composable() || matches!(other, store::Command::Import(_)) => {
             Some(Said::Extended(other.into()))
@@ -70,7 +71,8 @@ fn said(command: &store::Command) -> Option<Said> {
 fn one(command: &store::Command) -> Option<Command> {
     match command {
         store::Command::Put { key, value, content_type, ttl_ms, ephemeral, keep, condition } => {
-            let (ephemeral, keep) = (*ephemeral, *keep);
+            let ephemeral = *ephemeral;
+            let keep = *keep;
             let Put { key, key_encoding, value, encoding, content_type, ttl, .. } =
                 put(key, value, content_type, *ttl_ms);
             let condition = when(condition);
@@ -89,8 +91,8 @@ fn one(command: &store::Command) -> Option<Command> {
         }
         store::Command::Delete { key, condition } => {
             let KeyName { key, key_encoding } = name(key);
-            let (condition, returns) = (when(condition), false);
-            Some(Command::Delete(DeleteCommand { key, key_encoding, condition, returns }))
+            let condition = when(condition);
+            Some(Command::Delete(DeleteCommand { key, key_encoding, condition, returns: false }))
         }
         store::Command::DeletePrefix { prefix, limit } => {
             Some(keys::delete_range(&KeyRange::of_prefix(prefix.clone()), Some(*limit)))
@@ -112,7 +114,8 @@ fn one(command: &store::Command) -> Option<Command> {
             }))
         }
         store::Command::Guarded { lock, token, command } => {
-            let ((lock, lock_encoding), token) = (owned(lock), *token);
+            let (lock, lock_encoding) = owned(lock);
+            let token = *token;
             Some(Command::Guarded(Guarded {
                 lock,
                 lock_encoding,
@@ -157,7 +160,8 @@ fn one(command: &store::Command) -> Option<Command> {
             }))
         }
         store::Command::SetLockValue { lock, token, value } => {
-            let ((lock, lock_encoding), (text, encoding)) = (owned(lock), text::text(&value.bytes));
+            let (lock, lock_encoding) = owned(lock);
+            let (text, encoding) = text::text(&value.bytes);
             Some(Command::SetLockValue(SetLockValue {
                 lock,
                 lock_encoding,
@@ -190,7 +194,8 @@ fn watch(target: &Target, values: bool) -> Watch {
             Watch { key: Some(key), key_encoding, values, ..Watch::default() }
         }
         Target::Prefix(prefix) => {
-            let (all, (prefix, prefix_encoding)) = (prefix.is_empty(), owned(prefix));
+            let all = prefix.is_empty();
+            let (prefix, prefix_encoding) = owned(prefix);
             Watch { prefix: Some(prefix), prefix_encoding, all, values, ..Watch::default() }
         }
     }
@@ -247,7 +252,8 @@ fn cond(predicate: &Predicate) -> Cond {
         Predicate::Value { key, value } => {
             let (key, key_encoding) = owned(key);
             let (value, encoding) = text::text(value);
-            let (value, encoding) = (value.into_owned(), Some(encoding));
+            let value = value.into_owned();
+            let encoding = Some(encoding);
             Cond::Value(Box::new(ValueIs { key, key_encoding, value, encoding }))
         }
         Predicate::Lock { lock, token } => {
@@ -448,7 +454,9 @@ mod tests {
     #[test]
     fn shown_commands_can_be_sent_again() {
         let command = everything();
-        let Some(Said::Several(shown)) = said(&command) else { panic!("a batch is several") };
+        let Some(Said::Several(shown)) = as_submitted(&command) else {
+            panic!("a batch is several")
+        };
         let sent: Vec<_> = shown.iter().map(|c| serde_json::json!({ "command": c })).collect();
         let text = serde_json::to_vec(&sent).expect("JSON");
         let read = crate::json::parse(&text, crate::json::JsonBounds::of(&HttpConfig::default()))
@@ -463,7 +471,7 @@ mod tests {
         for target in [b"\xff".as_slice(), b"a", b""].map(|prefix| Target::Prefix(prefix.to_vec()))
         {
             let command = store::Command::Watch { target, values: false, limit: WATCHES };
-            let Some(Said::One(shown)) = said(&command) else { panic!("it is one") };
+            let Some(Said::One(shown)) = as_submitted(&command) else { panic!("it is one") };
             let Command::Watch(shape) = *shown else { panic!("it is a watch") };
             assert_eq!(decode::watch(shape).expect("the same shape"), command);
         }
@@ -473,8 +481,9 @@ mod tests {
     fn a_lock_is_shown_as_it_was_asked_for() {
         let shown = |lock: &[u8], wait_ms| {
             let (lock, mode) = (lock.to_vec(), copycat_protocol::locks::LockMode::Shared);
-            let said = said(&store::Command::Lock { lock, mode, wait_ms, queue: true });
-            serde_json::to_value(said).expect("JSON")
+            let as_submitted =
+                as_submitted(&store::Command::Lock { lock, mode, wait_ms, queue: true });
+            serde_json::to_value(as_submitted).expect("JSON")
         };
         let expected = serde_json::json!({"lock": {"lock": "l", "mode": "shared", "wait": "1500ms",
             "queue": true}});

@@ -1,4 +1,7 @@
 //! Descriptions and schemas of parameters and headers.
+//!
+//! A row of the table of routes names its parameters, and this module supplies their text. The
+//! handlers read them in `extract`.
 
 mod documents;
 

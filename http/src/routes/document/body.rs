@@ -7,7 +7,7 @@ use crate::extract::params::Params;
 use crate::extract::value::read_document;
 use crate::json::{self, Object, decode};
 use crate::problem::Problem;
-use crate::routes::documents::PARSER;
+use crate::routes::parse_document::PARSER;
 use axum::body::Body;
 use axum::http::{HeaderMap, header};
 use copycat_document::{Entry, Format, Options};
@@ -56,16 +56,17 @@ fn memory_of(put: &Command) -> usize {
 /// Refuses a file that `curl -d @FILE` has sent as one line, where the first value or comment would
 /// swallow the other keys.
 fn check_lines(format: Format, headers: &HeaderMap, body: &[u8]) -> Result<(), Problem> {
-    let has =
-        |name, start: &[u8]| headers.get(name).is_some_and(|it| it.as_bytes().starts_with(start));
-    let count = |marks: &[u8]| body.iter().filter(|it| marks.contains(it)).count();
+    let has = |name, start: &[u8]| {
+        headers.get(name).is_some_and(|value| value.as_bytes().starts_with(start))
+    };
+    let count = |marks: &[u8]| body.iter().filter(|byte| marks.contains(byte)).count();
     let seems_joined = || match format {
         Format::Json => false,
         Format::Yaml | Format::Toml => count(b"#") > 0,
         Format::Env => count(b"=#") > 1,
         // White space, too, separates a name from its value.
         Format::Properties => {
-            let words = body.split(|it| b"=: \t".contains(it)).filter(|it| !it.is_empty());
+            let words = body.split(|byte| b"=: \t".contains(byte)).filter(|word| !word.is_empty());
             count(b"=:#!") > 1 || words.count() > 2
         }
     };
@@ -102,7 +103,8 @@ impl Reading {
     ) -> Result<(Vec<Command>, Share), Problem> {
         let body = read_document(&app.config, headers, body).await?;
         self.format.map_or(Ok(()), |format| check_lines(format, headers, &body))?;
-        let (turn, config) = (PARSER.lock().await, app.config.clone());
+        let turn = PARSER.lock().await;
+        let config = app.config.clone();
         let mut share = app.budget.shares().body;
         copycat_runtime::spawn_blocking(move || {
             let _turn = turn;
@@ -156,17 +158,25 @@ impl Reading {
                 let why = format!("a value has at most {} bytes", config.value_bytes);
                 return Err(at_line(Code::ValueTooLarge, line, why));
             }
-            let (value, content_type, condition) =
-                (value.into(), content_type.into(), self.condition.clone());
-            let (ttl_ms, ephemeral, keep) = (0, false, false);
-            Ok(Command::Put { key, value, content_type, ttl_ms, ephemeral, keep, condition })
+            let value = value.into();
+            let content_type = content_type.into();
+            let condition = self.condition.clone();
+            Ok(Command::Put {
+                key,
+                value,
+                content_type,
+                ttl_ms: 0,
+                ephemeral: false,
+                keep: false,
+                condition,
+            })
         };
         entries.into_iter().map(put).collect()
     }
 
     fn of_array(&self, body: &[u8], config: &HttpConfig) -> Result<Vec<Command>, Problem> {
-        let (shapes, mut puts): (Vec<_>, _) =
-            (json::parse(body, json::JsonBounds::of(config))?, Vec::new());
+        let shapes: Vec<_> = json::parse(body, json::JsonBounds::of(config))?;
+        let mut puts = Vec::new();
         for (at, Object(shape)) in shapes.into_iter().enumerate() {
             let wrong = |why| Err(Problem::bad_request(&format!("[{at}]"), why));
             let mut put =

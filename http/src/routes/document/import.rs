@@ -10,7 +10,7 @@ use crate::extract::{conditions, scan};
 use crate::json::documents::ImportResult;
 use crate::json::{self, past::KeyDifference};
 use crate::problem::{Problem, with_key};
-use crate::routes::stream::{self, Part};
+use crate::routes::list_stream::{self, Part};
 use crate::routes::submit::{at, internal, submit};
 use crate::routes::{locks, paging, stamped};
 use axum::extract::Request;
@@ -68,13 +68,16 @@ pub(in crate::routes) async fn import(
     let bound = |name| params.bytes(name).map(<[u8]>::to_vec);
     let range = scan::range(super::prefix(params)?, bound("start"), bound("end"));
     let range = range.map_err(scan::refused)?;
-    let (fence, caller) = (Fence::parse(params)?, Claims::parse(params, &parts.headers)?.caller()?);
-    let (prune, allow_empty) = (params.flag("prune")?, params.flag("allow_empty")?);
+    let fence = Fence::parse(params)?;
+    let caller = Claims::parse(params, &parts.headers)?.caller()?;
+    let prune = params.flag("prune")?;
+    let allow_empty = params.flag("allow_empty")?;
     if allow_empty && !prune {
         return Err(Problem::bad_request("allow_empty", "needs prune"));
     }
     let unchanged_since = params.number("unchanged_since")?.map(|it| app.node.index_of(it));
-    let (timeout, is_dry) = (params.timeout()?, params.flag("dry_run")?);
+    let timeout = params.timeout()?;
+    let is_dry = params.flag("dry_run")?;
     let reading = Reading::new(params, range.clone())?;
     app.note(|subjects| subjects.add("prefix", &range.prefix));
     let (puts, memory) = reading.puts(app, &parts.headers, body).await?;
@@ -84,7 +87,7 @@ pub(in crate::routes) async fn import(
     }
     let import = Import { range, puts, prune, unchanged_since };
     if is_dry {
-        return dry_run(app, import, memory, (fence, caller), timeout).await;
+        return dry_run(app, import, memory, fence, caller, timeout).await;
     }
     let command = Fence::around(fence, Command::Import(import))?;
     let reply = submit(app, command, caller, timeout).await?;
@@ -105,8 +108,15 @@ async fn preview(app: &App, import: Import, read: Read) -> Result<Reply<Preview>
 
 /// Returns a list of the first keys in a range, without their values.
 fn first_keys(range: KeyRange, limit: u64) -> Query {
-    let (from, separator, max_bytes) = (None, None, PAGE_BYTES);
-    Query::Scan(Scan { range, from, descending: false, limit, max_bytes, separator, values: false })
+    Query::Scan(Scan {
+        range,
+        from: None,
+        descending: false,
+        limit,
+        max_bytes: PAGE_BYTES,
+        separator: None,
+        values: false,
+    })
 }
 
 /// Compares the keys of an import from `start` on, but no more than a page of its puts and of the
@@ -138,7 +148,8 @@ async fn dry_run(
     app: &Shared,
     import: Import,
     memory: Share,
-    (fence, caller): (Option<Fence>, Caller),
+    fence: Option<Fence>,
+    caller: Caller,
     timeout: Duration,
 ) -> Result<Response, Problem> {
     app.note(|subjects| subjects.add("dry_run", b"true"));
@@ -152,7 +163,7 @@ async fn dry_run(
     // Only this read goes to the leader, so that the body stays here.
     let fresh = app.keys()?.query(first_keys(import.range.clone(), 1), read).await;
     let fresh = fresh.map_err(Problem::of_query)?;
-    app.await_room(timeout).await?;
+    app.await_capacity(timeout).await?;
     let (first, reply) =
         preview(app, import.clone(), paging::after(read, fresh.index)).await?.split();
     // Later pages lack the deletes before them, so only this one knows about quotas.
@@ -162,13 +173,18 @@ async fn dry_run(
     let empty = ImportResult::new(first.imported, reply.index, true);
     let start = import.range.start.clone();
     let part = |Preview { differences, next, .. }| {
-        Part::of(differences.iter().filter_map(|it| KeyDifference::new(it, true)), next)
+        Part::of(
+            differences.iter().filter_map(|difference| KeyDifference::new(difference, true)),
+            next,
+        )
     };
-    let (shared, read) = (app.clone(), paging::after(read, reply.index));
+    let shared = app.clone();
+    let read = paging::after(read, reply.index);
     // The puts count as a request for as long as the client reads.
     let kept = Arc::new((import, memory));
-    let response = stream::document(app, &empty, (start, Some(part(first))), move |start| {
-        let (app, kept) = (shared.clone(), kept.clone());
+    let response = list_stream::document(app, &empty, start, Some(part(first)), move |start| {
+        let app = shared.clone();
+        let kept = kept.clone();
         async move { Ok(part(later_page(&app, &kept.0, start, read).await?)) }
     });
     Ok(stamped(response, &reply))

@@ -1,4 +1,7 @@
 //! `/v1/kv?prefix=…&format=…`: the keys of a prefix as one configuration file.
+//!
+//! `read` renders a document from one state, and `import` turns one into puts. The formats
+//! themselves are in `copycat_document`.
 
 mod body;
 pub(super) mod import;

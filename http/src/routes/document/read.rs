@@ -3,16 +3,16 @@
 use super::{KEYS, text};
 use crate::app::Shared;
 use crate::budget;
+use crate::document_cache::{Latest, Text, Wanted};
 use crate::extract::at::At;
 use crate::extract::conditions;
 use crate::extract::params::Params;
 use crate::extract::scan::{LARGEST_PAGE, PAGE_BYTES};
 use crate::problem::{Problem, with_key};
-use crate::rendered::{Latest, Text, Wanted};
-use crate::routes::listing::{Found, Listing};
+use crate::routes::list_pages::{Found, Listing};
 use crate::routes::submit::at;
-use crate::routes::whole::Pages;
-use crate::routes::{item, list, stamped, wait};
+use crate::routes::unlimited_list::Pages;
+use crate::routes::{key_response, key_wait, list, stamped};
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
@@ -55,9 +55,16 @@ impl AsRef<[u8]> for Sent {
 
 impl Wanted {
     fn scan(&self) -> Scan {
-        let (range, from, separator) = (KeyRange::of_prefix(self.prefix.clone()), None, None);
-        let (limit, max_bytes) = (LARGEST_PAGE, PAGE_BYTES);
-        Scan { range, from, descending: false, limit, max_bytes, separator, values: true }
+        let range = KeyRange::of_prefix(self.prefix.clone());
+        Scan {
+            range,
+            from: None,
+            descending: false,
+            limit: LARGEST_PAGE,
+            max_bytes: PAGE_BYTES,
+            separator: None,
+            values: true,
+        }
     }
 
     fn entry(&self, Item { key, value, content_type, .. }: Item) -> Result<Entry, Problem> {
@@ -76,14 +83,16 @@ impl Wanted {
         listing: &Listing,
         read: Read,
     ) -> Result<(Found, Share, Option<Turn>), Problem> {
-        let (mut share, mut turn) = (app.budget.answers.share(), None);
+        let mut share = app.budget.answers.share();
+        let mut turn = None;
         let overloaded = || Problem::of_limit(Limit::HttpBytesOut);
         loop {
             let first = listing.read(app, read).await?;
             if first.next.is_some() && turn.is_none() {
                 turn = LONG.try_lock();
             }
-            let (lacks_turn, bytes) = (first.next.is_some() && turn.is_none(), 2 * first.bytes());
+            let lacks_turn = first.next.is_some() && turn.is_none();
+            let bytes = 2 * first.bytes();
             if !lacks_turn && share.fit(bytes, false) {
                 return Ok((first, share, turn));
             }
@@ -104,7 +113,9 @@ impl Wanted {
         let listing = Listing(self.scan(), state);
         let (first, mut share, turn) = self.first_page(app, &listing, read).await?;
         let (pages, mut first) = Pages::open(app.clone(), listing, read, first).await?;
-        let (mut position, mut entries, mut bytes) = (Some(pages.start()), Vec::new(), 0);
+        let mut position = Some(pages.start());
+        let mut entries = Vec::new();
+        let mut bytes = 0;
         while let Some(next) = position {
             let found = match first.take() {
                 Some(first) => first,
@@ -124,12 +135,13 @@ impl Wanted {
                 return Err(at(Problem::new(Code::BodyTooLarge, detail), &pages.from));
             }
         }
-        let (format, most) = (self.format, TEXT_BYTES.max(2 * app.config.bytes_out));
+        let format = self.format;
+        let most = TEXT_BYTES.max(2 * app.config.bytes_out);
         // The work goes on if the client leaves, and so does its claim on the memory.
         let text = move || {
             let _turn = turn;
             let text = (!entries.is_empty()).then(|| text::render(format, &entries, most));
-            text.transpose().map(|text| text.map(|text| budget::piece(text.into(), share)))
+            text.transpose().map(|text| text.map(|text| budget::chunk(text.into(), share)))
         };
         let text = if bytes > SHORT { copycat_runtime::compute(text).await } else { text() };
         Ok(pages.from.clone().with(text.map_err(|problem| at(problem, &pages.from))?))
@@ -180,7 +192,8 @@ pub(in crate::routes) async fn read(
     let format = format.ok_or_else(|| Problem::bad_request("format", "give json, yaml or env"))?;
     let token = app.token.as_ref().map(|token| token.id);
     let wanted = Wanted { prefix: super::prefix(params)?, format, token };
-    let (read, state) = (params.read(headers)?, At::parse(params)?);
+    let read = params.read(headers)?;
+    let state = At::parse(params)?;
     let allow_empty = params.flag("allow_empty")?;
     app.note_range(&wanted.scan().range);
     let Some(asked) = params.wait()? else {
@@ -190,10 +203,11 @@ pub(in crate::routes) async fn read(
         return Ok(wanted.respond(wanted.render(app, state, read).await?, allow_empty, None));
     };
     conditions::refuse(headers, conditions::NO_POSITION)?;
-    let after = wait::seen(params, headers)?;
-    let (used, begun) = (asked.min(app.config.wait), Instant::now());
+    let after = key_wait::seen(params, headers)?;
+    let used = asked.min(app.config.wait);
+    let begun = Instant::now();
     let (changed, from) = list::hold(app, wanted.scan(), after, used, read).await?.split();
-    let held = wait::held(app, begun, used);
+    let held = key_wait::held(app, begun, used);
     if !changed && after.is_none() && held < used {
         return Err(Problem::of_query(Refusal::ShuttingDown));
     }
@@ -203,8 +217,8 @@ pub(in crate::routes) async fn read(
         let text = Box::pin(wanted.shared(app, &latest, read)).await?;
         wanted.respond(text, allow_empty, Some(latest))
     } else {
-        item::not_modified(None, &from)
+        key_response::not_modified(None, &from)
     };
-    wait::tell(&mut response, asked, held);
+    key_wait::set_wait_header(&mut response, asked, held);
     Ok(response)
 }

@@ -12,7 +12,8 @@ const MEASURED: usize = 1 << 20;
 type Writer = fn(&[Entry], &mut String, Flush<'_>) -> ControlFlow<()>;
 
 fn within(write: Writer, entries: &[Entry], most: usize) -> Option<String> {
-    let (mut text, mut dropped) = (String::new(), 0);
+    let mut text = String::new();
+    let mut dropped = 0;
     let mut measure = |text: &mut String| {
         if text.len() >= MEASURED {
             dropped += text.len();

@@ -18,7 +18,7 @@ pub(super) struct Download {
 
 impl Download {
     pub(super) fn begin(client: &Arc<Client>, key: String) -> io::Result<Self> {
-        let response = client.insist(|| client.get(&key, 0))?;
+        let response = client.with_retries(|| client.get(&key, 0))?;
         let tag = response.headers().get("etag").cloned();
         let body = Some(response.into_body().into_reader());
         Ok(Self { client: client.clone(), key, tag, offset: 0, body })
@@ -40,7 +40,7 @@ impl Download {
 
 impl Read for Download {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.client.clone().insist(|| {
+        self.client.clone().with_retries(|| {
             let mut body = self.body.take().map_or_else(|| self.resume(), Ok)?;
             let length = body.read(buffer).map_err(|e| self.client.failed(e.into()))?;
             self.offset += length as u64;

@@ -92,7 +92,8 @@ impl Refusal {
             return None;
         }
         let field = |name| error.as_ref()?.descendants().find_map(|node| child(node, name));
-        let is_word = |it: &&str| it.len() < 64 && it.chars().all(|c| c.is_ascii_alphanumeric());
+        let is_word =
+            |text: &&str| text.len() < 64 && text.chars().all(|c| c.is_ascii_alphanumeric());
         let code = field("Code").filter(is_word).or(status.canonical_reason()).unwrap_or_default();
         let header = response.headers().get("x-amz-bucket-region").and_then(|it| it.to_str().ok());
         let region = header.or_else(|| field("Region")).map(String::from);

@@ -1,8 +1,11 @@
 //! Backups in an S3 bucket. An object appears only when it is complete.
+//!
+//! It is one `Medium` of the archive. It contacts only the addresses that its settings name, and no
+//! error quotes a signed URL.
 
+mod credentials;
 mod download;
 mod endpoint;
-mod keys;
 mod request;
 mod settings;
 
@@ -80,7 +83,7 @@ impl Folder {
         // Servers differ in the name of the root element.
         let begun = Document::parse(begun.body()).map_err(|_| lacks("UploadId"))?;
         let id = child(begun.root_element(), "UploadId").ok_or_else(|| lacks("UploadId"))?;
-        let sent = self.send_parts(key, id, part, (from, size));
+        let sent = self.send_parts(key, id, part, from, size);
         if sent.is_err() {
             let _ = self.abort(key, id);
         }
@@ -92,9 +95,11 @@ impl Folder {
         key: &str,
         id: &str,
         mut part: Vec<u8>,
-        (from, size): (&mut dyn Read, u64),
+        from: &mut dyn Read,
+        size: u64,
     ) -> io::Result<u64> {
-        let (mut bytes, mut list) = (0, String::new());
+        let mut bytes = 0;
+        let mut list = String::new();
         for number in (1..=PARTS).map(|number| number.to_string()) {
             let query = [("partNumber", &*number), ("uploadId", id)];
             let stored = self.client.call(Put, key, &query, &part)?;
@@ -169,8 +174,11 @@ impl Medium for Folder {
     }
 
     fn list(&self, window @ Window { stem, after, .. }: Window<'_>) -> io::Result<Files> {
-        let (mut names, mut token, mut fruitless) = (Files::new(), None::<String>, 0);
-        let (prefix, start) = (self.key(stem), self.key(after));
+        let mut names = Files::new();
+        let mut token = None::<String>;
+        let mut fruitless = 0;
+        let prefix = self.key(stem);
+        let start = self.key(after);
         while fruitless < PAGES {
             let mut query = vec![("list-type", "2"), ("delimiter", "/"), ("prefix", &prefix)];
             query.extend(token.as_deref().map(|token| ("continuation-token", token)));
@@ -180,7 +188,7 @@ impl Medium for Folder {
             let page = parse(page.body(), "ListBucketResult")?;
             let root = page.root_element();
             let file =
-                |item| Some((self.name(item).filter(|it| window.has(it))?.into(), stamp(item)));
+                |item| Some((self.name(item).filter(|name| window.has(name))?.into(), stamp(item)));
             let before = names.len();
             names.extend(root.children().filter_map(file));
             fruitless += u32::from(names.len() == before);

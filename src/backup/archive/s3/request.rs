@@ -1,7 +1,7 @@
 //! Signed requests to a bucket, and their retries.
 
+use super::credentials;
 use super::endpoint::{self, Refusal, lacks};
-use super::keys;
 use super::settings::{Identity, Settings};
 use crate::archive::medium::is_outage;
 use rusty_s3::{Bucket, Credentials, Method};
@@ -47,8 +47,13 @@ impl Client {
     }
 
     /// Retries failures of the network and of the server.
-    pub(super) fn insist<T>(&self, mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-        let (began, mut number, mut pause) = (Instant::now(), 1, FIRST_PAUSE);
+    pub(super) fn with_retries<T>(
+        &self,
+        mut attempt: impl FnMut() -> io::Result<T>,
+    ) -> io::Result<T> {
+        let began = Instant::now();
+        let mut number = 1;
+        let mut pause = FIRST_PAUSE;
         loop {
             let result = attempt();
             let is_last = number >= LEAST_ATTEMPTS && began.elapsed() + pause > self.silence;
@@ -56,7 +61,8 @@ impl Client {
                 return result;
             }
             std::thread::sleep(pause);
-            (number, pause) = (number + 1, LONGEST_PAUSE.min(2 * pause));
+            number += 1;
+            pause = LONGEST_PAUSE.min(2 * pause);
         }
     }
 
@@ -68,7 +74,7 @@ impl Client {
         query: Query<'_>,
         body: &[u8],
     ) -> io::Result<Response<String>> {
-        self.insist(|| {
+        self.with_retries(|| {
             let request = self.sign(method, key, query)?;
             let response = match method {
                 Method::Put | Method::Post => self.run(request.body(body), Some(LIFETIME)),
@@ -97,7 +103,7 @@ impl Client {
     fn keys(&self) -> io::Result<Credentials> {
         match &self.settings.identity {
             Identity::Keys(keys) => Ok(keys.clone()),
-            Identity::Issued(by) => keys::of(by, self.settings.ca.clone(), self.silence),
+            Identity::Issued(by) => credentials::of(by, self.settings.ca.clone(), self.silence),
         }
     }
 
@@ -107,7 +113,8 @@ impl Client {
         key: &str,
         query: Query<'_>,
     ) -> io::Result<ureq::http::request::Builder> {
-        let (keys, bucket) = (self.keys()?, lock(&self.bucket));
+        let keys = self.keys()?;
+        let bucket = lock(&self.bucket);
         let mut query = query.to_vec();
         query.sort_unstable();
         let url = rusty_s3::signing::sign(
@@ -152,7 +159,7 @@ impl Client {
             return true;
         }
         matches!(&*refusal.code, "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired")
-            && matches!(&self.settings.identity, Identity::Issued(by) if keys::forget(by))
+            && matches!(&self.settings.identity, Identity::Issued(by) if credentials::forget(by))
     }
 
     /// Reads a response, and turns a refusal into an error.
@@ -162,7 +169,8 @@ impl Client {
             self.is_versioned.store(true, Relaxed);
         }
         let Some(refusal) = Refusal::of(&response) else { return Ok(response) };
-        let (status, code) = (refusal.status, &*refusal.code);
+        let status = refusal.status;
+        let code = &*refusal.code;
         let (kind, hint) = match (status, code) {
             (_, "NoSuchBucket") => (ErrorKind::InvalidInput, ": create the bucket"),
             (501, _) => (ErrorKind::Unsupported, ""),

@@ -62,15 +62,16 @@ fn bare(value: &str) -> Option<String> {
 
 /// Returns the settings in the sections `[NAME]` and `[profile NAME]`.
 fn section(text: &str, profile: &str) -> BTreeMap<String, String> {
-    let (mut found, mut is_inside) = (BTreeMap::new(), false);
+    let mut found = BTreeMap::new();
+    let mut is_inside = false;
     for line in text.lines().map(str::trim) {
         if let Some((title, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             let title = bare(title.trim().trim_start_matches("profile "));
             is_inside = title.as_deref() == Some(profile);
         } else if is_inside && let Some((key, value)) = line.split_once(['=', ':']) {
             let comment = [" #", " ;", "\t#", "\t;"].iter().filter_map(|it| value.find(it)).min();
-            let (key, value) =
-                (key.trim().to_lowercase(), &value[..comment.unwrap_or(value.len())]);
+            let key = key.trim().to_lowercase();
+            let value = &value[..comment.unwrap_or(value.len())];
             // The quotes of a command belong to its words.
             let value = if key == PROCESS { Some(value.into()) } else { bare(value) };
             found.extend(value.map(|value| (key, value)));
@@ -120,7 +121,7 @@ fn sts(given: Option<String>, s3: Option<&str>, region: &str) -> io::Result<Stri
     let is_valid = |url: &String| {
         let parsed = url.parse::<ureq::http::Uri>();
         !url.contains(['@', '?', '#'])
-            && parsed.is_ok_and(|it| matches!(it.scheme_str(), Some("http" | "https")))
+            && parsed.is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")))
     };
     let why = "for web identity, set AWS_ENDPOINT_URL_STS to https://HOST[:PORT]";
     url.filter(is_valid).ok_or_else(|| Error::other(why))
@@ -134,7 +135,7 @@ fn process(command: &str) -> io::Result<Issuer> {
 fn container(url: String, variable: Lookup<'_>) -> io::Result<Issuer> {
     let is_near = |host: &str| {
         let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-        host == "localhost" || AGENTS.contains(&host) || address.is_ok_and(|it| it.is_loopback())
+        host == "localhost" || AGENTS.contains(&host) || address.is_ok_and(|ip| ip.is_loopback())
     };
     let is_allowed = url.parse::<ureq::http::Uri>().is_ok_and(|url| match url.scheme_str() {
         Some("http") => url.host().is_some_and(is_near),

@@ -35,7 +35,7 @@ pub struct Summary {
     pub roles: Vec<Role>,
 }
 
-/// The place of a key's newest record.
+/// The location of a key's newest record.
 #[derive(Clone, Copy, Debug)]
 pub struct Stored {
     revision: i64,
@@ -68,7 +68,9 @@ fn verify(file: &mut (impl Read + Seek), progress: &mut dyn FnMut(u64, u64)) -> 
         );
     }
     file.rewind()?;
-    let (length, mut hash, mut bytes) = (length - HASH, Sha256::new(), Vec::new());
+    let length = length - HASH;
+    let mut hash = Sha256::new();
+    let mut bytes = Vec::new();
     for done in (0..length).step_by(1 << 20) {
         progress(done, 2 * length);
         file.by_ref().take((length - done).min(1 << 20)).read_to_end(&mut bytes)?;
@@ -191,8 +193,8 @@ impl<R: Read + Seek> Snapshot<R> {
     /// work that is done, and all of it.
     pub fn open(mut file: R, memory: u64, progress: &mut dyn FnMut(u64, u64)) -> Result<Self> {
         let length = verify(&mut file, progress)?;
-        let (mut database, mut scan) =
-            (Database::open(file, length)?, Scan { memory, ..Scan::default() });
+        let mut database = Database::open(file, length)?;
+        let mut scan = Scan { memory, ..Scan::default() };
         let mut has_keys = false;
         database.buckets(&mut |database, bucket| {
             has_keys |= bucket.key == b"key";

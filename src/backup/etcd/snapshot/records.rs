@@ -14,7 +14,8 @@ pub(super) fn encode_revision(main: i64, change: u64) -> Vec<u8> {
 /// Returns the number of a revision, and whether it is marked as a deletion.
 pub(super) fn decode_revision(bytes: &[u8]) -> Option<(i64, bool)> {
     let (main, rest) = bytes.split_first_chunk()?;
-    let (main, mark) = (i64::from_be_bytes(*main), rest.strip_prefix(b"_")?.get(8..)?);
+    let main = i64::from_be_bytes(*main);
+    let mark = rest.strip_prefix(b"_")?.get(8..)?;
     (main >= 0 && matches!(mark, b"" | b"t")).then_some((main, mark == b"t"))
 }
 

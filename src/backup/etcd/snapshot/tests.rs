@@ -1,4 +1,5 @@
-//! The reader on damaged files with a matching hash. `tests/cluster/etcd/switch` has etcd's files.
+//! The reader on damaged files with a matching hash. `tests/cluster/etcd/switch.rs` has etcd's
+//! files.
 
 use super::records;
 use super::{Encoder, Error, Snapshot};
@@ -79,14 +80,14 @@ fn fuzzed_files_are_read_or_refused() {
     // The bytes of headers, elements and records, but not of padding and values.
     let is_structure =
         |&at: &usize| good[at.saturating_sub(8)..=at].iter().any(|b| ![0, 7].contains(b));
-    let places: Vec<usize> = (0..good.len() - 40).filter(is_structure).collect();
+    let positions: Vec<usize> = (0..good.len() - 40).filter(is_structure).collect();
     let rounds = if copycat_testkit::long() { 2_000_000 } else { 10_000 };
     let mut refused = 0;
     for seed in 0..rounds {
         let (mut rng, mut bad) = (Rng::new(seed), good.clone());
         let mut below = |limit: usize| usize::try_from(rng.below(limit as u64)).unwrap();
         for _ in 0..=below(3) {
-            let (at, width) = (places[below(places.len())], 1 << below(4));
+            let (at, width) = (positions[below(positions.len())], 1 << below(4));
             let number = [0, below(32), below(1 << 16), 1 << below(64), usize::MAX][below(5)];
             bad[at..at + width].copy_from_slice(&number.to_le_bytes()[..width]);
         }

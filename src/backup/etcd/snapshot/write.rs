@@ -68,14 +68,14 @@ impl Items for Records {
     fn write_value(&self, at: usize, to: &mut Vec<u8>) {
         let row = self.row(at);
         let read = (row.unread > 0 && self.failure.get().is_none()).then(|| self.lacking(at));
-        // After a failure, the piece is discarded.
+        // After a failure, the chunk is discarded.
         let value = read.and_then(|read| read.map_err(|why| self.failure.set(why)).ok());
         let whole = row.with(value.unwrap_or_else(|| vec![0; row.unread]));
         KeyValue::from(whole).encode(to).expect("a vector grows");
     }
 }
 
-/// The bytes of a snapshot, in pieces of a few pages or of one large value. A piece may wait for
+/// The bytes of a snapshot, in chunks of a few pages or of one large value. A chunk may wait for
 /// the disk. They end early after a [`failure`](Self::failure).
 pub struct Encoder {
     database: Writer,
@@ -125,11 +125,11 @@ impl Iterator for Encoder {
     type Item = Vec<u8>;
 
     fn next(&mut self) -> Option<Vec<u8>> {
-        let Some(piece) = self.database.next() else {
+        let Some(chunk) = self.database.next() else {
             return Some(self.hash.take()?.finalize().to_vec());
         };
         self.hash.take_if(|_| self.failure.get().is_some());
-        self.hash.as_mut()?.update(&piece);
-        Some(piece)
+        self.hash.as_mut()?.update(&chunk);
+        Some(chunk)
     }
 }

@@ -72,14 +72,14 @@ impl Issuer {
             Self::Put { name, url, audience, jwks, target } => {
                 let jwks = jwks.as_deref().map(read_keys).transpose()?;
                 let issuer = json!({ "url": url, "audience": audience, "jwks": jwks });
-                call(&target, ("PUT", &path(&name)), Some(issuer), line)
+                call(&target, "PUT", &path(&name), Some(issuer), line)
             }
-            Self::List(target) => call(&target, ("GET", "/issuers"), None, |all: &Issuers| {
+            Self::List(target) => call(&target, "GET", "/issuers", None, |all: &Issuers| {
                 let lines = Vec::from_iter(all.issuers.iter().map(line));
                 if lines.is_empty() { "There are no issuers.".into() } else { lines.join("\n") }
             }),
             Self::Delete { name, target } => {
-                call(&target, ("DELETE", &path(&name)), None, |_: &AuthChanged| {
+                call(&target, "DELETE", &path(&name), None, |_: &AuthChanged| {
                     format!("issuer {name} is deleted")
                 })
             }

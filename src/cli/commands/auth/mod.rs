@@ -1,4 +1,5 @@
-//! `copycat auth`
+//! `copycat auth`: turns authentication on and off, and manages roles, tokens and issuers through
+//! `/v1/auth`.
 
 mod issuer;
 mod token;
@@ -104,11 +105,13 @@ fn rule(text: &str) -> Result<(String, String), String> {
 /// Makes a call below `/v1/auth`, and prints its answer.
 fn call<T: DeserializeOwned>(
     target: &Target,
-    (method, path): (&str, &str),
+    method: &str,
+    path: &str,
     body: Option<Value>,
     text: impl FnOnce(&T) -> String,
 ) -> Result<(), Failure> {
-    let (path, body) = (format!("/v1/auth{path}"), body.map(|body| body.to_string().into_bytes()));
+    let path = format!("/v1/auth{path}");
+    let body = body.map(|body| body.to_string().into_bytes());
     let answer = target.client().call(&Call { body, ..Call::new(method, &path) })?;
     let printed = target.print(&answer.expect(&[200, 201])?.received()?, text);
     if method == "GET" { printed } else { out::of_change(printed) }
@@ -140,11 +143,11 @@ impl Auth {
         let switch = |enabled: bool| Some(json!({ "enabled": enabled }));
         let secret = |made: &AuthSwitched| made.token.clone().unwrap_or_default();
         match self.command {
-            Command::Enable(target) => call(&target, ("POST", ""), switch(true), secret),
+            Command::Enable(target) => call(&target, "POST", "", switch(true), secret),
             Command::Disable(target) => {
-                call(&target, ("POST", ""), switch(false), |_: &AuthSwitched| lines(&[]))
+                call(&target, "POST", "", switch(false), |_: &AuthSwitched| lines(&[]))
             }
-            Command::Whoami(target) => call(&target, ("GET", "/self"), None, |own: &Principal| {
+            Command::Whoami(target) => call(&target, "GET", "/self", None, |own: &Principal| {
                 let name = own.name.as_deref().unwrap_or_default();
                 let token = own
                     .id
@@ -158,16 +161,16 @@ impl Auth {
                 let rules: Value = keys.chain(locks).collect();
                 let role = json!({ "rules": rules, "sessions": sessions, "cluster": cluster });
                 let path = format!("/roles/{}", segment(name.as_bytes()));
-                call(&target, ("PUT", &path), Some(role), role_line)
+                call(&target, "PUT", &path, Some(role), role_line)
             }
             Command::Role(Role::List(target)) => {
-                call(&target, ("GET", "/roles"), None, |all: &Roles| {
+                call(&target, "GET", "/roles", None, |all: &Roles| {
                     lines(&Vec::from_iter(all.roles.iter().map(role_line)))
                 })
             }
             Command::Role(Role::Delete { name, target }) => {
                 let path = format!("/roles/{}", segment(name.as_bytes()));
-                call(&target, ("DELETE", &path), None, |_: &api::AuthChanged| {
+                call(&target, "DELETE", &path, None, |_: &api::AuthChanged| {
                     format!("role {name} is deleted")
                 })
             }

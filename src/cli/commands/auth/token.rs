@@ -120,7 +120,7 @@ impl Create {
         let listed = self.target.client().call(&Call::new("GET", "/v1/auth/tokens"));
         let all: Tokens = listed.and_then(|it| it.parse()).unwrap_or_default();
         let covers = |a: &BTreeMap<String, String>, b: &BTreeMap<String, String>| {
-            a.iter().all(|(name, it)| b.get(name) == Some(it))
+            a.iter().all(|(name, value)| b.get(name) == Some(value))
         };
         for other in all.tokens {
             if other.issuer == self.issuer
@@ -143,7 +143,7 @@ impl Create {
             "requests_per_second": self.requests_per_second,
         });
         let Some(issuer) = &self.issuer else {
-            return call(&self.target, ("POST", "/tokens"), Some(new), |it: &CreatedToken| {
+            return call(&self.target, "POST", "/tokens", Some(new), |it: &CreatedToken| {
                 it.token.clone()
             });
         };
@@ -153,9 +153,10 @@ impl Create {
             return Err(Failure::with_code(why, 2));
         }
         self.warn_of_overlap(&self.claims.iter().cloned().collect());
-        (new["issuer"], new["claims"]) = (json!(issuer), claims.into());
+        new["issuer"] = json!(issuer);
+        new["claims"] = claims.into();
         let said = |it: &CreatedToken| format!("token {} is bound to the issuer {issuer}", it.id);
-        call(&self.target, ("POST", "/tokens"), Some(new), said)
+        call(&self.target, "POST", "/tokens", Some(new), said)
     }
 }
 
@@ -163,17 +164,17 @@ impl Token {
     pub(super) fn run(self) -> Result<(), Failure> {
         match self {
             Self::Create(create) => create.run(),
-            Self::List(target) => call(&target, ("GET", "/tokens"), None, |all: &Tokens| {
+            Self::List(target) => call(&target, "GET", "/tokens", None, |all: &Tokens| {
                 lines(&Vec::from_iter(all.tokens.iter().map(long_line)))
             }),
             Self::Rotate { id, grace, ttl, target } => {
                 let asked = json!({ "grace": lease::text(grace), "ttl": ttl.map(lease::text) });
                 let path = format!("/tokens/{id}/rotate");
-                call(&target, ("POST", &path), Some(asked), |it: &RotatedToken| it.token.clone())
+                call(&target, "POST", &path, Some(asked), |it: &RotatedToken| it.token.clone())
             }
             Self::Revoke { id, target } => {
                 let said = |done: &AuthChanged| format!("token {id} is revoked at {}", done.index);
-                call(&target, ("DELETE", &format!("/tokens/{id}")), None, said)
+                call(&target, "DELETE", &format!("/tokens/{id}"), None, said)
             }
         }
     }

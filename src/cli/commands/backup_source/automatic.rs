@@ -1,7 +1,7 @@
 //! A state among the automatic backups and pieces at a target, and the ways around its faults.
 
 use crate::cli::Failure;
-use crate::cli::age::{self, Identities};
+use crate::cli::encryption::{self, Identities};
 use crate::cli::http::moment::Moment;
 use crate::cli::output::out;
 use copycat_backup::Files;
@@ -42,7 +42,8 @@ fn explain(archive: &Archive, among: Among, why: NoChoice) -> Failure {
              `copycat export --from-backup` and `copycat import`"
         ),
         (NoChoice::TooEarly(first), _) => {
-            let (index, time) = (first.index, time_text(first.time_ms));
+            let index = first.index;
+            let time = time_text(first.time_ms);
             format!("{at} has no state that old: its first is of {time}, index {index}")
         }
     })
@@ -60,7 +61,8 @@ impl Automatic {
         let archive = location.open().map_err(Failure::new)?;
         let choice = archive.choose(among, until).map_err(|why| explain(&archive, among, why))?;
         let chosen = Self { archive, choice };
-        let (to, reached) = (chosen.choice.file, chosen.choice.route.last());
+        let to = chosen.choice.file;
+        let reached = chosen.choice.route.last();
         let missing = chosen.files(identities).missing_after(reached.end().index);
         if reached.end().index < to.end().index {
             let missing = missing.unwrap_or_else(|| format!("{} is missing", location.of(to)));
@@ -90,7 +92,7 @@ impl Automatic {
         let Choice { file, onward, timeline, .. } = &self.choice;
         let tail = timeline.tails.get(&file.end().cluster);
         onward.len() > 1
-            || tail.and_then(|it| it.newest(|end| end.index > file.end().index)).is_some()
+            || tail.and_then(|chain| chain.newest(|end| end.index > file.end().index)).is_some()
     }
 
     /// Warns if the target has clusters whose tokens do not count for this state.
@@ -105,15 +107,16 @@ impl Automatic {
     }
 
     /// Returns the path or the URL of a file.
-    pub(super) fn place(&self, file: Link) -> String {
+    pub(super) fn location(&self, file: Link) -> String {
         self.archive.location().of(file)
     }
 
     /// Returns the failure of a route that ends early, with the file `last`.
     pub(super) fn broken(&self, why: &str, last: Link) -> Failure {
-        let (place, time) = (self.place(last), time_text(last.end().time_ms));
+        let location = self.location(last);
+        let time = time_text(last.end().time_ms);
         Failure::new(format!(
-            "{why}; to give up all changes after {time}, name the last file before it: {place}"
+            "{why}; to give up all changes after {time}, name the last file before it: {location}"
         ))
     }
 
@@ -123,7 +126,7 @@ impl Automatic {
         let plain = bytes.and_then(|bytes| identities.open(bytes)).map_err(BackupError::Io);
         match plain.and_then(|(_, bytes)| Reader::new(BufReader::new(bytes))?.count()) {
             Err(BackupError::Damaged { .. }) => true,
-            Err(BackupError::Io(error)) => age::is_damage(&error),
+            Err(BackupError::Io(error)) => encryption::is_damage(&error),
             Ok(_) | Err(BackupError::FutureFormat { .. }) => false,
         }
     }
@@ -131,8 +134,8 @@ impl Automatic {
     /// Returns the advice for damage in its backup.
     pub(super) fn advice(&self) -> Option<String> {
         let Choice { chain, route, .. } = &self.choice;
-        let (previous, index) =
-            (chain.backups.iter().rfind(|&&it| it < route.base)?, route.last().end().index);
+        let previous = chain.backups.iter().rfind(|&&it| it < route.base)?;
+        let index = route.last().end().index;
         let pieces = self.archive.pieces(previous.cluster, previous.index..index + 1);
         let chain = Chain { pieces: pieces.unwrap_or_default(), ..Chain::default() };
         let last = chain.follow(*previous, index).last();
@@ -143,6 +146,6 @@ impl Automatic {
             ),
             Link::Backup(_) => String::new(),
         };
-        Some(format!("the backup before it is {}{pieces}", self.place(Link::Backup(*previous))))
+        Some(format!("the backup before it is {}{pieces}", self.location(Link::Backup(*previous))))
     }
 }

@@ -1,12 +1,14 @@
 //! The backup that a command reads: a file, an S3 object, or a state at a target.
+//!
+//! The commands that verify, restore or export a backup share it. It needs no running cluster.
 
 mod automatic;
 
 pub(super) use automatic::time_text;
 
-use crate::cli::age::Identities;
+use crate::cli::encryption::Identities;
 use crate::cli::http::moment::Moment;
-use crate::cli::output::counted::Counted;
+use crate::cli::output::file_progress::Counted;
 use crate::cli::output::out;
 use crate::cli::{Failure, input};
 use automatic::Automatic;
@@ -97,8 +99,8 @@ impl Opened {
 
     /// Opens the backup with which a route begins.
     fn base(automatic: &Automatic, identities: &Identities) -> Result<Self, Failure> {
-        let (folder, base) =
-            (automatic.files(identities).archive.location(), automatic.choice.route.base);
+        let folder = automatic.files(identities).archive.location();
+        let base = automatic.choice.route.base;
         let opened = Self::at(folder, &base.to_string(), identities);
         let gone = || Failure::new(format!("{} does not exist", folder.of(base)));
         opened
@@ -180,7 +182,8 @@ impl Source {
         let (folder, file) = split(given)?;
         let named = file.as_deref().and_then(Link::parse);
         let plain = |backup: Opened, identities| {
-            let (name, scratch) = (backup.name.clone(), std::env::temp_dir());
+            let name = backup.name.clone();
+            let scratch = std::env::temp_dir();
             Self { name, backup, automatic: None, identities, scratch }
         };
         let single = |identities: &Identities| match (&folder, &file) {
@@ -227,8 +230,9 @@ impl Source {
     }
 
     fn of(automatic: Automatic, identities: Identities) -> Result<Self, Failure> {
-        let name = automatic.place(automatic.choice.route.last());
-        let (backup, scratch) = (Opened::base(&automatic, &identities)?, std::env::temp_dir());
+        let name = automatic.location(automatic.choice.route.last());
+        let backup = Opened::base(&automatic, &identities)?;
+        let scratch = std::env::temp_dir();
         Ok(Self { name, backup, automatic: Some(automatic), identities, scratch })
     }
 
@@ -295,8 +299,8 @@ impl Source {
 
     /// Looks at the first bytes, and puts them back.
     fn peek(&mut self, length: u64, test: fn(&[u8]) -> bool) -> Result<bool, Failure> {
-        let (mut rest, mut first) =
-            (std::mem::replace(&mut self.backup.bytes, Box::new(io::empty())), Vec::new());
+        let mut rest = std::mem::replace(&mut self.backup.bytes, Box::new(io::empty()));
+        let mut first = Vec::new();
         let read = rest.by_ref().take(length).read_to_end(&mut first);
         let failed =
             |e| Failure::new(format!("{}: the backup cannot be read: {e}", self.backup.name));
@@ -357,7 +361,8 @@ impl Source {
             io::copy(&mut bytes, &mut file)?;
             file.rewind().map(|()| file)
         });
-        let (name, scratch) = (&self.name, self.scratch.display());
+        let name = &self.name;
+        let scratch = self.scratch.display();
         let file = spooled
             .map_err(|e| Failure::new(format!("{name}: cannot write it to {scratch}: {e}")))?;
         read(Box::new(Counted::new(file, format!("reading {name}"), None)))

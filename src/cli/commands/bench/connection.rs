@@ -4,7 +4,7 @@
 use crate::cli::http::answer::{SERVED_BY, stranger};
 use crate::cli::http::trust::Trust;
 use crate::cli::{Endpoints, Failure};
-use copycat_runtime::{self as runtime, Socket, names};
+use copycat_runtime::{self as runtime, Socket, dns};
 use futures_lite::{AsyncRead, AsyncWrite};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
@@ -42,7 +42,8 @@ impl Connection {
     /// Creates a connection to an endpoint, `http[s]://HOST[:PORT][/PATH]`. It is opened by the
     /// first request.
     pub(super) fn new(endpoint: &str, cluster: &Endpoints) -> Self {
-        let (trust, bearer) = (&cluster.trust, cluster.bearer());
+        let trust = &cluster.trust;
+        let bearer = cluster.bearer();
         let (scheme, rest) = endpoint.trim_end_matches('/').split_once("://").unwrap_or_default();
         let (trust, port) = if scheme == "https" { (Some(trust.clone()), 443) } else { (None, 80) };
         let (host, base) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
@@ -67,7 +68,7 @@ impl Connection {
             self.sender = None;
         }
         if self.sender.is_none() {
-            let stream = names::SYSTEM.connect(&self.address).await.map_err(|e| self.failure(e))?;
+            let stream = dns::SYSTEM.connect(&self.address).await.map_err(|e| self.failure(e))?;
             let stream = Socket::new(stream);
             let sender = match &self.trust {
                 Some(trust) => {

@@ -1,4 +1,4 @@
-//! `copycat bench`
+//! `copycat bench`: puts load on a running cluster over HTTP, and measures rates and latencies.
 
 mod connection;
 
@@ -248,7 +248,8 @@ impl Bench {
         operation: Operation,
         phase: &Phase,
     ) -> Result<Times, Failure> {
-        let (mut client, mut random) = (self.connection(number), number as u64);
+        let mut client = self.connection(number);
+        let mut random = number as u64;
         let mut times = Times { all: histogram()?, errors: 0, error: None };
         while !phase.over.load(Ordering::Relaxed) {
             let begin = Instant::now();
@@ -281,7 +282,8 @@ impl Bench {
             Ok(begin.elapsed())
         };
         let all = try_join_all((0..usize::from(clients)).map(|number| {
-            let (this, phase) = (self.clone(), phase.clone());
+            let this = self.clone();
+            let phase = phase.clone();
             runtime::spawn(async move { this.client(number, operation, &phase).await })
         }));
         let (took, all) = runtime::block_on(try_join(clock, all))?;
@@ -358,7 +360,7 @@ impl Bench {
             this.clean_up()?;
         }
         this.print(&done)?;
-        if let Some(warning) = crate::cli::build::warning() {
+        if let Some(warning) = crate::cli::build_warning::warning() {
             out::note(format_args!("warning: {warning}"));
         }
         match done.iter().find_map(|row| row.error.as_ref()) {
@@ -397,7 +399,8 @@ impl Bench {
     fn print(&self, rows: &[Row]) -> Result<(), Failure> {
         if self.target.output == Format::Json {
             let rows: Vec<Value> = rows.iter().map(Row::json).collect();
-            let (keys, size) = (self.keys, self.value_size);
+            let keys = self.keys;
+            let size = self.value_size;
             return out::line(format_args!(
                 "{:#}",
                 json!({ "keys": keys, "value_size": size, "rows": rows })
@@ -408,10 +411,13 @@ impl Bench {
             "OPERATION", "CLIENTS", "PER S", "P50 MS", "P99 MS", "MAX MS", "ERRORS"
         );
         for row in rows {
-            let (p50, p99, max) =
-                (row.milliseconds(0.5), row.milliseconds(0.99), row.milliseconds(1.0));
-            let (name, clients, rate, errors) =
-                (row.operation.name(), row.clients, row.rate(), row.errors);
+            let p50 = row.milliseconds(0.5);
+            let p99 = row.milliseconds(0.99);
+            let max = row.milliseconds(1.0);
+            let name = row.operation.name();
+            let clients = row.clients;
+            let rate = row.rate();
+            let errors = row.errors;
             let _ = write!(
                 text,
                 "\n{name:<11} {clients:>7} {rate:>10.0} {p50:>9.2} {p99:>9.2} {max:>9.2} \

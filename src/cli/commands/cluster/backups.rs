@@ -20,7 +20,8 @@ pub(in crate::cli) fn summary(status: &BackupStatus) -> String {
     let mut parts = vec![format!("{overdue}every {}", time(status.every_ms))];
     parts.push(match &status.last {
         Some(last) => {
-            let (age, location) = (age(last.age_ms), escape::field(&last.location));
+            let age = age(last.age_ms);
+            let location = escape::field(&last.location);
             let which = if last.lacks_keys { "one has no keys, and" } else { "good one" };
             format!("the last {which} is {age} old (server {}, {location})", last.server)
         }
@@ -35,7 +36,8 @@ pub(in crate::cli) fn summary(status: &BackupStatus) -> String {
     parts.push(format!("{behind}a loss of all servers would lose {loss}"));
     parts.extend(status.running_on.map(|server| format!("server {server} is taking one")));
     parts.extend(status.failure.as_ref().map(|failure| {
-        let (age, error) = (age(failure.age_ms), escape::field(&failure.error));
+        let age = age(failure.age_ms);
+        let error = escape::field(&failure.error);
         format!("attempt {} failed {age} ago on server {}: {error}", failure.count, failure.server)
     }));
     parts.extend(status.shipping_failures.iter().map(|failure| {

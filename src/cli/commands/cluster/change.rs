@@ -117,7 +117,7 @@ impl Demote {
         let client = self.how.client();
         let to = match self.to {
             Some(to) => to,
-            None => match member(&look(&client)?.typed, self.id) {
+            None => match member(&fetch_cluster(&client)?.typed, self.id) {
                 Some(member) if member.member_type == "reserve" => MemberType::Reserve,
                 _ => MemberType::Passive,
             },
@@ -148,7 +148,7 @@ impl Leave {
     }
 }
 
-fn look(client: &Client) -> Result<Received<ClusterView>, Failure> {
+fn fetch_cluster(client: &Client) -> Result<Received<ClusterView>, Failure> {
     client.call(&Call::new("GET", "/v1/cluster"))?.expect(&[200])?.received()
 }
 
@@ -162,12 +162,12 @@ fn caught_up(
     client: &Client,
     id: u64,
     mut after: Received<ClusterView>,
-    patience: Duration,
+    retry_time: Duration,
 ) -> Result<Received<ClusterView>, Failure> {
     let changed = after.configuration_index;
     let begun = Instant::now();
     while member(&after, id).is_some_and(|m| m.becoming.is_some()) {
-        if begun.elapsed() > patience {
+        if begun.elapsed() > retry_time {
             // The change was accepted, so this is not a failure without effect, whatever happens
             // later.
             let text =
@@ -176,7 +176,7 @@ fn caught_up(
         }
         thread::sleep(LOOK);
         // The server may be down for a moment, or may not know of the change yet.
-        if let Ok(seen) = look(client)
+        if let Ok(seen) = fetch_cluster(client)
             && seen.configuration_index >= changed
         {
             after = seen;
@@ -190,7 +190,7 @@ fn led_without(client: &Client, id: u64) -> Option<Received<ClusterView>> {
     const ELECTION: Duration = Duration::from_secs(10);
     let begun = Instant::now();
     while begun.elapsed() < ELECTION {
-        if let Ok(seen) = look(client)
+        if let Ok(seen) = fetch_cluster(client)
             && seen.leader.is_some_and(|leader| leader != id)
         {
             return member(&seen, id).is_none().then_some(seen);
@@ -208,7 +208,7 @@ impl How {
     /// Makes a change based on the current configuration. If that changes in the meantime, nothing
     /// is done.
     fn change(&self, client: &Client, id: u64, change: &Change) -> Result<(), Failure> {
-        let before = look(client)?;
+        let before = fetch_cluster(client)?;
         let configuration = before.configuration_index;
         let path = format!("/v1/cluster/members/{id}");
         let call = match change {
@@ -259,8 +259,9 @@ impl Transfer {
 
 impl Priority {
     pub(super) fn run(self) -> Result<(), Failure> {
-        let (client, Self { id, priority, .. }) = (self.target.client(), &self);
-        let configuration = look(&client)?.configuration_index;
+        let client = self.target.client();
+        let Self { id, priority, .. } = &self;
+        let configuration = fetch_cluster(&client)?.configuration_index;
         let body = json!({ "priority": priority, "configuration": configuration }).to_string();
         let path = format!("/v1/cluster/members/{id}");
         let call = Call { body: Some(body.into_bytes()), ..Call::new("PATCH", &path) };
@@ -304,12 +305,12 @@ mod tests {
         };
         let becoming: Received<ClusterView> =
             serde_json::from_value(cluster(9, Some("active"))).expect("a view");
-        let look_at = |server: &str, patience| {
+        let look_at = |server: &str, retry_time| {
             caught_up(
                 &how(&[server]).client(),
                 4,
                 becoming.clone(),
-                Duration::from_millis(patience),
+                Duration::from_millis(retry_time),
             )
         };
         let seen = look_at(&serving(1, "200 OK", &cluster(9, None).to_string()), 60_000)

@@ -21,7 +21,8 @@ pub(in crate::cli) fn read(client: &Client) -> Vec<DiskUsage> {
 pub(in crate::cli) fn of(server: &ServerView) -> Vec<DiskUsage> {
     let mut all = server.disks.clone();
     for disk in &mut all {
-        (disk.summary, disk.remedy) = (escape::field(&disk.summary), escape::field(&disk.remedy));
+        disk.summary = escape::field(&disk.summary);
+        disk.remedy = escape::field(&disk.remedy);
     }
     all
 }
@@ -44,7 +45,8 @@ pub(in crate::cli) fn damage(disk: &DiskUsage) -> impl Iterator<Item = String> {
 pub(in crate::cli) fn lost(all: &[DiskUsage], leader: Option<u64>) -> Option<String> {
     let own = all.iter().max_by_key(|it| (Some(it.server) == leader, it.lost_values))?;
     (own.lost_values > 0).then(|| {
-        let (count, keys) = (own.lost_values, naming(&own.lost_keys));
+        let count = own.lost_values;
+        let keys = naming(&own.lost_keys);
         format!("values that are lost, because they were damaged on every member: {count}{keys}")
     })
 }

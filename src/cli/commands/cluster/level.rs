@@ -46,9 +46,9 @@ pub(super) fn pending(level: u64, details: &cluster::Level) -> String {
     }
 }
 
-fn line(told: &cluster::Level) -> String {
-    let held = if told.held { " (held)" } else { "" };
-    format!("feature level {}{held}{}", told.level, pending(told.level, told))
+fn line(level: &cluster::Level) -> String {
+    let held = if level.held { " (held)" } else { "" };
+    format!("feature level {}{held}{}", level.level, pending(level.level, level))
 }
 
 impl Level {

@@ -1,12 +1,13 @@
-//! `copycat cluster`
+//! `copycat cluster`: shows a cluster, and changes its members, its settings and its feature level
+//! over HTTP. `backups`, `disks`, `usage`, `view` and `zones` turn responses into text.
 
 pub(super) mod backups;
 mod change;
 pub(in crate::cli) mod disks;
 mod level;
+pub(super) mod quota_usage;
 mod settings;
 mod status;
-pub(super) mod usage;
 mod view;
 pub(in crate::cli) mod zones;
 

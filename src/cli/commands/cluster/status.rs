@@ -2,7 +2,7 @@
 
 use super::disks;
 use super::view::{self, cell, optional_cell};
-use super::{backups, usage, zones};
+use super::{backups, quota_usage, zones};
 use crate::cli::commands::history;
 use crate::cli::http::client::{Call, Client};
 use crate::cli::http::received::Received;
@@ -24,7 +24,7 @@ const VIEW: &str = "/v1/cluster/view";
 /// The pause between two looks of `--watch`.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The time that a server has to answer. It waits up to three seconds for the others.
-const PATIENCE: Duration = Duration::from_secs(6);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(6);
 /// The time for which a missing leader is taken for a change of leaders.
 const ELECTION: Duration = Duration::from_secs(2);
 const NOBODY: &str = "there is no leader: a majority of the servers must run and reach each other";
@@ -108,7 +108,7 @@ impl Seen {
                 whose: Whose::Leader,
                 level: super::level::details(client),
                 // A server with another state machine has no quotas.
-                quotas: usage::read(client).ok(),
+                quotas: quota_usage::read(client).ok(),
                 history: history::extent(client).ok(),
                 ..Self::default()
             });
@@ -142,29 +142,30 @@ impl Seen {
 
     /// Returns the view for programs. Without a leader, the status of the members is unknown.
     fn json(&self) -> Value {
-        let mut told = self.sent.clone();
+        let mut result_json = self.sent.clone();
         if self.whose == Whose::Leader {
-            told["level_used"] = json!(self.level.as_ref().map(|it| it.used));
-            told["level_finalizes_at"] = json!(self.level.as_ref().map(|it| &it.finalizes_at));
+            result_json["level_used"] = json!(self.level.as_ref().map(|it| it.used));
+            result_json["level_finalizes_at"] =
+                json!(self.level.as_ref().map(|it| &it.finalizes_at));
         }
         if let Some(quotas) = &self.quotas {
-            told["quotas"] = quotas.json.clone();
+            result_json["quotas"] = quotas.json.clone();
         }
         if let Some(extent) = &self.history {
-            told["history"] = extent.json.clone();
+            result_json["history"] = extent.json.clone();
         }
         if let Some(status) = &self.backup {
-            told["backup"] = json!(status);
+            result_json["backup"] = json!(status);
         }
-        told["disks"] = json!(self.disks);
-        told["seen_by"] = json!(self.by);
-        told["leader_view"] = json!(self.whose == Whose::Leader);
-        told["majority_heard_ms"] = json!(self.age());
-        let members = told["members"].as_array_mut().into_iter().flatten();
+        result_json["disks"] = json!(self.disks);
+        result_json["seen_by"] = json!(self.by);
+        result_json["leader_view"] = json!(self.whose == Whose::Leader);
+        result_json["majority_heard_ms"] = json!(self.age());
+        let members = result_json["members"].as_array_mut().into_iter().flatten();
         members
             .filter(|_| self.whose == Whose::Leaderless)
             .for_each(|m| m["status"] = json!("unknown"));
-        told
+        result_json
     }
 
     fn source(&self) -> String {
@@ -198,7 +199,8 @@ impl Seen {
     }
 
     fn table(&self) -> String {
-        let (cluster, mut text) = (&self.cluster, String::new());
+        let cluster = &self.cluster;
+        let mut text = String::new();
         let ClusterView { term, level, .. } = *cluster;
         let id = optional_cell(cluster.cluster_id.as_ref());
         let leader = optional_cell(cluster.leader);
@@ -229,7 +231,7 @@ impl Seen {
                 optional_cell(m.match_index),
                 optional_cell(m.lag.filter(|_| m.member_type != "reserve")),
                 optional_cell(m.heard_ms.map(|ms| format!("{} ago", milliseconds(ms)))),
-                optional_cell(self.server(m.id).map(|it| &it.version)),
+                optional_cell(self.server(m.id).map(|server| &server.version)),
             ]
         });
         let rows = std::iter::once(heads).chain(rows);
@@ -261,7 +263,7 @@ impl Seen {
             let _ = writeln!(text, "server {} {trouble}", one.id);
         }
         if let Some(quotas) = &self.quotas {
-            let _ = writeln!(text, "quota usage: {}", usage::summary(quotas));
+            let _ = writeln!(text, "quota usage: {}", quota_usage::summary(quotas));
         }
         if let Some(extent) = &self.history {
             let _ = writeln!(text, "history: {}", history::summary(extent));
@@ -300,7 +302,7 @@ fn milliseconds(ms: u64) -> String {
 
 impl Status {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
-        let client = self.target.client().with_timeout(PATIENCE);
+        let client = self.target.client().with_timeout(REPLY_TIMEOUT);
         if !self.watch {
             let seen = Seen::settled(&client)?;
             match self.target.output {

@@ -50,9 +50,9 @@ impl Tolerance {
         let voters = || cluster.members.iter().filter(|m| m.member_type == "active");
         // It answers heartbeats, but neither votes nor counts for a commit.
         let has_lost = |m: &MemberView| {
-            servers
-                .iter()
-                .any(|one| one.id == m.id && one.server.as_ref().is_some_and(|it| it.log_lost))
+            servers.iter().any(|one| {
+                one.id == m.id && one.server.as_ref().is_some_and(|server| server.log_lost)
+            })
         };
         let is_full = |m: &MemberView| m.disk_full == Some(true);
         // Those with full disks are counted below.
@@ -114,12 +114,12 @@ mod tests {
     #[test]
     fn status_shows_tolerated_failures() {
         let (up, down) = ("available", "unavailable");
-        let told = |voters: &[&str]| Tolerance::of(&cluster(voters), &[]).to_string();
-        assert_eq!(told(&[up]), "1 of 1 voters available, can lose 0");
-        assert_eq!(told(&[up, up, up]), "3 of 3 voters available, can lose 1");
-        assert_eq!(told(&[up, up, down]), "2 of 3 voters available, can lose 0");
+        let outcome = |voters: &[&str]| Tolerance::of(&cluster(voters), &[]).to_string();
+        assert_eq!(outcome(&[up]), "1 of 1 voters available, can lose 0");
+        assert_eq!(outcome(&[up, up, up]), "3 of 3 voters available, can lose 1");
+        assert_eq!(outcome(&[up, up, down]), "2 of 3 voters available, can lose 0");
         assert_eq!(
-            told(&[up, down]),
+            outcome(&[up, down]),
             "1 of 2 voters available, which is not a majority: nothing is written"
         );
         let mut stuck = cluster(&[up, up, up]);

@@ -5,7 +5,7 @@ use copycat_api::cluster::ClusterView;
 
 /// Returns the members' zones in the order of their ids, unless none has one.
 pub(in crate::cli) fn of(cluster: &ClusterView) -> Option<Vec<String>> {
-    let zones = || cluster.members.iter().map(|it| &it.zone);
+    let zones = || cluster.members.iter().map(|member| &member.zone);
     zones().any(|zone| !zone.is_empty()).then(|| zones().map(cell).collect())
 }
 

@@ -1,4 +1,5 @@
-//! `copycat completions`
+//! `copycat completions`: prints the completion script of a shell. clap generates it, and the
+//! `names` scripts beside this file extend it.
 
 use super::shell::Completion;
 use crate::cli::output::out;

@@ -1,6 +1,7 @@
-//! `copycat dev`
+//! `copycat dev`: runs all servers of a cluster in this process, for trying things out.
+//! `existing_data` finds the cluster of an earlier run.
 
-mod kept;
+mod existing_data;
 
 use super::cert;
 use super::server::Tuning;
@@ -15,7 +16,7 @@ use copycat::Server;
 use copycat::Tls;
 use copycat_server::{Storage, allow_new_cluster};
 use copycat_store::Store;
-use kept::{Kept, Moved};
+use existing_data::{ExistingData, Moved};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
@@ -63,7 +64,7 @@ pub(in crate::cli) struct Dev {
 }
 
 /// The number and the addresses of one of the servers.
-struct Place {
+struct ServerAddresses {
     id: u64,
     http: SocketAddr,
     peer: SocketAddr,
@@ -73,7 +74,8 @@ struct Place {
 /// Parses the etcd address of the first server, which leaves a port for each of the others.
 fn etcd_address(text: &str) -> Result<SocketAddr, String> {
     let local = |port: u16| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let (address, last) = (text.parse().map(local).or_else(|_| text.parse()), u16::MAX - MOST);
+    let address = text.parse().map(local).or_else(|_| text.parse());
+    let last = u16::MAX - MOST;
     let address = address.ok().filter(|at| (1..=last).contains(&at.port()));
     address.ok_or_else(|| format!("give a port from 1 to {last}, or IP:PORT as in 127.0.0.1:2379"))
 }
@@ -89,9 +91,9 @@ fn dialable(at: SocketAddr) -> SocketAddr {
 
 impl Dev {
     /// Returns the servers of the existing cluster, or of a new one.
-    fn places(&self, kept: &Kept) -> Result<Vec<Place>, Failure> {
+    fn all_addresses(&self, existing: &ExistingData) -> Result<Vec<ServerAddresses>, Failure> {
         let ids: Vec<u64> =
-            kept.own().unwrap_or_else(|| (1..=u64::from(self.servers.unwrap_or(3))).collect());
+            existing.own().unwrap_or_else(|| (1..=u64::from(self.servers.unwrap_or(3))).collect());
         if self.servers.is_some_and(|servers| usize::from(servers) != ids.len()) {
             return Err(Failure::with_code(
                 format!(
@@ -109,14 +111,15 @@ impl Dev {
                 .and_then(|offset| self.http.port().checked_add(offset))
                 .filter(|_| self.http.port() != 0)
         };
-        let place = |id: u64| {
+        let addresses = |id: u64| {
             let http = SocketAddr::new(self.http.ip(), port(id, 0)?);
             let offset = http.port() - self.http.port();
             let etcd = self.etcd.map(|first| SocketAddr::new(first.ip(), first.port() + offset));
-            Some(Place { id, http, etcd, peer: self.dialled(port(id, PEER_PORTS)?) })
+            Some(ServerAddresses { id, http, etcd, peer: self.dialled(port(id, PEER_PORTS)?) })
         };
-        let places: Option<Vec<Place>> = ids.iter().map(|&id| place(id)).collect();
-        places.ok_or_else(|| {
+        let all_addresses: Option<Vec<ServerAddresses>> =
+            ids.iter().map(|&id| addresses(id)).collect();
+        all_addresses.ok_or_else(|| {
             let most = u64::from(u16::MAX - PEER_PORTS) - ids.iter().max().unwrap_or(&1) + 1;
             Failure::with_code(format!("--http {}: choose a port from 1 to {most}", self.http), 2)
         })
@@ -150,29 +153,34 @@ impl Dev {
         let hangups = signals::Hangups::defer()?;
         self.logs.start_brief()?;
         limits::raise_open_files();
-        let kept = Kept::read(&self.data)?;
-        let (kept, old) = if self.reset { (Kept::default(), Some(kept)) } else { (kept, None) };
-        let places = self.places(&kept)?;
+        let existing = ExistingData::read(&self.data)?;
+        let (existing, old) =
+            if self.reset { (ExistingData::default(), Some(existing)) } else { (existing, None) };
+        let all_addresses = self.all_addresses(&existing)?;
         self.tuning.tokens.check()?;
         let tls = self.protect()?;
         // All ports are checked before a directory is created, so that a port in use leaves nothing
         // half-made.
-        are_free(&places)?;
+        are_free(&all_addresses)?;
         if let Some(old) = old {
             old.delete(&self.data)?;
-            let allow = |it: &Place| allow_new_cluster(kept::directory(&self.data, it.id));
-            places.iter().try_for_each(allow)?;
+            let allow = |it: &ServerAddresses| {
+                allow_new_cluster(existing_data::directory(&self.data, it.id))
+            };
+            all_addresses.iter().try_for_each(allow)?;
         }
-        let now: Vec<(u64, String)> =
-            places.iter().map(|place| (place.id, place.peer.to_string())).collect();
-        let (members, moved) =
-            (kept.members().unwrap_or_else(|| now.clone()), Moved::new(&kept, &now));
+        let now: Vec<(u64, String)> = all_addresses
+            .iter()
+            .map(|addresses| (addresses.id, addresses.peer.to_string()))
+            .collect();
+        let members = existing.members().unwrap_or_else(|| now.clone());
+        let moved = Moved::new(&existing, &now);
         // Made first, so that signals are handled as soon as a server runs.
         let reload = Reload::new(tls.clone());
         let mut servers = Vec::new();
-        for Place { id, http, peer, etcd } in &places {
+        for ServerAddresses { id, http, peer, etcd } in &all_addresses {
             let mut server = Server::<Store>::builder(*id)
-                .storage(Storage::Mapped(kept::directory(&self.data, *id)))
+                .storage(Storage::Mapped(existing_data::directory(&self.data, *id)))
                 .transport(moved.clone())
                 .http_address(http.to_string())
                 .advertise_http(self.dialled(http.port()).to_string())
@@ -191,13 +199,13 @@ impl Dev {
                 server =
                     server.etcd_address(at.to_string()).advertise_etcd(dialable(at).to_string());
             }
-            let server = self.tuning.apply(server, places.len() as u64)?;
+            let server = self.tuning.apply(server, all_addresses.len() as u64)?;
             servers.push(server.bootstrap(members.clone())?);
         }
         let stoppers = servers.iter().map(Server::stopper).collect();
         allocator::purge_now_and_then();
         signals::serve(hangups, stoppers, reload.on_hangup())?;
-        if let Some(Place { http, peer, .. }) = places.first() {
+        if let Some(ServerAddresses { http, peer, .. }) = all_addresses.first() {
             let etcd = self.etcd.map(|at| at.to_string());
             self.ports.warn(&http.to_string(), &peer.to_string(), None, etcd.as_deref());
         }
@@ -205,17 +213,20 @@ impl Dev {
             Some(files) => ("https", format!(" --cacert {}", files.ca.display())),
             None => ("http", String::new()),
         };
-        let url = |place: &Place| format!("{scheme}://{}", self.dialled(place.http.port()));
-        let urls: Vec<String> = places.iter().map(url).collect();
-        let (url, all) = (urls.first().cloned().unwrap_or_default(), urls.join("  "));
+        let url = |addresses: &ServerAddresses| {
+            format!("{scheme}://{}", self.dialled(addresses.http.port()))
+        };
+        let urls: Vec<String> = all_addresses.iter().map(url).collect();
+        let url = urls.first().cloned().unwrap_or_default();
+        let all = urls.join("  ");
         // The servers run whether or not anybody reads this.
         let _ = out::line(format_args!(
             "{} servers, data in {}. Ctrl-C stops them.\nAPI   {all}\nOpen  {url}/\n\
              Try   curl{ca} -X PUT {url}/v1/kv/hello -d world\n      curl{ca} {url}/v1/kv/hello",
-            places.len(),
+            all_addresses.len(),
             self.data.display()
         ));
-        if let Some(at) = places.first().and_then(|place| place.etcd).map(dialable) {
+        if let Some(at) = all_addresses.first().and_then(|addresses| addresses.etcd).map(dialable) {
             let _ =
                 out::line(format_args!("      etcdctl{ca} --endpoints {scheme}://{at} get hello"));
         }
@@ -245,17 +256,19 @@ fn replay(file: &Path, http: SocketAddr) -> Result<(), Failure> {
     async_std::task::block_on(incident.serve(listener.into())).map_err(Failure::new)
 }
 
-fn are_free(places: &[Place]) -> Result<(), Failure> {
+fn are_free(all_addresses: &[ServerAddresses]) -> Result<(), Failure> {
     // Kept open until all addresses were tried.
     let mut bound = Vec::new();
-    for place in places {
-        let own = [("HTTP", place.http, "--http"), ("peer", place.peer, "--http")];
-        for (what, at, flag) in own.into_iter().chain(place.etcd.map(|at| ("etcd", at, "--etcd"))) {
+    for addresses in all_addresses {
+        let own = [("HTTP", addresses.http, "--http"), ("peer", addresses.peer, "--http")];
+        for (what, at, flag) in
+            own.into_iter().chain(addresses.etcd.map(|at| ("etcd", at, "--etcd")))
+        {
             bound.push(TcpListener::bind(at).map_err(|e| {
                 Failure::new(format!(
                     "cannot listen on the {what} address {at} of server {}: {e}; stop what listens \
                      there, or choose another {flag}",
-                    place.id
+                    addresses.id
                 ))
             })?);
         }

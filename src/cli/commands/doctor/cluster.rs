@@ -49,9 +49,10 @@ impl Seen {
 
 /// Returns the difference between the time of an answer and now.
 fn apart(answer: &Answer) -> Duration {
-    let (now, told) = (SystemTime::now(), answer.header("date"));
-    let told = told.and_then(|date| httpdate::parse_http_date(date).ok()).unwrap_or(now);
-    told.duration_since(now).unwrap_or_else(|earlier| earlier.duration())
+    let now = SystemTime::now();
+    let reported = answer.header("date");
+    let reported = reported.and_then(|date| httpdate::parse_http_date(date).ok()).unwrap_or(now);
+    reported.duration_since(now).unwrap_or_else(|earlier| earlier.duration())
 }
 
 /// Asks a member about itself.
@@ -65,7 +66,10 @@ fn ask(cluster: &Endpoints, member: &MemberView) -> Seen {
     };
     let server = client.attempt(&Call::new("GET", "/v1/server"), TIME);
     match server.and_then(|answer| answer.expect(&[200])).and_then(|a| Ok((Some(a.parse()?), a))) {
-        Ok((server, answer)) => (seen.server, seen.apart) = (server, apart(&answer)),
+        Ok((server, answer)) => {
+            seen.server = server;
+            seen.apart = apart(&answer);
+        }
         Err(failure) => return Seen { trouble: Some(failure.text), ..seen },
     }
     seen.limits = limits::read(&client, TIME).unwrap_or_default();
@@ -144,7 +148,8 @@ fn leader(cluster: &ClusterView, seen: &[Seen]) -> Finding {
 
 /// Returns a finding about a member that does not answer, or is not ready.
 fn silent(one: &Seen, all: &[Seen]) -> Option<Finding> {
-    let (id, why) = (one.id(), one.trouble.as_ref()?);
+    let id = one.id();
+    let why = one.trouble.as_ref()?;
     let voters = || all.iter().filter(|one| one.votes());
     let answering = voters().filter(|one| one.server.is_some()).count();
     if one.server.is_some() {
@@ -226,10 +231,10 @@ fn versions(cluster: &ClusterView, seen: &[Seen]) -> Finding {
 }
 
 /// Returns a finding about a feature level that is not in use yet.
-fn unfinalized(told: &cluster::Level) -> Option<Finding> {
-    let cluster::Level { level, used, .. } = told;
+fn unfinalized(reported: &cluster::Level) -> Option<Finding> {
+    let cluster::Level { level, used, .. } = reported;
     let text = format!("feature level {level} is not finalized: fixes above level {used} are off");
-    let remedy = match &told.finalizes_at {
+    let remedy = match &reported.finalizes_at {
         Some(at) => format!(
             "the leader finalizes it at {at}; to do so now: copycat cluster level --finalize; to \
              keep the way back open: copycat cluster level {used}"
@@ -401,17 +406,18 @@ mod tests {
 
     #[test]
     fn what_would_be_better_is_named() {
-        let told =
+        let reported =
             |finding: Finding| format!("{} → {}", finding.text, finding.remedy.unwrap_or_default());
         assert!(
-            told(voters(&three()[..2])).starts_with("2 voters can lose 0, no more than 1 could → ")
+            reported(voters(&three()[..2]))
+                .starts_with("2 voters can lose 0, no more than 1 could → ")
         );
         let mut all = three();
         server(&mut all[1]).version = "0.0.1".into();
-        assert!(told(versions(&led(), &all)).contains("0.0.1 and"));
+        assert!(reported(versions(&led(), &all)).contains("0.0.1 and"));
         all[2].apart = Duration::from_secs(60);
-        assert!(told(clocks(&all)).contains("server 3 by 60 s"));
-        let hosts = |hosts: [&str; 2]| addresses(&hosts.map(|host| seen(1, host))).map(told);
+        assert!(reported(clocks(&all)).contains("server 3 by 60 s"));
+        let hosts = |hosts: [&str; 2]| addresses(&hosts.map(|host| seen(1, host))).map(reported);
         assert!(hosts(["127.0.0.1:1", "b:1"]).expect("a fault").contains("--advertise-http"));
         assert!(hosts(["a:1", "a:2"]).expect("advice").contains("fail with it"));
     }

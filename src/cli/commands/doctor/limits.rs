@@ -21,12 +21,16 @@ pub(super) fn findings(servers: &[(Option<u64>, Vec<Usage>)]) -> Vec<Finding> {
     let percent = |it: &Usage| it.used.saturating_mul(100) / it.bound;
     all.retain(|it| it.limit.warns_from().is_some());
     all.sort_by_key(|it| Reverse(percent(it)));
-    let text = |it: &Usage| {
-        let show = |n| if it.limit.is_size() { ByteSize(n).to_string() } else { n.to_string() };
-        let (row, used, bound) = (it.limit.row(), show(it.used), show(it.bound));
-        let server = servers.iter().find(|(_, all)| row.scope == "server" && all.contains(it));
-        let at = server.and_then(|it| it.0).map_or(String::new(), |id| format!(" at server {id}"));
-        format!("{}{at}: {used} of {bound} ({}%)", row.what, percent(it))
+    let text = |usage: &Usage| {
+        let show = |n| if usage.limit.is_size() { ByteSize(n).to_string() } else { n.to_string() };
+        let row = usage.limit.row();
+        let used = show(usage.used);
+        let bound = show(usage.bound);
+        let server = servers.iter().find(|(_, all)| row.scope == "server" && all.contains(usage));
+        let at = server
+            .and_then(|server| server.0)
+            .map_or(String::new(), |id| format!(" at server {id}"));
+        format!("{}{at}: {used} of {bound} ({}%)", row.what, percent(usage))
     };
     let full = all.iter().filter(|it| Some(percent(it)) >= it.limit.warns_from());
     let found: Vec<_> =

@@ -42,7 +42,7 @@ pub(super) fn findings(data: Option<&Path>) -> Machine {
     let directory = data.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
     findings.extend(file_system(directory));
     if let Ok(space) = statvfs(directory) {
-        findings.push(room(
+        findings.push(free_space(
             directory,
             space.f_bavail * space.f_frsize,
             space.f_blocks * space.f_frsize,
@@ -71,11 +71,11 @@ fn files(most: Option<u64>) -> Finding {
 
 /// Returns a finding about a file system that does not keep data as a local disk does.
 fn file_system(directory: &Path) -> Option<Finding> {
-    let place = directory.display();
+    let shown_path = directory.display();
     // The numbers of statfs(2).
     let (what, remedy) = match platform::file_system(directory)? {
         0x0102_1994 | 0x8584_58f6 => {
-            let text = format!("{place} is in memory: nothing there survives a restart");
+            let text = format!("{shown_path} is in memory: nothing there survives a restart");
             return Some(Finding::fault("disk", text, "use a directory on a disk"));
         }
         0x794c_7630 => (
@@ -90,12 +90,13 @@ fn file_system(directory: &Path) -> Option<Finding> {
         ),
         _ => return None,
     };
-    Some(Finding::advice("disk", format!("{place} is {what}"), remedy))
+    Some(Finding::advice("disk", format!("{shown_path} is {what}"), remedy))
 }
 
-fn room(directory: &Path, free: u64, all: u64) -> Finding {
-    let (place, gib) = (directory.display(), |bytes: u64| bytes as f64 / f64::from(1 << 30));
-    let text = format!("{:.1} of {:.1} GiB are free in {place}", gib(free), gib(all));
+fn free_space(directory: &Path, free: u64, all: u64) -> Finding {
+    let shown_path = directory.display();
+    let gib = |bytes: u64| bytes as f64 / f64::from(1 << 30);
+    let text = format!("{:.1} of {:.1} GiB are free in {shown_path}", gib(free), gib(all));
     if free < LITTLE {
         let remedy = "free up space: the log needs it for snapshots and compaction";
         return Finding::advice("disk", text, remedy);
@@ -105,7 +106,9 @@ fn room(directory: &Path, free: u64, all: u64) -> Finding {
 
 /// Returns how long small flushes take, in rising order.
 fn flushes(directory: &Path) -> io::Result<Vec<Duration>> {
-    let (mut file, begun, mut times) = (platform::unnamed(directory)?, Instant::now(), Vec::new());
+    let mut file = platform::unnamed(directory)?;
+    let begun = Instant::now();
+    let mut times = Vec::new();
     // As the log does, which is written into space that is there already.
     file.write_all(&vec![0; FLUSHED * 16])?;
     file.sync_all()?;
@@ -120,9 +123,10 @@ fn flushes(directory: &Path) -> io::Result<Vec<Duration>> {
     Ok(times)
 }
 
-/// Judges the times of flushes, which are in rising order.
+/// Rates the times of flushes, which are in rising order.
 fn speed(times: &[Duration]) -> Finding {
-    let (middle, last) = (times[times.len() / 2], times[times.len() - 1]);
+    let middle = times[times.len() / 2];
+    let last = times[times.len() - 1];
     let ms = |time: Duration| time.as_secs_f64() * 1000.0;
     let text = format!("a flush takes {:.2} ms, at most {:.1} ms", ms(middle), ms(last));
     if middle > SLOW {
@@ -143,8 +147,8 @@ mod tests {
         assert_eq!(files(Some(1024)).level, Level::Advice);
         assert_eq!([files(Some(65_536)).level, files(None).level], [Level::Ok; 2]);
         let here = Path::new("/data");
-        assert_eq!(room(here, 1 << 20, 1 << 40).level, Level::Advice);
-        assert!(room(here, 3 << 30, 6 << 30).text.starts_with("3.0 of 6.0 GiB"));
+        assert_eq!(free_space(here, 1 << 20, 1 << 40).level, Level::Advice);
+        assert!(free_space(here, 3 << 30, 6 << 30).text.starts_with("3.0 of 6.0 GiB"));
         let ms = |times: [u64; 3]| times.map(Duration::from_millis);
         assert_eq!(speed(&ms([1, 2, 500])).level, Level::Ok);
         assert_eq!(speed(&ms([1, 20, 20])).level, Level::Advice);

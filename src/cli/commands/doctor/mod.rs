@@ -1,4 +1,5 @@
-//! `copycat doctor`
+//! `copycat doctor`: checks a running cluster and this machine, and says what to change. Each file
+//! has the checks of one subject, and returns findings, which only this file prints.
 
 mod backups;
 mod cluster;

@@ -6,7 +6,7 @@ use copycat_api::auth::Roles;
 use copycat_protocol::access::check_literal;
 use serde_json::json;
 
-fn judge(all: &Roles) -> Vec<Finding> {
+fn check(all: &Roles) -> Vec<Finding> {
     let mut found = Vec::new();
     for role in &all.roles {
         let texts = role.rules.iter().filter(|rule| rule.prefix_encoding.is_none());
@@ -21,7 +21,7 @@ fn judge(all: &Roles) -> Vec<Finding> {
 /// Returns nothing if the caller may not read the roles.
 pub(super) fn findings(client: &Client) -> Vec<Finding> {
     let roles = client.call(&Call::new("GET", "/v1/auth/roles"));
-    roles.and_then(|it| it.expect(&[200])?.parse()).map_or(Vec::new(), |all| judge(&all))
+    roles.and_then(|it| it.expect(&[200])?.parse()).map_or(Vec::new(), |all| check(&all))
 }
 
 #[cfg(test)]
@@ -32,7 +32,7 @@ mod tests {
     fn stored_rule_with_a_star_is_a_fault() {
         let rules = [json!({ "prefix": "app/" }), json!({ "prefix": "app/secret/*" })];
         let role = json!({ "name": "web", "rules": rules, "sessions": false, "cluster": "none" });
-        let found = judge(&serde_json::from_value(json!({ "roles": [role] })).expect("roles"));
+        let found = check(&serde_json::from_value(json!({ "roles": [role] })).expect("roles"));
         assert!(matches!(&found[..], [one] if one.text.contains(r#""web" has no effect: * is"#)));
     }
 }

@@ -10,7 +10,8 @@ use std::time::Duration;
 fn of_token(token: &Token) -> Option<Finding> {
     let left = token.expires_in_ms.filter(|_| token.expiring)?;
     let left = humantime::format_duration(Duration::from_secs(left.div_ceil(60_000) * 60));
-    let (id, name) = (token.id, shown(&token.name));
+    let id = token.id;
+    let name = shown(&token.name);
     let remedy = match token.issuer.is_none() {
         true => format!("give it a new secret and end: copycat auth token rotate {id} --ttl 90d"),
         false => "revoke it, and create it again without --ttl".into(),

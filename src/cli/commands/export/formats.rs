@@ -145,7 +145,8 @@ fn write_folder(
         return Err(Failure::new(format!("{} is not empty: name a new folder", root.display())));
     }
     let new: Vec<_> = root.ancestors().take_while(|it| !it.exists()).collect();
-    let (mut files, mut folders) = (BTreeSet::new(), DirBuilder::new());
+    let mut files = BTreeSet::new();
+    let mut folders = DirBuilder::new();
     folders.recursive(true).mode(0o700);
     let failed = |e| Failure::new(format!("{}: {e}", root.display()));
     let marker = root.join(UNFINISHED);
@@ -156,8 +157,8 @@ fn write_folder(
         let path = root.join(OsStr::from_bytes(&path));
         let file = folders.create(path.parent().unwrap_or(root)).and_then(|()| create(&path));
         file.and_then(|mut file| file.write_all(&listing::value(&item))).map_err(|e| {
-            let place = shown(&path.to_string_lossy());
-            Failure::new(format!("{place}: {e}; nothing was exported"))
+            let shown_path = shown(&path.to_string_lossy());
+            Failure::new(format!("{shown_path}: {e}; nothing was exported"))
         })
     });
     if written.is_err() {
@@ -187,9 +188,11 @@ impl Export {
         index: u64,
         mut source: impl Items,
     ) -> Result<(), Failure> {
-        let (mut keys, mut left_out, skip) = (0, 0, self.prefix.len());
+        let mut keys = 0;
+        let mut left_out = 0;
+        let skip = self.prefix.len();
         let items = std::iter::from_fn(|| source.next().transpose()).filter(|item| {
-            let stays = !item.as_ref().is_ok_and(|it| it.session.is_some());
+            let stays = !item.as_ref().is_ok_and(|item| item.session.is_some());
             *if stays { &mut keys } else { &mut left_out } += 1;
             stays
         });

@@ -3,7 +3,7 @@
 use crate::cli::Failure;
 use crate::cli::http::listing::{self, Listing};
 use crate::cli::input::JSON_BYTES;
-use crate::cli::output::ahead::Sink;
+use crate::cli::output::buffered::Sink;
 use crate::cli::output::out;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -120,7 +120,9 @@ impl Lines {
     /// Opens the file of an interrupted export, so that its last complete line is written again.
     pub(super) fn reopen(part: &Path) -> io::Result<(File, Self)> {
         let mut file = File::options().read(true).write(true).open(part)?;
-        let (mut done, mut last, mut line) = (Self::default(), 0..0, Vec::new());
+        let mut done = Self::default();
+        let mut last = 0..0;
+        let mut line = Vec::new();
         let mut lines = BufReader::new(&file);
         while lines.read_until(b'\n', &mut line)? > 0 {
             match serde_json::from_slice::<Map<String, Value>>(&line) {

@@ -1,14 +1,15 @@
-//! `copycat export`
+//! `copycat export`: writes the keys of one state, from a cluster or from a backup. `lines` has the
+//! format that loses nothing, and `formats` has configuration files and folders.
 
 mod formats;
 mod lines;
 
 use super::backup_source::{Identity, Source, time_text, warn_of_lost_values};
 use crate::cli::http::client::Client;
-use crate::cli::http::lease::PATIENCE;
+use crate::cli::http::lease::ELECTION_WAIT;
 use crate::cli::http::listing::{Listing, Wanted};
 use crate::cli::http::moment::At;
-use crate::cli::output::ahead;
+use crate::cli::output::buffered;
 use crate::cli::output::items::shown;
 use crate::cli::output::{destination, out};
 use crate::cli::{Failure, Target};
@@ -136,7 +137,7 @@ impl Export {
 
     fn start<'a>(&self, client: &'a Client, at: Option<u64>) -> Result<Listing<'a>, Failure> {
         let wanted = self.wanted(at, None);
-        let answer = wanted.insist(client, PATIENCE)?;
+        let answer = wanted.send_until(client, ELECTION_WAIT)?;
         Listing::new(client, wanted, answer)
     }
 
@@ -157,7 +158,7 @@ impl Export {
             {
                 let name = shown(&String::from_utf8_lossy(&last));
                 let wanted = self.wanted(Some(index), Some(last));
-                let answer = wanted.insist(client, PATIENCE)?;
+                let answer = wanted.send_until(client, ELECTION_WAIT)?;
                 let gone = ["changes_trimmed", "bad_request", "value_lost"];
                 let is_gone = gone.contains(&answer.code().as_str());
                 if is_chosen || !is_gone {
@@ -184,11 +185,12 @@ impl Export {
         if source.of_etcd()?.is_some() {
             return Err(Failure::new(format!("{}: {}", source.name, super::from_etcd::ADVICE)));
         }
-        let (name, place) = (source.name.clone(), self.file.display());
+        let name = source.name.clone();
+        let shown_path = self.file.display();
         let part = (self.file != Path::new("-") && self.format != Some(Kind::Dir)).then(|| {
             let input = fs::canonicalize(&name).ok();
             if input.is_some() && input == self.file.canonicalize().ok() {
-                return Err(Failure::with_code(format!("{place} is the backup itself"), 2));
+                return Err(Failure::with_code(format!("{shown_path} is the backup itself"), 2));
             }
             destination::part_of(&self.file, self.force)
         });
@@ -198,7 +200,8 @@ impl Export {
         if let Some(state) = source.state().filter(|_| self.at.at.is_some()) {
             out::note(format_args!("this is the state of {}", time_text(state.time_ms)));
         }
-        let (prefix, lines) = (self.prefix.as_bytes(), Lines::default());
+        let prefix = self.prefix.as_bytes();
+        let lines = Lines::default();
         warn_of_lost_values(&saved, prefix);
         let unread = |e| Failure::new(format!("{name}: {e}"));
         let items = saved.try_items(prefix).map(|item| item.map(listed).map_err(unread));
@@ -207,7 +210,7 @@ impl Export {
             return self.write_as(kind, index, next);
         }
         let Some(part) = part else {
-            let (keys, left_out) = ahead::write_within(4, |to| lines.write(prefix, next, to))?;
+            let (keys, left_out) = buffered::write_within(4, |to| lines.write(prefix, next, to))?;
             self.check_keys(keys)?;
             return self.report(index, keys, left_out);
         };
@@ -243,7 +246,8 @@ impl Export {
         if !self.identity.files.is_empty() {
             return Err(Failure::with_code("--identity needs --from-backup", 2));
         }
-        let (client, prefix) = (self.target.client(), self.prefix.as_bytes());
+        let client = self.target.client();
+        let prefix = self.prefix.as_bytes();
         if let Some(kind) = self.format {
             let listing = self.start(&client, self.at.index(&client)?)?;
             return self.write_as(kind, listing.index, listing);
@@ -254,12 +258,13 @@ impl Export {
             }
             let listing = self.start(&client, self.at.index(&client)?)?;
             let index = listing.index;
-            let (keys, left_out) = ahead::write(|to| Lines::default().write(prefix, listing, to))?;
+            let (keys, left_out) =
+                buffered::write(|to| Lines::default().write(prefix, listing, to))?;
             self.check_keys(keys)?;
             return self.report(index, keys, left_out);
         }
-        let place = self.file.display();
-        let failed = |e: std::io::Error| Failure::new(format!("{place}: {e}"));
+        let shown_path = self.file.display();
+        let failed = |e: std::io::Error| Failure::new(format!("{shown_path}: {e}"));
         let part = destination::part_of(&self.file, self.force)?;
         if !self.resume && part.exists() {
             return Err(Failure::new(format!(
@@ -287,8 +292,10 @@ impl Export {
         }
         let state = part.with_added_extension("state");
         let written = self.rest(&client, &mut file, &mut done, &state).and_then(|listing| {
-            let (index, mut to) = (listing.index, BufWriter::new(&file));
-            let counts = done.write(prefix, listing, &mut |it| to.write_all(it).map_err(failed))?;
+            let index = listing.index;
+            let mut to = BufWriter::new(&file);
+            let counts =
+                done.write(prefix, listing, &mut |bytes| to.write_all(bytes).map_err(failed))?;
             self.check_keys(counts.0)?;
             to.flush().map(|()| (index, counts)).map_err(failed)
         });
@@ -309,8 +316,9 @@ impl Export {
 
     fn report(&self, index: u64, keys: u64, left_out: u64) -> Result<(), Failure> {
         let name = self.file.to_string_lossy();
-        let told = json!({ "file": name, "keys": keys, "left_out": left_out, "index": index });
-        self.target.print_written(&self.file, &told, &counted(keys, left_out))
+        let result_json =
+            json!({ "file": name, "keys": keys, "left_out": left_out, "index": index });
+        self.target.print_written(&self.file, &result_json, &counted(keys, left_out))
     }
 }
 

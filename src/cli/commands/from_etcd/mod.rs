@@ -1,9 +1,12 @@
 //! `snapshot verify` and `snapshot restore` with a file of `etcdctl snapshot save`.
+//!
+//! `copycat_backup::etcd` converts the file. This module has the flags and the report, and `users`
+//! has the commands that replace etcd's users and roles.
 
 mod users;
 
 use crate::cli::config::values::{size, size_in};
-use crate::cli::output::{counted::LARGE, out};
+use crate::cli::output::{file_progress::LARGE, out};
 use crate::cli::{Failure, Format};
 use clap::Args;
 use copycat_backup::etcd::snapshot::Summary;
@@ -18,7 +21,7 @@ pub(super) const ADVICE: &str = "this is a snapshot of etcd: use `copycat snapsh
 
 /// The server's flags that decide whether etcd's data fits.
 #[derive(Args, Clone, Copy)]
-pub(super) struct Room {
+pub(super) struct EtcdLimits {
     /// For a snapshot of etcd: the memory of a new server [default for a restore: that of this
     /// process]
     #[arg(long, value_name = "BYTES", value_parser = size)]
@@ -28,7 +31,7 @@ pub(super) struct Room {
     pub(super) largest_entry: Option<u64>,
 }
 
-impl Room {
+impl EtcdLimits {
     /// Fails if a flag is given, although the file is no snapshot of etcd.
     pub(super) fn require_unused(self) -> Result<(), Failure> {
         let text = "--available-memory and --largest-entry are only for a snapshot of etcd";
@@ -78,11 +81,18 @@ fn note_losses(Report { summary, orphans, .. }: &Report) {
     }
 }
 
-pub(super) fn verify(name: &str, file: File, room: Room, output: Format) -> Result<(), Failure> {
+pub(super) fn verify(
+    name: &str,
+    file: File,
+    etcd_limits: EtcdLimits,
+    output: Format,
+) -> Result<(), Failure> {
     let progress = &mut reading(name, &file);
     // The machine that verifies a file need not be one that could serve it.
-    let fits = |it: Report| it.check(room.available_memory.unwrap_or(u64::MAX)).map(|()| it);
-    let report = etcd::verify(file, room.limits(), progress).and_then(fits);
+    let fits = |report: Report| {
+        report.check(etcd_limits.available_memory.unwrap_or(u64::MAX)).map(|()| report)
+    };
+    let report = etcd::verify(file, etcd_limits.limits(), progress).and_then(fits);
     let report = report.map_err(|e| Failure::new(format!("{name}: {e}")))?;
     note_losses(&report);
     let Report { summary: Summary { revision, keys, leases, has_auth, .. }, memory, .. } = report;
@@ -105,17 +115,22 @@ pub(super) fn verify(name: &str, file: File, room: Room, output: Format) -> Resu
     }
 }
 
-pub(super) fn convert(name: &str, file: File, room: Room) -> Result<(Converted, Report), Failure> {
+pub(super) fn convert(
+    name: &str,
+    file: File,
+    etcd_limits: EtcdLimits,
+) -> Result<(Converted, Report), Failure> {
     let progress = &mut reading(name, &file);
-    let converted = etcd::convert(file, room.limits(), progress);
+    let converted = etcd::convert(file, etcd_limits.limits(), progress);
     converted.map_err(|e| Failure::new(format!("{name}: {e}; nothing was written")))
 }
 
 pub(super) fn restore(
-    (converted, report): (Converted, Report),
+    converted: Converted,
+    report: &Report,
     job: &Restore,
 ) -> Result<Restored, Failure> {
     let progress =
         &mut progress(format!("writing {}", job.data.display()), converted.large_bytes());
-    Ok(converted.restore_with(job, progress).inspect(|_| note_losses(&report))?)
+    Ok(converted.restore_with(job, progress).inspect(|_| note_losses(report))?)
 }

@@ -28,7 +28,8 @@ fn free_name(name: &[u8], taken: &mut BTreeSet<String>) -> String {
     let stem = plain[..plain.len().min(NAME_BYTES / 2)].to_owned();
     let mut number = taken.len();
     while !is_name(&plain) || !taken.insert(plain.clone()) {
-        (plain, number) = (format!("etcd-{number}-{stem}"), number + 1);
+        plain = format!("etcd-{number}-{stem}");
+        number += 1;
     }
     plain
 }
@@ -79,8 +80,8 @@ pub(super) fn commands(summary: &Summary) -> Vec<String> {
     if !summary.has_auth {
         lines.push("# Authentication was off. Tokens need `copycat auth enable` first.".into());
     }
-    let (mut names, mut taken) =
-        (BTreeMap::from([(&b"root"[..], ADMIN.to_owned())]), [ADMIN.into()].into());
+    let mut names = BTreeMap::from([(&b"root"[..], ADMIN.to_owned())]);
+    let mut taken = [ADMIN.into()].into();
     for role in &summary.roles {
         lines.push(format!("# role \"{}\"", role.name.escape_ascii()));
         match names.entry(&role.name).or_insert_with(|| free_name(&role.name, &mut taken)).as_str()

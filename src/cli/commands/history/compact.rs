@@ -16,7 +16,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::time::{Duration, Instant};
 
 /// The time for which a full or damaged disk may hold up an erasure, and anything else.
-const PATIENCE: [Duration; 2] = [Duration::from_secs(15), Duration::from_secs(15 * 60)];
+const ERASURE_TIMEOUTS: [Duration; 2] = [Duration::from_secs(15), Duration::from_secs(15 * 60)];
 
 #[derive(Args)]
 #[command(after_help = "Without --key, this applies to all keys. It cannot be undone. Current \
@@ -37,7 +37,8 @@ pub(in crate::cli) struct Compact {
 
 impl Compact {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
-        let (client, mut body) = (self.target.client(), json!({ "index": self.index }));
+        let client = self.target.client();
+        let mut body = json!({ "index": self.index });
         if let Some(key) = &self.key {
             warn_if_unknown(&client, key.as_bytes());
             body["key"] = STANDARD.encode(key.as_bytes()).into();
@@ -96,7 +97,8 @@ fn check_copies(copies: Option<&RemainingCopies>) -> Result<(), Failure> {
 
 /// Waits until the running members have erased what the compact at an index has removed.
 fn await_erasure(client: &Client, index: u64) -> Result<(), Failure> {
-    let (begun, mut unhindered) = (Instant::now(), Instant::now());
+    let begun = Instant::now();
+    let mut unhindered = Instant::now();
     loop {
         let view: ClusterView =
             client.call(&Call::new("GET", "/v1/cluster"))?.expect(&[200])?.parse()?;
@@ -107,8 +109,8 @@ fn await_erasure(client: &Client, index: u64) -> Result<(), Failure> {
         let all =
             disks::of(&client.call(&Call::new("GET", "/v1/server"))?.expect(&[200])?.parse()?);
         let open = Vec::from_iter(running.iter().filter_map(|member| {
-            let disk = all.iter().find(|it| member.id == it.server);
-            let is_open = disk.is_none_or(|it| it.erased_index < index);
+            let disk = all.iter().find(|disk| member.id == disk.server);
+            let is_open = disk.is_none_or(|disk| disk.erased_index < index);
             is_open.then_some((member.id, disk))
         }));
         let Some((waiting, _)) = open.first() else {
@@ -121,10 +123,11 @@ fn await_erasure(client: &Client, index: u64) -> Result<(), Failure> {
             disks::damage(disk).next().or_else(|| disk.full.then(|| disk.complaint()))
         });
         let why = match obstacle {
-            Some(why) => (unhindered.elapsed() >= PATIENCE[0]).then_some(why),
+            Some(why) => (unhindered.elapsed() >= ERASURE_TIMEOUTS[0]).then_some(why),
             None => {
                 unhindered = Instant::now();
-                (begun.elapsed() >= PATIENCE[1]).then(|| format!("server {waiting} is not done"))
+                (begun.elapsed() >= ERASURE_TIMEOUTS[1])
+                    .then(|| format!("server {waiting} is not done"))
             }
         };
         if let Some(why) = why {

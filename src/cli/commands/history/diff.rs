@@ -51,7 +51,7 @@ impl Diff {
         if let Some(to) = self.to {
             query.push(number("to", to.index(&client)?));
         }
-        let answer = join_pages::<DiffPage<'_>>(&client, ("/v1/diff", query), u64::MAX)?;
+        let answer = join_pages::<DiffPage<'_>>(&client, "/v1/diff", &query, u64::MAX)?;
         if self.target.output == Format::Json {
             return out::line(answer.json);
         }

@@ -1,25 +1,26 @@
-//! The commands for the history of keys.
+//! The commands for the history of keys: `copycat history`, `diff`, `undo` and `compact`. This file
+//! has what they share, such as following the pages of a list.
 
 mod compact;
 mod diff;
 mod from_backup;
-mod hint;
-mod restore;
+mod old_version;
 mod undo;
+mod undo_hint;
 mod versions;
 
 use crate::cli::Failure;
-use crate::cli::http::client::{Call, Client, Query, number};
+use crate::cli::http::client::{Call, Client, number};
 use crate::cli::http::moment::HISTORY;
 use crate::cli::http::received::{HasList, Received};
 use bytesize::ByteSize;
 pub(in crate::cli) use compact::Compact;
 use copycat_api::history::{DiffPage, HistoryExtent, VersionPage};
 pub(in crate::cli) use diff::Diff;
-pub(super) use hint::Deletion;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 pub(in crate::cli) use undo::Undo;
+pub(super) use undo_hint::Deletion;
 pub(in crate::cli) use versions::History;
 
 /// The maximum number of items in a page.
@@ -47,11 +48,13 @@ impl Page for DiffPage<'static> {
 /// The size of the history bounds them.
 fn join_pages<T: Page>(
     client: &Client,
-    (path, query): (&str, Query),
+    path: &str,
+    query: &[(&'static str, Vec<u8>)],
 
     limit: u64,
 ) -> Result<Received<T>, Failure> {
-    let (mut all, mut cursor) = (Vec::new(), None);
+    let mut all = Vec::new();
+    let mut cursor = None;
     loop {
         let size = number("limit", PAGE.min(limit - all.len() as u64));
         let query = query.iter().cloned().chain([size]).chain(cursor).collect();

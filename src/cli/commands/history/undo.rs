@@ -1,13 +1,13 @@
 //! `copycat undo`
 
 use super::from_backup::FromBackup;
-use super::{PAGE, restore};
+use super::{PAGE, old_version};
 use crate::cli::commands::backup_source::Identity;
 use crate::cli::commands::keys::key;
 use crate::cli::config::backups::location;
 use crate::cli::http::answer::{Answer, UNKNOWN};
 use crate::cli::http::client::Client;
-use crate::cli::http::lease::{ATTEMPT, PATIENCE};
+use crate::cli::http::lease::{ATTEMPT, ELECTION_WAIT};
 use crate::cli::http::listing;
 use crate::cli::http::moment::Moment;
 use crate::cli::http::range;
@@ -108,7 +108,7 @@ fn send(client: &Client, body: &Value) -> Result<Answer, Failure> {
     if body["dry_run"] == true {
         call.headers.clear();
     }
-    client.insist(&call, ATTEMPT * 6, Instant::now() + PATIENCE)
+    client.send_until(&call, ATTEMPT * 6, Instant::now() + ELECTION_WAIT)
 }
 
 /// Adds the way around a history that is too short to its failure.
@@ -123,7 +123,8 @@ fn effect(answer: Answer) -> Result<Received<UndoResult>, Failure> {
         return Err(beyond_history(answer.failure()));
     }
     if let Some(problem) = answer.problem().filter(|it| it.code == "version_mismatch") {
-        let (key, index) = (name(&problem), problem.index.unwrap_or(0));
+        let key = name(&problem);
+        let index = problem.index.unwrap_or(0);
         let text = format!("cannot undo: the key {key} has changed since, at index {index}");
         return Err(Failure::with_code(text, 4));
     }
@@ -140,7 +141,8 @@ fn with_all_keys(
     while total.more == Some(true)
         && let Some(last) = total.keys.as_ref().and_then(|keys| keys.last()).map(listing::key)
     {
-        (body["start"], body["start_encoding"]) = (STANDARD.encode(&last).into(), "base64".into());
+        body["start"] = STANDARD.encode(&last).into();
+        body["start_encoding"] = "base64".into();
         let mut page = effect(send(client, &body)?)?;
         let mut new = page.take_items();
         new.retain(|it| listing::key(&it.typed) > last);
@@ -199,7 +201,8 @@ impl Undo {
         if !self.identity.files.is_empty() {
             return Err(Failure::with_code("--identity needs --from-backup", 2));
         }
-        let (client, mut body) = (self.target.client(), self.body());
+        let client = self.target.client();
+        let mut body = self.body();
         match (&self.to, &self.indexes[..]) {
             (Some(to), _) => body["to"] = to.index_or(&client, beyond_history)?.into(),
             (None, &[index]) => body["index"] = index.into(),
@@ -210,7 +213,7 @@ impl Undo {
                 if answer.code() == "changes_trimmed"
                     && let (Some(name), Some(_)) = (&self.key, &self.to) =>
             {
-                let done = restore::version(&client, name.as_encoded_bytes(), &body);
+                let done = old_version::restore(&client, name.as_encoded_bytes(), &body);
                 done.map_err(|e| self.failed(e))?
             }
             answer => {

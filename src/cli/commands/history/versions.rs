@@ -2,7 +2,7 @@
 
 use super::join_pages;
 use crate::cli::commands::cluster::{cell, columns, optional_cell};
-use crate::cli::http::client::{Client, Query};
+use crate::cli::http::client::Client;
 use crate::cli::http::moment::HISTORY;
 use crate::cli::http::received::Received;
 use crate::cli::output::items::{name, value};
@@ -73,7 +73,7 @@ fn table(versions: &[KeyVersion<'_>], title: &str, last: fn(&KeyVersion<'_>) -> 
 /// Continues the changes of a range with its removals from before the history.
 fn add_old_removals(
     client: &Client,
-    query: Query,
+    query: &[(&'static str, Vec<u8>)],
     answer: &mut Received<VersionPage<'static>>,
     limit: u64,
 ) -> Result<(), Failure> {
@@ -82,7 +82,7 @@ fn add_old_removals(
     if oldest == 0 || listed >= limit {
         return Ok(());
     }
-    let mut deleted = join_pages::<VersionPage<'_>>(client, (DELETED, query), limit)?;
+    let mut deleted = join_pages::<VersionPage<'_>>(client, DELETED, query, limit)?;
     let old = deleted.take_items().into_iter().filter(|version| version.index <= oldest);
     answer.add_items((listed..limit).zip(old).map(|(_, version)| version));
     Ok(())
@@ -102,11 +102,12 @@ impl History {
         query.extend(self.author.clone().map(|name| ("author", name.into_bytes())));
         let limit = self.limit.unwrap_or(u64::MAX);
         let client = self.target.client();
-        let mut answer = join_pages::<VersionPage<'_>>(&client, (path, query.clone()), limit)?;
+        let mut answer = join_pages::<VersionPage<'_>>(&client, path, &query, limit)?;
         if is_range && !self.deleted {
-            add_old_removals(&client, query, &mut answer, limit)?;
+            add_old_removals(&client, &query, &mut answer, limit)?;
         }
-        let (versions, oldest) = (&answer.versions, answer.oldest);
+        let versions = &answer.versions;
+        let oldest = answer.oldest;
         if versions.is_empty() && !is_range && self.author.is_none() {
             let text = format!("no such key in the history, which begins at index {oldest}");
             return Err(Failure::with_code(text, 3));

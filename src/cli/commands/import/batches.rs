@@ -1,6 +1,6 @@
 //! The puts of an export, in batches. None of them takes a key from its session.
 
-use super::BATCH_PATIENCE;
+use super::BATCH_RETRY_TIME;
 use super::record::Record;
 use super::request::Request;
 use crate::cli::Failure;
@@ -29,7 +29,7 @@ pub(super) struct Done {
 pub(super) struct Importer {
     pub(super) client: Client,
     pub(super) unit: &'static str,
-    pub(super) patience: Duration,
+    pub(super) retry_time: Duration,
     pub(super) done: Done,
 }
 
@@ -40,14 +40,15 @@ fn is_plain(record: &Record) -> bool {
 }
 
 impl Importer {
-    fn insist(&self, call: &Call<'_>) -> Result<Answer, Failure> {
-        self.client.insist(call, ATTEMPT * 6, Instant::now() + self.patience)
+    fn send_until(&self, call: &Call<'_>) -> Result<Answer, Failure> {
+        self.client.send_until(call, ATTEMPT * 6, Instant::now() + self.retry_time)
     }
 
     /// Returns the condition under which a put replaces no ephemeral key.
     fn lasting_version(&self, record: &Record) -> Result<Value, Failure> {
         let query = vec![("key", listing::key(&record.put)), ("preview", Vec::new())];
-        let answer = self.insist(&Call { query, ..Call::new("GET", PATH) })?.expect(&[200, 404])?;
+        let answer =
+            self.send_until(&Call { query, ..Call::new("GET", PATH) })?.expect(&[200, 404])?;
         let stored = (answer.status == 200).then(|| answer.parse::<Key<'_>>()).transpose()?;
         if stored.as_ref().is_some_and(|it| it.session.is_some()) {
             return Err(Failure::new("it belongs to a session"));
@@ -63,22 +64,24 @@ impl Importer {
             put["if"] = self.lasting_version(record)?;
             expected = &[200];
         }
-        let answer = self.insist(&self.client.keyed("/v1/import", &put)?)?;
+        let answer = self.send_until(&self.client.keyed("/v1/import", &put)?)?;
         Ok(answer.expect(expected)?.status == 200)
     }
 
     fn send_large(&mut self, record: &Record) -> Result<(), Failure> {
-        let place = record.place(self.unit);
+        let location = record.location(self.unit);
         let located =
-            |failure: Failure| Failure { text: format!("{place}: {}", failure.text), ..failure };
+            |failure: Failure| Failure { text: format!("{location}: {}", failure.text), ..failure };
         if self.put_large(record).map_err(located)? {
-            out::note(format_args!("{place}: imported, but it is too large for a put over HTTP"));
+            out::note(format_args!(
+                "{location}: imported, but it is too large for a put over HTTP"
+            ));
             self.done.keys += 1;
         } else {
             self.done.existing += 1;
         }
         self.done.lines = record.number;
-        self.patience = BATCH_PATIENCE;
+        self.retry_time = BATCH_RETRY_TIME;
         Ok(())
     }
 
@@ -91,13 +94,13 @@ impl Importer {
             let command = |record: &Record| json!({ "command": { "put": record.put } });
             // A second application would undo what others have written since the first.
             let call = self.client.keyed("/v1/commands", &batch.iter().map(command).collect())?;
-            return Ok((Some(self.insist(&call)?), batch.iter().collect()));
+            return Ok((Some(self.send_until(&call)?), batch.iter().collect()));
         }
         // The last line of a key wins.
         let by_key = BTreeMap::from_iter(batch.iter().map(|it| (listing::key(&it.put), it)));
         let puts = by_key.iter().map(|(key, record)| (key.clone(), record.put.to_string()));
         let request = Request::new(b"", &[("all", true)], puts.collect());
-        Ok((request.send(&self.client, self.patience)?, by_key.into_values().collect()))
+        Ok((request.send(&self.client, self.retry_time)?, by_key.into_values().collect()))
     }
 
     /// Carries out puts that are all plain, or all not. If they are too large for the servers,
@@ -114,7 +117,7 @@ impl Importer {
             text: located(&sent, self.unit, &failure.text, field.as_deref()),
             ..failure
         })?;
-        self.patience = BATCH_PATIENCE;
+        self.retry_time = BATCH_RETRY_TIME;
         // Plain puts have no condition that could fail.
         let answers: Vec<CommandAnswer<'_>> =
             if is_plain(&batch[0]) { Vec::new() } else { answer.parse()? };
@@ -148,8 +151,8 @@ fn located(sent: &[&Record], unit: &str, error: &str, field: Option<&str>) -> St
         Some((sent.get(position.parse::<usize>().ok()?)?, error))
     });
     match (named, sent) {
-        (Some((record, error)), _) => format!("{}: {error}", record.place(unit)),
-        (None, [record]) => format!("{}: {error}", record.place(unit)),
+        (Some((record, error)), _) => format!("{}: {error}", record.location(unit)),
+        (None, [record]) => format!("{}: {error}", record.location(unit)),
         (None, _) => error.into(),
     }
 }

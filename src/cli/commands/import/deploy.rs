@@ -106,7 +106,8 @@ impl Import {
         if self.dry_run {
             return self.preview(client, request);
         }
-        let (fence, done) = (self.fence.parameters(), Vec::new());
+        let fence = self.fence.parameters();
+        let done = Vec::new();
         let mut steps = Steps { client, fence, are_allowed: self.in_steps, done };
         let result = match request.apply(client)? {
             Some(it) => {
@@ -126,9 +127,9 @@ impl Import {
             ),
         })?;
         let ImportResult { created, changed, deleted, unchanged, .. } = report.totals;
-        let mut told = report.summary();
-        told["indexes"] = done.steps.iter().map(|(index, _)| *index).collect();
-        self.target.print_done(&told, |_| {
+        let mut result_json = report.summary();
+        result_json["indexes"] = done.steps.iter().map(|(index, _)| *index).collect();
+        self.target.print_done(&result_json, |_| {
             format!(
                 "created keys: {created}, changed: {changed}, deleted: {deleted}, \
                  unchanged: {unchanged}"

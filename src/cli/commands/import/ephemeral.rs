@@ -2,7 +2,7 @@
 
 use crate::cli::Failure;
 use crate::cli::http::client::Client;
-use crate::cli::http::lease::PATIENCE;
+use crate::cli::http::lease::ELECTION_WAIT;
 use crate::cli::http::listing::{self, Listing, Wanted};
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ impl Span {
         let mut found = BTreeSet::new();
         let Some((lowest, highest)) = self.0 else { return Ok(found) };
         let wanted = Wanted { bounds: vec![("start", lowest)], ..Wanted::default() };
-        let answer = wanted.insist(client, PATIENCE)?;
+        let answer = wanted.send_until(client, ELECTION_WAIT)?;
         let mut listing = Listing::new(client, wanted, answer)?;
         while let Some(item) = listing.next()?
             && let key = listing::key(&item)

@@ -83,7 +83,8 @@ pub(super) fn record(
     value: Vec<u8>,
     content_type: Option<&str>,
 ) -> Record {
-    let (bytes, mut put) = (key.len() + value.len(), item(key, value));
+    let bytes = key.len() + value.len();
+    let mut put = item(key, value);
     if let Some(fields) = put.as_object_mut() {
         fields.retain(|name, value| !name.ends_with("encoding") || value != "utf-8");
     }
@@ -93,18 +94,20 @@ pub(super) fn record(
     Record { number, put, bytes }
 }
 
-pub(super) fn flaw(error: Error) -> String {
+pub(super) fn flaw(error: &Error) -> String {
     format!("line {}: {}", error.line, shown(&error.message))
 }
 
 /// Passes on the keys of a configuration file.
 pub(super) fn document(
-    (format, text, document): (Format, &str, Option<NonZeroUsize>),
+    format: Format,
+    text: &str,
+    document: Option<NonZeroUsize>,
     prefix: &[u8],
     sink: Sink<'_>,
 ) -> Result<(), Failure> {
     let entries = copycat_document::parse(format, text, Options { document, most_bytes: None });
-    entries.map_err(|e| Failure::new(flaw(e)))?.into_iter().try_for_each(|entry| {
+    entries.map_err(|e| Failure::new(flaw(&e)))?.into_iter().try_for_each(|entry| {
         let key = [prefix, entry.name.as_bytes()].concat();
         sink(record(entry.line as u64, key, entry.value.into(), Some(&entry.content_type)))
     })

@@ -36,7 +36,7 @@ fn is_leftover(name: &str) -> bool {
 fn content_type(path: &Path, value: &[u8]) -> Result<Option<&'static str>, Failure> {
     let text = copycat_text::decode(value);
     if let Ok(text) = &text {
-        copycat_document::check_merged(text).map_err(|e| failed(path, flaw(e)))?;
+        copycat_document::check_merged(text).map_err(|e| failed(path, flaw(&e)))?;
     }
     let (format, kind) = match Kind::of_path(path) {
         Some(Kind::Json) => (Format::Json, JSON),
@@ -44,7 +44,8 @@ fn content_type(path: &Path, value: &[u8]) -> Result<Option<&'static str>, Failu
         _ => return Ok(None),
     };
     let text = text.map_err(|e| e.to_string());
-    let Err(why) = text.and_then(|it| copycat_document::check(format, &it).map_err(flaw)) else {
+    let Err(why) = text.and_then(|it| copycat_document::check(format, &it).map_err(|e| flaw(&e)))
+    else {
         return Ok(Some(kind));
     };
     // It may be a template, or a dialect.
@@ -60,14 +61,18 @@ pub(super) fn read(
     skipped: &mut Vec<Vec<u8>>,
     sink: Sink<'_>,
 ) -> Result<Extent, Failure> {
-    let (mut extent, mut files, mut links) = (Extent::default(), 0, 0);
+    let mut extent = Extent::default();
+    let mut files = 0;
+    let mut links = 0;
     let inside = root.canonicalize().map_err(Failure::new)?;
     let mut folders: Vec<(PathBuf, Vec<u8>)> = vec![(root.into(), prefix.into())];
     while let Some((folder, prefix)) = folders.pop() {
         let entries = fs::read_dir(&folder).and_then(Iterator::collect::<Result<Vec<_>, _>>);
         for entry in entries.map_err(|e| failed(&folder, e))? {
-            let (path, name) = (entry.path(), entry.file_name());
-            let (key, name) = ([&prefix, name.as_encoded_bytes()].concat(), name.to_string_lossy());
+            let path = entry.path();
+            let name = entry.file_name();
+            let key = [&prefix, name.as_encoded_bytes()].concat();
+            let name = name.to_string_lossy();
             // Kubernetes keeps the files of a volume behind links, in folders such as `..data`.
             if name == ".git" || name.starts_with("..") && path.is_dir() {
                 continue;
@@ -77,8 +82,9 @@ pub(super) fn read(
                 continue;
             }
             let target = path.canonicalize().ok().filter(|it| it.starts_with(&inside));
-            let is_above =
-                |it: &Path| folder.ancestors().any(|up| up.canonicalize().is_ok_and(|up| up == it));
+            let is_above = |path: &Path| {
+                folder.ancestors().any(|up| up.canonicalize().is_ok_and(|up| up == path))
+            };
             let why = match target {
                 Some(it) if it.is_dir() && !is_above(&it) => {
                     links += usize::from(path.is_symlink());

@@ -21,7 +21,8 @@ pub(super) fn read(mut from: impl BufRead, skip: u64, sink: Sink<'_>) -> Result<
     let mut is_cut = false;
     let mut is_partial = false;
     // The number of keys, and the first field `end` with the number of keys up to it.
-    let (mut keys, mut end) = (0, None);
+    let mut keys = 0;
+    let mut end = None;
     loop {
         let number = summary.lines + 1;
         let line = match copycat_text::line(&mut from, number, 2 * LARGEST_ENTRY) {

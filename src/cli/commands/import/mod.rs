@@ -1,12 +1,14 @@
-//! `copycat import`
+//! `copycat import`: writes keys from a configuration file, a folder or an export. Each source
+//! yields the same `Record`s. They are then put in `batches`, or the server compares them with its
+//! keys and only the difference is written (`deploy`).
 
 mod batches;
-mod compared;
 mod deploy;
+mod diff_sources;
 mod ephemeral;
+mod etcd_consul;
 pub(super) mod files;
 mod folder;
-mod foreign;
 mod lines;
 mod record;
 mod request;
@@ -16,7 +18,7 @@ pub(super) mod steps;
 use super::keys::Fence;
 use crate::cli::http::answer::UNKNOWN;
 use crate::cli::http::client::{Call, Client};
-use crate::cli::http::lease::PATIENCE;
+use crate::cli::http::lease::ELECTION_WAIT;
 use crate::cli::http::listing;
 use crate::cli::output::out;
 use crate::cli::{Failure, Target, input};
@@ -43,7 +45,7 @@ const BATCH: (usize, usize) = (500, 1024 * 1024);
 /// The number of invalid keys at which validation stops.
 const FAULTS: usize = 10;
 /// The time for which a batch is sent again when there is no leader.
-const BATCH_PATIENCE: Duration = Duration::from_secs(30);
+const BATCH_RETRY_TIME: Duration = Duration::from_secs(30);
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("emptied").multiple(true).args(["from_etcd", "prune"])))]
@@ -151,15 +153,17 @@ impl Import {
         }
         let from = copycat_text::reader(first.as_slice().chain(from)).map_err(Failure::new)?;
         match (self.from_etcd, self.from_consul) {
-            (true, _) => foreign::etcd(from, self.skip, self.allow_empty, sink),
-            (_, true) => foreign::consul(from, self.skip, sink),
+            (true, _) => etcd_consul::etcd(from, self.skip, self.allow_empty, sink),
+            (_, true) => etcd_consul::consul(from, self.skip, sink),
             _ => lines::read(from, self.skip, sink),
         }
     }
 
     /// Reads all input, and fails with the first keys that every server would refuse.
     fn validate(&self, from: impl Read, client: &Client) -> Result<(Summary, Span), Failure> {
-        let (usual, mut faults, mut span) = (HttpConfig::default(), Vec::new(), Span::default());
+        let usual = HttpConfig::default();
+        let mut faults = Vec::new();
+        let mut span = Span::default();
         let raised = LazyCell::new(|| limits_of(client));
         let read = self.read(from, &mut |record| {
             span.include(listing::key(&record.put));
@@ -168,7 +172,7 @@ impl Import {
             if faults.len() == FAULTS {
                 return Err(Failure::new("more keys are invalid"));
             }
-            faults.push(format!("{}: {why}", record.place(self.unit())));
+            faults.push(format!("{}: {why}", record.location(self.unit())));
             Ok(())
         });
         match read {
@@ -193,17 +197,18 @@ impl Import {
             if !owned.contains(&listing::key(&record.put)) {
                 return Ok(());
             }
-            let place = record.place(self.unit());
+            let location = record.location(self.unit());
             Err(input::failure(
                 &self.file,
-                format!("{place} belongs to a session; nothing was imported"),
+                format!("{location} belongs to a session; nothing was imported"),
             ))
         })?;
         from.rewind().map_err(|e| input::failure(&self.file, e))
     }
 
     fn write(&self, from: impl Read, importer: &mut Importer) -> Result<Summary, Failure> {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         let summary = self.read(from, &mut |mut record| {
             if self.create {
                 record.put["if"] = json!({ "exists": false });
@@ -224,7 +229,9 @@ impl Import {
         if self.is_compared()? {
             return self.run_compared();
         }
-        let (client, skip, unit) = (self.target.client(), self.skip, self.unit());
+        let client = self.target.client();
+        let skip = self.skip;
+        let unit = self.unit();
         let unread = |e| input::failure(&self.file, e);
         let file = input::open(&self.file, "the list of keys")?;
         let mut source = Source::new(file).map_err(unread)?;
@@ -242,7 +249,8 @@ impl Import {
         if !self.create {
             self.spare_sessions(&mut *from, span, &client)?;
         }
-        let mut importer = Importer { client, unit, patience: PATIENCE, done: Done::default() };
+        let mut importer =
+            Importer { client, unit, retry_time: ELECTION_WAIT, done: Done::default() };
         let result = with_bar(
             "{wide_bar} {binary_bytes}/{binary_total_bytes} {eta}",
             size,
@@ -256,8 +264,8 @@ impl Import {
             if keys + existing == 0 {
                 return failure;
             }
-            let (why, least) =
-                (&failure.text, if failure.code == UNKNOWN { "at least " } else { "" });
+            let why = &failure.text;
+            let least = if failure.code == UNKNOWN { "at least " } else { "" };
             let text =
                 format!("{why}; {least}{done} {unit}s are done: continue with --skip {done}");
             // The code 1 promises that nothing was done.
@@ -269,9 +277,9 @@ impl Import {
                  revisions and leases, use `etcdctl snapshot save` and `copycat snapshot restore`",
             );
         }
-        let told = json!({ "lines": lines, "imported": keys, "existing": existing,
+        let result_json = json!({ "lines": lines, "imported": keys, "existing": existing,
             "of_sessions": of_sessions });
-        self.target.print_done(&told, |_| {
+        self.target.print_done(&result_json, |_| {
             let mut text = format!("imported keys: {keys}");
             if existing > 0 {
                 text += &format!("; left as they were: {existing}");

@@ -69,9 +69,9 @@ impl Record {
     }
 
     /// Returns the position and the key, for an error. `unit` is "line" or "item".
-    pub(super) fn place(&self, unit: &str) -> String {
-        let place = format!("{unit} {}", self.number);
-        let Some(key) = self.put["key"].as_str() else { return place };
+    pub(super) fn location(&self, unit: &str) -> String {
+        let location = format!("{unit} {}", self.number);
+        let Some(key) = self.put["key"].as_str() else { return location };
         let decoded = STANDARD.decode(key).ok().filter(|_| self.put["key_encoding"] == "base64");
         let key = match decoded.map(String::from_utf8) {
             None => key.into(),
@@ -79,6 +79,6 @@ impl Record {
             Some(Err(_)) => format!("base64:{key}"),
         };
         let shown: String = key.chars().take(SHOWN).collect();
-        format!("{place}: key {shown:?}{}", if shown == key { "" } else { "…" })
+        format!("{location}: key {shown:?}{}", if shown == key { "" } else { "…" })
     }
 }

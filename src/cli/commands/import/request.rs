@@ -1,6 +1,6 @@
 //! An import as requests to the server, which compares it with the keys.
 
-use super::BATCH_PATIENCE;
+use super::BATCH_RETRY_TIME;
 use super::steps::{self, Change};
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client, Query, number};
@@ -128,16 +128,18 @@ impl Request {
     pub(super) fn send(
         &self,
         client: &Client,
-        patience: Duration,
+        retry_time: Duration,
     ) -> Result<Option<Answer>, Failure> {
         let Some(body) = body(&self.puts) else { return Ok(None) };
         let call = Call { query: self.query.clone(), body: Some(body), ..Call::new("PUT", PATH) };
-        client.insist(&client.with_key(call)?, ATTEMPT * 6, Instant::now() + patience).map(Some)
+        client
+            .send_until(&client.with_key(call)?, ATTEMPT * 6, Instant::now() + retry_time)
+            .map(Some)
     }
 
     /// Carries it out as one entry. Returns `None` if it is too large for that.
     pub(super) fn apply(&self, client: &Client) -> Result<Option<Report>, Failure> {
-        let answer = self.send(client, BATCH_PATIENCE)?;
+        let answer = self.send(client, BATCH_RETRY_TIME)?;
         answer.filter(|answer| !is_too_large(answer)).map(Report::of).transpose()
     }
 
@@ -154,13 +156,15 @@ impl Request {
         if let Some(body) = body(&self.puts[part.clone()]) {
             // The parts leave no gap, so that each key to prune is in one of them.
             let bound = |name, at| {
-                self.puts.get(at).filter(|_| at > 0).map(|it: &Put| (name, it.0.clone()))
+                self.puts.get(at).filter(|_| at > 0).map(|put: &Put| (name, put.0.clone()))
             };
             let bounds = [bound("start", part.start), bound("end", part.end)].into_iter().flatten();
             let query = self.query.iter().cloned().chain(bounds).chain([("dry_run", Vec::new())]);
-            let (query, headers) = (query.collect(), vec![("Accept", "application/json".into())]);
+            let query = query.collect();
+            let headers = vec![("Accept", "application/json".into())];
             let call = Call { query, headers, body: Some(body), ..Call::new("PUT", PATH) };
-            let answer = client.insist(&call, ATTEMPT * 6, Instant::now() + BATCH_PATIENCE)?;
+            let answer =
+                client.send_until(&call, ATTEMPT * 6, Instant::now() + BATCH_RETRY_TIME)?;
             if !is_too_large(&answer) || part.len() < 2 {
                 return Report::of(answer);
             }

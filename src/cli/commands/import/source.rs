@@ -52,8 +52,8 @@ impl Read for Source {
             Self::Pipe { pipe, copy } => {
                 let length = pipe.read(to)?;
                 copy.write_all(&to[..length]).map_err(|e| {
-                    let place = std::env::temp_dir().display().to_string();
-                    io::Error::other(format!("cannot keep a copy in {place} (TMPDIR): {e}"))
+                    let shown_path = std::env::temp_dir().display().to_string();
+                    io::Error::other(format!("cannot keep a copy in {shown_path} (TMPDIR): {e}"))
                 })?;
                 Ok(length)
             }

@@ -1,7 +1,7 @@
 //! Differences as transactions, for an import that cannot be one command, and for an undo from the
 //! backups. A step changes nothing unless all its keys still have the versions that were compared.
 
-use super::BATCH_PATIENCE;
+use super::BATCH_RETRY_TIME;
 use crate::cli::http::answer::UNKNOWN;
 use crate::cli::http::client::{Call, Client, Query};
 use crate::cli::http::lease::ATTEMPT;
@@ -52,19 +52,22 @@ impl Change {
 
 /// Splits the changes into requests, each of which is one entry of the log.
 pub(in crate::cli) fn split(changes: impl IntoIterator<Item = Change>) -> Vec<Vec<Change>> {
-    let (mut steps, mut room) = (Vec::<Vec<Change>>::new(), 0);
+    let mut steps = Vec::<Vec<Change>>::new();
+    let mut bytes_left = 0;
     for change in changes {
         let bytes = (change.condition.len() + change.operation.len()) as u64;
         match steps.last_mut() {
-            Some(step) if bytes <= room && step.len() < HttpConfig::default().commands * KEYS => {
+            Some(step)
+                if bytes <= bytes_left && step.len() < HttpConfig::default().commands * KEYS =>
+            {
                 step.push(change);
             }
             _ => {
-                room = input::JSON_BYTES - RESERVED;
+                bytes_left = input::JSON_BYTES - RESERVED;
                 steps.push(vec![change]);
             }
         }
-        room = room.saturating_sub(bytes + 2);
+        bytes_left = bytes_left.saturating_sub(bytes + 2);
     }
     steps
 }
@@ -108,7 +111,8 @@ impl Steps<'_> {
         let query = self.fence.iter().cloned().chain([("atomic", Vec::new())]).collect();
         let call = Call { query, body, ..Call::new("POST", "/v1/commands") };
         let call = self.client.with_key(call)?;
-        let answer = self.client.insist(&call, ATTEMPT * 6, Instant::now() + BATCH_PATIENCE)?;
+        let answer =
+            self.client.send_until(&call, ATTEMPT * 6, Instant::now() + BATCH_RETRY_TIME)?;
         if answer.status == 413 && changes.len() > 1 {
             self.check_allowed()?;
             let (first, rest) = changes.split_at(changes.len() / 2);

@@ -1,4 +1,5 @@
-//! `copycat init`
+//! `copycat init`: writes the certificates, configuration files and admin token of a secure
+//! cluster. `plan` and `joining` decide what the files contain, and write nothing themselves.
 
 mod joining;
 mod options;
@@ -53,13 +54,13 @@ fn make_directory(path: &Path) -> std::io::Result<()> {
 
 /// Takes an empty directory by writing the token. Of two concurrent runs, only one succeeds.
 fn claim(dir: &Path, token: &str) -> Result<(), Failure> {
-    let place = dir.display();
+    let shown_path = dir.display();
     match make_directory(dir).and_then(|()| dir.read_dir()).map(|mut entries| entries.next()) {
         Ok(None) => create(&dir.join(TOKEN), token),
         Ok(Some(_)) => Err(Failure::new(format!(
-            "{place} is not empty: name a new directory, or give --add or --replace"
+            "{shown_path} is not empty: name a new directory, or give --add or --replace"
         ))),
-        Err(e) => Err(Failure::new(format!("{place}: {e}"))),
+        Err(e) => Err(Failure::new(format!("{shown_path}: {e}"))),
     }
 }
 
@@ -136,7 +137,7 @@ impl Init {
             return grow(&dir, &self.options);
         }
         let plan = Plan::new(self.options).map_err(wrong)?;
-        plan.check_places(&dir).map_err(wrong)?;
+        plan.check_paths(&dir).map_err(wrong)?;
         let token = copycat_protocol::access::secret::generate().map_err(Failure::new)?.0 + "\n";
         claim(&self.dir, &token)?;
         fill(&dir, &plan, &token).map_err(|Failure { text, .. }| {

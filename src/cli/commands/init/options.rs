@@ -1,8 +1,8 @@
 //! The flags of `copycat init`.
 
-use crate::cli::age::{Recipient, RecipientParser};
 use crate::cli::commands::cert;
 use crate::cli::config;
+use crate::cli::encryption::{Recipient, RecipientParser};
 use clap::builder::ArgPredicate::IsPresent;
 use clap::{ArgGroup, Args, value_parser};
 use std::net::IpAddr;

@@ -81,7 +81,8 @@ pub(super) fn inside(path: &str) -> Option<&Path> {
 
 impl Member {
     fn new(options: &Options, at: usize) -> Result<Self, String> {
-        let (host, count) = (options.host[at].clone(), options.host.len());
+        let host = options.host[at].clone();
+        let count = options.host.len();
         let earlier = options.host[..at].iter().filter(|other| **other == host).count();
         let port = |name: &str, ports: &[u16]| match *ports {
             [first] => u16::try_from(usize::from(first) + earlier)
@@ -90,7 +91,8 @@ impl Member {
             _ => Err(format!("--{name}-port: give one port, or one for each host ({count})")),
         };
         let etcd = (!options.etcd_port.is_empty()).then(|| port("etcd", &options.etcd_port));
-        let (http, peer) = (port("http", &options.http_port)?, port("peer", &options.peer_port)?);
+        let http = port("http", &options.http_port)?;
+        let peer = port("peer", &options.peer_port)?;
         if ![0, count].contains(&options.zone.len()) {
             return Err(format!("--zone: give one zone for each host ({count})"));
         }
@@ -196,7 +198,7 @@ impl Plan {
     }
 
     /// Fails if a server whose folder is in `dir` would have other files in its data directory.
-    pub(super) fn check_places(&self, dir: &str) -> Result<(), String> {
+    pub(super) fn check_paths(&self, dir: &str) -> Result<(), String> {
         for member in &self.members {
             let folder = format!("{dir}/servers/{}", member.id);
             let located = |path: &String| path.replacen(CONFIG_DIR, &folder, 1);

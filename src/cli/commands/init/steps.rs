@@ -19,7 +19,8 @@ const ENDPOINTS: &str = "export COPYCAT_ENDPOINT=";
 /// which would override a later `COPYCAT_TOKEN` with the administrator's rights.
 pub(super) fn variables(plan: &Plan, dir: &str) -> String {
     let urls: Vec<String> = plan.members.iter().map(Member::url).collect();
-    let (urls, dir) = (quoted(&urls.join(",")), quoted(dir));
+    let urls = quoted(&urls.join(","));
+    let dir = quoted(dir);
     format!(
         "{ENDPOINTS}{urls}\nexport COPYCAT_CA={dir}/ca.crt\nexport \
          COPYCAT_TOKEN=\"$(cat {dir}/{TOKEN})\"\nunset COPYCAT_TOKEN_FILE\n"

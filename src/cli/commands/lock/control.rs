@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// A message to the supervisor.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Told {
+pub(super) enum ToSupervisor {
     /// The session lives until this time.
     Alive(Duration),
     /// The command is to stop, and may let its children finish their work.
@@ -29,7 +29,7 @@ pub(super) enum Told {
 
 /// A message from the supervisor.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Said {
+pub(super) enum FromSupervisor {
     /// The job was asked to stop, because the session may soon be over.
     Stopping,
     /// The job has ended in this way, and nothing that it started is left.
@@ -44,7 +44,7 @@ fn write(control: &UnixStream, line: &str) {
     let _ = (&*control).write_all(line.as_bytes());
 }
 
-impl Told {
+impl ToSupervisor {
     pub(super) fn write(&self, control: &UnixStream) {
         match self {
             Self::Alive(until) => write(control, &format!("alive {}\n", until.as_millis())),
@@ -67,12 +67,12 @@ impl Told {
         }
     }
 
-    pub(super) fn listen(control: UnixStream, tell: impl FnMut(Self)) {
-        listen(control, Self::parse, Self::Gone, tell);
+    pub(super) fn listen(control: UnixStream, handle: impl FnMut(Self)) {
+        listen(control, Self::parse, Self::Gone, handle);
     }
 }
 
-impl Said {
+impl FromSupervisor {
     pub(super) fn write(&self, control: &UnixStream) {
         match self {
             Self::Stopping => write(control, "stopping\n"),
@@ -91,26 +91,32 @@ impl Said {
         }
     }
 
-    pub(super) fn listen(control: UnixStream, tell: impl FnMut(Self)) {
-        listen(control, Self::parse, Self::Gone, tell);
+    pub(super) fn listen(control: UnixStream, handle: impl FnMut(Self)) {
+        listen(control, Self::parse, Self::Gone, handle);
     }
 }
 
-/// Calls `tell` for each message, and with `gone` at the end.
-fn listen<T>(control: UnixStream, parse: fn(&str) -> Option<T>, gone: T, mut tell: impl FnMut(T)) {
+/// Calls `handle` for each message, and with `gone` at the end.
+fn listen<T>(
+    control: UnixStream,
+    parse: fn(&str) -> Option<T>,
+    gone: T,
+    mut handle: impl FnMut(T),
+) {
     for line in BufReader::new(control).lines() {
         let Ok(line) = line else { break };
         if let Some(message) = parse(&line) {
-            tell(message);
+            handle(message);
         }
     }
-    tell(gone);
+    handle(gone);
 }
 
 /// Hands over the standard input of the job, because the supervisor's own is the control socket.
 pub(super) fn send_stdin(control: &UnixStream, stdin: BorrowedFd<'_>) -> io::Result<()> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let (mut rights, stdin) = (SendAncillaryBuffer::new(&mut space), [stdin]);
+    let mut rights = SendAncillaryBuffer::new(&mut space);
+    let stdin = [stdin];
     if !rights.push(SendAncillaryMessage::ScmRights(&stdin)) {
         return Err(io::Error::other("there is no buffer space for a file descriptor"));
     }
@@ -148,21 +154,35 @@ mod tests {
     #[test]
     fn control_messages_arrive_before_end_of_stream() {
         let (a, b) = UnixStream::pair().expect("a pair");
-        let said = [Said::Stopping, Said::Ended(Exit::Code(143))];
-        said.iter().for_each(|said| said.write(&a));
+        let message = [FromSupervisor::Stopping, FromSupervisor::Ended(Exit::Code(143))];
+        message.iter().for_each(|message| message.write(&a));
         write(&a, "nonsense\nended 256\n");
         drop(a);
-        let mut heard = Vec::new();
-        Said::listen(b, |said| heard.push(said));
-        assert_eq!(heard, [Said::Stopping, Said::Ended(Exit::Code(143)), Said::Gone]);
+        let mut inputs = Vec::new();
+        FromSupervisor::listen(b, |message| inputs.push(message));
+        assert_eq!(
+            inputs,
+            [
+                FromSupervisor::Stopping,
+                FromSupervisor::Ended(Exit::Code(143)),
+                FromSupervisor::Gone
+            ]
+        );
 
         let (a, b) = UnixStream::pair().expect("a pair");
-        let told = [Told::Alive(Duration::from_millis(1_234_567)), Told::Stop];
-        told.iter().for_each(|told| told.write(&a));
+        let message = [ToSupervisor::Alive(Duration::from_millis(1_234_567)), ToSupervisor::Stop];
+        message.iter().for_each(|message| message.write(&a));
         drop(a);
-        let mut heard = Vec::new();
-        Told::listen(b, |told| heard.push(told));
-        assert_eq!(heard, [Told::Alive(Duration::from_millis(1_234_567)), Told::Stop, Told::Gone]);
+        let mut inputs = Vec::new();
+        ToSupervisor::listen(b, |message| inputs.push(message));
+        assert_eq!(
+            inputs,
+            [
+                ToSupervisor::Alive(Duration::from_millis(1_234_567)),
+                ToSupervisor::Stop,
+                ToSupervisor::Gone
+            ]
+        );
     }
 
     #[test]

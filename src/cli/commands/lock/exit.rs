@@ -36,7 +36,7 @@ impl Exit {
     }
 
     /// Ends this process in the same way, or returns the code with which it is to end.
-    pub(in crate::cli) fn imitate(self) -> ExitCode {
+    pub(in crate::cli) fn propagate(self) -> ExitCode {
         // The first process of a container cannot end itself by a signal.
         if self == Self::Interrupted && std::process::id() != 1 {
             let _ = signal_hook::low_level::emulate_default_handler(SIGINT);

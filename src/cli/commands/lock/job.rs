@@ -1,8 +1,8 @@
 //! The command that runs while a lock is held. Its supervisor starts it, limits its time, and asks
 //! it to stop.
 
-use super::Happening;
-use super::control::{Said, Told, send_stdin};
+use super::MainEvent;
+use super::control::{FromSupervisor, ToSupervisor, send_stdin};
 use super::environment::{Invocation, connect};
 use super::processes::kill_all;
 use super::timing::Timing;
@@ -43,13 +43,13 @@ impl Job {
         invocation: &Invocation<'_>,
         ttl: Duration,
         until: Duration,
-        teller: Sender<Happening>,
+        sender: Sender<MainEvent>,
     ) -> Result<Self, Failure> {
         // If the supervisor is killed, its children become children of this process.
         adopt_orphans().map_err(Failure::new)?;
         let session =
             [format!("--ttl={}", ttl.as_millis()), format!("--until={}", until.as_millis())];
-        Self::spawn(invocation, Timing::of(ttl).grace, &session, std::io::stdin(), teller)
+        Self::spawn(invocation, Timing::of(ttl).grace, &session, std::io::stdin(), sender)
     }
 
     pub(super) fn spawn(
@@ -57,7 +57,7 @@ impl Job {
         grace: Duration,
         flags: &[String],
         stdin: impl AsFd,
-        teller: Sender<Happening>,
+        sender: Sender<MainEvent>,
     ) -> Result<Self, Failure> {
         let leads = !in_foreground();
         let (control, its) = UnixStream::pair().map_err(Failure::new)?;
@@ -77,25 +77,25 @@ impl Job {
             supervisor.stdin(OwnedFd::from(its)).process_group(0).spawn().map_err(Failure::new)?;
         let listening = control.try_clone().map_err(Failure::new)?;
         thread::spawn(move || {
-            Said::listen(listening, |said| drop(teller.send(Happening::Job(said))));
+            FromSupervisor::listen(listening, |message| drop(sender.send(MainEvent::Job(message))));
         });
         Ok(Self { supervisor, control, leads })
     }
 
     /// Tells the supervisor that the session lives until this time.
     pub(super) fn alive(&self, until: Duration) {
-        Told::Alive(until).write(&self.control);
+        ToSupervisor::Alive(until).write(&self.control);
     }
 
     /// Stops the command with SIGTERM, and its children once it has ended. After a grace period,
     /// all get SIGKILL.
     pub(super) fn drain(&self) {
-        Told::Drain.write(&self.control);
+        ToSupervisor::Drain.write(&self.control);
     }
 
     /// Stops all processes with SIGTERM at once, and with SIGKILL after a grace period.
     pub(super) fn stop(&self) {
-        Told::Stop.write(&self.control);
+        ToSupervisor::Stop.write(&self.control);
     }
 
     /// Stops the job because of a signal. The exception is Ctrl-C at a terminal, which reaches the
@@ -110,7 +110,7 @@ impl Job {
     pub(super) fn signal(&self, signal: i32) {
         let is_typed = [signals::SIGINT, signals::SIGQUIT, signals::SIGWINCH].contains(&signal);
         if !is_typed || self.leads || !in_foreground() {
-            Told::Signal(signal).write(&self.control);
+            ToSupervisor::Signal(signal).write(&self.control);
         }
     }
 

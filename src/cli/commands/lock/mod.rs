@@ -5,7 +5,7 @@
 //! between this process and the command: another process that ends the command when this one is
 //! gone, or when the session may be over.
 
-mod ask;
+mod acquire;
 mod control;
 mod environment;
 mod exit;
@@ -19,10 +19,10 @@ use crate::cli::http::client::{Call, Client, Pauses, segment};
 use crate::cli::http::lease::{self, ATTEMPT, Lease, Polled};
 use crate::cli::output::out;
 use crate::cli::{Endpoints, Failure, duration, signals};
-use ask::{Held, Seeker};
-pub(in crate::cli) use ask::{Patience, Terms, host};
+use acquire::{Acquirer, Held};
+pub(in crate::cli) use acquire::{Terms, WaitLimit, host};
 use clap::Args;
-use control::Said;
+use control::FromSupervisor;
 use copycat_api::events::Event;
 pub(in crate::cli) use environment::{Invocation, connect};
 pub(in crate::cli) use exit::Exit;
@@ -105,17 +105,17 @@ pub(in crate::cli) struct Work {
 pub(in crate::cli) struct Task {
     pub(in crate::cli) name: OsString,
     pub(in crate::cli) terms: Terms,
-    pub(in crate::cli) patience: Patience,
+    pub(in crate::cli) wait_limit: WaitLimit,
     pub(in crate::cli) work: Work,
 }
 
 /// An event for the main thread.
-enum Happening {
+enum MainEvent {
     Signal(i32),
     Asked(Result<Held, Failure>),
     /// The session was kept alive.
     Alive,
-    Job(Said),
+    Job(FromSupervisor),
     /// This session no longer holds the lock, for this reason.
     Lost(u64, String),
 }
@@ -123,8 +123,8 @@ enum Happening {
 impl Lock {
     pub(in crate::cli) fn run(self) -> Result<Exit, Failure> {
         let terms = Terms { what: "lock", shared: self.shared, permits: None, value: None };
-        let patience = Patience::of(self.wait);
-        Task { name: self.name, terms, patience, work: self.work }.run()
+        let wait_limit = WaitLimit::of(self.wait);
+        Task { name: self.name, terms, wait_limit, work: self.work }.run()
     }
 }
 
@@ -137,27 +137,27 @@ impl Task {
                 2,
             ));
         }
-        let (teller, happenings) = channel();
-        let to_main = teller.clone();
+        let (sender, main_events) = channel();
+        let to_main = sender.clone();
         signals::on_each(&signals::for_a_command(), move |signal| {
-            let _ = to_main.send(Happening::Signal(signal));
+            let _ = to_main.send(MainEvent::Signal(signal));
         })?;
         let session = Arc::new(Mutex::new(None));
-        let seeker = Seeker {
+        let acquirer = Acquirer {
             client: Arc::new(Client::new(&self.work.cluster)),
             name: self.name.as_bytes().to_vec(),
             ttl: self.work.ttl,
-            patience: self.patience,
+            wait_limit: self.wait_limit,
             terms: self.terms.clone(),
             session: Arc::clone(&session),
-            teller: teller.clone(),
+            sender: sender.clone(),
         };
-        let to_main = teller.clone();
+        let to_main = sender.clone();
         thread::spawn(move || {
-            let _ = teller.send(Happening::Asked(seeker.obtain()));
+            let _ = sender.send(MainEvent::Asked(acquirer.obtain()));
         });
-        let result = Self::obtained(&happenings).and_then(|got| match got {
-            Ok(held) => self.hold(&held, to_main, &happenings),
+        let result = Self::obtained(&main_events).and_then(|got| match got {
+            Ok(held) => self.hold(&held, to_main, &main_events),
             Err(signal) => Ok(Exit::by_signal(signal)),
         });
         // A request that opens a session may be on its way.
@@ -183,20 +183,20 @@ impl Task {
     }
 
     /// Waits for the lock. Returns the lock, or a signal that came first.
-    fn obtained(happenings: &Receiver<Happening>) -> Result<Result<Held, i32>, Failure> {
+    fn obtained(main_events: &Receiver<MainEvent>) -> Result<Result<Held, i32>, Failure> {
         loop {
-            match happenings.recv().map_err(Failure::new)? {
-                Happening::Asked(Ok(held)) => return Ok(Ok(held)),
-                Happening::Asked(Err(failure)) => return Err(failure),
-                Happening::Signal(signal)
+            match main_events.recv().map_err(Failure::new)? {
+                MainEvent::Asked(Ok(held)) => return Ok(Ok(held)),
+                MainEvent::Asked(Err(failure)) => return Err(failure),
+                MainEvent::Signal(signal)
                     if ENDING.contains(&signal) || signal == signals::SIGQUIT =>
                 {
                     return Ok(Err(signal));
                 }
                 // The other signals are meant for a command that runs.
-                Happening::Signal(_) => {}
+                MainEvent::Signal(_) => {}
                 // The thread that asks for the lock learns this from its own answers.
-                Happening::Lost(..) | Happening::Alive | Happening::Job(_) => {}
+                MainEvent::Lost(..) | MainEvent::Alive | MainEvent::Job(_) => {}
             }
         }
     }
@@ -205,10 +205,11 @@ impl Task {
     fn hold(
         &self,
         held: &Held,
-        teller: Sender<Happening>,
-        happenings: &Receiver<Happening>,
+        sender: Sender<MainEvent>,
+        main_events: &Receiver<MainEvent>,
     ) -> Result<Exit, Failure> {
-        let (lease, timing) = (&held.lease, Timing::of(self.work.ttl));
+        let lease = &held.lease;
+        let timing = Timing::of(self.work.ttl);
         let environment = [
             ("COPYCAT_LOCK_NAME", self.name.clone()),
             ("COPYCAT_LOCK_TOKEN", held.token.to_string().into()),
@@ -217,23 +218,23 @@ impl Task {
         crate::cli::output::progress::end();
         let Work { command, cluster, ttl } = &self.work;
         let invocation = Invocation { command, cluster: Some(cluster), variables: &environment };
-        let mut job = Job::start(&invocation, *ttl, lease.alive_until(), teller)?;
+        let mut job = Job::start(&invocation, *ttl, lease.alive_until(), sender)?;
         let mut lost = None;
         let ended = loop {
-            match happenings.recv_timeout(LOOK) {
-                Ok(Happening::Signal(signal)) if ENDING.contains(&signal) => job.drain_for(signal),
-                Ok(Happening::Signal(signal)) => job.signal(signal),
-                Ok(Happening::Lost(session, why)) if session == lease.session => {
+            match main_events.recv_timeout(LOOK) {
+                Ok(MainEvent::Signal(signal)) if ENDING.contains(&signal) => job.drain_for(signal),
+                Ok(MainEvent::Signal(signal)) => job.signal(signal),
+                Ok(MainEvent::Lost(session, why)) if session == lease.session => {
                     lost.get_or_insert(why);
                     job.stop();
                 }
-                Ok(Happening::Alive) => job.alive(lease.alive_until()),
-                Ok(Happening::Job(Said::Stopping)) => {
+                Ok(MainEvent::Alive) => job.alive(lease.alive_until()),
+                Ok(MainEvent::Job(FromSupervisor::Stopping)) => {
                     lost.get_or_insert_with(|| self.unheard());
                 }
-                Ok(Happening::Job(Said::Ended(exit))) => break Some(exit),
-                Ok(Happening::Job(Said::Gone)) => break None,
-                Ok(Happening::Lost(..) | Happening::Asked(_)) | Err(_) => {}
+                Ok(MainEvent::Job(FromSupervisor::Ended(exit))) => break Some(exit),
+                Ok(MainEvent::Job(FromSupervisor::Gone)) => break None,
+                Ok(MainEvent::Lost(..) | MainEvent::Asked(_)) | Err(_) => {}
             }
             if job::is_overdue(timing, lease.left()) {
                 lost.get_or_insert_with(|| self.unheard());
@@ -278,7 +279,7 @@ impl Task {
             false => Call { headers: vec![("Copycat-Sequence", "1".to_string())], ..call },
         };
         let time = FAREWELL.min(self.work.ttl);
-        match held.lease.client.insist(&call, time, Instant::now() + time) {
+        match held.lease.client.send_until(&call, time, Instant::now() + time) {
             Ok(answer) if matches!(answer.status, 404 | 410 | 412) => {
                 let why = answer.failure().text;
                 Err(self
@@ -295,9 +296,11 @@ impl Task {
 }
 
 /// Notifies the main thread when the lock is lost.
-fn listen(name: &[u8], held: &Held, teller: &Sender<Happening>) {
-    let (lease, token) = (Arc::clone(&held.lease), held.token);
-    let (teller, path) = (teller.clone(), format!("/v1/locks/{}/verify", segment(name)));
+fn listen(name: &[u8], held: &Held, sender: &Sender<MainEvent>) {
+    let lease = Arc::clone(&held.lease);
+    let token = held.token;
+    let sender = sender.clone();
+    let path = format!("/v1/locks/{}/verify", segment(name));
     thread::spawn(move || {
         let query = vec![("token", token.to_string().into_bytes())];
         let verify = Call { query, ..Call::new("GET", &path) };
@@ -333,6 +336,6 @@ fn listen(name: &[u8], held: &Held, teller: &Sender<Happening>) {
                 break format!("it was revoked or released: token {token} no longer holds it");
             }
         };
-        let _ = teller.send(Happening::Lost(lease.session, why));
+        let _ = sender.send(MainEvent::Lost(lease.session, why));
     });
 }

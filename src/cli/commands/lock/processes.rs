@@ -18,13 +18,13 @@ use std::time::Duration;
 const LOOKS: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
 
 /// A process below this one.
-struct Below {
+struct Descendant {
     pid: Pid,
     group: i32,
 }
 
 /// Returns all processes below this one, or none if the system does not list them.
-fn below() -> Vec<Below> {
+fn below() -> Vec<Descendant> {
     let mut children: BTreeMap<i32, Vec<(i32, i32)>> = BTreeMap::new();
     for [pid, parent, group] in platform::processes() {
         children.entry(parent).or_default().push((pid, group));
@@ -35,7 +35,7 @@ fn below() -> Vec<Below> {
         // Removed, so that no process is followed twice even if the processes changed while they
         // were listed.
         for (pid, group) in children.remove(&parent).into_iter().flatten() {
-            found.extend(Pid::from_raw(pid).map(|pid| Below { pid, group }));
+            found.extend(Pid::from_raw(pid).map(|pid| Descendant { pid, group }));
             next.push(pid);
         }
     }

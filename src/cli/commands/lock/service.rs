@@ -1,10 +1,10 @@
 //! A command that runs under a supervisor, but without a lock.
 
-use super::control::Said;
+use super::control::FromSupervisor;
 use super::environment::Invocation;
 use super::exit::Exit;
 use super::job::Job;
-use super::{Happening, LOOK};
+use super::{LOOK, MainEvent};
 use crate::cli::Failure;
 use std::fs::File;
 use std::os::fd::AsFd;
@@ -15,7 +15,7 @@ use std::time::Duration;
 /// leave a daemon behind.
 pub(in crate::cli) struct Service {
     job: Job,
-    happenings: Receiver<Happening>,
+    main_events: Receiver<MainEvent>,
 }
 
 impl Service {
@@ -25,8 +25,8 @@ impl Service {
         stdin: impl AsFd,
         grace: Duration,
     ) -> Result<Self, Failure> {
-        let (teller, happenings) = channel();
-        Ok(Self { job: Job::spawn(invocation, grace, &[], stdin, teller)?, happenings })
+        let (sender, main_events) = channel();
+        Ok(Self { job: Job::spawn(invocation, grace, &[], stdin, sender)?, main_events })
     }
 
     /// See [`Job::drain`].
@@ -41,8 +41,8 @@ impl Service {
     /// Waits for the end. Until then, it calls `look` every moment.
     pub(in crate::cli) fn wait(self, mut look: impl FnMut(&Self)) -> Result<Exit, Failure> {
         let ended = loop {
-            match self.happenings.recv_timeout(LOOK) {
-                Ok(Happening::Job(Said::Ended(exit))) => break Ok(exit),
+            match self.main_events.recv_timeout(LOOK) {
+                Ok(MainEvent::Job(FromSupervisor::Ended(exit))) => break Ok(exit),
                 Err(RecvTimeoutError::Timeout) => look(&self),
                 _ => break Err(Failure::new("its supervisor was killed")),
             }

@@ -7,7 +7,7 @@
 //! nothing that the job has started is left. The exception is a job without a lock that ends by
 //! itself, which may leave a daemon behind.
 
-use super::control::{Said, Told, receive_stdin};
+use super::control::{FromSupervisor, ToSupervisor, receive_stdin};
 use super::exit::Exit;
 use super::processes::{reap, signal_all};
 use super::timing::Timing;
@@ -53,10 +53,10 @@ pub(in crate::cli) struct Supervise {
     command: Vec<OsString>,
 }
 
-enum Heard {
+enum Input {
     /// One of the job's processes may have ended.
     Child,
-    Told(Told),
+    ToSupervisor(ToSupervisor),
 }
 
 /// The progress of ending the job. Each `kill_at` is the latest time for SIGKILL.
@@ -108,14 +108,14 @@ impl Supervise {
             .map(UnixStream::from)
             .map_err(Failure::new)?;
         let stdin = receive_stdin(&control).map_err(Failure::new)?;
-        let (teller, heard) = channel();
-        let to_main = teller.clone();
+        let (sender, inputs) = channel();
+        let to_main = sender.clone();
         // The others are meant for the parent, which decides what to do, but may be sent to all
         // processes of a unit. They have no effect here.
         let handled = [signals::for_a_command(), vec![signals::SIGCHLD]].concat();
         signals::on_each(&handled, move |signal| {
             if signal == signals::SIGCHLD {
-                let _ = to_main.send(Heard::Child);
+                let _ = to_main.send(Input::Child);
             }
         })?;
         adopt_orphans().map_err(Failure::new)?;
@@ -125,8 +125,8 @@ impl Supervise {
             is_lost: false,
         });
         if session.as_ref().is_some_and(|it| lease::now() >= it.timing.asked_at(it.until)) {
-            Said::Stopping.write(&control);
-            Said::Ended(Exit::Code(0)).write(&control);
+            FromSupervisor::Stopping.write(&control);
+            FromSupervisor::Ended(Exit::Code(0)).write(&control);
             return Ok(());
         }
         let mut command = guarded::command(&self.command);
@@ -136,14 +136,18 @@ impl Supervise {
             Err(e) => {
                 let Failure { text, code } = guarded::cannot_run(&self.command, &e);
                 out::note(format_args!("error: {text}"));
-                Said::Ended(Exit::Code(code)).write(&control);
+                FromSupervisor::Ended(Exit::Code(code)).write(&control);
                 return Ok(());
             }
         };
         // It still holds the job's standard input.
         drop(command);
         let listening = control.try_clone().map_err(Failure::new)?;
-        thread::spawn(move || Told::listen(listening, |told| drop(teller.send(Heard::Told(told)))));
+        thread::spawn(move || {
+            ToSupervisor::listen(listening, |message| {
+                drop(sender.send(Input::ToSupervisor(message)));
+            });
+        });
         let supervisor = Supervisor {
             control,
             grace: Duration::from_millis(self.grace),
@@ -154,34 +158,34 @@ impl Supervise {
             was_signalled: false,
             exit: None,
         };
-        supervisor.supervise(&heard);
+        supervisor.supervise(&inputs);
         Ok(())
     }
 }
 
 impl Supervisor {
-    fn supervise(mut self, heard: &Receiver<Heard>) {
-        while !self.look() {
-            match heard.recv_timeout(self.next_look()) {
-                Ok(Heard::Told(told)) => self.obey(&told),
-                Ok(Heard::Child) | Err(RecvTimeoutError::Timeout) => {}
+    fn supervise(mut self, inputs: &Receiver<Input>) {
+        while !self.advance() {
+            match inputs.recv_timeout(self.next_deadline()) {
+                Ok(Input::ToSupervisor(message)) => self.handle(&message),
+                Ok(Input::Child) | Err(RecvTimeoutError::Timeout) => {}
                 // Does not happen: the sending threads run as long as this process.
                 Err(RecvTimeoutError::Disconnected) => thread::sleep(LOOK),
             }
         }
-        Said::Ended(self.exit.unwrap_or(Exit::Code(0))).write(&self.control);
+        FromSupervisor::Ended(self.exit.unwrap_or(Exit::Code(0))).write(&self.control);
     }
 
-    fn obey(&mut self, told: &Told) {
-        match (told, &mut self.session) {
-            (&Told::Alive(until), Some(session)) if !session.is_lost => {
+    fn handle(&mut self, message: &ToSupervisor) {
+        match (message, &mut self.session) {
+            (&ToSupervisor::Alive(until), Some(session)) if !session.is_lost => {
                 session.until = session.until.max(until);
             }
-            (Told::Alive(_), _) => {}
-            (Told::Drain, _) | (Told::Gone, None) => self.drain(),
-            (Told::Stop, _) => self.stop_all(),
-            (&Told::Signal(number), _) => self.pass_on(number),
-            (Told::Gone, Some(session)) => {
+            (ToSupervisor::Alive(_), _) => {}
+            (ToSupervisor::Drain, _) | (ToSupervisor::Gone, None) => self.drain(),
+            (ToSupervisor::Stop, _) => self.stop_all(),
+            (&ToSupervisor::Signal(number), _) => self.pass_on(number),
+            (ToSupervisor::Gone, Some(session)) => {
                 session.is_lost = true;
                 self.stop_all();
             }
@@ -208,7 +212,7 @@ impl Supervisor {
         }
     }
 
-    fn next_look(&self) -> Duration {
+    fn next_deadline(&self) -> Duration {
         match self.phase {
             Phase::Killed(again) => again,
             _ => self.phase_ends_at().saturating_sub(lease::now()).min(LOOK),
@@ -216,7 +220,7 @@ impl Supervisor {
     }
 
     /// Does everything that is due. Returns whether nothing is left of the job.
-    fn look(&mut self) -> bool {
+    fn advance(&mut self) -> bool {
         let none_left = reap(|pid, status| {
             if pid == self.command {
                 self.exit.get_or_insert(Exit::of(ExitStatus::from_raw(status.as_raw())));
@@ -248,7 +252,7 @@ impl Supervisor {
         match (self.phase, &mut self.session) {
             (Phase::Running, Some(session)) => {
                 session.is_lost = true;
-                Said::Stopping.write(&self.control);
+                FromSupervisor::Stopping.write(&self.control);
                 self.stop_all();
             }
             (Phase::Draining { .. }, Some(_)) => self.stop_all(),

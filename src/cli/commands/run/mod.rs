@@ -1,4 +1,5 @@
-//! `copycat run`
+//! `copycat run`: runs a command with keys as its environment. `variables` reads them, and
+//! `changes` follows them. The command runs under the supervisor of `copycat lock`.
 
 mod changes;
 mod variables;
@@ -68,7 +69,8 @@ impl Run {
         let mut variables = first.variables.map_err(|Failure { text, code }| {
             Failure::with_code(format!("{text}; nothing was started"), code)
         })?;
-        let ((news, changes), (signalled, caught)) = (channel(), channel());
+        let (news, changes) = channel();
+        let (signalled, caught) = channel();
         signals::on_each(&signals::for_a_command(), move |signal| _ = signalled.send(signal))?;
         if self.restart {
             changes::watch(
@@ -81,13 +83,14 @@ impl Run {
         }
         let ends = |signal| [SIGINT, SIGQUIT, SIGTERM].contains(&signal);
         loop {
-            let (mut restarts, mut is_ending) = (false, false);
+            let mut restarts = false;
+            let mut is_ending = false;
             let exit = self.start(&variables)?.wait(|service| {
                 for signal in caught.try_iter() {
                     is_ending |= ends(signal);
                     service.signal(signal);
                 }
-                if let Some(new) = changes.try_iter().last().filter(|it| *it != variables) {
+                if let Some(new) = changes.try_iter().last().filter(|newest| *newest != variables) {
                     variables = new;
                     if !is_ending && !std::mem::replace(&mut restarts, true) {
                         out::note("the variables have changed: restarting the command");

@@ -3,7 +3,7 @@
 use crate::cli::Failure;
 use crate::cli::commands::export::entry;
 use crate::cli::http::client::Client;
-use crate::cli::http::lease::PATIENCE;
+use crate::cli::http::lease::ELECTION_WAIT;
 use crate::cli::http::listing::{Listing, Wanted};
 use crate::cli::output::items::{name, shown};
 use copycat_document::Entry;
@@ -94,7 +94,7 @@ impl Layers {
         for prefix in &self.prefixes {
             let bounds = vec![("prefix", prefix.clone())];
             let wanted = Wanted { bounds, values: true, at, ..Wanted::default() };
-            let answer = wanted.insist(client, PATIENCE)?;
+            let answer = wanted.send_until(client, ELECTION_WAIT)?;
             let listing = Listing::new(client, wanted, answer)?;
             let index = *at.insert(listing.index);
             match entries_of(listing, prefix)? {

@@ -69,7 +69,8 @@ impl Completion {
                     limit(),
                 ];
                 let page: Page<'_> = get("/v1/kv", query)?.parse().ok()?;
-                let (mut keys, mut prefixes) = (Vec::new(), Vec::new());
+                let mut keys = Vec::new();
+                let mut prefixes = Vec::new();
                 for item in page.items {
                     match item {
                         ListItem::Key(key) => keys.push(key.key.into_owned()),
@@ -112,7 +113,9 @@ fn values(arg: &Arg, of: &Command) -> Wanted {
 
 /// Returns what can stand behind these words. `word` is the beginning of the next one.
 fn wanted(root: &Command, before: &[String], word: &str) -> Wanted {
-    let (mut command, mut position, mut open) = (root, 0, None::<&Arg>);
+    let mut command = root;
+    let mut position = 0;
+    let mut open = None::<&Arg>;
     for word in before {
         if open.take().is_some() {
             continue;
@@ -124,7 +127,8 @@ fn wanted(root: &Command, before: &[String], word: &str) -> Wanted {
                     && !arg.is_require_equals_set()
             });
         } else if let Some(below) = command.find_subcommand(word) {
-            (command, position) = (below, 0);
+            command = below;
+            position = 0;
         } else {
             position += 1;
         }

@@ -1,4 +1,5 @@
-//! `copycat shell`
+//! `copycat shell`: an interactive prompt, with completion and history. Each command runs as a
+//! process of its own.
 
 mod complete;
 
@@ -68,7 +69,7 @@ impl Shell {
     /// Carries out a line. Returns the exit code, or `None` if the line ends the shell.
     ///
     /// Each command is a process of its own, so that Ctrl-C ends it alone.
-    fn carry_out(&self, line: &str) -> Option<u8> {
+    fn execute(&self, line: &str) -> Option<u8> {
         let words = match parse(line) {
             Line::Nothing => return Some(0),
             Line::End => return None,
@@ -106,7 +107,8 @@ impl Shell {
         let unread = |e| Failure::new(format!("standard input: {e}"));
         let mut script = copycat_text::reader(stdin()).map_err(unread)?;
         let line = |number| copycat_text::line(&mut script, number, input::JSON_BYTES).transpose();
-        let (mut last, mut lines) = (0, (1..).map_while(line));
+        let mut last = 0;
+        let mut lines = (1..).map_while(line);
         while let Some(mut line) = lines.next().transpose().map_err(unread)? {
             // The lines within a quote are data.
             while shlex::split(&line).is_none()
@@ -120,7 +122,7 @@ impl Shell {
             if parse(&line) == Line::Nothing {
                 continue;
             }
-            match self.carry_out(&line) {
+            match self.execute(&line) {
                 Some(code) => last = code,
                 None => break,
             }
@@ -152,7 +154,7 @@ impl Shell {
                     if !line.contains("--token") {
                         let _ = editor.add_history_entry(&line);
                     }
-                    if self.carry_out(&line).is_none() {
+                    if self.execute(&line).is_none() {
                         break;
                     }
                 }

@@ -1,9 +1,9 @@
 //! `copycat snapshot list`
 
 use super::restore::settings_of;
-use crate::cli::age::Identities;
 use crate::cli::commands::backup_source::{Identity, time_text};
 use crate::cli::config::backups::location;
+use crate::cli::encryption::Identities;
 use crate::cli::output::out;
 use crate::cli::{Failure, Format};
 use bytesize::ByteSize;
@@ -130,7 +130,8 @@ impl Cluster {
         let mut text =
             format!("cluster {}, backups: {backups}, pieces: {pieces}, {size}\n", id(self.id));
         if let Some(Restoration { time_ms, source, predecessor, .. }) = self.restoration {
-            let (time, from) = (time_text(time_ms), id(source.cluster));
+            let time = time_text(time_ms);
+            let from = id(source.cluster);
             text +=
                 &format!("  restored at {time} from index {} of cluster {from}\n", source.index);
             if let Some(before) = predecessor.filter(|_| self.continues.is_none()) {
@@ -142,7 +143,8 @@ impl Cluster {
 
     fn json(&self) -> Value {
         let restored = self.restoration.map(|Restoration { time_ms, source, .. }| {
-            let (time, cluster) = (time_text(time_ms), id(source.cluster));
+            let time = time_text(time_ms);
+            let cluster = id(source.cluster);
             json!({ "time": time, "cluster": cluster, "index": source.index })
         });
         json!({
@@ -166,10 +168,12 @@ impl List {
     }
 
     pub(super) fn run(self) -> Result<(), Failure> {
-        let (target, identities) = (self.location()?, self.identity.read()?);
+        let target = self.location()?;
+        let identities = self.identity.read()?;
         let archive = target.open().map_err(Failure::new)?;
         let timeline = archive.timeline().map_err(Failure::new)?;
-        let (heads, mut seen) = (timeline.heads(), BTreeSet::new());
+        let heads = timeline.heads();
+        let mut seen = BTreeSet::new();
         if heads.is_empty() {
             return Err(Failure::new(format!("{target} has no automatic backup")));
         }
@@ -182,7 +186,8 @@ impl List {
         out::line(match self.output {
             Format::Json => {
                 let clusters = Vec::from_iter(clusters.iter().map(Cluster::json));
-                let (target, lines) = (target.to_string(), heads.len());
+                let target = target.to_string();
+                let lines = heads.len();
                 json!({ "target": target, "lines": lines, "bytes": bytes, "clusters": clusters })
                     .to_string()
             }

@@ -1,4 +1,5 @@
-//! `copycat snapshot`
+//! `copycat snapshot`: takes and saves backups over HTTP. It also lists, verifies and restores
+//! them, which needs no running cluster.
 
 mod list;
 mod restore;
@@ -6,11 +7,11 @@ mod restore;
 pub(in crate::cli) use restore::{note_clock, valid_tokens};
 
 use super::backup_source::{Identity, Source, Tokens, time_text};
-use super::from_etcd::{self, Room};
-use crate::cli::age::{Recipient, RecipientParser, Recipients};
+use super::from_etcd::{self, EtcdLimits};
+use crate::cli::encryption::{Recipient, RecipientParser, Recipients};
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client};
-use crate::cli::output::{counted::Counted, destination, out};
+use crate::cli::output::{destination, file_progress::Counted, out};
 use crate::cli::{Failure, Format, Target};
 use clap::{Args, Subcommand};
 use copycat_api::snapshots;
@@ -210,7 +211,7 @@ impl Save {
     }
 
     fn report(&self, Saved { header, contents, bytes }: Saved) -> Result<(), Failure> {
-        let told = serde_json::json!({
+        let result_json = serde_json::json!({
             "file": self.file.to_string_lossy(),
             "index": header.index,
             "term": header.term,
@@ -219,9 +220,10 @@ impl Save {
             "entries": header.entries,
             "bytes": bytes,
         });
-        let (Header { index, entries, .. }, counted) = (header, counted(contents));
+        let Header { index, entries, .. } = header;
+        let counted = counted(contents);
         let text = format!("index {index}, {counted}{entries} entries, {bytes} bytes");
-        self.target.print_written(&self.file, &told, &text)
+        self.target.print_written(&self.file, &result_json, &text)
     }
 
     /// Takes a snapshot that has all acknowledged writes, and returns its index.
@@ -272,7 +274,7 @@ struct Verify {
     #[command(flatten)]
     identity: Identity,
     #[command(flatten)]
-    room: Room,
+    etcd_limits: EtcdLimits,
     /// Output format
     #[arg(long, value_enum, default_value = "text")]
     output: Format,
@@ -281,17 +283,18 @@ struct Verify {
 impl Verify {
     fn run(self) -> Result<(), Failure> {
         let mut source = Source::open(&self.file, None, self.identity.read()?)?;
-        let (name, state) = (source.name.clone(), source.state());
+        let name = source.name.clone();
+        let state = source.state();
         if let Some(file) = source.of_etcd()? {
-            return from_etcd::verify(&name, file, self.room, self.output);
+            return from_etcd::verify(&name, file, self.etcd_limits, self.output);
         }
-        self.room.require_unused()?;
+        self.etcd_limits.require_unused()?;
         let (header, contents) = source.read(Tokens::Own, |bytes| {
             let reader = Reader::new(BufReader::with_capacity(1 << 20, bytes));
             reader.and_then(Reader::count).map_err(|e| Failure::new(format!("{name}: {e}")))
         })?;
-        let (index, time) =
-            (state.map_or(header.index, |it| it.index), state.map(|it| time_text(it.time_ms)));
+        let index = state.map_or(header.index, |it| it.index);
+        let time = state.map(|it| time_text(it.time_ms));
         match self.output {
             Format::Json => out::line(serde_json::json!({
                 "file": name,
@@ -318,7 +321,7 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn a_full_disk_is_told_with_the_file() {
+    fn a_full_disk_is_reported_with_the_file() {
         let to = |device: &str| File::options().write(true).open(device).expect("the device opens");
         let from = &[7; 2_000_000][..];
         let failure =

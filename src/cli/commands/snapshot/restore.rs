@@ -2,7 +2,7 @@
 
 use super::{STANDARD, counted};
 use crate::cli::commands::backup_source::{Identity, Source, Tokens, time_text};
-use crate::cli::commands::from_etcd::{self, Room};
+use crate::cli::commands::from_etcd::{self, EtcdLimits};
 use crate::cli::config::{self, Setting, addresses, first_start, values};
 use crate::cli::http::moment::Moment;
 use crate::cli::output::out;
@@ -59,7 +59,7 @@ pub(super) struct Restore {
     #[arg(long, value_name = "N", default_value_t = Job::SKIP, hide_default_value = true)]
     skip: u64,
     #[command(flatten)]
-    room: Room,
+    etcd_limits: EtcdLimits,
     /// Output format
     #[arg(long, value_enum, default_value = "text")]
     output: Format,
@@ -74,8 +74,9 @@ pub(super) fn settings_of(file: Option<&Path>) -> Result<Vec<Setting>, Failure> 
 
 impl Restore {
     /// Completes the flags from the server's configuration.
-    fn job(&self, settings: &[Setting]) -> Result<(Job, Room), Failure> {
-        let value = |key: &str| settings.iter().find(|it| it.key == key)?.value.as_deref();
+    fn job(&self, settings: &[Setting]) -> Result<(Job, EtcdLimits), Failure> {
+        let value =
+            |key: &str| settings.iter().find(|setting| setting.key == key)?.value.as_deref();
         let path = |key| value(key).map(|path| values::expanded(path.into()));
         let lacks = |what: &str| Failure::with_code(format!("the config file has no {what}"), 2);
         let backup = self.file.clone().or_else(|| path("backup-to"));
@@ -85,9 +86,12 @@ impl Restore {
             self.bootstrap.clone().or_else(|| addresses::bootstrap(value("bootstrap")?).ok());
         let no_members = "bootstrap: pass --bootstrap";
         let size = |key| values::size(value(key)?).ok();
-        let room = Room {
-            available_memory: self.room.available_memory.or_else(|| size("available-memory")),
-            largest_entry: self.room.largest_entry.or_else(|| size("largest-entry")),
+        let etcd_limits = EtcdLimits {
+            available_memory: self
+                .etcd_limits
+                .available_memory
+                .or_else(|| size("available-memory")),
+            largest_entry: self.etcd_limits.largest_entry.or_else(|| size("largest-entry")),
         };
         let job = Job {
             backup: backup.ok_or_else(|| lacks("backup-to: name a backup"))?,
@@ -97,7 +101,7 @@ impl Restore {
             skip: self.skip,
             admin: None,
         };
-        Ok((job, room))
+        Ok((job, etcd_limits))
     }
 
     /// Returns the tokens of the new cluster, and the secret of a new one. All servers need the
@@ -117,14 +121,14 @@ impl Restore {
         let named = settings.iter().find(|it| it.key == "data").and_then(|it| it.value.as_ref());
         let data = self.data.clone().or(named.map(|path| values::expanded(path.into())));
         let data = data.ok_or_else(|| Failure::with_code("the config file has no data", 2))?;
-        let place = data.display();
+        let shown_path = data.display();
         if !first_start::is_unused(&data) {
-            return Err(Failure::new(format!("{place} is not empty: move it aside")));
+            return Err(Failure::new(format!("{shown_path} is not empty: move it aside")));
         }
         out::line(match self.output {
             Format::Json => json!({ "data": data.to_string_lossy(), "joins": true }).to_string(),
             _ => format!(
-                "{place} stays empty, since this server has `join`. It gets the data from the \
+                "{shown_path} stays empty, since this server has `join`. It gets the data from the \
                  servers that have `bootstrap`: restore those, and start all"
             ),
         })
@@ -141,7 +145,7 @@ impl Restore {
         if joins && self.bootstrap.is_none() {
             return self.leave_to_join(&settings);
         }
-        let (mut job, room) = self.job(&settings)?;
+        let (mut job, etcd_limits) = self.job(&settings)?;
         let (tokens, secret) = self.tokens(&mut job)?;
         let mut source =
             Source::open(&job.backup, self.at.as_ref(), self.identity.read()?)?.beside(&job.data);
@@ -160,20 +164,26 @@ impl Restore {
                     2,
                 ));
             }
-            Some(file) => from_etcd::restore(from_etcd::convert(&source.name, file, room)?, &job)?,
+            Some(file) => {
+                let (converted, report) = from_etcd::convert(&source.name, file, etcd_limits)?;
+                from_etcd::restore(converted, &report, &job)?
+            }
             None => {
-                self.room.require_unused()?;
+                self.etcd_limits.require_unused()?;
                 let descent = source.descent(tokens);
                 source.read(tokens, |bytes| Ok(job.stream(bytes, descent)?))?
             }
         };
         note_clock(&restored);
-        let (place, contents) = (job.data.display(), restored.contents);
-        let (index, time) =
-            (state.map_or(restored.index, |it| it.index), state.map(|it| time_text(it.time_ms)));
+        let shown_path = job.data.display();
+        let contents = restored.contents;
+        let index = state.map_or(restored.index, |it| it.index);
+        let time = state.map(|it| time_text(it.time_ms));
         if self.output == Format::Json {
             let named = restored.tokens.as_ref().map(|all| {
-                Vec::from_iter(all.iter().map(|it| json!({ "id": it.id, "name": *it.name })))
+                Vec::from_iter(
+                    all.iter().map(|token| json!({ "id": token.id, "name": *token.name })),
+                )
             });
             return out::of_change(out::line(json!({
                 "file": job.backup.to_string_lossy(),
@@ -198,8 +208,8 @@ impl Restore {
             None => valid_tokens(&restored),
         };
         out::of_change(out::line(format_args!(
-            "{place}: index {index}, {}{} entries, next index {}; start the server when all of its \
-             cluster are restored\n{time}{tokens}",
+            "{shown_path}: index {index}, {}{} entries, next index {}; start the server when all \
+             of its cluster are restored\n{time}{tokens}",
             counted(contents),
             restored.entries,
             restored.next_index

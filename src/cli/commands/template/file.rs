@@ -84,7 +84,8 @@ impl Rendered {
 
     /// Writes a text beside the file, unless the file has this text and mode.
     pub(in crate::cli) fn draft(&self, text: &str) -> Result<Option<Draft<'_>>, Failure> {
-        let has_mode = |mode| fs::metadata(&self.path).is_ok_and(|it| it.mode() & 0o7777 == mode);
+        let has_mode =
+            |mode| fs::metadata(&self.path).is_ok_and(|metadata| metadata.mode() & 0o7777 == mode);
         if fs::read(&self.path).is_ok_and(|there| there == text.as_bytes())
             && self.mode.is_none_or(has_mode)
         {
@@ -132,9 +133,9 @@ impl Rendered {
             format!("{}:{} {:o}", it.uid(), it.gid(), self.mode.unwrap_or(it.mode() & 0o7777))
         });
         if old != new {
-            let place = self.path.display();
+            let shown_path = self.path.display();
             out::note(format_args!(
-                "warning: {place} cannot keep its owner, group and mode: {old} becomes {new}"
+                "warning: {shown_path} cannot keep its owner, group and mode: {old} becomes {new}"
             ));
         }
         Ok(())

@@ -118,7 +118,8 @@ impl Keys {
 impl Object for Keys {
     fn get_value(self: &Arc<Self>, key: &Value) -> Option<Value> {
         let key = key.as_str()?;
-        let (value, mut lookups) = (self.values.get(key), self.lookups());
+        let value = self.values.get(key);
+        let mut lookups = self.lookups();
         lookups.any = true;
         lookups.last = value.map(|_| key.into());
         if value.is_none() && !lookups.missed.iter().any(|missed| missed == key) {

@@ -1,4 +1,6 @@
 //! A text that is rendered from the values below a prefix.
+//!
+//! `jinja` defines the dialect, and `file` writes the result. The caller supplies the keys.
 
 mod file;
 mod jinja;
@@ -59,7 +61,8 @@ pub(in crate::cli) struct Template {
 impl Template {
     /// Compiles a template. The thread needs the stack of [`Source::stack`].
     pub(in crate::cli) fn new(source: Source, prefix: String) -> Result<Self, Failure> {
-        let (Source { name, text }, mut environment) = (source, jinja::environment());
+        let Source { name, text } = source;
+        let mut environment = jinja::environment();
         environment.add_template_owned(name.clone(), text).map_err(|e| wrong(&name, e))?;
         Ok(Self { environment, name, prefix, keys: Arc::default(), has_rendered: false })
     }
@@ -99,8 +102,9 @@ impl Template {
             Err(error) => error,
         };
         let lookups = keys.lookups();
-        let is_known =
-            |name: &str| name == "keys" || self.environment.globals().any(|it| it.0 == name);
+        let is_known = |name: &str| {
+            name == "keys" || self.environment.globals().any(|global| global.0 == name)
+        };
         let unknown = template.undeclared_variables(false).into_iter().filter(|it| !is_known(it));
         let is_unexplained = error.kind() == ErrorKind::UndefinedError && lookups.missed.is_empty();
         let (why, is_own) = match unknown.min() {
@@ -114,7 +118,8 @@ impl Template {
     }
 
     fn explain(&self, error: &Error, lookups: &Lookups) -> String {
-        let (mut why, prefix) = (error.to_string(), &self.prefix);
+        let mut why = error.to_string();
+        let prefix = &self.prefix;
         if let Some(key) = &lookups.last {
             why += &format!(", after reading the key {prefix}{key}");
         }

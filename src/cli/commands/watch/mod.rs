@@ -1,4 +1,5 @@
-//! `copycat watch`
+//! `copycat watch`: follows the changes of keys and prints them. With a file or a command,
+//! `reactor` carries out those effects.
 
 mod reactor;
 
@@ -129,7 +130,8 @@ impl Watch {
             cluster: self.target.cluster.clone(),
         };
         let inbox = Arc::new(Inbox::default());
-        let (of_signals, of_changes) = (Arc::clone(&inbox), Arc::clone(&inbox));
+        let of_signals = Arc::clone(&inbox);
+        let of_changes = Arc::clone(&inbox);
         let ending = vec![signals::SIGINT, signals::SIGTERM];
         let has_child = self.exec.is_some() || self.check.is_some();
         let ending = if has_child { signals::heeded(&ending) } else { ending };
@@ -168,7 +170,8 @@ impl Watch {
             follower.next(false)?;
         }
         out::note(format_args!("watching for changes after index {}", follower.after.unwrap_or(0)));
-        let (mut left, mut is_due) = (self.count.unwrap_or(u64::MAX), template.is_some());
+        let mut left = self.count.unwrap_or(u64::MAX);
+        let mut is_due = template.is_some();
         while left > 0 || is_due {
             let followed = follower.next(!is_due)?;
             let index = follower.after.unwrap_or(0);

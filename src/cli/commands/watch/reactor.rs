@@ -112,9 +112,12 @@ pub(super) struct Reactor {
 
 impl Reactor {
     pub(super) fn run(&self, inbox: &Inbox) -> Result<(), Failure> {
-        let (mut index, mut waiting, mut reload) = (0, None::<Waiting>, None::<Due>);
+        let mut index = 0;
+        let mut waiting = None::<Waiting>;
+        let mut reload = None::<Due>;
         let mut is_owed = self.file.as_ref().is_some_and(Rendered::awaits_reload);
-        let (mut printed, mut is_first) = (None, true);
+        let mut printed = None;
+        let mut is_first = true;
         loop {
             let next = waiting.iter().map(|it| it.due).chain(reload).map(|it| it.at).min();
             let wait = next.map_or(PAUSES.1, |at| at.saturating_duration_since(Instant::now()));
@@ -125,7 +128,8 @@ impl Reactor {
             if let Some(update) = update {
                 // A program may wait for the first text of its file.
                 let is_urgent = std::mem::take(&mut is_first) && update.text.is_some();
-                let (now, settle) = (Instant::now(), self.settle * u32::from(!is_urgent));
+                let now = Instant::now();
+                let settle = self.settle * u32::from(!is_urgent);
                 let latest = waiting.map_or(now + settle * SETTLES, |it| it.latest);
                 waiting = Some(Waiting { update, due: Due::at(latest.min(now + settle)), latest });
             }
@@ -175,7 +179,7 @@ impl Reactor {
         };
         let Some(draft) = draft else { return Ok(Some(false)) };
         if let Some(check) = &self.check
-            && !self.execute((check, "--check"), *index, Some(&draft.path), inbox)
+            && !self.execute(check, "--check", *index, Some(&draft.path), inbox)
         {
             return Ok(None);
         }
@@ -184,8 +188,7 @@ impl Reactor {
 
     /// Runs the command of `--exec`, if there is one. Returns false if it fails.
     fn reload(&self, index: u64, inbox: &Inbox) -> bool {
-        let is_done =
-            self.command.iter().all(|it| self.execute((it, "--exec"), index, None, inbox));
+        let is_done = self.command.iter().all(|it| self.execute(it, "--exec", index, None, inbox));
         self.file.iter().filter(|_| is_done).for_each(Rendered::reloaded);
         is_done
     }
@@ -198,7 +201,8 @@ impl Reactor {
     /// Runs the command of a flag once. Returns false and warns if it fails.
     fn execute(
         &self,
-        (command, flag): (&OsStr, &str),
+        command: &OsStr,
+        flag: &str,
         index: u64,
         draft: Option<&Path>,
         inbox: &Inbox,
@@ -210,7 +214,8 @@ impl Reactor {
             cluster: Some(&self.cluster),
             variables: &variables,
         };
-        let (begun, mut was_stopped) = (Instant::now(), false);
+        let begun = Instant::now();
+        let mut was_stopped = false;
         let code = run_supervised(&invocation, || {
             let is_late = self.timeout.is_some_and(|timeout| begun.elapsed() >= timeout);
             was_stopped = is_late || inbox.news().signal.is_some();

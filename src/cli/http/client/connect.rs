@@ -4,7 +4,7 @@ use crate::cli::Endpoints;
 use crate::cli::http::answer::Anonymous;
 use crate::cli::http::token;
 use crate::cli::http::trust::Trust;
-use copycat_runtime::names;
+use copycat_runtime::dns;
 use copycat_transport::https::{self, Lookups, address_of, await_lookup};
 use ureq::SendBody;
 use ureq::config::Config;
@@ -62,13 +62,13 @@ fn address(endpoint: &str) -> Option<String> {
 
 /// Starts to look up the names of all endpoints, so that a failover does not wait for that.
 pub(super) fn prefetch(endpoints: &[String]) {
-    endpoints.iter().filter_map(|it| address(it)).for_each(|it| names::SYSTEM.prefetch(&it));
+    endpoints.iter().filter_map(|it| address(it)).for_each(|it| dns::SYSTEM.prefetch(&it));
 }
 
 /// Waits for the first lookup of an endpoint, which must not count as the silence of its server.
 pub(super) fn prepare(endpoint: &str) -> Result<(), ureq::Error> {
     let Some(address) = address(endpoint) else { return Ok(()) };
-    await_lookup(names::SYSTEM.prepare(&address)).map_err(|e| unconnected(e.into()))
+    await_lookup(dns::SYSTEM.prepare(&address)).map_err(|e| unconnected(e.into()))
 }
 
 #[derive(Debug)]
@@ -130,7 +130,8 @@ pub(super) fn agent(cluster: &Endpoints) -> ureq::Agent {
         request.headers_mut().extend(bearer.map(|value| (AUTHORIZATION, value)));
         request.headers_mut().extend(offer.id.map(|id| (TOKEN_ID, HeaderValue::from(id))));
         let mut response = next.handle(request)?;
-        let id = response.headers().get(TOKEN_ID).and_then(|it| it.to_str().ok()?.parse().ok());
+        let id =
+            response.headers().get(TOKEN_ID).and_then(|value| value.to_str().ok()?.parse().ok());
         match (response.status().as_u16(), id) {
             (401, _) => {
                 if let Some(next) = token::refuse(file, &offer) {
@@ -150,7 +151,8 @@ pub(super) fn agent(cluster: &Endpoints) -> ureq::Agent {
         // Following a redirect would turn a write into a GET.
         .max_redirects(0)
         .build();
-    let (trust, refusal_of_http) = (cluster.trust.clone(), cluster.refusal_of_http());
+    let trust = cluster.trust.clone();
+    let refusal_of_http = cluster.refusal_of_http();
     let connecting = Connecting { trust, refusal_of_http };
     ureq::Agent::with_parts(config, connecting, Resolving)
 }

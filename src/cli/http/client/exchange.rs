@@ -43,7 +43,7 @@ pub(super) enum Cause {
 }
 
 /// A failed attempt.
-pub(super) struct Miss {
+pub(super) struct FailedAttempt {
     pub(super) cause: Cause,
     pub(super) text: String,
     /// True if the attempt may have had an effect.
@@ -53,7 +53,7 @@ pub(super) struct Miss {
     pub(super) answer: Option<Box<Answer>>,
 }
 
-impl Miss {
+impl FailedAttempt {
     fn new(cause: Cause, text: String, is_in_doubt: bool) -> Self {
         Self { cause, text, is_in_doubt, retry_after: Duration::ZERO, answer: None }
     }
@@ -63,7 +63,7 @@ impl Miss {
     }
 }
 
-impl From<Error> for Miss {
+impl From<Error> for FailedAttempt {
     fn from(error: Error) -> Self {
         let unconnected = match &error {
             Error::Other(other) => other.downcast_ref::<Unconnected>(),
@@ -98,26 +98,28 @@ pub(super) fn exchange(
     endpoint: &str,
     call: &Call<'_>,
     limits: Limits,
-) -> Result<Answer, Miss> {
+) -> Result<Answer, FailedAttempt> {
     let once = || match &call.body {
         Some(body) => send(agent, endpoint, call, body.as_slice(), limits),
         // The default would be an empty chunked body, which some proxies cannot forward.
         None if matches!(call.method, "POST" | "PUT") => send(agent, endpoint, call, "", limits),
         None => send(agent, endpoint, call, (), limits),
     };
-    let response = once().map_err(Miss::from).and_then(|first| {
+    let response = once().map_err(FailedAttempt::from).and_then(|first| {
         let Some(Again { refused, .. }) = first.extensions().get() else { return Ok(first) };
         let second = once()?;
         // A wait can outlast one secret after another. The caller knows how long to go on.
-        match second.extensions().get::<Again>().is_some_and(|it| it.next != *refused) {
-            true => Err(Miss::new(Cause::Unavailable, "the token was renewed".into(), false)),
+        match second.extensions().get::<Again>().is_some_and(|again| again.next != *refused) {
+            true => {
+                Err(FailedAttempt::new(Cause::Unavailable, "the token was renewed".into(), false))
+            }
             false => Ok(second),
         }
     });
-    response.and_then(|it| validate(call, it)).map_err(|miss| Miss {
-        text: format!("{endpoint}: {}", miss.text),
-        is_in_doubt: miss.is_in_doubt && call.is_write(),
-        ..miss
+    response.and_then(|it| validate(call, it)).map_err(|fault| FailedAttempt {
+        text: format!("{endpoint}: {}", fault.text),
+        is_in_doubt: fault.is_in_doubt && call.is_write(),
+        ..fault
     })
 }
 
@@ -151,18 +153,18 @@ pub(super) fn post_and_leave(agent: &Agent, url: &str, body: &Value, limit: Dura
     drop(request.send(body.to_string()));
 }
 
-fn validate(call: &Call<'_>, response: Response<Body>) -> Result<Answer, Miss> {
+fn validate(call: &Call<'_>, response: Response<Body>) -> Result<Answer, FailedAttempt> {
     let (parts, mut body) = response.into_parts();
     let mut answer = Answer { is_of_write: call.is_write(), ..Answer::new(parts, Vec::new()) };
     let status = answer.status;
     if (300..400).contains(&status) {
         let to = shown(answer.header("location").unwrap_or("an unnamed place"));
         let text = format!("it redirects to {to} (HTTP {status}): name a server in --endpoint");
-        return Err(Miss::new(Cause::Foreign, text, false));
+        return Err(FailedAttempt::new(Cause::Foreign, text, false));
     }
     if status < 300 && answer.header(SERVED_BY).is_none() {
         // A proxy may have forwarded the request, and replaced the reply.
-        return Err(Miss::new(Cause::Foreign, stranger(status).text, true));
+        return Err(FailedAttempt::new(Cause::Foreign, stranger(status).text, true));
     }
     if status == 200 && call.is_streamed() {
         return Ok(Answer { stream: Some(body), ..answer });
@@ -172,13 +174,14 @@ fn validate(call: &Call<'_>, response: Response<Body>) -> Result<Answer, Miss> {
         return refusal(answer);
     }
     if call.is_write() && !answer.json().is_ok_and(|it: Value| it.is_object() || it.is_array()) {
-        return Err(Miss::new(Cause::Broken, "the answer is not valid JSON".into(), true));
+        return Err(FailedAttempt::new(Cause::Broken, "the answer is not valid JSON".into(), true));
     }
     Ok(answer)
 }
 
-fn refusal(answer: Answer) -> Result<Answer, Miss> {
-    let (problem, retry_after) = (answer.problem(), answer.retry_after());
+fn refusal(answer: Answer) -> Result<Answer, FailedAttempt> {
+    let problem = answer.problem();
+    let retry_after = answer.retry_after();
     let cause = match answer.status {
         429 => Cause::Throttled,
         408 | 500 | 502.. => Cause::Unavailable,
@@ -186,12 +189,12 @@ fn refusal(answer: Answer) -> Result<Answer, Miss> {
     };
     let is_served = answer.header(SERVED_BY).is_some();
     let Some(problem) = problem.filter(|it| is_served || !it.outcome.is_empty()) else {
-        let miss = Miss::new(cause, stranger(answer.status).text, answer.status >= 500);
-        return Err(Miss { retry_after, ..miss });
+        let fault = FailedAttempt::new(cause, stranger(answer.status).text, answer.status >= 500);
+        return Err(FailedAttempt { retry_after, ..fault });
     };
     if cause == Cause::Foreign || !problem.retryable {
         return Ok(answer);
     }
-    let miss = Miss::new(cause, answer.failure().text, problem.outcome != "not_applied");
-    Err(Miss { retry_after, answer: Some(Box::new(answer)), ..miss })
+    let fault = FailedAttempt::new(cause, answer.failure().text, problem.outcome != "not_applied");
+    Err(FailedAttempt { retry_after, answer: Some(Box::new(answer)), ..fault })
 }

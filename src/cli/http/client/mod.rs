@@ -3,20 +3,20 @@
 
 mod call;
 mod connect;
+mod endpoint_cache;
 mod exchange;
-mod memory;
+mod idempotency;
+mod long_exchange;
 mod retry;
 mod schedule;
 #[cfg(test)]
 pub(in crate::cli) mod tests;
-mod watched;
-mod writer;
 
 use super::answer::{Answer, UNKNOWN};
 use crate::cli::{Endpoints, Failure};
 pub(in crate::cli) use call::{Call, Query, encode, number, segment};
 pub(in crate::cli) use connect::checked;
-use exchange::{Cause, Limits, Miss, exchange};
+use exchange::{Cause, FailedAttempt, Limits, exchange};
 use retry::Mode;
 pub(in crate::cli) use schedule::Pauses;
 use std::path::PathBuf;
@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 /// The time for which a call is retried after a silence, a lost reply or a 429.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The time for which a call is retried while the servers say that they are unavailable.
-const PATIENCE: Duration = Duration::from_secs(10);
+const RETRY_TIME: Duration = Duration::from_secs(10);
 /// The number of requests after which a load balancer has all but surely chosen each of its
 /// servers.
 const BALANCED: usize = 64;
@@ -40,8 +40,8 @@ pub(in crate::cli) struct Client {
     /// True once the endpoints are known to lead to a cluster.
     was_answered: AtomicBool,
     timeout: Duration,
-    patience: Duration,
-    writer: Mutex<writer::Writer>,
+    retry_time: Duration,
+    writer: Mutex<idempotency::Writer>,
     token_file: Option<PathBuf>,
     /// True if an endpoint uses TLS only because of the token.
     guards_token: bool,
@@ -53,11 +53,11 @@ impl Client {
         connect::prefetch(&endpoints);
         Self {
             agent: connect::agent(cluster),
-            at: memory::recall(&endpoints).unwrap_or(0).into(),
+            at: endpoint_cache::recall(&endpoints).unwrap_or(0).into(),
             endpoints,
             was_answered: false.into(),
             timeout: TIMEOUT,
-            patience: PATIENCE,
+            retry_time: RETRY_TIME,
             writer: Mutex::default(),
             token_file: cluster.token_file.clone(),
             guards_token: cluster.endpoints.iter().any(|at| cluster.guards_token(at)),
@@ -72,7 +72,8 @@ impl Client {
     /// Sets the time that a server has to answer a [`call`](Self::call), which then reports an
     /// unavailable cluster without waiting for it.
     pub(in crate::cli) fn with_timeout(mut self, timeout: Duration) -> Self {
-        (self.timeout, self.patience) = (timeout, Duration::ZERO);
+        self.timeout = timeout;
+        self.retry_time = Duration::ZERO;
         self
     }
 
@@ -80,14 +81,14 @@ impl Client {
     /// while it is certain to have had no effect.
     pub(in crate::cli) fn call(&self, call: &Call<'_>) -> Result<Answer, Failure> {
         if !call.needs_key() {
-            return self.send(call, self.patience);
+            return self.send(call, self.retry_time);
         }
-        let answer = self.send(&self.with_key(call.clone())?, self.patience)?;
+        let answer = self.send(&self.with_key(call.clone())?, self.retry_time)?;
         // The table of idempotency keys takes no large reply, and may be full.
         match answer.code().as_str() {
             _ if answer.is_in_doubt => Ok(answer),
-            "body_too_large" => self.send(call, self.patience),
-            "overloaded" if answer.retry_after() < self.patience => {
+            "body_too_large" => self.send(call, self.retry_time),
+            "overloaded" if answer.retry_after() < self.retry_time => {
                 std::thread::sleep(answer.retry_after());
                 self.send(call, Duration::ZERO)
             }
@@ -102,25 +103,25 @@ impl Client {
         self.call(&call)
     }
 
-    fn send(&self, call: &Call<'_>, patience: Duration) -> Result<Answer, Failure> {
+    fn send(&self, call: &Call<'_>, retry_time: Duration) -> Result<Answer, Failure> {
         let mode = if call.has_key() || call.is_harmless() { Mode::Retry } else { Mode::Once };
-        let tried = self.retry(call, mode, self.timeout, Instant::now() + patience);
-        tried.or_else(|miss| match miss.answer {
-            Some(answer) => Ok(Answer { is_in_doubt: miss.is_in_doubt, ..*answer }),
-            None => Err(miss.failure(call)),
+        let tried = self.retry(call, mode, self.timeout, Instant::now() + retry_time);
+        tried.or_else(|fault| match fault.answer {
+            Some(answer) => Ok(Answer { is_in_doubt: fault.is_in_doubt, ..*answer }),
+            None => Err(fault.failure(call)),
         })
     }
 
     /// Repeats an idempotent call until it is answered, or the time is over and each server was
     /// tried. An attempt takes at most `each`. If any may have had an effect, the failure says so.
-    pub(in crate::cli) fn insist(
+    pub(in crate::cli) fn send_until(
         &self,
         call: &Call<'_>,
         each: Duration,
         until: Instant,
     ) -> Result<Answer, Failure> {
         let timeout = each.saturating_sub(call.held());
-        self.retry(call, Mode::Insist, timeout, until).map_err(|miss| miss.failure(call))
+        self.retry(call, Mode::Insist, timeout, until).map_err(|fault| fault.failure(call))
     }
 
     /// Attempts an idempotent call once, at one server. If that does not help, the next attempt
@@ -130,16 +131,17 @@ impl Client {
         call: &Call<'_>,
         time: Duration,
     ) -> Result<Answer, Failure> {
-        let (at, begun, total) =
-            (self.position(), Instant::now(), time.saturating_sub(call.held()));
+        let at = self.position();
+        let begun = Instant::now();
+        let total = time.saturating_sub(call.held());
         let endpoint = &self.endpoints[at % self.endpoints.len()];
-        exchange(&self.agent, endpoint, call, Limits { silence: total, total }).map_err(|miss| {
+        exchange(&self.agent, endpoint, call, Limits { silence: total, total }).map_err(|fault| {
             self.leave(at);
-            if miss.cause == Cause::Throttled {
-                std::thread::sleep(miss.retry_after.min(time.saturating_sub(begun.elapsed())));
+            if fault.cause == Cause::Throttled {
+                std::thread::sleep(fault.retry_after.min(time.saturating_sub(begun.elapsed())));
             }
-            let miss = self.explained(miss);
-            Failure::with_code(miss.text, if miss.is_in_doubt { UNKNOWN } else { 1 })
+            let fault = self.explained(fault);
+            Failure::with_code(fault.text, if fault.is_in_doubt { UNKNOWN } else { 1 })
         })
     }
 
@@ -173,12 +175,12 @@ impl Client {
     }
 
     /// Adds to a failed connection why it used TLS, if the user has not asked for that.
-    fn explained(&self, mut miss: Miss) -> Miss {
-        if self.guards_token && !miss.has_reply() && !self.was_answered.load(Ordering::Relaxed) {
-            miss.text += " (a token goes to another machine over https: name the CA with --ca, or \
-                          write http:// in --endpoint to send it in clear text)";
+    fn explained(&self, mut fault: FailedAttempt) -> FailedAttempt {
+        if self.guards_token && !fault.has_reply() && !self.was_answered.load(Ordering::Relaxed) {
+            fault.text += " (a token goes to another machine over https: name the CA with --ca, \
+                           or write http:// in --endpoint to send it in clear text)";
         }
-        miss
+        fault
     }
 
     /// Moves on to the next server.
@@ -199,10 +201,11 @@ impl Client {
 
     /// Makes later calls begin at a server. If finding it was costly, later commands do so too.
     fn settle(&self, server: usize, was_costly: bool) {
-        let (at, count) = (self.position(), self.endpoints.len());
+        let at = self.position();
+        let count = self.endpoints.len();
         self.at.store(at + (server + count - at % count) % count, Ordering::Relaxed);
         if was_costly {
-            memory::remember(&self.endpoints, server);
+            endpoint_cache::remember(&self.endpoints, server);
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The loop through which every call goes, and the outcome of a call that fails.
 
-use super::exchange::{Cause, Limits, Miss, exchange};
+use super::exchange::{Cause, FailedAttempt, Limits, exchange};
+use super::long_exchange::watched;
 use super::schedule::Schedule;
-use super::watched::watched;
 use super::{Call, Client};
 use crate::cli::Failure;
 use crate::cli::http::answer::{Answer, UNKNOWN};
@@ -30,7 +30,7 @@ pub(super) enum Mode {
     Insist,
 }
 
-impl Miss {
+impl FailedAttempt {
     pub(super) fn failure(&self, call: &Call<'_>) -> Failure {
         let why = &self.text;
         if self.cause == Cause::Invalid {
@@ -66,17 +66,21 @@ impl Client {
         mode: Mode,
         timeout: Duration,
         until: Instant,
-    ) -> Result<Answer, Miss> {
-        let (begun, count) = (Instant::now(), self.endpoints.len());
+    ) -> Result<Answer, FailedAttempt> {
+        let begun = Instant::now();
+        let count = self.endpoints.len();
         let mut schedule = Schedule::new(count, begun, timeout, until);
         if !call.is_write() && call.duration("wait").is_some_and(|it| !it.is_zero()) {
             schedule.hurry();
         }
-        let (mut failed, mut doubted_since, mut is_reported) = (None::<Miss>, None, false);
+        let mut failed = None::<FailedAttempt>;
+        let mut doubted_since = None;
+        let mut is_reported = false;
         let first = self.position() % count;
         let mut at = first;
         loop {
-            let (sent, position) = (Instant::now(), self.position());
+            let sent = Instant::now();
+            let position = self.position();
             let limits = schedule.limits(at, sent);
             let cleared = self.clear(at, call, mode, limits, doubted_since);
             if let Some(failed) = failed.take_if(|_| matches!(cleared, Ok(false))) {
@@ -85,7 +89,7 @@ impl Client {
             let total = limits.total;
             let limits = if mode == Mode::Once { Limits { silence: total, total } } else { limits };
             let endpoint = &self.endpoints[at];
-            let miss = match cleared.and_then(|_| watched(&self.agent, endpoint, call, limits)) {
+            let fault = match cleared.and_then(|_| watched(&self.agent, endpoint, call, limits)) {
                 // Idempotency keys belong to a token, so another one could repeat a write in doubt.
                 Ok(answer)
                     if answer.status == 401
@@ -107,38 +111,39 @@ impl Client {
                         ..answer
                     });
                 }
-                Err(miss) => miss,
+                Err(fault) => fault,
             };
             let now = Instant::now();
-            if schedule.record(at, &miss, now) && position % count == at {
+            if schedule.record(at, &fault, now) && position % count == at {
                 self.leave(position);
             }
-            if miss.is_in_doubt {
+            if fault.is_in_doubt {
                 doubted_since.get_or_insert(sent);
                 if call.has_key() {
                     schedule.extend();
                 }
             }
-            let is_full = miss.answer.as_ref().is_some_and(|answer| answer.status == 507);
-            let miss = failed.into_iter().fold(miss, |later, earlier| earlier.then(later));
-            let is_wrong_place = schedule.all_failed(&[Cause::Foreign]);
+            let is_full = fault.answer.as_ref().is_some_and(|answer| answer.status == 507);
+            let fault = failed.into_iter().fold(fault, |later, earlier| earlier.then(later));
+            let is_wrong_endpoint = schedule.all_failed(&[Cause::Foreign]);
             let is_deserted = schedule.all_failed(&[Cause::Foreign, Cause::Unreachable]);
             let ends = match mode {
-                _ if miss.cause == Cause::Invalid => true,
-                Mode::Once => miss.is_in_doubt || is_deserted || is_full,
+                _ if fault.cause == Cause::Invalid => true,
+                Mode::Once => fault.is_in_doubt || is_deserted || is_full,
                 // Only a server that comes back can resolve the doubt.
-                Mode::Retry => is_wrong_place || is_full || is_deserted && !miss.is_in_doubt,
-                Mode::Insist => is_wrong_place && !self.was_answered.load(Relaxed),
+                Mode::Retry => is_wrong_endpoint || is_full || is_deserted && !fault.is_in_doubt,
+                Mode::Insist => is_wrong_endpoint && !self.was_answered.load(Relaxed),
             };
             let Some((next, pause)) = schedule.next(self.position(), now).filter(|_| !ends) else {
-                return Err(self.explained(miss));
+                return Err(self.explained(fault));
             };
             let is_outage = now + pause >= begun + call.held() + OUTAGE && begun + LONG < until;
             if is_outage && !std::mem::replace(&mut is_reported, true) {
-                out::note(format_args!("warning: still trying: {}", miss.text));
+                out::note(format_args!("warning: still trying: {}", fault.text));
             }
             std::thread::sleep(pause);
-            (at, failed) = (next, Some(miss));
+            at = next;
+            failed = Some(fault);
         }
     }
 
@@ -151,10 +156,10 @@ impl Client {
         mode: Mode,
         limits: Limits,
         doubted_since: Option<Instant>,
-    ) -> Result<bool, Miss> {
+    ) -> Result<bool, FailedAttempt> {
         let endpoint = &self.endpoints[at];
         let get = |path| match exchange(&self.agent, endpoint, &Call::new("GET", path), limits) {
-            Err(miss) if !miss.has_reply() => Err(miss),
+            Err(fault) if !fault.has_reply() => Err(fault),
             reply => Ok(reply.ok()),
         };
         // A frozen server must not get a request that cannot be repeated, or that may take long.
@@ -162,7 +167,8 @@ impl Client {
             get("/livez")?;
         }
         // The other half of the window is left for the retry to arrive.
-        let fits = |window: Duration| doubted_since.is_none_or(|it| it.elapsed() < window / 2);
+        let fits =
+            |window: Duration| doubted_since.is_none_or(|since| since.elapsed() < window / 2);
         if !call.has_key() || call.is_harmless() || fits(WINDOWS.0) {
             return Ok(true);
         }

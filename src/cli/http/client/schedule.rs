@@ -1,7 +1,7 @@
 //! The policy of retries: the server, time and limits of the next attempt. It does no I/O.
 
 use super::Client;
-use super::exchange::{Cause, Limits, Miss};
+use super::exchange::{Cause, FailedAttempt, Limits};
 use std::time::{Duration, Instant};
 
 /// The silence after which the next server is asked. It doubles each time, since a server may only
@@ -69,12 +69,13 @@ impl Schedule {
     }
 
     /// Records a failed attempt. Returns true if the next one should go to another server.
-    pub(super) fn record(&mut self, at: usize, miss: &Miss, now: Instant) -> bool {
+    pub(super) fn record(&mut self, at: usize, fault: &FailedAttempt, now: Instant) -> bool {
         let server = &mut self.servers[at];
-        let due = now + server.pause.max(miss.retry_after);
-        let before = server.last.replace(miss.cause);
-        (server.not_before, server.pause) = (due, (server.pause * 2).min(PAUSES.1));
-        match miss.cause {
+        let due = now + server.pause.max(fault.retry_after);
+        let before = server.last.replace(fault.cause);
+        server.not_before = due;
+        server.pause = (server.pause * 2).min(PAUSES.1);
+        match fault.cause {
             Cause::Silent => {
                 // Servers that answer, perhaps during an election, go first for a while.
                 let rest = server.silence.min(SILENCE);
@@ -90,12 +91,12 @@ impl Schedule {
             _ => return true,
         }
         self.extend();
-        miss.cause == Cause::Silent || before == Some(Cause::Throttled)
+        fault.cause == Cause::Silent || before == Some(Cause::Throttled)
     }
 
     /// Returns true if the last attempt at every server failed for one of these causes.
     pub(super) fn all_failed(&self, causes: &[Cause]) -> bool {
-        self.servers.iter().all(|server| server.last.is_some_and(|it| causes.contains(&it)))
+        self.servers.iter().all(|server| server.last.is_some_and(|cause| causes.contains(&cause)))
     }
 }
 

@@ -88,7 +88,7 @@ fn repeatable_call_goes_on_after_the_error_of_a_proxy() {
         Client::new(&Endpoints { endpoints, ..Endpoints::default() })
     };
     let (call, until) = (Call::new("GET", "/v1/changes"), Instant::now() + TIMEOUT);
-    assert_eq!(client().insist(&call, TIMEOUT, until).expect("an answer").status, 200);
+    assert_eq!(client().send_until(&call, TIMEOUT, until).expect("an answer").status, 200);
     assert_eq!(client().call(&call).expect("an answer").status, 200);
 }
 
@@ -98,7 +98,7 @@ fn silent_server_does_not_use_up_the_attempts_of_the_others() {
     let first = silent.local_addr().expect("an address").to_string();
     let endpoints = vec![first, answering("200 OK", "{}")];
     let client = Client::new(&Endpoints { endpoints, ..Endpoints::default() });
-    let asked = client.insist(&Call::new("GET", "/v1/kv"), PAUSES.1 * 2, Instant::now());
+    let asked = client.send_until(&Call::new("GET", "/v1/kv"), PAUSES.1 * 2, Instant::now());
     assert_eq!(asked.expect("an answer").status, 200);
 }
 
@@ -112,7 +112,8 @@ fn refusal_is_reported_over_connection_error() {
         ..Endpoints::default()
     });
     let until = Instant::now() + Duration::from_millis(500);
-    let asked = client.insist(&Call::new("POST", "/v1/sessions"), Duration::from_secs(5), until);
+    let asked =
+        client.send_until(&Call::new("POST", "/v1/sessions"), Duration::from_secs(5), until);
     let failure = asked.map(|_| ()).expect_err("nobody helps");
     assert!(
         failure.text.contains(&without) && failure.text.contains("no_leader"),
@@ -136,7 +137,7 @@ fn repeated_call_remembers_an_attempt_that_may_have_had_an_effect() {
             let endpoints = vec![first.clone(), "127.0.0.1:1".into()];
             let client = Client::new(&Endpoints { endpoints, ..Endpoints::default() });
             let each = if *first == firsts[3] { PAUSES.1 } else { TIMEOUT };
-            let asked = client.insist(&Call::new(method, "/v1/sessions"), each, Instant::now());
+            let asked = client.send_until(&Call::new(method, "/v1/sessions"), each, Instant::now());
             asked.map(drop).expect_err("nobody helps").code
         });
         assert_eq!(codes, expected);

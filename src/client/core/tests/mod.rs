@@ -10,35 +10,41 @@ use copycat_protocol::{Refusal, Reply};
 use copycat_testkit::cases;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
-use world::{GAP, LARGE, MALFORMED, PLAIN, Program, Step, Told, World, at, step};
+use world::{GAP, LARGE, MALFORMED, Notification, PLAIN, Program, Step, World, at, step};
 
 /// Checks that the program's observations are consistent with each other and with the model's
 /// history.
-fn judge(world: &World, program: &Program, session: u64) {
+fn check(world: &World, program: &Program, session: u64) {
     let mut applied = BTreeMap::new();
     for (command, index) in &world.applied {
         assert!(applied.insert(command.clone(), *index).is_none(), "a command was applied twice");
     }
-    let done = |told: &Told| {
-        if let Told::Done(place, result) = told { Some((*place, result.clone())) } else { None }
+    let done = |notified: &Notification| {
+        if let Notification::Done(ordinal, result) = notified {
+            Some((*ordinal, result.clone()))
+        } else {
+            None
+        }
     };
-    let results: Vec<_> = program.told.iter().filter_map(done).collect();
-    let places: Vec<u64> = results.iter().map(|(place, _)| *place).collect();
+    let results: Vec<_> = program.notified.iter().filter_map(done).collect();
+    let ordinals: Vec<u64> = results.iter().map(|(ordinal, _)| *ordinal).collect();
     assert_eq!(
-        places,
+        ordinals,
         (0..program.submitted.len() as u64).collect::<Vec<_>>(),
         "in order, once each, all"
     );
-    // The index of each applied command, by place.
+    // The index of each applied command, by ordinal.
     let index_of = |operation: &Operation| match operation {
         Operation::Command { bytes, .. } => applied.get(bytes).copied(),
         Operation::Query { .. } => None,
     };
     let indexes: Vec<Option<u64>> = program.submitted.iter().map(index_of).collect();
-    for (place, result) in &results {
-        let index = indexes[at(*place)];
+    for (ordinal, result) in &results {
+        let index = indexes[at(*ordinal)];
         match result {
-            Ok(answered) if matches!(program.submitted[at(*place)], Operation::Command { .. }) => {
+            Ok(answered)
+                if matches!(program.submitted[at(*ordinal)], Operation::Command { .. }) =>
+            {
                 assert_eq!(index, Some(answered.index), "what is said to be done is done");
             }
             Err(error) if error.outcome() == crate::Outcome::NotApplied => {
@@ -48,14 +54,16 @@ fn judge(world: &World, program: &Program, session: u64) {
         }
     }
     // Commands with an unknown outcome have no guaranteed order.
-    let told = |(place, result): &(Place, Result<Answered, Error>)| {
-        indexes[at(*place)].filter(|_| result.is_ok())
+    let notified = |(ordinal, result): &(Ordinal, Result<Answered, Error>)| {
+        indexes[at(*ordinal)].filter(|_| result.is_ok())
     };
-    judge_order(world, program, session, &results.iter().map(told).collect::<Vec<_>>());
+    check_order(world, program, session, &results.iter().map(notified).collect::<Vec<_>>());
     let delivered: Vec<u64> = program
-        .told
+        .notified
         .iter()
-        .filter_map(|told| if let Told::Events(batch) = told { Some(batch.index) } else { None })
+        .filter_map(|notified| {
+            if let Notification::Events(batch) = notified { Some(batch.index) } else { None }
+        })
         .collect();
     let all: Vec<u64> = world.sessions[&session].events.iter().map(|batch| batch.index).collect();
     let of_last: Vec<u64> = delivered.into_iter().filter(|&index| index > session).collect();
@@ -64,14 +72,14 @@ fn judge(world: &World, program: &Program, session: u64) {
 
 /// Checks the order of answers and events. `last` is the session open at the end; events of lost
 /// sessions may be lost with them.
-fn judge_order(world: &World, program: &Program, last: u64, indexes: &[Option<u64>]) {
+fn check_order(world: &World, program: &Program, last: u64, indexes: &[Option<u64>]) {
     let (mut highest, mut next) = (0, 0);
     let mut delivered: Vec<u64> = Vec::new();
     let owner =
         |index: u64| world.sessions.range(..=index).next_back().map_or(0, |(&session, _)| session);
-    for told in &program.told {
-        match told {
-            Told::Events(batch) => {
+    for notified in &program.notified {
+        match notified {
+            Notification::Events(batch) => {
                 let before =
                     delivered.last().copied().filter(|&last| owner(last) == owner(batch.index));
                 assert!(
@@ -87,24 +95,24 @@ fn judge_order(world: &World, program: &Program, last: u64, indexes: &[Option<u6
                 delivered.push(batch.index);
                 highest = highest.max(batch.index);
             }
-            Told::Done(place, Ok(answered)) => {
-                let query = matches!(program.submitted[at(*place)], Operation::Query { .. });
+            Notification::Done(ordinal, Ok(answered)) => {
+                let query = matches!(program.submitted[at(*ordinal)], Operation::Query { .. });
                 assert!(!query || answered.index >= highest, "a query sees what came before");
                 let own =
-                    indexes[at(*place) + 1..].iter().flatten().min().copied().unwrap_or(u64::MAX);
+                    indexes[at(*ordinal) + 1..].iter().flatten().min().copied().unwrap_or(u64::MAX);
                 let all = &world.sessions[&last].events;
                 let due = if query { answered.index.min(own - 1) } else { answered.index - 1 };
                 for batch in all.iter().filter(|batch| batch.index <= due) {
                     assert!(
                         delivered.contains(&batch.index),
-                        "events at {} come before {told:?}",
+                        "events at {} come before {notified:?}",
                         batch.index
                     );
                 }
                 highest = highest.max(answered.index);
-                next = at(*place) + 1;
+                next = at(*ordinal) + 1;
             }
-            Told::Done(place, Err(_)) => next = at(*place) + 1,
+            Notification::Done(ordinal, Err(_)) => next = at(*ordinal) + 1,
         }
     }
 }
@@ -133,7 +141,7 @@ proptest! {
         prop_assert_eq!(core.outstanding(), 0);
         prop_assert_eq!(core.state(), State::Connected);
         let session = core.session().expect("a session");
-        judge(&world, &program, session);
+        check(&world, &program, session);
         let served = &world.sessions[&session];
         prop_assert!(served.acknowledged == served.done.len() as u64);
     }
@@ -163,7 +171,7 @@ fn unacknowledged_commands_are_limited_to_window() {
     assert_eq!(commands(&world.on_the_way), at(WINDOW));
     world.heal(&mut core, &mut program);
     assert_eq!(world.applied.len(), at(WINDOW) + 100);
-    assert_eq!(program.told.len(), at(WINDOW) + 100);
+    assert_eq!(program.notified.len(), at(WINDOW) + 100);
 }
 
 #[test]
@@ -178,7 +186,11 @@ fn new_commands_wait_if_session_may_have_expired() {
     assert_eq!(commands(&world.on_the_way), 0, "only a sign of life");
     world.heal(&mut core, &mut program);
     assert!(core.session().expect("a session") > first);
-    assert!(matches!(program.told.as_slice(), [Told::Done(0, Ok(_))]), "{:?}", program.told);
+    assert!(
+        matches!(program.notified.as_slice(), [Notification::Done(0, Ok(_))]),
+        "{:?}",
+        program.notified
+    );
 }
 
 #[test]
@@ -199,7 +211,7 @@ fn session_validity_counts_from_sending_of_keep_alive() {
     let output = Outcome::KeptAlive { timeout_ms: 20_000, event_index: 0 };
     let response =
         Reply { index: 9, term: 1, event_index: None, output, consistency: None, served_by: 1 };
-    core.told(sent + Duration::from_secs(3), ToClient::Reply { id, result: Ok(response) });
+    core.receive(sent + Duration::from_secs(3), ToClient::Reply { id, result: Ok(response) });
     assert_eq!(core.valid_until(), Some(sent + timeout - timeout / DRIFT));
 }
 
@@ -217,16 +229,16 @@ fn client_without_recovery_fails_operations_with_their_outcome() {
     world.heal(&mut core, &mut program);
     let lost = Lost::Ended(EndReason::TimedOut);
     let errors: Vec<_> = program
-        .told
+        .notified
         .iter()
-        .filter_map(|t| if let Told::Done(_, Err(e)) = t { Some(e) } else { None })
+        .filter_map(|t| if let Notification::Done(_, Err(e)) = t { Some(e) } else { None })
         .collect();
     assert_eq!(errors, [&Error::Unknown, &Error::SessionLost(lost), &Error::SessionLost(lost)]);
     assert_eq!(core.state(), State::Closed);
     core.recover();
     world.step(COMMAND, &mut core, &mut program);
     world.heal(&mut core, &mut program);
-    assert!(matches!(program.told.last(), Some(Told::Done(3, Ok(_)))));
+    assert!(matches!(program.notified.last(), Some(Notification::Done(3, Ok(_)))));
 }
 
 #[test]
@@ -280,11 +292,11 @@ fn command_unknown_to_the_servers_fails_alone_after_a_broken_connection() {
     world.heal(&mut core, &mut program);
     assert!(
         matches!(
-            program.told.as_slice(),
-            [Told::Done(0, Err(Error::Malformed)), Told::Done(1, Ok(_))]
+            program.notified.as_slice(),
+            [Notification::Done(0, Err(Error::Malformed)), Notification::Done(1, Ok(_))]
         ),
         "{:?}",
-        program.told
+        program.notified
     );
     assert_eq!((core.outstanding(), core.session()), (0, first));
 }
@@ -310,13 +322,16 @@ fn refuse_before_another(kind: u8, error: &Error, held: bool) {
     let last = world.parked.len() - 1;
     world.step(Step::Refuse(last, if held { 5 } else { GAP }), &mut core, &mut program);
     world.heal(&mut core, &mut program);
-    let told: Vec<_> = program
-        .told
+    let notified: Vec<_> = program
+        .notified
         .iter()
-        .filter_map(|t| if let Told::Done(_, r) = t { Some(r) } else { None })
+        .filter_map(|t| if let Notification::Done(_, r) = t { Some(r) } else { None })
         .collect();
-    assert_eq!(told[0].as_ref().err(), Some(error));
-    assert!(matches!((told[1], held), (Err(Error::Unknown), true) | (Ok(_), false)), "{told:?}");
+    assert_eq!(notified[0].as_ref().err(), Some(error));
+    assert!(
+        matches!((notified[1], held), (Err(Error::Unknown), true) | (Ok(_), false)),
+        "{notified:?}"
+    );
     assert_eq!(
         (world.applied.len(), core.session() == first),
         if held { (0, false) } else { (1, true) }

@@ -45,12 +45,12 @@ pub(super) struct World {
 #[derive(Debug, Default)]
 pub(super) struct Program {
     pub(super) submitted: Vec<Operation>,
-    pub(super) told: Vec<Told>,
+    pub(super) notified: Vec<Notification>,
 }
 
 #[derive(Debug, Clone)]
-pub(super) enum Told {
-    Done(Place, Result<Answered, Error>),
+pub(super) enum Notification {
+    Done(Ordinal, Result<Answered, Error>),
     Events(Batch),
 }
 
@@ -148,7 +148,7 @@ impl World {
                 }
                 let parked = Parked { connection: self.connection, id, request };
                 match &parked.request {
-                    // Refused at the door, whatever its number.
+                    // Refused on arrival, whatever its number.
                     Request::Command { operation, .. } if operation.first() == Some(&MALFORMED) => {
                         self.reply(&parked, Err(Refusal::Malformed));
                     }
@@ -294,8 +294,10 @@ impl World {
         for effect in core.turn(self.now) {
             match effect {
                 Effect::Send(frame) => self.on_the_way.push(frame),
-                Effect::Complete(place, result) => program.told.push(Told::Done(place, result)),
-                Effect::Deliver(batch) => program.told.push(Told::Events(batch)),
+                Effect::Complete(ordinal, result) => {
+                    program.notified.push(Notification::Done(ordinal, result));
+                }
+                Effect::Deliver(batch) => program.notified.push(Notification::Events(batch)),
                 Effect::State(_) | Effect::Lost(..) => {}
                 Effect::Reconnect => self.disconnect(),
             }
@@ -335,7 +337,7 @@ impl World {
                     self.refuse(parked, how);
                 }
             }
-            Step::Answer(at) => self.hear(at, core),
+            Step::Answer(at) => self.receive(at, core),
             Step::Push(most) => {
                 if most == 3 {
                     self.publish();
@@ -364,9 +366,9 @@ impl World {
                 }
             }
             Step::Take => {
-                let last = program.told.iter().rev().find_map(|told| match told {
-                    Told::Events(batch) => Some(batch.index),
-                    Told::Done(..) => None,
+                let last = program.notified.iter().rev().find_map(|notified| match notified {
+                    Notification::Events(batch) => Some(batch.index),
+                    Notification::Done(..) => None,
                 });
                 core.taken(last.unwrap_or(0));
             }
@@ -407,7 +409,7 @@ impl World {
     }
 
     /// Delivers one of the answers to the client. Events keep their order.
-    pub(super) fn hear(&mut self, at: usize, core: &mut Core) {
+    pub(super) fn receive(&mut self, at: usize, core: &mut Core) {
         if self.answers.is_empty() {
             return;
         }
@@ -418,7 +420,7 @@ impl World {
             at = first.unwrap_or(at);
         }
         let answer = self.answers.remove(at);
-        core.told(self.now, answer);
+        core.receive(self.now, answer);
     }
 
     /// Runs without faults until nothing is left to do.
@@ -436,7 +438,7 @@ impl World {
                 }
             }
             self.push(8);
-            self.hear(0, core);
+            self.receive(0, core);
             self.now += Duration::from_millis(5);
             self.turn(core, program);
         }

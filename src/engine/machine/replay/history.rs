@@ -71,7 +71,8 @@ impl<S: Subject> Maker<'_, S> {
     }
 
     fn make(&self, kind: Kind, session: SessionId, sequence: u64, data: Vec<u8>) -> Entry {
-        let (index, time) = (self.index, self.time);
+        let index = self.index;
+        let time = self.time;
         let mode = match kind {
             Kind::Command => {
                 Of::<S>::decode(&data).map_or(0, |command| S::Machine::mode(&command) as u8)
@@ -119,7 +120,8 @@ impl<S: Subject> Maker<'_, S> {
     fn keep_alive(&mut self) -> Entry {
         let items: Vec<KeepAlive> = (0..=self.random.below(2))
             .map(|_| {
-                let (session, alive) = (self.session(), !self.random.one_in(3));
+                let session = self.session();
+                let alive = !self.random.one_in(3);
                 let Client { sequence, kept_by } = self.clients.entry(session).or_default();
                 if alive {
                     *kept_by = self.index;
@@ -149,8 +151,8 @@ impl<S: Subject> Maker<'_, S> {
                     1 => EndReason::QueueFull,
                     _ => EndReason::TimedOut,
                 };
-                let judged_by = self.clients.get(&session).map_or(0, |client| client.kept_by);
-                Unregister { session, reason, judged_by }
+                let last_keep_alive = self.clients.get(&session).map_or(0, |client| client.kept_by);
+                Unregister { session, reason, last_keep_alive }
             })
             .collect();
         self.make(Kind::Unregister, 0, 0, encode(&items))

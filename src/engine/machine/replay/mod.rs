@@ -247,7 +247,8 @@ impl Trial {
                 for less in history::less(&entry) {
                     all[at] = less;
                     if let Err(still) = self.apply(subject, &all) {
-                        (difference, smaller) = (still, true);
+                        difference = still;
+                        smaller = true;
                         break;
                     }
                     all[at].clone_from(&entry);

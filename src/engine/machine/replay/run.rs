@@ -57,8 +57,11 @@ type Found = Result<(), Box<Difference>>;
 impl<'a, S: Subject> Run<'a, S> {
     pub(super) fn new(trial: Trial, subject: &'a S, entries: &'a [Entry]) -> Self {
         let random = Random::new(!trial.seed);
-        let (whole, executor) = (Vec::new(), Executor::new(subject.machine()));
-        let (disk, writing, coverage) = (Disk::default(), None, Coverage::default());
+        let whole = Vec::new();
+        let executor = Executor::new(subject.machine());
+        let disk = Disk::default();
+        let writing = None;
+        let coverage = Coverage::default();
         Self { trial, subject, entries, random, whole, executor, disk, writing, coverage }
     }
 
@@ -97,7 +100,8 @@ impl<'a, S: Subject> Run<'a, S> {
         if whole == compacted {
             return Ok(());
         }
-        let (whole, compacted) = (format!("{whole:?}"), format!("{compacted:?}"));
+        let whole = format!("{whole:?}");
+        let compacted = format!("{compacted:?}");
         Err(Box::new(Difference {
             seed: self.trial.seed,
             index,

@@ -72,7 +72,8 @@ impl Packed {
             Some((&bound, _)) => bound,
             None => self.pages.get_min().map_or(key, |&(bound, _)| bound),
         };
-        let (page, mut items) = (self.pages.remove(&bound), Vec::with_capacity(ITEMS + 1));
+        let page = self.pages.remove(&bound);
+        let mut items = Vec::with_capacity(ITEMS + 1);
         items.extend(page.iter().flat_map(|page| page.items()));
         items.insert(items.partition_point(|item| item.0 < key), (key, data));
         self.pack(&items);
@@ -97,7 +98,9 @@ impl Packed {
     fn merge(&mut self, bound: Key) {
         let before = self.pages.range(..bound).next_back();
         let behind = self.pages.range((Excluded(bound), Unbounded)).next();
-        if let Some((&other, _)) = before.into_iter().chain(behind).find(|(_, it)| is_sparse(it)) {
+        if let Some((&other, _)) =
+            before.into_iter().chain(behind).find(|(_, page)| is_sparse(page))
+        {
             let both = [bound.min(other), bound.max(other)].map(|bound| self.pages.remove(&bound));
             self.pack(&both.iter().flatten().flat_map(|page| page.items()).collect::<Vec<_>>());
         }

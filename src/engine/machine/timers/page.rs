@@ -27,7 +27,9 @@ fn width(number: u64) -> u8 {
 impl Page {
     /// Creates a page whose bound is its first key. There must be one.
     pub(super) fn of(items: &[Item<'_>]) -> Self {
-        let (bound, mut bits, mut data) = (items[0].0, [0; 3], 0);
+        let bound = items[0].0;
+        let mut bits = [0; 3];
+        let mut data = 0;
         for &item in items {
             bits.iter_mut().zip(numbers(bound, item)).for_each(|(all, own)| *all |= own);
             data += item.1.len();
@@ -56,7 +58,8 @@ impl Page {
     }
 
     fn slot(&self, item: Item<'_>) -> [u8; 24] {
-        let (mut slot, mut at) = ([0; 24], 0);
+        let mut slot = [0; 24];
+        let mut at = 0;
         for (number, width) in numbers(self.bound, item).into_iter().zip(self.widths) {
             slot[at..at + 8].copy_from_slice(&number.to_le_bytes());
             at += usize::from(width);
@@ -100,7 +103,8 @@ impl Page {
 
     /// Returns the number of keys that are not above this one.
     pub(super) fn count_through(&self, key: Key) -> usize {
-        let (mut low, mut high) = (0, self.len);
+        let mut low = 0;
+        let mut high = self.len;
         while low < high {
             let middle = low.midpoint(high);
             if self.key(middle) <= key { low = middle + 1 } else { high = middle }
@@ -110,13 +114,19 @@ impl Page {
 
     /// Returns whether the slots are wide enough for an item.
     pub(super) fn fits(&self, item: Item<'_>) -> bool {
-        numbers(self.bound, item).into_iter().zip(self.widths).all(|(it, most)| width(it) <= most)
+        numbers(self.bound, item)
+            .into_iter()
+            .zip(self.widths)
+            .all(|(number, most)| width(number) <= most)
     }
 
     /// Adds an item that [`fits`](Self::fits).
     pub(super) fn insert(&mut self, item @ (key, data): Item<'_>) {
-        let (at, size, end) = (self.count_through(key), self.slot_size(), self.bytes.len());
-        let (slot, start) = (self.slot(item), self.start(at));
+        let at = self.count_through(key);
+        let size = self.slot_size();
+        let end = self.bytes.len();
+        let slot = self.slot(item);
+        let start = self.start(at);
         if self.size() < end + size + data.len() {
             self.bytes.reserve_exact((size + data.len()).max(end / 8));
         }
@@ -129,7 +139,9 @@ impl Page {
     }
 
     pub(super) fn remove(&mut self, at: usize) {
-        let (size, start, data) = (self.slot_size(), self.start(at), self.data_size(at));
+        let size = self.slot_size();
+        let start = self.start(at);
+        let data = self.data_size(at);
         self.bytes.copy_within((at + 1) * size..start, at * size);
         self.bytes.drain(start - size..start + data);
         self.len -= 1;

@@ -5,7 +5,7 @@ use super::{Stream, Watch, reason};
 use crate::messages::WatchResponse;
 use crate::services::context::PAUSE;
 use crate::services::errors::{is_transient, of_error, of_refusal, unexpected, unread};
-use crate::services::held::Held;
+use crate::services::loaded_rows::LoadedRows;
 use crate::services::outgoing::CHUNK;
 use crate::services::rows::{self, Cost};
 use crate::services::{Protocol, Result};
@@ -66,7 +66,7 @@ impl Stream {
         group.schedule(number, self.position, &mut self.due);
         self.watches.insert(watch.id, number);
         group.watches.push(watch);
-        self.hear();
+        self.catch_up();
     }
 
     /// Removes a watch. Returns false if there is none with this id.
@@ -84,7 +84,7 @@ impl Stream {
     }
 
     /// Moves the stream to the feed's position.
-    pub(super) fn hear(&mut self) {
+    pub(super) fn catch_up(&mut self) {
         let (notice, has_new_rights) = self.feed.notice();
         // Each read checks the right, so a watch ends as soon as it has lost it.
         let all = if has_new_rights { self.groups.keys().copied().collect() } else { Vec::new() };
@@ -103,7 +103,7 @@ impl Stream {
 
     /// Sends progress notifications to the watches that were idle for an interval.
     pub(super) async fn end_interval(&mut self) {
-        self.hear();
+        self.catch_up();
         let mut response =
             WatchResponse { header: self.cx.header(self.revision), ..Default::default() };
         for group in self.groups.values_mut() {
@@ -122,10 +122,12 @@ impl Stream {
         let Some(number) = self.due.pop_front() else { return Ok(()) };
         let mut share = self.cx.call.replies.share();
         while let Some(page) = self.read(number).await? {
-            let (events, is_last) = (&*page.events.rows, page.through == self.position);
-            let sizes = (rows::memory(events), events.bytes());
-            let whole = self.cx.protocol == Protocol::Json && sizes.1 <= WHOLE_BYTES;
-            let cost = Cost::new(sizes, whole, &self.cx.call.replies);
+            let events = &*page.events.rows;
+            let is_last = page.through == self.position;
+            let memory = rows::memory(events);
+            let bytes = events.bytes();
+            let whole = self.cx.protocol == Protocol::Json && bytes <= WHOLE_BYTES;
+            let cost = Cost::new(memory, bytes, whole, &self.cx.call.replies);
             if share.fit(cost.bytes(), !is_last) {
                 cost.divide(&mut share, &mut self.output);
                 self.output.chunk = if whole { usize::MAX } else { CHUNK };
@@ -148,12 +150,19 @@ impl Stream {
         };
         let behind = watches.iter().map(|watch| (watch.after, watch.is_live)).min();
         let (after, is_live) = behind.unwrap_or_default();
-        let indexes = (after.cast_unsigned(), self.position.cast_unsigned());
         if is_live
-            && let Some(Found::Events { events, through }) =
-                self.feed.events(&subject.keys, subject.prev_kv, indexes, PAGE_BYTES).await
+            && let Some(Found::Events { events, through }) = self
+                .feed
+                .events(
+                    &subject.keys,
+                    subject.prev_kv,
+                    after.cast_unsigned(),
+                    self.position.cast_unsigned(),
+                    PAGE_BYTES,
+                )
+                .await
         {
-            return Ok(Some(Page { events: Held::new(events), through }));
+            return Ok(Some(Page { events: LoadedRows::new(events), through }));
         }
         let query = subject.events(after + 1, PAGE_BYTES);
         self.read_history(number, after, query).boxed().await
@@ -172,7 +181,7 @@ impl Stream {
             Ok((Ok(Found::Events { events, through }), revision)) => {
                 let through =
                     if through < revision { through.min(self.position) } else { self.position };
-                return Ok(Some(Page { events: Held::new(events), through }));
+                return Ok(Some(Page { events: LoadedRows::new(events), through }));
             }
             Ok((Ok(Found::Kv(_)), _)) => return Err(unexpected()),
             // The other watches may still find their events.
@@ -197,10 +206,12 @@ impl Stream {
     }
 
     async fn deliver(&mut self, number: u64, mut page: Page) -> Result<()> {
-        let (reached, mut head) = (page.through, self.response(0));
+        let reached = page.through;
+        let mut head = self.response(0);
         let Some(group) = self.groups.get_mut(&number) else { return Ok(()) };
         self.revision = self.revision.max(page.last());
-        (page.through, group.is_due) = (reached.min(self.revision), reached < self.position);
+        page.through = reached.min(self.revision);
+        group.is_due = reached < self.position;
         let is_light = page.events.rows.count() * group.watches.len() <= SINGLE_RESPONSES;
         for watch in &mut group.watches {
             head.watch_id = watch.id;

@@ -96,15 +96,17 @@ pub(super) async fn serve(cx: Context, input: Incoming, output: Outgoing) -> Res
         latest: 0,
     };
     let mut requests = input.all().ready_chunks(TURN).fuse();
-    let (mut tick, mut woken) = (sleep(interval).boxed(), feed.woken().boxed());
+    let mut tick = sleep(interval).boxed();
+    let mut woken = feed.woken().boxed();
     // Watches go on after the client has closed its half of the stream.
     while !requests.is_done() || !stream.groups.is_empty() {
         let next = future::poll_fn(|task| {
             while woken.poll(task).is_ready() {
                 woken = feed.woken().boxed();
-                stream.hear();
+                stream.catch_up();
             }
-            let (is_time, was_done) = (tick.poll(task).is_ready(), requests.is_done());
+            let is_time = tick.poll(task).is_ready();
+            let was_done = requests.is_done();
             match requests.poll_next_unpin(task) {
                 Poll::Ready(arrived) if !was_done => Poll::Ready((is_time, arrived)),
                 _ if is_time || !stream.due.is_empty() => Poll::Ready((is_time, None)),
@@ -179,7 +181,7 @@ impl Stream {
 
     /// Reads the cluster's latest state, or this server's if there is no leader.
     async fn latest(cx: &Context, query: Query) -> Result<Answer, Refusal> {
-        if !cx.standing().is_cut_off {
+        if !cx.server_status().is_cut_off {
             match cx.linearizable(query.clone()).await {
                 Err(refusal) if is_transient(&refusal) => {}
                 result => return result,
@@ -205,7 +207,8 @@ impl Stream {
     }
 
     async fn create(&mut self, request: WatchCreateRequest) -> Result<()> {
-        let (start, end) = (request.start_revision, &request.range_end[..]);
+        let start = request.start_revision;
+        let end = &request.range_end[..];
         let key = if request.key.is_empty() { &[0] } else { &request.key[..] };
         let bound = |bytes: &[u8]| bytes[..bytes.len().min(BOUND_BYTES)].to_vec();
         let keys = Keys { key: bound(key), range_end: bound(end) };
@@ -274,7 +277,9 @@ impl Stream {
     /// Refuses a new watch. The stream goes on.
     async fn refuse(&mut self, reason: &str) -> Result<()> {
         let mut response = self.response(NO_WATCH);
-        (response.created, response.canceled, response.cancel_reason) = (true, true, reason.into());
+        response.created = true;
+        response.canceled = true;
+        response.cancel_reason = reason.into();
         self.output.push(&response).await;
         Ok(())
     }
@@ -293,15 +298,15 @@ impl Stream {
     /// Answers a progress request. Clients resume all watches after the reported revision, so each
     /// must have got all events up to it, and none beyond.
     async fn report_progress(&mut self) -> Result<()> {
-        self.hear();
+        self.catch_up();
         if self.position < self.latest {
             // This returns as soon as this server has applied the revision.
             let _ = self.cx.local(Query::Status, self.latest.cast_unsigned()).await;
-            self.hear();
+            self.catch_up();
         }
-        while self.position < self.latest && !self.cx.standing().is_cut_off {
+        while self.position < self.latest && !self.cx.server_status().is_cut_off {
             sleep(LAG).await;
-            self.hear();
+            self.catch_up();
         }
         while !self.due.is_empty() {
             self.take_turns().await?;

@@ -2,7 +2,7 @@
 
 use super::Watch;
 use crate::messages::WatchResponse;
-use crate::services::held::Held;
+use crate::services::loaded_rows::LoadedRows;
 use crate::services::outgoing::{frame, to_json};
 use crate::services::rows::{self, field_length, open_field};
 use crate::services::{Outgoing, Protocol};
@@ -16,7 +16,7 @@ const EVENTS: u32 = 11;
 const DELETE: &[u8] = &[8, 1];
 
 pub(super) struct Page {
-    pub(super) events: Held,
+    pub(super) events: LoadedRows,
     /// The last revision that it covers. Later events do not count.
     pub(super) through: i64,
 }
@@ -28,7 +28,8 @@ impl Page {
 
     /// Returns the position of the first event after a revision.
     fn position_after(&self, revision: i64) -> usize {
-        let (mut low, mut high) = (0, self.events.rows.count());
+        let mut low = 0;
+        let mut high = self.events.rows.count();
         while low < high {
             let middle = low.midpoint(high);
             if self.revision(middle) <= revision { low = middle + 1 } else { high = middle }
@@ -43,7 +44,8 @@ impl Page {
 
     /// Returns the size of an event as protobuf, if a watch wants it.
     fn length(&self, at: usize, watch: &Watch) -> Option<usize> {
-        let (row, previous) = (self.events.rows.row(at), self.events.rows.previous(at));
+        let row = self.events.rows.row(at);
+        let previous = self.events.rows.previous(at);
         let rows = previous.iter().chain([&row]).map(|it| field_length(rows::length(it)));
         match row.version {
             0 => watch.wants_deletes.then(|| DELETE.len() + rows.sum::<usize>()),
@@ -60,27 +62,32 @@ impl Page {
         head: &WatchResponse,
         output: &mut Outgoing,
     ) -> Result<bool, Unread> {
-        let (mut first, end) =
-            (self.position_after(watch.after), self.position_after(self.through));
-        let (mut head, mut has_sent) = (head.clone(), false);
+        let mut first = self.position_after(watch.after);
+        let end = self.position_after(self.through);
+        let mut head = head.clone();
+        let mut has_sent = false;
         while first < end {
             // Some clients resume after the header's revision, so it never names an unsent one.
             let revision = if by_revision { self.revision(first) } else { self.through };
             head.header.get_or_insert_default().revision = revision;
-            let (behind, mut next, mut size) = (self.position_after(revision), first, 0);
+            let behind = self.position_after(revision);
+            let mut next = first;
+            let mut size = 0;
             while next < behind {
                 let length = self.length(next, watch).map_or(0, field_length);
                 if size > 0 && length > 0 && size + length > watch.fragment_bytes {
                     break;
                 }
-                (next, size) = (next + 1, size + length);
+                next += 1;
+                size += length;
                 if next.is_multiple_of(rows::TURN) {
                     yield_now().await;
                 }
             }
             if size > 0 {
-                (head.fragment, has_sent) = (next < behind, true);
-                self.respond((first..next, size), watch, &head, output).await?;
+                head.fragment = next < behind;
+                has_sent = true;
+                self.respond(first..next, size, watch, &head, output).await?;
             }
             first = next;
         }
@@ -90,14 +97,16 @@ impl Page {
     /// Adds one response, whose events have this size as protobuf.
     async fn respond(
         &mut self,
-        (events, size): (Range<usize>, usize),
+        events: Range<usize>,
+        size: usize,
         watch: &Watch,
         head: &WatchResponse,
         output: &mut Outgoing,
     ) -> Result<(), Unread> {
         // A failure should not leave half of a response.
         self.events.load(events.start).await?;
-        let (is_grpc, mut opening) = (output.protocol == Protocol::Grpc, ",\"events\":[{");
+        let is_grpc = output.protocol == Protocol::Grpc;
+        let mut opening = ",\"events\":[{";
         if is_grpc {
             frame(&mut output.buffer, head, size);
         } else {

@@ -41,7 +41,7 @@ fn only_a_caller_with_a_jwt_has_a_subject() {
 #[test]
 fn jwt_ends_at_its_time() {
     let table = with_issuer([]);
-    let left = |wall_ms| jwt_of_signer().left_ms((&table, BOUND), 0, || wall_ms);
+    let left = |wall_ms| jwt_of_signer().left_ms(&table, BOUND, 0, || wall_ms);
     assert_eq!(left(JWT_END - 7), Ok(Some(7)));
     assert_eq!(left(JWT_END), Err(AccessError::BadJwt(JwtFault::Expired)));
 }
@@ -56,14 +56,14 @@ fn jwt_ends_when_its_issuer_would_no_longer_accept_it() {
         (put_issuer("url", "them", &["old", "signer"]), ended),
     ] {
         let table = with_issuer([change.clone()]);
-        assert_eq!(jwt_of_signer().left_ms((&table, BOUND), 0, || 0), expected, "{change:?}");
+        assert_eq!(jwt_of_signer().left_ms(&table, BOUND, 0, || 0), expected, "{change:?}");
     }
 }
 
 #[test]
 fn replaced_secret_ends_with_its_grace_period() {
     let table = table([Rotate(1, Rotation { hash: [2; 32], grace_ms: 50, ttl_ms: 0 })]).unwrap();
-    let left = |proof: Proof, time| proof.left_ms((&table, 1), time, || 0);
+    let left = |proof: Proof, time| proof.left_ms(&table, 1, time, || 0);
     assert_eq!(left(Proof::Secret(0), 140), Ok(Some(10)));
     assert_eq!(left(Proof::Secret(0), 150), Err(AccessError::BadToken));
     assert_eq!(left(Proof::Secret(2), 150), Ok(None));
@@ -136,8 +136,8 @@ fn table_for_an_earlier_state_revives_nothing() {
     let earlier = table([token(&["admin"], 50), Rotate(1, rotation)]).unwrap().earlier_by(100);
     assert!(earlier.rights(2, 49).is_ok());
     assert_eq!(earlier.rights(2, 50).err(), Some(AccessError::BadToken));
-    assert_eq!(earlier.check_secret(Signer::from(1), 19), Ok(()));
-    assert_eq!(earlier.check_secret(Signer::from(1), 20), Err(AccessError::BadToken));
+    assert_eq!(earlier.check_secret(ForwardedCaller::from(1), 19), Ok(()));
+    assert_eq!(earlier.check_secret(ForwardedCaller::from(1), 20), Err(AccessError::BadToken));
 }
 
 #[test]

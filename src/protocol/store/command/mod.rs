@@ -1,4 +1,7 @@
 //! The commands of the store.
+//!
+//! They are logged, so a variant keeps its meaning for ever. Its tag is in `format::tags`, and its
+//! feature level in `format::levels`.
 
 pub mod import;
 

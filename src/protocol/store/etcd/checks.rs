@@ -26,7 +26,8 @@ impl<'a> Writes<'a> {
     /// Collects the writes, unless they overlap. Like etcd, this overlooks a delete without an
     /// upper bound, and a nested delete that follows a nested put.
     fn of(branch: &'a [Operation]) -> Result<Self, Error> {
-        let (mut all, mut own) = (Self::default(), BTreeSet::new());
+        let mut all = Self::default();
+        let mut own = BTreeSet::new();
         for operation in branch {
             match operation {
                 Operation::Put(put) => require(own.insert(&put.key[..]), Error::DuplicateKey)?,
@@ -36,7 +37,8 @@ impl<'a> Writes<'a> {
         }
         for operation in branch {
             if let Operation::Txn { success, failure, .. } = operation {
-                let (mut either, other) = (Self::of(success)?, Self::of(failure)?);
+                let mut either = Self::of(success)?;
+                let other = Self::of(failure)?;
                 either.puts.extend(other.puts);
                 all.add_puts(either.puts)?;
                 all.deletes.extend(either.deletes.into_iter().chain(other.deletes));

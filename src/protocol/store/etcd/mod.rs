@@ -6,7 +6,7 @@ mod checks;
 mod needs;
 mod rows;
 
-pub use rows::{Export, Found, Lacking, List, Pauses, REPAIR, Row, Rows, Unread};
+pub use rows::{Export, Found, List, MissingValues, Pauses, REPAIR, Row, Rows, Unread};
 
 use crate::ranges::KeyRange;
 use serde::{Deserialize, Serialize};

@@ -26,7 +26,7 @@ impl Operation {
             Self::Put(put) => need(Need::Key(&put.key, Right::Write)),
             Self::Delete { keys, .. } => keys.needs(Right::Write, need),
             Self::Txn { compare, .. } => {
-                compare.iter().for_each(|it| it.keys.needs(Right::Read, need));
+                compare.iter().for_each(|compare| compare.keys.needs(Right::Read, need));
             }
         });
     }

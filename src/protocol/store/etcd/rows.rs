@@ -91,7 +91,7 @@ impl Iterator for Pauses {
 }
 
 /// The values that a row and its `prev_kv` lack.
-pub type Lacking = [Vec<u8>; 2];
+pub type MissingValues = [Vec<u8>; 2];
 
 /// The keys of a range, or the events of a watch.
 pub trait Rows: Send + Sync {
@@ -122,15 +122,15 @@ pub trait Rows: Send + Sync {
     }
 
     /// Returns the values that a row lacks. The caller is in an attempt of the engine.
-    fn lacking(&self, _at: usize) -> Lacking {
-        Lacking::default()
+    fn lacking(&self, _at: usize) -> MissingValues {
+        MissingValues::default()
     }
 
     /// Does the same for some rows, in an attempt of its own.
     ///
     /// # Errors
     /// [`Unread::Cold`] only unless it `waits`.
-    fn read(&self, rows: Range<usize>, _waits: bool) -> Result<Vec<Lacking>, Unread> {
+    fn read(&self, rows: Range<usize>, _waits: bool) -> Result<Vec<MissingValues>, Unread> {
         Ok(rows.map(|at| self.lacking(at)).collect())
     }
 
@@ -246,8 +246,9 @@ impl Found {
             Self::Kv(outcome) => Response::Kv(outcome.map(&|kvs| kvs.copied())),
             Self::Events { events, through } => {
                 let event = |at| {
-                    let (row, [value, previous]) = (events.row(at), events.lacking(at));
-                    let prev_kv = events.previous(at).map(|it| it.with(previous));
+                    let row = events.row(at);
+                    let [value, previous] = events.lacking(at);
+                    let prev_kv = events.previous(at).map(|row| row.with(previous));
                     Event { is_delete: row.version == 0, kv: row.with(value), prev_kv }
                 };
                 Response::Events { events: (0..events.count()).map(event).collect(), through }

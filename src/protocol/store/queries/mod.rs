@@ -1,4 +1,7 @@
 //! Queries of keys and locks, and their answers.
+//!
+//! A query changes nothing and is never logged, but members forward it to each other, so its bytes
+//! do not change.
 
 pub mod history;
 
@@ -8,7 +11,7 @@ use super::quotas::Usage;
 use super::waits::Host;
 use crate::changes::{Changes, Follow};
 use crate::ids::SessionId;
-use crate::locks::{LockMode, LockPlace, LockState, LockView};
+use crate::locks::{LockMode, LockPosition, LockState, LockView};
 use crate::ranges::{KeyRange, Scan};
 use serde::{Deserialize, Serialize};
 
@@ -211,7 +214,7 @@ pub enum Answer {
     /// True if the session stays in the queue when its timed wait ends.
     Stays(bool),
     /// The place of the session at the lock.
-    Place(LockPlace),
+    Place(LockPosition),
     /// The number of keys in a range.
     Count {
         /// The number of keys that were counted.
@@ -250,7 +253,7 @@ pub enum Answer {
     /// The state of a wait.
     Wait {
         /// `Waits` has a view exactly if the wait is over and the session stays in the queue.
-        place: LockPlace,
+        place: LockPosition,
         /// True if the server has been unavailable since the request.
         was_absent: bool,
     },

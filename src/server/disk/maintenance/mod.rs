@@ -1,7 +1,10 @@
 //! Snapshots and compactions that a caller has requested and waits for.
+//!
+//! The driver owns this table. The engine decides when the work runs, and this module answers the
+//! callers once it is done or has failed.
 
 use crate::engine::{Engine, Index};
-use crate::inbox::{ChoreRefusal, Compaction, Taken};
+use crate::inbox::{Compaction, MaintenanceRefusal, Taken};
 use async_channel::Sender;
 use copycat_storage::SegmentInfo;
 use std::collections::BTreeSet;
@@ -9,7 +12,7 @@ use std::collections::BTreeSet;
 /// The maximum number of callers that wait for a snapshot.
 const MOST: usize = 64;
 
-type Answer<T> = Sender<Result<T, ChoreRefusal>>;
+type Answer<T> = Sender<Result<T, MaintenanceRefusal>>;
 
 /// The callers that wait for a snapshot or a compaction.
 #[derive(Debug, Default)]
@@ -36,11 +39,11 @@ fn bytes(segments: &[SegmentInfo]) -> u64 {
 }
 
 /// Returns the reason why the requested work was not done.
-fn failure(engine: &Engine) -> ChoreRefusal {
+fn failure(engine: &Engine) -> MaintenanceRefusal {
     if engine.work_failed().is_some_and(|failed| failed.is_full) {
-        ChoreRefusal::Full
+        MaintenanceRefusal::Full
     } else {
-        ChoreRefusal::Failed
+        MaintenanceRefusal::Failed
     }
 }
 
@@ -51,18 +54,18 @@ impl Maintenance {
         if let Some(info) = engine.storage().snapshot().filter(|info| info.index >= applied) {
             let _ = reply.try_send(Ok(Taken { new: false, info }));
         } else if self.snapshots.len() >= MOST {
-            let _ = reply.try_send(Err(ChoreRefusal::Busy));
+            let _ = reply.try_send(Err(MaintenanceRefusal::Busy));
         } else if engine.request_snapshot() {
             self.snapshots.push((applied, reply));
         } else {
-            let _ = reply.try_send(Err(ChoreRefusal::Stateless));
+            let _ = reply.try_send(Err(MaintenanceRefusal::Stateless));
         }
     }
 
     /// Compacts the log, unless another caller waits for that.
     pub(crate) fn compact(&mut self, engine: &mut Engine, major: bool, reply: Answer<Compaction>) {
         if self.compaction.is_some() {
-            let _ = reply.try_send(Err(ChoreRefusal::Busy));
+            let _ = reply.try_send(Err(MaintenanceRefusal::Busy));
             return;
         }
         let segments = engine.storage().segments();
@@ -71,7 +74,8 @@ impl Maintenance {
             let rounds = engine.compaction_rounds();
             self.compaction = Some(Requested { files, bytes: bytes(&segments), rounds, reply });
         } else {
-            let (count, bytes) = (segments.len() as u64, bytes(&segments));
+            let count = segments.len() as u64;
+            let bytes = bytes(&segments);
             let nothing = Compaction {
                 compacted: false,
                 segments: count,
@@ -84,11 +88,12 @@ impl Maintenance {
 
     /// Replies to the callers whose request is done or has failed. Must be called after the engine
     /// was asked for its work.
-    pub(crate) fn look(&mut self, engine: &Engine) {
+    pub(crate) fn update(&mut self, engine: &Engine) {
         if self.snapshots.is_empty() && self.compaction.is_none() {
             return;
         }
-        let (working, snapshot) = (engine.is_working(), engine.storage().snapshot());
+        let working = engine.is_working();
+        let snapshot = engine.storage().snapshot();
         self.snapshots.retain(|(index, reply)| {
             let answer = match snapshot.filter(|info| info.index >= *index) {
                 Some(info) => Ok(Taken { new: true, info }),

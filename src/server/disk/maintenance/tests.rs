@@ -151,10 +151,10 @@ fn failed_compaction_is_reported_as_failure() {
         maintenance.compact(&mut alone.engine, true, reply);
         alone.work();
         while !is_full && alone.engine.is_working() && alone.engine.work().is_some() {}
-        maintenance.look(&alone.engine);
+        maintenance.update(&alone.engine);
         let answer = answer.try_recv().expect("an answer");
         match is_full {
-            true => assert_eq!(answer.expect_err("there is no room"), ChoreRefusal::Full),
+            true => assert_eq!(answer.expect_err("there is no room"), MaintenanceRefusal::Full),
             false => assert!(answer.expect("there is room").compacted),
         }
     }
@@ -182,7 +182,7 @@ fn deleted_values_count_like_written_ones_towards_a_major_compaction() {
 fn major_compaction_does_not_wait_on_a_full_disk() {
     let disk = MemDisk::new();
     let mut alone = Alone::after_costly_compaction(&disk);
-    // The server learns of the new room only when time passes again.
+    // The server learns of the new space only when time passes again.
     disk.set_capacity(Some(0));
     alone.wait(1);
     disk.set_capacity(None);
@@ -208,7 +208,7 @@ fn large_snapshot_is_due_sooner_once_the_server_is_quiet() {
 }
 
 #[test]
-fn snapshots_of_a_fast_log_are_a_second_apart_unless_requested_or_room_is_short() {
+fn snapshots_of_a_fast_log_are_a_second_apart_unless_requested_or_capacity_is_short() {
     let disk = MemDisk::new();
     let mut alone = Alone::start(&disk, 4 << 20, Options::default());
     let flood = |alone: &mut Alone| {

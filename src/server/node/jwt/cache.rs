@@ -24,7 +24,8 @@ pub(super) struct Cache {
 impl Cache {
     pub(super) fn get(&mut self, jwt: &str, table: Index) -> Option<Bearer> {
         let tail: &Tail = jwt.as_bytes().last_chunk().filter(|_| table == self.table)?;
-        let find = |all: &Generation| Some(all.get(tail).filter(|it| *it.0 == *jwt)?.1.clone());
+        let find =
+            |all: &Generation| Some(all.get(tail).filter(|cached| *cached.0 == *jwt)?.1.clone());
         if let Some(bearer) = find(&self.young) {
             return Some(bearer);
         }
@@ -38,7 +39,8 @@ impl Cache {
             *self = Self { table, ..Self::default() };
         }
         if self.young_bytes >= BYTES {
-            (self.old, self.young_bytes) = (std::mem::take(&mut self.young), 0);
+            self.old = std::mem::take(&mut self.young);
+            self.young_bytes = 0;
         }
         self.young_bytes += jwt.len();
         self.young.extend(jwt.as_bytes().last_chunk().map(|&tail| (tail, (jwt.into(), bearer))));

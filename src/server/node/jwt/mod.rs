@@ -13,40 +13,52 @@ mod verify;
 
 use crate::clock;
 use crate::node::Node;
+use async_channel::Receiver;
 use cache::Cache;
 use copycat_protocol::Refusal;
-use copycat_protocol::access::{AccessError, Bearer, JwtFault};
+use copycat_protocol::access::{AccessChange, AccessError, Bearer, Issuer, JwtFault};
 use copycat_runtime as runtime;
 use refresh::Fetches;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use verify::Refused;
+
+/// The time for which a caller waits for a fetch, and for which that waits for the log.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A server's verified JWTs, and its fetches of keys. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct Jwts(Arc<(Mutex<Cache>, Mutex<Fetches>)>);
+pub(crate) struct Jwts(Arc<Shared>);
+
+#[derive(Default)]
+struct Shared {
+    cache: Mutex<Cache>,
+    fetches: Mutex<Fetches>,
+}
 
 impl Jwts {
     fn cache(&self) -> MutexGuard<'_, Cache> {
-        self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn fetches(&self) -> MutexGuard<'_, Fetches> {
-        self.0.1.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.fetches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Node {
     /// Returns the caller with a JWT that was verified by the current table. It may have expired.
     pub(crate) fn known_jwt(&self, jwt: &str) -> Option<Bearer> {
-        let table = self.gate.table().0.index();
+        let table = self.access_cache.table().0.index();
         self.jwts.cache().get(jwt, table)
     }
 
     /// Verifies a JWT by this server's table. Returns the index of that table with a refusal.
     async fn verify_jwt(&self, jwt: &str) -> Result<Bearer, (Refused, u64)> {
-        let ((access, time), text) = (self.gate.table(), jwt.to_owned());
+        let (access, time) = self.access_cache.table();
+        let text = jwt.to_owned();
         let table = access.index();
-        let verify = move || verify::verify(&text, &access, (time, clock::wall_ms()));
+        let verify = move || verify::verify(&text, &access, time, clock::wall_ms());
         let [tag, ..] = crc32c::crc32c(jwt.as_bytes()).to_le_bytes();
         let verified = runtime::compute_for_stranger(tag, verify).await;
         let bearer = verified.map_err(|refused| (refused, table))?;
@@ -57,7 +69,7 @@ impl Node {
     /// Recognises a caller by its JWT. It is refused only after a look at the leader's table, and
     /// at the issuer's keys if other ones could help.
     pub(crate) async fn recognise_jwt(&self, jwt: &str) -> Result<Bearer, Refusal> {
-        let again = async |(refused, table)| match self.gate.table().0.index() == table {
+        let again = async |(refused, table)| match self.access_cache.table().0.index() == table {
             true => Err((refused, table)),
             false => self.verify_jwt(jwt).await,
         };
@@ -84,5 +96,79 @@ impl Node {
             JwtFault::Key if !has_keys => Refusal::Access(AccessError::IssuerUnavailable),
             fault => Refusal::Access(AccessError::BadJwt(fault)),
         })
+    }
+
+    /// Begins a fetch if one is due. Returns a channel that closes at the end of the running one.
+    fn fetch_keys(&self, name: &str, is_wanted: bool) -> Option<Receiver<()>> {
+        let issuer = self.access_cache.table().0.issuer(name).filter(|it| it.is_fetched)?.clone();
+        let mut all = self.jwts.fetches();
+        let id = (name.to_owned(), issuer.url.clone());
+        let own = all.entry(id.clone()).or_default();
+        own.running.take_if(|it| it.is_closed());
+        if own.running.is_none() && own.schedule.begins(is_wanted, clock::monotonic()) {
+            let (ends, running) = async_channel::bounded(1);
+            let node = self.for_anybody();
+            own.running = Some(running);
+            runtime::spawn(async move {
+                let failure = node.update_keys(&id.0, &issuer).await.err();
+                node.note_fetch(&id, failure);
+                drop(ends);
+            });
+        }
+        own.running.clone()
+    }
+
+    async fn update_keys(self: &Arc<Self>, name: &str, issuer: &Issuer) -> Result<(), String> {
+        let url = issuer.url.clone();
+        let keys = runtime::spawn_blocking(move || fetch::keys_of(&url)).await?;
+        // Another member may have logged the same ones meanwhile.
+        let _ = self.refresh_if_led().await;
+        if self.access_cache.table().0.issuer(name).is_none_or(|now| now.keys == keys) {
+            return Ok(());
+        }
+        let change = AccessChange::SetKeys { issuer: name.into(), index: issuer.index, keys };
+        let logged = self.own().await.change_access(change, FETCH_TIMEOUT).await;
+        logged.map(drop).map_err(|why| format!("its new keys cannot be stored: {why}"))
+    }
+
+    fn note_fetch(&self, id: &(String, String), failure: Option<String>) {
+        let mut all = self.jwts.fetches();
+        let Some(own) = all.get_mut(id) else { return };
+        if let Some(why) = &failure {
+            own.schedule.note_failure(clock::monotonic());
+            if own.failure != failure {
+                tracing::warn!(
+                    "server {}: cannot get the keys of the issuer {}, so the last ones stay: {why}",
+                    self.id(),
+                    id.0
+                );
+            }
+        }
+        own.failure = failure;
+    }
+
+    /// Fetches an issuer's keys if the rate allows it. Returns false if the issuer is unavailable.
+    pub async fn await_keys(&self, name: &str) -> bool {
+        let is_over = match self.fetch_keys(name, true) {
+            Some(running) => runtime::timeout(FETCH_TIMEOUT, running.recv()).await.is_ok(),
+            None => true,
+        };
+        is_over && self.failure_of_issuer(name).is_none()
+    }
+
+    /// Returns the reason why this server's last fetch of an issuer's keys has failed, if it has.
+    pub fn failure_of_issuer(&self, name: &str) -> Option<String> {
+        let url = self.access_cache.table().0.issuer(name).filter(|it| it.is_fetched)?.url.clone();
+        self.jwts.fetches().get(&(name.into(), url))?.failure.clone()
+    }
+
+    /// Begins the fetches that are due, and forgets the issuers that are gone.
+    pub(crate) fn keep_keys_fresh(&self) {
+        let (access, _) = self.access_cache.table();
+        let exists = |(name, url): &(String, String)| {
+            access.issuer(name).is_some_and(|issuer| issuer.url == *url)
+        };
+        self.jwts.fetches().retain(|id, _| exists(id));
+        access.issuers().for_each(|(name, _)| drop(self.fetch_keys(name, false)));
     }
 }

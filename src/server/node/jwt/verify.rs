@@ -65,8 +65,8 @@ fn signer(jwt: &str, header: &Header, issuer: &Issuer) -> Result<usize, JwtFault
 fn end(claims: &Claims, now: u64) -> Result<u64, JwtFault> {
     #[allow(clippy::cast_possible_truncation)] // it saturates
     let ms = |name| {
-        let seconds = claims.get(name).map(|it| it.as_f64().ok_or(JwtFault::Malformed));
-        seconds.transpose().map(|seconds| seconds.map(|it| (it * 1000.0) as u64))
+        let seconds = claims.get(name).map(|claim| claim.as_f64().ok_or(JwtFault::Malformed));
+        seconds.transpose().map(|seconds| seconds.map(|seconds| (seconds * 1000.0) as u64))
     };
     match (ms("nbf")?.max(ms("iat")?).unwrap_or(0), ms("exp")?.ok_or(JwtFault::Malformed)?) {
         (_, end) if end <= now => Err(JwtFault::Expired),
@@ -87,8 +87,9 @@ fn has(claim: &Value, wanted: &str) -> bool {
 }
 
 fn is_bound(token: &Token, issuer: &str, claims: &Claims) -> bool {
-    let matches =
-        |(name, wanted): (&String, &String)| claims.get(name).is_some_and(|it| has(it, wanted));
+    let matches = |(name, wanted): (&String, &String)| {
+        claims.get(name).is_some_and(|claim| has(claim, wanted))
+    };
     token.binding().is_some_and(|it| it.issuer == issuer && it.claims.iter().all(matches))
 }
 
@@ -96,15 +97,18 @@ fn is_bound(token: &Token, issuer: &str, claims: &Claims) -> bool {
 pub(super) fn verify(
     jwt: &str,
     access: &Access,
-    (time, wall_ms): (u64, u64),
+    time: u64,
+    wall_ms: u64,
 ) -> Result<Bearer, Refused> {
     let claims = (jwt.len() <= BEARER_BYTES).then(|| insecure_decode_claims::<Claims>(jwt).ok());
     let claims = claims.flatten().ok_or(JwtFault::Malformed)?;
     let header = decode_header(jwt).ok().filter(|it| it.alg.family() != AlgorithmFamily::Hmac);
-    let (header, end_ms) = (header.ok_or(JwtFault::Algorithm)?, end(&claims, wall_ms)?);
+    let header = header.ok_or(JwtFault::Algorithm)?;
+    let end_ms = end(&claims, wall_ms)?;
     let url = claims.get("iss").and_then(Value::as_str).ok_or(JwtFault::Malformed)?;
     let subject = claims.get("sub").and_then(Value::as_str);
-    let (mut refused, mut found) = (Refused::from(JwtFault::Issuer), None::<Bearer>);
+    let mut refused = Refused::from(JwtFault::Issuer);
+    let mut found = None::<Bearer>;
     // Several issuers may have one URL, each for another audience.
     for (name, issuer) in access.issuers().filter(|(_, issuer)| issuer.url == url) {
         let key = match signer(jwt, &header, issuer) {

@@ -64,7 +64,7 @@ impl Joiner {
         let (mut bytes, _) = self.payloads.remove(&number).filter(|it| it.0.len() == length)?;
         let rest = replace(frame, position, Payload::default())?;
         let (before, after) = rest.split_at_checked(offset)?;
-        // The store may keep the buffer, so it must have no spare room.
+        // The store may keep the buffer, so it must have no spare capacity.
         if before.is_empty() && length + after.len() == bytes.capacity() {
             bytes.extend_from_slice(after);
         } else {

@@ -1,14 +1,14 @@
 //! The sending side.
 
 use super::{PAYLOADS, replace};
-use crate::engine::node::Preload;
+use crate::engine::requests::Preload;
 use crate::engine::{Message, RequestId, WireEntry, encode};
 use crate::peer::frame::{FRAME_LIMIT, Frame, Splice};
 use copycat_protocol::entries::Keyed;
 use copycat_protocol::{Kind, Payload};
 
 /// The maximum size in bytes of the preloaded commands, and that of a request or a reply in chunks.
-/// A receiver has room for both.
+/// A receiver has capacity for both.
 const BYTES: usize = FRAME_LIMIT as usize / 2;
 
 /// A payload, of which the receiver has the first `sent` bytes.
@@ -21,7 +21,8 @@ struct Transfer {
 
 impl Transfer {
     fn chunk(&mut self, most: usize) -> Frame {
-        let (start, total) = (self.sent, self.payload.len());
+        let start = self.sent;
+        let total = self.payload.len();
         self.sent += most.min(total - start);
         Frame::Chunk { number: self.number, total, bytes: self.payload.slice(start..self.sent) }
     }
@@ -111,7 +112,7 @@ impl Splitter {
         None
     }
 
-    /// Adds a command to preload, if the receiver has room for it.
+    /// Adds a command to preload, if the receiver has capacity for it.
     pub(crate) fn preload(&mut self, preload: Preload) {
         let Some(operation) = preload.operation.upgrade() else { return };
         self.preloaded.retain(|it| it.transfer.sent > 0 || it.waits());

@@ -1,5 +1,5 @@
 use super::*;
-use crate::engine::node::Preload;
+use crate::engine::requests::Preload;
 use crate::engine::{decode, encode};
 use crate::peer::frame::{FRAME_LIMIT, Splice};
 use copycat_protocol::entries::Keyed;
@@ -118,7 +118,7 @@ fn append_carries_only_what_was_not_preloaded() {
 }
 
 #[test]
-fn sender_stays_within_the_room_of_the_receiver_and_ends_each_preload() {
+fn sender_stays_within_the_capacity_of_the_receiver_and_ends_each_preload() {
     let half = FRAME_LIMIT as usize / 2;
     for (count, bytes) in [(PAYLOADS as u64, 1), (5, half / 4)] {
         let (mut splitter, mut wire) = (Splitter::default(), Vec::new());

@@ -1,13 +1,16 @@
 //! The connection to one peer, which is dialed, greeted, written to, watched, and dialed again.
+//!
+//! One task owns the connection. The driver only adds frames to its bounded queue, and hears of it
+//! through the inbox.
 
-use super::Door;
+use super::PeerContext;
 use super::frame::Frame;
 use super::greeting::{Purpose, Refused, Rejection, Welcome, greet, level_of};
-use super::proving::{ALL_READ, CHUNKS, OUTDATED, READING};
-use super::queue::{Leaving, Waiting, queue};
+use super::queue::{QueueReceiver, QueueSender, queue};
+use super::tls_identity::{ALL_READ, CHUNKS, OUTDATED, READING};
 use super::writing::Writing;
 use crate::clock;
-use crate::engine::node::Preload;
+use crate::engine::requests::Preload;
 use crate::engine::{Identity, ServerId, Traffic};
 use crate::inbox::{Event, Inbox};
 use crate::requests::{ReplyTo, Request};
@@ -27,7 +30,7 @@ const LOOK: Duration = Duration::from_millis(100);
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time for which a peer must be unreachable before this is logged. Servers that start together
 /// are not up at the same moment.
-const TELL_AFTER: Duration = Duration::from_secs(1);
+const LOG_AFTER: Duration = Duration::from_secs(1);
 /// The number of connections in a row, each shorter than [`BRIEF`], after which they are reported
 /// together instead of one by one.
 const FLAPS: u32 = 10;
@@ -38,7 +41,7 @@ const FLAPPING: &str = "it ends each connection at once: if a second server runs
 /// The sending side of a connection to a peer.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
-    frames: Waiting,
+    frames: QueueSender,
     connected: Arc<AtomicBool>,
 }
 
@@ -47,14 +50,18 @@ impl Peer {
     /// is dialed again.
     pub(crate) fn connect(
         id: ServerId,
-        (door, inbox, transport): (&Door, &Inbox, &Arc<dyn Transport>),
+        context: &PeerContext,
+        inbox: &Inbox,
+        transport: &Arc<dyn Transport>,
         silence: Duration,
     ) -> Self {
         let (waiting, frames) = queue();
         let connected = Arc::new(AtomicBool::new(false));
-        let (door, inbox, transport) = (door.clone(), inbox.clone(), transport.clone());
+        let context = context.clone();
+        let inbox = inbox.clone();
+        let transport = transport.clone();
         let link =
-            Link { id, door, inbox, transport, silence, frames, connected: connected.clone() };
+            Link { id, context, inbox, transport, silence, frames, connected: connected.clone() };
         runtime::spawn(link.run());
         Self { frames: waiting, connected }
     }
@@ -63,10 +70,10 @@ impl Peer {
         self.connected.load(Ordering::Acquire)
     }
 
-    /// Returns whether there is a connection, and room for this request, or for a reply if there is
-    /// none.
+    /// Returns whether there is a connection, and capacity for this request, or for a reply if
+    /// there is none.
     pub(crate) fn takes(&self, request: Option<&Request>) -> bool {
-        self.is_connected() && self.frames.has_room(request)
+        self.is_connected() && self.frames.has_capacity(request)
     }
 
     /// Returns whether the queues are empty.
@@ -74,7 +81,7 @@ impl Peer {
         self.frames.is_empty()
     }
 
-    /// Queues a frame. Returns false, and drops it, if there is no connection or no room.
+    /// Queues a frame. Returns false, and drops it, if there is no connection or the queue is full.
     pub(crate) fn send(&self, frame: Frame) -> bool {
         self.is_connected() && self.frames.push(frame)
     }
@@ -87,11 +94,11 @@ impl Peer {
 
 struct Link {
     id: ServerId,
-    door: Door,
+    context: PeerContext,
     inbox: Inbox,
     transport: Arc<dyn Transport>,
     silence: Duration,
-    frames: Leaving,
+    frames: QueueReceiver,
     connected: Arc<AtomicBool>,
 }
 
@@ -129,8 +136,8 @@ impl Pings {
 }
 
 /// The identity that a peer has proved, the version of the protocol that it speaks, and the
-/// generation of the door's data by which it was judged.
-struct Judged {
+/// generation of the context against which it was validated.
+struct Validated {
     generation: u64,
     cluster: u128,
     identity: Identity,
@@ -157,107 +164,111 @@ fn is_of_closed_port(e: &io::Error) -> bool {
 
 /// A lasting failure to dial a peer for the same reason. Each reason is logged once.
 #[derive(Debug, Default)]
-struct Trouble {
+struct DialFailure {
     why: String,
     since: Duration,
-    told: bool,
+    is_logged: bool,
 }
 
-impl Trouble {
+impl DialFailure {
     /// Records a failure. Returns whether it is to be logged now.
-    fn is_told_now(&mut self, why: &str, now: Duration) -> bool {
+    fn is_log_due(&mut self, why: &str, now: Duration) -> bool {
         if self.why != why {
-            *self = Self { why: why.to_string(), since: now, told: false };
+            *self = Self { why: why.to_string(), since: now, is_logged: false };
         }
-        let due = !self.told && now >= self.since + TELL_AFTER;
-        self.told |= due;
+        let due = !self.is_logged && now >= self.since + LOG_AFTER;
+        self.is_logged |= due;
         due
     }
 }
 
 /// An address at which the peer may be, and the attempts to reach it there.
 #[derive(Debug)]
-struct Way {
+struct Route {
     address: Arc<str>,
     /// The refusal with which the last attempt ended.
     refused: Option<Refused>,
     /// The refusal that was logged last.
-    said: Option<Refused>,
-    trouble: Trouble,
+    logged: Option<Refused>,
+    failure: DialFailure,
 }
 
-impl Way {
+impl Route {
     fn new(address: Arc<str>) -> Self {
-        Self { address, refused: None, said: None, trouble: Trouble::default() }
+        Self { address, refused: None, logged: None, failure: DialFailure::default() }
     }
 }
 
 /// Returns the refusal that counts as the peer's. An address may lead to another server by now, so
 /// it must be refused at all of them, unless it is told that it was removed.
-fn verdict(ways: &[Way]) -> Option<Refused> {
+fn verdict(routes: &[Route]) -> Option<Refused> {
     let removed = Refused::ByPeer(Rejection::Removed);
-    if ways.iter().any(|way| way.refused == Some(removed)) {
+    if routes.iter().any(|route| route.refused == Some(removed)) {
         return Some(removed);
     }
-    let refused: Option<Vec<Refused>> = ways.iter().map(|way| way.refused).collect();
+    let refused: Option<Vec<Refused>> = routes.iter().map(|route| route.refused).collect();
     refused?.last().copied()
 }
 
 impl Link {
     /// Dials the peer and sends frames until the queue is closed.
     async fn run(self) {
-        let (mut backoff, mut ways, mut flaps) = (BACKOFF_FIRST, Vec::new(), 0);
+        let mut backoff = BACKOFF_FIRST;
+        let mut routes = Vec::new();
+        let mut flaps = 0;
         while !self.frames.is_closed() {
-            let claims = self.door.claims();
-            self.look_up(&mut ways);
-            if self.connect(&mut ways, &mut flaps).await {
+            let claims = self.context.claims();
+            self.look_up(&mut routes);
+            if self.connect(&mut routes, &mut flaps).await {
                 backoff = BACKOFF_FIRST;
-                ways.iter_mut().for_each(|way| *way = Way::new(way.address.clone()));
+                routes.iter_mut().for_each(|route| *route = Route::new(route.address.clone()));
             }
             // A server that has just connected may be this peer. It must not wait for its leader.
             let until = clock::monotonic() + backoff;
             runtime::sleep(BACKOFF_FIRST).await;
-            while clock::monotonic() < until && self.door.claims() == claims {
+            while clock::monotonic() < until && self.context.claims() == claims {
                 runtime::sleep(until.saturating_sub(clock::monotonic()).min(LOOK)).await;
             }
             backoff = (backoff * 2).min(BACKOFF_LAST);
         }
-        self.door.unreached.forget(self.id);
+        self.context.unreached.forget(self.id);
     }
 
     /// Adopts changes of the peer's addresses. A member that has just been removed has none, and is
     /// dialed where it was.
-    fn look_up(&self, ways: &mut Vec<Way>) {
-        let addresses = self.door.addresses(self.id);
-        if addresses.is_empty() || addresses.iter().eq(ways.iter().map(|way| &way.address)) {
+    fn look_up(&self, routes: &mut Vec<Route>) {
+        let addresses = self.context.addresses(self.id);
+        if addresses.is_empty() || addresses.iter().eq(routes.iter().map(|route| &route.address)) {
             return;
         }
-        let mut known = std::mem::take(ways);
-        ways.extend(addresses.into_iter().map(|address| {
-            match known.iter().position(|way| way.address == address) {
+        let mut known = std::mem::take(routes);
+        routes.extend(addresses.into_iter().map(|address| {
+            match known.iter().position(|route| route.address == address) {
                 Some(at) => known.swap_remove(at),
-                None => Way::new(address),
+                None => Route::new(address),
             }
         }));
     }
 
     /// Tries each address once. Returns true after a connection has ended, and false if there was
     /// none. `flaps` counts the brief connections in a row.
-    async fn connect(&self, ways: &mut [Way], flaps: &mut u32) -> bool {
+    async fn connect(&self, routes: &mut [Route], flaps: &mut u32) -> bool {
         let mut is_closed = false;
-        for way in &mut *ways {
-            if let Err(e) = self.transport.resolve(&way.address).await {
-                self.failed(way, &format!("its name cannot be resolved ({e})"));
+        for route in &mut *routes {
+            if let Err(e) = self.transport.resolve(&route.address).await {
+                self.failed(route, &format!("its name cannot be resolved ({e})"));
                 continue;
             }
             match runtime::io_timeout(
                 DIAL_TIMEOUT,
-                self.dial(&way.address, Purpose::Peer { to: self.id }),
+                self.dial(&route.address, Purpose::Peer { to: self.id }),
             )
             .await
             {
                 Ok(Ok((stream, peer, http))) => {
-                    let (me, id, at) = (self.door.me.id, self.id, &way.address);
+                    let me = self.context.me.id;
+                    let id = self.id;
+                    let at = &route.address;
                     if *flaps < FLAPS {
                         info!("server {me}: connected to server {id} at {at}");
                     }
@@ -270,64 +281,76 @@ impl Link {
                         FLAPS => {
                             warn!("server {me}: cannot stay connected to server {id}: {FLAPPING}");
                         }
-                        _ => self.door.unreached.note(id, at, FLAPPING.into()),
+                        _ => self.context.unreached.note(id, at, FLAPPING.into()),
                     }
                     return true;
                 }
-                Ok(Err(refused)) => self.refused(way, refused),
+                Ok(Err(refused)) => self.refused(route, refused),
                 Err(e) => {
                     is_closed |= is_of_closed_port(&e);
-                    self.failed(way, &cause(&e));
+                    self.failed(route, &cause(&e));
                 }
             }
         }
         if is_closed {
             self.inbox.offer(Event::ConnectionRefused(self.id));
         }
-        if let Some(refused) = verdict(ways) {
+        if let Some(refused) = verdict(routes) {
             self.inbox.offer(Event::Refused { peer: self.id, refused });
         }
         false
     }
 
-    fn refused(&self, way: &mut Way, refused: Refused) {
-        if way.said != Some(refused) {
-            let (me, id, at) = (self.door.me.id, self.id, &way.address);
+    fn refused(&self, route: &mut Route, refused: Refused) {
+        if route.logged != Some(refused) {
+            let me = self.context.me.id;
+            let id = self.id;
+            let at = &route.address;
             warn!("server {me}: cannot connect to server {id} at {at}: {refused}");
         }
-        (way.said, way.refused) = (Some(refused), Some(refused));
-        self.door.unreached.note(self.id, &way.address, refused.to_string());
+        route.logged = Some(refused);
+        route.refused = Some(refused);
+        self.context.unreached.note(self.id, &route.address, refused.to_string());
     }
 
-    fn failed(&self, way: &mut Way, why: &str) {
-        way.refused = None;
-        if self.door.has_left(self.id) {
-            return self.door.unreached.forget(self.id);
+    fn failed(&self, route: &mut Route, why: &str) {
+        route.refused = None;
+        if self.context.has_left(self.id) {
+            return self.context.unreached.forget(self.id);
         }
-        if way.trouble.is_told_now(why, clock::monotonic()) {
-            let (me, id, at) = (self.door.me.id, self.id, &way.address);
+        if route.failure.is_log_due(why, clock::monotonic()) {
+            let me = self.context.me.id;
+            let id = self.id;
+            let at = &route.address;
             warn!(
                 "server {me}: cannot reach server {id} at {at}: {why}; it tries again: start that \
                  server, or check the network"
             );
         }
-        self.door.unreached.note(self.id, &way.address, why.to_string());
+        self.context.unreached.note(self.id, &route.address, why.to_string());
     }
 
     /// Sends frames to a peer that was reached, until the connection ends. Returns why it has.
-    async fn serve(&self, stream: Connection, address: &str, peer: Judged, http: String) -> String {
+    async fn serve(
+        &self,
+        stream: Connection,
+        address: &str,
+        peer: Validated,
+        http: String,
+    ) -> String {
         let id = self.id;
-        self.door.unreached.forget(id);
+        self.context.unreached.forget(id);
         self.frames.clear();
         self.connected.store(true, Ordering::Release);
-        let (identity, cluster) = (peer.identity, peer.cluster);
+        let identity = peer.identity;
+        let cluster = peer.cluster;
         let level = level_of(peer.version);
-        self.inbox.bring(Event::Met { id, identity, cluster, http, level }).await;
+        self.inbox.send_waiting(Event::Met { id, identity, cluster, http, level }).await;
         let end = self.transmit_and_renew(stream, address, peer).await;
         self.connected.store(false, Ordering::Release);
         self.frames.clear();
-        self.inbox.bring(Event::Disconnected { id }).await;
-        self.door.monitor.disconnected(id);
+        self.inbox.send_waiting(Event::Disconnected { id }).await;
+        self.context.monitor.disconnected(id);
         end.map_or_else(|e| e.to_string(), |()| "closed".into())
     }
 
@@ -337,24 +360,25 @@ impl Link {
         &self,
         address: &str,
         purpose: Purpose,
-    ) -> io::Result<Result<(Connection, Judged, String), Refused>> {
-        let (hello, certificates) = (self.door.hello(purpose), self.door.certificates());
-        let greeted = greet(&*self.transport, address, hello, self.door.level()).await?;
+    ) -> io::Result<Result<(Connection, Validated, String), Refused>> {
+        let hello = self.context.hello(purpose);
+        let certificates = self.context.certificates();
+        let greeted = greet(&*self.transport, address, hello, self.context.level()).await?;
         let (stream, welcome, version) = greeted;
         match welcome {
             Welcome::Accepted { cluster, identity, http } => {
-                let generation = self.door.generation();
-                let judged = Judged { generation, cluster, identity, version, certificates };
-                if !self.door.knows(self.id, cluster, identity) {
+                let generation = self.context.generation();
+                let validated = Validated { generation, cluster, identity, version, certificates };
+                if !self.context.knows(self.id, cluster, identity) {
                     return Ok(Err(Refused::Stranger));
                 }
-                Ok(Ok((stream, judged, http)))
+                Ok(Ok((stream, validated, http)))
             }
             Welcome::Rejected(rejection) => Ok(Err(Refused::ByPeer(rejection))),
             Welcome::Joined { .. }
             | Welcome::Later
             | Welcome::Leader { .. }
-            | Welcome::Standing { .. } => {
+            | Welcome::PodState { .. } => {
                 Err(io::Error::new(io::ErrorKind::InvalidData, "an unexpected kind of reply"))
             }
         }
@@ -362,27 +386,29 @@ impl Link {
 
     /// Returns whether the peer is still the expected member after a change of the configuration,
     /// and supports the feature level.
-    fn still_knows(&self, peer: &mut Judged) -> bool {
-        let generation = self.door.generation();
+    fn still_knows(&self, peer: &mut Validated) -> bool {
+        let generation = self.context.generation();
         if generation == peer.generation {
             return true;
         }
         peer.generation = generation;
         if peer.cluster == 0 {
-            peer.cluster = self.door.cluster_of(self.id, peer.identity);
+            peer.cluster = self.context.cluster_of(self.id, peer.identity);
         }
-        self.door.knows(self.id, peer.cluster, peer.identity)
-            && level_of(peer.version) >= self.door.level()
+        self.context.knows(self.id, peer.cluster, peer.identity)
+            && level_of(peer.version) >= self.context.level()
     }
 
-    /// Writes frames to this connection, and to those that renew it (see [`super::proving`]).
+    /// Writes frames to this connection, and to those that renew it (see [`super::tls_identity`]).
     async fn transmit_and_renew(
         &self,
         mut stream: Connection,
         address: &str,
-        mut peer: Judged,
+        mut peer: Validated,
     ) -> io::Result<()> {
-        let (me, to, identity) = (self.door.me.id, self.id, peer.identity);
+        let me = self.context.me.id;
+        let to = self.id;
+        let identity = peer.identity;
         while self.transmit(stream, address, peer).await? {
             let dialed =
                 runtime::io_timeout(DIAL_TIMEOUT, self.dial(address, Purpose::Renewal { to }));
@@ -397,7 +423,12 @@ impl Link {
 
     /// Writes frames until the connection fails or the other end falls silent. Returns true if it
     /// is to be renewed, and false if the queue is closed.
-    async fn transmit(&self, stream: Connection, address: &str, peer: Judged) -> io::Result<bool> {
+    async fn transmit(
+        &self,
+        stream: Connection,
+        address: &str,
+        peer: Validated,
+    ) -> io::Result<bool> {
         let pings = Pings::default();
         let Connection { mut reader, mut writer, .. } = stream;
         let watch = async {
@@ -419,7 +450,7 @@ impl Link {
                 if pongs[..count].iter().any(|&byte| byte != READING && byte != CHUNKS)
                     && let Some(after) = pings.answered(clock::monotonic())
                 {
-                    self.door.monitor.answered(self.id, after);
+                    self.context.monitor.answered(self.id, after);
                 }
             }
         };
@@ -432,9 +463,9 @@ impl Link {
         stream: &mut (impl io::Write + Unpin),
         pings: &Pings,
         address: &str,
-        mut peer: Judged,
+        mut peer: Validated,
     ) -> io::Result<()> {
-        let mut writing = Writing::new(self.door.me.id, self.id, &self.inbox);
+        let mut writing = Writing::new(self.context.me.id, self.id, &self.inbox);
         let mut check_at = clock::monotonic() + self.silence;
         loop {
             let time = check_at.saturating_sub(clock::monotonic());
@@ -473,15 +504,15 @@ impl Link {
                 writing.ping(&self.frames);
             }
             let is_last = pings.outdated.load(Ordering::Relaxed)
-                || peer.certificates != self.door.certificates();
+                || peer.certificates != self.context.certificates();
             if is_last {
                 writing.finish();
             }
-            // The ping is in the last piece. Its answer may arrive before that write returns.
+            // The ping is in the last chunk. Its answer may arrive before that write returns.
             let mut last_begun = now;
-            for piece in writing.buffer.pieces() {
+            for chunk in writing.buffer.chunks() {
                 last_begun = clock::monotonic();
-                self.write_piece(stream, piece).await?;
+                self.write_chunk(stream, chunk).await?;
             }
             writing.written(now, clock::monotonic());
             if is_last {
@@ -500,7 +531,7 @@ impl Link {
     }
 
     /// Writes bytes, in as much time as the link needs while it takes any.
-    async fn write_piece(
+    async fn write_chunk(
         &self,
         to: &mut (impl io::Write + Unpin),
         mut rest: &[u8],
@@ -517,8 +548,9 @@ impl Link {
     /// Asks the leader to record the peer's address if the peer has moved. This is repeated until
     /// the configuration has the address.
     fn report_move(&self, address: &str, identity: Identity) {
-        if let Some(change) = self.door.moved(self.id, identity, address) {
-            let (request, timeout) = (Request::Change(change), self.silence);
+        if let Some(change) = self.context.moved(self.id, identity, address) {
+            let request = Request::Change(change);
+            let timeout = self.silence;
             self.inbox.offer(Event::Request { request, timeout, reply: ReplyTo::Nobody });
         }
     }

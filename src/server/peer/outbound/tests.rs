@@ -1,6 +1,6 @@
 use super::*;
 use crate::engine::{Configuration, Message};
-use crate::inbox::Arriving;
+use crate::inbox::InboxReceiver;
 use crate::peer::frame::{self};
 use crate::peer::greeting::{self, Greeting, Me};
 use crate::peer::writing::WRITE_BYTES;
@@ -37,7 +37,7 @@ where
 }
 
 /// Returns server 1's link to server 2, which is at the address "b", and its queue.
-fn link(network: &LocalNetwork, silence: Duration) -> (Waiting, Link, Inbox, Arriving) {
+fn link(network: &LocalNetwork, silence: Duration) -> (QueueSender, Link, Inbox, InboxReceiver) {
     let configuration = Configuration::bootstrap([(1, "a".into()), (2, "b".into())]);
     let (http, peer) = (String::new(), "a".to_string());
     let given = crate::engine::NamedSettings::default();
@@ -46,7 +46,7 @@ fn link(network: &LocalNetwork, silence: Duration) -> (Waiting, Link, Inbox, Arr
     let (waiting, frames) = queue();
     let link = Link {
         id: 2,
-        door: Door::new(me, 7, configuration),
+        context: PeerContext::new(me, 7, configuration),
         inbox: inbox.clone(),
         transport: Arc::new(network.host("a")),
         silence,
@@ -58,31 +58,31 @@ fn link(network: &LocalNetwork, silence: Duration) -> (Waiting, Link, Inbox, Arr
 
 /// Lets a link write to this writer, to a peer that has answered the last ping.
 fn write(link: &Link, writer: &mut (impl io::Write + Unpin)) -> io::Result<()> {
-    let (generation, version) = (link.door.generation(), greeting::WIRE_VERSION);
-    let judged = Judged { generation, cluster: 7, identity: 20, version, certificates: 0 };
-    runtime::block_on(link.write(writer, &Pings::default(), "b", judged))
+    let (generation, version) = (link.context.generation(), greeting::WIRE_VERSION);
+    let validated = Validated { generation, cluster: 7, identity: 20, version, certificates: 0 };
+    runtime::block_on(link.write(writer, &Pings::default(), "b", validated))
 }
 
 #[test]
 fn lasting_dial_failure_is_logged_once_per_reason() {
-    let (mut trouble, at) = (Trouble::default(), |ms| Duration::from_millis(ms));
-    assert!(!trouble.is_told_now("refused", at(5000)), "it may be about to start");
-    assert!(!trouble.is_told_now("refused", at(5999)));
-    assert!(trouble.is_told_now("refused", at(6000)));
-    assert!(!trouble.is_told_now("refused", at(60_000)), "once");
+    let (mut failure, at) = (DialFailure::default(), |ms| Duration::from_millis(ms));
+    assert!(!failure.is_log_due("refused", at(5000)), "it may be about to start");
+    assert!(!failure.is_log_due("refused", at(5999)));
+    assert!(failure.is_log_due("refused", at(6000)));
+    assert!(!failure.is_log_due("refused", at(60_000)), "once");
     assert!(
-        !trouble.is_told_now("no route", at(61_000)) && trouble.is_told_now("no route", at(62_000))
+        !failure.is_log_due("no route", at(61_000)) && failure.is_log_due("no route", at(62_000))
     );
 }
 
 #[test]
 fn peer_refuses_only_if_it_does_at_all_addresses() {
     let refused = |all: &[Option<Rejection>]| {
-        let way = |rejection: &Option<Rejection>| Way {
+        let route = |rejection: &Option<Rejection>| Route {
             refused: rejection.map(Refused::ByPeer),
-            ..Way::new("a".into())
+            ..Route::new("a".into())
         };
-        verdict(&all.iter().map(way).collect::<Vec<_>>())
+        verdict(&all.iter().map(route).collect::<Vec<_>>())
     };
     let (other, removed) = (Rejection::WrongServer(3), Rejection::Removed);
     assert_eq!(refused(&[]), None);
@@ -111,7 +111,7 @@ fn silent_peer_is_detected_while_sending() {
 fn link_full_of_appends_carries_replies() {
     let (waiting, link, ..) = link(&LocalNetwork::new(), Duration::from_secs(60));
     waiting.push(Frame::Reply { id: 7, result: Err(Refusal::NoLeader) });
-    let long = Message::Piece {
+    let long = Message::Chunk {
         snapshot: crate::engine::SnapshotId { index: 1, term: 1, checksum: 1 },
         offset: 0,
         bytes: vec![0; WRITE_BYTES],
@@ -175,8 +175,8 @@ fn full_inbox_delays_a_new_connection_and_does_not_end_it() {
             stream
         };
         let _first = accept.await;
-        let patience = DIAL_TIMEOUT + Duration::from_millis(500);
-        let again = runtime::io_timeout(patience, listener.accept()).await;
+        let timeout = DIAL_TIMEOUT + Duration::from_millis(500);
+        let again = runtime::io_timeout(timeout, listener.accept()).await;
         assert!(again.is_err(), "it has a connection");
     });
 }
@@ -188,8 +188,8 @@ fn removed_member_is_not_reported_as_unreachable() {
     with.members.get_mut(&2).expect("a member").identity = Some(20);
     let without = Configuration::bootstrap([(1, "a".into())]);
     for (configuration, lines) in [(&with, 1), (&without, 0), (&with, 1)] {
-        link.door.update(7, configuration, configuration);
-        link.failed(&mut Way::new("b".into()), "refused");
-        assert_eq!(link.door.unreached.lines().len(), lines);
+        link.context.update(7, configuration, configuration);
+        link.failed(&mut Route::new("b".into()), "refused");
+        assert_eq!(link.context.unreached.lines().len(), lines);
     }
 }

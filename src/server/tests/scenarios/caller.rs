@@ -2,7 +2,7 @@
 
 use crate::engine::machine::{Codec, StateMachine, decode_output, decode_query_output};
 use crate::engine::{Index, ServerId, SessionId};
-use copycat_client::core::{Answered, Core, Effect, Place};
+use copycat_client::core::{Answered, Core, Effect, Ordinal};
 use copycat_client::wire::ToServer;
 use copycat_client::{Error, State};
 use std::time::Duration;
@@ -17,10 +17,10 @@ pub(super) enum Pick {
 }
 
 /// A notification for the program.
-pub(super) enum Told<M: StateMachine> {
-    Output { place: Place, index: Index, output: M::Output },
-    Answer { place: Place, index: Index, answer: M::Answer },
-    Failed { place: Place, error: Error },
+pub(super) enum Notification<M: StateMachine> {
+    Output { ordinal: Ordinal, index: Index, output: M::Output },
+    Answer { ordinal: Ordinal, index: Index, answer: M::Answer },
+    Failed { ordinal: Ordinal, error: Error },
     Event { index: Index, event: M::Event },
     State(State),
     Lost(SessionId),
@@ -34,8 +34,8 @@ pub(super) struct Caller<M: StateMachine> {
     pub(super) connection: Option<ServerId>,
     /// The session whose events the client receives, and the index up to which they were sent.
     pub(super) following: Option<(SessionId, Index)>,
-    pub(super) told: Vec<Told<M>>,
-    /// True for each place that belongs to a query.
+    pub(super) notified: Vec<Notification<M>>,
+    /// True for each ordinal that belongs to a query.
     pub(super) queries: Vec<bool>,
 }
 
@@ -51,20 +51,20 @@ impl<M: StateMachine> Caller<M> {
         for effect in self.core.turn(now) {
             match effect {
                 Effect::Send(frame) => frames.push(frame),
-                Effect::Complete(place, Ok(answered)) => self.complete(place, answered),
-                Effect::Complete(place, Err(error)) => {
-                    self.told.push(Told::Failed { place, error });
+                Effect::Complete(ordinal, Ok(answered)) => self.complete(ordinal, answered),
+                Effect::Complete(ordinal, Err(error)) => {
+                    self.notified.push(Notification::Failed { ordinal, error });
                 }
                 Effect::Deliver(batch) => {
                     for event in &batch.events {
                         let event = M::Codec::decode(event).expect("an event");
-                        self.told.push(Told::Event { index: batch.index, event });
+                        self.notified.push(Notification::Event { index: batch.index, event });
                     }
                     // The program takes events at once.
                     self.core.taken(batch.index);
                 }
-                Effect::State(state) => self.told.push(Told::State(state)),
-                Effect::Lost(session, _) => self.told.push(Told::Lost(session)),
+                Effect::State(state) => self.notified.push(Notification::State(state)),
+                Effect::Lost(session, _) => self.notified.push(Notification::Lost(session)),
                 Effect::Reconnect => {
                     frames.clear();
                     (self.connection, self.following, lost) = (None, None, true);
@@ -74,26 +74,30 @@ impl<M: StateMachine> Caller<M> {
         (frames, lost)
     }
 
-    fn complete(&mut self, place: Place, answered: Answered) {
+    fn complete(&mut self, ordinal: Ordinal, answered: Answered) {
         let Answered { index, output, .. } = answered;
-        let query = self.queries[usize::try_from(place).expect("few")];
-        self.told.push(if query {
-            Told::Answer {
-                place,
+        let query = self.queries[usize::try_from(ordinal).expect("few")];
+        self.notified.push(if query {
+            Notification::Answer {
+                ordinal,
                 index,
                 answer: decode_query_output::<M>(&output).expect("an answer"),
             }
         } else {
-            Told::Output { place, index, output: decode_output::<M>(&output).expect("an output") }
+            Notification::Output {
+                ordinal,
+                index,
+                output: decode_output::<M>(&output).expect("an output"),
+            }
         });
     }
 
-    /// Returns the notification for this place.
-    pub(super) fn of(&self, wanted: Place) -> Option<&Told<M>> {
-        self.told.iter().find(|told| match told {
-            Told::Output { place, .. }
-            | Told::Answer { place, .. }
-            | Told::Failed { place, .. } => *place == wanted,
+    /// Returns the notification for this ordinal.
+    pub(super) fn of(&self, wanted: Ordinal) -> Option<&Notification<M>> {
+        self.notified.iter().find(|notified| match notified {
+            Notification::Output { ordinal, .. }
+            | Notification::Answer { ordinal, .. }
+            | Notification::Failed { ordinal, .. } => *ordinal == wanted,
             _ => false,
         })
     }
@@ -103,24 +107,26 @@ impl<M: StateMachine> Caller<M> {
     where
         M::Event: Clone,
     {
-        let event = |told: &Told<M>| match told {
-            Told::Event { index, event } => Some((*index, event.clone())),
+        let event = |notified: &Notification<M>| match notified {
+            Notification::Event { index, event } => Some((*index, event.clone())),
             _ => None,
         };
-        self.told.iter().filter_map(event).collect()
+        self.notified.iter().filter_map(event).collect()
     }
 
     /// Checks that indexes never decrease, and that an answer comes before the events at its index.
     pub(super) fn check_order(&self) {
         let mut last = (0, false);
-        for told in &self.told {
-            let next = match told {
-                Told::Output { index, .. } | Told::Answer { index, .. } => (*index, false),
-                Told::Event { index, .. } => (*index, true),
+        for notified in &self.notified {
+            let next = match notified {
+                Notification::Output { index, .. } | Notification::Answer { index, .. } => {
+                    (*index, false)
+                }
+                Notification::Event { index, .. } => (*index, true),
                 _ => continue,
             };
             // A query may be answered from the state that an event belongs to.
-            let query = matches!(told, Told::Answer { .. });
+            let query = matches!(notified, Notification::Answer { .. });
             assert!(next >= last || query && next.0 == last.0, "{next:?} after {last:?}");
             last = (next.0, next.1 || last == (next.0, true));
         }

@@ -27,15 +27,15 @@ impl Load {
         cell: Cell,
         what: impl FnOnce(&mut Cluster<Post>),
     ) {
-        let places: Vec<_> =
+        let ordinals: Vec<_> =
             (0..100).map(|_| cluster.submit(self.client, &Letter::Count)).collect();
         cluster.turn(self.client);
         what(cluster);
         let query = cluster.query(self.client, &(), cell.consistency);
         cluster.settle(self.client);
-        for place in places {
+        for ordinal in ordinals {
             self.done += 1;
-            assert_eq!(cluster.output(self.client, place).1, self.done, "each once");
+            assert_eq!(cluster.output(self.client, ordinal).1, self.done, "each once");
         }
         assert_eq!(cluster.answer(self.client, query).expect("an answer").1, self.done);
     }

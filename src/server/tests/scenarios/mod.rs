@@ -1,7 +1,7 @@
 //! Scenarios of a cluster and its clients. Each runs for every consistency of the queries.
 //!
 //! The clock is simulated, so the result depends on the scenario alone, and no time is spent
-//! waiting. The client's core, the request desk, the engine and the storage are those that ship.
+//! waiting. The client's core, the request table, the engine and the storage are those that ship.
 //! (`tests/cluster/native.rs` does the same with real processes.)
 
 mod caller;

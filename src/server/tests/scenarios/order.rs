@@ -3,7 +3,7 @@
 use super::caller::Pick;
 use super::cluster::{Cluster, Level};
 use super::machines::{Heard, Letter, Post};
-use super::{Cell, caller::Told};
+use super::{Cell, caller::Notification};
 use crate::engine::Consistency;
 use copycat_client::Error;
 
@@ -11,13 +11,13 @@ const TIMEOUT_MS: u64 = 5000;
 
 /// Submits commands with a query after each, all in flight at once, and checks their results.
 fn pipeline(cluster: &mut Cluster<Post>, client: usize, cell: Cell, done: &mut u64) {
-    let mut places = Vec::new();
+    let mut ordinals = Vec::new();
     for _ in 0..10 {
         let command = cluster.submit(client, &Letter::Count);
-        places.push((command, cluster.query(client, &(), cell.consistency)));
+        ordinals.push((command, cluster.query(client, &(), cell.consistency)));
     }
     cluster.settle(client);
-    for (command, query) in places {
+    for (command, query) in ordinals {
         *done += 1;
         let (at, output) = cluster.output(client, command);
         let (seen_at, seen) = cluster.answer(client, query).expect("an answer");
@@ -52,7 +52,7 @@ pub(super) fn answers_and_events_keep_submission_order(cell: Cell) {
     for pick in [Pick::Any, Pick::Leader, Pick::Followers] {
         let client = cluster.client(pick, TIMEOUT_MS);
         for _ in 0..10 {
-            let told = cluster.clients[client].told.len();
+            let notified = cluster.clients[client].notified.len();
             let count = cluster.submit(client, &Letter::Count);
             let tell = cluster.submit(client, &Letter::TellMe);
             let query = cluster.query(client, &(), cell.consistency);
@@ -61,12 +61,15 @@ pub(super) fn answers_and_events_keep_submission_order(cell: Cell) {
             let seen = cluster.answer(client, query).expect("an answer");
             assert!(first.0 < second.0 && second.0 <= seen.0);
             assert_eq!((second.1, seen.1), (first.1 + 1, first.1 + 1));
-            let told = &cluster.clients[client].told[told..];
+            let notified = &cluster.clients[client].notified[notified..];
             let as_should = matches!(
-                told,
-                [Told::Output { .. }, Told::Output { index: at, .. }, Told::Event { index,
-                    event: Heard::Count(count) },
-                    Told::Answer { .. }] if index == at && *count == second.1
+                notified,
+                [
+                    Notification::Output { .. },
+                    Notification::Output { index: at, .. },
+                    Notification::Event { index, event: Heard::Count(count) },
+                    Notification::Answer { .. },
+                ] if index == at && *count == second.1
             );
             assert!(as_should, "command, command, event, query");
         }
@@ -83,11 +86,11 @@ pub(super) fn one_command_tells_several_sessions(cell: Cell) {
     for _ in 0..10 {
         // One command, and then ten in a row.
         for times in [1, 10] {
-            let places: Vec<_> =
+            let ordinals: Vec<_> =
                 (0..times).map(|_| cluster.submit(0, &Letter::Tell(sessions.clone()))).collect();
             cluster.settle(0);
-            for place in places {
-                let (index, count) = cluster.output(0, place);
+            for ordinal in ordinals {
+                let (index, count) = cluster.output(0, ordinal);
                 expected.push((index, Heard::Count(count)));
             }
         }
@@ -141,8 +144,8 @@ pub(super) fn servers_are_lost(cell: Cell) {
             let after = cluster.submit(client, &Letter::TellMe);
             let query = cluster.query(client, &(), cell.consistency);
             cluster.settle(client);
-            for place in [before, after] {
-                let (index, count) = cluster.output(client, place);
+            for ordinal in [before, after] {
+                let (index, count) = cluster.output(client, ordinal);
                 expected.push((index, Heard::Count(count)));
             }
             let seen = cluster.answer(client, query).expect("an answer");
@@ -168,15 +171,15 @@ pub(super) fn a_command_outlives_its_leader(cell: Cell) {
     // The commands are in flight, in the leader's log, replicated, or answered when the leader is
     // lost.
     for ms in [0, 1, 2, 3] {
-        let places: Vec<_> = (0..50).map(|_| cluster.submit(client, &Letter::Count)).collect();
+        let ordinals: Vec<_> = (0..50).map(|_| cluster.submit(client, &Letter::Count)).collect();
         let leader = cluster.leader();
         cluster.turn(client);
         cluster.wait(ms);
         cluster.kill(leader);
         cluster.settle(client);
-        for place in places {
+        for ordinal in ordinals {
             done += 1;
-            assert_eq!(cluster.output(client, place).1, done, "each once");
+            assert_eq!(cluster.output(client, ordinal).1, done, "each once");
         }
         if cell.level == Level::Mapped {
             cluster.start(leader);

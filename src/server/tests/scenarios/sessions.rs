@@ -1,7 +1,7 @@
 //! Sessions that are closed, expire, are recovered, and stay open.
 
 use super::Cell;
-use super::caller::{Pick, Told};
+use super::caller::{Notification, Pick};
 use super::cluster::{Cluster, Level};
 use super::machines::{Heard, Letter, Post};
 use copycat_client::State;
@@ -33,7 +33,7 @@ pub(super) fn recovered(cell: Cell) {
     let mut cluster = Cluster::<Post>::new(cell.level, 3);
     let client = cluster.client(Pick::Any, 2000);
     let session = cluster.session(client);
-    let told = cluster.clients[client].told.len();
+    let notified = cluster.clients[client].notified.len();
     cluster.do_one(client, &Letter::Count);
     cluster.cut_off(client);
     // This was never sent on the lost session, so it is sent on the next one.
@@ -47,11 +47,11 @@ pub(super) fn recovered(cell: Cell) {
     cluster.until("its event", |s| !s.clients[client].events().is_empty());
     assert_eq!(cluster.clients[client].events(), [(index, Heard::Count(2))]);
     assert_eq!(cluster.ask_one(client, &(), cell.consistency).1, 2);
-    let states: Vec<Option<State>> = cluster.clients[client].told[told..]
+    let states: Vec<Option<State>> = cluster.clients[client].notified[notified..]
         .iter()
-        .filter_map(|told| match told {
-            Told::State(state) => Some(Some(*state)),
-            Told::Lost(lost) => {
+        .filter_map(|notified| match notified {
+            Notification::State(state) => Some(Some(*state)),
+            Notification::Lost(lost) => {
                 assert_eq!(*lost, session);
                 Some(None)
             }
@@ -80,5 +80,10 @@ pub(super) fn idle(cell: Cell) {
     let (_, count) = cluster.do_one(client, &Letter::TellMe);
     assert_eq!(cluster.ask_one(client, &(), cell.consistency).1, count);
     assert_eq!(cluster.session(client), session);
-    assert!(!cluster.clients[client].told.iter().any(|told| matches!(told, Told::Lost(_))));
+    assert!(
+        !cluster.clients[client]
+            .notified
+            .iter()
+            .any(|notified| matches!(notified, Notification::Lost(_)))
+    );
 }

@@ -163,7 +163,7 @@ fn upgrade_hides_the_past_only_if_there_were_keys() {
         let view = |at| {
             m.executor
                 .machine()
-                .view(&KeyRange::default(), (at, latest), copycat_protocol::access::Rights::ALL)
+                .view(&KeyRange::default(), at, latest, copycat_protocol::access::Rights::ALL)
                 .err()
         };
         assert_eq!([view(latest - 1), view(latest)], [Some(Error::NotFinalized), None]);

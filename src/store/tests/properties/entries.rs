@@ -121,7 +121,7 @@ impl Dice {
             3 | 4 => {
                 let reason =
                     self.pick(&[EndReason::Closed, EndReason::TimedOut, EndReason::QueueFull]);
-                let items = vec![Unregister { session, reason, judged_by: info.kept_by }];
+                let items = vec![Unregister { session, reason, last_keep_alive: info.kept_by }];
                 Entry::new(Kind::Unregister, encode(&items))
             }
             5..8 => {

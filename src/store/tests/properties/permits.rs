@@ -56,7 +56,7 @@ fn no_lock_has_more_holders_than_it_allows() {
                     let own = holders.into_iter().find(|it| is_delayed && it.session == session);
                     delayed.extend(own.map(|holder| Delayed { lock, holder, until }));
                 }
-                let items = vec![Unregister { session, reason, judged_by: 0 }];
+                let items = vec![Unregister { session, reason, last_keep_alive: 0 }];
                 Entry::new(Kind::Unregister, encode(&items))
             } else {
                 Entry::command(session, encode_operation(&dice.lock_command(lock, session)))

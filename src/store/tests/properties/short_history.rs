@@ -3,7 +3,7 @@
 use super::*;
 use copycat_engine::machine::skim::cut_payload;
 use copycat_engine::machine::{StateMachine, restored};
-use copycat_protocol::format::skim::{Piece, Skimmer};
+use copycat_protocol::format::skim::{Fragment, Skimmer};
 use copycat_testkit::cases;
 
 /// Enough for the data of these runs, and for a few dozen changes.
@@ -105,10 +105,10 @@ fn state_without_its_history_restores_to_the_same() {
             let mut bytes = Skimmer::new(&mut input, dice.flip());
             cut_payload(&mut bytes, |state| crate::cut_history(state, None).map(drop)).unwrap();
             let without_history = bytes.finish().into_iter().flat_map(|piece| match piece {
-                Piece::Old(range) => {
+                Fragment::Old(range) => {
                     range.map(|at| payload[usize::try_from(at).unwrap()]).collect()
                 }
-                Piece::New(bytes) => bytes,
+                Fragment::New(bytes) => bytes,
             });
             let (without_history, founding) =
                 (Vec::from_iter(without_history.skip(4)), dice.configuration(level));
@@ -126,7 +126,7 @@ fn back_up(world: &World) -> (Vec<u8>, BTreeMap<u64, Vec<u8>>, usize) {
     let payload = [&[0; 4], &world.executor.freeze().write().0[..]].concat();
     let (mut input, mut held) = (payload.chunks(7).map(Vec::from), world.held.clone());
     let (mut bytes, mut uses, mut count) = (Skimmer::new(&mut input, false), None, 0);
-    let mut thin = |uses: &mut crate::Uses| {
+    let mut thin = |uses: &mut crate::LiveValues| {
         for index in uses.candidates() {
             let thin = uses.thin(index, &world.held[&index]);
             count += usize::from(thin.is_some());
@@ -143,8 +143,8 @@ fn back_up(world: &World) -> (Vec<u8>, BTreeMap<u64, Vec<u8>>, usize) {
     }
     (0..).step_by(3).zip(payload.chunks_mut(3)).for_each(|(at, some)| uses.relocate(at, some));
     let without_history = bytes.finish().into_iter().flat_map(|piece| match piece {
-        Piece::Old(range) => range.map(|at| payload[usize::try_from(at).unwrap()]).collect(),
-        Piece::New(bytes) => bytes,
+        Fragment::Old(range) => range.map(|at| payload[usize::try_from(at).unwrap()]).collect(),
+        Fragment::New(bytes) => bytes,
     });
     (without_history.skip(4).collect(), held, count)
 }

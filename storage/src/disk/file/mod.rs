@@ -1,4 +1,7 @@
 //! A disk in a directory of a real file system.
+//!
+//! Files are read through mappings, and written with `pwrite`. A lock on the directory keeps a
+//! second server out.
 
 mod reading;
 
@@ -15,8 +18,8 @@ use rustix::io::Errno;
 use crate::closer;
 use crate::disk::{Disk, DiskFile, FileReader, Flush};
 use crate::mapping::Mapping;
-use crate::{names, platform};
-use reading::{Reader, Tried};
+use crate::{file_names, platform};
+use reading::{Reader, VerifiedChunks};
 
 /// Permissions of new files. Only the owner may read them, because they contain keys and values.
 const FILE_MODE: u32 = 0o600;
@@ -39,7 +42,7 @@ pub const RESTORED_FROM: &str = "restored-from";
 /// The empty file by which `copycat init` lets a new directory take part in a bootstrap.
 pub const FIRST_START: &str = "first-start";
 /// Number of bytes that an open reads at once.
-const PIECE: usize = 1 << 20;
+const CHUNK: usize = 1 << 20;
 /// Number of bytes ahead of small appends that are written with the next flush. The first write to
 /// an allocated block changes the file's metadata, which doubles the time of a flush. This way, few
 /// flushes pay for that.
@@ -133,7 +136,7 @@ impl FileDisk {
         let disk = FileDisk::take(dir.as_ref())?;
         let begun = disk.list().and_then(|found| {
             if disk.is_restoring() {
-                let mut own = found.iter().filter(|name| names::is_own(name));
+                let mut own = found.iter().filter(|name| file_names::is_own(name));
                 own.try_for_each(|name| disk.remove(name))?;
             } else if found.is_empty() {
                 new_file().create_new(true).open(disk.file(RESTORING))?;
@@ -286,7 +289,7 @@ pub fn clear_directory(dir: impl AsRef<Path>) -> Result<(), DirectoryError> {
 
 fn delete_own(dir: &Path) -> io::Result<()> {
     let is_own = |name: &str| {
-        [LOCK, RESTORING, RESTORED_FROM, NEW_ADMIN].contains(&name) || names::is_own(name)
+        [LOCK, RESTORING, RESTORED_FROM, NEW_ADMIN].contains(&name) || file_names::is_own(name)
     };
     let mut last = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -340,7 +343,7 @@ fn read_all(file: &File) -> io::Result<()> {
     // Read-ahead would leave large folios in the page cache, and flushing one page would then write
     // two mebibytes.
     platform::read_ahead(file, false)?;
-    match io::copy(&mut BufReader::with_capacity(PIECE, file), &mut io::sink()) {
+    match io::copy(&mut BufReader::with_capacity(CHUNK, file), &mut io::sink()) {
         Ok(_) => platform::read_ahead(file, true),
         Err(error) if error.raw_os_error() == Some(Errno::IO.raw_os_error()) => {
             Err(io::Error::new(io::ErrorKind::InvalidData, error))
@@ -456,7 +459,7 @@ pub(crate) struct MappedFile {
     mapping: Mapping,
     /// The offset up to which appends need no zeros ahead; 0 before the first one.
     ahead: usize,
-    tried: Tried,
+    tried: VerifiedChunks,
     /// The error of the first write that failed. Where a file system copies each block that is
     /// written, as Btrfs and ZFS do, allocated space does not prevent that.
     error: Option<Arc<io::Error>>,
@@ -464,12 +467,12 @@ pub(crate) struct MappedFile {
 
 impl MappedFile {
     pub(crate) fn new(file: Arc<File>, mapping: Mapping) -> MappedFile {
-        MappedFile { file, mapping, ahead: 0, tried: Tried::default(), error: None }
+        MappedFile { file, mapping, ahead: 0, tried: VerifiedChunks::default(), error: None }
     }
 
     fn unread(file: File, writable: bool) -> io::Result<MappedFile> {
         let mapping = Mapping::new(&file, writable)?;
-        let tried = Tried::none_of(&mapping);
+        let tried = VerifiedChunks::none_of(&mapping);
         Ok(MappedFile { file: Arc::new(file), mapping, ahead: 0, tried, error: None })
     }
 }
@@ -521,7 +524,8 @@ impl DiskFile for MappedFile {
     }
 
     fn zero_ahead(&mut self, range: Range<u64>) {
-        let (start, end) = (position(range.start), position(range.end));
+        let start = position(range.start);
+        let end = position(range.end);
         if self.ahead == 0 {
             // Read-ahead makes folios of up to two mebibytes.
             self.mapping.read_ahead(false);
@@ -575,4 +579,4 @@ impl Flush for FileFlush {
 mod tests;
 
 #[cfg(all(test, target_os = "linux"))]
-mod freeing;
+mod freeing_tests;

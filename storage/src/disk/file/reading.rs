@@ -12,24 +12,24 @@ use crate::mapping::Mapping;
 use crate::{closer, platform};
 
 /// The number of bytes that are tried together.
-const PIECE: usize = 256 << 10;
+const CHUNK: usize = 256 << 10;
 
-/// The pieces of a mapped file that are known to be readable. An empty list stands for all.
+/// The chunks of a mapped file that are known to be readable. An empty list stands for all.
 #[derive(Debug, Default)]
-pub(super) struct Tried(Box<[AtomicBool]>);
+pub(super) struct VerifiedChunks(Box<[AtomicBool]>);
 
-impl Tried {
+impl VerifiedChunks {
     pub(super) fn none_of(mapping: &Mapping) -> Self {
-        Self(mapping.bytes().chunks(PIECE).map(|_| AtomicBool::new(false)).collect())
+        Self(mapping.bytes().chunks(CHUNK).map(|_| AtomicBool::new(false)).collect())
     }
 
-    /// Reads the pieces of a range that were not read before. Returns whether all are readable.
+    /// Reads the chunks of a range that were not read before. Returns whether all are readable.
     pub(super) fn read(&self, file: &File, mapping: &Mapping, range: Range<usize>) -> bool {
-        (range.start / PIECE..range.end.div_ceil(PIECE).min(self.0.len())).all(|number| {
-            let piece = number * PIECE..mapping.bytes().len().min((number + 1) * PIECE);
+        (range.start / CHUNK..range.end.div_ceil(CHUNK).min(self.0.len())).all(|number| {
+            let chunk = number * CHUNK..mapping.bytes().len().min((number + 1) * CHUNK);
             let is_readable = self.0[number].load(Relaxed)
-                || mapping.populate(piece.clone())
-                || file.read_exact_at(&mut vec![0; piece.len()], piece.start as u64).is_ok();
+                || mapping.populate(chunk.clone())
+                || file.read_exact_at(&mut vec![0; chunk.len()], chunk.start as u64).is_ok();
             self.0[number].store(is_readable, Relaxed);
             is_readable
         })

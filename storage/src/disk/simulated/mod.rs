@@ -2,7 +2,7 @@
 //!
 //! It is deterministic: it draws no randomness of its own and iterates over ordered maps only.
 
-mod node;
+mod inode;
 mod reading;
 mod view;
 
@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::disk::{Disk, DiskFile, FileReader, Flush};
-use node::{Node, PAGE};
+use inode::{Inode, PAGE};
 use view::{Flips, View};
 
 /// A change of the directory that is not durable yet.
@@ -43,7 +43,7 @@ impl Change {
 
 #[derive(Debug, Default)]
 struct Inner {
-    nodes: BTreeMap<u64, Node>,
+    nodes: BTreeMap<u64, Inode>,
     names: BTreeMap<String, u64>,
     durable_names: BTreeMap<String, u64>,
     changes: Vec<Change>,
@@ -263,7 +263,7 @@ impl MemDisk {
         let mut inner = self.lock();
         let id = inner.next_node;
         inner.next_node += 1;
-        let mut node = Node::new(bytes.len());
+        let mut node = Inode::new(bytes.len());
         node.current.copy_from_slice(bytes);
         node.durable.copy_from_slice(bytes);
         inner.nodes.insert(id, node);
@@ -328,7 +328,7 @@ impl Disk for MemDisk {
         let size = usize::try_from(len).map_err(|_| io::Error::from(io::ErrorKind::StorageFull))?;
         let id = inner.next_node;
         inner.next_node += 1;
-        inner.nodes.insert(id, Node::new(size));
+        inner.nodes.insert(id, Inode::new(size));
         inner.names.insert(name.to_owned(), id);
         inner.changes.push(Change::Create(name.to_owned(), id));
         Ok(Box::new(MemFile {
@@ -342,7 +342,8 @@ impl Disk for MemDisk {
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let mut inner = self.lock();
         inner.alive()?;
-        let (id, life) = (inner.id(name)?, inner.life);
+        let id = inner.id(name)?;
+        let life = inner.life;
         let node = inner.nodes.get_mut(&id).ok_or_else(power_cut)?;
         if node.unreadable {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "simulated read error"));
@@ -373,7 +374,8 @@ impl Disk for MemDisk {
     fn read(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let inner = self.lock();
         inner.alive()?;
-        let (id, life) = (inner.id(name)?, inner.life);
+        let id = inner.id(name)?;
+        let life = inner.life;
         let node = inner.nodes.get(&id).ok_or_else(power_cut)?;
         Ok(Box::new(MemFile {
             disk: self.clone(),

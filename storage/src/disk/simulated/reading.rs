@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::node::PAGE;
+use super::inode::PAGE;
 use super::{MemDisk, power_cut};
 use crate::disk::FileReader;
 

@@ -2,18 +2,18 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout, missing_docs)]
 
 mod calls;
+mod changing_cluster;
 mod cluster;
-pub mod insistent;
 mod launch;
 mod process;
-mod shape;
+pub mod retrying_client;
 mod threads;
 
 pub use calls::{ask, get, is_ready, json, peek, put};
+pub use changing_cluster::ChangingCluster;
 pub use cluster::{Cluster, Server};
 pub use launch::{bootstrap, server_arguments, server_line};
-pub use process::{Process, Said, binary, copycat};
-pub use shape::Shape;
+pub use process::{Printed, Process, binary, copycat};
 pub use threads::executor_threads;
 
 use std::net::SocketAddr;

@@ -168,14 +168,14 @@ impl Drop for Process {
 }
 
 /// The exit status and output of a program that has ended.
-pub struct Said {
+pub struct Printed {
     pub status: ExitStatus,
     pub out: String,
     pub err: String,
 }
 
 /// Runs `copycat` until it ends. Kills it after [`PATIENCE`]: by then it had no error to report.
-pub fn copycat<S: AsRef<str>>(arguments: &[S]) -> Said {
+pub fn copycat<S: AsRef<str>>(arguments: &[S]) -> Printed {
     let directory = Directory::new();
     let (out, err) = (directory.join("out"), directory.join("err"));
     let mut child = Command::new(binary())
@@ -199,5 +199,5 @@ pub fn copycat<S: AsRef<str>>(arguments: &[S]) -> Said {
         thread::sleep(Duration::from_millis(10));
     };
     let text = |path| String::from_utf8_lossy(&fs::read(path).unwrap()).into_owned();
-    Said { status, out: text(out), err: text(err) }
+    Printed { status, out: text(out), err: text(err) }
 }

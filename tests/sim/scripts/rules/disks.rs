@@ -4,7 +4,7 @@ use super::{Lab, assert_has, assert_lacks, started, three};
 use copycat_engine::Message;
 
 fn poll(term: u64, last_index: u64) -> Message {
-    Message::Poll { term, last_index, last_term: 1 }
+    Message::PreVote { term, last_index, last_term: 1 }
 }
 
 fn vote(term: u64, last_index: u64) -> Message {
@@ -26,7 +26,7 @@ fn stand(lab: &mut Lab) {
     lab.run("crash 3");
     lab.sleep(1000);
     lab.run("poll 1; deliver 1 2; drop 2 3");
-    lab.send(2, 1, Message::PollReply { term: 2, granted: true });
+    lab.send(2, 1, Message::PreVoteReply { term: 2, granted: true });
     lab.run("drop 2 1; deliver 1 2");
 }
 
@@ -81,9 +81,9 @@ fn candidate_that_polls_again_wins_by_a_slow_vote() {
     let lab = &mut three();
     stand(lab);
     let trace = lab.run("flush 1; hang 2; wait 1500ms; deliver; unhang 2; deliver");
-    assert_has(&trace, "1 -> 2  Poll { term: 3");
-    assert_lacks(&trace, "2 -> 1  Poll {");
-    assert_lacks(&trace, "PollReply { term: 3");
+    assert_has(&trace, "1 -> 2  PreVote { term: 3");
+    assert_lacks(&trace, "2 -> 1  PreVote {");
+    assert_lacks(&trace, "PreVoteReply { term: 3");
     assert!(lab.leads(1) && lab.running(1).status().term == 2, "{trace}");
 }
 

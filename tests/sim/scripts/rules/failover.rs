@@ -23,7 +23,7 @@ fn one_successor_is_elected_as_soon_as_the_promise_ends() {
     for (all, others) in [("1 2 3", &[1, 2][..]), ("1 2 3 4 5", &[1, 2, 4, 5])] {
         let lab = &mut started(&format!("cluster {all} leader=3"));
         refuse(lab, others);
-        assert_lacks(&lab.run("crash 3; wait 124ms; settle"), "Poll");
+        assert_lacks(&lab.run("crash 3; wait 124ms; settle"), "PreVote");
         lab.run("wait 1ms; settle");
         assert!(lab.leads(1), "{}", lab.trace);
         assert_eq!(lab.running(1).status().term, 2);
@@ -43,7 +43,7 @@ fn longer_log_wins_an_early_election() {
 fn voter_that_was_not_refused_waits_for_the_election_timeout() {
     let lab = &mut three();
     refuse(lab, &[1]);
-    assert_has(&lab.run("crash 3; beat; beat; beat; beat"), "Poll");
+    assert_has(&lab.run("crash 3; beat; beat; beat; beat"), "PreVote");
     assert_eq!(lab.running(1).status().term, 1);
 }
 
@@ -51,14 +51,14 @@ fn voter_that_was_not_refused_waits_for_the_election_timeout() {
 fn heartbeat_ends_a_suspicion() {
     let lab = &mut three();
     refuse(lab, &[1, 2]);
-    assert_lacks(&lab.run("beat; crash 3; beat; beat; beat; beat"), "Poll");
+    assert_lacks(&lab.run("beat; crash 3; beat; beat; beat; beat"), "PreVote");
 }
 
 #[test]
 fn refusal_by_a_follower_is_no_reason_to_stand() {
     let lab = &mut started("cluster 1 2 3 leader=2");
     refuse(lab, &[1]);
-    assert_lacks(&lab.run("crash 2; beat; beat; beat; beat"), "Poll");
+    assert_lacks(&lab.run("crash 2; beat; beat; beat; beat"), "PreVote");
 }
 
 #[test]
@@ -67,5 +67,5 @@ fn early_candidate_polls_again_soon_unless_it_has_yielded() {
     refuse(lab, &[1, 2]);
     lab.run("crash 3; wait 125ms; deliver 1 2; drop 2 1");
     let trace = lab.run("wait 10ms");
-    assert_eq!(trace.matches("Poll").count(), 2, "only server 1 asks its two peers: {trace}");
+    assert_eq!(trace.matches("PreVote").count(), 2, "only server 1 asks its two peers: {trace}");
 }

@@ -50,7 +50,7 @@ fn candidate_whose_disk_hangs_by_the_last_vote_does_not_win() {
         let almost = lab.running(1).flush_stall() - Duration::from_millis(10);
         lab.time += almost;
         lab.run("poll 1");
-        assert_has(&lab.send(2, 1, Message::PollReply { term: 2, granted: true }), "Vote {");
+        assert_has(&lab.send(2, 1, Message::PreVoteReply { term: 2, granted: true }), "Vote {");
         lab.sleep(ms);
         for from in [2, 3] {
             lab.send(from, 1, Message::VoteReply { term: 2, granted: true });

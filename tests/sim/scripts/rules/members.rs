@@ -115,7 +115,7 @@ fn discarded_log_is_no_loss_and_its_member_can_vote_again() {
 fn replies_about_a_discarded_log_belong_to_another_start() {
     let start = |lab: &mut Lab| {
         lab.run("wait 100ms; deliver 3 1");
-        let Message::AppendReply { start, .. } = lab.intercept(1, 3) else { panic!() };
+        let Message::AppendReply { incarnation: start, .. } = lab.intercept(1, 3) else { panic!() };
         start
     };
     let lab = &mut three();

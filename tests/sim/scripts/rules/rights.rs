@@ -5,12 +5,13 @@ use super::{Lab, assert_has, assert_lacks, started};
 use copycat_engine::machine::{Ask, Executor, Outcome, encode_operation};
 use copycat_engine::sessions::{KeepAlive, Submit};
 use copycat_protocol::access::{
-    AccessChange, AccessError, ClusterRight, MEMBER, NewToken, Right, Role, Rotation, Rule, Signer,
+    AccessChange, AccessError, ClusterRight, ForwardedCaller, MEMBER, NewToken, Right, Role,
+    Rotation, Rule,
 };
 use copycat_store::{Command, Condition, LockMode, Operation, Predicate, Query, Store};
 
 /// Submits a request to server 3, and returns the trace.
-fn request(lab: &mut Lab, token: impl Into<Signer>, submit: Submit) -> String {
+fn request(lab: &mut Lab, token: impl Into<ForwardedCaller>, submit: Submit) -> String {
     lab.trace.clear();
     lab.submit(3, submit.by(token));
     lab.run("settle");
@@ -132,7 +133,10 @@ fn leader_refuses_an_ended_secret_that_a_follower_has_accepted() {
     let rotation = Rotation { hash: [9; 32], grace_ms: 0, ttl_ms: 0 };
     let secret = administer(&mut lab, AccessChange::Rotate(token, rotation));
     assert_has(&request(&mut lab, token, write(own, "w")), "BadToken");
-    assert_has(&request(&mut lab, Signer { token, secret }, write(own, "w")), "created: true");
+    assert_has(
+        &request(&mut lab, ForwardedCaller { token, secret }, write(own, "w")),
+        "created: true",
+    );
 }
 
 #[test]

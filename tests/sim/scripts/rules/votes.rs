@@ -8,7 +8,7 @@ fn vote(term: u64) -> Message {
 }
 
 fn poll_granted(term: u64) -> Message {
-    Message::PollReply { term, granted: true }
+    Message::PreVoteReply { term, granted: true }
 }
 
 fn vote_granted(term: u64) -> Message {
@@ -40,7 +40,7 @@ fn vote_of_an_earlier_term_does_not_count() {
 fn late_vote_and_granted_poll_do_not_add_up() {
     let lab = &mut started("cluster 1 2 3 4 5 leader=5");
     stand(lab, 2, &[2, 3]);
-    assert_has(&lab.run("flush 1; wait 1000ms"), "1 -> 2  Poll { term: 3");
+    assert_has(&lab.run("flush 1; wait 1000ms"), "1 -> 2  PreVote { term: 3");
     lab.call(2, 1, poll_granted(3));
     lab.call(3, 1, vote_granted(2));
     assert!(!lab.leads(1), "it has two of five votes");
@@ -58,7 +58,7 @@ fn poll_of_an_earlier_term_starts_no_election() {
 #[test]
 fn passive_member_makes_no_majority() {
     let lab = &mut started("cluster 1 2 3 4 leader=3; turn 3 4 passive 0; beat; beat");
-    assert_has(&lab.run("wait 1000ms"), "1 -> 2  Poll");
+    assert_has(&lab.run("wait 1000ms"), "1 -> 2  PreVote");
     assert_lacks(&lab.call(4, 1, poll_granted(2)), "Vote");
     lab.call(2, 1, poll_granted(2));
     lab.call(4, 1, vote_granted(2));
@@ -102,7 +102,7 @@ fn vote_is_refused_while_the_leader_may_have_a_lease() {
 fn vote_goes_to_one_candidate_of_the_current_term() {
     let lab = &mut three();
     lab.run("wait 1000ms");
-    lab.call(2, 1, Message::PollReply { term: 3, granted: false });
+    lab.call(2, 1, Message::PreVoteReply { term: 3, granted: false });
     for (from, term, granted) in [(3, 2, false), (2, 3, true), (3, 3, false), (2, 3, true)] {
         let reply = format!("VoteReply {{ term: 3, granted: {granted} }}");
         assert_has(&lab.call(from, 1, vote(term)), &reply);
@@ -114,8 +114,8 @@ fn server_that_lost_entries_neither_votes_nor_stands() {
     let lab = &mut three();
     assert_has(&lab.call(3, 1, with_loss(append(1, (5, 1), &[], 5), 5)), "lost its log");
     assert_lacks(&lab.call(3, 1, Message::TimeoutNow { term: 1 }), "Vote");
-    assert_lacks(&lab.run("wait 1000ms; wait 1000ms"), "1 -> 2  Poll {");
-    let poll = Message::Poll { term: 2, last_index: 9, last_term: 1 };
+    assert_lacks(&lab.run("wait 1000ms; wait 1000ms"), "1 -> 2  PreVote {");
+    let poll = Message::PreVote { term: 2, last_index: 9, last_term: 1 };
     assert_has(&lab.call(2, 1, poll), "granted: false");
     assert_has(&lab.call(2, 1, vote(2)), "granted: false");
 }

@@ -384,7 +384,8 @@ impl Actors {
             What::Close => Submit::Unregister { session },
             What::Poll { after } => {
                 let ask = Ask::Events { session, after: Some(*after), bytes: 200 };
-                // These reads bypass the desk, whose timeouts would hide one that a leader forgets.
+                // These reads bypass the request table, whose timeouts would hide one that a leader
+                // forgets.
                 let consistency = match request % 4 {
                     0 => Consistency::Linearizable,
                     _ => Consistency::Sequential,

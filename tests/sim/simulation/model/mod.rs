@@ -249,13 +249,13 @@ impl Model {
 
     fn end(&mut self, entry: &EntryRef<'_>, appended: u64) -> Result<Vec<SessionId>, String> {
         let mut ended = Vec::new();
-        for Unregister { session: id, reason, judged_by } in
+        for Unregister { session: id, reason, last_keep_alive } in
             decode::<Vec<Unregister>>(entry.data).map_err(|e| e.to_string())?
         {
             let Some(session) = self.sessions.get(&id) else { continue };
             if reason == EndReason::TimedOut {
                 let overdue = self.time >= session.kept_at + session.timeout_ms;
-                if judged_by != session.kept_by || !overdue {
+                if last_keep_alive != session.kept_by || !overdue {
                     continue;
                 }
                 let lived = appended.saturating_sub(session.kept_true) / 1000;

@@ -63,7 +63,8 @@ impl<R: Read + Seek> Database<R> {
     /// Opens the database in the first `length` bytes of a file.
     pub(in crate::etcd::snapshot) fn open(mut file: R, length: u64) -> Result<Self> {
         file.rewind()?;
-        let (file, whole) = (BufReader::with_capacity(4096, file), Extent { at: 0, length });
+        let file = BufReader::with_capacity(4096, file);
+        let whole = Extent { at: 0, length };
         let mut it =
             Self { file, position: 0, page_size: 0, root: 0, visited: Vec::new(), walked: 0 };
         let mut meta = |at: u64| it.read(whole.part(at + HEAD as u64, META_FIELDS as u64 + 8)?);
@@ -114,7 +115,8 @@ impl<R: Read + Seek> Database<R> {
         if !bucket.is_bucket {
             return damaged(format!("\"{}\" is no bucket", bucket.key.escape_ascii()));
         }
-        let (value, head) = (bucket.value, HEAD as u64);
+        let value = bucket.value;
+        let head = HEAD as u64;
         let root = match number(&self.read(value.part(0, head)?)?[..8]) {
             0 => value.part(head, value.length - head)?,
             id => self.claim(id)?,
@@ -151,7 +153,8 @@ impl<R: Read + Seek> Database<R> {
     ) -> Result<()> {
         let wrong = |what| damaged(format!("the node at byte {} {what}", node.at));
         let head = self.read(node.part(0, HEAD as u64)?)?;
-        let (kind, table) = (number(&head[8..10]), number(&head[10..12]) * HEAD as u64);
+        let kind = number(&head[8..10]);
+        let table = number(&head[10..12]) * HEAD as u64;
         let elements = self.read(node.part(HEAD as u64, table)?)?;
         if kind == u64::from(BRANCH) && table > 0 {
             let Some(depth) = depth.checked_sub(1) else { return wrong("lies too deep") };
@@ -171,7 +174,8 @@ impl<R: Read + Seek> Database<R> {
                 return wrong("has an invalid element");
             }
             free = start + key + value;
-            let (value, key) = (node.part(start + key, value)?, self.read(node.part(start, key)?)?);
+            let value = node.part(start + key, value)?;
+            let key = self.read(node.part(start, key)?)?;
             if key <= *last {
                 return wrong("has keys out of order");
             }

@@ -77,13 +77,18 @@ fn head(page: u64, kind: u16, count: usize, pages: usize) -> Vec<u8> {
 impl Writer {
     /// Lays out buckets, which are in the order of their names.
     pub(in crate::etcd::snapshot) fn new(buckets: Vec<(&str, Box<dyn Items>)>) -> Self {
-        let (trees, nodes) = Default::default();
-        let mut it = Self { trees, front: None, nodes, pages: FREELIST_PAGE + 1 };
+        let mut it = Self {
+            trees: Default::default(),
+            front: None,
+            nodes: Default::default(),
+            pages: FREELIST_PAGE + 1,
+        };
         let list = buckets.into_iter().map(|(name, items)| {
             (name.into(), [it.add_tree(items), 0].map(u64::to_le_bytes).concat())
         });
         let list: Pairs = list.collect();
-        let (root, mut front) = (it.add_tree(Box::new(list)), Vec::new());
+        let root = it.add_tree(Box::new(list));
+        let mut front = Vec::new();
         for page in 0..FREELIST_PAGE {
             let mut fields =
                 [MAGIC.to_le_bytes(), VERSION.to_le_bytes(), narrow(PAGE), [0; 4]].concat();
@@ -104,19 +109,23 @@ impl Writer {
 
     /// Lays out a tree, and returns the page of its root.
     fn add_tree(&mut self, items: Box<dyn Items>) -> u64 {
-        let (mut level, mut first, mut bytes) = (Vec::new(), 0, 0);
+        let mut level = Vec::new();
+        let mut first = 0;
+        let mut bytes = 0;
         for at in 0..items.count() {
             let size = HEAD + items.key(at).len() + items.value_length(at);
             if at > first && HEAD + bytes + size > LEAF_BYTES {
                 level.push((first, self.add_node(Elements::Leaf(first..at), bytes)));
-                (first, bytes) = (at, 0);
+                first = at;
+                bytes = 0;
             }
             bytes += size;
         }
         level.push((first, self.add_node(Elements::Leaf(first..items.count()), bytes)));
         while level.len() > 1 {
             // bbolt panics on a branch with one child, so they are divided evenly.
-            let (all, count) = (level.len(), level.len().div_ceil(CHILDREN));
+            let all = level.len();
+            let count = level.len().div_ceil(CHILDREN);
             let branches = (0..count).map(|at| {
                 let children = &level[all * at / count..all * (at + 1) / count];
                 let bytes = children.iter().map(|&(first, _)| HEAD + items.key(first).len()).sum();
@@ -129,15 +138,16 @@ impl Writer {
     }
 
     fn add_node(&mut self, elements: Elements, bytes: usize) -> u64 {
-        let (page, pages) = (self.pages, (HEAD + bytes).div_ceil(PAGE));
+        let page = self.pages;
+        let pages = (HEAD + bytes).div_ceil(PAGE);
         self.nodes.push_back(Node { tree: self.trees.len(), page, pages, elements });
         self.pages += pages as u64;
         page
     }
 
     fn encode(&self, Node { tree, page, pages, elements }: Node) -> Vec<u8> {
-        let (items, flags) =
-            (&self.trees[tree], if tree + 1 == self.trees.len() { BUCKET } else { 0 });
+        let items = &self.trees[tree];
+        let flags = if tree + 1 == self.trees.len() { BUCKET } else { 0 };
         let (kind, count) = match &elements {
             Elements::Leaf(range) => (LEAF, range.len()),
             Elements::Branch(children) => (BRANCH, children.len()),
@@ -146,11 +156,12 @@ impl Writer {
         bytes.extend(head(page, kind, count, pages));
         bytes.resize(HEAD * (1 + count), 0);
         for at in 0..count {
-            let place = HEAD * (1 + at);
-            let offset = narrow(bytes.len() - place);
+            let position = HEAD * (1 + at);
+            let offset = narrow(bytes.len() - position);
             let element = match &elements {
                 Elements::Leaf(range) => {
-                    let (item, key) = (range.start + at, items.key(range.start + at));
+                    let item = range.start + at;
+                    let key = items.key(range.start + at);
                     bytes.extend(&key);
                     items.write_value(item, &mut bytes);
                     [
@@ -162,12 +173,13 @@ impl Writer {
                     .concat()
                 }
                 Elements::Branch(children) => {
-                    let (key, child) = (items.key(children[at].0), children[at].1);
+                    let key = items.key(children[at].0);
+                    let child = children[at].1;
                     bytes.extend(&key);
                     [&offset[..], &narrow(key.len()), &child.to_le_bytes()].concat()
                 }
             };
-            bytes[place..place + HEAD].copy_from_slice(&element);
+            bytes[position..position + HEAD].copy_from_slice(&element);
         }
         assert_eq!(bytes.len().div_ceil(PAGE), pages, "an item has another size than it said");
         bytes.resize(pages * PAGE, 0);

@@ -3,7 +3,7 @@
 use super::plan::Key;
 use crate::cli::Failure;
 use crate::cli::http::client::Client;
-use crate::cli::http::lease::PATIENCE;
+use crate::cli::http::lease::ELECTION_WAIT;
 use crate::cli::http::listing::{self, Listing, Wanted};
 
 /// The keys from `start` on, and before `end`.
@@ -34,7 +34,7 @@ impl Reader<'_> {
         bounds.extend((!part.start.is_empty()).then(|| ("start", part.start.clone())));
         bounds.extend(part.end.clone().map(|end| ("end", end)));
         let wanted = Wanted { bounds, values: !part.is_lost, ..Wanted::default() };
-        let answer = wanted.insist(self.client, PATIENCE)?;
+        let answer = wanted.send_until(self.client, ELECTION_WAIT)?;
         if let Some(key) = answer.problem().as_ref().and_then(listing::lost_key) {
             return Ok(Some(key));
         }

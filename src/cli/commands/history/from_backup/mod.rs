@@ -1,13 +1,15 @@
-//! `copycat undo --from-backup`
+//! `copycat undo --from-backup`: returns the keys of a prefix to their state in a backup. `current`
+//! reads the present keys, and `plan` compares the two. Each step of the undo is conditional on the
+//! versions that the plan has seen.
 
 mod current;
 mod plan;
 
 use super::{Deletion, join_pages};
-use crate::cli::age::Identities;
 use crate::cli::commands::backup_source::{Source, time_text, warn_of_lost_values};
 use crate::cli::commands::export::listed;
 use crate::cli::commands::import::steps::{self, Change, NEEDS_STEPS, Steps};
+use crate::cli::encryption::Identities;
 use crate::cli::http::answer::UNKNOWN;
 use crate::cli::http::client::{Call, Client, number};
 use crate::cli::http::moment::Moment;
@@ -65,33 +67,35 @@ fn changed_since(key: &KeyDifference<'_>, index: u64) -> Failure {
     Failure::with_code(text, 4)
 }
 
-fn text(told: &Value) -> String {
+fn text(result_json: &Value) -> String {
     let reasons = [
         ("excluded", "excluded"),
         ("lost", "lost"),
         ("ephemeral", "ephemeral"),
         ("with_ttl", "with a TTL"),
     ];
-    let given = reasons.into_iter().filter(|(field, _)| told["left_alone"][field] != 0);
-    let counts = given.map(|(field, reason)| format!(", {reason}: {}", told["left_alone"][field]));
-    let left = format!("left alone: {}", told["skipped"]);
+    let given = reasons.into_iter().filter(|(field, _)| result_json["left_alone"][field] != 0);
+    let counts =
+        given.map(|(field, reason)| format!(", {reason}: {}", result_json["left_alone"][field]));
+    let left = format!("left alone: {}", result_json["skipped"]);
     let counts = String::from_iter(counts);
     let left =
         counts.strip_prefix(", ").map_or(left.clone(), |counts| format!("{left} ({counts})"));
-    let [restored, deleted, index] = ["restored", "deleted", "index"].map(|field| &told[field]);
+    let [restored, deleted, index] =
+        ["restored", "deleted", "index"].map(|field| &result_json[field]);
     let state = format!(
         "this is the state of {}, index {}",
-        told["time"].as_str().unwrap_or_default(),
-        told["to"]
+        result_json["time"].as_str().unwrap_or_default(),
+        result_json["to"]
     );
-    if told["dry_run"] != true {
+    if result_json["dry_run"] != true {
         return format!(
             "{state}\nrestored keys: {restored}, deleted: {deleted}, {left}, at index {index}"
         );
     }
     let step =
         |key: &Value| format!("{:<7} {}\n", key["action"].as_str().unwrap_or_default(), name(key));
-    let steps: String = told["keys"].as_array().into_iter().flatten().map(step).collect();
+    let steps: String = result_json["keys"].as_array().into_iter().flatten().map(step).collect();
     format!(
         "{steps}{state}\nwould restore keys: {restored}, delete: {deleted}, {left}, at index \
          {index}"
@@ -104,8 +108,8 @@ impl FromBackup<'_> {
         &'a self,
         saved: &'a SavedKeys,
     ) -> impl Iterator<Item = Result<Key, Failure>> {
-        let (mut intact, mut lost) =
-            (saved.try_items(self.prefix).peekable(), saved.lost(self.prefix).peekable());
+        let mut intact = saved.try_items(self.prefix).peekable();
+        let mut lost = saved.lost(self.prefix).peekable();
         std::iter::from_fn(move || {
             let next = intact.peek().and_then(|item| item.as_ref().ok());
             match lost.next_if(|key| next.is_none_or(|item| **key < *item.key)) {
@@ -127,9 +131,10 @@ impl FromBackup<'_> {
     /// Compares the keys. With `overwrites`, a permanent one may change before it is written.
     fn plan(&self, client: &Client, saved: &SavedKeys, overwrites: bool) -> Result<Plan, Failure> {
         let mut plan = Plan::default();
-        let mut add = |key: Vec<u8>, sides| {
+        let mut add = |key: Vec<u8>, then, now| {
             let is_excluded = self.excluded.iter().any(|prefix| key.starts_with(prefix));
-            let Some(difference) = plan::difference(sides, is_excluded, &mut plan.skipped) else {
+            let Some(difference) = plan::difference(then, now, is_excluded, &mut plan.skipped)
+            else {
                 return Ok(());
             };
             let version = difference.from.as_ref().map(|now| now.version);
@@ -149,17 +154,17 @@ impl FromBackup<'_> {
         let index = current::each(client, self.prefix, &mut |now| {
             let key = now.name();
             while let Some(then) =
-                earlier.next_if(|it| !it.as_ref().is_ok_and(|it| it.name() >= key))
+                earlier.next_if(|next| !next.as_ref().is_ok_and(|item| item.name() >= key))
             {
                 let then = then?;
-                add(then.name(), (Some(then), None))?;
+                add(then.name(), Some(then), None)?;
             }
-            let then = earlier.next_if(|it| it.as_ref().is_ok_and(|it| it.name() == key));
-            add(key, (then.transpose()?, Some(now)))
+            let then = earlier.next_if(|next| next.as_ref().is_ok_and(|item| item.name() == key));
+            add(key, then.transpose()?, Some(now))
         })?;
         for then in earlier {
             let then = then?;
-            add(then.name(), (Some(then), None))?;
+            add(then.name(), Some(then), None)?;
         }
         Ok(Plan { index, ..plan })
     }
@@ -168,7 +173,7 @@ impl FromBackup<'_> {
     fn check_deletes(&self, client: &Client, plan: &Plan, since: u64) -> Result<(), Failure> {
         let mut query = range::listed(vec![("prefix", self.prefix.to_vec())]);
         query.extend([number("from", since), ("values", b"none".to_vec())]);
-        let diff = join_pages::<DiffPage<'_>>(client, ("/v1/diff", query), u64::MAX)?;
+        let diff = join_pages::<DiffPage<'_>>(client, "/v1/diff", &query, u64::MAX)?;
         let is_planned = |it: &&KeyDifference<'_>| plan.keys.contains_key(&listing::key(*it));
         diff.differences.iter().find(is_planned).map_or(Ok(()), |it| Err(changed_since(it, since)))
     }
@@ -207,7 +212,7 @@ impl FromBackup<'_> {
         Err(Failure::with_code("cannot undo: others keep creating keys of the backup", 4))
     }
 
-    fn told(&self, plan: &Plan, state: Name) -> Value {
+    fn to_json(&self, plan: &Plan, state: Name) -> Value {
         let deleted = plan.keys.values().filter(|is_deleted| **is_deleted).count();
         let Skipped { excluded, lost, ephemeral, with_ttl } = plan.skipped;
         json!({
@@ -224,18 +229,19 @@ impl FromBackup<'_> {
 
     fn preview(&self, client: &Client, saved: &SavedKeys, state: Name) -> Result<(), Failure> {
         let plan = self.checked_plan(client, saved, 0)?;
-        let mut told = self.told(&plan, state);
+        let mut result_json = self.to_json(&plan, state);
         let step = |(key, is_deleted): (Vec<u8>, bool)| {
-            let (named, action) =
-                (listing::item(key, Vec::new()), if is_deleted { "delete" } else { "restore" });
+            let named = listing::item(key, Vec::new());
+            let action = if is_deleted { "delete" } else { "restore" };
             json!({ "key": named["key"], "key_encoding": named["key_encoding"], "action": action })
         };
-        told["keys"] = plan.keys.into_iter().map(step).collect();
-        self.target.print(&told, text)?;
+        result_json["keys"] = plan.keys.into_iter().map(step).collect();
+        self.target.print(&result_json, text)?;
         if !self.in_steps && steps::split(plan.changes).len() > 1 {
             return Err(Failure::new(format!("the undo would be refused: {NEEDS_STEPS}")));
         }
-        let (to, seen) = (state.index, plan.index);
+        let to = state.index;
+        let seen = plan.index;
         out::note(format_args!(
             "to do exactly this or nothing, pass --to {to} --unchanged-since {seen}"
         ));
@@ -275,13 +281,15 @@ impl FromBackup<'_> {
         self.check_prefixes()?;
         let client = self.target.client();
         let mut source = Source::at_target(backups, line_of(&client)?, to, identities)?;
-        let (saved, state) = (source.keys()?, source.state().expect("it is at a target"));
+        let saved = source.keys()?;
+        let state = source.state().expect("it is at a target");
         warn_of_lost_values(&saved, self.prefix);
         if self.is_dry {
             return self.preview(&client, &saved, state);
         }
-        let (fence, done) = (Vec::new(), Vec::new());
-        let mut steps = Steps { client: &client, fence, are_allowed: self.in_steps, done };
+        let done = Vec::new();
+        let mut steps =
+            Steps { client: &client, fence: Vec::new(), are_allowed: self.in_steps, done };
         let result = self.write(&saved, &mut steps);
         let bounds = vec![("prefix", self.prefix.to_vec())];
         let done = Deletion { bounds, steps: steps.done, is_in_doubt: false };
@@ -294,8 +302,8 @@ impl FromBackup<'_> {
                 Failure::with_code(text, UNKNOWN)
             }
         })?;
-        let mut told = self.told(&plan, state);
-        told["indexes"] = done.steps.iter().map(|(index, _)| *index).collect();
-        self.target.print_done(&told, text)
+        let mut result_json = self.to_json(&plan, state);
+        result_json["indexes"] = done.steps.iter().map(|(index, _)| *index).collect();
+        self.target.print_done(&result_json, text)
     }
 }

@@ -51,7 +51,8 @@ pub(super) struct Skipped {
 
 /// Returns the difference that brings a key back from `now` to `then`, if it gets one.
 pub(super) fn difference(
-    (then, now): (Option<Key>, Option<Key>),
+    then: Option<Key>,
+    now: Option<Key>,
     is_excluded: bool,
     skipped: &mut Skipped,
 ) -> Option<KeyDifference<'static>> {
@@ -109,8 +110,8 @@ mod tests {
         let kinds = ["none", "plain", "other", "ttl", "ephemeral", "lost"];
         let outcome = |then, now| {
             let mut skipped = Skipped::default();
-            assert!(difference((key(then), key(now)), true, &mut Skipped::default()).is_none());
-            match (difference((key(then), key(now)), false, &mut skipped), skipped) {
+            assert!(difference(key(then), key(now), true, &mut Skipped::default()).is_none());
+            match (difference(key(then), key(now), false, &mut skipped), skipped) {
                 (Some(it), _) if it.to.is_none() => 'D',
                 (Some(_), _) => 'R',
                 (None, Skipped { lost: 1, .. }) => 'l',

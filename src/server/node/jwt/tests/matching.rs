@@ -92,7 +92,7 @@ impl Table {
     }
 
     fn verify(&self, jwt: &str) -> Result<Bearer, Refused> {
-        verify(jwt, &self.0, (0, NOW * 1000))
+        verify(jwt, &self.0, 0, NOW * 1000)
     }
 
     fn token_of(&self, jwt: &str) -> Result<TokenId, JwtFault> {
@@ -172,7 +172,7 @@ fn refusal_names_the_fault_at_the_issuer_that_has_signed() {
 fn jwt_acts_as_no_token_that_has_expired_and_as_one_at_most() {
     let (mut table, first) = Table::of_deploy(&[KEY.public()]);
     let jwt = KEY.sign(&claims(&json!({ "group": "ops" })));
-    let at_log_time = |time| verify(&jwt, &table.0, (time, NOW * 1000)).map(|bearer| bearer.id);
+    let at_log_time = |time| verify(&jwt, &table.0, time, NOW * 1000).map(|bearer| bearer.id);
     assert_eq!(at_log_time(999), Ok(first));
     assert_eq!(at_log_time(1000), Err(JwtFault::Unbound.into()));
 

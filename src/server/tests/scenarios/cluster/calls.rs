@@ -3,9 +3,9 @@
 use super::Cluster;
 use crate::engine::machine::{Codec, StateMachine};
 use crate::engine::{Consistency, Index, SessionId};
-use crate::tests::scenarios::caller::{Caller, Pick, Told};
+use crate::tests::scenarios::caller::{Caller, Notification, Pick};
 use copycat_client::Error;
-use copycat_client::core::{Core, Operation, Place, Settings};
+use copycat_client::core::{Core, Operation, Ordinal, Settings};
 use std::fmt::Debug;
 use std::time::Duration;
 
@@ -20,14 +20,14 @@ impl<M: StateMachine<Output: Debug + Clone, Answer: Debug + Clone> + Default> Cl
             recover: true,
             nonce: client as u128 + 1,
         };
-        let (core, told, queries) = (Core::new(settings), Vec::new(), Vec::new());
+        let (core, notified, queries) = (Core::new(settings), Vec::new(), Vec::new());
         self.clients.push(Caller {
             core,
             pick,
             link: 0,
             connection: None,
             following: None,
-            told,
+            notified,
             queries,
         });
         if pick != Pick::Any {
@@ -48,7 +48,7 @@ impl<M: StateMachine<Output: Debug + Clone, Answer: Debug + Clone> + Default> Cl
         &mut self,
         client: usize,
         command: &M::Command,
-    ) -> Place {
+    ) -> Ordinal {
         self.clients[client].queries.push(false);
         let operation =
             Operation::Command { mode: M::mode(command) as u8, bytes: M::Codec::encode(command) };
@@ -60,7 +60,7 @@ impl<M: StateMachine<Output: Debug + Clone, Answer: Debug + Clone> + Default> Cl
         client: usize,
         query: &M::Query,
         consistency: Consistency,
-    ) -> Place {
+    ) -> Ordinal {
         self.ask(client, M::Codec::encode(query), consistency)
     }
 
@@ -69,7 +69,7 @@ impl<M: StateMachine<Output: Debug + Clone, Answer: Debug + Clone> + Default> Cl
         client: usize,
         bytes: Vec<u8>,
         consistency: Consistency,
-    ) -> Place {
+    ) -> Ordinal {
         self.clients[client].queries.push(true);
         self.clients[client].core.submit(Operation::Query { consistency, bytes })
     }
@@ -84,12 +84,12 @@ impl<M: StateMachine<Output: Debug + Clone, Answer: Debug + Clone> + Default> Cl
     pub(in crate::tests::scenarios) fn output(
         &self,
         client: usize,
-        place: Place,
+        ordinal: Ordinal,
     ) -> (Index, M::Output) {
-        match self.clients[client].of(place) {
-            Some(Told::Output { index, output, .. }) => (*index, output.clone()),
-            Some(Told::Failed { error, .. }) => panic!("{error}"),
-            _ => panic!("{place} is no command that is done"),
+        match self.clients[client].of(ordinal) {
+            Some(Notification::Output { index, output, .. }) => (*index, output.clone()),
+            Some(Notification::Failed { error, .. }) => panic!("{error}"),
+            _ => panic!("{ordinal} is no command that is done"),
         }
     }
 
@@ -97,12 +97,12 @@ impl<M: StateMachine<Output: Debug + Clone, Answer: Debug + Clone> + Default> Cl
     pub(in crate::tests::scenarios) fn answer(
         &self,
         client: usize,
-        place: Place,
+        ordinal: Ordinal,
     ) -> Result<(Index, M::Answer), Error> {
-        match self.clients[client].of(place) {
-            Some(Told::Answer { index, answer, .. }) => Ok((*index, answer.clone())),
-            Some(Told::Failed { error, .. }) => Err(error.clone()),
-            _ => panic!("{place} is no query that is done"),
+        match self.clients[client].of(ordinal) {
+            Some(Notification::Answer { index, answer, .. }) => Ok((*index, answer.clone())),
+            Some(Notification::Failed { error, .. }) => Err(error.clone()),
+            _ => panic!("{ordinal} is no query that is done"),
         }
     }
 
@@ -112,9 +112,9 @@ impl<M: StateMachine<Output: Debug + Clone, Answer: Debug + Clone> + Default> Cl
         client: usize,
         command: &M::Command,
     ) -> (Index, M::Output) {
-        let place = self.submit(client, command);
+        let ordinal = self.submit(client, command);
         self.settle(client);
-        self.output(client, place)
+        self.output(client, ordinal)
     }
 
     /// Submits a query and waits for its answer.
@@ -124,8 +124,8 @@ impl<M: StateMachine<Output: Debug + Clone, Answer: Debug + Clone> + Default> Cl
         query: &M::Query,
         consistency: Consistency,
     ) -> (Index, M::Answer) {
-        let place = self.query(client, query, consistency);
+        let ordinal = self.query(client, query, consistency);
         self.settle(client);
-        self.answer(client, place).expect("an answer")
+        self.answer(client, ordinal).expect("an answer")
     }
 }

@@ -1,11 +1,11 @@
 //! The work that a server's port does for clients: accepting connections, passing requests to the
-//! desk, and sending events.
+//! request table, and sending events.
 
 use super::{Cluster, Event, MS, NETWORK, TIMEOUT};
 use crate::engine::machine::{Ask, Outcome, StateMachine};
-use crate::engine::{Consistency, Engine, Role, ServerId, node};
+use crate::engine::{Consistency, Engine, Role, ServerId, requests};
 use crate::tests::scenarios::caller::Pick;
-use crate::{Request, understood};
+use crate::{Request, convert_request};
 use copycat_client::wire::{ToClient, ToServer};
 
 /// The delay before a client that has found no server tries again.
@@ -22,7 +22,7 @@ pub(in crate::tests::scenarios) enum Asker {
     Operator,
 }
 
-impl node::Caller for Asker {
+impl requests::Caller for Asker {
     /// A server may not notice that a connection broke, so old requests go on beside their repeats.
     fn has_left(&self) -> bool {
         false
@@ -46,7 +46,7 @@ impl<M: StateMachine + Default> Cluster<M> {
             if executor.applied() < session.max(after) {
                 continue;
             }
-            let told =
+            let frame =
                 match executor.ask(&Ask::Events { session, after: Some(after), bytes: 1 << 20 }) {
                     Some(Outcome::Events(page)) => {
                         let Some(last) = page.batches.last() else { continue };
@@ -59,13 +59,13 @@ impl<M: StateMachine + Default> Cluster<M> {
                     }
                     other => panic!("{other:?}"),
                 };
-            self.tell(client, told);
+            self.tell(client, frame);
         }
     }
 
-    pub(super) fn tell(&mut self, client: usize, told: ToClient) {
+    pub(super) fn tell(&mut self, client: usize, frame: ToClient) {
         let link = self.clients[client].link;
-        self.schedule(NETWORK, Event::Told { client, link, told });
+        self.schedule(NETWORK, Event::Received { client, link, frame });
     }
 
     /// Handles a frame that has reached the client's server.
@@ -74,7 +74,7 @@ impl<M: StateMachine + Default> Cluster<M> {
         match frame {
             ToServer::Request { id, request } => {
                 let link = self.clients[client].link;
-                let request = match understood(home, request) {
+                let request = match convert_request(home, request) {
                     Ok(request) => request,
                     Err(refusal) => {
                         return self.tell(client, ToClient::Reply { id, result: Err(refusal) });

@@ -24,7 +24,7 @@ const NETWORK: u64 = 300;
 /// The time limit of a request.
 const TIMEOUT: u64 = 10_000 * MS;
 /// The time after which an awaited condition is considered to fail.
-const PATIENCE: u64 = 120_000 * MS;
+const TIME_LIMIT: u64 = 120_000 * MS;
 
 /// The storage of the servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub(super) enum Level {
 pub(super) enum Event {
     Dial { client: usize, link: u64 },
     Frame { client: usize, link: u64, frame: ToServer },
-    Told { client: usize, link: u64, told: ToClient },
+    Received { client: usize, link: u64, frame: ToClient },
     Turn { client: usize },
 }
 
@@ -94,10 +94,10 @@ impl<M: StateMachine + Default> Cluster<M> {
         (id, identity): (ServerId, u64),
         options: Options,
     ) -> Node<Arc<dyn Disk>, Asker> {
-        let place = directory.join(identity.to_string());
+        let path = directory.join(identity.to_string());
         let disk: Arc<dyn Disk> = match level {
             Level::Memory => Arc::new(RamDisk::new(64 << 20)),
-            Level::Mapped => Arc::new(FileDisk::open(&place).expect("a directory")),
+            Level::Mapped => Arc::new(FileDisk::open(&path).expect("a directory")),
         };
         let node = Node::new(id, disk, options, MachineType::new(M::default));
         Node { identity, segment_size: copycat_storage::MIN_SEGMENT, ..node }
@@ -154,7 +154,7 @@ impl<M: StateMachine + Default> Cluster<M> {
     /// # Panics
     /// Panics if that takes too long.
     pub(super) fn until(&mut self, what: &str, holds: impl Fn(&Self) -> bool) {
-        let end = self.time + PATIENCE;
+        let end = self.time + TIME_LIMIT;
         while !holds(self) {
             assert!(self.step(end), "timed out: {what}; {:#?}", self.states());
         }
@@ -183,8 +183,8 @@ impl<M: StateMachine + Default> Cluster<M> {
             Some(News::Due(event)) => self.handle(event),
             Some(News::Answer(Asker::Operator, result)) => self.changed = Some(result),
             Some(News::Answer(Asker::Client { client, link, id }, result)) => {
-                let told = ToClient::Reply { id, result };
-                self.schedule(NETWORK, Event::Told { client, link, told });
+                let frame = ToClient::Reply { id, result };
+                self.schedule(NETWORK, Event::Received { client, link, frame });
             }
             Some(News::Turned(at)) => self.push(at),
             Some(News::Stopped(id)) => self.drop_clients(id),
@@ -203,15 +203,15 @@ impl<M: StateMachine + Default> Cluster<M> {
                     self.arrive(client, frame);
                 }
             }
-            Event::Told { client, link, told } if self.clients[client].link == link => {
+            Event::Received { client, link, frame } if self.clients[client].link == link => {
                 if !self.cut.contains(&client) {
                     let now = self.now().monotonic;
-                    self.clients[client].core.told(now, told);
+                    self.clients[client].core.receive(now, frame);
                     self.turn(client);
                 }
             }
             Event::Turn { client } => self.turn(client),
-            Event::Dial { .. } | Event::Frame { .. } | Event::Told { .. } => {}
+            Event::Dial { .. } | Event::Frame { .. } | Event::Received { .. } => {}
         }
     }
 }

@@ -32,12 +32,12 @@ impl<M: StateMachine + Default> Cluster<M> {
     /// Adds a server with an empty disk to the cluster.
     pub(in crate::tests::scenarios) fn join(&mut self, id: ServerId, member_type: MemberType) {
         let (identity, options) = (self.rng.next_u64(), self.node(1).options.clone());
-        let told = self.change(|_| {
+        let replies = self.change(|_| {
             let (peer, http) = (format!("s{id}:1"), format!("s{id}:2"));
             Change::Join { id, identity, peer, http, member_type }
         });
         let node = Self::empty(self.level, &self.directory, (id, identity), options);
-        self.add(Node { joined: Some(told), ..node });
+        self.add(Node { joined: Some(replies), ..node });
         self.until("it is what it wants to be", |s| {
             let member = s.engine(id).configuration().members.get(&id);
             member.is_some_and(|m| m.member_type == member_type && m.becoming.is_none())
