@@ -1,4 +1,4 @@
-"""Prints a server's processor time for a read with a secret, and with a JWT that it has seen.
+"""Prints a server's processor time for a read with a secret, and with a known JWT of two tokens.
 
     PYTHONPATH=tests/kit/python python3 benches/tokens.py PROGRAM
 """
@@ -28,9 +28,11 @@ def cost(cluster: Cluster, token: str) -> float:
 
 
 def main() -> None:
-    with Cluster(sys.argv[1], secure=True, level=8) as cluster:
+    with Cluster(sys.argv[1], secure=True) as cluster:
         jwt = Issuer(cluster).jwt(SUBJECT, 3600)
-        cluster.command(f"auth token create pod --role admin --issuer ci --claim sub={SUBJECT}")
+        for name in ("pod", "team"):
+            binding = f"--issuer ci --claim sub={SUBJECT}"
+            cluster.command(f"auth token create {name} --role admin {binding}")
         rounds = [(cost(cluster, cluster.token), cost(cluster, jwt)) for _ in range(ROUNDS)]
     secret, known = (statistics.median(it) for it in zip(*rounds, strict=True))
     ratio = statistics.median(it[1] / it[0] for it in rounds)

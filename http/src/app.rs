@@ -67,7 +67,9 @@ impl App {
     pub(crate) fn may_read_all(&self, range: &KeyRange) -> bool {
         let Some(token) = &self.token else { return true };
         let (access, time) = self.node.table();
-        access.rights(token.id, time).is_ok_and(|may| may.check_range(range, Right::Read).is_ok())
+        access
+            .rights_of(token.tokens(), time)
+            .is_ok_and(|may| may.check_range(range, Right::Read).is_ok())
     }
 
     /// Creates the state for callers without a token.

@@ -90,7 +90,7 @@ impl App {
     pub(crate) fn first_denied(&self, command: &Command) -> Option<Named> {
         let token = self.token.as_ref()?;
         let (access, time) = self.node.table();
-        let rights = access.rights(token.id, time).ok()?;
+        let rights = access.rights_of(token.tokens(), time).ok()?;
         let mut denied = None;
         command.needs(&mut |need| denied = denied.take().or_else(|| Named::unmet(need, rights)));
         denied

@@ -17,7 +17,7 @@ pub(crate) type Latest = async_lock::Mutex<Option<Text>>;
 pub(crate) struct Wanted {
     pub(crate) prefix: Vec<u8>,
     pub(crate) format: Format,
-    pub(crate) token: Option<TokenId>,
+    pub(crate) tokens: Vec<TokenId>,
 }
 
 /// The documents that polls are getting, so that a change renders each only once.

@@ -114,12 +114,11 @@ impl Machine {
 
     /// Decodes a log entry.
     pub(crate) fn entry(self, entry: &Entry) -> EntryView {
-        let kind = Kind::from_byte(entry.kind);
+        let (kind, data) = copycat_protocol::format::without_caller(entry.kind, &entry.data);
+        let kind = Kind::from_byte(kind);
         let operation = match kind {
-            Some(Kind::Command) => Some(entry.data.clone()),
-            Some(Kind::KeyedCommand) => {
-                Keyed::decode(&entry.data).ok().map(|keyed| keyed.operation)
-            }
+            Some(Kind::Command) => Some(data),
+            Some(Kind::KeyedCommand) => Keyed::fields(data).ok().map(|(_, operation, _)| operation),
             _ => None,
         };
         EntryView {
@@ -131,7 +130,7 @@ impl Machine {
             bytes: entry.data.len() as u64,
             session: Some(entry.session).filter(|&session| session != 0),
             token_id: Some(entry.sequence).filter(|&token| entry.session == 0 && token != 0),
-            command: operation.and_then(|bytes| self.decode(&bytes, |json| json.command)),
+            command: operation.and_then(|bytes| self.decode(bytes, |json| json.command)),
         }
     }
 }

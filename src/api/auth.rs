@@ -139,11 +139,19 @@ pub struct TimeLag {
 pub struct Principal {
     /// False if tokens are off. Everybody then has all rights.
     pub enabled: bool,
-    /// The id of the caller's token.
+    /// The id of the caller's token. Of those that a JWT matches, it is the oldest.
     #[schema(required)]
     pub id: Option<u64>,
     #[schema(required)]
     pub name: Option<String>,
+    /// The name of the person, if the issuer of the JWT has a name claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub person: Option<String>,
+    /// The names of all tokens whose rights the caller has.
+    #[serde(default)]
+    pub tokens: Vec<String>,
+    /// The roles of those tokens.
     pub roles: Vec<String>,
     /// The rest of the token's lifetime in milliseconds; null if it has no end.
     #[schema(required)]
@@ -165,18 +173,26 @@ impl Principal {
     /// Describes the caller with a token, or without one, at a log time.
     pub fn new(
         access: &Access,
-        token: Option<&access::Token>,
+        bearer: Option<&access::Bearer>,
         time: u64,
         time_lags: Vec<TimeLag>,
     ) -> Result<Self, AccessError> {
-        let id = token.map(|token| token.id);
-        let all = access.rights(id.unwrap_or(ANONYMOUS), time)?;
-        let roles = token.map_or_else(Vec::new, |token| token.roles.clone());
+        let all = access.rights_of(bearer.map_or(&[ANONYMOUS], |bearer| bearer.tokens()), time)?;
+        let tokens = Vec::from_iter(all.by_token().filter_map(|(id, _)| access.token(id)));
+        let token = tokens.first();
+        let mut roles = Vec::new();
+        for role in tokens.iter().flat_map(|token| &token.roles) {
+            if !roles.contains(role) {
+                roles.push(role.clone());
+            }
+        }
         let rights = roles.iter().filter_map(|name| Some((&**name, access.role(name)?).into()));
         Ok(Self {
             enabled: access.is_enabled(),
-            id,
+            id: token.map(|token| token.id),
             name: token.map(|token| token.name.to_string()),
+            person: bearer.and_then(access::Bearer::person).map(String::from),
+            tokens: tokens.iter().map(|token| token.name.to_string()).collect(),
             rights: rights.collect(),
             time_lags,
             roles,

@@ -6,6 +6,7 @@ use crate::fields::Name;
 use crate::keys::Key;
 use crate::text::{self, Encoding};
 use copycat_protocol::changes::ChangeKind;
+use copycat_protocol::format::Author;
 use copycat_protocol::store::history::{Difference, Summary, Version};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -100,9 +101,13 @@ pub struct KeyVersion<'a> {
     pub time: Option<String>,
     #[schema(value_type = VersionKind)]
     pub kind: Name<VersionKind>,
-    /// The name of the token that made it.
+    /// The name of the person who made it if their issuer has a name claim, or else of the token.
     #[schema(required)]
     pub author: Option<Cow<'a, str>>,
+    /// The name of the token through which that person acted. Left out if `author` is a token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub author_token: Option<Cow<'a, str>>,
     #[serde(flatten)]
     pub item: Key<'a>,
 }
@@ -111,6 +116,7 @@ impl<'a> KeyVersion<'a> {
     /// Describes a change. It includes the value only with `values`.
     pub fn new(version: &'a Version, values: bool) -> Self {
         let size = usize::try_from(version.size).unwrap_or(usize::MAX);
+        let author = version.author.as_deref().map(Author::decode);
         Self {
             index: version.index,
             time_ms: version.time,
@@ -121,7 +127,8 @@ impl<'a> KeyVersion<'a> {
                 ChangeKind::Deleted => VersionKind::Deleted,
                 ChangeKind::Expired => VersionKind::Expired,
             }),
-            author: version.author.as_deref().map(Into::into),
+            author: author.map(|author| author.name().into()),
+            author_token: author.and_then(Author::token_of_person).map(Into::into),
             item: Key::listed(&version.item, values).previewed(size, None),
         }
     }

@@ -4,6 +4,7 @@
 
 use crate::problem::Problem;
 use crate::text::{self, Encoding};
+use copycat_protocol::format::Author;
 use copycat_protocol::store::{Item, Listed};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -163,11 +164,15 @@ pub struct Key<'a> {
     /// The session that an ephemeral key belongs to.
     #[schema(required)]
     pub session: Option<u64>,
-    /// The name of the token that changed the key last. Only in the answer to `?meta`, while
-    /// tokens are on.
+    /// The name of the person who changed the key last if their issuer has a name claim, or else of
+    /// the token. Only in the answer to `?meta`, while tokens are on.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub changed_by: Option<String>,
+    /// The name of the token through which that person acted. Left out if `changed_by` is a token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub changed_by_token: Option<String>,
     /// The Unix time of that change in milliseconds, to about a second. Only in the answer to
     /// `?meta`, unless the change is older than feature level 8.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -197,7 +202,10 @@ impl<'a> Key<'a> {
 
     /// Adds the author and the time of the last change.
     pub fn changed(self, LastChange { by, at_ms }: LastChange) -> Self {
-        Self { changed_by: by, changed_at_ms: at_ms, ..self }
+        let author = by.as_deref().map(Author::decode);
+        let changed_by = author.map(|author| author.name().into());
+        let changed_by_token = author.and_then(Author::token_of_person).map(Into::into);
+        Self { changed_by, changed_by_token, changed_at_ms: at_ms, ..self }
     }
 }
 
@@ -216,6 +224,7 @@ impl<'a> From<&'a Item> for Key<'a> {
             ttl_ms: Some(item.ttl_ms).filter(|&ms| ms > 0),
             session: Some(item.session).filter(|&session| session != 0),
             changed_by: None,
+            changed_by_token: None,
             changed_at_ms: None,
             size: None,
             expires_at_ms: None,

@@ -7,6 +7,7 @@ use crate::text::{self, Encoding};
 use copycat_protocol::locks::{DelayState, HolderState, LockMode, LockState};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// The mode in which a lock is held.
@@ -37,6 +38,11 @@ pub struct Holder<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub name: Option<Cow<'a, str>>,
+    /// The name of the person who registered the session, if their issuer has a name claim. Only in
+    /// answers to `GET`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub person: Option<String>,
     /// The fencing token. It is higher than any token given before, over all locks.
     pub token: u64,
     #[schema(value_type = Mode)]
@@ -83,6 +89,7 @@ impl<'a> From<&'a HolderState> for Holder<'a> {
         Self {
             session: holder.session,
             name: some_name(&holder.name),
+            person: None,
             token: holder.token,
             mode: holder.mode.into(),
             permits: some_permits(holder.permits),
@@ -104,6 +111,7 @@ impl Holder<'_> {
         Holder {
             session: self.session,
             name: owned(self.name),
+            person: self.person,
             token: self.token,
             mode: self.mode,
             permits: self.permits,
@@ -129,6 +137,11 @@ pub struct Waiter<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub name: Option<Cow<'a, str>>,
+    /// The name of the person who registered the session, if their issuer has a name claim. Only in
+    /// answers to `GET`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub person: Option<String>,
     #[schema(value_type = Mode)]
     pub mode: Name<Mode>,
     /// Number of permits that the session waits for. Left out if the lock is no semaphore.
@@ -144,8 +157,8 @@ pub struct Waiter<'a> {
 impl Waiter<'_> {
     /// Copies the text that it borrows.
     pub fn into_owned(self) -> Waiter<'static> {
-        let Self { session, name, mode, permits, since_ms, position } = self;
-        Waiter { session, name: owned(name), mode, permits, since_ms, position }
+        let Self { session, name, person, mode, permits, since_ms, position } = self;
+        Waiter { session, name: owned(name), person, mode, permits, since_ms, position }
     }
 }
 
@@ -154,6 +167,7 @@ pub fn queue(lock: &LockState) -> Vec<Waiter<'_>> {
     let waiters = (1..).zip(&lock.queue).map(|(position, waiter)| Waiter {
         session: waiter.session,
         name: some_name(&waiter.name),
+        person: None,
         mode: waiter.mode.into(),
         permits: some_permits(waiter.permits),
         since_ms: waiter.since,
@@ -239,6 +253,17 @@ impl<'a> Lock<'a> {
             version: None,
             index: None,
         }
+    }
+
+    /// Adds the names of the people behind its sessions.
+    pub fn with_people(mut self, people: &BTreeMap<u64, String>) -> Self {
+        for holder in &mut self.holders {
+            holder.person = people.get(&holder.session).cloned();
+        }
+        for waiter in &mut self.queue {
+            waiter.person = people.get(&waiter.session).cloned();
+        }
+        self
     }
 
     /// Creates the answer about a single lock.

@@ -90,6 +90,10 @@ pub struct Session<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub principal: Option<String>,
+    /// The name of the person who registered it. Left out unless their issuer has a name claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub person: Option<String>,
     /// Locks that the session holds, at most 100 of them. Left out in a list.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -115,9 +119,9 @@ pub struct Session<'a> {
 }
 
 impl Session<'_> {
-    /// Adds the name of the token that registered it.
-    pub fn of(self, principal: Option<String>) -> Self {
-        Self { principal, ..self }
+    /// Adds the names of the token and the person that registered it.
+    pub fn of(self, principal: Option<String>, person: Option<String>) -> Self {
+        Self { principal, person, ..self }
     }
 }
 

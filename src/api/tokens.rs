@@ -68,6 +68,13 @@ pub struct Issuer {
     pub name: String,
     pub url: String,
     pub audience: String,
+    /// The claim with the name of the person.
+    #[schema(required)]
+    pub name_claim: Option<String>,
+    /// True if the dashboard offers the issuer's own login.
+    #[serde(default)]
+    #[schema(required)]
+    pub sign_in: bool,
     /// True if the servers fetch its keys from the URL.
     pub fetched: bool,
     /// The number of its keys that the cluster has.
@@ -84,7 +91,9 @@ impl Issuer {
         let audience = issuer.audience.clone();
         let fetched = issuer.is_fetched;
         let keys = issuer.keys.len();
-        Self { name: name.into(), url, audience, fetched, keys, error }
+        let name_claim = issuer.options.name_claim.clone();
+        let sign_in = issuer.options.has_sign_in;
+        Self { name: name.into(), url, audience, name_claim, sign_in, fetched, keys, error }
     }
 }
 
@@ -92,4 +101,35 @@ impl Issuer {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Issuers {
     pub issuers: Vec<Issuer>,
+}
+
+/// An issuer whose own login the dashboard offers.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct SignInIssuer {
+    pub name: String,
+    pub url: String,
+    /// The id of the dashboard as a client of the issuer, which is the issuer's audience.
+    pub client_id: String,
+    /// The claim with the name of the person.
+    #[schema(required)]
+    pub name_claim: Option<String>,
+}
+
+/// The ways to sign in, in the order of their names.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct SignIn {
+    pub issuers: Vec<SignInIssuer>,
+}
+
+impl From<&access::Access> for SignIn {
+    fn from(access: &access::Access) -> Self {
+        let offered = access.issuers().filter(|(_, issuer)| issuer.options.has_sign_in);
+        let issuers = offered.map(|(name, issuer)| SignInIssuer {
+            name: name.into(),
+            url: issuer.url.clone(),
+            client_id: issuer.audience.clone(),
+            name_claim: issuer.options.name_claim.clone(),
+        });
+        Self { issuers: issuers.collect() }
+    }
 }

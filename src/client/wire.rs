@@ -23,7 +23,7 @@ pub const VERSION: u16 = 2;
 /// The magic number at the start of a client's greeting.
 pub const MAGIC: u32 = u32::from_le_bytes(*b"CCLI");
 /// The maximum length of a greeting in bytes. The longest JWT fits.
-pub const HELLO_LIMIT: u32 = 9 * 1024;
+pub const HELLO_LIMIT: u32 = 16 * 1024;
 /// The maximum length of a frame from a client to a server, which carries one request, in bytes.
 pub const REQUEST_LIMIT: u32 = 8 * 1024 * 1024;
 /// The maximum length of a frame from a server to a client in bytes.

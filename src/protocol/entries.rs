@@ -29,6 +29,8 @@ pub enum Kind {
     KeyedCommand = 8,
     /// A change of roles and tokens.
     Access = 9,
+    /// A command or a registration by a caller with a JWT; see [`crate::format::JwtEntry`].
+    ByJwt = 10,
 }
 
 impl Kind {
@@ -44,6 +46,7 @@ impl Kind {
             Self::KeepAlive => "keep_alive",
             Self::Unregister => "unregister",
             Self::Access => "access",
+            Self::ByJwt => "by_jwt",
         }
     }
 
@@ -60,6 +63,7 @@ impl Kind {
             7 => Some(Self::Unregister),
             8 => Some(Self::KeyedCommand),
             9 => Some(Self::Access),
+            10 => Some(Self::ByJwt),
             _ => None,
         }
     }

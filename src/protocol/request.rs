@@ -1,6 +1,6 @@
 //! Client requests and their replies.
 
-use crate::access::{ANONYMOUS, AccessChange, ForwardedCaller, TokenId};
+use crate::access::{ANONYMOUS, AccessChange, ForwardedCaller};
 use crate::entries::{CompactionMode, KeepAlive};
 use crate::ids::{Consistency, Index, ServerId, SessionId, Term};
 use crate::members::Change;
@@ -69,6 +69,11 @@ impl Request {
 pub(crate) const BY: u8 = 6;
 /// The same for a secret that a rotation has made.
 pub(crate) const BY_ROTATED: u8 = 7;
+/// The same for a JWT, from feature level 9 on.
+pub(crate) const BY_JWT: u8 = 8;
+
+/// The caller of a request without a token.
+static NOBODY: ForwardedCaller = ForwardedCaller { token: ANONYMOUS, secret: 0, jwt: None };
 
 /// A request inside of one with a token. It has no token itself: the decoder does not limit the
 /// depth of recursion.
@@ -78,7 +83,7 @@ pub struct Inner<T>(Box<T>);
 impl<C, T: Decode<C>> Decode<C> for Inner<T> {
     fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
         match decoder.reader().peek_read(1) {
-            Some(&[variant]) if variant != BY && variant != BY_ROTATED => {
+            Some(&[variant]) if ![BY, BY_ROTATED, BY_JWT].contains(&variant) => {
                 Box::decode(decoder).map(Self)
             }
             _ => Err(DecodeError::Other("a request with a token inside of another")),
@@ -137,32 +142,32 @@ pub enum Submit {
 }
 
 impl Submit {
-    /// Adds the caller's token. Each token has its own idempotency keys, so that no caller gets the
-    /// answer that is kept for another.
+    /// Adds the caller, and makes the idempotency key [its own](ForwardedCaller::scoped).
     #[must_use]
     pub fn by(mut self, caller: impl Into<ForwardedCaller>) -> Self {
-        let signer @ ForwardedCaller { token, .. } = caller.into();
-        if token == ANONYMOUS {
+        let signer = caller.into();
+        if signer.token == ANONYMOUS {
             return self;
         }
-        if let Self::Command { key: Some(key), .. } | Self::Register { key: Some(key), .. } =
-            &mut self
-        {
-            *key = format!("{token} {key}");
+        if let Some(key) = self.key_mut() {
+            *key = signer.scoped(key);
         }
         Self::By(signer, Inner(Box::new(self)))
     }
 
-    /// Returns the caller's token.
-    #[must_use]
-    pub fn token(&self) -> TokenId {
-        self.signer().token
+    /// Returns the idempotency key.
+    pub fn key_mut(&mut self) -> Option<&mut String> {
+        match self {
+            Self::Command { key, .. } | Self::Register { key, .. } => key.as_mut(),
+            Self::By(_, Inner(inner)) => inner.key_mut(),
+            Self::KeepAlive(_) | Self::Unregister { .. } | Self::Access(_) => None,
+        }
     }
 
-    /// Returns that with the caller's secret.
+    /// Returns the caller.
     #[must_use]
-    pub fn signer(&self) -> ForwardedCaller {
-        if let Self::By(signer, _) = self { *signer } else { ANONYMOUS.into() }
+    pub fn signer(&self) -> &ForwardedCaller {
+        if let Self::By(signer, _) = self { signer } else { &NOBODY }
     }
 
     /// Returns the request without its token.
@@ -273,16 +278,10 @@ impl Ask {
         if signer.token == ANONYMOUS { self } else { Self::By(signer, Inner(Box::new(self))) }
     }
 
-    /// Returns the caller's token.
+    /// Returns the caller.
     #[must_use]
-    pub fn token(&self) -> TokenId {
-        self.signer().token
-    }
-
-    /// Returns that with the caller's secret.
-    #[must_use]
-    pub fn signer(&self) -> ForwardedCaller {
-        if let Self::By(signer, _) = self { *signer } else { ANONYMOUS.into() }
+    pub fn signer(&self) -> &ForwardedCaller {
+        if let Self::By(signer, _) = self { signer } else { &NOBODY }
     }
 
     /// Returns the request without its token.

@@ -17,7 +17,7 @@ pub enum SubjectKind {
     Picked,
     /// One lock.
     Lock,
-    /// The name of the caller's token that has this id.
+    /// The name of the caller's token that has this id, or of a person who acts through it.
     Caller(u64),
 }
 

@@ -3,7 +3,7 @@
 //! The first requests of each second are all taken, and later ones ever more rarely, each with the
 //! weight of those that it stands for. Any other request costs an atomic addition.
 
-use copycat_protocol::access::{Need, Right, Token};
+use copycat_protocol::access::{Bearer, Need, Right};
 use copycat_protocol::traffic::SubjectKind;
 use copycat_protocol::traffic::Traffic;
 use std::collections::VecDeque;
@@ -116,10 +116,10 @@ impl Samples {
     }
 
     /// Counts a request for its caller.
-    pub fn count_caller(&self, token: Option<&Token>, address: &dyn Display, is_write: bool) {
+    pub fn count_caller(&self, token: Option<&Bearer>, address: &dyn Display, is_write: bool) {
         let now = self.begun.elapsed();
         let Some(weight) = self.callers.weight(now) else { return };
-        let token = token.map(|token| (SubjectKind::Caller(token.id), token.name.to_string()));
+        let token = token.map(|token| (SubjectKind::Caller(token.id), token.shown_name().into()));
         for (used, name) in token.into_iter().chain([(SubjectKind::Address, address.to_string())]) {
             self.kept()
                 .add(now, Traffic { used, name: name.into(), is_write, rate: weight as f64 });

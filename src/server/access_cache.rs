@@ -224,28 +224,34 @@ impl AccessCache {
         all
     }
 
-    /// Counts a connection of a token, until the result is dropped.
-    pub(crate) fn connect(&self, token: TokenId) -> Result<Connected, AccessError> {
+    /// Counts a connection for each of a caller's tokens, until the result is dropped. Only the
+    /// oldest one limits it, so that a further binding locks nobody out.
+    pub(crate) fn connect(&self, tokens: &[TokenId]) -> Result<Connected, AccessError> {
         let mut state = self.lock();
         let most = state.connections;
-        let used = state.uses.entry(token).or_default();
-        if used.connections >= most {
+        let oldest = tokens.first().and_then(|token| state.uses.get(token));
+        if oldest.map_or(0, |used| used.connections) >= most {
             return Err(AccessError::TooManyConnections);
         }
-        used.connections += 1;
-        Ok(Connected(self.clone(), token))
+        for &token in tokens {
+            state.uses.entry(token).or_default().connections += 1;
+        }
+        Ok(Connected(self.clone(), tokens.into()))
     }
 }
 
 /// One of the connections of a token.
 #[derive(Debug)]
-pub(crate) struct Connected(AccessCache, TokenId);
+pub(crate) struct Connected(AccessCache, Box<[TokenId]>);
 
 impl Drop for Connected {
     fn drop(&mut self) {
-        if let Some(used) = self.0.lock().uses.get_mut(&self.1) {
-            used.connections = used.connections.saturating_sub(1);
-            used.last_ms = clock::wall_ms();
+        let mut state = self.0.lock();
+        for token in &self.1 {
+            if let Some(used) = state.uses.get_mut(token) {
+                used.connections = used.connections.saturating_sub(1);
+                used.last_ms = clock::wall_ms();
+            }
         }
     }
 }

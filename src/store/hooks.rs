@@ -3,7 +3,7 @@
 use crate::command::entry::DecodedCommand;
 use crate::command::read_ahead;
 use crate::memory_limit::MemoryLimit;
-use crate::{Answer, Event, Output, Query, Store, query_rights};
+use crate::{Answer, Event, Output, Query, Store, query_rights, watches};
 use copycat_engine::machine::values::ValueReader;
 use copycat_engine::machine::{
     Capacity, Context, Decoded, Hooks, Notice, QueryContext, decode_operation, encode_operation,
@@ -37,6 +37,10 @@ impl Hooks<Store> for StoreHooks {
 
     fn query_effort(&self, store: &Store, query: &[u8], rights: Rights<'_>) -> u64 {
         store.costs().encoded_query_cost(query, rights)
+    }
+
+    fn may_get_event(&self, event: &[u8], rights: Rights<'_>) -> bool {
+        decode_operation(event).is_some_and(|event| watches::may_get(&event, rights))
     }
 
     fn add_query_subjects(&self, query: &[u8], subjects: &mut Subjects) {
@@ -114,6 +118,9 @@ impl Hooks<Store> for StoreHooks {
                 store.key_writer().trim_history(context);
             }
             (Notice::Access([old, new]), true) => store.watches.resync_widened(old, new, context),
+            (Notice::Widened { session, before, after }, true) => {
+                store.watches.resync_session(session, before, after, context);
+            }
             (Notice::Registered(session, within), _) => {
                 store.locks.nest(session, within, context);
             }

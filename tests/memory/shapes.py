@@ -178,7 +178,7 @@ def administration(_):
         "/ /livez /readyz /metrics /v1/cluster /v1/cluster/view /v1/cluster/level /v1/log /v1/top "
         "/v1/cluster/settings /v1/cluster/events /v1/server /v1/server/slow "
         "/v1/server/limits /v1/quotas /v1/auth/self /v1/auth/roles "
-        "/v1/auth/tokens /v1/auth/issuers"
+        "/v1/auth/tokens /v1/auth/issuers /v1/auth/sign-in"
     ).split():
         yield Shape(f"GET {path}", f"GET {path}", is_costly=False)
     for operation, line in [

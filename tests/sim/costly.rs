@@ -196,7 +196,7 @@ fn costly_queries_take_several_polls_and_light_ones_go_first() {
     let (now, engine) = (lab.now(), lab.node_mut(1).engine_mut());
     let ask = |effort: u64| Ask::Machine(encode_operation(&effort));
     assert_eq!([31, 32].map(|it| engine.query_now(0, &ask(it)).is_some()), [true, false]);
-    assert!(engine.answer_now::<Busy>(0, 0, &encode_operation(&32_u64)).is_none());
+    assert!(engine.answer_now::<Busy>(0, &[0], &encode_operation(&32_u64)).is_none());
     for (id, effort) in (0..).zip([u64::MAX, GREAT_EFFORT / 2, GREAT_EFFORT / 2, 32, 31]) {
         let query = Query { consistency: Consistency::Sequential, index: 0, ask: ask(effort) };
         engine.step(now, Input::Query { id, query }).unwrap();
@@ -230,7 +230,7 @@ fn query_with_a_token_is_rated_with_its_rights() {
     let token = engine.access().unwrap().index();
     for (effort, is_light) in [(15_u64, true), (16, false)] {
         let query = encode_operation(&effort);
-        assert_eq!(engine.answer_now::<Busy>(0, token, &query).is_some(), is_light);
+        assert_eq!(engine.answer_now::<Busy>(0, &[token], &query).is_some(), is_light);
         assert_eq!(engine.query_now(0, &Ask::Machine(query).by(token)).is_some(), is_light);
     }
 }

@@ -241,7 +241,7 @@ pub(crate) fn lock_output(output: &LockOutput) -> Option<CommandOutput<'static>>
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum QueryOutput<'a> {
-    Get(Got<'a>),
+    Get(Box<Got<'a>>),
     List(Listing<'a>),
     Count(Counted),
 }
@@ -262,7 +262,7 @@ pub(crate) struct QueryAnswer<'a> {
 
 impl<'a> QueryAnswer<'a> {
     pub(crate) fn got(key: &[u8], item: Option<&'a store::Item>, index: u64) -> Self {
-        Self { index, output: QueryOutput::Get(got(key, item)) }
+        Self { index, output: QueryOutput::Get(Box::new(got(key, item))) }
     }
 
     pub(crate) fn listed(items: Vec<ListItem<'a>>, next: Option<String>, index: u64) -> Self {

@@ -21,6 +21,14 @@ pub(crate) fn token_name(field: &str, given: String) -> Result<String, Problem> 
     if access::is_token_name(&given) { Ok(given) } else { Err(Problem::bad_request(field, hint)) }
 }
 
+/// Checks the name of an author: a token or a person.
+pub(crate) fn author_name(given: String) -> Result<String, Problem> {
+    if access::is_token_name(&given) || access::is_person_name(&given) {
+        return Ok(given);
+    }
+    Err(Problem::bad_request("author", "give the name of a token or a person"))
+}
+
 /// Checks the name of a role, or of a token that stands for no certificate.
 pub(crate) fn name(field: &str, name: String) -> Result<String, Problem> {
     let hint = || format!("give 1 to {NAME_BYTES} letters, digits and, except first, - _ . @");

@@ -2,8 +2,8 @@
 
 use crate::problem::Problem;
 use axum::http::Uri;
-pub(crate) use copycat_api::tokens::{Issuer, Issuers};
-use copycat_protocol::access::{self, CLAIM_BYTES};
+pub(crate) use copycat_api::tokens::{Issuer, Issuers, SignIn};
+use copycat_protocol::access::{self, CLAIM_BYTES, IssuerOptions};
 use serde::Deserialize;
 use serde_json::Value;
 use std::net::IpAddr;
@@ -21,6 +21,11 @@ pub(crate) struct NewIssuer {
     /// Its public keys as a JWK Set, for an issuer that the servers cannot reach.
     #[schema(value_type = Option<Object>)]
     pub(crate) jwks: Option<Value>,
+    /// The claim with the name of the person, such as `email`. It becomes the author of changes.
+    name_claim: Option<String>,
+    /// Whether the dashboard offers the issuer's own login, with `audience` as the client's id.
+    #[serde(default)]
+    sign_in: bool,
 }
 
 /// Returns whether keys from a URL cannot be changed on their way.
@@ -33,9 +38,13 @@ fn is_safe(url: &str) -> bool {
 }
 
 impl NewIssuer {
-    pub(crate) fn checked(self, keys: Option<Vec<String>>) -> Result<access::NewIssuer, Problem> {
-        let Self { url, audience, .. } = self;
-        for (field, text) in [("url", &url), ("audience", &audience)] {
+    pub(crate) fn checked(
+        self,
+        keys: Option<Vec<String>>,
+    ) -> Result<(access::NewIssuer, IssuerOptions), Problem> {
+        let Self { url, audience, name_claim, sign_in, .. } = self;
+        let claim = name_claim.as_ref().map(|claim| ("name_claim", claim));
+        for (field, text) in [("url", &url), ("audience", &audience)].into_iter().chain(claim) {
             let has_space = text.contains(|c: char| c.is_whitespace() || c.is_control());
             if has_space || !(1..=CLAIM_BYTES).contains(&text.len()) {
                 let why = format!("give 1 to {CLAIM_BYTES} bytes without white space");
@@ -47,6 +56,10 @@ impl NewIssuer {
                 "keys are fetched only from https://HOST[/PATH]: give such a URL, or the keys";
             return Err(Problem::bad_request("url", why));
         }
-        Ok(access::NewIssuer { url, audience, keys })
+        if sign_in && !is_safe(&url) {
+            return Err(Problem::bad_request("url", "people sign in only at https://HOST[/PATH]"));
+        }
+        let options = IssuerOptions { name_claim, has_sign_in: sign_in };
+        Ok((access::NewIssuer { url, audience, keys }, options))
     }
 }

@@ -69,6 +69,7 @@ pub(crate) fn listed_session(view: &SessionView) -> Session<'_> {
         queue_depth: info.queued,
         server: Some(info.server).filter(|&server| server != 0),
         principal: None,
+        person: None,
         locks: None,
         ephemeral_keys: None,
         more: None,

@@ -14,19 +14,20 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, header};
 use axum::response::Response;
 use copycat_protocol::Refusal;
-use copycat_protocol::access::{AccessError, Bearer, ClusterRight};
+use copycat_protocol::access::{AccessError, Bearer, ClusterRight, JwtFault};
 use copycat_protocol::limits::Limit;
 use std::sync::Arc;
 
-/// In a response, the id of the caller's token. In a request, the id that it must have: sessions
-/// and idempotency keys belong to a token, so a client with a new secret must know that it is one
-/// of the same token.
+/// In a response, the owner of the caller's sessions and idempotency keys: its token, or the
+/// subject of its JWT. In a request, the owner that it must have, since a client that retries with
+/// a new secret or JWT must know that its earlier attempts are recognised.
 const TOKEN_ID: HeaderName = HeaderName::from_static("copycat-token-id");
 
-/// Names the caller's token.
+/// Names the owner of the caller's sessions and idempotency keys.
 pub(super) fn name_token(exchange: &Exchange<'_>, response: &mut Response) {
     if let Some(token) = exchange.token.get() {
-        response.headers_mut().insert(TOKEN_ID, crate::header_values::number(token.id));
+        let id = exchange.api.app.node.owner_id(token);
+        response.headers_mut().insert(TOKEN_ID, crate::header_values::number(id));
     }
 }
 
@@ -45,21 +46,38 @@ pub(super) async fn authorize(
     let node = &exchange.api.app.node;
     let secret = secret(request.headers());
     let is_anonymous = secret.is_none() && node.audit().is_none() && node.is_open();
-    if exchange.is_api() && !is_anonymous {
+    let is_public = exchange.route.is_some_and(|route| route.needs == Needs::Nothing);
+    if exchange.is_api() && !is_public && !is_anonymous {
         let (token, verdict) = Box::pin(admit(exchange, secret)).await;
         if let Some(token) = &token {
             exchange.token.get_or_init(|| token.clone());
         }
-        verdict.map_err(Problem::of_query)?;
+        verdict.map_err(|refusal| refused(refusal, secret))?;
         let expected = params::number_in(request.headers(), "Copycat-Token-Id")?;
-        if expected.zip(token.as_ref()).is_some_and(|(id, token)| id != token.id) {
+        // The id of a token is from before feature level 9, and what it owned goes on with it.
+        let is_same = |id: u64, token: &Bearer| id == token.id || id == node.owner_id(token);
+        if expected.zip(token.as_ref()).is_some_and(|(id, token)| !is_same(id, token)) {
             let problem = Problem::of_query(Refusal::Access(AccessError::BadToken));
-            return Err(problem.about("this is another token than Copycat-Token-Id names"));
+            return Err(
+                problem.about("this is another token or subject than Copycat-Token-Id names")
+            );
         }
         let app = acting(exchange, token).map_err(Problem::of_query)?;
         request.extensions_mut().insert(Acting(app));
     }
     Ok(())
+}
+
+/// Describes a refusal of a caller. A JWT that matches no token is genuine, and its `sub` is what
+/// an administrator needs to bind one.
+fn refused(refusal: Refusal, secret: Option<&str>) -> Problem {
+    const UNBOUND: AccessError = AccessError::BadJwt(JwtFault::Unbound);
+    let is_unbound = refusal == Refusal::Access(UNBOUND);
+    let problem = Problem::of_query(refusal);
+    match secret.filter(|_| is_unbound).and_then(copycat_server::node::subject_of) {
+        Some(subject) => problem.about(format!("{UNBOUND}; its sub is {subject:?}")),
+        None => problem,
+    }
 }
 
 fn acting(exchange: &Exchange<'_>, token: Option<Bearer>) -> Result<Shared, Refusal> {

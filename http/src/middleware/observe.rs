@@ -147,7 +147,7 @@ impl App {
     /// Counts a request for its caller, and a read for the keys in its URL. Handlers count others.
     fn sample(&self, request: &Exchange<'_>) {
         let samples = &self.meter.samples;
-        let token = request.token.get().map(|it| &**it);
+        let token = request.token.get();
         samples.count_caller(token, &request.client.address, request.is_command());
         let uri = &request.uri;
         let path = request.uri.path();

@@ -48,9 +48,10 @@ const ABOUT: &str = "You can send any request to any server. A request that chan
                      has been lost since. The response to a session's command has \
                      `Copycat-Event-Index`, the index of the last event that the session got \
                      before it.\n\n\
-                     Sessions and idempotency keys belong to a token, whose id a response names in \
-                     `Copycat-Token-Id`. Send that header when you retry with a new secret or JWT: \
-                     the request gets 401 if it would act as another token.\n\n\
+                     Sessions and idempotency keys belong to a token, or to the issuer and `sub` \
+                     of a JWT. A response names that owner in `Copycat-Token-Id`. Send that header \
+                     when you retry with a new secret or JWT: the request gets 401 if it would \
+                     have another owner.\n\n\
                      If a parameter or `Accept` can select other response types, the OpenAPI \
                      document lists them in `x-alternatives`. A browser's `EventSource` stops \
                      reconnecting after an error status. A request for an event stream with \

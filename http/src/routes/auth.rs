@@ -100,7 +100,7 @@ pub(crate) async fn switch(Acting(app): Acting, request: Request) -> Answered {
 
 pub(crate) async fn own(Acting(app): Acting, uri: Uri) -> Answered {
     let (access, time) = table(&app, &uri)?;
-    found(&app, shapes::Principal::new(&access, app.token.as_deref(), time, app.tape.time_lags()))
+    found(&app, shapes::Principal::new(&access, app.token.as_ref(), time, app.tape.time_lags()))
 }
 
 pub(crate) async fn roles(Acting(app): Acting, uri: Uri) -> Answered {

@@ -3,6 +3,7 @@
 use super::auth::{Answered, change, delete, found, name_in_path, table};
 use super::cluster::read;
 use super::{Acting, App, stamped};
+use crate::extract::params::Params;
 use crate::json::{self, Object, issuers as shapes};
 use crate::problem::Problem;
 use axum::extract::Request;
@@ -19,6 +20,12 @@ pub(crate) async fn list(Acting(app): Acting, uri: Uri) -> Answered {
     found(&app, Ok(shapes::Issuers { issuers }))
 }
 
+/// Anybody may ask this, so it costs the leader nothing, and works without one.
+pub(crate) async fn sign_in(Acting(app): Acting, uri: Uri) -> Answered {
+    Params::parse(uri.query(), &[])?;
+    Ok(json::response(StatusCode::OK, &shapes::SignIn::from(&*app.node.table().0)))
+}
+
 pub(crate) async fn one(Acting(app): Acting, uri: Uri) -> Answered {
     let (access, _) = table(&app, &uri)?;
     let name = name_in_path("issuer", &uri)?;
@@ -31,16 +38,17 @@ pub(crate) async fn put(Acting(app): Acting, request: Request) -> Answered {
     let (timeout, Object(new)) = read::<Object<shapes::NewIssuer>>(&app, request).await?;
     let name = name_in_path("issuer", &uri)?;
     let keys = new.jwks.as_ref().map(copycat_server::node::public_keys).transpose();
-    let new = new.checked(keys.map_err(|why| Problem::bad_request("jwks", why))?)?;
+    let (new, options) = new.checked(keys.map_err(|why| Problem::bad_request("jwks", why))?)?;
     app.note(|subjects| {
         subjects.add("url", new.url.as_bytes());
         subjects.add("audience", new.audience.as_bytes());
     });
-    let reply = change(&app, AccessChange::PutIssuer(name.clone(), new.clone()), timeout).await?;
+    let put = AccessChange::put_issuer(name.clone(), new.clone(), options.clone());
+    let reply = change(&app, put, timeout).await?;
     app.node.await_keys(&name).await;
     // Without a leader, this server may not know its own change yet.
     let known = app.node.table().0.issuer(&name).filter(|it| it.index >= reply.index).cloned();
-    let issuer = known.unwrap_or_else(|| Issuer::new(new, None, reply.index).into());
+    let issuer = known.unwrap_or_else(|| Issuer::new(new, options, None, reply.index).into());
     Ok(stamped(json::response(StatusCode::OK, &shown(&app, &name, &issuer)), &reply))
 }
 

@@ -9,6 +9,7 @@ use copycat_protocol::locks::{HolderState, LockHolder, LockMode, LockState, Lock
 use copycat_protocol::store::{Answer, Query};
 use copycat_protocol::{Consistency, Read, Refusal, Reply};
 use copycat_server::Keys;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Time within which an answer must be described. Otherwise it is sent without names and values.
@@ -36,6 +37,25 @@ async fn read_lock(app: &App, lock: &[u8], index: u64) -> Option<LockState> {
         Answer::LockState { lock, .. } => lock,
         _ => None,
     }
+}
+
+/// The names of people by their sessions.
+pub(super) type People = BTreeMap<u64, String>;
+
+/// Returns the people who hold some locks or wait for them, as of an index or later.
+pub(super) async fn people(app: &App, locks: &[LockState], index: u64) -> Result<People, Problem> {
+    let has_names = app.token.is_some()
+        && app.node.table().0.issuers().any(|(_, issuer)| issuer.options.name_claim.is_some());
+    if !has_names {
+        return Ok(People::new());
+    }
+    let holders = locks.iter().flat_map(|lock| &lock.holders).map(|holder| holder.session);
+    let waiters = locks.iter().flat_map(|lock| &lock.queue).map(|waiter| waiter.session);
+    let sessions = Vec::from_iter(holders.chain(waiters));
+    let read = Read { consistency: Consistency::Sequential, index, timeout: DESCRIPTION };
+    let owners = app.keys()?.owners(sessions.clone(), read).await.unwrap_or_default();
+    let named = sessions.into_iter().zip(owners);
+    Ok(named.filter_map(|(session, owner)| Some((session, owner.person?))).collect())
 }
 
 /// Reads enough of a lock to tell whether a fencing token holds it.

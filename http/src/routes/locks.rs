@@ -1,7 +1,7 @@
 //! `/v1/locks`: locks, their holders and their queues.
 
 use super::list_stream::{self, Part};
-use super::lock_holders::{for_token, lock_not_found, stale};
+use super::lock_holders::{People, for_token, lock_not_found, people, stale};
 use super::paging::{self, Page};
 use super::submit::{at, internal, submit};
 use super::{Acting, App, key_response, key_wait, sessions, stamped};
@@ -146,8 +146,23 @@ pub(crate) async fn dismiss(
     Ok(stamped(json::response(StatusCode::OK, &body), &answer))
 }
 
-/// A page of locks, and the name after which the next one begins.
-type States = (Vec<LockState>, Option<Vec<u8>>);
+/// A page of locks.
+struct States {
+    locks: Vec<LockState>,
+    people: People,
+    /// The name after which the next page begins.
+    next: Option<Vec<u8>>,
+}
+
+impl States {
+    fn items(&self) -> impl Iterator<Item = json::Lock<'_>> {
+        self.locks.iter().map(|lock| json::Lock::listed(lock).with_people(&self.people))
+    }
+
+    fn part(&self) -> Part<Option<Vec<u8>>> {
+        Part::of(self.items(), self.next.clone().map(Some))
+    }
+}
 
 async fn states(
     app: &App,
@@ -157,7 +172,10 @@ async fn states(
 ) -> Result<Reply<States>, Problem> {
     let reply = app.keys()?.query(Query::LockStates { after, limit }, read).await;
     match reply.map_err(Problem::of_query)?.split() {
-        (Answer::LockStates { locks, next }, from) => Ok(from.with((locks, next))),
+        (Answer::LockStates { locks, next }, from) => {
+            let people = people(app, &locks, from.index).await?;
+            Ok(from.with(States { locks, people, next }))
+        }
         _ => Err(Problem::internal()),
     }
 }
@@ -169,24 +187,20 @@ pub(crate) async fn list(
 ) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), LIST)?;
     let page = Page::parse(&params, &headers)?;
-    let ((locks, next), from) =
-        states(&app, page.after.clone(), page.limit, page.read).await?.split();
-    if paging::is_whole(&params) && next.is_some() {
-        let part =
-            |(locks, next): States| Part::of(locks.iter().map(json::Lock::listed), next.map(Some));
+    let (found, from) = states(&app, page.after.clone(), page.limit, page.read).await?.split();
+    if paging::is_whole(&params) && found.next.is_some() {
         let shared = app.clone();
         let read = paging::after(page.read, from.index);
         let empty = json::Locks { locks: Vec::new(), next: None, index: from.index };
-        let first = Some(part((locks, next)));
+        let first = Some(found.part());
         let response = list_stream::document(&app, &empty, page.after, first, move |after| {
             let app = shared.clone();
-            async move { Ok(part(states(&app, after, page.limit, read).await?.output)) }
+            async move { Ok(states(&app, after, page.limit, read).await?.output.part()) }
         });
         return Ok(stamped(response, &from));
     }
-    let locks = locks.iter().map(json::Lock::listed).collect();
-    let body =
-        json::Locks { locks, next: next.map(|name| cursor::encode(&name)), index: from.index };
+    let next = found.next.as_ref().map(|name| cursor::encode(name));
+    let body = json::Locks { locks: found.items().collect(), next, index: from.index };
     let mut response = json::response(StatusCode::OK, &body);
     page.link(&mut response, PATH, &params, body.next.as_deref(), from.index)?;
     Ok(stamped(response, &from))
@@ -210,7 +224,7 @@ pub(crate) async fn one(
     let query = Query::LockState { lock, most: u64::MAX };
     let (output, from) = app.keys()?.query(query, read).await.map_err(Problem::of_query)?.split();
     match output {
-        Answer::LockState { lock: Some(lock), changed } => Ok(found(&lock, changed, &from)),
+        Answer::LockState { lock: Some(lock), changed } => found(&app, &lock, changed, &from).await,
         Answer::LockState { lock: None, .. } => Ok(missing(&from)),
         _ => Err(Problem::internal()),
     }
@@ -234,7 +248,7 @@ async fn watch(
     let is_known = after.is_some() && !changed;
     let mut response = match lock {
         Some(_) if is_known => key_response::not_modified(Some(version), &from),
-        Some(lock) => found(&lock, version, &from),
+        Some(lock) => found(app, &lock, version, &from).await?,
         None if is_known => key_response::not_modified(None, &from),
         None => missing(&from),
     };
@@ -242,11 +256,17 @@ async fn watch(
     Ok(response)
 }
 
-fn found(lock: &LockState, version: u64, from: &Reply<()>) -> Response {
-    let body = json::Lock::new(lock, version, from.index);
+async fn found(
+    app: &App,
+    lock: &LockState,
+    version: u64,
+    from: &Reply<()>,
+) -> Result<Response, Problem> {
+    let people = Box::pin(people(app, std::slice::from_ref(lock), from.index)).await?;
+    let body = json::Lock::new(lock, version, from.index).with_people(&people);
     let mut response = json::response(StatusCode::OK, &body);
     response.headers_mut().insert(header::ETAG, etag(version));
-    stamped(response, from)
+    Ok(stamped(response, from))
 }
 
 fn missing(from: &Reply<()>) -> Response {

@@ -126,25 +126,42 @@ fn session_timeout(field: &str, given: Option<&str>) -> Result<Duration, Problem
     }
 }
 
-/// Returns the name of each session's token, or nothing while tokens are off.
+/// The names of the token and the person that have registered a session.
+#[derive(Clone, Default)]
+struct Names {
+    token: Option<String>,
+    person: Option<String>,
+}
+
+impl Names {
+    fn add_to(self, session: json::Session<'_>) -> json::Session<'_> {
+        session.of(self.token, self.person)
+    }
+}
+
+/// Returns the names for each session, or nothing while tokens are off.
 async fn principals(
     app: &App,
     sessions: &[SessionView],
     read: Read,
-) -> Result<Vec<Option<String>>, Problem> {
+) -> Result<Vec<Names>, Problem> {
     if app.token.is_none() || !app.has_keys() {
         return Ok(Vec::new());
     }
     let owners = app.keys()?.owners(sessions.iter().map(|s| s.info.session).collect(), read).await;
     let owners = owners.map_err(Problem::of_query)?;
     let (access, _) = app.node.table();
-    Ok(owners.into_iter().map(|id| Some(access.token(id)?.name.to_string())).collect())
+    let names = owners.into_iter().map(|owner| Names {
+        token: access.token(owner.token).map(|token| token.name.to_string()),
+        person: owner.person,
+    });
+    Ok(names.collect())
 }
 
 /// A page of sessions with the names of their tokens.
 struct Named {
     page: SessionPage,
-    names: Vec<Option<String>>,
+    names: Vec<Names>,
 }
 
 impl Named {
@@ -157,7 +174,10 @@ impl Named {
 
     fn items(&self) -> impl Iterator<Item = json::Session<'_>> {
         let mut names = self.names.iter().cloned();
-        self.page.sessions.iter().map(move |it| json::listed_session(it).of(names.next().flatten()))
+        self.page
+            .sessions
+            .iter()
+            .map(move |it| names.next().unwrap_or_default().add_to(json::listed_session(it)))
     }
 
     fn part(&self) -> Part<u64> {
@@ -205,11 +225,9 @@ pub(crate) async fn one(
     let read = Params::parse(uri.query(), READ)?.read(&headers)?;
     let answer = app.session(in_path(&uri)?, read).await.map_err(Problem::of_query)?;
     let found = std::slice::from_ref(&answer.output);
-    let name = principals(&app, found, paging::after(read, answer.index)).await?.pop().flatten();
-    Ok(stamped(
-        json::response(StatusCode::OK, &json::whole_session(&answer.output).of(name)),
-        &answer,
-    ))
+    let names = principals(&app, found, paging::after(read, answer.index)).await?.pop();
+    let body = names.unwrap_or_default().add_to(json::whole_session(&answer.output));
+    Ok(stamped(json::response(StatusCode::OK, &body), &answer))
 }
 
 /// Returns the session in the path and the timeout, for requests that may be repeated freely and so

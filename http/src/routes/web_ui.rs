@@ -78,14 +78,14 @@ pub(super) fn home(app: &Shared, headers: &HeaderMap) -> Response {
     };
     let others = others(app);
     let page = String::from_utf8_lossy(plain).replace(MEMBERS, &[MEMBERS, &others].concat());
-    send(&others, &Asset::new(kind, page.into()), headers)
+    send(&(others + &issuers(app)), &Asset::new(kind, page.into()), headers)
 }
 
 /// Returns a file below `/ui/`.
 pub(super) fn file(app: &Shared, method: &Method, path: &str, headers: &HeaderMap) -> Response {
     match path.strip_prefix(PATH).and_then(|path| ASSETS.get(path)) {
         Some(_) if !method.is_safe() => Problem::method_not_allowed().into_response(),
-        Some(asset) => send(&others(app), asset, headers),
+        Some(asset) => send(&(others(app) + &issuers(app)), asset, headers),
         None => Problem::no_such_endpoint().into_response(),
     }
 }
@@ -138,12 +138,28 @@ fn send(others: &str, asset: &Asset, headers: &HeaderMap) -> Response {
     response
 }
 
+/// Returns whether a host with its port can stand in a policy without changing its meaning.
+fn is_plain(address: &str) -> bool {
+    address.bytes().all(|b| b.is_ascii_alphanumeric() || b".-:[]".contains(&b))
+}
+
+/// Returns the origins of the issuers at which people sign in, each after a space.
+fn issuers(app: &Shared) -> String {
+    let (access, _) = app.node.table();
+    let offered = access.issuers().filter(|(_, issuer)| issuer.options.has_sign_in);
+    let origins = offered.filter_map(|(_, issuer)| {
+        let uri: axum::http::Uri = issuer.url.parse().ok()?;
+        let address = uri.authority().filter(|address| is_plain(address.as_str()))?;
+        Some(format!(" {}://{address}", uri.scheme_str()?))
+    });
+    origins.collect()
+}
+
 /// Returns the members' origins, each after a space.
 fn others(app: &Shared) -> String {
     let mut others = String::new();
     for http in app.node.cluster().members.iter().filter_map(|member| member.http.as_deref()) {
-        let plain = |b: u8| b.is_ascii_alphanumeric() || b".-:[]".contains(&b);
-        if http.bytes().all(plain) {
+        if is_plain(http) {
             others.push_str(&format!(" {}://{http}", app.config.scheme()));
         }
     }

@@ -146,7 +146,8 @@ mod tests {
     fn only_pages_are_open_to_all() {
         for route in Table::new(true).routes() {
             let is_api = copycat_listener::guard::is_api(route.path);
-            assert_eq!(route.needs == Needs::Nothing, !is_api, "{}", route.path);
+            let is_public = !is_api || route.path == "/v1/auth/sign-in";
+            assert_eq!(route.needs == Needs::Nothing, is_public, "{}", route.path);
         }
     }
 }

@@ -129,7 +129,11 @@ impl Replay {
         let is_new = sequence == 0 || self.sequences.get(&session).is_none_or(|&it| it < sequence);
         if is_orphan && is_new && operation(&entry).is_some() {
             self.sequences.insert(session, sequence);
-            self.apply(EntryRef { session: 0, sequence: MEMBER, ..entry })?;
+            self.apply(EntryRef {
+                session: 0,
+                sequence: MEMBER,
+                ..crate::engine::machine::plain(&entry)
+            })?;
         }
         Ok(())
     }
@@ -138,7 +142,7 @@ impl Replay {
     fn mark_keys_of(&mut self, index: Index) -> Result<(), String> {
         let marking = self.log.damaged(index).find_map(|data| {
             let of_kind = |kind| operation(&self.entry(index, kind, data.clone()).borrow());
-            let commands = [Kind::KeyedCommand, Kind::Command].map(of_kind);
+            let commands = [Kind::ByJwt, Kind::KeyedCommand, Kind::Command].map(of_kind);
             commands.into_iter().flatten().find_map(|entry| salvage::marking(&entry, index))
         });
         let Some((keys, command)) = marking else { return Ok(()) };

@@ -1,6 +1,7 @@
 //! `copycat locks`
 
 use super::cluster::{cell, columns, optional_cell};
+use super::sessions::session_name;
 use crate::cli::http::client::{Call, Client, number, segment};
 use crate::cli::http::encoded::HasName;
 use crate::cli::http::received::Received;
@@ -87,7 +88,7 @@ fn rows(lock: &Lock<'_>) -> Vec<[String; 7]> {
             cell(it.session),
             mode(&it.mode, it.permits),
             cell(it.token),
-            optional_cell(it.name.as_ref()),
+            session_name(it.name.as_deref(), it.person.as_deref()),
             items::value(it).unwrap_or_else(none),
         ]
     });
@@ -110,7 +111,7 @@ fn rows(lock: &Lock<'_>) -> Vec<[String; 7]> {
             cell(it.session),
             mode,
             none(),
-            optional_cell(it.name.as_ref()),
+            session_name(it.name.as_deref(), it.person.as_deref()),
             none(),
         ]
     });

@@ -131,10 +131,18 @@ impl List {
                 seconds(s.keep_alive_age_ms),
                 s.sequence,
                 s.queue_depth,
-                shown(&s.name)
+                session_name(Some(&s.name), s.person.as_deref())
             );
         }
         out::line(text)
+    }
+}
+
+/// Returns the name of a session, followed by the person who has registered it.
+pub(super) fn session_name(name: Option<&str>, person: Option<&str>) -> String {
+    match person {
+        Some(person) => shown(format!("{} by {person}", name.unwrap_or_default()).trim_start()),
+        None => name.map_or_else(|| optional_cell(name), shown),
     }
 }
 
@@ -180,7 +188,7 @@ impl One {
         self.target.print(&view, |view| {
             let rows = [
                 ("session", view.session.to_string()),
-                ("name", shown(&view.name)),
+                ("name", session_name(Some(&view.name), view.person.as_deref())),
                 ("timeout", seconds(view.timeout_ms)),
                 ("kept alive", format!("{} ago", seconds(view.keep_alive_age_ms))),
                 ("at server", optional_cell(view.server)),

@@ -434,7 +434,7 @@ fn new_executor(machine_type: &MachineType, raft: &Raft) -> Box<dyn Replica> {
 
 /// Returns whether an applied entry may have kept a session alive.
 fn renews_sessions(entry: &EntryRef<'_>, sessions: &Sessions) -> bool {
-    match Kind::from_byte(entry.kind) {
+    match Kind::from_byte(crate::machine::plain(entry).kind) {
         Some(Kind::KeepAlive | Kind::Register | Kind::Initialize) => true,
         _ => sessions.renewed_by == entry.index,
     }

@@ -6,11 +6,13 @@
 use super::Applier;
 use crate::fatal::Fatal;
 use crate::machine::Applied;
+use crate::machine::plain;
 use crate::message::WireEntry;
 use crate::output::Unserved;
 use crate::raft::Raft;
 use crate::sessions::Answer;
-use copycat_protocol::access::{ANONYMOUS, MEMBER};
+use copycat_protocol::access::{ANONYMOUS, JwtCaller, MEMBER};
+use copycat_protocol::format::JwtEntry;
 use copycat_protocol::limits::Limit;
 use copycat_protocol::{
     CompactionMode, Index, Kind, Now, Outcome, Payload, Refusal, Reply, RequestId, SessionId, Term,
@@ -30,6 +32,15 @@ pub(crate) struct Proposal {
     /// The sequence number in the session. Without a session, the caller's token.
     pub(crate) sequence: u64,
     pub(crate) data: Payload,
+}
+
+impl Proposal {
+    /// Names the caller of a command or a registration, if it has a JWT.
+    pub(crate) fn by(self, jwt: Option<&JwtCaller>) -> Self {
+        let Some(jwt) = jwt else { return self };
+        let data = JwtEntry::encode(self.kind, jwt, &self.data).into();
+        Self { kind: Kind::ByJwt, data, ..self }
+    }
 }
 
 /// A request that waits for an entry.
@@ -108,7 +119,7 @@ pub(crate) fn reply_with(raft: &mut Raft, id: RequestId, answer: Answer) {
         }
         Outcome::Overloaded => {
             let entry = raft.log.get(index).ok().flatten();
-            let is_numbered = entry.is_some_and(|entry| entry.kind == Kind::Command as u8);
+            let is_numbered = entry.is_some_and(|entry| plain(&entry).kind == Kind::Command as u8);
             let limit = if is_numbered { Limit::SessionAnswerBytes } else { Limit::KeyBytes };
             Refusal::Overloaded(Some(limit))
         }

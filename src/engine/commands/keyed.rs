@@ -9,7 +9,8 @@ use crate::resources::Resources;
 use crate::sessions::key_shares::Usage;
 use crate::sessions::sequencing::Logged;
 use crate::sessions::{Pool, RetryCheck, SessionError, Sessions, memory};
-use copycat_protocol::{Kind, Refusal, RequestId, Settings};
+use copycat_protocol::access::ForwardedCaller;
+use copycat_protocol::{Refusal, RequestId, Settings, Submit};
 
 /// More than the size of the key and the answer of a registration, in bytes.
 const REGISTRATION: u64 = 512;
@@ -21,6 +22,7 @@ pub(super) struct Key {
     pub(super) hash: u64,
     /// The expected size of its answer.
     pub(super) answer_bytes: u64,
+    pub(super) pool: Pool,
 }
 
 /// Returns the maximum number of idempotency keys in a pool, and their maximum size in bytes.
@@ -70,9 +72,7 @@ impl Submitter<'_> {
             self.applier.await_entry(self.raft, id, logged.index, 0);
             return Ok(());
         }
-        let pool =
-            if proposal.kind == Kind::Register { Pool::Registrations } else { Pool::Commands };
-        if let Err(refusal) = self.check_key_limits(pool, &key.name, time) {
+        if let Err(refusal) = self.check_key_limits(key.pool, &key.name, time) {
             return self.decline(id, refusal);
         }
         let end = time.saturating_add(self.window_ms());
@@ -81,6 +81,28 @@ impl Submitter<'_> {
             self.commands.sequencing.log_key(key.name, logged, key.answer_bytes);
         }
         Ok(())
+    }
+
+    /// Returns whether a key is applied or in the log, and has not expired.
+    pub(super) fn knows_key(&self, key: &str, time: u64) -> bool {
+        self.sessions().keys.has(key, time)
+            || self.commands.sequencing.key(key).is_some_and(|logged| logged.end > time)
+    }
+
+    /// Lets the key of a JWT's subject be that of its token, if the cluster knows it as such. The
+    /// first attempt then came before feature level 9, and its retry must not take effect again.
+    pub(super) fn keep_key_of_token(&self, submit: &mut Submit, time: u64) {
+        if submit.signer().subject().is_none() {
+            return;
+        }
+        let token = ForwardedCaller::from(submit.signer().token);
+        if let Some(key) = submit.key_mut()
+            && let Some(earlier) = key.split_once(' ').map(|(_, own)| token.scoped(own))
+            && self.knows_key(&earlier, time)
+            && !self.knows_key(key, time)
+        {
+            *key = earlier;
+        }
     }
 
     /// Refuses a new key if its pool is full. Evicting another could apply a command twice.

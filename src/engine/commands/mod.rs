@@ -29,12 +29,12 @@ use crate::repair::KnownDamage;
 use crate::resources::Resources;
 use crate::sessions::sequencing::Sequencing;
 use crate::sessions::{
-    EndReason, KeepAlive, Keyed, Outcome, Register, SessionError, Sessions, Submit, Unregister,
-    hash, hash_of,
+    EndReason, KeepAlive, Keyed, Outcome, Pool, Register, SessionError, Sessions, Submit,
+    Unregister, hash, hash_of,
 };
-use copycat_protocol::format::legacy;
+use copycat_protocol::format::{Feature, legacy};
 use copycat_protocol::limits::Limit;
-use copycat_protocol::{Index, Kind, Now, OLDEST_LEVEL, Refusal, RequestId, Setting, encode};
+use copycat_protocol::{Index, Kind, Now, Refusal, RequestId, Setting, encode};
 use keyed::Key;
 use std::time::Duration;
 
@@ -113,7 +113,7 @@ impl Submitter<'_> {
     pub(crate) fn submit(
         &mut self,
         id: RequestId,
-        submit: Submit,
+        mut submit: Submit,
         checked: Checked,
     ) -> Result<(), Fatal> {
         if submit.lacks_session() {
@@ -132,6 +132,7 @@ impl Submitter<'_> {
             Submit::Command { operation, .. } => self.applier.machine_type().traits(operation),
             _ => None,
         };
+        self.keep_key_of_token(&mut submit, time);
         let is_repeat = self.is_repeat(submit.inner(), time);
         if let Err(why) = self.check_load(submit.inner(), traits, is_repeat) {
             return self.decline(id, why);
@@ -145,7 +146,7 @@ impl Submitter<'_> {
         {
             return self.decline_as_leader(id, submit, checked, Refusal::Access(error));
         }
-        let mode = match self.check_format(submit.inner(), traits) {
+        let mode = match self.check_format(&submit, traits) {
             Ok(mode) => mode,
             Err(why) => return self.decline(id, why),
         };
@@ -232,8 +233,7 @@ impl Submitter<'_> {
                 *sequence < self.next_sequence(*session) || !self.sessions().is_open(*session)
             }
             Submit::Command { key: Some(key), .. } | Submit::Register { key: Some(key), .. } => {
-                self.sessions().keys.has(key, time)
-                    || self.commands.sequencing.key(key).is_some_and(|logged| logged.end > time)
+                self.knows_key(key, time)
             }
             _ => false,
         }
@@ -286,7 +286,10 @@ impl Submitter<'_> {
 
     /// Checks that all members can read a submission. Returns the compaction mode of its entry.
     fn check_format(&self, submit: &Submit, traits: Option<Traits>) -> Result<u8, Refusal> {
-        match submit {
+        if submit.signer().jwt.is_some() {
+            self.raft.configuration().require_level(Feature::People.level())?;
+        }
+        match submit.inner() {
             // The server that accepted the command has checked it, too, but it may run another
             // version, or not be a server at all. The mode follows from the operation, whatever the
             // sender claims.
@@ -296,7 +299,7 @@ impl Submitter<'_> {
                 Ok(mode as u8)
             }
             Submit::Access(change) if change.is_valid() => {
-                self.raft.configuration().require_level(OLDEST_LEVEL)?;
+                self.raft.configuration().require_level(change.level())?;
                 Ok(SESSION_MODE)
             }
             Submit::Access(_) | Submit::By(..) => Err(Refusal::Malformed),
@@ -309,12 +312,15 @@ impl Submitter<'_> {
     /// Appends a submission that has passed all checks, unless it is a repeat or must wait.
     fn accept(&mut self, id: RequestId, submit: Submit, mode: u8) -> Result<(), Fatal> {
         // An entry without a session has its token in the place of the sequence number.
-        let token = if submit.session() == 0 { submit.token() } else { 0 };
+        let signer = submit.signer().clone();
+        let token = if submit.session() == 0 { signer.token } else { 0 };
         let proposal =
             |kind, session, data| Proposal { kind, mode, session, sequence: token, data };
+        let with_caller =
+            |kind, session, data| proposal(kind, session, data).by(signer.jwt.as_deref());
         match submit.into_inner() {
             Submit::Command { operation, session, sequence: 0, key: None, .. } => {
-                self.propose(id, proposal(Kind::Command, session, operation))
+                self.propose(id, with_caller(Kind::Command, session, operation))
             }
             Submit::Command { operation, session, sequence: 0, key: Some(name), .. } => {
                 let steps =
@@ -323,17 +329,20 @@ impl Submitter<'_> {
                     name: name.clone(),
                     hash: hash(session, &operation),
                     answer_bytes: steps.min(ANSWER_KIB) * 1024,
+                    pool: Pool::Commands,
                 };
                 let keyed =
                     Keyed { key: name, operation: operation.into(), window_ms: self.window_ms() };
                 self.submit_keyed(
                     id,
                     key,
-                    proposal(Kind::KeyedCommand, session, keyed.encode().into()),
+                    with_caller(Kind::KeyedCommand, session, keyed.encode().into()),
                 )
             }
-            Submit::Command { operation, session, sequence, key, .. } => self
-                .submit_numbered(id, Submit::Command { operation, mode, session, sequence, key }),
+            Submit::Command { operation, session, sequence, .. } => {
+                let command = Submit::Command { operation, mode, session, sequence, key: None };
+                self.submit_numbered(id, command.by(signer))
+            }
             Submit::Access(change) => {
                 let wall_ms = Some(self.now.wall).filter(|&wall| wall >= CLOCK_SET);
                 self.propose(id, proposal(Kind::Access, 0, change.into_entry(wall_ms).into()))
@@ -350,10 +359,11 @@ impl Submitter<'_> {
                     lock_delay_ms,
                 };
                 let hash = hash_of(&register);
-                let proposal = proposal(Kind::Register, 0, register.encode().into());
+                let proposal = with_caller(Kind::Register, 0, register.encode().into());
                 match register.key {
                     Some(name) => {
-                        self.submit_keyed(id, Key { name, hash, answer_bytes: 0 }, proposal)
+                        let key = Key { name, hash, answer_bytes: 0, pool: Pool::Registrations };
+                        self.submit_keyed(id, key, proposal)
                     }
                     None => self.propose(id, proposal),
                 }

@@ -14,7 +14,7 @@ const HOLD_TIMEOUTS: u32 = 2;
 
 impl Submitter<'_> {
     pub(super) fn submit_numbered(&mut self, id: RequestId, submit: Submit) -> Result<(), Fatal> {
-        let Submit::Command { session, sequence, ref operation, .. } = submit else {
+        let &Submit::Command { session, sequence, ref operation, .. } = submit.inner() else {
             return Ok(());
         };
         let hash = hash(session, operation);
@@ -83,9 +83,12 @@ impl Submitter<'_> {
     /// Appends the command whose turn it is, and the held commands that follow it.
     fn append_in_order(&mut self, requests: Vec<RequestId>, submit: Submit) -> Result<(), Fatal> {
         let mut next = Some((requests, submit));
-        while let Some((requests, Submit::Command { operation, mode, session, sequence, .. })) =
-            next
-        {
+        while let Some((requests, submit)) = next {
+            let jwt = submit.signer().jwt.clone();
+            let Submit::Command { operation, mode, session, sequence, .. } = submit.into_inner()
+            else {
+                break;
+            };
             if let Some(limit) = self.exceeded_limit(session) {
                 for id in requests {
                     self.raft.outbox.decline(id, Refusal::SessionBusy(Some(limit)));
@@ -94,7 +97,8 @@ impl Submitter<'_> {
             }
             let hash = hash(session, &operation);
             let proposal =
-                Proposal { kind: Kind::Command, mode, session, sequence, data: operation };
+                Proposal { kind: Kind::Command, mode, session, sequence, data: operation }
+                    .by(jwt.as_deref());
             if !self.applier.propose(self.raft, self.now, &requests, proposal)? {
                 break;
             }

@@ -78,14 +78,14 @@ impl Engine {
     }
 
     /// Works like [`query_now`](Self::query_now) for an encoded query of the machine by the caller
-    /// with this token, but returns the answer itself, beside a reply with an empty output.
+    /// with these tokens, but returns the answer itself, beside a reply with an empty output.
     pub fn answer_now<M: StateMachine>(
         &self,
         index: Index,
-        token: TokenId,
+        tokens: &[TokenId],
         query: &[u8],
     ) -> Option<(Reply, M::Answer)> {
-        self.queries.answer_now::<M>(&self.raft, &self.applier, index, token, query)
+        self.queries.answer_now::<M>(&self.raft, &self.applier, index, tokens, query)
     }
 
     /// Returns the state machine, if it is of this type and may answer a sequential query now.

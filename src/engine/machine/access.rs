@@ -1,18 +1,22 @@
 //! The replicated state of access control: roles and tokens, and the owners of sessions.
 //!
 //! # Invariants
-//! - An entry of a session acts with the token that registered the session. The leader logs it only
-//!   for that token, and ownership never changes.
-//! - An entry without a session has its token in the place of the sequence number.
+//! - A session belongs to the subject of the JWT that registered it, or else to the token. The
+//!   leader logs its entries only for that owner, and ownership never changes.
+//! - The entry of a caller with a JWT names that caller. Any other entry acts with the token of its
+//!   session. Without a session, it has its token in the place of the sequence number.
+//! - A session's events and grants follow the rights of all tokens that its commands have had.
 //! - A command is authorized by the table at its own index, so none takes effect behind the
 //!   revocation or the end of its token.
 
 use crate::sessions::Sessions;
 use copycat_protocol::access::AccessChange;
 use copycat_protocol::access::{
-    ANONYMOUS, Access, AccessError, ClusterRight, Need, Rights, Space, TokenId,
+    ANONYMOUS, Access, AccessError, ClusterRight, ForwardedCaller, JwtCaller, Need, Rights, Space,
+    TokenId,
 };
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
+use copycat_protocol::format::{JwtEntry, without_caller};
 use copycat_protocol::{Kind, SessionId};
 use copycat_storage::EntryRef;
 use imbl::OrdMap;
@@ -22,9 +26,19 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Principals {
     pub(super) access: Arc<Access>,
+    /// The token that has granted each session, and whose quota it counts against.
     owners: OrdMap<SessionId, TokenId>,
+    /// The callers of the sessions that were used with a JWT.
+    jwt_owners: OrdMap<SessionId, Arc<JwtCaller>>,
     /// The number of sessions of each token in `owners`.
     owned: OrdMap<TokenId, u64>,
+}
+
+/// Returns an entry as it would be for a caller without a JWT.
+#[must_use]
+pub fn plain<'a>(entry: &EntryRef<'a>) -> EntryRef<'a> {
+    let (kind, data) = without_caller(entry.kind, entry.data);
+    EntryRef { kind, data, ..*entry }
 }
 
 /// Returns the table after an entry that is applied at this log time, or `None` if the entry is no
@@ -50,15 +64,51 @@ impl Principals {
         self.owners.get(&session).copied().unwrap_or(ANONYMOUS)
     }
 
-    pub(super) fn add_session(&mut self, session: SessionId, token: TokenId) {
-        if token != ANONYMOUS {
-            self.owners.insert(session, token);
-            *self.owned.entry(token).or_default() += 1;
+    /// Returns the tokens by which a session gets events and grants.
+    pub(super) fn tokens_of(&self, session: SessionId) -> &[TokenId] {
+        match self.jwt_owners.get(&session) {
+            Some(jwt) => &jwt.tokens,
+            None => std::slice::from_ref(self.owners.get(&session).unwrap_or(&ANONYMOUS)),
         }
+    }
+
+    /// Returns the name of the person who has registered a session.
+    pub(super) fn person_of(&self, session: SessionId) -> Option<&str> {
+        self.jwt_owners.get(&session)?.person.as_deref()
+    }
+
+    pub(super) fn add_session(&mut self, session: SessionId, caller: &ForwardedCaller) {
+        if caller.token != ANONYMOUS {
+            self.owners.insert(session, caller.token);
+            *self.owned.entry(caller.token).or_default() += 1;
+        }
+        self.jwt_owners.extend(caller.jwt.clone().map(|jwt| (session, jwt)));
+    }
+
+    /// Adds the tokens of a command to those of its session. Returns the earlier ones, if that has
+    /// changed them.
+    pub(super) fn add_tokens(
+        &mut self,
+        session: SessionId,
+        tokens: &[TokenId],
+    ) -> Option<Vec<TokenId>> {
+        let before = self.tokens_of(session);
+        if includes(before, tokens) {
+            return None;
+        }
+        let before = before.to_vec();
+        let mut tokens = [&before, tokens].concat();
+        tokens.sort_unstable();
+        tokens.dedup();
+        let subject = self.jwt_owners.get(&session).and_then(|jwt| jwt.subject);
+        let person = self.person_of(session).map(String::from);
+        self.jwt_owners.insert(session, Arc::new(JwtCaller { tokens, subject, person }));
+        Some(before)
     }
 
     pub(super) fn remove_session(&mut self, session: SessionId) {
         let Some(token) = self.owners.remove(&session) else { return };
+        self.jwt_owners.remove(&session);
         if let Some(count @ 2..) = self.owned.remove(&token) {
             self.owned.insert(token, count - 1);
         }
@@ -71,24 +121,50 @@ impl Principals {
         }
     }
 
-    /// Returns the token that an entry acts with.
-    pub(super) fn token_of(&self, entry: &EntryRef<'_>) -> TokenId {
-        match entry.session {
-            _ if !self.access.is_enabled() => ANONYMOUS,
-            0 => entry.sequence,
-            session => self.owner(session),
+    /// Returns the caller of an entry, or `None` if the entry is malformed.
+    pub(super) fn caller_of(&self, entry: &EntryRef<'_>) -> Option<ForwardedCaller> {
+        if !self.access.is_enabled() {
+            return Some(ANONYMOUS.into());
         }
+        if let Some(by_jwt) = JwtEntry::split(entry.kind, entry.data) {
+            return Some(Arc::new(by_jwt.caller()?).into());
+        }
+        if entry.session == 0 {
+            return Some(entry.sequence.into());
+        }
+        // The keys that end with a session are deleted in the name of its person.
+        let is_end = entry.kind == Kind::Unregister as u8;
+        let jwt = is_end.then(|| self.jwt_owners.get(&entry.session).cloned()).flatten();
+        Some(ForwardedCaller { jwt, ..self.owner(entry.session).into() })
     }
 
-    /// Returns the caller with this token at a log time.
+    /// Returns a caller with its rights at a log time.
     pub(super) fn get<'a>(
         &'a self,
         sessions: &'a Sessions,
-        token: TokenId,
+        caller: &'a ForwardedCaller,
         time: u64,
     ) -> Result<Principal<'a>, AccessError> {
-        let rights = self.access.rights(token, time)?;
-        Ok(Principal { token, rights, all: self, sessions, is_logged: true })
+        let rights = self.access.rights_of(caller.tokens(), time)?;
+        Ok(Principal { caller, rights, all: self, sessions, is_logged: true })
+    }
+
+    /// Encodes all that needs feature level 8 or 9, if there is any. Nothing may follow it.
+    pub(super) fn save_identities(&self, to: &mut Encoder) {
+        let has_jwt_owners = !self.jwt_owners.is_empty();
+        self.access.save_identities(to, has_jwt_owners);
+        if has_jwt_owners {
+            to.put_all(self.jwt_owners.iter());
+        }
+    }
+
+    /// Reverses [`save_identities`](Self::save_identities).
+    pub(super) fn load_identities(&mut self, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
+        Arc::make_mut(&mut self.access).load_identities(from)?;
+        if !from.is_empty() {
+            self.jwt_owners = from.take_all(|owner: (SessionId, Arc<JwtCaller>)| owner)?;
+        }
+        Ok(())
     }
 
     pub(super) fn save(&self, to: &mut Encoder) {
@@ -101,17 +177,22 @@ impl Principals {
             Self { access: Arc::new(Access::load_as(from, has_fields)?), ..Self::default() };
         let owners: Vec<_> = from.take_all(|owner: (SessionId, TokenId)| owner)?;
         for (session, token) in owners {
-            all.add_session(session, token);
+            all.add_session(session, &token.into());
         }
         Ok(all)
     }
 }
 
+/// Returns whether a rising list of tokens has all of some others.
+fn includes(tokens: &[TokenId], others: &[TokenId]) -> bool {
+    others.iter().all(|other| tokens.binary_search(other).is_ok())
+}
+
 /// A caller with a live token, or any caller while tokens are off.
 #[derive(Debug)]
 pub struct Principal<'a> {
-    token: TokenId,
-    /// The rights of its token.
+    caller: &'a ForwardedCaller,
+    /// The rights of its tokens.
     pub rights: Rights<'a>,
     all: &'a Principals,
     sessions: &'a Sessions,
@@ -131,11 +212,29 @@ impl Principal<'_> {
         self.is_logged
     }
 
-    /// Returns whether a session is open, and belongs to another token.
+    /// Returns the oldest of the caller's tokens that passes a check alone. If it takes several,
+    /// returns the oldest of all that are live.
+    pub(super) fn granting_token(&self, passes: impl Fn(&Principal<'_>) -> bool) -> TokenId {
+        let [_, _, ..] = self.caller.tokens() else { return self.caller.token };
+        let alone = self.rights.by_token().find(|&(_, rights)| passes(&Self { rights, ..*self }));
+        alone.or_else(|| self.rights.by_token().next()).map_or(self.caller.token, |(id, _)| id)
+    }
+
+    fn owns(&self, session: SessionId) -> bool {
+        match self.all.jwt_owners.get(&session).and_then(|jwt| jwt.subject) {
+            Some(subject) => self.caller.subject() == Some(subject),
+            None => self.caller.tokens().contains(&self.all.owner(session)),
+        }
+    }
+
+    /// Returns whether the caller has all tokens by which a session gets its events.
+    pub(super) fn has_tokens_of(&self, session: SessionId) -> bool {
+        !self.all.access.is_enabled() || includes(self.caller.tokens(), self.all.tokens_of(session))
+    }
+
+    /// Returns whether a session is open, and belongs to another owner.
     fn is_foreign(&self, session: SessionId) -> bool {
-        self.all.access.is_enabled()
-            && self.sessions.is_open(session)
-            && self.all.owner(session) != self.token
+        self.all.access.is_enabled() && self.sessions.is_open(session) && !self.owns(session)
     }
 
     /// Checks that the caller may act in a session; 0 for a new one.
@@ -158,7 +257,7 @@ impl Principal<'_> {
     /// Returns the caller's sessions with ids above `after`, in order.
     pub(super) fn own_sessions(&self, after: SessionId) -> impl Iterator<Item = SessionId> {
         let later = self.all.owners.range(after.saturating_add(1)..);
-        later.filter(|&(_, &owner)| owner == self.token).map(|(&session, _)| session)
+        later.map(|(&session, _)| session).filter(|&session| self.owns(session))
     }
 
     /// Checks all rights that `needs` reports.

@@ -122,6 +122,7 @@ pub fn decode_query_output<M: StateMachine>(bytes: &[u8]) -> Option<M::Answer> {
 pub fn unreadable<M: StateMachine>(entry: &EntryRef<'_>) -> Option<String> {
     let of = |result: Result<(), DecodeError>| result.err().map(|e| e.to_string());
     let of_command = |command: &[u8]| M::Codec::refusal::<M::Command>(command);
+    let entry = super::plain(entry);
     match Kind::from_byte(entry.kind) {
         None => Some(format!("kind {} is of a newer version, which it needs", entry.kind)),
         Some(Kind::Command) => of_command(entry.data),
@@ -134,6 +135,7 @@ pub fn unreadable<M: StateMachine>(entry: &EntryRef<'_>) -> Option<String> {
         Some(Kind::Unregister) => of(decode::<Vec<Unregister>>(entry.data).map(drop)),
         Some(Kind::Configuration) => of(decode::<Configuration>(entry.data).map(drop)),
         Some(Kind::Access) => of(AccessChange::of_entry(entry.data).map(drop)),
+        Some(Kind::ByJwt) => Some("its caller is malformed".into()),
         Some(Kind::Initialize | Kind::Tick) => None,
     }
 }

@@ -15,7 +15,7 @@ impl<E> Context<E> {
     /// Returns the number of open sessions of the current command's token.
     #[must_use]
     pub fn own_sessions(&self) -> u64 {
-        self.principals.open_sessions(self.token, &self.sessions)
+        self.principals.open_sessions(self.caller.token, &self.sessions)
     }
 
     /// Returns whether [`open_session`](Self::open_session) would succeed.
@@ -43,7 +43,7 @@ impl<E> Context<E> {
             lock_delay_ms: 0,
             within: Vec::new(),
         };
-        self.principals.add_session(session, self.token);
+        self.principals.add_session(session, &self.caller);
         self.sessions.register(self.index(), self.time(), register);
         self.sessions.renewed_by = self.index();
         self.touch_session(session);

@@ -3,7 +3,7 @@
 use super::access::{Principal, Principals};
 use super::timers::{REPEATS, Timer, TimerId, Timers};
 use crate::sessions::{CommandName, Published, Sessions};
-use copycat_protocol::access::{ANONYMOUS, AccessError, Right, Space, TokenId};
+use copycat_protocol::access::{ANONYMOUS, AccessError, ForwardedCaller, Right, Space, TokenId};
 use copycat_protocol::{Index, Payload, SessionId, Settings};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -100,8 +100,8 @@ pub struct Context<E> {
     encode: fn(&E) -> Vec<u8>,
     pub(super) sessions: Sessions,
     pub(super) principals: Principals,
-    /// The token of the entry being applied.
-    pub(super) token: TokenId,
+    /// The caller of the entry being applied. Its `token` is the one that has granted the entry.
+    pub(super) caller: ForwardedCaller,
     /// See [`settings`](Self::settings).
     pub(super) settings: Option<Settings>,
     /// See [`level`](Self::level).
@@ -141,7 +141,7 @@ impl<E> Context<E> {
             encode,
             sessions: Sessions::default(),
             principals: Principals::default(),
-            token: ANONYMOUS,
+            caller: ANONYMOUS.into(),
             settings: Some(Settings::default()),
             level: UNRECORDED_LEVEL,
             repeatable: None,
@@ -339,33 +339,39 @@ impl<E> Context<E> {
         std::mem::take(&mut self.touched)
     }
 
-    /// Returns the caller with this token at a log time.
-    pub(super) fn principal(
-        &self,
-        token: TokenId,
+    /// Returns a caller with its rights at a log time.
+    pub(super) fn principal<'a>(
+        &'a self,
+        caller: &'a ForwardedCaller,
         time: u64,
-    ) -> Result<Principal<'_>, AccessError> {
-        self.principals.get(&self.sessions, token, time)
+    ) -> Result<Principal<'a>, AccessError> {
+        self.principals.get(&self.sessions, caller, time)
     }
 
     /// Returns the name of the token that submitted the command being applied, if it has one.
     #[must_use]
     pub fn author(&self) -> Option<&Arc<String>> {
-        self.principals.access.token(self.token).map(|token| &token.name)
+        self.principals.access.token(self.caller.token).map(|token| &token.name)
+    }
+
+    /// Returns the name of the person who submitted it, if their JWT's issuer has a name claim.
+    #[must_use]
+    pub fn person(&self) -> Option<&str> {
+        self.caller.jwt.as_ref()?.person.as_deref()
     }
 
     /// Returns whether the owner of a session has a right now. Rights change, so a later event or
     /// grant needs this check even if the command that asked for it was allowed.
     #[must_use]
     pub fn may(&self, session: SessionId, right: Right, space: Space, name: &[u8]) -> bool {
-        let rights = self.principals.access.rights(self.principals.owner(session), self.time);
+        let rights = self.principals.access.rights_of(self.tokens_of(session), self.time);
         rights.and_then(|rights| rights.check(space, name, right)).is_ok()
     }
 
-    /// Returns the token that registered a session.
+    /// Returns the tokens by which a session gets events and grants.
     #[must_use]
-    pub fn owner(&self, session: SessionId) -> TokenId {
-        self.principals.owner(session)
+    pub fn tokens_of(&self, session: SessionId) -> &[TokenId] {
+        self.principals.tokens_of(session)
     }
 
     /// Returns whether the command being applied has an idempotency key.
@@ -454,7 +460,8 @@ impl<E> Context<E> {
         heads: &[Vec<u8>],
         tails: &[(&[u8], Vec<u8>)],
     ) -> u64 {
-        let Ok(rights) = self.principals.access.rights(self.owner(session), self.time) else {
+        let tokens = self.principals.tokens_of(session);
+        let Ok(rights) = self.principals.access.rights_of(tokens, self.time) else {
             return 0;
         };
         let sent = self.published.entry(session).or_default();

@@ -18,6 +18,7 @@ impl<M: StateMachine> Executor<M> {
     pub fn effort(&self, entry: &EntryRef<'_>) -> u64 {
         let command = |operation| self.machine.effort(Task::Command(operation));
         let close = |item: Unregister| self.machine.effort(Task::Close(item.session));
+        let entry = super::plain(entry);
         let own = match Kind::from_byte(entry.kind) {
             Some(Kind::Command) => command(entry.data),
             Some(Kind::KeyedCommand) => {

@@ -10,17 +10,16 @@
 //!   that a snapshot contains.
 
 use super::Notice;
-use super::access::{Principal, changed_access};
+use super::access::{changed_access, plain};
 use super::commit::{Commit, Context, Later, Topic};
 use super::held_entries::{HeldEntries, Origin};
 use super::timers::TimerId;
 use super::values::ValueReader;
-use super::{Codec, CompactionMode, StateMachine};
+use super::{Codec, CompactionMode, Decoded, StateMachine};
 use crate::planted_here;
 use crate::raft::Configuration;
 use crate::sessions::{Answer, Keyed, Outcome, Session, Sessions, Tails};
-use copycat_protocol::access::AccessChange;
-use copycat_protocol::access::AccessError;
+use copycat_protocol::access::{ANONYMOUS, AccessChange, AccessError};
 use copycat_protocol::entries::Register;
 use copycat_protocol::format::Feature;
 use copycat_protocol::format::fields;
@@ -227,6 +226,11 @@ impl<M: StateMachine> Executor<M> {
         self.context.principals.owner(session)
     }
 
+    /// Returns the name of the person who registered a session, if that is known.
+    pub fn person_of(&self, session: SessionId) -> Option<&str> {
+        self.context.principals.person_of(session)
+    }
+
     /// Returns the log time at which a timer fires, unless it has fired or was cancelled.
     pub fn due(&self, timer: TimerId) -> Option<u64> {
         self.context.timers.due_of(timer)
@@ -282,24 +286,32 @@ impl<M: StateMachine> Executor<M> {
     /// If the entry is not the next one, or the machine panics.
     pub fn apply(&mut self, entry: EntryRef<'_>) -> Result<Applied, ApplyError> {
         assert_eq!(entry.index, self.applied + 1, "entries are applied one by one");
+        let stored = entry.data;
+        let caller = self.context.principals.caller_of(&entry);
+        let entry = if caller.is_some() { plain(&entry) } else { entry };
         let kind = Kind::from_byte(entry.kind)
             .filter(|&kind| !self.has_unknown_field(kind, entry.data))
             .ok_or(ApplyError::UnknownKind { index: entry.index, kind: entry.kind })?;
         let time = self.time.max(entry.time);
         self.context.turn_to(entry.index, time);
-        self.context.token = self.context.principals.token_of(&entry);
+        self.context.caller = caller.unwrap_or_else(|| ANONYMOUS.into());
         let is_new_term = std::mem::replace(&mut self.term, entry.term) != entry.term;
         // An unreadable entry changes nothing on any server, except that log time advances. If it
         // were an error, the server would fail at every start, and so would all others.
         let malformed =
             |_: DecodeError| SmallVec::from([Self::answer(&entry, None, Outcome::Malformed)]);
         self.context.sessions.keys.expire(time);
+        let start_of = |operation: &[u8]| {
+            u32::try_from(operation.as_ptr().addr().wrapping_sub(stored.as_ptr().addr()))
+        };
         let answers = match kind {
-            Kind::Command => SmallVec::from([self.numbered(&entry, time)]),
+            Kind::Command => {
+                self.context.command_start = start_of(entry.data).unwrap_or(0);
+                SmallVec::from([self.numbered(&entry, time)])
+            }
             Kind::KeyedCommand => Keyed::fields(entry.data).map_or_else(malformed, |keyed| {
                 let (key, operation, window_ms) = keyed;
-                let start = operation.as_ptr().addr().wrapping_sub(entry.data.as_ptr().addr());
-                self.context.command_start = u32::try_from(start).unwrap_or(0);
+                self.context.command_start = start_of(operation).unwrap_or(0);
                 SmallVec::from([self.keyed(&entry, time, key, operation, window_ms)])
             }),
             Kind::Register => Register::decode(entry.data).map_or_else(malformed, |register| {
@@ -337,6 +349,8 @@ impl<M: StateMachine> Executor<M> {
                 SmallVec::from([Self::answer(&entry, None, self.change_access(&entry, time))])
             }
             Kind::Tick => SmallVec::new(),
+            // A well-formed one was taken apart above.
+            Kind::ByJwt => SmallVec::from([Self::answer(&entry, None, Outcome::Malformed)]),
         };
         if time > self.time && self.access().next_end(self.time).is_some_and(|end| end <= time) {
             self.rules_changed = entry.index;
@@ -437,18 +451,40 @@ impl<M: StateMachine> Executor<M> {
         self.settle();
     }
 
-    /// Returns the caller of the entry being applied, unless it needs no rights. The leader has
-    /// checked them too, but without the entries that it had not applied yet.
-    fn caller(&self, session: SessionId) -> Result<Option<Principal<'_>>, AccessError> {
+    /// Checks the rights of the caller of the entry being applied. The leader has checked them too,
+    /// but without the entries that it had not applied yet.
+    fn authorize_logged(
+        &mut self,
+        session: SessionId,
+        command: &dyn Decoded<M>,
+    ) -> Result<(), AccessError> {
         let context = &self.context;
         if !context.principals.access.is_enabled() {
-            return Ok(None);
+            return Ok(());
         }
-        let caller = context.principal(context.token, context.time())?;
+        let caller = context.principal(&context.caller, context.time())?;
         if session != 0 {
             caller.check_own(session)?;
         }
-        Ok(Some(caller))
+        command.authorize(&self.machine, &caller)?;
+        self.context.caller.token =
+            caller.granting_token(|alone| command.authorize(&self.machine, alone).is_ok());
+        if session != 0 && self.context.caller.jwt.is_some() {
+            self.widen(session);
+        }
+        Ok(())
+    }
+
+    /// Lets a session get events and grants by the tokens of the current caller, too.
+    fn widen(&mut self, session: SessionId) {
+        let Context { principals, caller, .. } = &mut self.context;
+        let Some(before) = principals.add_tokens(session, caller.tokens()) else { return };
+        let access = principals.access.clone();
+        let time = self.context.time();
+        let before = access.rights_of(&before, time).ok();
+        if let Ok(after) = access.rights_of(self.context.tokens_of(session), time) {
+            self.notify(Notice::Widened { session, before, after });
+        }
     }
 
     /// Applies an operation of the state machine.
@@ -456,10 +492,7 @@ impl<M: StateMachine> Executor<M> {
         let index = self.context.index();
         let next_timer = self.context.next_timer;
         let Some(command) = M::hooks().decode(operation) else { return Outcome::Malformed };
-        let authorize = |caller: Principal<'_>| command.authorize(&self.machine, &caller);
-        if let Err(error) =
-            self.caller(session).and_then(|principal| principal.map_or(Ok(()), authorize))
-        {
+        if let Err(error) = self.authorize_logged(session, &*command) {
             return Outcome::Denied(error);
         }
         let commit = Commit { index, time, session, operation };

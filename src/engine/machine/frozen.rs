@@ -36,7 +36,8 @@ use std::sync::Arc;
 /// feature level 5 they have a 4, and the level comes last. From level 6 on, the writers follow.
 /// With a 6, the offset of session ids follows those. With a 7, roles have numbered fields,
 /// and the index at which the timeouts of sessions were resumed comes last. From feature level 8
-/// on, the issuers and further fields of tokens may follow.
+/// on, the issuers and further fields of tokens may follow, and from level 9 on the callers of the
+/// sessions that were used with a JWT.
 const VERSION: u8 = 7;
 
 /// The position of an executor.
@@ -153,7 +154,7 @@ impl FrozenExecutor {
         self.writers.save(to);
         to.put(&self.session_offset);
         to.put(&self.resumed_by);
-        self.principals.access.save_identities(to);
+        self.principals.save_identities(to);
     }
 
     /// Returns the size of the snapshot in bytes, and that of the machine's part.
@@ -252,7 +253,7 @@ fn read_back(
     }
     if version >= 7 {
         sessions.resumed_by = from.take()?;
-        Arc::make_mut(&mut principals.access).load_identities(from)?;
+        principals.load_identities(from)?;
     }
     Ok((principals, level))
 }

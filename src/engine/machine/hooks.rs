@@ -41,6 +41,11 @@ pub trait Hooks<M: StateMachine>: Sync {
         machine.effort(Task::Query(query))
     }
 
+    /// Returns whether a caller with these rights may get an event of its session.
+    fn may_get_event(&self, _event: &[u8], rights: Rights<'_>) -> bool {
+        rights.check_range(&KeyRange::default(), Right::Read).is_ok()
+    }
+
     /// Adds the keys and locks of a query to an audit record.
     fn add_query_subjects(&self, _query: &[u8], _subjects: &mut Subjects) {}
 
@@ -235,6 +240,15 @@ pub enum Notice<'a> {
     Members(&'a [(u64, bool)]),
     /// Roles or tokens have changed. These are the tables before and after.
     Access([&'a Access; 2]),
+    /// A command has given a session more tokens.
+    Widened {
+        /// The session.
+        session: SessionId,
+        /// Its rights so far, unless none of its tokens was live.
+        before: Option<Rights<'a>>,
+        /// Its rights from now on.
+        after: Rights<'a>,
+    },
     /// A new leader's wall clock has this Unix time in milliseconds.
     Clock(u64),
     /// A session was registered with these properties.

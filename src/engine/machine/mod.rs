@@ -27,8 +27,8 @@ mod upkeep;
 pub mod values;
 
 pub use crate::threads::Threads;
-pub use access::Principal;
 pub(crate) use access::changed_access;
+pub use access::{Principal, plain};
 pub use codec::{
     Bincode, Codec, Json, decode_operation, decode_output, decode_query_output, encode_operation,
     unreadable,

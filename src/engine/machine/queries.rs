@@ -5,7 +5,7 @@ use super::executor::Executor;
 use super::{Codec, QueryContext, StateMachine};
 use crate::sessions::Session;
 use copycat_protocol::access::{
-    Access, AccessError, ClusterRight, MEMBER, Right, Rights, Space, TokenId,
+    Access, AccessError, ClusterRight, ForwardedCaller, MEMBER, Right, Rights, Space, TokenId,
 };
 use copycat_protocol::codec::Encoder;
 use copycat_protocol::ranges::KeyRange;
@@ -40,7 +40,7 @@ impl<M: StateMachine> Executor<M> {
             return Ok(());
         }
         self.access().check_secret(submit.signer(), time)?;
-        let caller = self.context.principal(submit.token(), time)?.before_the_log();
+        let caller = self.context.principal(submit.signer(), time)?.before_the_log();
         match submit.inner() {
             Submit::Command { operation, session, .. } => {
                 if *session != 0 {
@@ -63,19 +63,21 @@ impl<M: StateMachine> Executor<M> {
     /// Answers a query. Returns `None` if the machine cannot decode it.
     pub fn ask(&self, ask: &Ask) -> Option<Outcome> {
         let checked = self.access().check_secret(ask.signer(), self.time);
-        let outcome = checked.and_then(|()| self.ask_as(ask.token(), ask.inner()));
+        let outcome = checked.and_then(|()| self.ask_as(ask.signer(), ask.inner()));
         outcome.unwrap_or_else(|error| Some(Outcome::Denied(error)))
     }
 
-    fn ask_as(&self, token: TokenId, ask: &Ask) -> Result<Option<Outcome>, AccessError> {
+    fn ask_as(&self, signer: &ForwardedCaller, ask: &Ask) -> Result<Option<Outcome>, AccessError> {
         let sessions = self.sessions();
-        let caller = self.context.principal(token, self.time);
+        let caller = self.context.principal(signer, self.time);
         Ok(Some(match ask {
             Ask::Machine(operation) | Ask::OfSession { operation, .. } => {
                 if let Some(session) = ask.session().filter(|_| self.access().is_enabled()) {
                     caller?.check_own(session)?;
                 }
-                let Some(answer) = self.typed_as(token, operation)? else { return Ok(None) };
+                let Some(answer) = self.typed_as(signer.tokens(), operation)? else {
+                    return Ok(None);
+                };
                 Outcome::Output(M::Codec::encode(&answer))
             }
             Ask::Session(session) => {
@@ -96,9 +98,17 @@ impl<M: StateMachine> Executor<M> {
                 Outcome::Sessions(own.filter_map(|session| sessions.info(session)).collect())
             }
             Ask::Events { session, after, bytes } => {
-                caller?.check_own(*session)?;
+                let caller = caller?;
+                caller.check_own(*session)?;
                 match sessions.events(*session, *after, *bytes as usize, self.applied) {
-                    Ok(page) => Outcome::Events(page),
+                    Ok(page) if caller.has_tokens_of(*session) => Outcome::Events(page),
+                    // Empty batches stay, since each is a link in the chain that clients follow.
+                    Ok(mut page) => {
+                        let may_get =
+                            |event: &Vec<u8>| M::hooks().may_get_event(event, caller.rights);
+                        page.batches.iter_mut().for_each(|batch| batch.events.retain(may_get));
+                        Outcome::Events(page)
+                    }
                     Err(error) => Outcome::Refused(error),
                 }
             }
@@ -124,25 +134,25 @@ impl<M: StateMachine> Executor<M> {
     /// Answers a query of the state machine with all rights. Returns `None` if the bytes do not
     /// encode one.
     pub fn query(&self, operation: &[u8]) -> Option<Vec<u8>> {
-        self.typed_as(MEMBER, operation).ok()?.map(|answer| M::Codec::encode(&answer))
+        self.typed_as(&[MEMBER], operation).ok()?.map(|answer| M::Codec::encode(&answer))
     }
 
-    /// Returns the [effort](StateMachine::effort) of a query by the caller with this token.
-    pub(crate) fn query_effort(&self, token: TokenId, operation: &[u8]) -> u64 {
-        let rights = self.access().rights(token, self.time);
+    /// Returns the [effort](StateMachine::effort) of a query by the caller with these tokens.
+    pub(crate) fn query_effort(&self, tokens: &[TokenId], operation: &[u8]) -> u64 {
+        let rights = self.access().rights_of(tokens, self.time);
         rights.map_or(0, |rights| M::hooks().query_effort(&self.machine, operation, rights))
     }
 
-    /// Works like [`query`](Self::query) with the rights of a token. The answer is not encoded.
+    /// Works like [`query`](Self::query) with the rights of tokens. The answer is not encoded.
     pub(crate) fn typed_as(
         &self,
-        token: TokenId,
+        tokens: &[TokenId],
         operation: &[u8],
     ) -> Result<Option<M::Answer>, AccessError> {
         let index = self.applied;
         let time = self.time;
         let principals = &self.context.principals;
-        let rights = self.access().rights(token, time)?;
+        let rights = self.access().rights_of(tokens, time)?;
         let level = self.context.level();
         let Some(query) = M::Codec::decode(operation) else { return Ok(None) };
         let sessions = self.sessions();

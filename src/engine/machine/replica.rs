@@ -41,7 +41,7 @@ pub(crate) trait Replica: Any + Send {
     fn digest_at(&self, index: Index) -> Option<u32>;
     fn effort(&self, entry: &EntryRef<'_>) -> u64;
     fn command_effort(&self, command: &[u8]) -> u64;
-    fn query_effort(&self, token: TokenId, query: &[u8]) -> u64;
+    fn query_effort(&self, tokens: &[TokenId], query: &[u8]) -> u64;
     /// See [`Hooks::erased`](super::Hooks::erased).
     fn erased(&self) -> Index;
     fn limit_memory(&mut self, bytes: u64);
@@ -137,8 +137,8 @@ impl<M: StateMachine> Replica for Executor<M> {
     fn command_effort(&self, command: &[u8]) -> u64 {
         self.machine().effort(super::Task::Command(command))
     }
-    fn query_effort(&self, token: TokenId, query: &[u8]) -> u64 {
-        Self::query_effort(self, token, query)
+    fn query_effort(&self, tokens: &[TokenId], query: &[u8]) -> u64 {
+        Self::query_effort(self, tokens, query)
     }
     fn disk_bytes(&self) -> [u64; 2] {
         M::hooks().disk_bytes(self.machine())

@@ -5,21 +5,16 @@ use crate::sessions::{
     Answer, CommandName, EndReason, KeepAlive, Outcome, Pool, RetryCheck, Session, Unregister,
     hash, hash_of,
 };
-use copycat_protocol::access::ANONYMOUS;
 use copycat_protocol::entries::Register;
 use copycat_protocol::format::Feature;
 use copycat_protocol::{Index, SessionId, Settings};
 use copycat_storage::EntryRef;
 
 impl<E> Context<E> {
-    /// Drops the saved response to a numbered idempotency key of the current command's token.
+    /// Drops the saved response to a numbered idempotency key of the current command's caller.
     pub fn acknowledge(&mut self, key: &str) {
         let time = self.time();
-        match self.token {
-            ANONYMOUS => self.sessions.keys.acknowledge(key, time),
-            // See `Submit::by`.
-            token => self.sessions.keys.acknowledge(&format!("{token} {key}"), time),
-        }
+        self.sessions.keys.acknowledge(&self.caller.scoped(key), time);
     }
 }
 
@@ -98,7 +93,7 @@ impl<M: StateMachine> Executor<M> {
         // The refusal must not tell the size of a key to a caller without the right to it.
         !keys.is_within_share(key, time, bytes)
             || M::hooks().decode(operation).is_some_and(|command| {
-                let caller = context.principal(context.token, time);
+                let caller = context.principal(&context.caller, time);
                 command.returns_much(machine, session, context)
                     && caller.is_ok_and(|principal| command.authorize(machine, &principal).is_ok())
             })
@@ -175,19 +170,22 @@ impl<M: StateMachine> Executor<M> {
                 RetryCheck::New => {}
             }
         }
-        let token = self.context.token;
-        if let Err(error) =
-            self.context.principal(token, time).and_then(|principal| principal.check_own(0))
-        {
-            return Self::answer(entry, None, Outcome::Denied(error));
-        }
+        let granted = self.context.principal(&self.context.caller, time).and_then(|caller| {
+            caller.check_own(0)?;
+            Ok(caller.granting_token(|alone| alone.rights.sessions()))
+        });
+        let token = match granted {
+            Ok(token) => token,
+            Err(error) => return Self::answer(entry, None, Outcome::Denied(error)),
+        };
+        self.context.caller.token = token;
         let open = self.context.principals.open_sessions(token, self.sessions());
         let name = self.context.author().map(|name| name.as_str());
         if let Some(why) = M::hooks().decline_session(&self.machine, name, open) {
             return Self::answer(entry, None, Outcome::Output(why));
         }
         let session = self.context.next_session();
-        self.context.principals.add_session(session, token);
+        self.context.principals.add_session(session, &self.context.caller);
         let end = time.saturating_add(register.window_ms);
         self.context.lock_delay_ms = register.lock_delay_ms;
         let within = std::mem::take(&mut register.within);

@@ -161,6 +161,7 @@ pub fn operation(entry: &EntryRef<'_>) -> Option<Vec<u8>> {
 
 /// Works like [`operation`], without a copy.
 pub(crate) fn operation_in<'a>(entry: &EntryRef<'a>) -> Option<&'a [u8]> {
+    let entry = super::plain(entry);
     match Kind::from_byte(entry.kind)? {
         Kind::Command => Some(entry.data),
         Kind::KeyedCommand => Keyed::fields(entry.data).ok().map(|(_, operation, _)| operation),

@@ -383,7 +383,7 @@ fn sessions_count_for_their_token_until_they_end() {
             within: Vec::new(),
         };
         sessions.register(session, 0, register);
-        all.add_session(session, token);
+        all.add_session(session, &token.into());
     }
     assert_eq!([0, 7, 8, 9].map(|token| all.open_sessions(token, &sessions)), [1, 3, 1, 0]);
     for (session, left) in [(1, 2), (1, 2), (4, 2), (2, 1), (3, 0)] {

@@ -42,15 +42,15 @@ impl Queries {
         raft: &Raft,
         applier: &Applier,
         index: Index,
-        token: TokenId,
+        tokens: &[TokenId],
         query: &[u8],
     ) -> Option<(Reply, M::Answer)> {
         let state = self.state_at(raft, applier, index)?;
-        if state.query_effort(token, query) >= raft.options().costly_effort {
+        if state.query_effort(tokens, query) >= raft.options().costly_effort {
             return None;
         }
         let executor = state.of::<M>()?;
-        let answer = values::if_cached(|| executor.typed_as(token, query))?.ok()??;
+        let answer = values::if_cached(|| executor.typed_as(tokens, query))?.ok()??;
         let reply = raft.reply_at(raft.applied(), Outcome::Output(Vec::new()));
         Some((Reply { consistency: Some(Consistency::Sequential), ..reply }, answer))
     }

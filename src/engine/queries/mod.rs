@@ -342,7 +342,7 @@ fn to_reply(
 fn effort_if_costly(raft: &Raft, state: &dyn Replica, ask: &Ask) -> Option<u64> {
     let effort = match *ask.inner() {
         Ask::Sessions { limit, .. } => u64::from(limit).min(state.sessions().len() as u64),
-        _ => state.query_effort(ask.token(), ask.query()?),
+        _ => state.query_effort(ask.signer().tokens(), ask.query()?),
     };
     (effort >= raft.options().costly_effort).then_some(effort.min(GREAT_EFFORT))
 }

@@ -54,7 +54,11 @@ pub(crate) enum NotHeld {
 }
 
 fn size(submit: &Submit) -> usize {
-    if let Submit::Command { operation, .. } = submit { operation.len().max(LEAST) } else { LEAST }
+    if let Submit::Command { operation, .. } = submit.inner() {
+        operation.len().max(LEAST)
+    } else {
+        LEAST
+    }
 }
 
 impl EarlyCommand {

@@ -3,9 +3,7 @@
 use super::{Caller, export, reads, renewals};
 use async_lock::Semaphore;
 use copycat_protocol::Refusal;
-use copycat_protocol::access::{
-    Access, AccessError, Bearer, CERTIFICATE, ClusterRight, Proof, Token,
-};
+use copycat_protocol::access::{Access, AccessError, Bearer, CERTIFICATE, ClusterRight, Proof};
 use copycat_protocol::audit::Record;
 use copycat_runtime::clock;
 use copycat_server::audit::PendingRecord;
@@ -73,11 +71,11 @@ impl Callers {
     ) -> (Option<Bearer>, Result<(), Refusal>) {
         let (token, verdict) = self.recognise(secret, common_name).await;
         // Methods such as Status ask for no right.
-        let is_barred = |token: &Token| !is_backup && self.node.may_only_back_up(token);
-        if verdict.is_ok() && token.as_deref().is_some_and(is_barred) {
+        let is_barred = |token: &Bearer| !is_backup && self.node.may_only_back_up(token);
+        if verdict.is_ok() && token.as_ref().is_some_and(is_barred) {
             // Its role may have gained rights that this server has not applied yet.
             let _ = self.node.refresh_if_led().await;
-            if token.as_deref().is_some_and(is_barred) {
+            if token.as_ref().is_some_and(is_barred) {
                 return (token, Err(Refusal::Access(AccessError::Cluster(ClusterRight::Read))));
             }
         }

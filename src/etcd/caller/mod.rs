@@ -61,7 +61,7 @@ impl Caller {
     /// Counts a call for its caller, and for the keys of its operation.
     fn sample(&self, operation: Option<&etcd::Operation>, is_write: bool) {
         let samples = &self.node.meter().samples;
-        samples.count_caller(self.token.as_deref(), &self.address, is_write);
+        samples.count_caller(self.token.as_ref(), &self.address, is_write);
         operation.inspect(|operation| samples.count_keys(|need| operation.needs(need)));
     }
 

@@ -3,7 +3,7 @@
 
 use super::Caller;
 use async_channel::{Receiver, Sender};
-use copycat_protocol::access::{ANONYMOUS, TokenId};
+use copycat_protocol::access::{Bearer, ForwardedCaller};
 use copycat_protocol::store::etcd::{self, Error, RENEWALS, Response};
 use copycat_protocol::store::{Command, Output};
 use copycat_protocol::{Refusal, Reply};
@@ -27,26 +27,26 @@ struct Batch {
     _done: Sender<()>,
 }
 
-/// The next round of a token. It exists while a task submits that token's rounds.
+/// The next round of a caller. It exists while a task submits that caller's rounds.
 type Round = Vec<Batch>;
 
-/// The next rounds of all tokens. The streams bound the number of renewals.
+/// The next rounds of all callers. The streams bound the number of renewals.
 #[derive(Default)]
-pub(super) struct Renewals(Mutex<HashMap<TokenId, Round>>);
+pub(super) struct Renewals(Mutex<HashMap<ForwardedCaller, Round>>);
 
 impl Renewals {
-    fn lock(&self) -> MutexGuard<'_, HashMap<TokenId, Round>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<ForwardedCaller, Round>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Submits the rounds of a token until there is none.
-    async fn submit(self: Arc<Self>, token: TokenId, node: Typed<Store>) {
+    /// Submits the rounds of a caller until there is none.
+    async fn submit(self: Arc<Self>, caller: ForwardedCaller, node: Typed<Store>) {
         loop {
             let batches = {
                 let mut rounds = self.lock();
-                match rounds.get_mut(&token).filter(|round| !round.is_empty()) {
+                match rounds.get_mut(&caller).filter(|round| !round.is_empty()) {
                     Some(round) => std::mem::take(round),
-                    None => return drop(rounds.remove(&token)),
+                    None => return drop(rounds.remove(&caller)),
                 }
             };
             join_all(batches.into_iter().map(|batch| batch.submit(&node))).await;
@@ -74,11 +74,11 @@ impl Caller {
     /// Renews a lease together with others. Any of them may be the cause of a denial.
     pub(super) async fn renew_together(&self, id: i64) -> Renewed {
         let all = &self.all.renewals;
-        let token = self.token.as_ref().map_or(ANONYMOUS, |it| it.id);
+        let caller = self.token.as_ref().map(Bearer::caller).unwrap_or_default();
         let (position, result) = {
             let mut rounds = all.lock();
-            let batches = rounds.entry(token).or_insert_with(|| {
-                runtime::spawn(all.clone().submit(token, self.node.clone()));
+            let batches = rounds.entry(caller.clone()).or_insert_with(|| {
+                runtime::spawn(all.clone().submit(caller, self.node.clone()));
                 Round::new()
             });
             let mut batch = batches.pop_if(|it| it.ids.len() < RENEWALS).unwrap_or_else(Batch::new);

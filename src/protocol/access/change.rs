@@ -1,8 +1,10 @@
 //! The changes of roles and tokens, and the names that they may use.
 
-use super::issuer::{Binding, NewIssuer, are_few};
+use super::issuer::{Binding, IssuerOptions, NewIssuer, are_few};
 use super::role::Role;
 use super::{Hash, PREFIX_BYTES, ROLES_OF_TOKEN, RULES, TOKENS, TokenId, is_name};
+use crate::format::Feature;
+use crate::format::fields::Fields;
 use crate::ids::Index;
 use bincode::{Decode, Encode};
 
@@ -93,14 +95,34 @@ pub enum AccessChange {
         issuer: String,
         /// The index of the issuer before the fetch. If it has changed since, nothing happens.
         index: Index,
-        /// The keys.
+        /// The keys. There are none if the issuer has withdrawn them all.
         keys: Vec<String>,
     },
     /// Records the Unix times in milliseconds at which a member has last seen some tokens.
     NoteUses(Vec<(TokenId, u64)>),
+    /// Works like [`PutIssuer`](Self::PutIssuer), and needs feature level 9.
+    PutIssuerWith(String, NewIssuer, IssuerOptions),
 }
 
 impl AccessChange {
+    /// Returns the change that creates or replaces an issuer, at the lowest possible level.
+    #[must_use]
+    pub fn put_issuer(name: String, new: NewIssuer, options: IssuerOptions) -> Self {
+        match options.is_empty() {
+            true => Self::PutIssuer(name, new),
+            false => Self::PutIssuerWith(name, new, options),
+        }
+    }
+
+    /// Returns the feature level from which it may be logged.
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        match self {
+            Self::PutIssuerWith(..) => Feature::People.level(),
+            _ => crate::OLDEST_LEVEL,
+        }
+    }
+
     /// Returns whether the change is within the bounds, and may be logged.
     #[must_use]
     pub fn is_valid(&self) -> bool {
@@ -115,6 +137,9 @@ impl AccessChange {
                 is_name(&new.name) && new.roles.len() <= ROLES_OF_TOKEN && binding.is_valid()
             }
             Self::PutIssuer(name, new) => is_name(name) && new.is_valid(),
+            Self::PutIssuerWith(name, new, options) => {
+                is_name(name) && new.is_valid() && options.is_valid()
+            }
             Self::SetKeys { issuer, keys, .. } => is_name(issuer) && are_few(keys),
             Self::NoteUses(uses) => uses.len() <= TOKENS,
             Self::Enable(_) | Self::Disable | Self::Revoke(_) | Self::Rotate(..) => true,

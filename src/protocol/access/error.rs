@@ -73,8 +73,13 @@ pub enum JwtFault {
     Early,
     #[error("no token is bound to its claims: see copycat auth token list")]
     Unbound,
-    #[error("it matches the tokens {0} and {1}: revoke one of them")]
+    #[error(
+        "it matches the tokens {0} and {1}, which needs the claim sub and feature level 9: see \
+         copycat status"
+    )]
     Ambiguous(u64, u64),
+    #[error("it matches more than {} tokens: revoke some", super::MATCHED_TOKENS)]
+    TooManyTokens,
 }
 
 /// The reason why a caller, or a change of roles and tokens, was refused. Nothing was changed.
@@ -98,8 +103,8 @@ pub enum AccessError {
     /// The token lacks this right to the cluster.
     #[error("the token lacks the right cluster:{}", .0.name())]
     Cluster(ClusterRight),
-    /// Another token has registered the session.
-    #[error("the session belongs to another token")]
+    /// Another token, or another subject of a JWT, has registered the session.
+    #[error("the session belongs to another token or subject")]
     ForeignSession,
     /// The token has exceeded its rate at this server.
     #[error("the token has exceeded its requests_per_second")]
@@ -142,8 +147,10 @@ pub enum AccessError {
     /// The caller's JWT acts as no token.
     #[error("the JWT is refused: {0}")]
     BadJwt(JwtFault),
-    /// The key of the caller's JWT is unknown, and its issuer does not answer.
-    #[error("this server cannot get the keys of the JWT's issuer: see copycat auth issuer list")]
+    /// The key of the caller's JWT is unknown, and its issuer could not be asked for it yet.
+    #[error(
+        "this server could not yet get the JWT's key from its issuer: see copycat auth issuer list"
+    )]
     IssuerUnavailable,
     /// An issuer does not exist.
     #[error("there is no such issuer")]
@@ -160,6 +167,12 @@ pub enum AccessError {
         super::OLD_SECRETS
     )]
     TooManySecrets,
+    /// The reply to a rotation could get lost, and leave no administrator with a secret.
+    #[error(
+        "this is the last token with the role admin, so a lost reply would lock everybody out: \
+         give a grace of at least 1m, or create a second admin and then revoke this one"
+    )]
+    ShortGrace,
 }
 
 impl AccessError {
@@ -185,6 +198,7 @@ impl AccessError {
             | Self::IssuerInUse(_)
             | Self::NoSecret
             | Self::TooManySecrets
+            | Self::ShortGrace
             | Self::LastAdmin
             | Self::Full => Code::AuthConflict,
         }

@@ -25,12 +25,28 @@ pub struct NewIssuer {
 impl NewIssuer {
     pub(super) fn is_valid(&self) -> bool {
         [&self.url, &self.audience].iter().all(|it| (1..=CLAIM_BYTES).contains(&it.len()))
-            && self.keys.as_deref().is_none_or(are_few)
+            && self.keys.as_deref().is_none_or(|keys| !keys.is_empty() && are_few(keys))
     }
 }
 
 pub(super) fn are_few(keys: &[String]) -> bool {
-    !keys.is_empty() && keys.iter().map(String::len).sum::<usize>() <= ISSUER_KEY_BYTES
+    keys.iter().map(String::len).sum::<usize>() <= ISSUER_KEY_BYTES
+}
+
+crate::numbered_fields! {
+    /// The properties of an issuer that feature level 9 has added.
+    pub struct IssuerOptions {
+        /// The claim with the name of the person.
+        1 => name_claim: Option<String>,
+        /// True if the dashboard offers the issuer's own login.
+        2 => has_sign_in: bool,
+    }
+}
+
+impl IssuerOptions {
+    pub(super) fn is_valid(&self) -> bool {
+        self.name_claim.as_ref().is_none_or(|claim| (1..=CLAIM_BYTES).contains(&claim.len()))
+    }
 }
 
 /// An issuer of JWTs. Snapshots contain this type.
@@ -46,16 +62,25 @@ pub struct Issuer {
     pub is_fetched: bool,
     /// The index of its last change.
     pub index: Index,
+    /// These are encoded apart, by [`save_identities`](super::Access::save_identities).
+    #[serde(skip)]
+    pub options: IssuerOptions,
 }
 
 impl Issuer {
     /// Creates an issuer. Fetched keys stay, so that repeating a put needs no answer of the issuer.
     #[must_use]
-    pub fn new(new: NewIssuer, before: Option<&Self>, index: Index) -> Self {
+    pub fn new(
+        new: NewIssuer,
+        options: IssuerOptions,
+        before: Option<&Self>,
+        index: Index,
+    ) -> Self {
         let NewIssuer { url, audience, keys } = new;
         let fetched = before.filter(|it| it.is_fetched && it.url == url).map(|it| it.keys.clone());
         let is_fetched = keys.is_none();
-        Self { url, audience, keys: keys.or(fetched).unwrap_or_default(), is_fetched, index }
+        let keys = keys.or(fetched).unwrap_or_default();
+        Self { url, audience, keys, is_fetched, index, options }
     }
 }
 

@@ -4,6 +4,7 @@
 //! authorize a logged command alike.
 
 mod bearer;
+mod caller;
 mod change;
 mod error;
 mod issuer;
@@ -17,18 +18,19 @@ mod table;
 mod tests;
 mod token;
 
-pub use bearer::{Bearer, Jwt, Proof};
+pub use bearer::{Bearer, Jwt, Proof, Signer};
+pub use caller::{ForwardedCaller, JwtCaller, SubjectId, is_person_name};
 pub use change::{ADMIN, AccessChange, NewToken, Rotation};
 pub use change::{AWAITED, CERTIFICATE, COMMON_NAME_BYTES, UNCLAIMED, is_token_name};
 pub use error::{AccessError, ClusterRight, JwtFault, Right};
-pub use issuer::{Binding, Issuer, NewIssuer};
+pub use issuer::{Binding, Issuer, IssuerOptions, NewIssuer};
 pub use names::Names;
 pub use needs::Need;
 pub use rights::{Rights, Space, Visible};
 pub use role::{Role, Rule, check_literal};
 pub use secret::{BEARER_BYTES, SECRET_DIGITS, SECRET_PREFIX, is_jwt, without_secrets};
 pub use table::Access;
-pub use token::{ForwardedCaller, Token};
+pub use token::Token;
 
 /// The id of a token: the index of the entry that created it.
 pub type TokenId = u64;
@@ -58,6 +60,10 @@ pub const OLD_SECRETS: usize = 16;
 pub const ISSUERS: usize = 32;
 /// Maximum size of an issuer's public keys in bytes. That is about 80 keys of RSA.
 pub const ISSUER_KEY_BYTES: usize = 32 * 1024;
+/// Maximum number of tokens that one JWT may match.
+pub const MATCHED_TOKENS: usize = 256;
+/// Maximum length of the name of a person in bytes.
+pub const PERSON_BYTES: usize = 256;
 /// Maximum number of claims of one token.
 pub const CLAIMS: usize = 8;
 /// Maximum length of a URL, an audience, and the name or the value of a claim, in bytes.

@@ -1,7 +1,7 @@
 //! The rights that several roles give together.
 //!
 //! Within a role, the rule with the longest matching prefix decides. A token has the highest right
-//! that any of its roles gives.
+//! that any of its roles gives, and a JWT the highest that any of its tokens has.
 
 use super::TokenId;
 use super::error::{AccessError, ClusterRight, Right};
@@ -72,6 +72,8 @@ impl IndexedRole {
 #[derive(Debug)]
 pub(super) struct RoleSet {
     roles: Vec<Arc<IndexedRole>>,
+    /// The tokens of a JWT that has several, with their own sets. Otherwise there are none.
+    tokens: Vec<(TokenId, Arc<RoleSet>)>,
     /// Made at the first use, because a change of one role may concern thousands of sets.
     granted: OnceLock<Granted>,
 }
@@ -86,7 +88,15 @@ impl Eq for RoleSet {}
 
 impl RoleSet {
     pub(super) fn new(roles: Vec<Arc<IndexedRole>>) -> Arc<Self> {
-        Arc::new(Self { roles, granted: OnceLock::new() })
+        Arc::new(Self { roles, tokens: Vec::new(), granted: OnceLock::new() })
+    }
+
+    /// Returns the roles of several tokens together.
+    pub(super) fn union(tokens: Vec<(TokenId, Arc<Self>)>) -> Arc<Self> {
+        let mut roles = Vec::from_iter(tokens.iter().flat_map(|(_, set)| &set.roles).cloned());
+        roles.sort_by_key(Arc::as_ptr);
+        roles.dedup_by(|a, b| Arc::ptr_eq(a, b));
+        Arc::new(Self { roles, tokens, granted: OnceLock::new() })
     }
 
     fn granted(&self) -> &Granted {
@@ -99,7 +109,7 @@ impl RoleSet {
     }
 }
 
-/// The rights of one caller: its roles, and the id of its token.
+/// The rights of one caller: its roles, and the id of its oldest token.
 #[derive(Clone, Copy, Debug)]
 pub struct Rights<'a>(pub(super) Option<&'a RoleSet>, pub(super) TokenId);
 
@@ -114,10 +124,31 @@ impl<'a> Rights<'a> {
         set.roles.iter().map(|one| one.role.cluster).max().unwrap_or_default()
     }
 
-    /// Returns the index through which replaced values are hidden from the caller, unless it may
-    /// write their keys: that at which its token was created. A right to the cluster makes it 0.
+    /// Returns each of the caller's tokens with its own rights, the oldest first.
+    pub fn by_token(self) -> impl Iterator<Item = (TokenId, Self)> {
+        let several = self.0.map_or(&[][..], |set| &set.tokens);
+        let only = several.is_empty().then_some((self.1, self));
+        several.iter().map(|(id, set)| (*id, Self(Some(&**set), *id))).chain(only)
+    }
+
+    /// Returns the index through which the replaced values of a key are hidden from the caller,
+    /// unless it may write the key: that at which its oldest token that may read the key was
+    /// created. A right to the cluster makes it 0.
     #[must_use]
-    pub fn past_begins(self) -> Index {
+    pub fn past_begins(self, key: &[u8]) -> Index {
+        let readers =
+            self.by_token().filter(|(_, own)| own.check(Space::Keys, key, Right::Read).is_ok());
+        let earliest = readers.map(|(_, own)| own.past_of_token_begins()).min();
+        earliest.unwrap_or_else(|| self.latest_past_begins())
+    }
+
+    /// Returns the highest such index of any key.
+    #[must_use]
+    pub fn latest_past_begins(self) -> Index {
+        self.by_token().map(|(_, own)| own.past_of_token_begins()).max().unwrap_or(0)
+    }
+
+    fn past_of_token_begins(self) -> Index {
         if self.cluster() > ClusterRight::None || self.backup() { 0 } else { self.1 }
     }
 

@@ -8,8 +8,9 @@ use std::fmt::{self, Write};
 pub const SECRET_PREFIX: &str = "ct_";
 /// The number of hexadecimal digits that follow it.
 pub const SECRET_DIGITS: usize = 48;
-/// Maximum length of a secret or a JWT in bytes.
-pub const BEARER_BYTES: usize = 8192;
+/// Maximum length of a secret or a JWT in bytes. Entra's have about 12 KiB with its maximum of 200
+/// groups, and the default limit of a header block is 16 KiB.
+pub const BEARER_BYTES: usize = 15 * 1024;
 /// The beginning of a JWT: `{"` and a letter, in base64.
 const JWT_PREFIX: &str = "eyJ";
 

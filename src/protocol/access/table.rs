@@ -1,27 +1,49 @@
 //! The table of roles and tokens, and its changes.
 
+use super::caller::ForwardedCaller;
 use super::change::{ADMIN, AccessChange, NewToken, UNCLAIMED};
 use super::error::{AccessError, ClusterRight};
-use super::issuer::Issuer;
+use super::issuer::{Issuer, IssuerOptions, NewIssuer};
 use super::rights::{IndexedRole, Rights, RoleSet};
 use super::role::Role;
-use super::token::{ForwardedCaller, Token, TokenFields};
+use super::token::{Token, TokenFields};
 use super::{ANONYMOUS, Hash, ISSUERS, MEMBER, ROLES, TOKENS, TokenId};
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::format::WithFields;
 use crate::format::fields::Fields;
 use crate::ids::Index;
+use elsa::sync::FrozenMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 crate::numbered_fields! {
-    /// The part of a table that feature level 8 has added.
+    /// The part of a table that feature levels 8 and 9 have added.
     pub(super) struct Identities {
         1 => tokens: BTreeMap<TokenId, TokenFields>,
         2 => issuers: BTreeMap<String, Issuer>,
         3 => uses: BTreeMap<TokenId, u64>,
+        4 => issuer_options: BTreeMap<String, IssuerOptions>,
     }
 }
+
+/// The roles of each list of tokens that a JWT has matched. It is derived from one table, so a
+/// copy begins without any, and it makes no two tables differ.
+#[derive(Debug, Default)]
+struct Unions(FrozenMap<Vec<TokenId>, Arc<RoleSet>>);
+
+impl Clone for Unions {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
+}
+
+impl PartialEq for Unions {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Unions {}
 
 /// A token and its roles. Tokens with the same list of roles share their set.
 type Linked = (Arc<Token>, Arc<RoleSet>);
@@ -42,6 +64,7 @@ pub struct Access {
     issuers: BTreeMap<String, Arc<Issuer>>,
     /// The last recorded use of each token, as a Unix time in milliseconds.
     uses: BTreeMap<TokenId, u64>,
+    unions: Unions,
 }
 
 impl Access {
@@ -106,7 +129,7 @@ impl Access {
     ///
     /// # Errors
     /// If it was replaced, and its grace period is over.
-    pub fn check_secret(&self, signer: ForwardedCaller, time: u64) -> Result<(), AccessError> {
+    pub fn check_secret(&self, signer: &ForwardedCaller, time: u64) -> Result<(), AccessError> {
         match self.token(signer.token).and_then(|token| token.end_of(signer.secret)) {
             Some(end) if end <= time => Err(AccessError::BadToken),
             _ => Ok(()),
@@ -138,6 +161,27 @@ impl Access {
             _ if id == ANONYMOUS => Err(AccessError::NoToken),
             _ => Err(AccessError::BadToken),
         }
+    }
+
+    /// Returns the rights that those of these tokens have together which are live at a log time.
+    /// The ids must rise.
+    ///
+    /// # Errors
+    /// If tokens are on, and none of these is live.
+    pub fn rights_of(&self, ids: &[TokenId], time: u64) -> Result<Rights<'_>, AccessError> {
+        let [first, _, ..] = *ids else {
+            return self.rights(ids.first().copied().unwrap_or(ANONYMOUS), time);
+        };
+        let is_live = |id: &TokenId| self.token(*id).is_some_and(|token| token.is_live(time));
+        if !ids.iter().all(is_live) {
+            let live = Vec::from_iter(ids.iter().copied().filter(is_live));
+            return self.rights_of(if live.is_empty() { &ids[..1] } else { &live }, time);
+        }
+        let union = self.unions.0.get(ids).unwrap_or_else(|| {
+            let sets = ids.iter().map(|id| (*id, self.tokens[id].1.clone()));
+            self.unions.0.insert(ids.to_vec(), RoleSet::union(sets.collect()))
+        });
+        Ok(Rights(Some(union), first))
     }
 
     /// Returns the table after a change that the caller `by` requests with the entry at this index
@@ -197,9 +241,9 @@ impl Access {
                 next.require_admin()?;
             }
             AccessChange::PutIssuer(name, new) => {
-                let issuer = Issuer::new(new, self.issuer(&name).map(Arc::as_ref), index);
-                next.issuers.insert(name, issuer.into());
+                next.put_issuer(name, new, IssuerOptions::default());
             }
+            AccessChange::PutIssuerWith(name, new, options) => next.put_issuer(name, new, options),
             AccessChange::DeleteIssuer(name) => {
                 let is_bound = |token: &&Arc<Token>| {
                     token.binding().is_some_and(|binding| binding.issuer == name)
@@ -269,6 +313,17 @@ impl Access {
         self
     }
 
+    /// Returns whether a token is the only one that lets an administrator in for good.
+    #[must_use]
+    pub fn is_last_admin(&self, id: TokenId) -> bool {
+        self.tokens().filter(|token| token.is_lasting_admin()).map(|token| token.id).eq([id])
+    }
+
+    fn put_issuer(&mut self, name: String, new: NewIssuer, options: IssuerOptions) {
+        let issuer = Issuer::new(new, options, self.issuer(&name).map(Arc::as_ref), self.index);
+        self.issuers.insert(name, issuer.into());
+    }
+
     fn require_admin(&self) -> Result<(), AccessError> {
         self.tokens().any(|it| it.is_lasting_admin()).then_some(()).ok_or(AccessError::LastAdmin)
     }
@@ -311,13 +366,13 @@ impl Access {
     /// Encodes the table.
     pub fn save(&self, to: &mut Encoder) {
         self.save_as(to, false);
-        self.save_identities(to);
+        self.save_identities(to, false);
     }
 
     /// Works like [`save`](Self::save), and includes the numbered fields of roles.
     pub fn save_whole(&self, to: &mut Encoder) {
         self.save_as(to, true);
-        self.save_identities(to);
+        self.save_identities(to, false);
     }
 
     /// Reverses [`save_whole`](Self::save_whole).
@@ -329,15 +384,20 @@ impl Access {
         table.load_identities(from).map(|()| table)
     }
 
-    /// Encodes all that needs feature level 8, if there is any. Nothing may follow it.
-    pub fn save_identities(&self, to: &mut Encoder) {
+    /// Encodes all that needs feature level 8 or 9. If there is none, that takes no bytes, unless it
+    /// `is_followed` by more.
+    pub fn save_identities(&self, to: &mut Encoder, is_followed: bool) {
         let tokens = self.tokens().filter(|token| !token.fields.is_empty());
+        let with_options = self.issuers().filter(|(_, issuer)| !issuer.options.is_empty());
         let identities = Identities {
             tokens: tokens.map(|token| (token.id, token.fields.clone())).collect(),
             issuers: self.issuers().map(|(name, it)| (name.into(), Issuer::clone(it))).collect(),
             uses: self.uses.clone(),
+            issuer_options: with_options
+                .map(|(name, issuer)| (name.into(), issuer.options.clone()))
+                .collect(),
         };
-        if !identities.is_empty() {
+        if is_followed || !identities.is_empty() {
             to.put(&identities);
         }
     }
@@ -350,14 +410,17 @@ impl Access {
         if from.is_empty() {
             return Ok(());
         }
-        let Identities { tokens, issuers, uses } = from.take()?;
+        let Identities { tokens, issuers, uses, mut issuer_options } = from.take()?;
         for (id, fields) in tokens {
             let token = self.token(id).ok_or(AccessError::NoSuchToken).map_err(DecodeError::of)?;
             let mut token = Token::clone(token);
             token.fields = fields;
             self.replace(token).map_err(DecodeError::of)?;
         }
-        self.issuers = issuers.into_iter().map(|(name, it)| (name, it.into())).collect();
+        for (name, issuer) in issuers {
+            let options = issuer_options.remove(&name).unwrap_or_default();
+            self.issuers.insert(name, Issuer { options, ..issuer }.into());
+        }
         self.uses = uses;
         Ok(())
     }

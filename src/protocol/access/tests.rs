@@ -1,6 +1,7 @@
 mod bounds;
 mod identities;
 mod proofs;
+mod unions;
 
 use super::AccessChange::{CreateToken, DeleteRole, Disable, Enable, PutRole, Revoke};
 use super::*;

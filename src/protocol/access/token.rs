@@ -170,19 +170,3 @@ impl Token {
         Ok(next)
     }
 }
-
-/// A caller, as one member names it to another. The first may not know yet that its secret has
-/// been replaced.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ForwardedCaller {
-    /// The token.
-    pub token: TokenId,
-    /// See [`Proof::Secret`](super::Proof::Secret).
-    pub secret: Index,
-}
-
-impl From<TokenId> for ForwardedCaller {
-    fn from(token: TokenId) -> Self {
-        Self { token, secret: 0 }
-    }
-}

@@ -92,6 +92,9 @@ rules! {
         ArchiveGaps,
         /// The pieces of backups have lock delays and lost values.
         CompletePieces,
+        /// An entry names the tokens, the subject and the person of a JWT. Sessions and idempotency
+        /// keys belong to that subject.
+        People,
     }
 }
 

@@ -1,23 +1,31 @@
 //! The bytes of a submission and of a query between servers. A registration has two tags, one
-//! without its lock delay. So has a request with a token, one for the token's first secret.
+//! without its lock delay. A request with a token has three: for the token's first secret, for
+//! a later one, and for a JWT.
 
-use crate::access::ForwardedCaller;
-use crate::request::{Ask, BY, BY_ROTATED, Submit};
+use crate::access::{ForwardedCaller, JwtCaller};
+use crate::request::{Ask, BY, BY_JWT, BY_ROTATED, Submit};
 use bincode::de::Decoder;
 use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode, impl_borrow_decode};
+use std::sync::Arc;
 
-fn put_signer<E: Encoder>(
-    ForwardedCaller { token, secret }: ForwardedCaller,
-    to: &mut E,
-) -> Result<(), EncodeError> {
-    if secret == 0 { (BY, token).encode(to) } else { (BY_ROTATED, token, secret).encode(to) }
+fn put_signer<E: Encoder>(signer: &ForwardedCaller, to: &mut E) -> Result<(), EncodeError> {
+    match signer {
+        ForwardedCaller { jwt: Some(jwt), .. } => (BY_JWT, jwt).encode(to),
+        ForwardedCaller { token, secret: 0, .. } => (BY, token).encode(to),
+        ForwardedCaller { token, secret, .. } => (BY_ROTATED, token, secret).encode(to),
+    }
 }
 
 fn take_signer<D: Decoder>(tag: u8, from: &mut D) -> Result<ForwardedCaller, DecodeError> {
+    if tag == BY_JWT {
+        let jwt = Some(JwtCaller::decode(from)?).filter(JwtCaller::is_valid);
+        return jwt.map(|jwt| Arc::new(jwt).into()).ok_or(DecodeError::Other("an invalid caller"));
+    }
     let token = u64::decode(from)?;
-    Ok(ForwardedCaller { token, secret: if tag == BY { 0 } else { u64::decode(from)? } })
+    let secret = if tag == BY { 0 } else { u64::decode(from)? };
+    Ok(ForwardedCaller { token, secret, jwt: None })
 }
 
 impl Encode for Submit {
@@ -35,7 +43,7 @@ impl Encode for Submit {
                 (4u8, timeout_ms, name, key, lock_delay_ms).encode(to)
             }
             Self::Access(change) => (5u8, change).encode(to),
-            Self::By(signer, inner) => put_signer(*signer, to).and_then(|()| inner.encode(to)),
+            Self::By(signer, inner) => put_signer(signer, to).and_then(|()| inner.encode(to)),
         }
     }
 }
@@ -55,7 +63,9 @@ impl<C> Decode<C> for Submit {
             2 => Self::KeepAlive(Decode::decode(from)?),
             3 => Self::Unregister { session: Decode::decode(from)? },
             5 => Self::Access(Decode::decode(from)?),
-            tag @ (BY | BY_ROTATED) => Self::By(take_signer(tag, from)?, Decode::decode(from)?),
+            tag @ (BY | BY_ROTATED | BY_JWT) => {
+                Self::By(take_signer(tag, from)?, Decode::decode(from)?)
+            }
             _ => return Err(DecodeError::Other("an unknown kind of submission")),
         })
     }
@@ -72,7 +82,7 @@ impl Encode for Ask {
             Self::Events { session, after, bytes } => (3u8, session, after, bytes).encode(to),
             Self::OfSession { session, operation } => (4u8, session, operation).encode(to),
             Self::Access { known } => (5u8, known).encode(to),
-            Self::By(signer, inner) => put_signer(*signer, to).and_then(|()| inner.encode(to)),
+            Self::By(signer, inner) => put_signer(signer, to).and_then(|()| inner.encode(to)),
         }
     }
 }
@@ -92,7 +102,9 @@ impl<C> Decode<C> for Ask {
                 Self::OfSession { session, operation }
             }
             5 => Self::Access { known: Decode::decode(from)? },
-            tag @ (BY | BY_ROTATED) => Self::By(take_signer(tag, from)?, Decode::decode(from)?),
+            tag @ (BY | BY_ROTATED | BY_JWT) => {
+                Self::By(take_signer(tag, from)?, Decode::decode(from)?)
+            }
             _ => return Err(DecodeError::Other("an unknown kind of query")),
         })
     }

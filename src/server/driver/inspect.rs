@@ -18,10 +18,10 @@ impl Driver {
     pub(crate) fn answer_now<M: StateMachine>(
         &self,
         index: u64,
-        token: TokenId,
+        tokens: &[TokenId],
         query: &[u8],
     ) -> Option<(Reply, M::Answer)> {
-        self.engine.answer_now::<M>(index, token, query)
+        self.engine.answer_now::<M>(index, tokens, query)
     }
 
     /// Returns the state machine, if it may answer a sequential query now.

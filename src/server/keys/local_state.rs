@@ -8,6 +8,15 @@ use copycat_protocol::sessions::Copies;
 use copycat_protocol::{Read, Refusal};
 use copycat_runtime as runtime;
 
+/// The caller that has registered a session.
+#[derive(Clone, Debug)]
+pub struct Owner {
+    /// The id of the token that has granted the session; 0 if there is none.
+    pub token: u64,
+    /// The name of the person, if that is known.
+    pub person: Option<String>,
+}
+
 impl Keys {
     /// Reads the store for an addition to an answer, which the leader may have given. It waits for
     /// a server that is busy or behind. Returns `None` if this server keeps no keys.
@@ -24,11 +33,16 @@ impl Keys {
         taken.map(Some).map_err(|_| Refusal::Timeout { maybe_applied: false })
     }
 
-    /// Returns the id of the token that registered each session, from this server's own state.
-    /// Returns nothing if the server keeps no such state.
-    pub async fn owners(&self, sessions: Vec<u64>, read: Read) -> Result<Vec<u64>, Refusal> {
-        let owners = self
-            .in_own_store(read, move |store| sessions.iter().map(|&s| store.owner(s)).collect());
+    /// Returns the owner of each session, from this server's own state. Returns nothing if the
+    /// server keeps no such state.
+    pub async fn owners(&self, sessions: Vec<u64>, read: Read) -> Result<Vec<Owner>, Refusal> {
+        let owners = self.in_own_store(read, move |store| {
+            let owner = |&session: &u64| Owner {
+                token: store.owner(session),
+                person: store.person_of(session).map(String::from),
+            };
+            sessions.iter().map(owner).collect()
+        });
         Ok(owners.await?.unwrap_or_default())
     }
 

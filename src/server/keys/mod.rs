@@ -17,6 +17,7 @@ mod tests;
 mod view;
 mod watches;
 
+pub use local_state::Owner;
 pub use lock_requests::{LockOutput, LockRequest};
 pub use lock_watches::WatchedLock;
 pub use view::KeyView;

@@ -342,7 +342,7 @@ impl Client<'_> {
                     let begun =
                         (is_command && bytes.len() >= throttle::TIMED).then(clock::monotonic);
                     let AuditTrail { token, address, .. } = &self.trail;
-                    sampling::count(self.node, token.as_deref(), address, &request);
+                    sampling::count(self.node, token.as_ref(), address, &request);
                     let described = self.trail.describe(id, &request);
                     let dispatch = self.dispatch(request);
                     let took = begun.map(|begun| clock::monotonic().saturating_sub(begun));

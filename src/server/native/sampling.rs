@@ -2,11 +2,11 @@
 
 use crate::node::Node;
 use copycat_client::wire::Request;
-use copycat_protocol::access::{Need, Right, Token};
+use copycat_protocol::access::{Bearer, Need, Right};
 use copycat_protocol::audit::Subjects;
 use copycat_protocol::ranges::KeyRange;
 
-pub(super) fn count(node: &Node, token: Option<&Token>, address: &str, request: &Request) {
+pub(super) fn count(node: &Node, token: Option<&Bearer>, address: &str, request: &Request) {
     let samples = &node.monitor().meter.samples;
     let is_write = !matches!(request, Request::Query { .. });
     samples.count_caller(token, &address, is_write);

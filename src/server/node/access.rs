@@ -12,9 +12,10 @@ use copycat_protocol::Code;
 use copycat_protocol::access::secret;
 use copycat_protocol::access::{
     ANONYMOUS, AWAITED, Access, AccessChange, AccessError, Bearer, ClusterRight, ForwardedCaller,
-    Hash, MEMBER, Proof, Right, Rights, SECRET_PREFIX, Space, Token,
+    Hash, MEMBER, Proof, Right, Rights, SECRET_PREFIX, Space, SubjectId, Token, TokenId,
 };
 use copycat_protocol::codec::Decoder;
+use copycat_protocol::format::Feature;
 use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use futures_lite::future::or;
@@ -27,6 +28,9 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 const STREAM_TIMEOUT: Duration = Duration::from_millis(400);
 /// The interval at which a caller with an unknown token looks for a new leader.
 const ELECTION_CHECK: Duration = Duration::from_millis(50);
+/// The least grace of a rotation of the last administrator. If its reply is lost, the old secret
+/// must last long enough to rotate again.
+const LAST_ADMIN_GRACE_MS: u64 = 60_000;
 
 /// The token of a caller, if it is known, and whether the caller is let in.
 type Verdict = (Option<Bearer>, Result<(), Refusal>);
@@ -39,7 +43,7 @@ impl Node {
     pub fn acting(&self, bearer: &Bearer) -> Result<Arc<Self>, Refusal> {
         let connected = self
             .access_cache
-            .connect(bearer.id)
+            .connect(bearer.tokens())
             .inspect_err(|_| _ = self.monitor.meter.hit(Limit::TokenConnections))
             .map_err(Refusal::Access)?;
         Ok(Arc::new(Self { _connected: Some(Arc::new(connected)), ..self.acting_once(bearer) }))
@@ -55,6 +59,11 @@ impl Node {
         Arc::new(Self { token: ANONYMOUS, proof: Proof::Lasting, _connected: None, ..self.clone() })
     }
 
+    /// Returns the tokens of this handle's callers, the oldest first.
+    pub(crate) fn tokens(&self) -> &[TokenId] {
+        self.proof.tokens(&self.token)
+    }
+
     /// Returns the rights of this handle's callers by a table, unless their credential has ended.
     pub(crate) fn rights<'a>(
         &self,
@@ -62,30 +71,56 @@ impl Node {
         time: u64,
     ) -> Result<Rights<'a>, AccessError> {
         self.proof.left_ms(access, self.token, time, clock::wall_ms)?;
-        access.rights(self.token, time)
+        access.rights_of(self.tokens(), time)
     }
 
-    /// Returns whether the token of this handle's callers is live, but their secret or JWT is not.
+    /// Returns whether a token of this handle's callers is live, but their secret or JWT is not, or
+    /// whether their JWT may match a token by now that would grant what was refused.
     pub(crate) fn needs_new_proof(&self, error: AccessError) -> bool {
         let (access, time) = self.access_cache.table();
+        if let (Proof::Jwt(jwt), Code::Forbidden) = (&self.proof, error.code()) {
+            return access.tokens().any(|token| token.id > jwt.table && token.binding().is_some());
+        }
         matches!(error, AccessError::BadToken | AccessError::BadJwt(_))
             && self.token != ANONYMOUS
-            && access.rights(self.token, time).is_ok()
+            && access.rights_of(self.tokens(), time).is_ok()
             && (self.rights(&access, time).is_err()
                 || access.token(self.token).is_some_and(|it| it.secret() > self.signer().secret))
     }
 
     /// Returns the callers of this handle, as other members must know them.
     pub(super) fn signer(&self) -> ForwardedCaller {
-        let secret = match self.proof {
-            Proof::Secret(secret) => secret,
+        let secret = match &self.proof {
+            Proof::Jwt(jwt) if Feature::People.is_in(self.used_level()) => {
+                return jwt.caller.clone().into();
+            }
+            Proof::Secret(secret) => *secret,
             // A certificate outlasts the rotations of its token.
             Proof::Lasting if !matches!(self.token, ANONYMOUS | MEMBER) => {
                 self.access_cache.table().0.token(self.token).map_or(0, |token| token.secret())
             }
             Proof::Lasting | Proof::Jwt(_) => 0,
         };
-        ForwardedCaller { token: self.token, secret }
+        ForwardedCaller { token: self.token, secret, jwt: None }
+    }
+
+    /// Returns the token with which this handle's callers change roles and tokens.
+    fn admin_signer(&self) -> ForwardedCaller {
+        let signer = self.signer();
+        if signer.jwt.is_none() {
+            return signer;
+        }
+        let (access, time) = self.access_cache.table();
+        let mut tokens = self.rights(&access, time).into_iter().flat_map(Rights::by_token);
+        let admin = tokens.find(|(_, rights)| rights.cluster() == ClusterRight::Admin);
+        admin.map_or(self.token, |(id, _)| id).into()
+    }
+
+    /// Returns the number that stands for the owner of a caller's sessions and idempotency keys.
+    #[must_use]
+    pub fn owner_id(&self, bearer: &Bearer) -> u64 {
+        let subject = bearer.subject_id().filter(|_| Feature::People.is_in(self.used_level()));
+        subject.map_or(bearer.id, SubjectId::number)
     }
 
     /// Counts a request against its token's rate.
@@ -126,16 +161,16 @@ impl Node {
         self.rights(&access, time).and_then(|rights| rights.check(space, name, right)).is_ok()
     }
 
-    /// Returns whether a token is live and may take backups, by this server's table.
-    pub(crate) fn may_back_up(&self, token: &Token) -> bool {
+    /// Returns whether a caller may take backups, by this server's table.
+    pub(crate) fn may_back_up(&self, bearer: &Bearer) -> bool {
         let (access, time) = self.access_cache.table();
-        access.rights(token.id, time).is_ok_and(Rights::backup)
+        access.rights_of(bearer.tokens(), time).is_ok_and(Rights::backup)
     }
 
-    /// Returns whether a token may take backups and nothing else.
-    pub fn may_only_back_up(&self, token: &Token) -> bool {
+    /// Returns whether a caller may take backups and nothing else.
+    pub fn may_only_back_up(&self, bearer: &Bearer) -> bool {
         let (access, time) = self.access_cache.table();
-        access.rights(token.id, time).is_ok_and(Rights::is_backup_only)
+        access.rights_of(bearer.tokens(), time).is_ok_and(Rights::is_backup_only)
     }
 
     /// Checks this handle's token for a query of a state at or above `index`. Returns the lowest
@@ -169,7 +204,12 @@ impl Node {
                     let left = self.proof.left_ms(&access, self.token, time, clock::wall_ms);
                     left.map_err(Refusal::Access)?;
                 }
-                Request::Submit(submit.by(self.signer()))
+                let is_access = matches!(submit, Submit::Access(_));
+                Request::Submit(submit.by(if is_access {
+                    self.admin_signer()
+                } else {
+                    self.signer()
+                }))
             }
             Request::Query { consistency, index, ask } => {
                 Request::Query { consistency, index, ask: ask.by(self.signer()) }
@@ -271,9 +311,18 @@ impl Node {
                 recognised => recognised.ok(),
             },
         };
+        // Below that level, an entry can name only one token.
+        if let Some(&[first, second, ..]) = bearer.as_ref().map(Bearer::tokens)
+            && !Feature::People.is_in(self.used_level())
+        {
+            let fault = copycat_protocol::access::JwtFault::Ambiguous(first, second);
+            return (None, Err(Refusal::Access(AccessError::BadJwt(fault))));
+        }
         let is_ours = bearer.is_some() || !self.access_cache.is_open();
-        let find =
-            |access: &Access, _| bearer.clone().filter(|bearer| access.token(bearer.id).is_some());
+        let find = |access: &Access, _| {
+            let is_known = |&id: &TokenId| access.token(id).is_some();
+            bearer.clone().filter(|bearer| bearer.tokens().iter().any(is_known))
+        };
         self.admit_by(Some(find), is_ours, need).await
     }
 
@@ -309,7 +358,7 @@ impl Node {
                 Some(bearer) => bearer
                     .proof
                     .left_ms(&access, bearer.id, time, clock::wall_ms)
-                    .and_then(|_| access.rights(bearer.id, time)),
+                    .and_then(|_| access.rights_of(bearer.tokens(), time)),
             };
             (token, rights.and_then(|rights| rights.check_cluster(need)))
         };
@@ -374,6 +423,12 @@ impl Node {
         change: AccessChange,
         timeout: Duration,
     ) -> Result<Reply, Refusal> {
+        if let AccessChange::Rotate(id, rotation) = &change
+            && rotation.grace_ms < LAST_ADMIN_GRACE_MS
+            && self.access_cache.table().0.is_last_admin(*id)
+        {
+            return Err(Refusal::Access(AccessError::ShortGrace));
+        }
         let reply = self.submit(Submit::Access(Box::new(change)), timeout).await?;
         let _ = self.refresh_if_led().await;
         Ok(reply)

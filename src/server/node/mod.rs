@@ -29,7 +29,7 @@ pub(crate) use copycat_protocol::{Caller, Poll, Read};
 pub use expiring_tokens::is_expiring;
 pub use interceptor::{Call, Detour};
 #[cfg(feature = "jwt")]
-pub use jwt::keys::of_set as public_keys;
+pub use jwt::{keys::of_given_set as public_keys, verify::subject_of};
 pub use members::{Report, Unheard};
 pub use monitoring::{BudgetUse, Figures, Inspection, SessionNote, Troubles};
 pub(crate) use restored_token::add_restored_token;

@@ -124,7 +124,7 @@ impl<M: StateMachine> Typed<M> {
             return None;
         }
         let index = self.admit_query(read.index).ok()?;
-        self.driver.try_lock().ok()?.as_ref()?.answer_now::<M>(index, self.token, query)
+        self.driver.try_lock().ok()?.as_ref()?.answer_now::<M>(index, self.tokens(), query)
     }
 
     /// Reads this server's state machine, unless that would have to wait. No rights are checked.

@@ -56,11 +56,11 @@ impl Node {
         loop {
             let change = self.access_cache.next_change();
             let (access, time) = self.access_cache.table();
-            let end = access.token(self.token).and_then(|token| token.end);
-            let left = end.map(|end| end.saturating_sub(time));
+            let ends = || self.tokens().iter().filter_map(|&id| access.token(id)?.end);
+            let left = ends().filter(|&end| time < end).min().map(|end| end - time);
             // An older table may lack a right that was given since.
-            if (access.index() > seen || left == Some(0))
-                && let Err(error) = access.rights(self.token, time).and_then(&needs)
+            if (access.index() > seen || ends().any(|end| end <= time))
+                && let Err(error) = access.rights_of(self.tokens(), time).and_then(&needs)
             {
                 return error;
             }

@@ -27,13 +27,13 @@ pub(crate) enum NeededValues {
 pub(crate) struct Horizons<'a> {
     history: &'a History,
     rights: Rights<'a>,
-    /// The horizon of the keys that the caller may only read.
+    /// The highest horizon of the keys that the caller may only read.
     of_reader: Index,
 }
 
 impl History {
     pub(crate) fn horizons<'a>(&'a self, rights: Rights<'a>) -> Horizons<'a> {
-        let of_reader = if self.is_guarded { rights.past_begins() } else { 0 };
+        let of_reader = if self.is_guarded { rights.latest_past_begins() } else { 0 };
         Horizons { history: self, rights, of_reader }
     }
 }
@@ -42,7 +42,10 @@ impl Horizons<'_> {
     pub(super) fn of(&self, key: &[u8]) -> Index {
         let only_reads = || self.rights.check(Space::Keys, key, Right::Write).is_err();
         let erased = self.history.erasures.of(key);
-        if self.of_reader > erased && only_reads() { self.of_reader } else { erased }
+        match self.of_reader > erased && only_reads() {
+            true => self.rights.past_begins(key).max(erased),
+            false => erased,
+        }
     }
 
     /// Returns whether the change at a position is hidden. The put that was current at the horizon

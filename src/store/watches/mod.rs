@@ -11,6 +11,8 @@
 mod bulk_deletes;
 mod resync;
 mod rights;
+
+pub(crate) use rights::may_get;
 pub(crate) mod snapshot;
 
 use crate::keys::record::Record;

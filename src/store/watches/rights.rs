@@ -3,8 +3,19 @@
 
 use super::{Watch, Watches};
 use crate::{Event, KeyRange, Target};
-use copycat_engine::machine::Context;
+use copycat_engine::machine::{Context, SessionId};
 use copycat_protocol::access::{Access, Right, Rights, Space};
+
+/// Returns whether a caller with these rights may get an event of its session.
+pub(crate) fn may_get(event: &Event, rights: Rights<'_>) -> bool {
+    match event {
+        Event::Put { key, .. } | Event::Delete { key, .. } | Event::Expire { key, .. } => {
+            rights.check(Space::Keys, key, Right::Read).is_ok()
+        }
+        // A holder must learn that it has lost a lock, whatever has become of its rights.
+        Event::LockAcquired { .. } | Event::LockLost { .. } | Event::Resync { .. } => true,
+    }
+}
 
 /// Returns whether a target has a name that may be read with the rights `after`, but not `before`.
 fn widens(target: &Target, before: Rights<'_>, after: Rights<'_>) -> bool {
@@ -42,15 +53,28 @@ impl Watches {
         if old.roles().eq(new.roles()) {
             return;
         }
-        for (&session, own) in self.by_session.iter().filter(|(_, own)| own.resyncs) {
+        for session in Vec::from_iter(self.by_session.keys().copied()) {
             let rights =
-                [old, new].map(|table| table.rights(context.owner(session), context.time()));
-            let [before, Ok(after)] = rights else { continue };
-            for (&watch, Watch { target, .. }) in &own.watches {
-                if before.ok().is_none_or(|before| widens(target, before, after)) {
-                    let event = || Event::Resync { watch };
-                    self.resyncs.send(&self.by_session, session, Some(watch), event, context);
-                }
+                [old, new].map(|table| table.rights_of(context.tokens_of(session), context.time()));
+            if let [before, Ok(after)] = rights {
+                self.resync_session(session, before.ok(), after, context);
+            }
+        }
+    }
+
+    /// Sends a resync to each watch of a session that sees more with the rights `after`.
+    pub(crate) fn resync_session(
+        &mut self,
+        session: SessionId,
+        before: Option<Rights<'_>>,
+        after: Rights<'_>,
+        context: &mut Context<Event>,
+    ) {
+        let Some(own) = self.by_session.get(&session).filter(|own| own.resyncs) else { return };
+        for (&watch, Watch { target, .. }) in &own.watches {
+            if before.is_none_or(|before| widens(target, before, after)) {
+                let event = || Event::Resync { watch };
+                self.resyncs.send(&self.by_session, session, Some(watch), event, context);
             }
         }
     }

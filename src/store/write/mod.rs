@@ -19,7 +19,7 @@ use crate::etcd::leases::Leases;
 use crate::history::History;
 use crate::history::feed::Feed;
 use crate::keys::Keys;
-use crate::keys::record::{Contents, Meta, Record};
+use crate::keys::record::{Author, Contents, Meta, Record};
 use crate::memory_limit::MemoryLimit;
 use crate::quotas::{QuotaMeter, Quotas, Weight};
 use crate::timers::expiry;
@@ -28,6 +28,7 @@ use crate::watches::{Change, Watches};
 use crate::{ChangeKind, Condition, Event, Output};
 use copycat_engine::SessionId;
 use copycat_engine::machine::Context;
+use copycat_protocol::format;
 use copycat_protocol::format::Feature;
 use std::cell::OnceCell;
 
@@ -198,7 +199,7 @@ impl KeyWriter<'_> {
             rewrites,
             lease,
         };
-        let author = context.author().map(|name| self.keys.authors().named(name));
+        let author = self.author(context);
         let record = Record::new(key, contents, content_type, meta, author);
         self.values.add(&record, context);
         let resolver = self.values.resolver();
@@ -287,6 +288,12 @@ impl KeyWriter<'_> {
         record.clone()
     }
 
+    /// Returns the author of the current entry's changes.
+    fn author(&mut self, context: &Context<Event>) -> Option<Author> {
+        let author = format::Author { token: context.author()?, person: context.person() };
+        Some(self.keys.authors().named(&author.encode()))
+    }
+
     /// Records a change by the current entry. `before` is [retired](Self::retire).
     fn record_change(
         &mut self,
@@ -295,8 +302,7 @@ impl KeyWriter<'_> {
         after: Option<Record>,
         context: &mut Context<Event>,
     ) {
-        let remover = context.author().filter(|_| kind == ChangeKind::Deleted);
-        let remover = remover.map(|name| self.keys.authors().named(name));
+        let remover = (kind == ChangeKind::Deleted).then(|| self.author(context)).flatten();
         let change = self.history.begin_change(kind, before, after, remover, context);
         self.feed.record(&change);
         self.history.push(change);

@@ -24,7 +24,7 @@ impl Caller {
 }
 
 #[test]
-fn only_a_valid_jwt_with_the_claims_of_one_token_acts_as_it() {
+fn only_a_valid_jwt_with_the_claims_of_a_token_acts_as_it() {
     let (_turn, issuer, files) = (beside(), Issuer::start(), Directory::new());
     let audit = files.join("audit");
     let (cluster, admin) = closed(1, &["--audit", audit.to_str().unwrap()]);
@@ -73,7 +73,7 @@ fn only_a_valid_jwt_with_the_claims_of_one_token_acts_as_it() {
         assert_eq!(bind(claims).status, 400);
     }
     assert_eq!(bind(json!({ "team": "a" })).status, 201);
-    assert_eq!(admin.status(changed("team", json!(["b", "a"]))), 401, "it matches two");
+    assert_eq!(admin.status(changed("team", json!(["b", "a"]))), 200, "it matches two");
     assert_eq!(admin.status(changed("team", "b".into())), 200);
     for request in [
         format!("POST /v1/auth/tokens/{id}/rotate"),
@@ -93,7 +93,10 @@ fn jwt_works_on_all_ports_until_it_expires() {
     let (_turn, issuer) = (beside(), Issuer::start());
     let (cluster, admin) = closed(1, &["--etcd", "{free}"]);
     issuer.admit(&admin, &below("app/", "write"));
-    let job = admin.with(issuer.jwt(6.0));
+    let mut claims = issuer.claims(6.0);
+    claims["groups"] = json!(vec!["0b1c2d3e-0000-4000-8000-000000000000"; 240]);
+    let job = admin.with(issuer.state().keys[0].sign(&claims));
+    assert!(job.secret.len() > 12 * 1024, "it is as long as one of Entra");
     let session = job.session();
     let open = open_everywhere(&cluster, &job);
     assert_refused_everywhere(&job, open);
@@ -121,7 +124,8 @@ fn keys_follow_the_issuer_and_outlast_its_outage_and_a_restart() {
     issuer.state().keys = vec![Key::new("2")];
     let second = issuer.jwt(600.0);
     becomes(&second, 200);
-    assert_eq!(admin.status(first), 401, "its key is withdrawn");
+    assert_ne!(admin.status(first.clone()), 200, "its key is withdrawn");
+    becomes(&first, 401);
     let (before, begun) = (issuer.state().requests, now());
     let stranger = Key::new("3");
     let unknown = || stranger.sign(&issuer.claims(600.0));
@@ -137,6 +141,25 @@ fn keys_follow_the_issuer_and_outlast_its_outage_and_a_restart() {
         admin.at(at).with(issuer.jwt(600.0)).done("GET /v1/auth/self");
     }
     becomes(&unknown(), 503);
+}
+
+#[test]
+fn new_key_gets_no_401_before_it_is_looked_for_and_an_empty_set_ends_all() {
+    let (_turn, issuer) = (beside(), Issuer::start());
+    let (_cluster, admin) = closed(1, &[]);
+    issuer.admit(&admin, &json!({}));
+    let stranger = Key::new("2");
+    let unknown = || admin.status(stranger.sign(&issuer.claims(600.0)));
+    wait_for("the limit of fetches", || (unknown() == 503).then_some(()));
+    issuer.state().keys.push(Key::new("3"));
+    let fresh = issuer.jwt(600.0);
+    let settled = |jwt: &String| Some(admin.status(jwt.clone())).filter(|&status| status != 503);
+    assert_eq!(wait_for("a fetch", || settled(&fresh)), 200);
+
+    issuer.state().keys.clear();
+    wait_for("a fetch", || (unknown() == 401).then_some(()));
+    assert_eq!(wait_for("a fetch", || settled(&fresh)), 401);
+    assert!(admin.done("GET /v1/auth/issuers/ci")["error"].as_str().unwrap().contains("no key"));
 }
 
 #[test]

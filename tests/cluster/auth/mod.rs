@@ -11,6 +11,7 @@ mod life;
 mod lock_sessions;
 mod matrix;
 mod native;
+mod people;
 mod quotas;
 mod rotation;
 mod secured;

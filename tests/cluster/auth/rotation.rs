@@ -117,3 +117,15 @@ fn token_in_use_is_reported_before_it_expires() {
     admin.rotate(&used, &json!({ "ttl": "90d" }));
     assert_eq!(warnings(), [(false, false); 2]);
 }
+
+#[test]
+fn last_admin_keeps_its_old_secret_for_a_minute_at_least() {
+    let _turn = beside();
+    let (_cluster, admin) = closed(1, &[]);
+    let rotate =
+        |grace| format!(r#"POST /v1/auth/tokens/{}/rotate {{"grace":"{grace}"}}"#, admin.id);
+    let refused = admin.send(&rotate("59s"));
+    assert!(refused.status == 409 && refused.text().contains("second admin"), "{}", refused.text());
+    admin.done(&rotate("1m"));
+    admin.token(&json!({ "name": "second", "roles": ["admin"] })).done(&rotate("0s"));
+}

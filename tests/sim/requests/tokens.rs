@@ -76,7 +76,7 @@ pub(crate) fn check(engine: &Engine) -> Result<[u64; 2], String> {
     }
     let executor = engine.executor::<Store>().ok_or("no state")?;
     let query = encode_operation(&Query::Get { key: b"t".to_vec() });
-    let answers = |token| engine.answer_now::<Store>(0, token, &query).is_some();
+    let answers = |token| engine.answer_now::<Store>(0, &[token], &query).is_some();
     for token in tenants.into_iter().filter(|_| is_on && answers(MEMBER)) {
         let is_live = ends.get(&token).is_some_and(|&end| executor.time() < end);
         if answers(token) != (is_live && role_writes == Some(true)) {

@@ -111,8 +111,11 @@ impl World {
             && let Some(response) = self.servers[at].engine().query_now(index, ask)
         {
             if let Ask::Machine(query) = ask {
-                let typed =
-                    self.servers[at].engine().answer_now::<Store>(index, ask.token(), query);
+                let typed = self.servers[at].engine().answer_now::<Store>(
+                    index,
+                    ask.signer().tokens(),
+                    query,
+                );
                 let encoded = typed.map(|(reply, answer)| Reply {
                     output: Outcome::Output(encode_operation(&answer)),
                     ..reply

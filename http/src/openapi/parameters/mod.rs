@@ -104,7 +104,7 @@ fn of_past(name: &str, operation: &str) -> Option<Meaning> {
         }
         ("time", _) => ("A time in RFC 3339.", json!({ "type": "string", "format": "date-time" })),
         ("age", _) => ("A past time, given as an age: `10m` means ten minutes ago.", duration()),
-        ("author", _) => ("Only the changes by the tokens with this name.", text()),
+        ("author", _) => ("Only the changes by a token or a person with this name.", text()),
         ("from", "diff") => ("The index of the first state.", number()),
         ("to", _) => ("The index of the second state; the current one if left out.", number()),
         _ => return None,

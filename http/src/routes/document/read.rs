@@ -190,8 +190,8 @@ pub(in crate::routes) async fn read(
     let format =
         super::format(params).filter(|it| !matches!(it, Format::Toml | Format::Properties));
     let format = format.ok_or_else(|| Problem::bad_request("format", "give json, yaml or env"))?;
-    let token = app.token.as_ref().map(|token| token.id);
-    let wanted = Wanted { prefix: super::prefix(params)?, format, token };
+    let tokens = app.token.as_ref().map(|token| token.tokens().to_vec()).unwrap_or_default();
+    let wanted = Wanted { prefix: super::prefix(params)?, format, tokens };
     let read = params.read(headers)?;
     let state = At::parse(params)?;
     let allow_empty = params.flag("allow_empty")?;

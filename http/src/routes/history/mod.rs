@@ -65,7 +65,7 @@ async fn ask(
                 read.consistency = Consistency::Linearizable;
             }
             Err(Error::Trimmed { oldest })
-                if app.token.as_ref().is_some_and(|it| it.id == oldest) =>
+                if app.token.as_ref().is_some_and(|it| it.tokens().contains(&oldest)) =>
             {
                 return Err(problem(Error::Trimmed { oldest }, field).about(format!(
                     "a token that only reads a key gets none of its values that were gone when the \

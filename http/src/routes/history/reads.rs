@@ -154,7 +154,7 @@ async fn versions(
     let query = Versions { range, cursor, limit, values, only_deleted };
     let author = params
         .bytes("author")
-        .map(|name| json::auth::token_name("author", String::from_utf8_lossy(name).into()));
+        .map(|name| json::auth::author_name(String::from_utf8_lossy(name).into()));
     let author = author.transpose()?;
     let first = read_versions(app, query.clone(), author.clone(), read).await?;
     let ((versions, next, oldest), from) = first.split();

@@ -34,6 +34,12 @@ pub(super) enum Issuer {
         /// File with its public keys, as a JWK Set; `-` for standard input
         #[arg(long, value_name = "FILE")]
         jwks: Option<PathBuf>,
+        /// Claim with the name of the person, such as email; it becomes the author of changes
+        #[arg(long, value_name = "CLAIM")]
+        name_claim: Option<String>,
+        /// Offer its login on the dashboard's sign-in page; the audience is the client's id
+        #[arg(long)]
+        sign_in: bool,
         #[command(flatten)]
         target: Target,
     },
@@ -58,20 +64,27 @@ fn read_keys(path: &Path) -> Result<Value, Failure> {
 }
 
 fn line(issuer: &tokens::Issuer) -> String {
-    let tokens::Issuer { name, url, audience, fetched, keys, error } = issuer;
+    let tokens::Issuer { name, url, audience, name_claim, sign_in, fetched, keys, error } = issuer;
     let source = if *fetched { "fetched" } else { "given" };
     let error =
         error.as_ref().map(|error| format!("\tfailed: {}", shown(error))).unwrap_or_default();
-    format!("{name}\t{}\t{}\tkeys {source}: {keys}{error}", shown(url), shown(audience))
+    let names = name_claim.as_ref().map(|claim| format!("\tnames by {}", shown(claim)));
+    let options = names.unwrap_or_default() + if *sign_in { "\tsign-in" } else { "" };
+    format!("{name}\t{}\t{}\tkeys {source}: {keys}{options}{error}", shown(url), shown(audience))
 }
 
 impl Issuer {
     pub(super) fn run(self) -> Result<(), Failure> {
         let path = |name: &str| format!("/issuers/{}", segment(name.as_bytes()));
         match self {
-            Self::Put { name, url, audience, jwks, target } => {
+            Self::Put { name, url, audience, jwks, name_claim, sign_in, target } => {
                 let jwks = jwks.as_deref().map(read_keys).transpose()?;
-                let issuer = json!({ "url": url, "audience": audience, "jwks": jwks });
+                let mut issuer = json!({ "url": url, "audience": audience, "jwks": jwks });
+                // During an upgrade, a server of the previous release refuses these fields.
+                if name_claim.is_some() || sign_in {
+                    issuer["name_claim"] = name_claim.into();
+                    issuer["sign_in"] = sign_in.into();
+                }
                 call(&target, "PUT", &path(&name), Some(issuer), line)
             }
             Self::List(target) => call(&target, "GET", "/issuers", None, |all: &Issuers| {

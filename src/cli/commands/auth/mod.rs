@@ -148,11 +148,15 @@ impl Auth {
                 call(&target, "POST", "", switch(false), |_: &AuthSwitched| lines(&[]))
             }
             Command::Whoami(target) => call(&target, "GET", "/self", None, |own: &Principal| {
-                let name = own.name.as_deref().unwrap_or_default();
+                let mut name = own.name.clone().unwrap_or_default();
+                name.extend(own.tokens.iter().skip(1).map(|other| format!(",{other}")));
+                if let Some(person) = &own.person {
+                    name = format!("{} via {name}", crate::cli::output::items::shown(person));
+                }
                 let token = own
                     .id
                     .filter(|_| own.enabled)
-                    .map(|id| token::line(id, name, &own.roles, own.expires_in_ms));
+                    .map(|id| token::line(id, &name, &own.roles, own.expires_in_ms));
                 lines(&Vec::from_iter(token.into_iter().chain(own.rights.iter().map(role_line))))
             }),
             Command::Role(Role::Put(Put { name, keys, locks, sessions, cluster, target })) => {

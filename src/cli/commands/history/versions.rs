@@ -36,7 +36,7 @@ pub(in crate::cli) struct History {
     /// List the changes of all keys with this prefix, or with --deleted only their removals
     #[arg(long)]
     prefix: Option<OsString>,
-    /// List only the changes by the tokens with this name
+    /// List only the changes by a token or a person with this name
     #[arg(long, value_name = "NAME")]
     author: Option<String>,
     /// Maximum number of changes; without it, all are listed
@@ -56,6 +56,15 @@ fn excerpt(version: &KeyVersion<'_>) -> String {
     }
 }
 
+/// Names the author of a change, and the token through which a person has made it.
+fn author(version: &KeyVersion<'_>) -> String {
+    let author = optional_cell(version.author.as_ref());
+    match &version.author_token {
+        Some(token) => format!("{author} via {}", cell(token)),
+        None => author,
+    }
+}
+
 fn table(versions: &[KeyVersion<'_>], title: &str, last: fn(&KeyVersion<'_>) -> String) -> String {
     let head = ["INDEX", "TIME", "CHANGE", "AUTHOR", title].map(String::from);
     let rows = versions.iter().map(|version| {
@@ -63,7 +72,7 @@ fn table(versions: &[KeyVersion<'_>], title: &str, last: fn(&KeyVersion<'_>) -> 
             cell(version.index),
             optional_cell(version.time.as_ref()),
             cell(&version.kind),
-            optional_cell(version.author.as_ref()),
+            author(version),
             last(version),
         ]
     });

@@ -24,9 +24,12 @@ fn bound() -> AccessChange {
 fn working(table: &Access, time: u64) -> Vec<u8> {
     let works = |&byte: &u8| {
         table.find(&[byte; 32]).is_some_and(|token| {
-            let signer =
-                ForwardedCaller { token: token.id, secret: token.secret_with(&[byte; 32]) };
-            table.rights(token.id, time).is_ok() && table.check_secret(signer, time).is_ok()
+            let signer = ForwardedCaller {
+                token: token.id,
+                secret: token.secret_with(&[byte; 32]),
+                jwt: None,
+            };
+            table.rights(token.id, time).is_ok() && table.check_secret(&signer, time).is_ok()
         })
     };
     (2..10).filter(works).collect()

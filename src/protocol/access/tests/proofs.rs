@@ -23,18 +23,20 @@ fn with_issuer(more: impl IntoIterator<Item = AccessChange>) -> Access {
 }
 
 fn jwt_of_signer() -> Proof {
-    let issuer = with_issuer([]).issuer("ci").unwrap().clone();
-    Proof::Jwt(Jwt { subject: None, end_ms: JWT_END, issuer, key: 1 }.into())
+    let table = with_issuer([]);
+    let issuer = table.issuer("ci").unwrap().clone();
+    let signers = vec![Signer { name: "ci".into(), issuer, key: 1 }];
+    let caller = JwtCaller { tokens: vec![BOUND], subject: None, person: None }.into();
+    let subject = Some("job".into());
+    Proof::Jwt(Jwt { subject, end_ms: JWT_END, caller, signers, table: table.index() }.into())
 }
 
 #[test]
 fn only_a_caller_with_a_jwt_has_a_subject() {
     let table = with_issuer([]);
-    let issuer = table.issuer("ci").unwrap().clone();
-    let jwt = Jwt { subject: Some("job".into()), end_ms: JWT_END, issuer, key: 1 };
     let token = table.find(&[1; 32]).unwrap();
     let bearer = |proof| Bearer { token: token.clone(), proof };
-    assert_eq!(bearer(Proof::Jwt(jwt.into())).subject(), Some("job"));
+    assert_eq!(bearer(jwt_of_signer()).subject(), Some("job"));
     assert_eq!(bearer(Proof::Secret(0)).subject(), None);
 }
 
@@ -136,8 +138,8 @@ fn table_for_an_earlier_state_revives_nothing() {
     let earlier = table([token(&["admin"], 50), Rotate(1, rotation)]).unwrap().earlier_by(100);
     assert!(earlier.rights(2, 49).is_ok());
     assert_eq!(earlier.rights(2, 50).err(), Some(AccessError::BadToken));
-    assert_eq!(earlier.check_secret(ForwardedCaller::from(1), 19), Ok(()));
-    assert_eq!(earlier.check_secret(ForwardedCaller::from(1), 20), Err(AccessError::BadToken));
+    assert_eq!(earlier.check_secret(&ForwardedCaller::from(1), 19), Ok(()));
+    assert_eq!(earlier.check_secret(&ForwardedCaller::from(1), 20), Err(AccessError::BadToken));
 }
 
 #[test]

@@ -4,12 +4,13 @@
 //! restarts and outages of the issuer, and all members have them.
 
 mod cache;
+mod claims;
 mod fetch;
 pub(crate) mod keys;
 pub(crate) mod refresh;
 #[cfg(test)]
 mod tests;
-mod verify;
+pub(crate) mod verify;
 
 use crate::clock;
 use crate::node::Node;
@@ -18,7 +19,7 @@ use cache::Cache;
 use copycat_protocol::Refusal;
 use copycat_protocol::access::{AccessChange, AccessError, Bearer, Issuer, JwtFault};
 use copycat_runtime as runtime;
-use refresh::Fetches;
+use refresh::{Failure, Fetches};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use verify::Refused;
@@ -34,6 +35,14 @@ pub(crate) struct Jwts(Arc<Shared>);
 struct Shared {
     cache: Mutex<Cache>,
     fetches: Mutex<Fetches>,
+}
+
+/// The state of the fetches of one issuer's keys.
+struct Fetch {
+    /// A channel that closes at the end of the running fetch.
+    running: Option<Receiver<()>>,
+    /// True if that has begun just now.
+    is_new: bool,
 }
 
 impl Jwts {
@@ -88,24 +97,25 @@ impl Node {
         if refreshed.is_err() && may_be_new {
             return Err(Refusal::NoLeader);
         }
-        let has_keys = match &failed.0.outdated {
+        let has_looked = match &failed.0.outdated {
             Some(issuer) => self.await_keys(issuer).await,
             None => true,
         };
         again(failed).await.map_err(|(Refused { fault, .. }, _)| match fault {
-            JwtFault::Key if !has_keys => Refusal::Access(AccessError::IssuerUnavailable),
+            JwtFault::Key if !has_looked => Refusal::Access(AccessError::IssuerUnavailable),
             fault => Refusal::Access(AccessError::BadJwt(fault)),
         })
     }
 
-    /// Begins a fetch if one is due. Returns a channel that closes at the end of the running one.
-    fn fetch_keys(&self, name: &str, is_wanted: bool) -> Option<Receiver<()>> {
+    /// Begins a fetch if one is due. Returns `None` if the issuer's keys are not fetched.
+    fn fetch_keys(&self, name: &str, is_wanted: bool) -> Option<Fetch> {
         let issuer = self.access_cache.table().0.issuer(name).filter(|it| it.is_fetched)?.clone();
         let mut all = self.jwts.fetches();
         let id = (name.to_owned(), issuer.url.clone());
         let own = all.entry(id.clone()).or_default();
         own.running.take_if(|it| it.is_closed());
-        if own.running.is_none() && own.schedule.begins(is_wanted, clock::monotonic()) {
+        let is_new = own.running.is_none() && own.schedule.begins(is_wanted, clock::monotonic());
+        if is_new {
             let (ends, running) = async_channel::bounded(1);
             let node = self.for_anybody();
             own.running = Some(running);
@@ -115,51 +125,55 @@ impl Node {
                 drop(ends);
             });
         }
-        own.running.clone()
+        Some(Fetch { running: own.running.clone(), is_new })
     }
 
-    async fn update_keys(self: &Arc<Self>, name: &str, issuer: &Issuer) -> Result<(), String> {
+    async fn update_keys(self: &Arc<Self>, name: &str, issuer: &Issuer) -> Result<(), Failure> {
         let url = issuer.url.clone();
-        let keys = runtime::spawn_blocking(move || fetch::keys_of(&url)).await?;
+        let keys = runtime::spawn_blocking(move || fetch::keys_of(&url)).await;
+        let keys = keys.map_err(Failure::Unavailable)?;
+        let outcome = if keys.is_empty() { Err(Failure::NoKeys) } else { Ok(()) };
         // Another member may have logged the same ones meanwhile.
         let _ = self.refresh_if_led().await;
-        if self.access_cache.table().0.issuer(name).is_none_or(|now| now.keys == keys) {
-            return Ok(());
+        if self.access_cache.table().0.issuer(name).is_some_and(|now| now.keys != keys) {
+            let change = AccessChange::SetKeys { issuer: name.into(), index: issuer.index, keys };
+            let logged = self.own().await.change_access(change, FETCH_TIMEOUT).await;
+            logged.map_err(|why| {
+                Failure::Unavailable(format!("its new keys cannot be stored: {why}"))
+            })?;
         }
-        let change = AccessChange::SetKeys { issuer: name.into(), index: issuer.index, keys };
-        let logged = self.own().await.change_access(change, FETCH_TIMEOUT).await;
-        logged.map(drop).map_err(|why| format!("its new keys cannot be stored: {why}"))
+        outcome
     }
 
-    fn note_fetch(&self, id: &(String, String), failure: Option<String>) {
+    fn note_fetch(&self, id: &(String, String), failure: Option<Failure>) {
         let mut all = self.jwts.fetches();
         let Some(own) = all.get_mut(id) else { return };
         if let Some(why) = &failure {
             own.schedule.note_failure(clock::monotonic());
             if own.failure != failure {
-                tracing::warn!(
-                    "server {}: cannot get the keys of the issuer {}, so the last ones stay: {why}",
-                    self.id(),
-                    id.0
-                );
+                tracing::warn!("server {}: got no keys from the issuer {}: {why}", self.id(), id.0);
             }
         }
         own.failure = failure;
     }
 
-    /// Fetches an issuer's keys if the rate allows it. Returns false if the issuer is unavailable.
+    /// Fetches an issuer's keys if the rate allows it. Returns whether the table now has all keys
+    /// that the issuer had at this call. An earlier fetch may have missed the newest one.
     pub async fn await_keys(&self, name: &str) -> bool {
-        let is_over = match self.fetch_keys(name, true) {
-            Some(running) => runtime::timeout(FETCH_TIMEOUT, running.recv()).await.is_ok(),
-            None => true,
-        };
-        is_over && self.failure_of_issuer(name).is_none()
+        let Some(Fetch { running, is_new }) = self.fetch_keys(name, true) else { return true };
+        let Some(running) = running else { return false };
+        let is_over = runtime::timeout(FETCH_TIMEOUT, running.recv()).await.is_ok();
+        is_new && is_over && !matches!(self.last_failure(name), Some(Failure::Unavailable(_)))
+    }
+
+    fn last_failure(&self, name: &str) -> Option<Failure> {
+        let url = self.access_cache.table().0.issuer(name).filter(|it| it.is_fetched)?.url.clone();
+        self.jwts.fetches().get(&(name.into(), url))?.failure.clone()
     }
 
     /// Returns the reason why this server's last fetch of an issuer's keys has failed, if it has.
     pub fn failure_of_issuer(&self, name: &str) -> Option<String> {
-        let url = self.access_cache.table().0.issuer(name).filter(|it| it.is_fetched)?.url.clone();
-        self.jwts.fetches().get(&(name.into(), url))?.failure.clone()
+        self.last_failure(name).map(|failure| failure.to_string())
     }
 
     /// Begins the fetches that are due, and forgets the issuers that are gone.

@@ -2,6 +2,7 @@
 
 use async_channel::Receiver;
 use std::collections::HashMap;
+use std::fmt;
 use std::time::Duration;
 
 /// The interval of fetches that no JWT asks for. A key that its issuer has withdrawn works as long.
@@ -39,12 +40,30 @@ impl Schedule {
     }
 }
 
+/// The reason why a fetch has brought no keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Failure {
+    /// The keys could not be fetched or stored, for this reason. The last ones stay.
+    Unavailable(String),
+    /// The issuer has no usable key any more, so the last ones have ended.
+    NoKeys,
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Unavailable(why) => why,
+            Self::NoKeys => super::keys::NO_KEY,
+        })
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Fetching {
     pub(super) schedule: Schedule,
     /// A channel that closes at the end of the last fetch.
     pub(super) running: Option<Receiver<()>>,
-    pub(super) failure: Option<String>,
+    pub(super) failure: Option<Failure>,
 }
 
 /// The fetches by the name and the URL of their issuer.

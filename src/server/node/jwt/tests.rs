@@ -1,7 +1,9 @@
 mod cache;
+mod claims;
 mod matching;
 
-use super::keys::of_set;
+use super::fetch::may_follow;
+use super::keys::of_given_set as of_set;
 use super::refresh::Schedule;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -41,6 +43,7 @@ fn only_strong_public_keys_for_signatures_are_kept() {
     assert!(kept(&useless).unwrap_err().contains("no key"));
     let all = [&useless[..], &[rsa(342), with("x5c", json!(["long"]))]].concat();
     assert_eq!(kept(&all), Ok(vec![rsa(342).to_string()]));
+    assert_eq!(kept(&[with("use", "jwt-svid".into())]), Ok(vec![rsa(342).to_string()]));
     assert!(kept(&[with("d", "AQAB".into())]).unwrap_err().contains("private"));
     let many = Vec::from_iter((0..100).map(|id| with("kid", id.to_string().into())));
     assert!(kept(&many).unwrap_err().contains("more than"));
@@ -59,5 +62,20 @@ fn keys_of_only_three_curves_are_kept_and_only_if_they_can_be_read() {
     ] {
         let key = json!({ "kty": kty, "crv": crv, "x": x, "y": point });
         assert_eq!(of_set(&json!({ "keys": [key] })).is_ok(), is_kept, "{kty} {crv} {x}");
+    }
+}
+
+#[test]
+fn keys_come_over_https_or_from_loopback_to_loopback() {
+    for (issuer, keys, is_followed) in [
+        ("https://id.example", "https://keys.example/certs?v=3", true),
+        ("http://127.0.0.1:1", "http://[::1]:2/keys", true),
+        ("https://id.example", "http://id.example/keys", false),
+        ("https://id.example", "http://127.0.0.1:2/keys", false),
+        ("http://127.0.0.1:1", "http://keys.example/keys", false),
+        ("https://id.example", "/keys", false),
+    ] {
+        let [issuer, keys] = [issuer, keys].map(|url| url.parse().unwrap());
+        assert_eq!(may_follow(&issuer, &keys), is_followed, "{issuer} {keys}");
     }
 }

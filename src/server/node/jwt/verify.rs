@@ -1,17 +1,19 @@
-//! The token as which a JWT acts. Nothing in a JWT chooses where its key comes from.
+//! The tokens as which a JWT acts. Nothing in a JWT chooses where its key comes from.
 
-use copycat_protocol::access::{Access, BEARER_BYTES, Bearer, Issuer, Jwt, JwtFault, Proof, Token};
+use super::claims::{self, Claims};
+use copycat_protocol::access::{
+    Access, BEARER_BYTES, Bearer, Issuer, Jwt, JwtCaller, JwtFault, MATCHED_TOKENS, Proof, Signer,
+    SubjectId,
+};
 use jsonwebtoken::dangerous::insecure_decode_claims;
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Header, Validation, decode, decode_header};
-use serde_json::{Map, Value};
+use serde_json::Value;
 use std::sync::Arc;
 
 /// The milliseconds by which an issuer's clock may be ahead of this server's.
 const SKEW: u64 = 10_000;
-
-type Claims = Map<String, Value>;
 
 /// The reason why a JWT acts as no token.
 #[derive(Debug, PartialEq, Eq)]
@@ -75,22 +77,10 @@ fn end(claims: &Claims, now: u64) -> Result<u64, JwtFault> {
     }
 }
 
-/// Returns whether a claim is this text, or a list that has it. Numbers and Booleans count as text.
-fn has(claim: &Value, wanted: &str) -> bool {
-    match claim {
-        Value::String(text) => text == wanted,
-        Value::Array(all) => all.iter().any(|it| it == wanted),
-        Value::Number(number) => number.to_string() == wanted,
-        Value::Bool(flag) => flag.to_string() == wanted,
-        Value::Null | Value::Object(_) => false,
-    }
-}
-
-fn is_bound(token: &Token, issuer: &str, claims: &Claims) -> bool {
-    let matches = |(name, wanted): (&String, &String)| {
-        claims.get(name).is_some_and(|claim| has(claim, wanted))
-    };
-    token.binding().is_some_and(|it| it.issuer == issuer && it.claims.iter().all(matches))
+/// Returns the claim `sub` of a JWT without verifying it.
+#[must_use]
+pub fn subject_of(jwt: &str) -> Option<String> {
+    claims::text(&insecure_decode_claims(jwt).ok()?, "sub").map(String::from)
 }
 
 /// Verifies a JWT at a log time and a Unix time in milliseconds.
@@ -106,9 +96,9 @@ pub(super) fn verify(
     let header = header.ok_or(JwtFault::Algorithm)?;
     let end_ms = end(&claims, wall_ms)?;
     let url = claims.get("iss").and_then(Value::as_str).ok_or(JwtFault::Malformed)?;
-    let subject = claims.get("sub").and_then(Value::as_str);
     let mut refused = Refused::from(JwtFault::Issuer);
-    let mut found = None::<Bearer>;
+    let mut signers = Vec::new();
+    let mut matched = Vec::new();
     // Several issuers may have one URL, each for another audience.
     for (name, issuer) in access.issuers().filter(|(_, issuer)| issuer.url == url) {
         let key = match signer(jwt, &header, issuer) {
@@ -124,14 +114,33 @@ pub(super) fn verify(
             }
         };
         refused.fault = JwtFault::Unbound;
-        for token in access.tokens().filter(|it| it.is_live(time) && is_bound(it, name, &claims)) {
-            let jwt =
-                Jwt { subject: subject.map(String::from), end_ms, issuer: issuer.clone(), key };
-            let bearer = Bearer { token: token.clone(), proof: Proof::Jwt(Arc::new(jwt)) };
-            if let Some(other) = found.replace(bearer) {
-                return Err(JwtFault::Ambiguous(other.id, token.id).into());
-            }
+        let before = matched.len();
+        let live = access.tokens().filter(|token| token.is_live(time));
+        matched.extend(live.filter(|token| claims::is_bound(token, name, &claims)));
+        if matched.len() > before {
+            signers.push(Signer { name: name.into(), issuer: issuer.clone(), key });
         }
     }
-    found.ok_or(refused)
+    matched.sort_unstable_by_key(|token| token.id);
+    let subject = claims::text(&claims, "sub");
+    let token = match matched[..] {
+        [] => return Err(refused),
+        // Its sessions would have no single owner.
+        [first, second, ..] if subject.is_none() => {
+            return Err(JwtFault::Ambiguous(first.id, second.id).into());
+        }
+        _ if matched.len() > MATCHED_TOKENS => return Err(JwtFault::TooManyTokens.into()),
+        [oldest, ..] => oldest.clone(),
+    };
+    let person = signers.iter().find_map(|Signer { name, issuer, .. }| {
+        claims::person(&claims, issuer.options.name_claim.as_ref()?, name, access)
+    });
+    let caller = Arc::new(JwtCaller {
+        tokens: matched.iter().map(|token| token.id).collect(),
+        subject: subject.map(|subject| SubjectId::new(url, subject)),
+        person,
+    });
+    let subject = subject.map(String::from);
+    let jwt = Jwt { subject, end_ms, caller, signers, table: access.index() };
+    Ok(Bearer { token, proof: Proof::Jwt(Arc::new(jwt)) })
 }

@@ -69,9 +69,10 @@ pub(in crate::peer) struct Splitter {
 
 /// Returns the operation of a command's entry, and its offset in the entry's data.
 fn operation(entry: &WireEntry) -> Option<(&[u8], usize)> {
-    let operation = match Kind::from_byte(entry.kind)? {
-        Kind::Command => &entry.data,
-        Kind::KeyedCommand => Keyed::fields(&entry.data).ok()?.1,
+    let (kind, data) = copycat_protocol::format::without_caller(entry.kind, &entry.data);
+    let operation = match Kind::from_byte(kind)? {
+        Kind::Command => data,
+        Kind::KeyedCommand => Keyed::fields(data).ok()?.1,
         _ => return None,
     };
     Some((operation, operation.as_ptr().addr().checked_sub(entry.data.as_ptr().addr())?))

@@ -11,6 +11,7 @@ use crate::values::resolver::{Comparer, ValueResolver};
 use crate::{ChangeKind, Item, KeyRange};
 use copycat_engine::Index;
 use copycat_protocol::access::Visible;
+use copycat_protocol::format::Author;
 use copycat_protocol::store::history::{Answer, Diff, Difference, Version, Versions};
 
 /// The number of changed keys, within the compared indexes or after them, that end a page.
@@ -120,7 +121,7 @@ impl HistoryReader<'_> {
         all
     }
 
-    /// Lists changes. With an `author`, only those by the tokens with that name count.
+    /// Lists changes. With an `author`, only those by a token or a person of that name count.
     pub(in crate::history) fn versions(
         &self,
         query: &Versions,
@@ -128,7 +129,9 @@ impl HistoryReader<'_> {
         visible: &Visible<'_>,
         horizons: Horizons<'_>,
     ) -> Answer {
-        let is_by_author = |name: Option<&str>| author.is_none() || name == author;
+        let is_by_author = |stored: Option<&str>| {
+            author.is_none_or(|name| stored.is_some_and(|it| Author::decode(it).is_called(name)))
+        };
         let &Versions { ref range, cursor, limit, values, only_deleted } = query;
         let history = self.history;
         let values = values.then_some(self.values.resolver());

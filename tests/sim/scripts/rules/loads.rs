@@ -16,10 +16,10 @@ fn loading_member_accepts_no_token_by_its_old_state() {
     lab.run("crash 1; start 1; beat");
     let old = administer(lab, AccessChange::Enable([1; 32]));
     let query = encode_operation(&Query::Get { key: b"a".into() });
-    let read = |lab: &mut Lab, token| {
+    let read = |lab: &mut Lab, token: u64| {
         lab.trace.clear();
         lab.ask(1, Ask::Machine(query.clone()).by(token));
-        let at_once = lab.running(1).answer_now::<Store>(0, token, &query).is_some();
+        let at_once = lab.running(1).answer_now::<Store>(0, &[token], &query).is_some();
         assert_eq!(at_once, lab.trace.contains("(Sequential)"));
         lab.trace.clone()
     };

@@ -10,6 +10,7 @@ mod loads;
 mod logs;
 mod majorities;
 mod members;
+mod people;
 mod reads;
 mod rights;
 mod snapshots;

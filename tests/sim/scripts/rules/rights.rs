@@ -11,7 +11,7 @@ use copycat_protocol::access::{
 use copycat_store::{Command, Condition, LockMode, Operation, Predicate, Query, Store};
 
 /// Submits a request to server 3, and returns the trace.
-fn request(lab: &mut Lab, token: impl Into<ForwardedCaller>, submit: Submit) -> String {
+pub(super) fn request(lab: &mut Lab, token: impl Into<ForwardedCaller>, submit: Submit) -> String {
     lab.trace.clear();
     lab.submit(3, submit.by(token));
     lab.run("settle");
@@ -31,12 +31,12 @@ fn tenant(sessions: bool) -> AccessChange {
     AccessChange::PutRole("tenant".into(), Role { rules, sessions, ..Role::default() })
 }
 
-fn register() -> Submit {
+pub(super) fn register() -> Submit {
     Submit::Register { timeout_ms: 60_000, name: String::new(), key: None, lock_delay_ms: 0 }
 }
 
 /// Returns a server, and the token and the session of each of two tenants.
-fn tenants() -> (Lab, [(u64, u64); 2]) {
+pub(super) fn tenants() -> (Lab, [(u64, u64); 2]) {
     let mut lab = started("cluster 3 leader=3");
     administer(&mut lab, AccessChange::Enable([1; 32]));
     administer(&mut lab, tenant(true));
@@ -54,7 +54,7 @@ fn command(session: u64, command: &Command) -> Submit {
     Submit::Command { operation, mode: 0, session, sequence: 0, key: None }
 }
 
-fn write(session: u64, key: &str) -> Submit {
+pub(super) fn write(session: u64, key: &str) -> Submit {
     command(session, &put(key, "", 0, Condition::Always))
 }
 
@@ -134,7 +134,7 @@ fn leader_refuses_an_ended_secret_that_a_follower_has_accepted() {
     let secret = administer(&mut lab, AccessChange::Rotate(token, rotation));
     assert_has(&request(&mut lab, token, write(own, "w")), "BadToken");
     assert_has(
-        &request(&mut lab, ForwardedCaller { token, secret }, write(own, "w")),
+        &request(&mut lab, ForwardedCaller { token, secret, jwt: None }, write(own, "w")),
         "created: true",
     );
 }

@@ -169,7 +169,7 @@ fn refusal_names_the_fault_at_the_issuer_that_has_signed() {
 }
 
 #[test]
-fn jwt_acts_as_no_token_that_has_expired_and_as_one_at_most() {
+fn jwt_acts_as_no_token_that_has_expired_and_as_several_only_with_a_subject() {
     let (mut table, first) = Table::of_deploy(&[KEY.public()]);
     let jwt = KEY.sign(&claims(&json!({ "group": "ops" })));
     let at_log_time = |time| verify(&jwt, &table.0, time, NOW * 1000).map(|bearer| bearer.id);
@@ -177,7 +177,10 @@ fn jwt_acts_as_no_token_that_has_expired_and_as_one_at_most() {
     assert_eq!(at_log_time(1000), Err(JwtFault::Unbound.into()));
 
     let second = table.bind("ci", &[("group", "ops")]);
-    assert_eq!(table.token_of(&jwt), Err(JwtFault::Ambiguous(first, second)));
+    assert_eq!(table.verify(&jwt).unwrap().tokens(), [first, second]);
+    let third = table.bind("ci", &[("team", "a")]);
+    let nameless = KEY.sign(&claims(&json!({ "group": "ops", "team": "a", "sub": null })));
+    assert_eq!(table.token_of(&nameless), Err(JwtFault::Ambiguous(second, third)));
 }
 
 #[test]
@@ -206,7 +209,7 @@ fn proof_names_the_subject_the_end_and_the_key_that_has_signed() {
     let Proof::Jwt(jwt) = &bearer.proof else { panic!("{bearer:?}") };
     assert_eq!(bearer.subject(), Some("deploy"));
     assert_eq!(jwt.end_ms, (NOW + 60) * 1000);
-    assert_eq!(jwt.key, 1);
+    assert_eq!(jwt.signers[0].key, 1);
 }
 
 #[test]
