@@ -144,9 +144,17 @@ impl App {
         self.note(|subjects| subjects.add_need(Need::Part(range)));
     }
 
-    /// Adds the keys and locks of a command to the audit record of the current request.
+    /// Adds the keys and locks of a command to the audit record of the current request. An import
+    /// leaves most of its keys alone, so the node lists those that it has changed in other records.
     pub(crate) fn note_command(&self, command: &Command) {
-        self.note(|subjects| command.needs(&mut |need| subjects.add_need(need)));
+        self.note(|subjects| {
+            let is_import = matches!(command, Command::Import(_))
+                || matches!(command.parts(), [Command::Import(_)]);
+            command.needs(&mut |need| match need {
+                Need::Key(..) if is_import => {}
+                need => subjects.add_need(need),
+            });
+        });
     }
 
     /// Returns the keys and locks, or an error if there are none.

@@ -76,10 +76,10 @@ impl Subjects {
     }
 }
 
-/// One mutation or refusal. It contains no value and no secret.
+/// One mutation, refusal or read. It contains no value and no secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
-    /// The id of the request.
+    /// The id of the request; empty in a record that only lists keys.
     pub request_id: String,
     /// The caller's token, if it has a known one.
     pub token: Option<Bearer>,

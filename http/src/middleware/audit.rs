@@ -3,7 +3,7 @@
 use super::exchange::Exchange;
 use super::observe::subject;
 use crate::problem::Failure;
-use crate::routes::{INDEX, acknowledgements, snapshots};
+use crate::routes::{INDEX, acknowledgements, log, snapshots};
 use axum::response::Response;
 use copycat_protocol::audit::{Record, Subjects};
 use copycat_server::audit::PendingRecord;
@@ -11,12 +11,12 @@ use copycat_server::audit::PendingRecord;
 /// Maximum number of characters of the operation in an audit record.
 const OPERATION: usize = 512;
 
-/// Begins the record of a request, if there is an audit log. It is written for a mutation, a backup
-/// or a denial.
+/// Begins the record of a request, if there is an audit log. It is written for a mutation, a
+/// denial, a backup, or a page of the log that may have audited values.
 pub(super) fn begin<'a>(
     exchange: &'a Exchange<'a>,
 ) -> Option<PendingRecord<'a, impl FnMut(&mut Record)>> {
-    let log = exchange.api.app.node.audit()?;
+    let audit = exchange.api.app.node.audit()?;
     let method = &exchange.method;
     let path = exchange.uri.path();
     let mut subjects = Subjects::default();
@@ -27,8 +27,10 @@ pub(super) fn begin<'a>(
     }
     let keeps_alive = path.starts_with("/v1/sessions/") && path.ends_with("/keep-alive");
     let is_routine = keeps_alive || path == acknowledgements::PATH;
-    // A backup changes nothing, but contains everything.
-    let is_due = exchange.is_command() && !is_routine || path == snapshots::LATEST;
+    // These change nothing, but can contain the value of any key.
+    let has_any_value =
+        path == snapshots::LATEST || path == log::ENTRIES_PATH && !audit.read_prefixes().is_empty();
+    let is_due = exchange.is_command() && !is_routine || has_any_value;
     let record = Record {
         request_id: exchange.id().into(),
         address: exchange.client.address.to_string(),
@@ -36,7 +38,7 @@ pub(super) fn begin<'a>(
         subjects,
         ..Record::default()
     };
-    Some(log.begin(record, is_due, |record: &mut Record| {
+    Some(audit.begin(record, is_due, |record: &mut Record| {
         if let Some(app) = &*exchange.client.app() {
             app.note(|noted| record.subjects.merge(std::mem::take(noted)));
         }

@@ -16,6 +16,7 @@ use axum::response::Response;
 use copycat_protocol::Refusal;
 use copycat_protocol::access::{AccessError, Bearer, ClusterRight, JwtFault};
 use copycat_protocol::limits::Limit;
+use copycat_server::audit::Origin;
 use std::sync::Arc;
 
 /// In a response, the owner of the caller's sessions and idempotency keys: its token, or the
@@ -95,7 +96,9 @@ fn acting(exchange: &Exchange<'_>, token: Option<Bearer>) -> Result<Shared, Refu
         None => anonymous.node.clone(),
     };
     let subjects = node.audit().map(|_| Arc::default());
-    let mut app = anonymous.on(node);
+    let address = &exchange.client.address;
+    let origin = || Origin { token: token.clone(), address: address.to_string(), port: "http" };
+    let mut app = anonymous.on(node.serving(origin));
     app.token = token;
     app.subjects = subjects;
     Ok(last.insert(Arc::new(app)).clone())

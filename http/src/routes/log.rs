@@ -17,6 +17,7 @@ use copycat_runtime as runtime;
 use futures_lite::FutureExt;
 use std::time::{Duration, Instant};
 
+pub(crate) const ENTRIES_PATH: &str = "/v1/log/entries";
 pub(crate) const ENTRIES: &[&str] = &["key", "from", "limit", "timeout"];
 
 /// Maximum size of a page in bytes. A page has at least one entry.

@@ -251,7 +251,7 @@ pub(super) fn all() -> Vec<Route> {
             .takes(cluster::READ, &[])
             .answers(200, "The log.", vec![(JSON, shape::<json::Log>())])
             .fails(&[NODE, TIMED]),
-        Route::new(Method::GET, "/v1/log/entries", "list_entries", "Entries of this server's log")
+        Route::new(Method::GET, log::ENTRIES_PATH, "list_entries", "Entries of this server's log")
             .to(log::entries, Needs::Admin)
             .about(
                 "Also those that are not yet committed. A page has at most 1 MiB, or one entry. \

@@ -1,6 +1,6 @@
 //! The TOML file with the options of a server.
 
-use super::values::{expanded, located, refusal};
+use super::values::{expanded, located, refusal, takes_prefixes};
 use super::{SERVERS, options};
 use crate::cli::Failure;
 use clap::error::{ContextKind, ContextValue};
@@ -139,6 +139,7 @@ fn parse(text: &str) -> Result<Vec<Entry>, (usize, String)> {
     for (key, value) in table.get_ref() {
         let line = line(key.span().start);
         let (value, is_list) = match value.get_ref() {
+            DeValue::Array(items) if items.is_empty() && takes_prefixes(key.get_ref()) => continue,
             DeValue::Array(items) => {
                 let items: Option<Vec<String>> =
                     items.iter().map(|item| plain(item.get_ref())).collect();
@@ -192,6 +193,12 @@ pub(super) mod tests {
             [("id", "1", 1), ("data", "s", 2), ("insecure", "true", 3), ("join", "a:1,b:2", 5)];
         assert_eq!(found, expected);
         file(text).check(&command()).expect("all is right");
+    }
+
+    #[test]
+    fn empty_list_of_prefixes_is_not_the_empty_prefix() {
+        assert!(!file("audit-reads = []").has("audit-reads"));
+        assert_eq!(file("audit-reads = ['']").entries[0].value, "");
     }
 
     #[test]

@@ -49,6 +49,16 @@ pub(in crate::cli) struct Tokens {
     /// File to which a line of JSON is appended for each mutation and refusal
     #[arg(long, env = "COPYCAT_AUDIT", value_name = "FILE")]
     audit: Option<PathBuf>,
+    /// Also log who is given the values of the keys under this prefix; repeat it for several, or
+    /// give '' for all keys
+    #[arg(
+        long,
+        env = "COPYCAT_AUDIT_READS",
+        value_name = "PREFIX",
+        value_delimiter = ',',
+        requires = "audit"
+    )]
+    audit_reads: Vec<String>,
     /// Maximum number of connections of one token
     #[arg(long, env = "COPYCAT_CONNECTIONS_PER_TOKEN", value_name = "N", default_value_t = 4096,
           value_parser = clap::value_parser!(u32).range(1..))]
@@ -76,6 +86,7 @@ impl Tokens {
     pub(in crate::cli) fn apply(&self, server: Builder<Store>) -> Builder<Store> {
         let most = usize::try_from(self.connections_per_token).unwrap_or(usize::MAX);
         let server = server.await_tokens(self.are_required()).connections_per_token(most);
+        let server = self.audit_reads.iter().fold(server, Builder::audit_reads);
         self.audit.iter().fold(server, Builder::audit)
     }
 

@@ -80,6 +80,12 @@ pub(super) fn expanding(command: Command) -> Command {
     })
 }
 
+/// Returns whether an option takes prefixes of keys. The empty one matches all keys, so an empty
+/// list or variable must not turn into it.
+pub(super) fn takes_prefixes(long: &str) -> bool {
+    long == "audit-reads"
+}
+
 /// Returns the reason for which an option refuses a value.
 pub(super) fn refusal(arg: &Arg, value: &OsStr) -> Option<String> {
     // Alone, without the options that it depends on.

@@ -2,7 +2,7 @@
 //!
 //! clap reads a variable literally. One that needs cleaning reaches clap as a flag instead.
 
-use super::values::{is_path, refusal};
+use super::values::{is_path, refusal, takes_prefixes};
 use crate::cli::Failure;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
@@ -29,7 +29,9 @@ pub(super) fn value(arg: &Arg) -> Option<OsString> {
     let items = text.split(',').map(|item| bare(item).trim_matches(['"', '\'']).trim());
     let list = items.filter(|item| !item.is_empty()).collect::<Vec<_>>().join(",");
     // An option that takes an empty list overrides the file with it.
-    (!list.is_empty() || refusal(arg, list.as_ref()).is_none()).then(|| list.into())
+    let takes_empty =
+        || !arg.get_long().is_some_and(takes_prefixes) && refusal(arg, list.as_ref()).is_none();
+    (!list.is_empty() || takes_empty()).then(|| list.into())
 }
 
 /// Returns the error in a variable, if it has one.

@@ -6,7 +6,7 @@ use copycat_protocol::Refusal;
 use copycat_protocol::access::{Access, AccessError, Bearer, CERTIFICATE, ClusterRight, Proof};
 use copycat_protocol::audit::Record;
 use copycat_runtime::clock;
-use copycat_server::audit::PendingRecord;
+use copycat_server::audit::{Origin, PendingRecord};
 use copycat_server::node::{Node, Typed};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -88,10 +88,12 @@ impl Callers {
         token: Option<Bearer>,
         address: IpAddr,
     ) -> Result<Arc<Caller>, Refusal> {
-        let node = Typed::new(match &token {
+        let node = match &token {
             Some(token) => self.node.acting(token)?,
             None => self.node.clone(),
-        });
+        };
+        let origin = || Origin { token: token.clone(), address: address.to_string(), port: "etcd" };
+        let node = Typed::new(node.serving(origin));
         Ok(Arc::new(Caller {
             node,
             all: self.clone(),

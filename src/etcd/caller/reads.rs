@@ -96,13 +96,19 @@ impl Caller {
 
     /// Answers a query on another thread.
     async fn read_view(
+        &self,
         view: EtcdView,
         query: etcd::Query,
         max_memory: u64,
         permit: SemaphoreGuardArc,
     ) -> Result<etcd::Reply<Found>, Refusal> {
         let reads_log = view.compares_values(&query);
-        let read = move || (values::waiting(|| view.read(&query, max_memory)), permit).0;
+        let node = self.node.clone();
+        let read = move || {
+            let _permit = permit;
+            let found = values::waiting(|| view.read(&query, max_memory));
+            found.inspect(|reply| node.audit_etcd_read(&query, reply))
+        };
         let found = match reads_log {
             true => runtime::read_disk(true, read).await,
             false => runtime::compute(read).await,
@@ -134,7 +140,10 @@ impl Caller {
                 return Ok(None);
             };
             let output = match found? {
-                Ok(output) => output,
+                Ok(output) => {
+                    self.node.audit_etcd_read(&query, &output);
+                    output
+                }
                 Err(view) => {
                     let Some(permit) = permit.or_else(|| self.all.copies.try_acquire_arc()) else {
                         // A view that waits would keep replaced records in memory.
@@ -142,7 +151,7 @@ impl Caller {
                         permit = Some(self.all.copies.acquire_arc().await);
                         continue;
                     };
-                    Self::read_view(view, query, max_memory, permit).await?
+                    self.read_view(view, query, max_memory, permit).await?
                 }
             };
             return Ok(Some(Reply { index, ..seen.with(output) }));

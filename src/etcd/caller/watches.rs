@@ -80,8 +80,16 @@ impl Subscriber {
         };
         let small = |window: &Window, _| read(window, LARGE).map_err(|_| Box::new(window.clone()));
         match self.node.changes().read(after, small)? {
-            Ok(found) => Some(found),
-            Err(window) => runtime::compute(move || read(&window, u64::MAX)).await.ok(),
+            Ok(found) => {
+                self.node.audit_etcd_events(keys, &found);
+                Some(found)
+            }
+            Err(window) => {
+                let node = self.node.clone();
+                let keys = keys.clone();
+                let audit = move |found: &Found| node.audit_etcd_events(&keys, found);
+                runtime::compute(move || read(&window, u64::MAX).inspect(audit)).await.ok()
+            }
         }
     }
 }
@@ -103,7 +111,7 @@ impl Caller {
             let follow =
                 Follow { range: range.clone(), after: Some(after), limit: 1, values: false };
             let read = Read { consistency: Consistency::Sequential, index, timeout: QUERY_TIMEOUT };
-            match Box::pin(self.node.ask_machine(&store::Query::Changes(follow), read)).await?.1 {
+            match Box::pin(self.node.read(&store::Query::Changes(follow), read)).await?.output {
                 store::Answer::Changes(Changes::Page { changes, through: None })
                     if changes.is_empty() => {}
                 _ => return Ok(after),

@@ -291,6 +291,12 @@ impl<M: StateMachine> Builder<M> {
         self.with(|s| s.audit = Some(file.into()))
     }
 
+    /// Also logs which client is given the value of which key under this prefix. Each call adds a
+    /// prefix. It needs [`audit`](Self::audit) and the store.
+    pub fn audit_reads(self, prefix: impl Into<String>) -> Self {
+        self.with(|s| s.audit_reads.push(prefix.into()))
+    }
+
     /// Sets the member type that the server gets when it joins. The default is active. The server
     /// enters as passive or reserve. If it is to vote, it becomes a voter once it has caught up.
     pub fn member_type(self, member_type: MemberType) -> Self {

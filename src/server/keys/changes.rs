@@ -1,6 +1,7 @@
 //! Reading the changes of keys, and waiting for the next one.
 
 use super::Keys;
+use crate::audit::returned;
 use crate::clock;
 use crate::large_values::with_values;
 use crate::node::Call;
@@ -63,7 +64,10 @@ impl Keys {
             };
             let through = match &reply.output {
                 Changes::Page { changes, through } if changes.is_empty() => *through,
-                _ => return Ok(reply),
+                changes => {
+                    self.node.audit_reads(|each| returned::in_changes(changes, each));
+                    return Ok(reply);
+                }
             };
             let seen_at = reply.index;
             if self.node.is_beyond(unchecked.take().unwrap_or(0), asked, seen_at).await {

@@ -29,12 +29,11 @@ impl Keys {
         // In this order, no copy of the value takes memory while there is no leader.
         let (reply, page) = self.node.ask_machine(&without_value(key), read).await?;
         if let Some(answer) = if_intact(|| joined(key, page.clone(), &own)).await.flatten() {
+            self.node.audit_reads(|each| each(key));
             return Ok(reply.with(answer));
         }
         let rest = Read { timeout: end.saturating_sub(clock::monotonic()), ..read };
-        let (reply, answer) =
-            self.node.ask_machine(&Query::Get { key: key.to_vec() }, rest).await?;
-        Ok(reply.with(answer))
+        self.node.read(&Query::Get { key: key.to_vec() }, rest).await
     }
 
     /// Does the same for a [`Query::Details`] with the value.
@@ -50,6 +49,7 @@ impl Keys {
         let own = || self.node.peek(|store| store.value_of(key, item.version))?;
         if let Some(value) = if_intact(own).await.flatten() {
             item.value = value;
+            self.node.audit_reads(|each| each(key));
             return Ok(reply);
         }
         let rest = Read { timeout: end.saturating_sub(clock::monotonic()), ..read };

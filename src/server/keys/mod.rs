@@ -3,6 +3,7 @@
 //! [`Keys`] keeps no state of its own, and works through a [`Node`]. A wait registers before its
 //! first read, so that no change slips in between.
 
+mod change_audit;
 mod changes;
 mod connected_wait;
 mod large_values;
@@ -17,6 +18,7 @@ mod tests;
 mod view;
 mod watches;
 
+pub(crate) use change_audit::BulkChange;
 pub use local_state::Owner;
 pub use lock_requests::{LockOutput, LockRequest};
 pub use lock_watches::WatchedLock;
@@ -62,6 +64,9 @@ impl Keys {
         timeout: Duration,
     ) -> Result<Reply<Output>, Refusal> {
         subscribe(&mut command);
+        if let Some(range) = self.node.audit().and_then(|_| change_audit::changed_range(&command)) {
+            return self.change_audited(command, range, caller, timeout).await;
+        }
         self.node.execute(command, caller, timeout).await
     }
 

@@ -1,6 +1,7 @@
 //! Views of this server's keys, from which a long list shows one state.
 
 use super::Keys;
+use crate::audit::returned;
 use crate::engine::MemberType;
 use crate::engine::machine::Executor;
 use crate::engine::machine::values::Unread;
@@ -59,6 +60,10 @@ impl KeyView {
             Err(Unread::Damaged(_)) => Some(Err(Refusal::Internal)),
             Err(Unread::Lost(key)) => {
                 Some(Err(Refusal::ValueLost { key: key.into(), maybe_applied: false }))
+            }
+            Ok(Some(Ok(page))) if scan.values && self.node.audits_reads_in(&scan.range) => {
+                self.node.audit_reads(|each| returned::in_answer(&page, each));
+                Some(Ok(page))
             }
             page => page.ok()?,
         }

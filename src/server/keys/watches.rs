@@ -83,6 +83,7 @@ impl Keys {
             if after.map_or(item.is_some(), is_news)
                 || self.node.is_beyond(unchecked.take().unwrap_or(0), asked, seen_at).await
             {
+                self.node.audit_reads(|each| item.iter().for_each(|item| each(&item.key)));
                 return Ok(seen.with(Watched { item, changed: true }));
             }
             // No budget counts the memory of a request that waits.

@@ -16,6 +16,7 @@ mod unsent;
 use super::descriptors::Descriptors;
 use super::node::Node;
 use super::requests::{Refusal, Reply, ReplyTo, Request};
+use crate::audit::Origin;
 use crate::clock;
 use crate::engine::machine::Ask;
 use crate::engine::sessions::{KeepAlive, SessionError, Submit};
@@ -119,7 +120,9 @@ impl Clients {
             Some(token) => self.node.acting(token),
             None => Ok(self.node.clone()),
         });
-        node.inspect_err(|refusal| trail.refuse(refusal))
+        let origin =
+            || Origin { token: trail.token.clone(), address: trail.address.into(), port: "native" };
+        Ok(node.inspect_err(|refusal| trail.refuse(refusal))?.serving(origin))
     }
 
     /// Serves a client from its greeting to the end of its connection.
@@ -291,7 +294,7 @@ fn put(buffer: &mut Vec<u8>, frame: ToClient) -> io::Result<()> {
 
 /// A connection of a client.
 struct Client<'a> {
-    node: &'a Node,
+    node: &'a Arc<Node>,
     trail: AuditTrail<'a>,
     /// The memory for long requests, until they are answered.
     budget: &'a Budget,
@@ -480,7 +483,7 @@ impl Client<'_> {
 
     /// Returns the frame of a reply, and adds its request to those that are recorded together.
     fn reply(&self, (number, result): Answered, ended: &mut Vec<(Asked, Ending)>) -> ToClient {
-        self.trail.end(number, &result);
+        self.trail.end(self.node, number, &result);
         // A refusal for lack of space does not mean that replies have become shorter.
         let is_refused = matches!(result, Err(Refusal::Overloaded(_)));
         let bytes = if is_refused { self.in_flight.expected() } else { size(&result) };

@@ -13,6 +13,7 @@ pub(crate) mod jwt;
 mod members;
 mod monitoring;
 mod poll_order;
+mod read_audit;
 mod restored_token;
 mod sessions;
 mod status;
@@ -41,7 +42,7 @@ pub(crate) use token_uses::maintain_tokens;
 pub use typed::Typed;
 
 use super::access_cache::{AccessCache, Connected};
-use super::audit::Audit;
+use super::audit::{Audit, Origin};
 use super::changes::ChangeFeed;
 use super::clock;
 use super::driver::Shared;
@@ -125,6 +126,8 @@ pub struct Node {
     pub(crate) access_cache: AccessCache,
     table_waiters: (Sender<TableWaiter>, Receiver<TableWaiter>),
     pub(crate) audit: Option<Audit>,
+    /// The client that the audit log names for this handle's reads, imports and undos.
+    pub(crate) origin: Arc<Origin>,
     pub(crate) interceptor: Interceptor,
     #[cfg(feature = "jwt")]
     pub(crate) jwts: jwt::Jwts,
@@ -174,6 +177,7 @@ impl Node {
             access_cache,
             table_waiters: async_channel::unbounded(),
             audit,
+            origin: Arc::default(),
             interceptor: Interceptor::default(),
             #[cfg(feature = "jwt")]
             jwts: jwt::Jwts::default(),
@@ -187,6 +191,11 @@ impl Node {
     /// Returns the server's id.
     pub fn id(&self) -> ServerId {
         self.id
+    }
+
+    /// Returns whether the state machine is the store.
+    pub(crate) fn has_store(&self) -> bool {
+        self.has_store
     }
 
     /// Returns the type of the state machine.
@@ -369,7 +378,10 @@ impl Node {
         let read = Read { consistency: Consistency::Sequential, index: floor, timeout };
         let mut reply = self.query(ask, read).await?;
         match std::mem::replace(&mut reply.output, Outcome::Closed) {
-            Outcome::Events(page) => Ok((reply, page)),
+            Outcome::Events(page) => {
+                self.audit_events(&page);
+                Ok((reply, page))
+            }
             _ => Err(Refusal::Internal),
         }
     }

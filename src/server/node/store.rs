@@ -26,14 +26,17 @@ impl Typed<Store> {
         Host { server: self.id(), run: self.lock_waits().run }
     }
 
-    /// Works like [`operate`](Self::operate), and returns the output in the reply.
+    /// Works like [`operate`](Self::operate), and returns the output in the reply. It audits the
+    /// values in that.
     pub async fn execute(
         &self,
         command: Command,
         caller: Caller,
         timeout: Duration,
     ) -> Result<Reply<Output>, Refusal> {
+        let counters = self.audited_counters(&command);
         let (reply, output) = self.operate(command, caller, timeout).await?;
+        self.audit_output(&output, &counters);
         Ok(reply.with(output))
     }
 
@@ -117,9 +120,10 @@ impl Typed<Store> {
         }
     }
 
-    /// Works like [`ask_machine`](Self::ask_machine), and returns the answer in the reply.
+    /// Answers a query, and audits the values in the answer.
     pub async fn read(&self, query: &Query, read: Read) -> Result<Reply<Answer>, Refusal> {
         let (seen, answer) = self.ask_machine(query, read).await?;
+        self.audit_answer(query, &answer);
         let mut reply = seen.with(answer);
         if let Answer::Quotas(usage) = &mut reply.output {
             usage.memory.most = memory::quota(usage.memory.most, self.view().least_memory);

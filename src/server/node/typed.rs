@@ -94,7 +94,8 @@ impl<M: StateMachine> Typed<M> {
     }
 
     /// Runs a query on the state machine, and returns its answer. The reply's output may be empty.
-    pub async fn ask_machine(
+    /// It audits nothing, so a front end must not get values by it.
+    pub(crate) async fn ask_machine(
         &self,
         query: &M::Query,
         read: Read,
@@ -106,8 +107,8 @@ impl<M: StateMachine> Typed<M> {
         Self::answer(self.query(Ask::Machine(query), read).await?)
     }
 
-    /// Works like [`ask_machine`](Self::ask_machine), and keeps no reference to the query while it
-    /// waits.
+    /// Runs a query for the embedding program, whose reads are not audited. It keeps no reference
+    /// to the query while it waits.
     pub async fn ask_for(
         &self,
         query: M::Query,

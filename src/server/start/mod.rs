@@ -428,7 +428,7 @@ fn engine(
 fn audit(settings: &Settings) -> Result<Option<Audit>, ServerError> {
     let Some(path) = &settings.audit else { return Ok(None) };
     let failed = |e| ServerError::new(format!("cannot open the audit log {}: {e}", path.display()));
-    Audit::start(settings.id, path.clone()).map(Some).map_err(failed)
+    Audit::start(settings.id, path.clone(), &settings.audit_reads).map(Some).map_err(failed)
 }
 
 /// Starts a server: opens its storage, binds its addresses, joins its cluster.
@@ -446,6 +446,14 @@ pub fn start(
     }
     if settings.etcd_metrics.is_some() && settings.etcd.is_none() {
         let text = "`etcd_metrics_address` needs an etcd port: also call `etcd_address`";
+        return Err(ServerError::of_kind(ServerErrorKind::Parameters, text));
+    }
+    if !settings.audit_reads.is_empty() && settings.audit.is_none() {
+        let text = "`audit_reads` needs an audit log: also call `audit`";
+        return Err(ServerError::of_kind(ServerErrorKind::Parameters, text));
+    }
+    if !settings.audit_reads.is_empty() && !settings.has_store {
+        let text = "`audit_reads` needs the keys of the store, which this state machine lacks";
         return Err(ServerError::of_kind(ServerErrorKind::Parameters, text));
     }
     if let Some(setting) = settings.given.out_of_range() {

@@ -73,6 +73,8 @@ pub struct Settings {
     pub await_tokens: bool,
     pub token_connections: usize,
     pub audit: Option<PathBuf>,
+    /// The prefixes whose reads that log has.
+    pub audit_reads: Vec<String>,
     pub backups: Option<crate::backup_schedule::Plan>,
     pub auto_replace: bool,
     pub auto_promote: bool,
@@ -127,6 +129,7 @@ impl Settings {
             await_tokens: false,
             token_connections: crate::access_cache::CONNECTIONS,
             audit: None,
+            audit_reads: Vec::new(),
             backups: None,
             auto_replace: false,
             auto_promote: true,

@@ -107,8 +107,10 @@ fn cluster_grows_replaces_its_first_servers_and_is_restored() {
     let (_turn, directory, port) = (turn(), Directory::new(), free_ports(10));
     let (dir, target) = (directory.join("cluster"), directory.join("backups"));
     let ports = format!("--http-port {port} --peer-port {}", port + 5);
-    let more =
-        format!("--audit audit.log --allow-origin https://a.test --backup-to {}", target.display());
+    let more = format!(
+        "--audit audit.log --audit-reads s/ --allow-origin https://a.test --backup-to {}",
+        target.display()
+    );
     assert!(init(&dir, &format!("{ports} {more}")).status.success());
     let config = |id: u64| format!("--config={}/servers/{id}/copycat.toml", dir.display());
     let start =
@@ -123,7 +125,8 @@ fn cluster_grows_replaces_its_first_servers_and_is_restored() {
 
     let said = init(&dir, "--add 127.0.0.1,127.0.0.1");
     assert!(said.out.contains("servers/5/copycat.toml &"), "{}", said.err);
-    assert!(text(&dir.join("servers/5/copycat.toml")).contains("https://a.test"));
+    let added = text(&dir.join("servers/5/copycat.toml"));
+    assert!(added.contains("https://a.test") && added.contains("audit-reads"), "{added}");
     assert!(!dir.join("servers/5/admin.token").exists());
     servers.extend((4..=5).map(|id| (id, start(id))));
     await_all("5 of 5");

@@ -26,6 +26,16 @@ fn custom_machine_has_the_same_state_on_three_servers() {
 }
 
 #[test]
+fn audit_of_reads_needs_an_audit_log_and_the_store() {
+    let network = LocalNetwork::new();
+    let reads = || builder(&network, None, 1).audit_reads("s/");
+    for (server, cause) in [(reads(), "call `audit`"), (reads().audit("unused"), "the store")] {
+        let refused = server.bootstrap(list()).unwrap_err();
+        assert!(refused.to_string().contains(cause), "{refused}");
+    }
+}
+
+#[test]
 fn listeners_are_notified_of_a_new_leader() {
     let _turn = turn();
     let mut three = Three::start(None);

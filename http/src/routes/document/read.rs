@@ -213,7 +213,11 @@ pub(in crate::routes) async fn read(
     }
     let mut response = if changed || after.is_none() {
         let read = Read { consistency: Consistency::Sequential, index: from.index, ..read };
-        let latest = app.documents.latest(&wanted);
+        let latest = match app.node.audits_reads_in(&wanted.scan().range) {
+            // A text that another request has read would not be audited for this one.
+            true => Arc::default(),
+            false => app.documents.latest(&wanted),
+        };
         let text = Box::pin(wanted.shared(app, &latest, read)).await?;
         wanted.respond(text, allow_empty, Some(latest))
     } else {

@@ -10,8 +10,8 @@ use std::path::PathBuf;
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("joins").args(["add", "replace"]).conflicts_with_all([
-    "host", "allow_host", "allow_origin", "audit", "backup_to", "backup_every", "backup_keep",
-    "backup_recipient",
+    "host", "allow_host", "allow_origin", "audit", "audit_reads", "backup_to", "backup_every",
+    "backup_keep", "backup_recipient",
 ])))]
 pub(super) struct Options {
     /// Name or IP address of each server's machine; repeat one to run several servers on it
@@ -51,6 +51,9 @@ pub(super) struct Options {
     /// File for each server's audit log; a relative one is inside its folder [default: none]
     #[arg(long, value_name = "FILE")]
     pub(super) audit: Option<PathBuf>,
+    /// Also log who is given the values of the keys under this prefix; repeat it for several
+    #[arg(long, value_name = "PREFIX", value_delimiter = ',', requires = "audit")]
+    pub(super) audit_reads: Vec<String>,
     /// Data directory; a relative one is inside each server's folder [default: /var/lib/copycat, or
     /// data if servers share a machine or use loopback]
     #[arg(long, value_name = "DIR")]

@@ -226,6 +226,7 @@ impl Plan {
             ("allow-host", hosts.collect()),
             ("allow-origin", json!(options.allow_origin)),
             ("audit", json!(self.audit)),
+            ("audit-reads", json!(options.audit_reads)),
             ("backup-to", json!(self.backups.as_ref().or(options.backup_to.as_ref()))),
             ("backup-every", json!(options.backup_every)),
             ("backup-keep", json!(options.backup_keep)),

@@ -1,4 +1,15 @@
-//! The audit log: one line of JSON for each mutation and refusal, written by a thread of its own.
+//! The audit log: lines of JSON for mutations, refusals and the reads under some prefixes. A thread
+//! of its own writes them.
+
+mod key_lines;
+mod prefixes;
+mod reads;
+mod repeats;
+pub(crate) mod returned;
+
+pub(crate) use key_lines::KeyLines;
+pub use key_lines::Origin;
+pub(crate) use prefixes::Prefixes;
 
 use crate::clock;
 use crate::engine::ServerId;
@@ -7,6 +18,7 @@ use copycat_protocol::access::{Bearer, without_secrets};
 use copycat_protocol::audit::Record;
 use copycat_protocol::{Code, Refusal};
 use copycat_runtime::DROPPED_LINES;
+use reads::Reads;
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -31,6 +43,7 @@ pub struct Audit {
     server: ServerId,
     lines: Sender<String>,
     counts: Arc<Counts>,
+    reads: Option<Arc<Reads>>,
 }
 
 /// The record of a request that is under way. It is written when it is dropped, so a client does
@@ -79,7 +92,18 @@ impl<F: FnMut(&mut Record)> Drop for PendingRecord<'_, F> {
 #[derive(Debug, Default)]
 struct Counts {
     waiting: AtomicUsize,
+    /// The lost lines that the file does not mention yet.
     lost: AtomicU64,
+    ever_lost: AtomicU64,
+}
+
+impl Counts {
+    /// Counts lost lines. Returns the number of earlier ones that the file does not mention yet.
+    fn lose(&self, lines: u64) -> u64 {
+        self.ever_lost.fetch_add(lines, Relaxed);
+        DROPPED_LINES.fetch_add(lines, Relaxed);
+        self.lost.fetch_add(lines, Relaxed)
+    }
 }
 
 fn open(path: &Path) -> io::Result<File> {
@@ -96,7 +120,7 @@ fn line(server: ServerId, record: &Record) -> String {
     let mut line = json!({
         "time": now(),
         "server": server,
-        "request_id": record.request_id,
+        "request_id": Some(&record.request_id).filter(|id| !id.is_empty()),
         "principal": record.token.as_ref().map(|token| token.name.as_str()),
         "token_id": record.token.as_ref().map(|token| token.id),
         "address": record.address,
@@ -125,21 +149,33 @@ fn line(server: ServerId, record: &Record) -> String {
 
 impl Audit {
     /// Opens the file for appending, and starts the thread. It ends with the last clone.
-    pub(crate) fn start(server: ServerId, path: PathBuf) -> io::Result<Self> {
+    pub(crate) fn start(
+        server: ServerId,
+        path: PathBuf,
+        read_prefixes: &[String],
+    ) -> io::Result<Self> {
         let file = open(&path)?;
         let counts = Arc::<Counts>::default();
         let (lines, waiting) = async_channel::unbounded();
         let writer = Writer { server, path, file, counts: counts.clone(), is_torn: false };
         let named = thread::Builder::new().name(format!("copycat-{server}-audit"));
         named.spawn(move || writer.run(&waiting))?;
-        Ok(Self { server, lines, counts })
+        let reads = (!read_prefixes.is_empty()).then(|| Reads::new(read_prefixes.to_vec()).into());
+        Ok(Self { server, lines, counts, reads })
     }
 
     /// Adds a record. Never blocks.
     pub(crate) fn write(&self, record: &Record) {
-        if self.counts.waiting.load(Relaxed) >= WAITING_BYTES {
-            self.counts.lost.fetch_add(1, Relaxed);
-            DROPPED_LINES.fetch_add(1, Relaxed);
+        self.write_within(record, WAITING_BYTES);
+    }
+
+    /// Adds a record, or drops it if so many bytes wait already.
+    fn write_within(&self, record: &Record, waiting_bytes: usize) {
+        if self.counts.waiting.load(Relaxed) >= waiting_bytes {
+            // The writer reports the loss at its next turn, even if no further line comes.
+            if self.counts.lose(1) == 0 {
+                let _ = self.lines.try_send(String::new());
+            }
             return;
         }
         let line = line(self.server, record);
@@ -176,8 +212,8 @@ impl Writer {
             let why = match self.append(&text, lost) {
                 Ok(()) => (lost > 0).then(|| format!("{lost} were not written in time")),
                 Err(e) => {
-                    self.counts.lost.fetch_add(lost + lines.len() as u64, Relaxed);
-                    DROPPED_LINES.fetch_add(lines.len() as u64, Relaxed);
+                    self.counts.lost.fetch_add(lost, Relaxed);
+                    self.counts.lose(lines.iter().filter(|line| !line.is_empty()).count() as u64);
                     Some(e.to_string())
                 }
             };
