@@ -75,6 +75,10 @@ pub struct ServerView {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub etcd: Option<String>,
+    /// What the server's audit log covers. Only in `GET /v1/server`; absent up to release 0.6.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub audit: Option<AuditView>,
     /// The cluster's automatic backups; absent if no member has a target.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -87,6 +91,15 @@ pub struct ServerView {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = BTreeMap<String, u64>)]
     pub round_trip_us: BTreeMap<u64, u64>,
+}
+
+/// The scope of a server's audit log.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AuditView {
+    /// True if the server has an audit log.
+    pub enabled: bool,
+    /// The prefixes whose reads are logged, in order. One that another covers is left out.
+    pub reads: Vec<String>,
 }
 
 /// A snapshot of a server.

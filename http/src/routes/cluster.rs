@@ -10,7 +10,7 @@ use crate::timing::micros;
 use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use copycat_api::server::ServerView;
+use copycat_api::server::{AuditView, ServerView};
 use copycat_protocol::Change;
 use copycat_protocol::HIGHEST_PRIORITY;
 use copycat_protocol::LevelChange;
@@ -110,7 +110,10 @@ pub(crate) async fn cluster(Acting(app): Acting, uri: Uri) -> Result<Response, P
 pub(crate) async fn server(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
     let trips = app.node.figures().round_trips.into_iter();
+    let audit = app.node.audit();
+    let reads = audit.map(|audit| audit.read_prefixes().to_vec()).unwrap_or_default();
     let server = ServerView {
+        audit: Some(AuditView { enabled: audit.is_some(), reads }),
         etcd: app.node.etcd_url(),
         backup: app.node.backups(),
         disks: app.node.disks(),

@@ -138,6 +138,7 @@ pub(super) fn server(view: &View, started: Duration) -> ServerView {
         },
         memory_bytes: copycat_runtime::platform::resident_memory(),
         etcd: None,
+        audit: None,
         backup: None,
         disks: Vec::new(),
         round_trip_us: BTreeMap::new(),

@@ -1,6 +1,6 @@
 //! The cluster: its members, as each of them answers itself.
 
-use super::{Finding, limits, network, notes};
+use super::{Finding, audit, limits, network, notes};
 use crate::cli::commands::cluster::disks;
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client};
@@ -103,6 +103,7 @@ pub(super) fn findings(
         get("/v1/cluster/level").and_then(|it| it.parse()).ok().as_ref().and_then(unfinalized),
     );
     all.extend(addresses(&seen));
+    all.extend(audit::finding(&Vec::from_iter(seen.iter().flat_map(|one| &one.server))));
     all.extend(seen.iter().filter_map(state));
     let running: Vec<u64> = seen.iter().filter(|one| one.server.is_some()).map(Seen::id).collect();
     for one in &seen {

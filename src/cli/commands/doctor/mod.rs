@@ -1,6 +1,7 @@
 //! `copycat doctor`: checks a running cluster and this machine, and says what to change. Each file
 //! has the checks of one subject, and returns findings, which only this file prints.
 
+mod audit;
 mod backups;
 mod cluster;
 mod damage;
