@@ -1,6 +1,8 @@
 //! Tokens, roles and the audit log, on real processes.
 
 mod audit;
+#[cfg(feature = "etcd")]
+mod audited_keys;
 mod backups;
 mod clients;
 mod history;
