@@ -1,14 +1,17 @@
 //! The source of a client's secret or JWT.
 
+use super::token_function::TokenFunction;
 use copycat_protocol::access::BEARER_BYTES;
 use copycat_protocol::access::secret::Secret;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 #[derive(Clone, Debug)]
 pub(super) enum Credential {
     Given(Secret),
     File(PathBuf),
+    Function(Arc<TokenFunction>),
 }
 
 impl Credential {
@@ -17,6 +20,7 @@ impl Credential {
     pub(super) async fn current(&self) -> io::Result<Secret> {
         let secret = match self.clone() {
             Self::Given(secret) => secret,
+            Self::Function(function) => function.current().await?,
             Self::File(path) => {
                 let read = move || copycat_text::read_to_string(&path, 2 * BEARER_BYTES as u64);
                 let failed = |e| io::Error::other(format!("cannot read the token's file: {e}"));

@@ -42,6 +42,9 @@ pub mod core;
 pub mod reply;
 #[doc(hidden)]
 pub mod wire;
+// The command line shares this one.
+#[doc(hidden)]
+pub mod jwt;
 
 mod connection_errors;
 mod credential;
@@ -56,6 +59,7 @@ mod shared;
 mod state;
 mod strategy;
 mod task;
+mod token_function;
 mod updates;
 mod watch;
 
@@ -91,6 +95,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 use task::{Submission, Task};
+use token_function::TokenFunction;
 
 /// The number of submissions that may be queued for the client's task. Beyond that, callers wait.
 const SUBMISSIONS: usize = 1024;
@@ -137,6 +142,25 @@ impl<M: StateMachine> Builder<M> {
     #[must_use]
     pub fn token_file(mut self, path: impl Into<std::path::PathBuf>) -> Self {
         self.token = Some(Credential::File(path.into()));
+        self
+    }
+
+    /// Takes the [token](Self::token), or a JWT, from a function. It is called again shortly before
+    /// a JWT ends and after a refusal, at most once a second, and has 30 s to return. Its errors
+    /// are logged, so they should not contain a secret.
+    ///
+    /// ```no_run
+    /// # use copycat::{Client, store::Store};
+    /// # async fn fetch_jwt() -> std::io::Result<String> { Ok(String::new()) }
+    /// let builder = Client::<Store>::builder(["127.0.0.1:9700"]).token_function(fetch_jwt);
+    /// ```
+    #[must_use]
+    pub fn token_function<F, E>(mut self, function: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<String, E>> + Send + 'static,
+        E: std::fmt::Display,
+    {
+        self.token = Some(Credential::Function(Arc::new(TokenFunction::new(function))));
         self
     }
 
@@ -242,7 +266,7 @@ impl<M: StateMachine> Builder<M> {
                 Credential::Given(_) => {
                     Error::Access(copycat_protocol::access::AccessError::BadToken)
                 }
-                Credential::File(_) => Error::Unreachable(e.to_string()),
+                Credential::File(_) | Credential::Function(_) => Error::Unreachable(e.to_string()),
             })?;
         }
         let mut nonce = [0; 16];

@@ -4,6 +4,7 @@
 use super::connection_errors::ConnectionErrors;
 use super::credential::Credential;
 use super::strategy::{ConnectionStrategy, ServerSelection};
+use super::token_function::TokenFunction;
 use crate::engine::{Refusal, ServerId};
 use crate::reply::{Error, Lost};
 use crate::wire::{self, Cluster, Hello, ToClient, ToServer, Welcome};
@@ -11,6 +12,7 @@ use async_channel::{Receiver, Sender};
 use async_std::io::{self, BufReader};
 use async_std::net;
 use async_std::task::{self, JoinHandle};
+use copycat_protocol::access::{AccessError, JwtFault};
 use copycat_runtime::{io_timeout, timeout};
 use copycat_transport::framing;
 use copycat_transport::{Connection, Transport, secured};
@@ -103,10 +105,29 @@ impl Search {
     pub(super) async fn run(mut self) -> Result<(Link, Cluster), Error> {
         let mut pauses = self.strategy.pauses();
         let begun = Instant::now();
+        let mut was_refused = false;
         loop {
-            let causes = match self.round(begun.elapsed()).await? {
-                Ok(found) => return Ok(found),
-                Err(causes) => causes,
+            let causes = match self.round(begun.elapsed()).await {
+                Ok(Ok((mut link, cluster))) => {
+                    if let Some(function) = self.token_function().cloned() {
+                        link.tasks.push(task::spawn(async move { function.renew_ahead().await }));
+                    }
+                    return Ok((link, cluster));
+                }
+                Ok(Err(causes)) => causes,
+                Err(Error::Access(error @ (AccessError::BadToken | AccessError::BadJwt(_)))) => {
+                    if let Some(function) = self.token_function() {
+                        function.forget().await;
+                        if !std::mem::replace(&mut was_refused, true) {
+                            continue;
+                        }
+                    }
+                    if !self.is_renewal_late(error) {
+                        return Err(Error::Access(error));
+                    }
+                    vec![error.to_string()]
+                }
+                Err(error) => return Err(error),
             };
             causes.iter().for_each(|why| self.errors.note(why));
             let Some(pause) = pauses.next() else {
@@ -116,6 +137,21 @@ impl Search {
             task::sleep(pause.mul_f64(0.5 + 0.5 * (random() % 1024) as f64 / 1024.0)).await;
             self.left = None;
         }
+    }
+
+    fn token_function(&self) -> Option<&Arc<TokenFunction>> {
+        match &self.token {
+            Some(Credential::Function(function)) => Some(function),
+            _ => None,
+        }
+    }
+
+    /// Returns whether a client that was connected before only waits for its next JWT.
+    fn is_renewal_late(&self, error: AccessError) -> bool {
+        let is_renewable =
+            matches!(self.token, Some(Credential::File(_) | Credential::Function(_)));
+        let was_connected = !self.cluster.members.is_empty();
+        is_renewable && was_connected && error == AccessError::BadJwt(JwtFault::Expired)
     }
 
     /// Tries each address once, after a search of this duration.
@@ -134,6 +170,12 @@ impl Search {
         addresses.sort_by_key(|address| Some(address) == left.as_ref());
         if addresses.is_empty() {
             return Ok(Err(vec!["no address of a server is given".into()]));
+        }
+        // A call may take longer than a greeting is allowed to.
+        if let Some(function) = self.token_function()
+            && let Err(e) = function.current().await
+        {
+            return Ok(Err(vec![e.to_string()]));
         }
         let mut causes = Vec::new();
         let mut replaced = BTreeSet::new();
