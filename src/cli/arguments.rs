@@ -33,7 +33,8 @@ fn takes_dash(arg: &Arg) -> bool {
 /// lets the same options come from variables and files, where one takes precedence.
 fn overruling(command: &str, id: &str) -> &'static [&'static str] {
     match (command, id) {
-        (_, "token") => &["token_file"],
+        (_, "token") => &["token_file", "token_command"],
+        (_, "token_file") => &["token_command"],
         ("server", "zone") => &["pod_zones"],
         ("server", "pod_zones") => &["id", "bootstrap", "join"],
         ("dev", "replay" | "http" | "config" | "print-config") => &[],
@@ -64,8 +65,8 @@ fn fault(path: &str, command: &Command, given: &ArgMatches, all: &ArgMatches) ->
         // With --prefix, the first word of a put is its value.
         let is_value = (path, id) == ("put", "key") && is_given("prefix");
         if has("") && !is_value && !may_be_empty(path, arg) {
-            let has_all =
-                matches!(path, "delete" | "undo") && !matches!(id, "lock" | "token" | "exclude");
+            let has_all = matches!(path, "delete" | "undo")
+                && !matches!(id, "lock" | "token" | "token_command" | "exclude");
             let advice = if has_all { ", or pass --all for every key" } else { "" };
             return Some(format!("{name} is empty: give it a value{advice}; nothing was sent"));
         }

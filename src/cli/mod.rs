@@ -16,17 +16,19 @@ mod http;
 mod input;
 mod output;
 mod platform;
+mod processes;
 mod reload;
 mod signals;
 mod systemd;
 
 use clap::error::ErrorKind;
-use clap::{Args, FromArgMatches, Parser, Subcommand, ValueEnum};
+use clap::{ArgMatches, Args, FromArgMatches, Parser, Subcommand, ValueEnum};
 use commands::lock::Exit;
 use config::values::{duration, size, size_in};
 use copycat_server::{ServerError, ServerErrorKind};
 use http::client;
 use http::received::Printable;
+use http::token::Source;
 use output::{logging, out, progress};
 use serde_json::Value;
 use std::path::Path;
@@ -220,6 +222,10 @@ struct Endpoints {
     /// the token's variable
     #[arg(long, env = "COPYCAT_TOKEN_FILE", value_name = "FILE", value_parser = http::token::file)]
     token_file: Option<std::path::PathBuf>,
+    /// Shell command that prints the token or a JWT. It runs again shortly before a JWT ends, and
+    /// after a 401; it takes precedence over the two variables above
+    #[arg(long, env = "COPYCAT_TOKEN_COMMAND", hide_env_values = true, value_name = "COMMAND")]
+    token_command: Option<String>,
 }
 
 impl Endpoints {
@@ -252,16 +258,17 @@ impl Endpoints {
     }
 
     /// Returns the variables with which another `copycat` calls the same cluster.
-    fn variables(&self) -> [(&'static str, String); 3] {
+    fn variables(&self) -> [(&'static str, String); 4] {
         let token = self.secret().unwrap_or_default();
         // A child that runs for long needs the renewals too. An empty variable is unset.
         let file = self.token_file.as_deref().and_then(http::token::for_child);
         let file = ("COPYCAT_TOKEN_FILE", file.unwrap_or_default());
+        let command = ("COPYCAT_TOKEN_COMMAND", self.token_command.clone().unwrap_or_default());
         // curl takes an address without a scheme for http.
         let endpoint =
             |(at, url): (&String, _)| if self.guards_token(at) { url } else { at.clone() };
         let endpoints = Vec::from_iter(self.endpoints.iter().zip(self.urls()).map(endpoint));
-        [("COPYCAT_ENDPOINT", endpoints.join(",")), ("COPYCAT_TOKEN", token), file]
+        [("COPYCAT_ENDPOINT", endpoints.join(",")), ("COPYCAT_TOKEN", token), file, command]
     }
 
     /// Returns the reason why nothing may be sent to an `http://` endpoint, if there is one.
@@ -270,10 +277,19 @@ impl Endpoints {
         (self.bearer().is_some() && self.trust.scheme() == "https").then_some(why)
     }
 
-    /// Returns the token, from its file if there is one.
+    /// Returns the command or the file that gives the token, if there is one.
+    fn token_source(&self) -> Option<Source> {
+        let command = self.token_command.clone().map(Source::Command);
+        command.or_else(|| self.token_file.clone().map(Source::File))
+    }
+
+    /// Returns the token, from its command or its file if there is one.
     fn secret(&self) -> Option<String> {
-        let of_file = self.token_file.as_deref().and_then(|file| http::token::read(file).ok());
-        of_file.or_else(|| self.token.clone()).filter(|secret| !secret.is_empty())
+        let secret = match self.token_source() {
+            Some(source) => source.read().ok(),
+            None => self.token.clone(),
+        };
+        secret.filter(|secret| !secret.is_empty())
     }
 
     /// Returns the value of the header `Authorization`, if there is a token.
@@ -349,6 +365,7 @@ pub(crate) fn run() -> ExitCode {
     if line.print && matches.as_ref().err().is_none_or(is_missing) {
         return config::print(&line.settings).map_or_else(report, |()| ExitCode::SUCCESS);
     }
+    let token_command = matches.as_ref().ok().and_then(token_command);
     let mut cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(e) => {
@@ -367,12 +384,24 @@ pub(crate) fn run() -> ExitCode {
     if let Command::Server(server) = &mut cli.command {
         server.note_sources(&line.settings);
     }
+    // A login may take long and use the terminal, so it precedes all timeouts and the spinner.
+    if let Some(Err(why)) = token_command.map(|command| Source::Command(command).read()) {
+        return report(Failure::with_code(format!("{why}; nothing was sent"), 2));
+    }
     if let Some(text) = cli.command.activity().filter(|_| out::is_in_foreground()) {
         progress::begin(text);
     }
     let code = execute(cli.command);
     progress::end();
     code
+}
+
+/// Returns the value of `--token-command` for the chosen subcommand.
+fn token_command(matches: &ArgMatches) -> Option<String> {
+    match matches.subcommand() {
+        Some((_, below)) => token_command(below),
+        None => matches.try_get_one::<String>("token_command").ok()?.cloned(),
+    }
 }
 
 fn execute(command: Command) -> ExitCode {

@@ -38,7 +38,8 @@ pub(in crate::cli) fn flags(command: &Command, line: &[OsString]) -> Option<ArgM
 pub(in crate::cli) fn is_overruled(arg: &Arg, is_given: impl Fn(&str) -> bool) -> bool {
     match arg.get_id().as_str() {
         "ca" | "tls_ca" | "tls_cert" | "tls_key" => is_given("tls"),
-        "token_file" => is_given("token"),
+        "token_file" => is_given("token") || is_given("token_command"),
+        "token_command" => is_given("token") || is_given("token_file"),
         "insecure_http" | "insecure_peers" | "insecure_clients" | "insecure_etcd" => {
             is_given("insecure")
         }

@@ -62,7 +62,8 @@ mod tests {
         }
         assert!(fault("DURABILTY", &all).is_some_and(|why| why.ends_with("COPYCAT_DURABILITY?")));
         let others = "TOKEN TOKEN_FILE CA LOCK_TOKEN LOCK_NAME SESSION WATCH_INDEX VERSION COMMIT \
-                      OPTS URL PORT BACKUP_SERVICE_HOST PEERS_PORT_9700_TCP TEST_LONG LATEST";
+                      OPTS URL PORT BACKUP_SERVICE_HOST PEERS_PORT_9700_TCP TEST_LONG LATEST \
+                      TOKEN_COMMAND";
         for name in others.split(' ') {
             assert_eq!(fault(name, &all), None);
         }

@@ -23,6 +23,10 @@ pub(super) fn value(arg: &Arg) -> Option<OsString> {
     // A directory with an odd name may hold a server's data.
     let is_literal = is_path(arg) && Path::new(&raw).symlink_metadata().is_ok();
     let Some(text) = raw.to_str().filter(|_| !is_literal) else { return Some(raw) };
+    // The quotes of a shell command are part of it.
+    if arg.get_id() == "token_command" {
+        return (!bare(text).is_empty()).then(|| text.into());
+    }
     if arg.get_value_delimiter().is_none() {
         return Some(bare(text)).filter(|text| !text.is_empty()).map(Into::into);
     }

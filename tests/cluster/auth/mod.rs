@@ -9,6 +9,7 @@ mod history;
 mod init;
 mod issuer;
 mod jwts;
+mod late_jwts;
 mod life;
 mod lock_sessions;
 mod matrix;
@@ -18,6 +19,7 @@ mod quotas;
 mod rotation;
 mod secured;
 mod supplied;
+mod token_command;
 mod waits;
 
 use crate::harness::{Cluster, ask, json, wait_for};

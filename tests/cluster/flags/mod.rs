@@ -20,7 +20,8 @@ use std::process::Command;
 use std::time::Duration;
 
 /// The flags of all commands that call a cluster.
-const SHARED: [&str; 5] = ["--endpoint", "--ca", "--tls", "--token", "--token-file"];
+const SHARED: [&str; 6] =
+    ["--endpoint", "--ca", "--tls", "--token", "--token-file", "--token-command"];
 
 /// Returns the other columns of the table's rows of one kind for a command.
 fn rows(kind: &str, command: &str) -> Vec<Vec<&'static str>> {

@@ -56,7 +56,7 @@ pub(in crate::cli) struct Export {
     /// Read a backup instead of a cluster: a file, or the newest state in a directory or at
     /// s3://BUCKET/PREFIX; `-` is standard input
     #[arg(long, value_name = "FILE", conflicts_with = "resume")]
-    #[arg(conflicts_with_all = ["endpoints", "ca", "tls", "token", "token_file"])]
+    #[arg(conflicts_with_all = ["endpoints", "ca", "tls", "token", "token_file", "token_command"])]
     from_backup: Option<PathBuf>,
     #[command(flatten)]
     identity: Identity,

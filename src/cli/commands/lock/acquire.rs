@@ -88,7 +88,7 @@ impl Acquirer {
             let begin = || Lease::begin(&self.client, self.ttl, &self.own_name(), until);
             let lease = lease.map_or_else(begin, Ok).map_err(unavailable)?;
             until = self.retry_deadline();
-            let owner = self.client.token_in_file();
+            let owner = self.client.token_in_use();
             *self.session.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&lease));
             let sender = self.sender.clone();
             let session = lease.session;
@@ -111,7 +111,7 @@ impl Acquirer {
                 Ok(_) if may_retry() => {}
                 Err(answer) if answer.status == 410 && may_retry() => {}
                 // The session belongs to a token that was replaced.
-                Err(_) if self.client.token_in_file() != owner && may_retry() => {}
+                Err(_) if self.client.token_in_use() != owner && may_retry() => {}
                 Ok(_) => {
                     let text = "the session ended before the command could begin";
                     return Err(Failure::with_code(text, UNAVAILABLE));

@@ -4,9 +4,9 @@
 use super::MainEvent;
 use super::control::{FromSupervisor, ToSupervisor, send_stdin};
 use super::environment::{Invocation, connect};
-use super::processes::kill_all;
 use super::timing::Timing;
 use crate::cli::platform::{adopt_orphans, own_program};
+use crate::cli::processes::kill_all;
 use crate::cli::{Failure, signals};
 use rustix::process::getpgrp;
 use std::fs::File;

@@ -10,7 +10,6 @@ mod control;
 mod environment;
 mod exit;
 mod job;
-mod processes;
 mod service;
 mod supervise;
 mod timing;

@@ -9,12 +9,12 @@
 
 use super::control::{FromSupervisor, ToSupervisor, receive_stdin};
 use super::exit::Exit;
-use super::processes::{reap, signal_all};
 use super::timing::Timing;
 use crate::cli::commands::guarded;
 use crate::cli::http::lease;
 use crate::cli::output::out;
 use crate::cli::platform::{TRACKS_ORPHANS, adopt_orphans};
+use crate::cli::processes::{reap, signal_all};
 use crate::cli::{Failure, signals};
 use clap::Args;
 use rustix::process::{Pid, Signal, kill_process};

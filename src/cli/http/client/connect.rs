@@ -2,13 +2,14 @@
 
 use crate::cli::Endpoints;
 use crate::cli::http::answer::Anonymous;
-use crate::cli::http::token;
 use crate::cli::http::trust::Trust;
 use copycat_runtime::dns;
 use copycat_transport::https::{self, Lookups, address_of, await_lookup};
+use std::time::SystemTime;
 use ureq::SendBody;
 use ureq::config::Config;
-use ureq::http::{HeaderName, HeaderValue, Request, Uri, header::AUTHORIZATION};
+use ureq::http::header::{AUTHORIZATION, DATE};
+use ureq::http::{HeaderMap, HeaderName, HeaderValue, Request, Uri};
 use ureq::middleware::MiddlewareNext;
 use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{ConnectionDetails, Connector, NextTimeout};
@@ -112,11 +113,21 @@ pub(super) struct Again {
     pub(super) next: String,
 }
 
+/// Marks a 401 that will pass once the JWT is renewed.
+#[derive(Clone)]
+pub(super) struct LateRenewal;
+
+/// Returns the time of a response by its server's clock, or else by this machine's.
+fn server_time(headers: &HeaderMap) -> SystemTime {
+    let date = headers.get(DATE).and_then(|date| date.to_str().ok());
+    date.and_then(|date| httpdate::parse_http_date(date).ok()).unwrap_or_else(SystemTime::now)
+}
+
 pub(super) fn agent(cluster: &Endpoints) -> ureq::Agent {
     let caller = cluster.clone();
+    let source = cluster.token_source();
     let authorize = move |mut request: Request<SendBody<'_>>, next: MiddlewareNext<'_>| {
-        let file = caller.token_file.as_deref();
-        let Some((file, offer)) = file.zip(file.and_then(token::offer)) else {
+        let Some((source, offer)) = source.as_ref().and_then(|it| Some((it, it.offer()?))) else {
             let bearer = caller.bearer();
             let is_anonymous = bearer.is_none();
             request.headers_mut().extend(bearer.map(|value| (AUTHORIZATION, value)));
@@ -134,12 +145,16 @@ pub(super) fn agent(cluster: &Endpoints) -> ureq::Agent {
             response.headers().get(TOKEN_ID).and_then(|value| value.to_str().ok()?.parse().ok());
         match (response.status().as_u16(), id) {
             (401, _) => {
-                if let Some(next) = token::refuse(file, &offer) {
+                let refused = source.refuse(&offer, server_time(response.headers()));
+                if refused.is_late {
+                    response.extensions_mut().insert(LateRenewal);
+                }
+                if let Some(next) = refused.next {
                     response.extensions_mut().insert(Again { refused: offer.secret, next });
                 }
             }
             (_, None) => {}
-            (_, Some(id)) => token::accept(file, offer, id),
+            (_, Some(id)) => source.accept(offer, id),
         }
         Ok(response)
     };

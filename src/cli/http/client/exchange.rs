@@ -1,7 +1,7 @@
 //! One request to one server: its time limits, and the validation of the reply.
 
 use super::call::Call;
-use super::connect::{self, Again, Unconnected};
+use super::connect::{self, Again, LateRenewal, Unconnected};
 use crate::cli::http::answer::{Answer, SERVED_BY, stranger};
 use crate::cli::output::items::shown;
 use serde_json::Value;
@@ -38,7 +38,7 @@ pub(super) enum Cause {
     Foreign,
     /// The status is 429.
     Throttled,
-    /// A server or a proxy cannot handle the request at present.
+    /// A server or a proxy cannot handle the request at present, or the JWT awaits its renewal.
     Unavailable,
 }
 
@@ -155,6 +155,7 @@ pub(super) fn post_and_leave(agent: &Agent, url: &str, body: &Value, limit: Dura
 
 fn validate(call: &Call<'_>, response: Response<Body>) -> Result<Answer, FailedAttempt> {
     let (parts, mut body) = response.into_parts();
+    let is_renewal_late = parts.extensions.get::<LateRenewal>().is_some();
     let mut answer = Answer { is_of_write: call.is_write(), ..Answer::new(parts, Vec::new()) };
     let status = answer.status;
     if (300..400).contains(&status) {
@@ -170,6 +171,10 @@ fn validate(call: &Call<'_>, response: Response<Body>) -> Result<Answer, FailedA
         return Ok(Answer { stream: Some(body), ..answer });
     }
     answer.body = body.with_config().limit(ANSWER_LIMIT).read_to_vec()?;
+    if is_renewal_late {
+        let fault = FailedAttempt::new(Cause::Unavailable, answer.failure().text, false);
+        return Err(FailedAttempt { answer: Some(Box::new(answer)), ..fault });
+    }
     if status >= 400 {
         return refusal(answer);
     }

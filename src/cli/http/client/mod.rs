@@ -13,13 +13,13 @@ mod schedule;
 pub(in crate::cli) mod tests;
 
 use super::answer::{Answer, UNKNOWN};
+use super::token::Source;
 use crate::cli::{Endpoints, Failure};
 pub(in crate::cli) use call::{Call, Query, encode, number, segment};
 pub(in crate::cli) use connect::checked;
 use exchange::{Cause, FailedAttempt, Limits, exchange};
 use retry::Mode;
 pub(in crate::cli) use schedule::Pauses;
-use std::path::PathBuf;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -42,7 +42,7 @@ pub(in crate::cli) struct Client {
     timeout: Duration,
     retry_time: Duration,
     writer: Mutex<idempotency::Writer>,
-    token_file: Option<PathBuf>,
+    token_source: Option<Source>,
     /// True if an endpoint uses TLS only because of the token.
     guards_token: bool,
 }
@@ -59,14 +59,14 @@ impl Client {
             timeout: TIMEOUT,
             retry_time: RETRY_TIME,
             writer: Mutex::default(),
-            token_file: cluster.token_file.clone(),
+            token_source: cluster.token_source(),
             guards_token: cluster.endpoints.iter().any(|at| cluster.guards_token(at)),
         }
     }
 
-    /// Returns the token that requests carry, if it comes from a file.
-    pub(in crate::cli) fn token_in_file(&self) -> Option<String> {
-        super::token::read(self.token_file.as_ref()?).ok()
+    /// Returns the token that requests carry, if it comes from a file or a command.
+    pub(in crate::cli) fn token_in_use(&self) -> Option<String> {
+        self.token_source.as_ref()?.read().ok()
     }
 
     /// Sets the time that a server has to answer a [`call`](Self::call), which then reports an

@@ -6,7 +6,7 @@ use super::schedule::Schedule;
 use super::{Call, Client};
 use crate::cli::Failure;
 use crate::cli::http::answer::{Answer, UNKNOWN};
-use crate::cli::http::token;
+use crate::cli::http::token::Source;
 use crate::cli::output::out;
 use copycat_api::cluster::SettingsView;
 use std::sync::atomic::Ordering::Relaxed;
@@ -94,7 +94,7 @@ impl Client {
                 Ok(answer)
                     if answer.status == 401
                         && (doubted_since.is_none() || !call.has_key() || call.is_harmless())
-                        && self.token_file.as_deref().is_some_and(token::reload) =>
+                        && self.token_source.as_ref().is_some_and(Source::reload) =>
                 {
                     continue;
                 }

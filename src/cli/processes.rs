@@ -17,20 +17,20 @@ use std::time::Duration;
 /// The first and the longest pause between two attempts to kill what is left.
 const LOOKS: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
 
-/// A process below this one.
+/// A process below another.
 struct Descendant {
     pid: Pid,
     group: i32,
 }
 
-/// Returns all processes below this one, or none if the system does not list them.
-fn below() -> Vec<Descendant> {
+/// Returns all processes below one, or none if the system does not list them.
+fn below(root: Pid) -> Vec<Descendant> {
     let mut children: BTreeMap<i32, Vec<(i32, i32)>> = BTreeMap::new();
     for [pid, parent, group] in platform::processes() {
         children.entry(parent).or_default().push((pid, group));
     }
     let mut found = Vec::new();
-    let mut next = vec![getpid().as_raw_nonzero().get()];
+    let mut next = vec![root.as_raw_nonzero().get()];
     while let Some(parent) = next.pop() {
         // Removed, so that no process is followed twice even if the processes changed while they
         // were listed.
@@ -49,8 +49,16 @@ pub(super) fn signal_all(group: Option<Pid>, signal: Signal) {
     if let Some(group) = group {
         let _ = kill_process_group(group, signal);
     }
-    for process in below().into_iter().filter(|process| Some(process.group) != number) {
+    for process in below(getpid()).into_iter().filter(|process| Some(process.group) != number) {
         let _ = kill_process(process.pid, signal);
+    }
+}
+
+/// Kills a child that has not been reaped, and the processes below it.
+pub(super) fn kill_tree(child: Pid) {
+    let descendants = below(child).into_iter().map(|process| process.pid);
+    for pid in std::iter::once(child).chain(descendants) {
+        let _ = kill_process(pid, Signal::KILL);
     }
 }
 
