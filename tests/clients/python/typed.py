@@ -18,6 +18,16 @@ def blocking(client: copycat.Client) -> threading.Event:
         return lock.lost
 
 
+async def fetch_token() -> str:
+    return "ct_1"
+
+
+def token_functions() -> None:
+    copycat.Client(token=lambda: "ct_1")
+    copycat.AsyncClient(token=fetch_token)
+    copycat.Client(token=lambda: b"ct_1")  # type: ignore[arg-type, return-value]
+
+
 async def awaiting(client: copycat.AsyncClient) -> asyncio.Event:
     assert_type(await client.list("k"), list[copycat.Item])
     client.put("k", "v")  # type: ignore[unused-coroutine]

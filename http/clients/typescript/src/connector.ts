@@ -47,6 +47,8 @@ export function sendWith(fetch: Fetch, endpoint: string): Send {
 
 export interface Connector {
   token: string;
+  /** True if the token comes from a file that can get another content, unlike a pipe. */
+  isTokenRenewable?: boolean;
   senderFor(endpoint: string): Send;
   /** Reads the token and the certificates again, unless that was done after the time `since`. */
   refresh?(since: number): Promise<void> | undefined;

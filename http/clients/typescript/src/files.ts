@@ -13,13 +13,22 @@ const TOKEN_FILE_BYTES = 16384;
 
 export type Certificates = { ca: string; cert?: string; key?: string };
 
+function expanded(file: string): string {
+  return file.replace(/^~(?=\/)/, () => homedir());
+}
+
+/** Returns whether a file can get another content, unlike a pipe. */
+export async function isReplaceable(file: string): Promise<boolean> {
+  return Boolean((await stat(expanded(file)).catch(() => undefined))?.isFile());
+}
+
 /** Reads a file. The `last` good result stays if it is a pipe, or is being replaced. */
 export async function latest<T>(
   file: string,
   last: T | undefined,
   read: (path: string) => Promise<T>,
 ): Promise<T> {
-  const path = file.replace(/^~(?=\/)/, () => homedir());
+  const path = expanded(file);
   if (!last) return read(path);
   try {
     return (await stat(path)).isFile() ? await read(path) : last;

@@ -135,7 +135,7 @@ async function waitFor(
       } catch (error) {
         if (!(error instanceof CopycatError)) throw error;
         // The next session takes the client's current token, or fails to open.
-        const isRevoked = error.code === "unauthenticated";
+        const isRevoked = error.code === "unauthenticated" && !transport.isOutage(error);
         if (isRevoked) lease.lose(error.message);
         const isTransient = isRevoked || error instanceof SessionLost || transport.isOutage(error);
         if (!isTransient || now() >= end) throw error;

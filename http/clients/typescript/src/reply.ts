@@ -37,6 +37,11 @@ export function isCutOff(error: unknown): boolean {
   return error instanceof CopycatError && error.status === 401 && error.outcome === "unknown";
 }
 
+/** Returns the same refusal as an error that is worth a retry. */
+export function asOutage({ code, message, outcome, status, problem }: CopycatError): Unavailable {
+  return Object.assign(new Unavailable(code, "", outcome), { message, status, problem });
+}
+
 /** Parses JSON. Sums become strings, because a number cannot hold 64 bits. */
 function parse(json: string) {
   try {

@@ -2,10 +2,14 @@
 
 import type { Fetch } from "./connector.js";
 import { isNode } from "./platform.js";
+import type { GetToken } from "./token-function.js";
 
 export interface ClientOptions {
-  /** The access token. Defaults to the one in the file COPYCAT_TOKEN_FILE, or to COPYCAT_TOKEN. */
-  token?: string;
+  /**
+   * The access token. Defaults to the one in the file COPYCAT_TOKEN_FILE, or to COPYCAT_TOKEN.
+   * A function is called for the first request, shortly before a JWT ends, and after a 401.
+   */
+  token?: string | GetToken;
   /** In Node, the PEM file of the only CAs to trust. Defaults to COPYCAT_CA or COPYCAT_TLS. */
   ca?: string;
   /** A request is retried for this long, 30 s by default. Keep it below the idempotency window. */
@@ -32,21 +36,24 @@ export function settingsOf(given: string | readonly string[] | undefined, option
   if (options.ca && (fetch || !isNode)) throw new TypeError("`ca` needs Node, and no `fetch`");
   const tls = env.COPYCAT_TLS;
   const ca = options.ca ?? (env.COPYCAT_CA || (tls && `${tls}/ca.crt`));
-  const tokenFile = typeof options.token === "string" ? "" : env.COPYCAT_TOKEN_FILE?.trim();
-  const token = tokenFile ? "" : (options.token ?? env.COPYCAT_TOKEN ?? "").trim();
+  const getToken = typeof options.token === "function" ? options.token : undefined;
+  const secret = typeof options.token === "function" ? "" : options.token;
+  const tokenFile = typeof secret === "string" ? "" : env.COPYCAT_TOKEN_FILE?.trim();
+  const token = tokenFile ? "" : (secret ?? env.COPYCAT_TOKEN ?? "").trim();
   if (/[^!-~]/.test(token)) throw new TypeError("the token has invalid characters");
 
   const list = given ?? (env.COPYCAT_ENDPOINT || "127.0.0.1:8700");
   const names = typeof list === "string" ? list.split(",") : list;
   if (!names.length) throw new TypeError("expected at least one endpoint");
-  const needsTls = ca && (token || tokenFile);
+  const hasToken = Boolean(token || tokenFile || getToken);
+  const needsTls = ca && hasToken;
   const endpoints = names
-    .map((name) => endpointOf(name.trim(), Boolean(ca), Boolean(token || tokenFile)))
+    .map((name) => endpointOf(name.trim(), Boolean(ca), hasToken))
     .filter((endpoint) => !needsTls || endpoint.startsWith("https:"));
   if (!endpoints.length) {
     throw new TypeError("with a CA, the token is sent only to https:// endpoints");
   }
-  return { endpoints, token, tokenFile, ca, tls, fetch, timeoutMs, attemptTimeoutMs };
+  return { endpoints, token, tokenFile, getToken, ca, tls, fetch, timeoutMs, attemptTimeoutMs };
 }
 
 /** Adds a missing scheme, such that a token never leaves the machine in clear text. */

@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from "node:util";
 import { type Connector, type Credentials, type Fetch, type Send, sendWith } from "./connector.js";
-import { type Certificates, latest, readCertificates, readToken } from "./files.js";
+import { type Certificates, isReplaceable, latest, readCertificates, readToken } from "./files.js";
 import { Names } from "./names.js";
 import { Pool } from "./pool.js";
 import { now } from "./time.js";
@@ -15,6 +15,7 @@ export function connect(credentials: Credentials, given?: Fetch): Connector {
 
 class Sockets implements Connector {
   token: string;
+  isTokenRenewable = false;
   changed = 0;
   readonly #routes = new Map<string, Route>();
   readonly #names: Names;
@@ -43,6 +44,7 @@ class Sockets implements Connector {
     const [{ tokenFile, ca, tls }, began] = [this.credentials, now()];
     if (tokenFile) {
       const token = await latest(tokenFile, this.token, readToken);
+      this.isTokenRenewable ||= await isReplaceable(tokenFile);
       if (token !== this.token) this.changed = now();
       this.token = token;
     }

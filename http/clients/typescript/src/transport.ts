@@ -4,10 +4,12 @@ import type { Connector } from "./connector.js";
 import { AbortError, CopycatError, Unavailable } from "./errors.js";
 import { exchange } from "./exchange.js";
 import { Identities, type Identity } from "./identity.js";
+import { hasExpired } from "./jwt.js";
 import { connect } from "./platform.js";
-import { type Expected, interpret, unanswered } from "./reply.js";
+import { asOutage, type Expected, interpret, unanswered } from "./reply.js";
 import type { Settings } from "./settings.js";
 import { now, type Signals, sleep } from "./time.js";
+import { TokenFunction } from "./token-function.js";
 import { type Data, duration, percent } from "./values.js";
 import { type Writer, Writers } from "./writers.js";
 
@@ -83,12 +85,14 @@ export class Transport {
     return this.request("POST", "acknowledgements", call);
   });
   readonly #identities = new Identities();
+  readonly #tokenFunction?: TokenFunction;
   #wasServed = false;
   #connector?: Promise<Connector>;
   #closed?: Promise<void>;
 
   constructor(readonly settings: Settings) {
     this.#servers = settings.endpoints.map((endpoint) => ({ endpoint, failed: 0 }));
+    if (settings.getToken) this.#tokenFunction = new TokenFunction(settings.getToken);
   }
 
   close(): Promise<void> {
@@ -116,6 +120,15 @@ export class Transport {
     if (!(this.#wasServed && error instanceof CopycatError)) return false;
     const { code, status = 0 } = error;
     return code === "certificate" || (code === "bad_reply" && (status === 404 || status >= 500));
+  }
+
+  /**
+   * Returns whether a 401 will pass once an expired JWT is replaced. A JWT that is refused before
+   * its end has lost its token for good.
+   */
+  #isRenewalLate(connector: Connector, latest: string, date: string): boolean {
+    const isRenewable = Boolean(this.#tokenFunction || connector.isTokenRenewable);
+    return this.#wasServed && isRenewable && hasExpired(latest, date);
   }
 
   /** Retries a request until it is answered, its time has passed or a signal ends it. */
@@ -151,11 +164,14 @@ export class Transport {
     let inDoubt = false;
     // The servers may forget a write in doubt as soon as the client's timeout has passed.
     let safeUntil = Infinity;
-    let bearer = call.bearer ?? this.#identities.current(connector.token);
+    const tokenFunction = this.#tokenFunction;
+    const latest = () => tokenFunction?.latest ?? connector.token;
+    let bearer = call.bearer ?? this.#identities.current(latest());
     const refused = new Set<string>();
     let { precheck } = call;
     for (;;) {
       await connector.refresh?.(now() - REFRESH_MS);
+      if (tokenFunction) await tokenFunction.prepare(deadline, signals);
       if (signals.some((signal) => signal?.aborted)) {
         if (!(call.settle && inDoubt) || this.overdue.aborted) {
           error = this.aborted(call.signal);
@@ -163,6 +179,10 @@ export class Transport {
         }
         signals = [this.overdue];
         deadline = safeUntil;
+      }
+      if (tokenFunction && !latest()) {
+        error = tokenFunction.error();
+        break;
       }
       // Take the server that is due first, and of those the one whose last failure is oldest.
       const turn = turns.reduce((a, b) =>
@@ -177,21 +197,24 @@ export class Transport {
       }
       // Idempotency keys belong to a token, so with another one the write could apply twice.
       const isPinned = Boolean(call.bearer || (writer && inDoubt));
-      if (!isPinned) bearer = this.#identities.current(connector.token);
-      const secret = isPinned ? bearer.offer(connector.token) : bearer.secret;
+      if (!isPinned) bearer = this.#identities.current(latest());
+      const secret = isPinned ? bearer.offer(latest()) : bearer.secret;
       if (secret) headers.authorization = `Bearer ${secret}`;
       delete headers["copycat-token-id"];
       if (bearer.id && secret !== bearer.secret) headers["copycat-token-id"] = bearer.id;
       const wasVoid = writer?.sendsWith(bearer);
       precheck &&= !inDoubt;
       const flag = precheck ? `${target.includes("?") ? "&" : "?"}precheck` : "";
+      let date = "";
       try {
         const stops = call.settle ? [this.overdue] : signals;
         const limits = { silenceMs: waitMs + turn.patience, deadline, signals: stops };
         const send = connector.senderFor(server.endpoint);
         const [response, content] = await exchange(send, target + flag, init, limits);
         const id = response.status !== 401 && response.headers.get("copycat-token-id");
-        if (id) bearer = this.#identities.accept(bearer, secret, id, connector.token);
+        if (id) bearer = this.#identities.accept(bearer, secret, id, latest());
+        if (id) tokenFunction?.accept(secret);
+        if (response.status === 401) date = response.headers.get("date") ?? "";
         if (precheck && response.status === 412 && !response.headers.get("copycat-index")) {
           wasVoid?.();
           return { body: null as T, index: 0, sent, bearer };
@@ -214,7 +237,10 @@ export class Transport {
         await connector.refresh?.(now());
         if (error.status === 401) {
           bearer.refuse(secret);
-          if (isPinned && !refused.add(secret).has(bearer.offer(connector.token))) continue;
+          await tokenFunction?.renew(secret, deadline, signals);
+          if (isPinned && !refused.add(secret).has(bearer.offer(latest()))) continue;
+          if (!isPinned && latest() !== secret) continue;
+          if (this.#isRenewalLate(connector, latest(), date)) error = asOutage(error);
         }
         if ((connector.changed ?? 0) > sent) continue;
       }
@@ -227,7 +253,8 @@ export class Transport {
       turn.backoff = Math.min(turn.backoff * 2, 500);
       const fail = () => {
         server.failed = ended;
-        if (error?.code !== "overloaded") connector.reconnect?.(server.endpoint, sent);
+        const isReachable = error?.code === "overloaded" || error?.status === 401;
+        if (!isReachable) connector.reconnect?.(server.endpoint, sent);
       };
       if (error.status === 429) {
         // The limit is the caller's, so no other server is asked in the meantime.

@@ -64,6 +64,8 @@ class AsyncTransport(Transport):
         self.tasks: set[asyncio.Task[None]] = set()
 
     async def run(self, plan: Plan[T]) -> T:
+        if self.settings.token_function:
+            self.settings.token_function.loop = asyncio.get_running_loop()
         result: object = None
         try:
             while True:

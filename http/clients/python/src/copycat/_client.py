@@ -14,6 +14,7 @@ from ._plan import Plan, Sleep, now, operation
 from ._process import PerProcess
 from ._queues import Retries
 from ._settings import Settings
+from ._token_function import GetToken
 from ._transport import LONGEST_POLL, Transport, log
 from ._values import (
     Change,
@@ -44,7 +45,7 @@ class BaseClient(Keys, Generic[S, L, J]):
 
     def __init__(
         self, endpoints: str | Iterable[str] | None = None, *,
-        token: str | None = None, ca: Trust = None,
+        token: str | GetToken | None = None, ca: Trust = None,
         timeout: float = 30, attempt_timeout: float = 2,
     ) -> None:
         """The first three default to COPYCAT_ENDPOINT, COPYCAT_TOKEN and COPYCAT_CA.
@@ -52,6 +53,9 @@ class BaseClient(Keys, Generic[S, L, J]):
         The token in the file COPYCAT_TOKEN_FILE takes precedence over COPYCAT_TOKEN. COPYCAT_TLS
         names a directory with ca.crt, and perhaps client.crt and client.key. All these files are
         read again when they change.
+
+        `token` may be a function, also an async one, that returns a secret or a JWT. It is called
+        for the first request, shortly before a JWT ends, and after a 401.
 
         `ca` is a PEM file, or an SSL context, which may hold a client certificate. A request is
         retried for `timeout`, and moves to the next server after `attempt_timeout` of silence.

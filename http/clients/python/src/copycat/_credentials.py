@@ -13,15 +13,25 @@ Trust = str | os.PathLike[str] | ssl.SSLContext | None
 TOKEN_FILE_BYTES = 16384
 
 
+def token_file(given: object) -> str:
+    """Returns the path of the token's file, which is empty if the token comes from elsewhere."""
+    return os.environ.get("COPYCAT_TOKEN_FILE", "").strip() if given is None else ""
+
+
 def token_source(given: str | None) -> Callable[[], str]:
     """Returns a function that gives the current token, which is empty if there is none."""
-    if given is None and (name := os.environ.get("COPYCAT_TOKEN_FILE", "").strip()):
+    if name := token_file(given):
         path = _absolute(name)
         return _following([path], lambda: _read_token(path))
     token = (os.environ.get("COPYCAT_TOKEN", "") if given is None else given).strip()
     if not re.fullmatch("[!-~]*", token):
         raise ValueError("the token must be printable ASCII without spaces")
     return lambda: token
+
+
+def is_replaceable(name: str) -> bool:
+    """Returns whether a file can get another content, unlike a pipe."""
+    return bool(name) and _stamp(_absolute(name)) is not None
 
 
 def tls_source(ca: Trust) -> Callable[[], ssl.SSLContext] | None:

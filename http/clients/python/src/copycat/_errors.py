@@ -48,6 +48,13 @@ class SessionLost(CopycatError):
     """The session has expired or was closed."""
 
 
+def as_outage(error: CopycatError) -> Unavailable:
+    """Returns the same refusal as an error that is worth a retry."""
+    outage = Unavailable(error.code, error.detail, error.outcome)
+    outage.status, outage.problem = error.status, error.problem
+    return outage
+
+
 def is_cut_off(error: CopycatError) -> bool:
     """Returns whether a write stays in doubt because the token that could repeat it has ended."""
     return error.status == 401 and error.outcome == "unknown"

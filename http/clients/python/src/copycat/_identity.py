@@ -1,4 +1,4 @@
-"""The token behind the secrets and JWTs that follow each other in a file.
+"""The token behind the secrets and JWTs that follow each other in a file, or from a function.
 
 Sessions and idempotency keys belong to a token. So their requests take a new secret only on the
 condition, which the server checks, that it is one of the same token.

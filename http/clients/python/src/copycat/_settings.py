@@ -8,8 +8,9 @@ from collections.abc import Callable, Iterable
 
 import httpx
 
-from ._credentials import Trust, tls_source, token_source
+from ._credentials import Trust, is_replaceable, tls_source, token_file, token_source
 from ._identity import Identities
+from ._token_function import GetToken, TokenFunction
 
 # Retries must end well within the ten minutes for which servers keep idempotency keys.
 LONGEST_TIMEOUT = 300
@@ -19,7 +20,7 @@ class Settings:
     def __init__(
         self,
         endpoints: str | Iterable[str] | None,
-        token: str | None,
+        token: str | GetToken | None,
         ca: Trust,
         timeout: float,
         attempt_timeout: float,
@@ -28,17 +29,26 @@ class Settings:
             raise ValueError(f"timeouts must be above 0 and at most {LONGEST_TIMEOUT} seconds")
         self.timeout, self.attempt_timeout = timeout, attempt_timeout
 
-        self.token, tls = token_source(token), tls_source(ca)
+        self.token: Callable[[], str]
+        self.token_function: TokenFunction | None = None
+        if callable(token):
+            self.token_function = TokenFunction(token)
+            self.token = self.token_function.latest
+        else:
+            self.token = token_source(token)
+        self.is_token_renewable = callable(token) or is_replaceable(token_file(token))
+        has_token = callable(token) or bool(self.token())
+        tls = tls_source(ca)
         self.identities = Identities(self.token)
         if endpoints is None:
             endpoints = os.environ.get("COPYCAT_ENDPOINT") or "127.0.0.1:8700"
         if isinstance(endpoints, str):
             endpoints = endpoints.replace(",", " ").split()
-        urls = [_choose_url(endpoint, bool(tls), bool(self.token())) for endpoint in endpoints]
+        urls = [_choose_url(endpoint, bool(tls), has_token) for endpoint in endpoints]
         if not urls:
             raise ValueError("the list of endpoints is empty")
         secure = [url for url in urls if url.scheme == "https"]
-        if tls and self.token():
+        if tls and has_token:
             if not secure:
                 raise ValueError("with a CA, a token is not sent in clear text: use https://")
             urls = secure

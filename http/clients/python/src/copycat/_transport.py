@@ -12,8 +12,9 @@ from urllib.parse import quote, urlencode
 
 import httpx
 
-from ._errors import CopycatError, SessionLost, Unavailable
+from ._errors import CopycatError, SessionLost, Unavailable, as_outage
 from ._identity import Identity
+from ._jwt import has_expired
 from ._plan import Expiry, Plan, Sleep, Undo, now
 from ._process import PerProcess, process
 from ._responses import read, unanswered
@@ -106,6 +107,14 @@ class Transport(ABC):
         log.warning("still waiting after an error: %s", error)
         yield Sleep(min(max(error.retry_after, 0.5), end - now()))
 
+    def _is_renewal_late(self, latest: str, date: str) -> bool:
+        """Returns whether a 401 will pass once an expired JWT is replaced.
+
+        A JWT that is refused before its end has lost its token for good.
+        """
+        may_pass = self.background.was_answered and self.settings.is_token_renewable
+        return may_pass and has_expired(latest, date)
+
     def poll(self, path: str, params: Json, end: float, missing: str | None = None) -> Plan[Json]:
         """Returns the body of one long poll, which is retried through outages until `end`."""
         while True:
@@ -157,6 +166,7 @@ class Transport(ABC):
         A `precheck` that fails gives an empty body. `has_fallback` gives up at a full server.
         """
         settings, count = self.settings, len(self.settings.endpoints)
+        function = settings.token_function
         wait = min(max(wait, 0), LONGEST_POLL if method == "GET" else _LONGEST_WAIT)
         params = {**(params or {}), "wait": duration(wait or None)}
         query = urlencode([it for it in params.items() if it[1] is not None], quote_via=quote)
@@ -183,6 +193,12 @@ class Transport(ABC):
                 break
             if not_before[server] > sent:
                 yield Sleep(not_before[server] - sent, until)
+                sent = now()
+            if function and not self.closed and self._process == process():
+                yield from function.prepare(deadline, until)
+                if not function.latest():
+                    error = function.error()
+                    break
                 sent = now()
             if self.closed or self._process != process():
                 error = CopycatError("closed", "the client is closed")
@@ -220,6 +236,8 @@ class Transport(ABC):
                     identity = settings.identities.accept(identity, bearer, named)
                     if write:
                         write.token = identity
+                    if function and named:
+                        function.accept(bearer)
                 if isinstance(result, CopycatError) and result.code == missing:
                     result = {}
                 if precheck and write and response.status_code == 412:
@@ -241,15 +259,19 @@ class Transport(ABC):
                 write.in_doubt_since = None if error.code in _SAVED else earlier_doubt
             if has_fallback and error.code == "overloaded" and not earlier_doubt:
                 break
-            if error.status == 401:
+            if isinstance(response, httpx.Response) and error.status == 401:
                 identity.refuse(bearer)
                 refused.add(bearer)
-                if (token or earlier_doubt) and identity.offer(settings.token()) not in refused:
+                if function:
+                    yield from function.renew(bearer, deadline, until)
+                latest = settings.token()
+                if (token or earlier_doubt) and identity.offer(latest) not in refused:
                     continue
-            if error.status == 401 and identity.secret != settings.token():
-                if token is not None:
+                if self._is_renewal_late(latest, response.headers.get("date", "")):
+                    error = as_outage(error)
+                elif identity.secret != latest and token is not None:
                     error = SessionLost("session_expired", "the session's token is no longer valid")
-                elif not (write and write.in_doubt_since):
+                elif identity.secret != latest and not (write and write.in_doubt_since):
                     continue
             if error.code == "certificate":
                 untrusted.add(server)
