@@ -96,9 +96,22 @@ export function located({ id, http, peer }) {
   return http || peer ? `${id} (${visible(http || peer)})` : `${id}`;
 }
 
-/** Names a session. @param {{session: number, name?: string}} s */
+/** Names a session. @param {{session: number, name?: string, person?: string}} s */
 export function who(s) {
-  return s.name ? `${visible(s.name)} (${s.session})` : `session ${s.session}`;
+  return (s.name ? `${visible(s.name)} (${s.session})` : `session ${s.session}`) + ofPerson(s);
+}
+
+/** Returns the words after a session's name that say whose it is. @param {{person?: string}} s */
+export function ofPerson({ person }) {
+  return person ? ` of ${visible(person)}` : "";
+}
+
+/**
+ * Names who has acted. A person is shown with a token, and so cannot pass for one.
+ * @param {string | null | undefined} name @param {string} [token] through which a person has acted
+ */
+export function actor(name, token) {
+  return visible(name ?? "–") + (token ? ` via ${token}` : "");
 }
 
 /** @param {number | undefined} n @param {string} one @param {string} [many] */

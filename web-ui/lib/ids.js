@@ -1,6 +1,6 @@
 // Long indexes and ids in lines that may be too short for them.
 
-import { who } from "./format.js";
+import { ofPerson, who } from "./format.js";
 import { html } from "./html.js";
 
 /**
@@ -16,9 +16,11 @@ export function whole(text) {
 
 /**
  * Names a session in a table. A narrow cell leaves out the id, or the word before an id alone.
- * @param {{session: number, name?: string}} of
+ * @param {{session: number, name?: string, person?: string}} of
  */
 export function listedSession(of) {
   if (of.name) return whole(who(of));
-  return html`<span class="roomy">session </span><span class="whole">${of.session}</span>`;
+  return html`
+    <span class="roomy">session </span><span class="whole">${of.session}</span>${ofPerson(of)}
+  `;
 }

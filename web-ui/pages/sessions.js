@@ -24,6 +24,7 @@ const ASKED = 20;
 
 const idOf = (/** @type {any} */ { session }) => session;
 const nameOf = (/** @type {any} */ session) => ({ text: session.name, isText: true });
+const ownerOf = (/** @type {any} */ session) => visible(session.person ?? session.principal ?? "");
 
 const isLate = (/** @type {any} */ s) => s.keep_alive_age_ms > 0.7 * s.timeout_ms;
 
@@ -102,7 +103,9 @@ export default function Sessions({ moment, say }) {
       width: "minmax(9.5rem, 2fr)",
       order: (s) => s.name,
       cell: (s) =>
-        s.name ? html`<${ListedName} row=${s} rows=${rows} name=${nameOf} />` : listedSession(s),
+        s.name
+          ? html`<${ListedName} row=${s} rows=${rows} name=${nameOf} />`
+          : listedSession({ session: s.session }),
     },
     { title: "Id", width: "3.5rem", from: 560, index: idOf, order: idOf, cell: idOf },
     {
@@ -125,7 +128,7 @@ export default function Sessions({ moment, say }) {
       order: (s) => s.holds.length,
       cell: (s) => visible(s.holds.slice(0, 20).join(", ")),
     },
-    { title: "Principal", from: 800, order: (s) => s.principal ?? "", cell: (s) => s.principal },
+    { title: "Principal", from: 800, order: ownerOf, cell: ownerOf },
     figure("Queue", "queue_depth", 640),
     figure("Sequence", "sequence", 900),
     figure("Server", "server", 1000),

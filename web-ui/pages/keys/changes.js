@@ -1,7 +1,7 @@
 // All writes under a prefix that the history has, each with its time, its author and its undo.
 
 import { named, typedOf } from "../../lib/api.js";
-import { count, number, short, time, timeWidth, visible } from "../../lib/format.js";
+import { actor, count, number, short, time, timeWidth, visible } from "../../lib/format.js";
 import { html, useMemo, useState } from "../../lib/html.js";
 import { ListedName } from "../../lib/names.js";
 import { here } from "../../lib/route.js";
@@ -76,7 +76,7 @@ export function Changes({ path, prefix, say }) {
       title: "Author",
       width: "minmax(0, 0.4fr)",
       from: 480,
-      cell: (r) => visible(r.change.author ?? "–"),
+      cell: (r) => actor(r.change.author, r.change.author_token),
     },
     {
       title: "Index",

@@ -1,7 +1,7 @@
 // The keys that were deleted or have expired within the history, and are still absent.
 
 import { named } from "../../lib/api.js";
-import { bytes, number, time, timeWidth, visible } from "../../lib/format.js";
+import { actor, bytes, number, time, timeWidth } from "../../lib/format.js";
 import { html, useState } from "../../lib/html.js";
 import { ListedName } from "../../lib/names.js";
 import { Table } from "../../lib/table.js";
@@ -31,7 +31,9 @@ export function Deleted({ path, prefix, selected, say }) {
       width: "minmax(0, 0.4fr)",
       from: 480,
       cell: (r) =>
-        r.kind === "expired" ? html`<span class="tag">expired</span>` : visible(r.author ?? "–"),
+        r.kind === "expired"
+          ? html`<span class="tag">expired</span>`
+          : actor(r.author, r.author_token),
     },
     { title: "Size", width: "4.5rem", align: "end", from: 800, cell: (r) => bytes(r.size) },
     {

@@ -4,7 +4,7 @@
 import { get, nameOf, unpercent } from "../../lib/api.js";
 import { author } from "../../lib/commands.js";
 import { Confirm } from "../../lib/dialog.js";
-import { number, bytes as size, time, visible } from "../../lib/format.js";
+import { actor, number, bytes as size, time, visible } from "../../lib/format.js";
 import { useAsked } from "../../lib/asked.js";
 import { html, useState } from "../../lib/html.js";
 import { Close, Curl, Facts, Panel, Trouble } from "../../lib/parts.js";
@@ -181,7 +181,7 @@ function About({ id, item, length }) {
   const facts = [
     ["Version", number(item.version)],
     ...(item.changed_at_ms ? [["Changed", time(item.changed_at_ms)]] : []),
-    ...(item.changed_by ? [["Changed by", item.changed_by]] : []),
+    ...(item.changed_by ? [["Changed by", actor(item.changed_by, item.changed_by_token)]] : []),
     ["Created", `index ${number(item.created_index)}`],
     ["Size", size(length)],
     ["Type", item.content_type.replace(/; ?charset=utf-8/i, "")],
@@ -191,13 +191,14 @@ function About({ id, item, length }) {
 }
 
 /** Says that somebody else has written the key during an edit. @param {{item: any}} props */
-function Changed({ item: { version, changed_by } }) {
+function Changed({ item: { version, changed_by, changed_by_token } }) {
   const path = `/v1/log/entries?from=${version}&limit=1`;
   const entry = useAsked(async () => mayCluster("admin") && (await get(path)).entries[0], [path]);
   const logged = entry.data?.index === version && author(entry.data);
+  const name = actor(changed_by || logged || "another client", changed_by_token);
   return html`
     <p class="caution" role="status">
-      Changed by ${changed_by || logged || "another client"} while you edit: it is now at
+      Changed by ${name} while you edit: it is now at
       version ${number(version)}. Saving shows both.
     </p>
   `;

@@ -2,7 +2,7 @@
 
 import { ask, fields, named, Problem } from "../../lib/api.js";
 import { Confirm } from "../../lib/dialog.js";
-import { count, number, time, visible } from "../../lib/format.js";
+import { actor, count, number, time, visible } from "../../lib/format.js";
 import { useAsked } from "../../lib/asked.js";
 import { html, useState } from "../../lib/html.js";
 import { Choice, NameText } from "../../lib/parts.js";
@@ -44,7 +44,7 @@ function explain(e) {
  * @param {(report: string) => void} props.onDone
  */
 export function Undo({ change, write, series = [], prefix = "", onClose, onDone }) {
-  const { index, author, time_ms } = change;
+  const { index, author, author_token, time_ms } = change;
   const { indexes = [index], count: keys = 1, kind = change.kind } = write ?? {};
   const [isOneKey, isOneStep] = [keys === 1, indexes.length === 1];
   // An expiry may share its index with an unrelated write, which a wider undo would revert instead.
@@ -92,7 +92,7 @@ export function Undo({ change, write, series = [], prefix = "", onClose, onDone 
       <p>
         ${isOneKey ? html`Key <${NameText} name=${name} show=${visible} />` : count(keys, "key")}
         ${isExpiry ? " " : isOneKey ? " was " : " were "}${kind}${" "}
-        at ${time(time_ms)}${author && ` by ${visible(author)}`}.
+        at ${time(time_ms)}${author && ` by ${actor(author, author_token)}`}.
       </p>
       ${!isExpiry && scopes.length > 1 && html`
         <div><${Choice} label="Scope" value=${scope} options=${scopes} onChange=${setScope} /></div>

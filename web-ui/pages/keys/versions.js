@@ -1,7 +1,7 @@
 // The versions of a key, and the differences between any two of them.
 
 import { Confirm } from "../../lib/dialog.js";
-import { number, time, visible } from "../../lib/format.js";
+import { actor, number, time } from "../../lib/format.js";
 import { plain } from "../../lib/hex.js";
 import { html, useEffect, useMemo, useState } from "../../lib/html.js";
 import { may } from "../../lib/rights.js";
@@ -22,9 +22,9 @@ const PAGE = 20;
  */
 
 /** @param {any} version */
-function describe({ time_ms, kind, author }) {
+function describe({ time_ms, kind, author, author_token }) {
   const parts = [time_ms ? time(time_ms) : "older than the history", kind];
-  return parts.join(" · ") + (author ? ` by ${visible(author)}` : "");
+  return parts.join(" · ") + (author ? ` by ${actor(author, author_token)}` : "");
 }
 
 /** Returns two values in one notation, with `null` for an absent key. @param {any[]} pair */

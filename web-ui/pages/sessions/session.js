@@ -42,6 +42,7 @@ export function Session({ id, say, waits }) {
       ${s && html`
         <dl class="facts">
           ${[
+            ...(s.person ? [["Person", visible(s.person)]] : []),
             ...(s.principal ? [["Principal", s.principal]] : []),
             ["Timeout", duration(s.timeout_ms)],
             ["Keep-alive interval", duration(s.keep_alive_ms)],
