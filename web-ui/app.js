@@ -11,12 +11,13 @@ import { Notices, Top, theme } from "./frame/top.js";
 import { get } from "./lib/api.js";
 import { watchCaller } from "./lib/auth.js";
 import { restart, start } from "./lib/connection.js";
-import { isUnsaved } from "./lib/draft.js";
+import { mustStay } from "./lib/draft.js";
 import { time, zone } from "./lib/format.js";
 import { useLive, useMessage } from "./lib/hooks.js";
 import { html, render, useEffect, useLayoutEffect, useReducer, useState } from "./lib/html.js";
 import { play } from "./lib/incident.js";
 import { isLeaderless, live } from "./lib/live.js";
+import { resumeLogin } from "./lib/login.js";
 import { chosenTime, shown } from "./lib/moment.js";
 import { Close } from "./lib/parts.js";
 import { startRenewing } from "./lib/renew.js";
@@ -67,7 +68,7 @@ function App() {
   useEffect(() => () => fail(null), [page, live.phase === "replay"]);
   // For measuring how long this took.
   useEffect(() => void (moment && Page && performance.mark("copycat-shown")), [!moment || !Page]);
-  if (!caller.self && !isUnsaved()) return html`<${SignInPage} />`;
+  if (!caller.self && !mustStay()) return html`<${SignInPage} />`;
   const skip = (/** @type {Event} */ e) => {
     e.preventDefault();
     document.getElementById("main")?.focus();
@@ -128,18 +129,20 @@ function App() {
   `;
 }
 
+// This restores the address from before a login, so it comes first.
+const login = resumeLogin();
 guard();
 document.documentElement.dataset.theme = theme();
 const place = document.getElementById("app");
 /** Number of the caller. A new one gets new components, which hold no data of the one before. */
 let callers = 0;
-watchCaller(() => {
+void watchCaller(login, () => {
   if (callers === 0) {
     place?.replaceChildren();
     start();
     startRenewing();
   }
-  if (!isUnsaved()) callers += 1;
+  if (!mustStay()) callers += 1;
   if (caller.self?.replay) live.phase = "replay";
   else restart();
   if (place) render(html`<${App} key=${callers} />`, place);

@@ -342,7 +342,7 @@ describe("the dashboard with tokens", { timeout: 1_200_000 }, () => {
     const dialog = page.getByRole("dialog");
     const key = generateKeyPairSync("ed25519").publicKey.export({ format: "jwk" });
     await button(page, "New issuer").click();
-    await page.getByLabel(/^Name/).fill("ci");
+    await page.getByLabel("Name", { exact: true }).fill("ci");
     await page.getByLabel(/^URL/).fill("https://ci.example/<b>");
     await page.getByLabel(/^Audience/).fill("copycat");
     await dialog.getByLabel(/^Keys/).fill("{");

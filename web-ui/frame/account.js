@@ -1,15 +1,20 @@
-// The sign-in page, and the signed-in token in the frame.
+// The sign-in page, and the signed-in caller in the frame.
 
 import { Problem, named } from "../lib/api.js";
 import { auth, signIn, signOut } from "../lib/auth.js";
 import { Dialog } from "../lib/dialog.js";
-import { mayLeave } from "../lib/draft.js";
+import { hasKeptDialog, mayLeave } from "../lib/draft.js";
 import { time, visible } from "../lib/format.js";
 import { html, useEffect, useRef, useState } from "../lib/html.js";
 import { NameText, Trouble } from "../lib/parts.js";
 import { caller } from "../lib/rights.js";
+import { IssuerButtons, useIssuers } from "./issuers.js";
+
+/** Returns the name of a person, or else of the token. @param {any} self */
+const nameOf = (self) => visible(self.person ?? self.name);
 
 export function SignInPage() {
+  const issuers = useIssuers();
   useEffect(() => document.querySelector("input")?.focus(), []);
   return html`
     <main class="sign-in">
@@ -18,8 +23,13 @@ export function SignInPage() {
           <img src="ui/icon.svg" alt="" width="22" height="22" /> Sign in to Copycat
         </h1>
         ${auth.reason && html`<p class="notice" role="status">${auth.reason}</p>`}
-        <p>This cluster needs a token. Its administrator can give you one.</p>
-        <${Form} />
+        <${IssuerButtons} issuers=${issuers} problem=${auth.problem} />
+        <p>
+          ${issuers.length > 0
+            ? "Or use a token from the cluster's administrator."
+            : "This cluster needs a token. Its administrator can give you one."}
+        </p>
+        <${Form} isPrimary=${issuers.length === 0} />
         <p class="note">The token stays in this tab, and is sent only to this cluster.</p>
       </div>
     </main>
@@ -28,15 +38,30 @@ export function SignInPage() {
 
 /** The form above a page that must stay because it has unsaved changes. */
 export function SignInNotice() {
+  const issuers = useIssuers();
+  // An open dialog makes the notice inert, so another dialog goes on top of it.
+  const [isOnTop, setOnTop] = useState(hasKeptDialog);
+  const text = html`
+    <p role="alert"><b>${auth.reason}</b> Sign in to save what you are writing.</p>
+  `;
+  const buttons = html`<${IssuerButtons} issuers=${issuers} problem=${auth.problem} />`;
+  if (isOnTop) {
+    return html`
+      <${Dialog} title="Sign in again" onClose=${() => setOnTop(false)}>
+        <div class="dialog-body">${text}${buttons}</div>
+      <//>
+    `;
+  }
   return html`
     <div class="notice bad row">
-      <p role="alert"><b>${auth.reason}</b> Sign in to save what you are writing.</p>
-      <${Form} />
+      ${text}${buttons}
+      <${Form} isPrimary=${issuers.length === 0} />
     </div>
   `;
 }
 
-function Form() {
+/** @param {{isPrimary: boolean}} props */
+function Form({ isPrimary }) {
   const [busy, setBusy] = useState(false);
   const [problem, setProblem] = useState(/** @type {Problem | null} */ (null));
   const input = useRef(/** @type {HTMLInputElement | null} */ (null));
@@ -59,7 +84,7 @@ function Form() {
       `}
       <${Trouble} problem=${problem} />
       <div class="row">
-        <button type="submit" class="primary" disabled=${busy}>Sign in</button>
+        <button type="submit" class=${isPrimary ? "primary" : ""} disabled=${busy}>Sign in</button>
       </div>
     </form>
   `;
@@ -73,11 +98,11 @@ export function Account({ onOpen }) {
     <button
       type="button"
       class="quiet account"
-      aria-label=${`Signed in as ${self.name}`}
+      aria-label=${`Signed in as ${nameOf(self)}`}
       title="Your token and its rights"
       onClick=${onOpen}
     >
-      <span class="one-line">${self.name}</span>
+      <span class="one-line">${nameOf(self)}</span>
     </button>
     <button type="button" onClick=${() => mayLeave() && signOut()}>Sign out</button>
   `;
@@ -87,7 +112,9 @@ export function Account({ onOpen }) {
 export function Rights({ self, onClose }) {
   const [end] = useState(() => time(Date.now() + self.expires_in_ms));
   const facts = [
-    ["Token id", self.id],
+    self.person || self.tokens?.length > 1
+      ? ["Tokens", self.tokens.join(", ")]
+      : ["Token id", self.id],
     ["Roles", self.roles.join(", ") || "none"],
     ["Expires", self.expires_in_ms === null ? "never" : end],
     ["Cluster", self.cluster],
@@ -110,7 +137,7 @@ export function Rights({ self, onClose }) {
   );
   const titles = ["Prefix", "Keys", "Locks", "Role"];
   return html`
-    <${Dialog} title=${`Signed in as ${self.name}`} onClose=${onClose}>
+    <${Dialog} title=${`Signed in as ${nameOf(self)}`} onClose=${onClose}>
       <div class="dialog-body">
         <dl class="facts">
           ${facts.map(([k, v]) => html`<div key=${k}><dt>${k}</dt><dd>${v}</dd></div>`)}

@@ -1,6 +1,6 @@
 // The list of pages. Each is loaded when it is first shown.
 
-import { isUnsaved } from "../lib/draft.js";
+import { mustStay } from "../lib/draft.js";
 import { useLayoutEffect } from "../lib/html.js";
 import { changed, hasKeys, live } from "../lib/live.js";
 import { files } from "../lib/renew.js";
@@ -44,7 +44,7 @@ async function load({ id }) {
 /** Returns the component of a page, once it is loaded. @param {string} id */
 export function usePage(id) {
   // An unsaved edit outlasts the right to its page.
-  const page = (isUnsaved() ? PAGES : pages()).find((p) => p.id === id);
+  const page = (mustStay() ? PAGES : pages()).find((p) => p.id === id);
   useLayoutEffect(() => {
     if (page) void load(page);
     else if (pages().length) instead(pages()[0].id);

@@ -1,8 +1,22 @@
 // Signs in and out, and notices when tokens are turned on or off, a token ends, or rights change.
 
 import { Problem, ask } from "./api.js";
+import { keepDialogs, mustStay } from "./draft.js";
+import {
+  forgetGrant,
+  grantingIssuer,
+  keepGrant,
+  renewGrant,
+  renewGrantIfDue,
+  revokeGrant,
+} from "./grant.js";
+import { changed, live } from "./live.js";
+import { leaveForLogin, logInBeside, logInHere } from "./login.js";
 import { caller, isOpen } from "./rights.js";
 import { bearer, keepSecret, storedSecret, token } from "./token.js";
+
+/** @typedef {import("./login.js").Login} Login */
+/** @typedef {import("./oidc.js").Issuer} Issuer */
 
 const SELF = "/v1/auth/self";
 /** Age in milliseconds after which the rights are read again. */
@@ -13,6 +27,8 @@ const LOOK = 1000;
 export const auth = {
   /** The reason why the sign-in page is shown, unless it is the first page. */
   reason: "",
+  /** @type {Problem | null} Why the last sign-in through an issuer has failed. */
+  problem: null,
 };
 
 let onChange = () => {};
@@ -20,16 +36,71 @@ let onChange = () => {};
 let known = "";
 let checked = -Infinity;
 let checking = false;
+let recovering = false;
 
 /** @param {any} self null if a token is needed @param {string} [reason] */
 function become(self, reason = "") {
   const now = JSON.stringify(self && { ...self, expires_in_ms: null, time_lags: null });
-  if (!self?.enabled) keepSecret("");
+  if (!self?.enabled) {
+    keepSecret("");
+    forgetGrant();
+  }
+  if (self) auth.problem = null;
   caller.self = self;
   if (now === known) return;
   known = now;
   auth.reason = reason;
   onChange();
+  if (self) keepDialogs(false);
+}
+
+/** Shows why a sign-in through an issuer has failed. @param {unknown} e */
+function report(e) {
+  auth.problem = Problem.of(e);
+  changed();
+}
+
+/** Signs a person out, but keeps the page if it has a draft or a dialog. */
+function suspend() {
+  keepDialogs(true);
+  become(null, "Your sign-in has ended.");
+}
+
+/** Replaces an ID token that the server has refused. @param {Issuer} issuer */
+async function recover(issuer) {
+  if (await renewGrant()) {
+    try {
+      await identify();
+      // The views whose reads were refused read again.
+      live.actions += 1;
+    } catch (e) {
+      if (Problem.of(e).code !== "unauthenticated" || !grantingIssuer()) return;
+      suspend();
+      report(e);
+    }
+  } else if (grantingIssuer()) {
+    suspend();
+    // The issuer would send the tab back to its own server, which may be gone.
+    if (mustStay() || token.base) return;
+    auth.reason = "Renewing your sign-in…";
+    await leaveForLogin(issuer, true).catch((e) => {
+      auth.reason = "Your sign-in has ended.";
+      report(e);
+    });
+  }
+}
+
+/** Handles a 401 for the tab's own token. */
+async function refused() {
+  const issuer = grantingIssuer();
+  if (!issuer) {
+    const turnedOn = known ? "Tokens were turned on." : "";
+    become(null, token.secret ? "Your token was revoked or has expired." : turnedOn);
+  } else if (!recovering) {
+    recovering = true;
+    await recover(issuer);
+    recovering = false;
+  }
 }
 
 /** Reads the caller's rights. @param {number} [patience] */
@@ -42,10 +113,8 @@ async function identify(patience) {
     return answer;
   } catch (e) {
     if (e instanceof Problem && secret === token.secret) {
-      const turnedOn = known ? "Tokens were turned on." : "";
       if (e.isMissing) become({ enabled: false });
-      if (e.code === "unauthenticated")
-        become(null, secret ? "Your token was revoked or has expired." : turnedOn);
+      if (e.code === "unauthenticated") void refused();
     }
     throw e;
   }
@@ -53,7 +122,7 @@ async function identify(patience) {
 
 async function check() {
   // Nothing is asked for the sign-in page: each refusal is a line in the audit log.
-  if (checking || !caller.self) return;
+  if (checking || recovering || !caller.self) return;
   checking = true;
   await identify().catch(() => {});
   checking = false;
@@ -70,7 +139,27 @@ export async function signIn(secret) {
   become(json);
 }
 
+/** Signs in with an ID token, if the server accepts it. @param {Login} login */
+async function admit({ issuer, tokens }) {
+  const { json } = await ask({ path: SELF, headers: bearer(tokens.idToken) });
+  keepGrant(issuer, tokens);
+  become(json);
+}
+
+/** Sends the person to an issuer's login page. @param {Issuer} issuer */
+export async function signInThrough(issuer) {
+  auth.problem = null;
+  changed();
+  try {
+    if (mustStay()) await admit(await logInBeside(issuer));
+    else await logInHere(issuer);
+  } catch (e) {
+    report(e);
+  }
+}
+
 export function signOut() {
+  revokeGrant();
   become(null, "You are signed out.");
 }
 
@@ -90,12 +179,18 @@ export async function glimpse(patience) {
   return { json: { state: { server, cluster, checks: {} } } };
 }
 
-/** Calls `listener` once the caller is known, and at each change. @param {() => void} listener */
-export function watchCaller(listener) {
+/**
+ * Calls `listener` once the caller is known, and at each change.
+ * @param {Promise<Login | null>} login the one with which the page was loaded
+ * @param {() => void} listener
+ */
+export async function watchCaller(login, listener) {
   onChange = listener;
+  await login.then((found) => found && admit(found)).catch(report);
   token.onRefused = check;
   void check();
   setInterval(() => {
+    renewGrantIfDue();
     const due = !isOpen() && !document.hidden && performance.now() - checked > RECHECK;
     if (due || !known) void check();
   }, LOOK);

@@ -3,7 +3,7 @@
 
 import { Problem, ask } from "./api.js";
 import { glimpse } from "./auth.js";
-import { isUnsaved } from "./draft.js";
+import { isUnsaved, mustStay } from "./draft.js";
 import { age, changed, isFresh, live } from "./live.js";
 import { PROBE, living, move } from "./peers.js";
 import { caller, mayCluster } from "./rights.js";
@@ -85,7 +85,8 @@ function connect() {
   };
   const current = () =>
     begun && isFresh() ? { state: live.state, last_point: tape.frames.at(-1)?.time } : null;
-  tabs = join({ lead: open, yield: drop, hear, current }, `${caller.self.id} ${token.base}`);
+  const group = JSON.stringify([caller.self.id, caller.self.tokens, token.base]);
+  tabs = join({ lead: open, yield: drop, hear, current }, group);
 }
 
 /**
@@ -256,7 +257,7 @@ async function doubt() {
 
 /** Starts to listen as a new caller. Forgets the earlier data, unless an edit still needs it. */
 export function restart() {
-  if (!isUnsaved()) live.state = null;
+  if (!mustStay()) live.state = null;
   Object.assign(live, { phase: "connecting", offer: null });
   clear();
   streamsFailed = 0;
@@ -269,6 +270,10 @@ export function restart() {
 export function start() {
   const { params } = route();
   live.movedFrom = params.get("left");
+  // A stream ends with the JWT that has opened it.
+  token.onRenewed = () => {
+    if (stream) connect();
+  };
   setInterval(watch, LOOK);
   setInterval(() => isFresh() || changed(), 1000);
   document.addEventListener("visibilitychange", () => {

@@ -1,17 +1,10 @@
-// The secret of this tab's token. Session storage keeps it across reloads, and apart from other
-// tabs and other servers.
+// The secret of this tab's token, or the ID token of the person who has signed in.
 
-import { ROOT } from "./root.js";
-
-const NAME = `token${ROOT}`;
+import { store, stored } from "./storage.js";
 
 /** Returns the stored secret, or the empty string. */
 export function storedSecret() {
-  try {
-    return sessionStorage.getItem(NAME) || "";
-  } catch {
-    return "";
-  }
+  return stored("token");
 }
 
 export const token = {
@@ -20,17 +13,14 @@ export const token = {
   base: "",
   /** Called when the server refuses a request with 401 or 403. */
   onRefused: () => {},
+  /** Called when a new ID token has replaced one that ends soon. */
+  onRenewed: () => {},
 };
 
 /** @param {string} secret empty to forget it */
 export function keepSecret(secret) {
   token.secret = secret;
-  try {
-    if (secret) sessionStorage.setItem(NAME, secret);
-    else sessionStorage.removeItem(NAME);
-  } catch {
-    // Without session storage, the secret lasts until the next reload.
-  }
+  store("token", secret);
 }
 
 /** Returns the header that carries a secret. @returns {Record<string, string>} */

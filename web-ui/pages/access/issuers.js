@@ -5,13 +5,16 @@ import { count, visible } from "../../lib/format.js";
 import { html, useState } from "../../lib/html.js";
 import { Menu } from "../../lib/menu.js";
 import { Badge, Field, Panel } from "../../lib/parts.js";
-import { Area, jsonCall, nameError, typed } from "./form.js";
+import { redirectUri } from "../../lib/root.js";
+import { Area, Check, jsonCall, nameError, typed } from "./form.js";
 
 /**
  * @typedef {object} Issuer
  * @property {string} name
  * @property {string} url
  * @property {string} audience
+ * @property {string | null} name_claim
+ * @property {boolean} sign_in
  * @property {boolean} fetched
  * @property {number} keys
  * @property {string | null} error
@@ -36,14 +39,17 @@ function IssuerForm({ issuer, taken, onClose, onDone }) {
     value: texts[key],
     onInput: typed((text) => setTexts({ ...texts, [key]: text })),
   });
+  const [nameClaim, setNameClaim] = useState(issuer?.name_claim ?? "");
+  const [signIn, setSignIn] = useState(issuer?.sign_in ?? false);
   const [invalid, jwks] = [nameError(name), keysOf(texts.jwks)];
   const path = `/v1/auth/issuers/${(!invalid && name) || "NAME"}`;
   const exists = !issuer && taken.includes(name) && `The issuer ${name} already exists.`;
+  const body = { url, audience, jwks, name_claim: nameClaim.trim() || null, sign_in: signIn };
   return html`
     <${Confirm}
       title=${issuer ? `Edit the issuer ${name}` : "New issuer"}
       verb=${issuer ? "Save" : "Create"}
-      call=${jsonCall("PUT", path, { url, audience, jwks })}
+      call=${jsonCall("PUT", path, body)}
       brief=${Boolean(jwks)}
       disabled=${!name || !url || !audience}
       refused=${invalid || exists || (jwks === null && 'The keys are not like {"keys": [...]}.')}
@@ -53,6 +59,19 @@ function IssuerForm({ issuer, taken, onClose, onDone }) {
       ${!issuer && html`<${Field} label="Name" autofocus ...${field("name")} />`}
       <${Field} label="URL" hint="the claim iss of its JWTs" ...${field("url")} />
       <${Field} label="Audience" hint="the claim aud for this cluster" ...${field("audience")} />
+      <${Field}
+        label="Name claim"
+        hint="the claim that names a person, such as email; empty: the token is the author"
+        value=${nameClaim}
+        onInput=${typed(setNameClaim)}
+      />
+      <${Check} label="Offer it on the sign-in page" checked=${signIn} onChange=${setSignIn} />
+      ${signIn && html`
+        <p class="note">
+          Register a public client at the issuer. Its id is the audience, and its redirect URI is
+          ${" "}<code class="name">${redirectUri()}</code>.
+        </p>
+      `}
       <${Area} label="Keys" hint="a JWK Set; empty: fetched from the URL" ...${field("jwks")} />
       ${issuer && !issuer.fetched && !jwks && html`
         <p class="caution">Give its keys again, or the servers will fetch them from the URL.</p>
@@ -87,7 +106,7 @@ export function Issuers({ issuers, tokens, say }) {
   return html`
     <${Panel}
       title=${count(issuers.length, "issuer")}
-      hint="of JWTs with which pods and CI jobs log in"
+      hint="of JWTs with which people, pods and CI jobs log in"
       actions=${html`
         <button type="button" onClick=${() => setForm({ kind: "put" })}>New issuer</button>
       `}
@@ -99,6 +118,10 @@ export function Issuers({ issuers, tokens, say }) {
             <dd>
               <span class="tag">${visible(issuer.url)}</span>
               <span class="tag">for ${visible(issuer.audience)}</span>
+              ${issuer.name_claim && html`
+                <span class="tag">names by ${visible(issuer.name_claim)}</span>
+              `}
+              ${issuer.sign_in && html`<span class="tag">sign-in</span>`}
               <span class="tag">
                 ${count(issuer.keys, "key")} ${issuer.fetched ? "fetched" : "given"}
               </span>
