@@ -23,7 +23,7 @@ impl Origin {
     /// Returns a text that is equal for the clients which count as one caller.
     pub(super) fn caller(&self) -> String {
         match &self.token {
-            Some(token) => format!("{} {}", token.id, token.subject().unwrap_or_default()),
+            Some(token) => format!("{:?}", (token.id, token.subject(), token.person())),
             None => format!("at {}", self.address),
         }
     }

@@ -121,13 +121,16 @@ fn line(server: ServerId, record: &Record) -> String {
         "time": now(),
         "server": server,
         "request_id": Some(&record.request_id).filter(|id| !id.is_empty()),
-        "principal": record.token.as_ref().map(|token| token.name.as_str()),
+        "principal": record.token.as_ref().map(Bearer::shown_name),
         "token_id": record.token.as_ref().map(|token| token.id),
         "address": record.address,
         "operation": record.operation,
     });
     if let Some(subject) = record.token.as_ref().and_then(Bearer::subject) {
         line["subject"] = subject.into();
+    }
+    if let Some(ids @ [_, _, ..]) = record.token.as_ref().map(Bearer::tokens) {
+        line["token_ids"] = ids.into();
     }
     for (kind, name) in &record.subjects.named {
         let name =

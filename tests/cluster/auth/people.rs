@@ -114,7 +114,8 @@ fn history_locks_and_the_audit_log_name_the_person_through_a_restart() {
     company.person("admin", &["a"]).done("PUT /v1/kv/a/k v");
     let session = ann.session();
     ann.done(&format!("POST /v1/locks/a%2Fl?session={session}"));
-    line(&audit, &json!({ "principal": "ann@example.com", "key": "b/k" }));
+    let ids = company.tokens.each_ref().map(|token| token.id);
+    line(&audit, &json!({ "principal": "ann@example.com", "token_ids": ids, "key": "b/k" }));
 
     for takes_snapshot in [false, true] {
         if takes_snapshot {
