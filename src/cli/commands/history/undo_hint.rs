@@ -54,6 +54,18 @@ fn flags(cluster: &Endpoints) -> String {
     text
 }
 
+/// Names the flag for the token that the undo needs too. Its value may have a secret.
+fn token_hint(cluster: &Endpoints) -> &'static str {
+    if cluster.token_file.is_some() || cluster.bearer().is_none() {
+        return "";
+    }
+    let (given, variable, hint) = match &cluster.token_command {
+        Some(_) => (&cluster.token_command, "COPYCAT_TOKEN_COMMAND", ", with your --token-command"),
+        None => (&cluster.token, "COPYCAT_TOKEN", ", with your --token"),
+    };
+    if *given == env::var(variable).ok() { "" } else { hint }
+}
+
 impl Deletion {
     /// Warns on standard error if the history cannot hold the delete of up to `limit` keys.
     /// Returns whether that is because of its size.
@@ -117,10 +129,7 @@ impl Deletion {
             out::note(format_args!("warning: the history has only the last {some} of {all} keys"));
         }
         let indexes: String = kept.iter().map(|(index, _)| format!(" {index}")).collect();
-        let has_flag = cluster.token_file.is_none()
-            && cluster.bearer().is_some()
-            && cluster.token != env::var("COPYCAT_TOKEN").ok();
-        let token = if has_flag { ", with your --token" } else { "" };
+        let token = token_hint(cluster);
         let flags = flags(cluster);
         let prefix = self.bounds.iter().find(|(name, _)| *name == "prefix");
         // Once the write has left the history, the changes of other prefixes must not matter.

@@ -23,7 +23,7 @@ pub(super) fn variables(plan: &Plan, dir: &str) -> String {
     let dir = quoted(dir);
     format!(
         "{ENDPOINTS}{urls}\nexport COPYCAT_CA={dir}/ca.crt\nexport \
-         COPYCAT_TOKEN=\"$(cat {dir}/{TOKEN})\"\nunset COPYCAT_TOKEN_FILE\n"
+         COPYCAT_TOKEN=\"$(cat {dir}/{TOKEN})\"\nunset COPYCAT_TOKEN_FILE COPYCAT_TOKEN_COMMAND\n"
     )
 }
 
