@@ -34,8 +34,8 @@ export class Provider {
   static async start(redirectUri, people, tls) {
     const server = tls ? https.createServer(tls) : http.createServer();
     await once(server.listen(0, "127.0.0.1"), "listening");
-    // For a browser, this name is another site than the cluster's address.
-    const url = `${tls ? "https" : "http"}://localhost:${server.address().port}`;
+    // For a browser, a name is another site than the cluster's address. Servers need TLS for one.
+    const url = `${tls ? "https://localhost" : "http://127.0.0.1"}:${server.address().port}`;
     return new Provider(server, url, redirectUri, people);
   }
 

@@ -32,24 +32,22 @@ const run = promisify(execFile);
 /** A server with tokens, and a provider whose groups they are bound to. */
 class Company {
   /** @param {string} [certs] a directory of certificates, for TLS */
-  static async start(certs) {
-    const company = new Company();
+  async start(certs) {
     const tls = certs && {
       cert: readFileSync(join(certs, "server.crt")),
       key: readFileSync(join(certs, "server.key")),
     };
-    company.cluster = await Cluster.start(certs ? ["--tls", certs] : [], 1);
-    company.url = company.cluster.url(1);
-    company.provider = await Provider.start(`${company.url}/`, PEOPLE, tls);
-    company.flags = ["--endpoint", company.url, ...(certs ? ["--tls", certs] : [])];
-    company.secret = (await company.admin("auth enable")).trim();
-    await company.admin("put app/mode old");
-    await company.admin("auth role put web --keys app/=write --locks app-=write --sessions");
-    await company.admin("auth role put ops --cluster read");
-    await company.putIssuer("--name-claim email --sign-in");
+    this.cluster = await Cluster.start(certs ? ["--tls", certs] : [], 1);
+    this.url = this.cluster.url(1);
+    this.provider = await Provider.start(`${this.url}/`, PEOPLE, tls);
+    this.flags = ["--endpoint", this.url, ...(certs ? ["--tls", certs] : [])];
+    this.secret = (await this.admin("auth enable")).trim();
+    await this.admin("put app/mode old");
+    await this.admin("auth role put web --keys app/=write --locks app-=write --sessions");
+    await this.admin("auth role put ops --cluster read");
+    await this.putIssuer("--name-claim email --sign-in");
     for (const [group, role] of Object.entries({ web: "web", ops: "ops", admins: "admin" }))
-      await company.bind(group, role);
-    return company;
+      await this.bind(group, role);
   }
 
   /** Runs a command of the command line. @param {string} line */
@@ -71,8 +69,8 @@ class Company {
   }
 
   async stop() {
-    this.provider.stop();
-    await this.cluster.stop();
+    this.provider?.stop();
+    await this.cluster?.stop();
   }
 }
 
@@ -88,7 +86,7 @@ const storage = (page) => page.evaluate(() => JSON.stringify([sessionStorage, lo
 const bearer = (page) => page.evaluate(() => sessionStorage.getItem("token"));
 
 describe("signing in through an issuer", { timeout: 1_200_000 }, () => {
-  let company;
+  const company = new Company();
   let provider;
   let chrome;
   const tabs = [];
@@ -139,13 +137,13 @@ describe("signing in through an issuer", { timeout: 1_200_000 }, () => {
   }
 
   before(async () => {
-    company = await Company.start();
+    await company.start();
     provider = company.provider;
     chrome = await browser();
   });
   after(async () => {
     await chrome?.close();
-    await company?.stop();
+    await company.stop();
   });
   afterEach(async () => {
     provider.reset();
@@ -361,8 +359,9 @@ describe("signing in through an issuer", { timeout: 1_200_000 }, () => {
     await run(BINARY, ["cert", "init", certs, "--host", "127.0.0.1", "--host", "localhost"]);
     // The server fetches the provider's keys.
     process.env.SSL_CERT_FILE = join(certs, "ca.crt");
-    const secured = await Company.start(certs);
+    const secured = new Company();
     t.after(() => secured.stop());
+    await secured.start(certs);
     const bob = await signedIn("bob", KEY, secured);
     const policy = (await bob.page.reload()).headers()["content-security-policy"];
     const allowed = /connect-src ([^;]*)/.exec(policy)[1].split(" ");
