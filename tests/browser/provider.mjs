@@ -78,7 +78,8 @@ export class Provider {
         if (location.startsWith(redirectUri)) this.callbacks.push(location);
       });
       if (request.url.startsWith("/interaction/")) void this.interact(request, response);
-      else if (request.url === "/token" && this.isTokenEndpointDown) response.writeHead(503).end();
+      else if (request.url === "/token" && this.isTokenEndpointDown)
+        response.writeHead(503, { "Access-Control-Allow-Origin": "*" }).end();
       else answer(request, response);
     });
   }

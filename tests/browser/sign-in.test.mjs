@@ -265,11 +265,12 @@ describe("signing in through an issuer", { timeout: 1_200_000 }, () => {
     await bob.page.getByLabel(/^Name/).fill("half-written");
     provider.isTokenEndpointDown = true;
     await bob.press("Sign in with corp");
-    await bob.says("dialog .trouble", "The issuer corp does not answer");
+    await bob.says("dialog .trouble", "The issuer corp answered with status 503");
     await inspect(bob.page, "sign-in-dialog");
     provider.reset();
     await bob.press("Sign in with corp");
     await bob.page.getByRole("dialog", { name: "Sign in again" }).waitFor({ state: "detached" });
+    await bob.page.locator("main .trouble").first().waitFor({ state: "detached" });
     await bob.confirm("Create");
     await bob.says(".roles dt", "half-written");
   });
@@ -286,12 +287,14 @@ describe("signing in through an issuer", { timeout: 1_200_000 }, () => {
     };
     await alice.page.goto(used);
     await alice.press("Sign out");
+    await alice.page.context().clearCookies();
     await isRefused(alice, used, "was not started in this tab");
 
     // A code that nobody has redeemed, and that belongs to another browser's attempt.
     provider.isTokenEndpointDown = true;
     await alice.press("Sign in with corp");
-    await alice.says(".sign-in .trouble", "does not answer");
+    await logIn(alice.page, "alice");
+    await alice.says(".sign-in .trouble", "status 503");
     provider.isTokenEndpointDown = false;
     const foreign = new URL(provider.callbacks.at(-1));
     const victim = await open(KEY);

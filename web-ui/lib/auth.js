@@ -60,6 +60,11 @@ function report(e) {
   changed();
 }
 
+/** Makes all views read again, because an ID token that had ended may have failed their reads. */
+function readAgain() {
+  live.actions += 1;
+}
+
 /** Signs a person out, but keeps the page if it has a draft or a dialog. */
 function suspend() {
   keepDialogs(true);
@@ -71,8 +76,7 @@ async function recover(issuer) {
   if (await renewGrant()) {
     try {
       await identify();
-      // The views whose reads were refused read again.
-      live.actions += 1;
+      readAgain();
     } catch (e) {
       if (Problem.of(e).code !== "unauthenticated" || !grantingIssuer()) return;
       suspend();
@@ -144,6 +148,7 @@ async function admit({ issuer, tokens }) {
   const { json } = await ask({ path: SELF, headers: bearer(tokens.idToken) });
   keepGrant(issuer, tokens);
   become(json);
+  readAgain();
 }
 
 /** Sends the person to an issuer's login page. @param {Issuer} issuer */

@@ -40,6 +40,8 @@ function explained(issuer, e) {
   }
   if (e instanceof oauth.WWWAuthenticateChallengeError)
     return failure(issuer, "invalid_client", `has no public client ${issuer.client_id}`);
+  if (e.cause instanceof Response && !e.cause.ok)
+    return failure(issuer, "invalid_response", `answered with status ${e.cause.status}`);
   return failure(issuer, "invalid_response", `sent an invalid response: ${e.message}`);
 }
 
