@@ -27,7 +27,8 @@ export function FolderMenu({ prefix, onDone }) {
     Import: maySome("write", "keys", prefix),
     Delete: prefix && writes,
   }).filter(([, may]) => may);
-  if (offered.length === 0 || !/(^|%2F)$/.test(prefix)) return null;
+  // An open dialog stays while its person signs in again.
+  if ((offered.length === 0 && !verb) || !/(^|%2F)$/.test(prefix)) return null;
   const done = (/** @type {Done} */ what) => {
     onDone({ ...what, time: Date.now() });
     if (what.target && what.changed) change({ prefix: what.target, key: null });
