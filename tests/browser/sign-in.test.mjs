@@ -164,6 +164,7 @@ describe("signing in through an issuer", { timeout: 1_200_000 }, () => {
     await page.reload();
     await alice.press(`Signed in as ${ALICE}`);
     await alice.says("dialog .facts div", /Tokens\s*(web, ops|ops, web)/);
+    await alice.says("dialog .facts div", /Issuer\s*corp/);
     await inspect(page, "person");
     await page.keyboard.press("Escape");
     await alice.press("Sign out");
@@ -204,7 +205,7 @@ describe("signing in through an issuer", { timeout: 1_200_000 }, () => {
     await alice.says("ol.holders", `session ${sessions[1]} of ${ALICE}`);
     await inspect(alice.page, "person-locks");
     await alice.go("sessions");
-    await alice.says("[aria-label=Sessions] .table-row", ALICE);
+    await alice.says("[aria-label=Sessions] .table-row", author);
     await alice.shoot("person-sessions");
     await alice.go(`sessions?session=${sessions[0]}`);
     await alice.says(".detail .facts", ALICE);

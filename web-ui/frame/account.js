@@ -5,6 +5,7 @@ import { auth, signIn, signOut } from "../lib/auth.js";
 import { Dialog } from "../lib/dialog.js";
 import { hasKeptDialog, mayLeave } from "../lib/draft.js";
 import { time, visible } from "../lib/format.js";
+import { grantingIssuer } from "../lib/grant.js";
 import { html, useEffect, useRef, useState } from "../lib/html.js";
 import { NameText, Trouble } from "../lib/parts.js";
 import { caller } from "../lib/rights.js";
@@ -111,12 +112,14 @@ export function Account({ onOpen }) {
 /** @param {{self: any, onClose: () => void}} props */
 export function Rights({ self, onClose }) {
   const [end] = useState(() => time(Date.now() + self.expires_in_ms));
+  const issuer = grantingIssuer();
   const facts = [
     self.person || self.tokens?.length > 1
       ? ["Tokens", self.tokens.join(", ")]
       : ["Token id", self.id],
     ["Roles", self.roles.join(", ") || "none"],
-    ["Expires", self.expires_in_ms === null ? "never" : end],
+    // The issuer decides how long a person stays signed in.
+    issuer ? ["Issuer", issuer.name] : ["Expires", self.expires_in_ms === null ? "never" : end],
     ["Cluster", self.cluster],
     ["Backups", self.backup || self.cluster === "admin" ? "allowed" : "not allowed"],
     ["Sessions", self.sessions ? "allowed" : "not allowed"],

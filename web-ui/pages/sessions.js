@@ -2,7 +2,7 @@
 
 import { MOST, get, getAll } from "../lib/api.js";
 import { wallTime } from "../lib/dating.js";
-import { count, duration, number, time, visible, who } from "../lib/format.js";
+import { actor, count, duration, number, time, visible, who } from "../lib/format.js";
 import { useAsked } from "../lib/asked.js";
 import { html, useMemo } from "../lib/html.js";
 import { listedSession } from "../lib/ids.js";
@@ -24,7 +24,8 @@ const ASKED = 20;
 
 const idOf = (/** @type {any} */ { session }) => session;
 const nameOf = (/** @type {any} */ session) => ({ text: session.name, isText: true });
-const ownerOf = (/** @type {any} */ session) => visible(session.person ?? session.principal ?? "");
+const ownerOf = (/** @type {any} */ { person, principal }) =>
+  person ? actor(person, principal) : (principal ?? "");
 
 const isLate = (/** @type {any} */ s) => s.keep_alive_age_ms > 0.7 * s.timeout_ms;
 
