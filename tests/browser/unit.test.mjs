@@ -44,7 +44,7 @@ test("what-if agrees with the engine for all types and failures of five members"
   }
   const sum = Buffer.from(text).reduce((h, b) => Math.imul(h ^ b, 0x01000193) >>> 0, 0x811c9dc5);
   // A test in this file computes the same from the engine's own functions.
-  const source = "../../src/engine/consensus/membership/change.rs";
+  const source = "../../src/engine/raft/membership/change.rs";
   const engine = readFileSync(new URL(source, import.meta.url));
   assert.equal(sum, Number(/WHAT_IF: u32 = ([\d_]+)/.exec(engine)[1].replaceAll("_", "")));
 });
