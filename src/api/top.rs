@@ -39,7 +39,7 @@ pub struct Top {
     pub prefixes: Vec<Busy>,
     /// Locks. Taking and releasing count as writes.
     pub locks: Vec<Busy>,
-    /// The names of tokens, with their requests.
+    /// The names of tokens, with their requests. A person has an item `PERSON via TOKEN`.
     pub tokens: Vec<Busy>,
     /// The IP addresses of clients, with their requests.
     pub addresses: Vec<Busy>,

@@ -119,7 +119,10 @@ impl Samples {
     pub fn count_caller(&self, token: Option<&Bearer>, address: &dyn Display, is_write: bool) {
         let now = self.begun.elapsed();
         let Some(weight) = self.callers.weight(now) else { return };
-        let token = token.map(|token| (SubjectKind::Caller(token.id), token.shown_name().into()));
+        let token = token.map(|token| {
+            let person = token.person().map(|person| format!("{person} via "));
+            (SubjectKind::Caller(token.id), person.unwrap_or_default() + &token.name)
+        });
         for (used, name) in token.into_iter().chain([(SubjectKind::Address, address.to_string())]) {
             self.kept()
                 .add(now, Traffic { used, name: name.into(), is_write, rate: weight as f64 });

@@ -3,7 +3,6 @@
 use super::auth::{Answered, change, delete, found, name_in_path, table};
 use super::cluster::read;
 use super::{Acting, App, stamped};
-use crate::extract::params::Params;
 use crate::json::{self, Object, issuers as shapes};
 use crate::problem::Problem;
 use axum::extract::Request;
@@ -22,8 +21,8 @@ pub(crate) async fn list(Acting(app): Acting, uri: Uri) -> Answered {
 
 /// Anybody may ask this, so it costs the leader nothing, and works without one.
 pub(crate) async fn sign_in(Acting(app): Acting, uri: Uri) -> Answered {
-    Params::parse(uri.query(), &[])?;
-    Ok(json::response(StatusCode::OK, &shapes::SignIn::from(&*app.node.table().0)))
+    let (access, _) = table(&app, &uri)?;
+    found(&app, Ok(shapes::SignIn::from(&*access)))
 }
 
 pub(crate) async fn one(Acting(app): Acting, uri: Uri) -> Answered {

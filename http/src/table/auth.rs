@@ -43,14 +43,14 @@ pub(super) fn all() -> Vec<Route> {
             shape::<json::auth::Principal>(),
         )
         .to(auth::own, Needs::Token),
-        Route::new(Method::GET, "/v1/auth/sign-in", "get_sign_in", "The ways to sign in")
-            .to(issuers::sign_in, Needs::Nothing)
-            .about("The issuers whose own login the dashboard offers. It needs no token.")
-            .answers(
-                200,
-                "As this server knows them.",
-                vec![(JSON, shape::<json::issuers::SignIn>())],
-            ),
+        read(
+            "/v1/auth/sign-in",
+            "get_sign_in",
+            "The ways to sign in",
+            shape::<json::issuers::SignIn>(),
+        )
+        .to(issuers::sign_in, Needs::Nothing)
+        .about("The issuers whose own login the dashboard offers. It needs no token."),
         read("/v1/auth/roles", "list_roles", "All roles", shape::<json::auth::Roles>())
             .to(auth::roles, Needs::Admin),
         read(ROLE, "get_role", "A role", shape::<json::auth::Role>())

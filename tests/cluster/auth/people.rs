@@ -117,6 +117,11 @@ fn history_locks_and_the_audit_log_name_the_person_through_a_restart() {
     let ids = company.tokens.each_ref().map(|token| token.id);
     line(&audit, &json!({ "principal": "ann@example.com", "token_ids": ids, "key": "b/k" }));
 
+    crate::harness::wait_for("the person in top", || {
+        ann.send("GET /v1/kv/a/k");
+        admin.send("GET /v1/top").text().contains("ann@example.com via team-a").then_some(())
+    });
+
     for takes_snapshot in [false, true] {
         if takes_snapshot {
             admin.done("POST /v1/snapshots");
