@@ -198,8 +198,15 @@ impl Undo {
             };
             return undo.run(backups, to, self.identity.read()?).map_err(|e| self.failed(e));
         }
-        if !self.identity.files.is_empty() {
-            return Err(Failure::with_code("--identity needs --from-backup", 2));
+        // clap does not require a flag that conflicts with another one, such as `--all`.
+        for (flag, is_given) in [
+            ("--identity", !self.identity.files.is_empty()),
+            ("--exclude", !self.exclude.is_empty()),
+            ("--in-steps", self.in_steps),
+        ] {
+            if is_given {
+                return Err(Failure::with_code(format!("{flag} needs --from-backup"), 2));
+            }
         }
         let client = self.target.client();
         let mut body = self.body();
