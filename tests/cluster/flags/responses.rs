@@ -111,7 +111,9 @@ pub fn to(request: &str) -> Value {
     let (path, query) = url.split_once('?').unwrap_or((url, ""));
     let has = |name: &str| query.split('&').any(|pair| pair.split('=').next() == Some(name));
     let index = INDEX;
-    match (method, &Vec::from_iter(path.split('/').skip(2))[..]) {
+    // An endpoint may have a path of its own.
+    let route = path.split('/').skip_while(|&segment| segment != "v1").skip(1);
+    match (method, &Vec::from_iter(route)[..]) {
         (_, ["kv"]) => of_keys(method, has),
         (_, ["auth", rest @ ..]) => of_auth(method, rest),
         (_, ["changes"]) => json!(ChangePage { index, ..default() }),
