@@ -60,7 +60,7 @@ fn person_has_the_rights_of_all_teams_and_loses_each_with_its_token() {
     assert!(add("c/n").is_err());
 
     let session = ann.session();
-    ann.done(&format!("POST /v1/locks/b%2Fl?session={session}"));
+    ann.done(&format!("PUT /v1/locks/b%2Fl?session={session}"));
     bind(
         &admin,
         "c",
@@ -93,7 +93,7 @@ fn sessions_and_idempotency_keys_belong_to_the_subject() {
     let owner = [("Copycat-Token-Id", answers[0].header("copycat-token-id").unwrap())];
     assert_eq!([&promoted, &bob].map(|it| it.once("GET /v1/kv/a/k", &owner).status), [200, 401]);
 
-    promoted.done(&format!(r#"POST /v1/sessions/{session}/watches {{"prefix":""}}"#));
+    promoted.done(&format!(r#"POST /v1/sessions/{session}/watches {{"prefix":"","all":true}}"#));
     promoted.done("PUT /v1/kv/b/secret v");
     promoted.done("PUT /v1/kv/a/public v");
     let events =
@@ -113,7 +113,7 @@ fn history_locks_and_the_audit_log_name_the_person_through_a_restart() {
     ann.done(&format!("PUT /v1/kv/b/k {large}"));
     company.person("admin", &["a"]).done("PUT /v1/kv/a/k v");
     let session = ann.session();
-    ann.done(&format!("POST /v1/locks/a%2Fl?session={session}"));
+    ann.done(&format!("PUT /v1/locks/a%2Fl?session={session}"));
     let ids = company.tokens.each_ref().map(|token| token.id);
     line(&audit, &json!({ "principal": "ann@example.com", "token_ids": ids, "key": "b/k" }));
 
