@@ -298,3 +298,23 @@ fn cluster_at_the_oldest_level_of_the_previous_release_is_upgraded() {
     assert_eq!(c.ok("GET /v1/cluster/level", "")["used"], OLDEST_LEVEL);
     assert_eq!(c.ask(&format!("GET /v1/kv/k?at={first}"), "").text(), "1");
 }
+
+#[test]
+#[ignore = "it needs a build of the previous release: make upgrade"]
+fn leader_of_the_previous_release_is_sent_no_issuer_with_options() {
+    let _turn = beside();
+    let mut cluster = Cluster::start_as(&previous_release(), 3, &[], |_, _, _| {});
+    let at = (wait_for("a leader", || cluster.some_leader()) + 1) % 3;
+    let enabled = ask(cluster.servers[at].http, "POST", "/v1/auth", &[], br#"{"enabled":true}"#);
+    let bearer = format!("Bearer {}", json(&enabled)["token"].as_str().unwrap());
+    let follower = &mut cluster.servers[at];
+    assert!(follower.stop().success());
+    follower.program = binary().to_string();
+    follower.start();
+    let at = follower.http;
+    cluster.wait_until_ready();
+
+    let issuer = br#"{"url":"http://127.0.0.1:1","audience":"a","name_claim":"email"}"#;
+    let refused = ask(at, "PUT", "/v1/auth/issuers/id", &[("Authorization", &bearer)], issuer);
+    assert_eq!(json(&refused)["code"], "level_too_low", "{}", refused.text());
+}

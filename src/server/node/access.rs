@@ -8,7 +8,6 @@ use crate::engine::sessions::Submit;
 use crate::engine::{Consistency, Index};
 use crate::requests::{Refusal, Reply, Request};
 use async_channel::{Receiver, Sender};
-use copycat_protocol::Code;
 use copycat_protocol::access::secret;
 use copycat_protocol::access::{
     ANONYMOUS, AWAITED, Access, AccessChange, AccessError, Bearer, ClusterRight, ForwardedCaller,
@@ -17,6 +16,7 @@ use copycat_protocol::access::{
 use copycat_protocol::codec::Decoder;
 use copycat_protocol::format::Feature;
 use copycat_protocol::limits::Limit;
+use copycat_protocol::{Code, ConfigurationError, OLDEST_LEVEL};
 use copycat_runtime as runtime;
 use futures_lite::future::or;
 use std::sync::Arc;
@@ -423,6 +423,10 @@ impl Node {
         change: AccessChange,
         timeout: Duration,
     ) -> Result<Reply, Refusal> {
+        // A leader of the previous release could not even decode it.
+        if change.level() > self.used_level().max(OLDEST_LEVEL) {
+            return Err(Refusal::Configuration(ConfigurationError::LevelTooLow(change.level())));
+        }
         if let AccessChange::Rotate(id, rotation) = &change
             && rotation.grace_ms < LAST_ADMIN_GRACE_MS
             && self.access_cache.table().0.is_last_admin(*id)

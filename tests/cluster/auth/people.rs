@@ -167,3 +167,16 @@ fn refusal_names_the_subject_and_anybody_learns_the_ways_to_sign_in() {
     assert_eq!(anybody.done("GET /v1/auth/sign-in"), json!({ "issuers": [offered] }));
     assert!(policy().contains(&format!(" {url};")), "{}", policy());
 }
+
+#[test]
+fn at_level_8_a_jwt_acts_as_one_token_which_owns_its_sessions() {
+    let (_turn, issuer) = (beside(), Issuer::start());
+    let (_cluster, admin) = closed(1, &["--hold-level", "8"]);
+    let new = json!({ "url": issuer.url, "audience": "copycat" });
+    admin.done(&format!("PUT /v1/auth/issuers/id {new}"));
+    let tokens = ["a", "b"].map(|team| bind(&admin, team, &below(&format!("{team}/"), "write")));
+    let company = Company { issuer, admin, tokens };
+    let session = company.person("ann", &["a"]).session();
+    company.person("bob", &["a"]).done(&format!("PUT /v1/locks/a%2Fl?session={session}"));
+    assert_eq!(company.person("ann", &["a", "b"]).send("GET /v1/auth/self").status, 401);
+}
