@@ -306,12 +306,13 @@ fn servers_refuse_flags_that_they_would_not_read() {
         (format!("{server} --id 1 --join 127.0.0.1:3 --pod-zones a"), "--pod-zones"),
         (format!("{server} --replicas 1 --backup-to -"), "standard input or output"),
         (format!("{server} --replicas 1 --audit -"), "standard input or output"),
-        (format!("{server} --replicas 1 --audit-reads s/"), "--audit <FILE>"),
         ("dev --replay file --auth".into(), "--auth has no effect"),
     ] {
         let said = copycat(&Vec::from_iter(line.split(' ').chain(["--print-config"])));
         assert!(said.status.code() == Some(2) && said.err.contains(cause), "{line}: {}", said.err);
     }
+    let said = copycat(&["dev", "--audit-reads", "s/"]);
+    assert!(said.status.code() == Some(2) && said.err.contains("--audit <FILE>"), "{}", said.err);
 }
 
 #[test]
