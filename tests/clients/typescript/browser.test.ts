@@ -9,7 +9,7 @@ const PAGE = '<script type="importmap">{"imports":{"copycat-client":"/index.js"}
 test("the package works in Chromium from another origin, without a bundler", async () => {
   using site = await serve(({ url = "" }, response) => {
     if (url.startsWith("/v1/")) return response.writeHead(302, { location: "/" }).end();
-    const isScript = /^\/\w+\.js$/.test(url);
+    const isScript = /^\/[\w-]+\.js$/.test(url);
     response.setHeader("content-type", isScript ? "text/javascript" : "text/html");
     return response.end(isScript ? readFileSync(`node_modules/copycat-client/dist${url}`) : PAGE);
   });
