@@ -384,8 +384,8 @@ impl Access {
         table.load_identities(from).map(|()| table)
     }
 
-    /// Encodes all that needs feature level 8 or 9. If there is none, that takes no bytes, unless it
-    /// `is_followed` by more.
+    /// Encodes all that needs feature level 8 or 9. If there is none, that takes no bytes, unless
+    /// it `is_followed` by more.
     pub fn save_identities(&self, to: &mut Encoder, is_followed: bool) {
         let tokens = self.tokens().filter(|token| !token.fields.is_empty());
         let with_options = self.issuers().filter(|(_, issuer)| !issuer.options.is_empty());
