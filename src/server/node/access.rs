@@ -55,6 +55,7 @@ impl Node {
     }
 
     /// Returns a handle without a token, for work that outlasts a caller.
+    #[cfg(feature = "jwt")]
     pub(crate) fn for_anybody(&self) -> Arc<Self> {
         Arc::new(Self { token: ANONYMOUS, proof: Proof::Lasting, _connected: None, ..self.clone() })
     }
