@@ -75,7 +75,7 @@ pub struct ServerView {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub etcd: Option<String>,
-    /// What the server's audit log covers. Only in `GET /v1/server`; absent up to release 0.6.0.
+    /// The scope of the server's audit log. Only in `GET /v1/server`; absent up to release 0.6.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub audit: Option<AuditView>,

@@ -1,4 +1,4 @@
-//! What a server asks of its own store, outside of commands and queries. Each method hands the
+//! A server's questions to its own store, outside of commands and queries. Each method hands the
 //! question to the parts that know the answer.
 
 use crate::cost::replies;

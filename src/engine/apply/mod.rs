@@ -86,7 +86,7 @@ impl Late {
     }
 }
 
-/// What the other parts must hear of some applied entries.
+/// The effects of some applied entries that concern the other parts.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Batch {
     /// Their [`weight`].

@@ -70,7 +70,7 @@ impl ApplyRate {
     }
 }
 
-/// What has happened since the state was last frozen.
+/// The changes since the state was last frozen.
 #[derive(Debug, Default)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub(super) struct Schedule {

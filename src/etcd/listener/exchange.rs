@@ -58,7 +58,7 @@ impl ClientConnection {
     }
 }
 
-/// What a call holds once it is admitted.
+/// The resources that a call holds once it is admitted.
 pub(super) struct Admission {
     pub(super) _at_port: Slot,
     pub(super) _at_connection: Option<Slot>,

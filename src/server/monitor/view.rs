@@ -179,7 +179,7 @@ pub(crate) struct Views {
     first_snapshot: Option<Index>,
 }
 
-/// What the driver has last published.
+/// The state that the driver has last published.
 #[derive(Debug)]
 struct Latest {
     /// The time at which the whole view was last updated.

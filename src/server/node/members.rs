@@ -27,7 +27,7 @@ const USES_TIMEOUT: Duration = Duration::from_millis(300);
 /// The pause between two questions to a member that lags.
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 
-/// What a server says about itself and its cluster. Members exchange it as JSON.
+/// A server's report on itself and its cluster. Members exchange it as JSON.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Report {
     /// The server.

@@ -41,8 +41,8 @@ use std::sync::{Arc, Mutex};
 pub(crate) use survey::{find_cluster, witnesses};
 pub(crate) use unreached::Unreached;
 
-/// What all connections of peers share: this server's identity, and the configuration as the driver
-/// last saw it. Greetings are validated against it.
+/// The state that all connections of peers share: this server's identity, and the configuration as
+/// the driver last saw it. Greetings are validated against it.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerContext {
     pub(crate) me: Me,
