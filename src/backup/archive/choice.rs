@@ -115,7 +115,12 @@ impl Archive {
             let next = backups.get(at + 1).filter(|next| next.cluster == cluster);
             let pieces =
                 self.pieces(cluster, index + 1..next.map_or(u64::MAX, |it| it.index + 1))?;
-            states[at].extend(pieces.into_iter().map(Link::Piece));
+            // The date of a piece that repeats the next backup's state would hide that backup.
+            let is_repeat = |end: Name| {
+                next.is_some_and(|next| end.index == next.index && end.time_ms > next.time_ms)
+            };
+            let pieces = pieces.into_iter().filter(|piece| !is_repeat(piece.end));
+            states[at].extend(pieces.map(Link::Piece));
         }
         let mut states = states.into_iter().flatten().filter(|file| until.is_dated(file.end()));
         let last = states.by_ref().take_while(|file| !until.is_passed(file.end())).last();
@@ -197,6 +202,23 @@ mod tests {
         let choice = target.archive().choose(Among::All, Some(until)).unwrap();
         assert_eq!(choice.route.last().end(), choice.file.end());
         (choice.file.end().index, choice.is_ambiguous)
+    }
+
+    #[test]
+    fn later_piece_of_the_same_state_does_not_hide_a_backup() {
+        let state = |index, time_ms| Name { cluster: 1, index, time_ms };
+        let target = MemoryTarget::default();
+        for backup in [state(10, 1000), state(20, 4000)] {
+            target.put(&backup.to_string(), Vec::new());
+        }
+        for (after, end) in [(10, state(19, 2000)), (19, state(20, 5000))] {
+            target.put(&Piece { end, after, server: 1 }.to_string(), Vec::new());
+        }
+        let index_at = |ms| {
+            let until = Until::Time { ms, now_ms: MINUTE };
+            target.archive().choose(Among::All, Some(until)).unwrap().file.end().index
+        };
+        assert_eq!([3999, 4000, 4999, 5000].map(index_at), [19, 20, 20, 20]);
     }
 
     #[test]
