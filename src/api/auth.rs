@@ -153,7 +153,8 @@ pub struct Principal {
     pub tokens: Vec<String>,
     /// The roles of those tokens.
     pub roles: Vec<String>,
-    /// The rest of the token's lifetime in milliseconds; null if it has no end.
+    /// The milliseconds until the token or the caller's JWT ends, whichever is first; null if
+    /// neither has an end.
     #[schema(required)]
     pub expires_in_ms: Option<u64>,
     pub sessions: bool,
