@@ -56,6 +56,7 @@ mod document_cache;
 mod extract;
 mod header_values;
 mod json;
+mod known_figures;
 mod machine;
 mod metrics;
 mod middleware;

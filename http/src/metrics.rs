@@ -132,7 +132,9 @@ fn add_storage(scrape: &mut Scrape, figures: &Figures) {
 }
 
 fn add_state(scrape: &mut Scrape, server: &ServerView, figures: &Figures, has_keys: bool) {
-    scrape.gauge("copycat_sessions", "Open sessions.", server.sessions as u64);
+    if let Some(sessions) = server.sessions {
+        scrape.gauge("copycat_sessions", "Open sessions.", sessions as u64);
+    }
     scrape.counters(
         "copycat_sessions_ended",
         "Sessions that have ended, by the reason.",

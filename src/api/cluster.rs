@@ -57,7 +57,8 @@ pub struct MemberView {
     /// The index up to which the member's log is durable. Known by the leader only.
     #[schema(required)]
     pub match_index: Option<u64>,
-    /// Number of entries that the member lacks. Known by the leader only.
+    /// Number of entries that the member lacks. Known by the leader only, once it has heard from
+    /// the member.
     #[schema(required)]
     pub lag: Option<u64>,
     /// Milliseconds for which the member has lacked the first missing entry. Known by the leader

@@ -43,9 +43,11 @@ pub struct ServerView {
     pub time_ms: u64,
     /// Milliseconds by which log time is behind this server's wall clock, as after an outage. Add
     /// it to a recent log time, such as `expires_at_ms`, to get a date. Use the leader's: that of a
-    /// member that has just started, or is behind, is too high.
-    #[serde(default)]
-    pub time_lag_ms: i64,
+    /// member that has just started, or is behind, is too high. Absent if the server knows no log
+    /// time yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub time_lag_ms: Option<i64>,
     /// Checksum of everything that was applied, 8 hexadecimal digits. Equal on all servers with the
     /// same applied index.
     pub digest: String,
@@ -56,8 +58,10 @@ pub struct ServerView {
     /// no majority agreed. Absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub diverged_index: Option<u64>,
-    /// Number of open sessions.
-    pub sessions: usize,
+    /// Number of open sessions; `null` at a reserve member, and until a server has caught up after
+    /// its start.
+    #[schema(required)]
+    pub sessions: Option<usize>,
     /// True if the server lost its log and is recovering it.
     pub log_lost: bool,
     /// The index up to which every available member that keeps the state has all entries. Major

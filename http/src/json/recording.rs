@@ -65,8 +65,9 @@ pub(crate) struct HistoryPoint {
     /// Resident memory in bytes.
     #[schema(required)]
     pub(crate) memory_bytes: Option<u64>,
-    /// Number of open sessions.
-    pub(crate) sessions: usize,
+    /// Number of open sessions; `null` if the server did not know it.
+    #[schema(required)]
+    pub(crate) sessions: Option<usize>,
     /// HTTP requests that were answered in this second, one item per kind.
     pub(crate) operations: Vec<OperationRate>,
     /// The same for etcd and native requests.
@@ -103,7 +104,8 @@ pub(crate) struct Frame {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) other_operations: Vec<OperationRate>,
     /// New events of all members, as in `/v1/cluster/events`, each with the member as `seen_by`.
-    /// Further types are `start`, `quorum_lost` and `quorum_restored`.
+    /// Further types are `start`, and this server's own `quorum_lost` and `quorum_restored`. The
+    /// outages of the cluster are in the state, as `outages`.
     #[schema(value_type = Vec<Object>)]
     pub(crate) events: Vec<Value>,
 }

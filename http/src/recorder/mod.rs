@@ -16,9 +16,13 @@
 //! - `segments`: the last 256 segments of `/v1/log`, by first index.
 //! - `troubles`: `deadlocks`, `resyncs` and `lost`, with the ids and names of up to 16 of each.
 //! - `time_lags`: the last 64 lags of log time, which give wall-clock times.
+//! - `tenures`: the times in which a leader had a quorum, by their starts.
+//! - `outages`: the gaps between them as `list`, and the time from which they are known as
+//!   `since_ms`. A later frame may know better, so only those of the last one count.
 //! - `election_timeout_ms`: that setting.
 
 mod file;
+mod outages;
 mod quorum;
 mod tape;
 mod time_lags;
@@ -27,6 +31,7 @@ pub(crate) use tape::Tape;
 
 use crate::json::limits::LimitInfo;
 use crate::json::{self, Frame, HistoryPoint, MemberLag, OperationRate, SlowRequest, TimeLag};
+use crate::known_figures;
 use crate::metrics;
 use crate::patch::{apply, patch};
 use crate::slow_requests::SlowLog;
@@ -37,8 +42,9 @@ use copycat_runtime as runtime;
 use copycat_runtime::meter::Meter;
 use copycat_runtime::requests::Times;
 use copycat_server::Node;
-use copycat_server::node::{Figures, Inspection, Report, Unheard};
+use copycat_server::node::{Figures, Inspection, Unheard};
 use futures_lite::future::zip;
+use outages::{Observation, Outages, Tenure};
 use quorum::Quorum;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -69,7 +75,7 @@ struct Sample {
     gauges: Value,
     seconds: Vec<Second>,
     events: Vec<Value>,
-    quorum: Vec<Value>,
+    tenures: Vec<Tenure>,
     time_lags: Vec<TimeLag>,
 }
 
@@ -104,6 +110,7 @@ pub(crate) struct Recorder {
     sample: Sample,
     flushes: Times,
     quorum: Quorum,
+    outages: Outages,
     /// The state of the last frame.
     state: Value,
     /// The time of the last recorded second of each member, and the id of its last recorded event.
@@ -128,6 +135,7 @@ impl Recorder {
             sample: Default::default(),
             flushes: Default::default(),
             quorum: Default::default(),
+            outages: Default::default(),
             state: Default::default(),
             seconds: Default::default(),
             events: Default::default(),
@@ -153,6 +161,9 @@ impl Recorder {
             self.tape.add(&record);
         }
         self.sample.time_lags = Vec::deserialize(&self.state["time_lags"]).unwrap_or_default();
+        let tenures = self.state["tenures"].as_object().into_iter().flat_map(Map::values);
+        let tenures = tenures.filter_map(|tenure| Tenure::deserialize(tenure).ok());
+        self.outages = Outages::resume(tenures.collect());
     }
 
     /// Records until it is dropped.
@@ -179,8 +190,7 @@ impl Recorder {
             let time_ms = millis(SystemTime::now()).max(previous_ms + 1);
             let mut frame = Frame { time_ms, span_ms, previous_ms, ..Frame::default() };
             let (point, is_full) = self.point(&frame, operations);
-            let (state, unheard) = self.gather(&mut frame, inspection).await;
-            self.quorum.observe(&state, &unheard, &mut frame);
+            let state = self.gather(&mut frame, inspection).await;
             self.tape.set_time_lags(&self.sample.time_lags);
             frame.patch = patch(&self.state, &state).unwrap_or_else(|| json!({}));
             self.state = state;
@@ -193,10 +203,10 @@ impl Recorder {
 
     /// Returns this server's own figures, and whether its disk is full.
     fn point(&self, frame: &Frame, (operations, other_operations): Rates) -> (HistoryPoint, bool) {
-        let server = self.node.server();
-        let members = self.node.cluster().members;
+        let server = known_figures::own_server(&self.node);
+        let members = known_figures::cluster(self.node.cluster()).members;
         let lags = members.iter().filter_map(|member| {
-            Some(MemberLag { id: member.id, lag: member.lag?, lag_ms: member.lag_ms.unwrap_or(0) })
+            Some(MemberLag { id: member.id, lag: member.lag?, lag_ms: member.lag_ms? })
         });
         let point = HistoryPoint {
             time_ms: frame.time_ms,
@@ -270,7 +280,7 @@ impl Recorder {
             let start = json!({ "id": id, "time_ms": started, "type": "start", "member": member });
             self.sample.events.insert(0, start);
         }
-        self.sample.quorum.clone_from(&self.quorum.events);
+        self.sample.tenures.clone_from(&self.outages.tenures);
         let row = |(term, after_ms, lag_ms)| TimeLag { term, after_ms, lag_ms };
         time_lags::merge(&mut self.sample.time_lags, self.node.time_lag().map(row));
         if let Ok(sample) = serde_json::to_string(&self.sample) {
@@ -278,13 +288,8 @@ impl Recorder {
         }
     }
 
-    /// Asks the members, adds their requests and events to the frame, and returns the state
-    /// and the members that have not answered.
-    async fn gather(
-        &mut self,
-        frame: &mut Frame,
-        inspection: Inspection,
-    ) -> (Value, BTreeMap<u64, Unheard>) {
+    /// Asks the members, adds their requests and events to the frame, and returns the state.
+    async fn gather(&mut self, frame: &mut Frame, inspection: Inspection) -> Value {
         let me = self.node.id();
         let own = self.node.cluster();
         let mut others: Vec<_> = own.members.iter().filter(|m| m.id != me).collect();
@@ -295,14 +300,17 @@ impl Recorder {
         let mut servers = Map::new();
         let mut leading = None;
         let mut unheard = BTreeMap::new();
+        let mut tenures = Vec::new();
         for (id, report) in ids.into_iter().zip(reports) {
             let server = match report {
-                Ok(Report { server, cluster, sample, .. }) => {
-                    let mut server = json!(server);
-                    if own.leader == Some(id) && cluster.leader == Some(id) {
-                        leading = Some((id, cluster));
+                Ok(report) => {
+                    let mut server = json!(known_figures::reported_server(&report));
+                    if own.leader == Some(id) && report.cluster.leader == Some(id) {
+                        leading = Some((id, report.cluster));
                     }
-                    let mut sample: Sample = serde_json::from_value(sample).unwrap_or_default();
+                    let mut sample: Sample =
+                        serde_json::from_value(report.sample).unwrap_or_default();
+                    tenures.append(&mut sample.tenures);
                     if sample.gauges.is_object() {
                         apply(&mut server, &sample.gauges.take());
                     }
@@ -321,7 +329,7 @@ impl Recorder {
             servers.insert(id.to_string(), server);
         }
         let (source, cluster) = leading.unwrap_or((me, own));
-        let mut cluster = json!(cluster);
+        let mut cluster = json!(known_figures::cluster(cluster));
         cluster["members"] = by("id", cluster["members"].take());
         let Inspection { segments, troubles, .. } = inspection;
         let segments =
@@ -337,12 +345,34 @@ impl Recorder {
             ("segments", segments.unwrap_or_else(|| self.state["segments"].clone())),
             ("troubles", troubles.map_or_else(|| self.state["troubles"].clone(), |all| json!(all))),
         ];
-        (parts.into_iter().collect(), unheard)
+        let mut state = parts.into_iter().collect();
+        self.add_outages(&mut state, tenures, &unheard, frame);
+        state
+    }
+
+    /// Adds the outages to a state, and a loss or return of the quorum to its frame.
+    fn add_outages(
+        &mut self,
+        state: &mut Value,
+        mut tenures: Vec<Tenure>,
+        unheard: &BTreeMap<u64, Unheard>,
+        frame: &mut Frame,
+    ) {
+        let time_ms = frame.time_ms;
+        let minority = quorum::minority(state, unheard);
+        let has_leader = !state["cluster"]["leader"].is_null();
+        tenures.extend(frame.events.iter().filter_map(quorum::election));
+        tenures.extend(quorum::last_contact(state, time_ms, unheard));
+        let is_minority = minority.is_some();
+        self.outages.observe(Observation { time_ms, tenures, has_leader, is_minority });
+        self.quorum.observe(state, minority, &self.outages, frame);
+        state["tenures"] = by("from_ms", json!(self.outages.tenures));
+        state["outages"] =
+            json!({ "since_ms": self.outages.since_ms(), "list": self.outages.list() });
     }
 
     /// Adds the requests and events of a member's sample that no earlier frame has.
     fn take_news(&mut self, id: u64, sample: Sample, frame: &mut Frame) {
-        self.quorum.adopt(sample.quorum, frame);
         let Some(last) = sample.seconds.last() else { return };
         // Older seconds of a member that is new to this server belong to no frame.
         let seen = self.seconds.insert(id, last.time_ms).unwrap_or(last.time_ms.saturating_sub(1));

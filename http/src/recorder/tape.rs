@@ -1,4 +1,5 @@
 //! The records of the last hour: one a second for ten minutes, and one for ten seconds before.
+//! A roll-up ends early wherever the leader changes, a member comes or goes, or records are missing.
 //!
 //! Invariant: times rise strictly. The first frame has a whole state, and each other one a patch
 //! for the state before. Records are kept as text, which takes a tenth of the memory of values.
@@ -8,13 +9,15 @@ use crate::patch::{apply, patch};
 use async_channel::{Receiver, Sender};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The ages in milliseconds at which records are rolled up and dropped, and the span of a roll-up.
 const FINE: u64 = 600_000;
 const HOUR: u64 = 3_600_000;
 const ROLL_UP: u64 = 10_000;
+/// The time in milliseconds between two records from which some are missing.
+const GAP: u64 = 3500;
 /// Maximum size of all records in bytes. The oldest ones give way.
 pub(super) const BYTES: usize = 6 * 1024 * 1024;
 /// Maximum number of events before a page.
@@ -67,14 +70,17 @@ impl Kept {
         self.fine.back().or(self.coarse.back()).map_or(0, |line| line.time_ms)
     }
 
-    /// Turns the oldest ten seconds into one record.
+    /// Turns the oldest ten seconds into one record, or those up to the first turn in them. A state
+    /// is shown until the next record, so the record that has a turn must keep its time.
     fn roll_up(&mut self) {
         let slot = |line: &Line| line.time_ms / ROLL_UP;
         let first = self.fine.front().map(slot);
         let count = self.fine.partition_point(|line| Some(slot(line)) == first);
         let before = self.edge.clone();
         let mut sum = Record::default();
-        for line in self.fine.drain(..count) {
+        let mut previous_ms = self.coarse.back().map_or(0, |line| line.time_ms);
+        for _ in 0..count {
+            let Some(line) = self.fine.pop_front() else { break };
             let Record { point, frame } = std::mem::replace(&mut sum, line.record());
             apply(&mut self.edge, &sum.frame.patch);
             point.operations.into_iter().for_each(|o| o.add_to(&mut sum.point.operations));
@@ -89,6 +95,12 @@ impl Kept {
                 .for_each(|o| o.add_to(&mut sum.frame.other_operations));
             sum.frame.events.splice(0..0, frame.events);
             sum.frame.span_ms = sum.frame.span_ms.saturating_add(frame.span_ms);
+            let next_ms = self.fine.front().map_or(line.time_ms, |next| next.time_ms);
+            let is_at_gap = line.time_ms > previous_ms + GAP || next_ms > line.time_ms + GAP;
+            if is_at_gap || outline(&self.edge) != outline(&before) {
+                break;
+            }
+            previous_ms = line.time_ms;
         }
         sum.point.span_ms = sum.frame.span_ms;
         sum.frame.previous_ms = self.coarse.back().map_or(0, |line| line.time_ms);
@@ -108,6 +120,13 @@ impl Kept {
             *next = Line::of(&record);
         }
     }
+}
+
+/// Returns the leader of a state, its term, and the members that have not answered.
+fn outline(state: &Value) -> (&Value, &Value, BTreeSet<&String>) {
+    let servers = state["servers"].as_object().into_iter().flatten();
+    let unheard = servers.filter(|(_, server)| server["error"].is_string()).map(|(id, _)| id);
+    (&state["cluster"]["leader"], &state["cluster"]["term"], unheard.collect())
 }
 
 fn make_whole(frame: &mut Frame, mut before: Value) {
@@ -204,6 +223,7 @@ impl Tape {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use copycat_testkit::{Rng, cases};
 
     fn state(second: u64, weight: usize) -> Value {
         let mut state = json!({ "fixed": 1, "load": second.to_string().repeat(weight) });
@@ -250,9 +270,54 @@ mod tests {
     }
 
     #[test]
+    fn a_roll_up_keeps_the_time_of_each_turn_and_of_each_gap() {
+        for seed in 0..cases(10) {
+            let mut rng = Rng::new(seed);
+            let tape = Tape::default();
+            let mut state = json!({ "cluster": {}, "servers": {} });
+            let mut before = Value::Null;
+            let mut recorded = Vec::new();
+            let mut time_ms = 0;
+            while time_ms < FINE + 200_000 {
+                let previous_ms = time_ms;
+                time_ms += if rng.chance(1, 30) { rng.range(4, 30) * 1000 } else { 1000 };
+                let turn = match rng.below(30) {
+                    0 => json!({ "cluster": { "leader": null } }),
+                    1 => json!({ "cluster": { "leader": 1, "term": time_ms } }),
+                    2 => json!({ "servers": { "2": { "error": "down" } } }),
+                    3 => json!({ "servers": { "2": null } }),
+                    _ => json!({}),
+                };
+                apply(&mut state, &turn);
+                let patch = patch(&before, &state).unwrap_or_else(|| json!({}));
+                let frame =
+                    Frame { time_ms, span_ms: 1000, previous_ms, patch, ..Frame::default() };
+                tape.add(&Record { frame, ..Record::default() });
+                before = state.clone();
+                recorded.push((previous_ms, time_ms, state.clone()));
+            }
+            let frames = tape.frames(0, 1000).frames;
+            assert!(frames.iter().any(|frame| frame.span_ms == ROLL_UP), "seed {seed}");
+            let mut frames = frames.into_iter().peekable();
+            let mut shown = Frame::default();
+            for (previous_ms, time_ms, state) in recorded {
+                if let Some(frame) = frames.next_if(|frame| frame.time_ms == time_ms) {
+                    apply(&mut shown.patch, &frame.patch);
+                    shown.previous_ms = frame.previous_ms;
+                    shown.time_ms = time_ms;
+                }
+                assert_eq!(shown.patch, state, "seed {seed}, at {time_ms}");
+                if time_ms > previous_ms + GAP {
+                    assert_eq!((shown.previous_ms, shown.time_ms), (previous_ms, time_ms));
+                }
+            }
+        }
+    }
+
+    #[test]
     fn a_long_pause_drops_all_older_records() {
         let tape = record((1..700).chain(9000..9700), 1);
-        assert_eq!(tape.frames(0, 1).oldest_ms, 9_009_000);
+        assert_eq!(tape.frames(0, 1).oldest_ms, 9_000_000);
     }
 
     #[test]

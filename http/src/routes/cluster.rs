@@ -5,6 +5,7 @@ use super::{Acting, App, number_in_path, of_server, stamped};
 use crate::extract::params::Params;
 use crate::extract::value::read_json;
 use crate::json;
+use crate::known_figures;
 use crate::problem::Problem;
 use crate::timing::micros;
 use axum::extract::Request;
@@ -103,7 +104,7 @@ pub(crate) async fn transfer(Acting(app): Acting, request: Request) -> Result<Re
 pub(crate) async fn cluster(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
     let server = app.node.server();
-    let cluster = app.node.cluster();
+    let cluster = known_figures::cluster(app.node.cluster());
     Ok(of_server(json::response(StatusCode::OK, &cluster), &server))
 }
 
@@ -118,7 +119,7 @@ pub(crate) async fn server(Acting(app): Acting, uri: Uri) -> Result<Response, Pr
         backup: app.node.backups(),
         disks: app.node.disks(),
         round_trip_us: trips.map(|(id, time)| (id, micros(time))).collect(),
-        ..app.node.server()
+        ..known_figures::own_server(&app.node)
     };
     Ok(of_server(json::response(StatusCode::OK, &server), &server))
 }

@@ -8,6 +8,7 @@ use super::sse::{self, Step};
 use super::{Acting, Shared, accept, cluster, of_server};
 use crate::extract::params::Params;
 use crate::json::{self, Dashboard, DashboardDelta, DashboardState};
+use crate::known_figures;
 use crate::patch::patch;
 use crate::problem::Problem;
 use axum::extract::Request;
@@ -60,8 +61,8 @@ fn state(app: &Shared) -> DashboardState {
     let checks = app.node.checks().to_json();
     let keys_and_locks = app.has_keys();
     DashboardState {
-        server: app.node.server(),
-        cluster: app.node.cluster(),
+        server: known_figures::own_server(&app.node),
+        cluster: known_figures::cluster(app.node.cluster()),
         checks,
         keys_and_locks,
     }

@@ -3,6 +3,7 @@
 use super::{Acting, App, accept, compress, of_server};
 use crate::extract::params::Params;
 use crate::json;
+use crate::known_figures;
 use crate::metrics;
 use crate::problem::Problem;
 use crate::slow_requests::KEPT;
@@ -46,6 +47,7 @@ pub(crate) async fn metrics(Acting(app): Acting, headers: HeaderMap) -> Response
 pub(crate) async fn limits(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), super::cluster::READ)?.timeout()?;
     let all = metrics::limits(&app.node, &app.meter, &app.config, &app.node.figures()).await;
+    let all = known_figures::limits(&app.node, all);
     let limits = json::limits::Limits { limits: all.into_iter().map(Into::into).collect() };
     Ok(of_server(json::response(StatusCode::OK, &limits), &app.node.server()))
 }
@@ -80,6 +82,7 @@ pub(crate) async fn view(Acting(app): Acting, uri: Uri) -> Result<Response, Prob
     } else {
         None
     };
+    let cluster = known_figures::cluster(cluster);
     let report = ClusterReport { cluster, age_ms: micros(age).div_ceil(1000), servers };
     Ok(of_server(json::response(StatusCode::OK, &report), &app.node.server()))
 }
@@ -114,8 +117,9 @@ async fn reports(app: &App, members: &[u64], until: Instant) -> Vec<ServerReport
     let left = until.saturating_duration_since(Instant::now()).min(SILENCE);
     let replies = app.node.reports(members, left).await;
     let one = |(&id, report): (&u64, Result<Report, Unheard>)| match report {
-        Ok(Report { server, age, .. }) => {
-            let age_ms = Some(micros(age).div_ceil(1000));
+        Ok(report) => {
+            let age_ms = Some(micros(report.age).div_ceil(1000));
+            let server = known_figures::reported_server(&report);
             ServerReport { id, age_ms, server: Some(server), error: None }
         }
         Err(why) => ServerReport { id, age_ms: None, server: None, error: Some(why.to_string()) },
