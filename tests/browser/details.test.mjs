@@ -243,11 +243,16 @@ describe("details of the pages", { timeout: 600_000 }, () => {
       return Number(file.suggestedFilename().match(/\d+/));
     };
     assert.ok((await save("Backup")) >= index);
-    await cluster.put("backed/up", "later");
+    const later = await cluster.put("backed/up", "later");
     const refusal = { status: 503, json: { code: "no_leader" } };
     await page.route(/snapshots\/latest(?!.*stored)/, (route) => route.fulfill(refusal));
     await press(page, "Backup");
-    await save("Save the old snapshot");
+    const old = await save("Save the old snapshot");
+    assert.ok(old < later.index);
+    await press(page, "Backup");
+    const promise = `ends at entry ${old.toLocaleString("en")}.`;
+    await page.getByRole("dialog").getByText(promise).waitFor();
+    assert.equal(await save("Save the old snapshot"), old);
     await page.getByText("may lack writes").waitFor();
   });
 

@@ -1,16 +1,17 @@
 // The scrubber: the last hour with its leaders, alarms and marks, and the moment that is shown.
 
 import { alarmsAt } from "../lib/alarms.js";
-import { Marks, between, outages, pointed, share, stretches } from "../lib/axis.js";
+import { Marks, between, pointed, share, stretches } from "../lib/axis.js";
 import { restart } from "../lib/connection.js";
 import { mayLeave } from "../lib/draft.js";
 import { isMilestone } from "../lib/events.js";
-import { duration, time, zone } from "../lib/format.js";
+import { clock, duration, time, zone } from "../lib/format.js";
 import { html, useEffect, useMemo, useRef, useState } from "../lib/html.js";
 import { play, saveIncident, unpack } from "../lib/incident.js";
 import { live } from "../lib/live.js";
 import { Menu } from "../lib/menu.js";
 import { chosenTime, travel } from "../lib/moment.js";
+import { outages } from "../lib/outages.js";
 import { Icon } from "../lib/parts.js";
 import { caller } from "../lib/rights.js";
 import { change } from "../lib/route.js";
@@ -57,8 +58,13 @@ function drawTrack() {
       const kind = term ? `term-${Number(term) % 2}` : leader;
       return html`<i class=${`reign ${kind}`} style=${over(s)} data-name=${name}></i>`;
     })}
-    ${outages(axis.to).filter((s) => s.to > axis.from).map((s) => html`
-      <i class="reign none outage" style=${over(s)} data-name="no quorum"></i>
+    ${outages(tape.events, axis.to).filter((s) => s.to > axis.from).map((s) => html`
+      <i
+        class="reign none outage"
+        style=${over(s)}
+        title=${`No quorum from ${clock(s.from)} to ${clock(s.to)}`}
+        data-name="no quorum"
+      ></i>
     `)}
     ${stretches((_, i) => alarmsAt(i).worst ?? "")
       .filter((s) => s.value === "bad" || s.value === "warn")

@@ -2,7 +2,6 @@
 
 import { alarms, beginning } from "../lib/alarms.js";
 import { curl, get, named } from "../lib/api.js";
-import { outages } from "../lib/axis.js";
 import { duration, located, time, visible } from "../lib/format.js";
 import { useAsked } from "../lib/asked.js";
 import { html, useEffect, useState } from "../lib/html.js";
@@ -19,6 +18,13 @@ import { pages } from "./pages.js";
 
 const WORDS = { bad: "Alarm", warn: "Warning", info: "Note" };
 
+/** @param {Moment} moment @returns {Alarm[]} */
+function ofOutage({ outage }) {
+  if (!outage) return [];
+  const next = "No leader reached a majority, so nothing could be written.";
+  return [{ id: "leader", kind: "bad", title: "No quorum.", next, since: outage.from }];
+}
+
 /** Returns the alarms of a moment and of this page. @param {Moment} moment @returns {Alarm[]} */
 export function allAlarms(moment) {
   const found = alarms(moment);
@@ -27,13 +33,12 @@ export function allAlarms(moment) {
   if (moment.past && !moment.fresh) {
     const [title, since] = [`${name} recorded nothing.`, tape.frames[moment.index].time];
     const next = "It was down or paused. Another member may have this time.";
-    /** @type {Alarm} */
-    const gap = { id: "gap", kind: "warn", title, next, since };
-    const lost = outages(Infinity).find((it) => it.from <= moment.time && moment.time < it.to);
-    if (!lost) return [gap];
-    const seen = `Server ${lost.seenBy} saw this outage while this server was away.`;
-    return [{ id: "leader", kind: "bad", title: "No quorum.", next: seen, since: lost.from }, gap];
+    return [...ofOutage(moment), { id: "gap", kind: "warn", title, next, since }];
   }
+  // The frame may be from before this server has noticed the outage.
+  const noticed = found.find((alarm) => alarm.id === "leader");
+  if (noticed) noticed.since = moment.outage?.from;
+  else found.unshift(...ofOutage(moment));
   if (!moment.fresh && ["live", "polling", "lost"].includes(live.phase)) {
     const title = `${name} has not answered for ${duration(age())}.`;
     const next = "All else is as it was then. The page looks for another member.";

@@ -2,6 +2,7 @@
 
 import { quoted } from "./api.js";
 import { wallTime } from "./dating.js";
+import { difference, exceeds, highest, isKnown } from "./figures.js";
 import { count, duration, located, micros, number, servers, time } from "./format.js";
 import { loss, visible, who } from "./format.js";
 import { usages } from "./limits.js";
@@ -9,6 +10,7 @@ import { momentOf } from "./moment.js";
 import { quorum } from "./quorum.js";
 import { tape, total } from "./tape.js";
 
+/** @typedef {import("./figures.js").Member} Member */
 /** @typedef {import("./moment.js").Moment} Moment */
 /**
  * @typedef {object} Alarm
@@ -64,9 +66,10 @@ function* ofCluster({ members, cluster, server }) {
       commands: ["copycat doctor"],
     };
   }
-  const levels = members.map((m) => m.report.supported_level ?? 0);
-  const level = Math.min(...levels);
-  if (cluster.cluster_id && cluster.level < (cluster.level_held ? Math.max(...levels) : level)) {
+  const levels = members.map((m) => m.report.supported_level);
+  const higher = levels.filter((level) => exceeds(level, cluster.level));
+  const couldRise = higher.length > 0 && (cluster.level_held || higher.length === levels.length);
+  if (cluster.cluster_id && couldRise) {
     yield {
       id: "level",
       kind: "info",
@@ -74,7 +77,7 @@ function* ofCluster({ members, cluster, server }) {
       next: "Raise it, and drop --hold-level, once you need no way back to the older release.",
       page: "members",
       commands: [
-        { method: "PUT", path: "/v1/cluster/level", body: `{"level":${Math.max(...levels)}}` },
+        { method: "PUT", path: "/v1/cluster/level", body: `{"level":${highest(levels)}}` },
       ],
     };
   }
@@ -96,16 +99,31 @@ function* ofLimits(moment) {
   }
 }
 
+/**
+ * Returns the cure for missing backups. The target is to blame only if a server that is up says so.
+ * @param {Moment} moment @param {{server: number} | undefined} failure
+ */
+function backupCure({ members, server }, failure) {
+  const down = members.filter((m) => !m.up);
+  if (failure && !down.some((m) => m.id === failure.server))
+    return "Check the target of --backup-to. The servers retry by themselves.";
+  const writer = down.find((m) => m.id === (failure ?? server.backup?.last)?.server);
+  if (writer) return `Start server ${located(writer)}: it has a backup target, and is down.`;
+  if (down.length === 0) return "No server reports a failure. Run copycat doctor for the cause.";
+  return `No server that is up saves anything. Start ${servers(down.map(located))}.`;
+}
+
 /** @param {Moment} moment @returns {Generator<Alarm>} */
-function* ofBackups({ server }) {
+function* ofBackups(moment) {
+  const { server } = moment;
   const { overdue, last, failure } = server.backup ?? {};
   if (!overdue && !failure) return;
-  const good = last ? `The last good one is ${duration(last.age_ms)} old.` : "None has succeeded.";
+  const good = last ? `The last good one is ${duration(last.age_ms)} old.` : "None is known.";
   yield {
     id: "backup",
     kind: overdue ? "bad" : "warn",
     title: `${overdue ? "A backup is overdue" : "The last backup failed"}. ${good}`,
-    next: "Check the target of --backup-to. The servers retry by themselves.",
+    next: backupCure(moment, failure),
     cause: failure && `Server ${failure.server} says: ${visible(failure.error)}`,
     page: "overview",
     commands: [{ path: "/v1/server" }],
@@ -113,7 +131,8 @@ function* ofBackups({ server }) {
 }
 
 /** @param {Moment} moment @returns {Generator<Alarm>} */
-function* ofChanges({ server }) {
+function* ofChanges(moment) {
+  const { server } = moment;
   const { unsaved_ms, behind, shipping_failures: [failure] = [] } = server.backup ?? {};
   if (!behind && !failure) return;
   const lost = `A loss of all servers would lose ${loss(unsaved_ms)}.`;
@@ -121,7 +140,7 @@ function* ofChanges({ server }) {
     id: "unsaved",
     kind: behind ? "bad" : "warn",
     title: behind ? lost : `Server ${failure.server} cannot write changes to its backup target.`,
-    next: "Check the target of --backup-to. The servers retry by themselves.",
+    next: backupCure(moment, failure),
     cause: failure && `Server ${failure.server} says: ${visible(failure.error)}`,
     page: "overview",
     commands: ["copycat doctor"],
@@ -147,7 +166,7 @@ function* ofTokens({ members, time: now }) {
   };
 }
 
-/** @param {any} m @param {Moment} moment @returns {Generator<Alarm>} */
+/** @param {Member} m @param {Moment} moment @returns {Generator<Alarm>} */
 function* ofMember(m, { cluster, server, time: now }) {
   const { report } = m;
   const [name, where] = [`Server ${located(m)}`, `server ${located(m)}`];
@@ -186,26 +205,26 @@ function* ofMember(m, { cluster, server, time: now }) {
     const found = alarm("damage", "bad", `${name} has damaged files.`, next);
     yield { ...found, cause: visible(report.damage), commands: ["copycat doctor"], damaged: m.id };
   }
-  const unapplied = report.commit_index - report.applied_index;
+  const unapplied = difference(report.commit_index, report.applied_index);
   if (report.log_lost) {
     const next = "Leave it running: it neither votes nor counts until it has caught up.";
     yield alarm("log", "bad", `${name} lost its log and is getting it back.`, next);
-  } else if (m.type !== "reserve" && (m.lag > LAG_ENTRIES || m.lag_ms > LAG_MS)) {
+  } else if (m.type !== "reserve" && (exceeds(m.lag, LAG_ENTRIES) || exceeds(m.lag_ms, LAG_MS))) {
     const title = `${name} is ${count(m.lag, "entry", "entries")} (${duration(m.lag_ms)}) behind.`;
     yield alarm("lag", "warn", title, "It catches up if its disk and network are fast enough.");
-  } else if (m.type !== "reserve" && unapplied > LAG_ENTRIES) {
+  } else if (m.type !== "reserve" && exceeds(unapplied, LAG_ENTRIES)) {
     const title = `${name} has yet to apply ${number(unapplied)} entries.`;
     yield alarm("lag", "warn", title, "If this lasts, its processor is too busy.");
   }
-  for (const [us, what, where] of [
-    [report.flush_us, "flush", "disk"],
-    [m.trip, "round trip", "network"],
-  ].filter(([took]) => took > SLOW)) {
+  for (const { us, what, where } of [
+    { us: report.flush_us, what: "flush", where: "disk" },
+    { us: m.trip, what: "round trip", where: "network" },
+  ].filter(({ us }) => exceeds(us, SLOW))) {
     const next = `Look at its ${where}${m.leads ? ", and let another member lead" : ""}.`;
     yield alarm(what, "warn", `${name} is slow: a ${what} takes ${micros(us)}.`, next);
   }
-  const left = report.certificate?.end_ms - now;
-  if (left < 14 * DAY) {
+  const left = difference(report.certificate?.end_ms, now);
+  if (report.certificate && isKnown(left) && left < 14 * DAY) {
     const { file, end_ms } = report.certificate;
     const ends = left > 0 ? `ends in ${duration(left)}` : "expired";
     const title = `A certificate of ${where} ${ends}.`;

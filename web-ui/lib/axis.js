@@ -6,6 +6,7 @@ import { time, timeOfDay } from "./format.js";
 import { scale, useWidth } from "./hooks.js";
 import { html, useEffect, useMemo, useState } from "./html.js";
 import { axisOf, isGap, travel } from "./moment.js";
+import { outages } from "./outages.js";
 import { Choice } from "./parts.js";
 import { change, here, route } from "./route.js";
 import { HOUR, tape } from "./tape.js";
@@ -60,25 +61,19 @@ export function stretches(of) {
   return found;
 }
 
-/**
- * Returns the times without a quorum. Events also have those that no frame shows: this server was
- * down, or its frames were rolled up.
- * @param {number} end
- */
-export function outages(end) {
-  const turns = tape.events.filter((e) => /^quorum_/.test(e.type));
-  return turns.flatMap((e, i) =>
-    e.type === "quorum_lost"
-      ? [{ from: e.time_ms, to: turns[i + 1]?.time_ms ?? end, seenBy: e.seen_by }]
-      : [],
-  );
-}
-
 /** Shades the times without a leader or quorum, or without frames. @param {{axis: Axis}} props */
 function Shades({ axis }) {
   const led = useMemo(() => stretches((it) => (it.cluster.leader ? "" : "outage")), [tape.frames]);
-  const lost = outages(tape.frames.at(-1)?.time ?? 0).map((it) => ({ ...it, value: "outage" }));
-  const seen = [...led, ...lost].filter((it) => it.value && it.to > axis.from && it.from < axis.to);
+  const end = tape.frames.at(-1)?.time ?? axis.to;
+  const lost = outages(tape.events, end).map((it) => ({ ...it, value: "outage" }));
+  // A shade begins after the outage that covers its start, so that its name can be read.
+  const rest = led.map((it) => {
+    const cover = lost.find(({ from, to }) => from <= it.from && it.from < to);
+    return { ...it, from: cover?.to ?? it.from };
+  });
+  const seen = [...rest, ...lost].filter(
+    ({ value, from, to }) => value && Math.max(from, axis.from) < Math.min(to, axis.to),
+  );
   return seen.map(({ value, from, to }) => html`
     <i
       class=${`shade ${value}`}

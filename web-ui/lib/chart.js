@@ -7,11 +7,12 @@ import { html, useMemo } from "./html.js";
 import { axisOf, isGap } from "./moment.js";
 import { indexAt, tape } from "./tape.js";
 
+/** @typedef {import("./figures.js").Figure} Figure */
 /**
  * @typedef {object} Line
  * @property {string} name
  * @property {number} color 1 to 10
- * @property {(frame: import("./tape.js").Frame, index: number) => number | undefined} of
+ * @property {(frame: import("./tape.js").Frame, index: number) => Figure} of
  */
 
 /** Returns round values for an axis, from its bottom to its top. @param {number[]} values */
@@ -64,7 +65,7 @@ function dots(path) {
  * @param {import("./moment.js").Moment} props.moment
  * @param {string} props.title
  * @param {Line[]} props.lines
- * @param {(value: number) => string} props.show
+ * @param {(value: Figure) => string} props.show
  * @param {boolean} [props.log]
  */
 export function Chart({ moment, title, lines: all, show, log = false }) {
@@ -74,10 +75,9 @@ export function Chart({ moment, title, lines: all, show, log = false }) {
   const cursor = useCursor();
   const index = cursor ? indexAt(cursor) : moment.index;
   const frame = tape.frames[index];
-  const value = (/** @type {Line} */ line) => {
-    const found = (frame && line.of(frame, index)) ?? NaN;
-    return Number.isFinite(found) ? show(found) : "–";
-  };
+  // The last frame before a gap says nothing about a moment in it.
+  const isRecorded = frame && (cursor || moment.fresh || !moment.past);
+  const value = (/** @type {Line} */ line) => show(isRecorded ? line.of(frame, index) : null);
   const leader = frame?.state.cluster.leader;
   const when = frame && `${timeOfDay(frame.time)} · ${leader ? `leader ${leader}` : "no leader"}`;
   return html`

@@ -1,22 +1,32 @@
 // Formats numbers, times and names for people.
 
+import { isKnown } from "./figures.js";
+
+/** @typedef {import("./figures.js").Figure} Figure */
+
+/** The text for a figure that is not known. */
+export const UNKNOWN = "–";
+
 const NUMBER = new Intl.NumberFormat("en");
 
-/** @param {number|null|undefined} n */
-export function number(n) {
-  return n === null || n === undefined ? "–" : NUMBER.format(n);
+/**
+ * Makes the format of a figure from that of a number.
+ * @param {(n: number) => string} format @returns {(figure: Figure) => string}
+ */
+export function orUnknown(format) {
+  return (figure) => (isKnown(figure) ? format(figure) : UNKNOWN);
 }
 
-/** Formats a rate or another number that is mostly small. @param {number} n */
-export function short(n) {
+export const number = orUnknown((n) => NUMBER.format(n));
+
+/** Formats a rate or another number that is mostly small. */
+export const short = orUnknown((n) => {
   if (n >= 1e6) return `${(n / 1e6).toFixed(1)} M`;
   if (n >= 1e4) return `${(n / 1e3).toFixed(1)} k`;
   return n >= 100 || Number.isInteger(n) ? NUMBER.format(Math.round(n)) : n.toFixed(1);
-}
+});
 
-/** @param {number|null|undefined} n */
-export function bytes(n) {
-  if (n === null || n === undefined) return "–";
+export const bytes = orUnknown((n) => {
   if (n < 1024) return `${n} B`;
   const units = ["KiB", "MiB", "GiB", "TiB"];
   let value = n;
@@ -27,11 +37,9 @@ export function bytes(n) {
     unit = next;
   }
   return `${value >= 100 ? Math.round(value) : value.toFixed(1)} ${unit}`;
-}
+});
 
-/** @param {number|null|undefined} ms */
-export function duration(ms) {
-  if (ms === null || ms === undefined) return "–";
+export const duration = orUnknown((ms) => {
   if (ms < 999.5) return `${Math.max(0, Math.round(ms))} ms`;
   if (ms < 9950) return `${(ms / 1000).toFixed(1)} s`;
   // Rounds before it splits, so that the smaller unit never reaches the larger one.
@@ -40,20 +48,18 @@ export function duration(ms) {
   const [n, per, large, small] =
     s < 3600 ? [s, 60, "min", "s"] : min < 1440 ? [min, 60, "h", "min"] : [h, 24, "d", "h"];
   return `${Math.floor(n / per)} ${large}${n % per ? ` ${n % per} ${small}` : ""}`;
-}
+});
 
 /** Formats a duration as the API writes it. @param {number} ms */
 export function apiDuration(ms) {
   return ms % 1000 === 0 ? `${ms / 1000}s` : `${ms}ms`;
 }
 
-/** @param {number|null|undefined} us */
-export function micros(us) {
-  if (us === null || us === undefined) return "–";
+export const micros = orUnknown((us) => {
   if (us < 1000) return `${Math.round(us)} µs`;
   if (us < 100000) return `${(us / 1000).toFixed(us < 10000 ? 2 : 1)} ms`;
   return duration(us / 1000);
-}
+});
 
 /** The time zone of all times. */
 export const zone = { utc: false };
@@ -114,7 +120,7 @@ export function actor(name, token) {
   return visible(name ?? "–") + (token ? ` via ${token}` : "");
 }
 
-/** @param {number | undefined} n @param {string} one @param {string} [many] */
+/** @param {Figure} n @param {string} one @param {string} [many] */
 export function count(n, one, many = `${one}s`) {
   return `${number(n)} ${n === 1 ? one : many}`;
 }
@@ -133,8 +139,8 @@ export function visible(text) {
     );
 }
 
-/** Says what a loss of all servers would cost. @param {number | null | undefined} unsavedMs */
+/** Says what a loss of all servers would cost. @param {Figure} unsavedMs */
 export function loss(unsavedMs) {
-  if (typeof unsavedMs !== "number") return "an unknown amount";
+  if (!isKnown(unsavedMs)) return "an unknown amount";
   return unsavedMs > 0 ? `the last ${duration(unsavedMs)} of changes` : "nothing";
 }

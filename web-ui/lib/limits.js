@@ -19,7 +19,9 @@ import { bytes, number } from "./format.js";
 export function usages({ limits, members }) {
   return limits.flatMap((limit) => {
     const all = members.flatMap(({ id, leads, report }) => {
-      const { 0: used, 1: bound } = report.limits?.[limit.name] ?? [];
+      const usage = report.limits?.[limit.name];
+      if (!usage) return [];
+      const [used, bound] = usage;
       return bound ? [{ id, leads, used, bound, percent: (100 * used) / bound }] : [];
     });
     if (all.length === 0) return [];

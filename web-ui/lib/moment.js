@@ -2,33 +2,44 @@
 // past, or a part of a saved incident.
 
 import { isFresh, live, serverNow } from "./live.js";
+import { outages } from "./outages.js";
 import { change, route } from "./route.js";
-import { FINE, FIRST, HOUR, indexAt, tape } from "./tape.js";
+import { FINE, FIRST, GAP, HOUR, indexAt, tape } from "./tape.js";
 
+/** @typedef {import("./figures.js").Member} Member */
+/** @typedef {import("./figures.js").Report} Report */
 /** @typedef {ReturnType<typeof momentOf>} Moment */
 /** @typedef {{moment: Moment, say: (text: string) => void}} PageProps */
 
 /** Milliseconds without contact after which a member counts as silent. */
 const SILENT = 1500;
-/** Time between two frames, beyond their span, from which on nothing is known. */
-const GAP = 2500;
+/** Milliseconds after its start for which a server's last frame may be of its earlier run. */
+const FIRST_FRAME = 2200;
 
 /**
  * Returns a server's report without the figures of a state that it does not have: it keeps none, or
  * has not caught up since its start.
- * @param {any} state @param {number} id
+ * @param {any} state @param {number} id @returns {Report & {error?: string}}
  */
-function reportOf({ servers, limits }, id) {
+export function reportOf({ servers, limits }, id) {
   const report = servers[id] ?? {};
   if (report.machine && report.type !== "reserve") return report;
   const own = (limits ?? []).filter((/** @type {any} */ it) => it?.scope === "server");
   const known = own.map((/** @type {any} */ { name }) => [name, report.limits?.[name]]);
-  return { ...report, machine: undefined, sessions: undefined, limits: Object.fromEntries(known) };
+  // These indexes are 0 until a leader has named them.
+  const indexes = ["commit_index", "global_index", "compared_index"];
+  return {
+    ...report,
+    ...Object.fromEntries(indexes.map((name) => [name, report[name] || null])),
+    machine: undefined,
+    sessions: null,
+    limits: Object.fromEntries(known),
+  };
 }
 
 /**
  * Joins what the leader says about a member with the member's own report.
- * @param {any} m @param {any} state
+ * @param {any} m @param {any} state @returns {Member}
  */
 function memberOf(m, state) {
   const { cluster, servers, source, id, election_timeout_ms: timeout = 0 } = state;
@@ -51,7 +62,6 @@ function memberOf(m, state) {
 
 /** @param {any} state of a frame @param {number} time @param {number} index of that frame */
 export function momentOf(state, time, index) {
-  /** @type {any[]} */
   const members = Object.values(state.cluster.members).map((m) => memberOf(m, state));
   return {
     time,
@@ -60,10 +70,12 @@ export function momentOf(state, time, index) {
     past: true,
     /** False if the state is older than `time`. */
     fresh: true,
+    /** @type {{from: number, to: number} | undefined} The outage around a past moment. */
+    outage: undefined,
     members,
     /** @type {any} */
     cluster: state.cluster,
-    /** @type {any} The server that has recorded it. */
+    /** @type {Report & {id: number, log?: any}} The server that has recorded it. */
     server: { ...reportOf(state, state.id), id: state.id },
     /** @type {number} The server whose view `cluster` is. */
     source: state.source,
@@ -80,7 +92,8 @@ export function momentOf(state, time, index) {
 function present() {
   const { server, cluster } = live.state;
   const last = tape.frames.at(-1);
-  const state = last?.state ?? { cluster: {}, servers: {} };
+  const isRecorded = last && server.uptime_ms > FIRST_FRAME;
+  const state = isRecorded ? last.state : { ...last?.state, cluster: {}, servers: {} };
   const own = { ...state.servers[server.id], vote: null, ...server, checks: live.state.checks };
   const agrees = ["term", "leader", "configuration_index"].every(
     (name) => state.cluster[name] === cluster[name],
@@ -106,7 +119,8 @@ export function shown() {
   const index = indexAt(time);
   const [frame, next] = [frames[index], frames[index + 1]];
   const fresh = !next || time - frame.time < GAP || !isGap(frame, next);
-  return { ...momentOf(frame.state, time, index), fresh };
+  const outage = outages(tape.events, Infinity).find(({ from, to }) => from <= time && time < to);
+  return { ...momentOf(frame.state, time, index), fresh, outage };
 }
 
 /**

@@ -3,6 +3,7 @@
 
 import { get } from "./api.js";
 import { changed, live } from "./live.js";
+import { isOfQuorum, withOutages } from "./outages.js";
 
 /**
  * @typedef {object} Frame
@@ -19,6 +20,8 @@ const ROLL_UP = 10000;
 /** The part that is loaded at first. The rest follows once that is shown. */
 export const FIRST = 120000;
 const EVENTS = 2000;
+/** Time between two frames, beyond their span, from which on nothing is known. */
+export const GAP = 2500;
 
 export const tape = {
   /** @type {Frame[]} Replaced at each change, as `events` is. */
@@ -31,6 +34,8 @@ export const tape = {
   whole: false,
 };
 
+/** @type {any[]} The events as they were recorded, without the outages. */
+let recorded = [];
 /** Number of the recording. Answers for earlier ones are ignored. */
 let life = 0;
 /** @type {Promise<void> | null} */
@@ -52,6 +57,7 @@ export function merge(target, patch) {
 
 export function clear() {
   life += 1;
+  recorded = [];
   [running, wanted] = [null, false];
   Object.assign(tape, { frames: [], events: [], oldest: 0, whole: false });
 }
@@ -68,7 +74,7 @@ export function addEvents(events) {
   const ids = new Set();
   let quorum = "";
   const isNew = (/** @type {any} */ e) => {
-    if (e.type === "quorum_lost" || e.type === "quorum_restored") {
+    if (isOfQuorum(e)) {
       const isChange = e.type !== quorum;
       quorum = e.type;
       return isChange;
@@ -82,16 +88,18 @@ export function addEvents(events) {
     last.set(what, e);
     return true;
   };
-  const all = [...tape.events, ...events].sort((a, b) => a.time_ms - b.time_ms);
+  const all = [...recorded, ...events].sort((a, b) => a.time_ms - b.time_ms);
   // Frequent compactions must not displace the elections.
   const chores = all.filter((e) => e.type === "compaction" || e.type === "snapshot");
   const surplus = new Set(chores.slice(0, -EVENTS / 2));
-  tape.events = all.filter((e) => !surplus.has(e) && isNew(e)).slice(-EVENTS);
+  recorded = all.filter((e) => !surplus.has(e) && isNew(e)).slice(-EVENTS);
+  tape.events = withOutages(recorded, tape.frames.at(-1)?.state);
 }
 
 /** Adds frames of the API in place of those from their time on. @param {any[]} frames */
 export function addFrames(frames) {
   if (frames.length === 0) return;
+  const outages = tape.frames.at(-1)?.state.outages;
   const kept = tape.frames.filter((f) => f.time < frames[0].time_ms);
   for (const { time_ms: time, span_ms: span, previous_ms, patch, ...rest } of frames) {
     const state = merge(previous_ms ? kept.at(-1)?.state : null, patch);
@@ -102,6 +110,26 @@ export function addFrames(frames) {
   const start = frames.at(-1).time_ms - HOUR;
   tape.oldest = Math.max(start, Math.min(tape.oldest || Infinity, tape.frames[0].time));
   addEvents(frames.flatMap((f) => f.events ?? []));
+  const { state } = kept[kept.length - 1];
+  if (state.outages !== outages) tape.events = withOutages(recorded, state);
+}
+
+/** Returns the leader, its term, and the members that have not answered. @param {any} state */
+function outline({ cluster, servers = {} }) {
+  const unheard = Object.keys(servers).filter((id) => servers[id].error);
+  return [cluster?.leader, cluster?.term, ...unheard].join();
+}
+
+/**
+ * Returns true if a frame must keep its time, because a state is shown until the next frame: it is
+ * the first with another outline, or it borders on a gap.
+ * @param {Frame | undefined} before @param {Frame} frame @param {Frame} next
+ */
+function isTurn(before, frame, next) {
+  if (next.time - frame.time > next.span + GAP) return true;
+  if (!before) return false;
+  if (frame.time - before.time > frame.span + GAP) return true;
+  return outline(before.state) !== outline(frame.state);
 }
 
 /** Thins out old frames as the server does, so that memory is bounded. @param {Frame[]} frames */
@@ -112,7 +140,8 @@ function rolledUp(frames) {
   const kept = [];
   for (const f of frames.filter((one) => end - one.time <= HOUR)) {
     const last = kept.at(-1);
-    if (!last || end - f.time < FINE + ROLL_UP || slot(last) !== slot(f)) {
+    const isFine = end - f.time < FINE + ROLL_UP;
+    if (!last || isFine || slot(last) !== slot(f) || isTurn(kept.at(-2), last, f)) {
       kept.push(f);
       continue;
     }

@@ -2,7 +2,7 @@
 
 import { Plot, Spans, between, share, stretches } from "../lib/axis.js";
 import { isOfElections, mark, sentence } from "../lib/events.js";
-import { clock, count, timeWidth } from "../lib/format.js";
+import { clock, count, number, timeWidth } from "../lib/format.js";
 import { html, useMemo } from "../lib/html.js";
 import { axisOf, eventsOf, timeAfter } from "../lib/moment.js";
 import { Empty, Panel } from "../lib/parts.js";
@@ -70,7 +70,7 @@ export default function Elections({ moment }) {
   /** @type {import("../lib/table.js").Column[]} */
   const columns = [
     { title: "Time", width: timeWidth(found[0]?.time_ms), cell: (e) => clock(e.time_ms) },
-    { title: "Term", width: "3rem", from: 480, align: "end", cell: (e) => e.term },
+    { title: "Term", width: "3rem", from: 480, align: "end", cell: (e) => number(e.term) },
     {
       title: "Event",
       width: "10rem",

@@ -3,7 +3,8 @@
 import { Spans } from "../lib/axis.js";
 import { Chart } from "../lib/chart.js";
 import { mark, sentence } from "../lib/events.js";
-import { clock, duration, micros, number, short } from "../lib/format.js";
+import { difference, highest, isKnown } from "../lib/figures.js";
+import { UNKNOWN, clock, duration, micros, number, short } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { whole } from "../lib/ids.js";
 import { axisOf, eventsOf, isGap, timeAfter } from "../lib/moment.js";
@@ -15,6 +16,7 @@ import { Backups } from "./overview/backups.js";
 import { Limits } from "./overview/limits.js";
 import { Quotas } from "./overview/quotas.js";
 
+/** @typedef {import("../lib/figures.js").Figure} Figure */
 /** @typedef {import("../lib/tape.js").Frame} Frame */
 /** @typedef {import("../lib/moment.js").Moment} Moment */
 
@@ -76,16 +78,16 @@ function Numbers({ moment: { index, time: now, server: own, members } }) {
   const frames = last.filter((f) => now - f.time < 11000);
   const seconds = frames.reduce((sum, f) => sum + f.span, 0) / 1000;
   const [all, failed] = [total(frames, "count"), total(frames, "failed")];
-  const slowest = Math.max(0, ...frames.flatMap((f) => f.operations.map((o) => o.p99_us ?? 0)));
+  const slowest = highest(frames.flatMap((f) => f.operations.map((o) => o.p99_us)));
   const { keys, locks, lock_waiters: waiting } = server.machine ?? {};
   const percentage = failed ? `✕ ${Number(((failed / all) * 100).toPrecision(2))} %` : "0 %";
   return html`
     <div class=${`panel numbers ${failed ? "failing" : ""}`}>
       <${Facts}
         of=${[
-          ["Failed, 10 s", seconds ? percentage : "–"],
-          ["Requests/s", seconds ? short(all / seconds) : "–"],
-          ["Worst p99", micros(slowest || null)],
+          ["Failed, 10 s", seconds ? percentage : UNKNOWN],
+          ["Requests/s", short(seconds ? all / seconds : null)],
+          ["Worst p99", micros(slowest)],
           ["Keys", number(keys)],
           ["Sessions", number(server.sessions)],
           ["Locks, waits", `${number(locks)} · ${number(waiting)}`],
@@ -95,12 +97,13 @@ function Numbers({ moment: { index, time: now, server: own, members } }) {
   `;
 }
 
-/** @param {{member: any, moment: Moment}} props */
+/** @param {{member: import("../lib/figures.js").Member, moment: Moment}} props */
 function Card({ member: m, moment }) {
+  const page = href("members", { member: String(m.id) });
   return html`
     <article class=${`card ${m.leads ? "leads" : ""}`} aria-label=${`Server ${m.id}`}>
       <header>
-        <h2><a class="plain" href=${href("members", { member: m.id })}>Server ${m.id}</a></h2>
+        <h2><a class="plain" href=${page}>Server ${m.id}</a></h2>
         <${Role} member=${m} />
         <span class="spring"></span>
         <${Status} member=${m} fresh=${moment.fresh} />
@@ -111,25 +114,25 @@ function Card({ member: m, moment }) {
 }
 
 /** @typedef {{count: number, failed: number, p99_us: number | null}} Requests */
-/** @typedef {(frame: Frame, requests: Requests[]) => number | undefined} Figure */
+/** @typedef {(frame: Frame, requests: Requests[]) => Figure} Measure */
 
-/** @param {"count" | "failed"} name @returns {Figure} */
+/** @param {"count" | "failed"} name @returns {Measure} */
 const rate = (name) => (frame, operations) =>
   (total([{ ...frame, operations }], name) * 1000) / frame.span;
 
-/** @type {Figure} */
-const latency = (_, all) => Math.max(0, ...all.map((o) => o.p99_us ?? 0)) || undefined;
+/** @type {Measure} */
+const latency = (_, all) => highest(all.map((o) => o.p99_us));
 
 /** Returns the entries committed a second. @param {Frame} frame @param {number} index */
 function commits(frame, index) {
   const before = tape.frames[index - 1];
-  if (!before || isGap(before, frame)) return undefined;
+  if (!before || isGap(before, frame)) return null;
+  // A server that has not caught up knows no index yet, and the whole log would count as new.
   const [from, to] = [before, frame].map(({ state }) =>
-    Math.max(...Object.values(state.servers).map((s) => s.commit_index ?? 0)),
+    highest(Object.values(state.servers).map((s) => (s.machine ? s.commit_index : null))),
   );
-  // A server that has just joined knows no index yet, and the whole log would count as new.
-  if (!from) return undefined;
-  return (Math.max(0, to - from) * 1000) / (frame.time - before.time);
+  const entries = difference(to, from);
+  return isKnown(entries) ? (Math.max(0, entries) * 1000) / (frame.time - before.time) : null;
 }
 
 /** @param {{moment: Moment}} props */
@@ -137,7 +140,7 @@ function Charts({ moment }) {
   const { from, to } = axisOf(moment);
   const frames = tape.frames.slice(indexAt(from), indexAt(to) + 1);
   /** @param {[string, number][]} groups @param {typeof kindOf} groupOf */
-  const by = (groups, groupOf) => (/** @type {Figure} */ figure) => {
+  const by = (groups, groupOf) => (/** @type {Measure} */ figure) => {
     const used = new Set(frames.flatMap((f) => f.operations.map(groupOf)));
     return groups.filter(([name]) => used.has(name)).map(([name, color]) => {
       /** @param {Frame} f */
@@ -146,7 +149,7 @@ function Charts({ moment }) {
     });
   };
   const [byKind, byProtocol] = [by(KINDS, kindOf), by(PROTOCOLS, (o) => o.protocol ?? "HTTP")];
-  /** @param {(state: any, id: number) => number} of */
+  /** @param {(state: any, id: number) => Figure} of */
   const byMember = (of) =>
     moment.members.filter((m) => m.type !== "reserve").slice(0, 9).map(({ id }, i) => {
       const color = KINDS[i][1];

@@ -2,15 +2,18 @@
 
 import { get } from "../../lib/api.js";
 import { Chart } from "../../lib/chart.js";
+import { isKnown } from "../../lib/figures.js";
 import { bytes, number, visible } from "../../lib/format.js";
 import { useAsked } from "../../lib/asked.js";
 import { html } from "../../lib/html.js";
+import { reportOf } from "../../lib/moment.js";
 import { Bar, Facts, Panel, Trouble } from "../../lib/parts.js";
 import { here, route } from "../../lib/route.js";
 import { Table } from "../../lib/table.js";
 
-/** @typedef {{used: number, limit?: number | null}} Amount */
-/** @typedef {Amount & {name: string, show: (n: number) => string}} Row */
+/** @typedef {import("../../lib/figures.js").Figure} Figure */
+/** @typedef {{used: Figure, limit?: Figure}} Amount */
+/** @typedef {Amount & {name: string, show: (n: Figure) => string}} Row */
 /**
  * @typedef {object} Usage
  * @property {Amount} sessions
@@ -19,12 +22,15 @@ import { Table } from "../../lib/table.js";
  */
 
 /** @param {Amount} amount */
-const share = ({ used, limit }) => (limit === 0 ? 1 : used / (limit ?? Infinity));
+function share({ used, limit }) {
+  if (limit === 0) return 1;
+  return isKnown(used) && isKnown(limit) ? used / limit : 0;
+}
 
 /** @param {Amount & Pick<Row, "show">} row */
 function usage(row) {
   const { used, limit, show } = row;
-  if (typeof limit !== "number")
+  if (!isKnown(limit))
     return html`<span class="bar-label">${show(used)}, no limit</span>`;
   return html`<${Bar} share=${share(row)} label=${`${show(used)} of ${show(limit)}`} />`;
 }
@@ -62,7 +68,7 @@ function Details() {
 /** @param {{moment: import("../../lib/moment.js").Moment, title: string, name: string}} props */
 function Size({ moment, title, name }) {
   /** @type {(field: string) => import("../../lib/chart.js").Line["of"]} */
-  const figure = (field) => ({ state: { servers, source } }) => servers[source]?.machine?.[field];
+  const figure = (field) => ({ state }) => reportOf(state, state.source).machine?.[field];
   const lines = [
     { name: "used", color: 1, of: figure(`${name}_bytes`) },
     { name: "quota", color: 6, of: figure(`${name}_quota_bytes`) },
