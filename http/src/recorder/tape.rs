@@ -1,5 +1,5 @@
 //! The records of the last hour: one a second for ten minutes, and one for ten seconds before.
-//! A roll-up ends early wherever the leader changes, a member comes or goes, or records are missing.
+//! A roll-up ends early where the leader changes, a member comes or goes, or records are missing.
 //!
 //! Invariant: times rise strictly. The first frame has a whole state, and each other one a patch
 //! for the state before. Records are kept as text, which takes a tenth of the memory of values.
