@@ -298,6 +298,8 @@ mod tests {
             }
             let frames = tape.frames(0, 1000).frames;
             assert!(frames.iter().any(|frame| frame.span_ms == ROLL_UP), "seed {seed}");
+            // The timeline begins at the end of the first roll-up.
+            recorded.retain(|&(_, time_ms, _)| time_ms >= frames[0].time_ms);
             let mut frames = frames.into_iter().peekable();
             let mut shown = Frame::default();
             for (previous_ms, time_ms, state) in recorded {
