@@ -5,7 +5,7 @@ import { Problem, ask } from "./api.js";
 import { glimpse } from "./auth.js";
 import { isUnsaved, mustStay } from "./draft.js";
 import { age, changed, isFresh, live } from "./live.js";
-import { PROBE, living, move } from "./peers.js";
+import { PROBE, living, move, unprobed } from "./peers.js";
 import { caller, mayCluster } from "./rights.js";
 import { route } from "./route.js";
 import { join } from "./share.js";
@@ -27,6 +27,10 @@ const POLL = 5000;
 const SLEEP = 30000;
 /** Time between attempts to reach a server that does not answer. */
 const RETRY = 700;
+/** Number of such attempts before the page goes to a member that it cannot probe. */
+const LAST_RESORT = 4;
+/** Interval at which a page that is paused or asleep reads who the members are. */
+const MEMBERS = 5000;
 
 /** @type {import("./stream.js").Stream | null} The stream of this tab, if it leads. */
 let stream = null;
@@ -111,7 +115,7 @@ function listen(hear, over) {
 function adopt(state) {
   const cluster = state.cluster.cluster_id ?? live.cluster;
   if (live.cluster && live.cluster !== cluster) clear();
-  Object.assign(live, { state, cluster });
+  Object.assign(live, { state, cluster, newerCluster: null });
 }
 
 /** @param {any} snapshot */
@@ -174,7 +178,7 @@ async function lost(url = null) {
     token.base = token.base ? "" : last;
     if (live.phase === "polling") live.phase = "lost";
     changed();
-    const to = await other;
+    const to = (await other) ?? (tries >= LAST_RESORT ? unprobed() : null);
     if (mine !== life || (to && move(to, connect))) return;
     await new Promise((done) => setTimeout(done, RETRY));
   }
@@ -220,10 +224,40 @@ export function pause(paused) {
     stop();
     live.phase = "paused";
   } else {
-    live.phase = "connecting";
-    connect();
+    wake();
   }
   changed();
+}
+
+/** Stops listening after a while if the page is hidden. */
+function sleepIfHidden() {
+  clearTimeout(sleeping);
+  if (!document.hidden) return;
+  sleeping = setTimeout(() => {
+    if (live.phase === "paused" || live.phase === "replay") return;
+    stop();
+    live.phase = "asleep";
+  }, SLEEP);
+}
+
+function wake() {
+  live.phase = "connecting";
+  connect();
+  sleepIfHidden();
+}
+
+/**
+ * Follows the members while the page does not listen, because its server may be gone when it wants
+ * to go on. A page that is asleep wakes up for a change, so that it can reload itself or move.
+ */
+async function followMembers() {
+  if (!["paused", "asleep"].includes(live.phase) || !live.state || !mayCluster("read")) return;
+  const mine = life;
+  const answer = await ask({ path: "/v1/dashboard" }, { patience: POLL }).catch(() => null);
+  if (mine !== life) return;
+  const cluster = answer?.json?.state.cluster;
+  if (live.phase === "paused") live.newerCluster = cluster ?? live.newerCluster;
+  else if (cluster?.configuration_index !== live.state.cluster.configuration_index) wake();
 }
 
 /** Checks whether the stream is silent. */
@@ -276,18 +310,11 @@ export function start() {
   };
   setInterval(watch, LOOK);
   setInterval(() => isFresh() || changed(), 1000);
+  setInterval(followMembers, MEMBERS);
+  sleepIfHidden();
   document.addEventListener("visibilitychange", () => {
-    clearTimeout(sleeping);
-    if (document.hidden) {
-      sleeping = setTimeout(() => {
-        if (live.phase === "paused" || live.phase === "replay") return;
-        stop();
-        live.phase = "asleep";
-      }, SLEEP);
-    } else if (live.phase === "asleep") {
-      live.phase = "connecting";
-      connect();
-    }
+    if (!document.hidden && live.phase === "asleep") wake();
+    else sleepIfHidden();
   });
   // Another tab takes over at once when this page is hidden. A page that the browser restores from
   // its cache connects again.

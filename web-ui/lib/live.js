@@ -10,6 +10,8 @@ export const live = {
   phase: "connecting",
   /** @type {any} server, cluster and checks, as of `heard` */
   state: null,
+  /** @type {any} The cluster, if it was read after `state`, as it is while the page is paused. */
+  newerCluster: null,
   /** @type {Record<number, boolean>} Whether each member answers `/livez`, without a quorum. */
   probes: {},
   /** Time when data was last received, by performance.now(). */

@@ -18,13 +18,22 @@ const ALLOWED = allowedIn(globalThis.document?.head.innerHTML ?? "") ?? [];
 export const mayAsk = ({ url }, allowed = ALLOWED) => allowed.includes(url.slice(0, -1));
 const askable = () => others().filter((other) => mayAsk(other));
 
+const knownCluster = () => live.newerCluster ?? live.state?.cluster;
+
+/** Behind a tunnel or a proxy, the members' addresses may lead to strangers, or nowhere. */
+function isAtMember() {
+  const clusters = [live.state.cluster, knownCluster()];
+  return clusters.flatMap((it) => it.members).some((m) => m.http === location.host);
+}
+
 /**
  * Returns the pages of the other members, the leader's first.
- * @returns {{id: number, url: string}[]}
+ * @returns {{id: number, url: string, isAvailable: boolean}[]}
  */
 export function others() {
-  const { cluster, server } = live.state || {};
-  if (!cluster || ROOT) return [];
+  if (!live.state || ROOT) return [];
+  const { server } = live.state;
+  const cluster = knownCluster();
   // Behind a proxy that ends TLS, the members do not speak it. The proxy has another port.
   const port = `:${location.port || 443}`;
   const direct = cluster.members.some((/** @type {any} */ m) => m.http?.endsWith(port));
@@ -35,7 +44,11 @@ export function others() {
       Number(b.id === cluster.leader) - Number(a.id === cluster.leader),
   );
   const { protocol } = location;
-  return members.map((/** @type {any} */ m) => ({ id: m.id, url: `${protocol}//${m.http}/` }));
+  return members.map((/** @type {any} */ m) => ({
+    id: m.id,
+    url: `${protocol}//${m.http}/`,
+    isAvailable: m.status === "available",
+  }));
 }
 
 /**
@@ -62,6 +75,16 @@ export function living() {
   return Promise.any(askable().map(({ url }) => probe(url))).catch(() => null);
 }
 
+/**
+ * Returns the page of a member that is newer than this page and was last known to be available.
+ * The security policy forbids a probe, but not a visit. A token would not go along, so its user
+ * decides.
+ */
+export function unprobed() {
+  const found = others().find((other) => other.isAvailable && !mayAsk(other));
+  return found && isOpen() && isAtMember() && navigator.onLine ? found.url : null;
+}
+
 /** Asks each other member whether it is alive. */
 export async function probeAll() {
   const asked = askable().map(async ({ id, url }) => [id, await probe(url).catch(() => "")]);
@@ -74,11 +97,10 @@ export async function probeAll() {
  * @param {string} url @param {() => void} reconnect @returns {boolean} true if it goes on there
  */
 export function move(url, reconnect) {
-  const { server, cluster } = live.state;
+  const { server } = live.state;
   if (!isOpen()) {
-    // The token must stay in this tab, so the page stays and sends its requests elsewhere. Behind
-    // a tunnel or a proxy, the members' addresses may lead to strangers.
-    if (!cluster.members.some((/** @type {any} */ m) => m.http === location.host)) return false;
+    // The token must stay in this tab, so the page stays and sends its requests elsewhere.
+    if (!isAtMember()) return false;
     token.base = new URL(url).origin;
     live.movedFrom = String(server.id);
     reconnect();
