@@ -90,6 +90,17 @@ export function change(changes, quiet) {
   step(here(changes), quiet || Object.keys(changes).every((name) => QUIET.includes(name)));
 }
 
+/**
+ * Notes in the address how far a view has got, for a reload or a failover. Nothing is redrawn.
+ * @param {Record<string, string>} changes
+ */
+export function remember(changes) {
+  // A new address may be waiting for its event.
+  if (current !== location.hash || here(changes) === current) return;
+  history.replaceState(null, "", here(changes));
+  current = location.hash;
+}
+
 /** Shows another page instead of the current one, which does not exist. @param {string} page */
 export function instead(page) {
   step(href(page), true);

@@ -59,6 +59,12 @@ export function gapRow(id, text) {
 /** @type {Tail} */
 export const EMPTY = { rows: [], after: null, isBusy: false };
 
+/** Returns the index after which another page finds the same rows. @param {Tail} tail */
+export function startOf({ rows, after }) {
+  const first = rows.find((row) => row.index);
+  return first ? Number(first.index) - 1 : after;
+}
+
 /** @param {Tail} tail @param {Row[]} rows @param {number | null} after @returns {Tail} */
 function extended(tail, rows, after) {
   const isBusy = rows.length > 0;
@@ -95,17 +101,33 @@ export async function followKeys(prefix, tail, signal) {
 }
 
 /**
+ * Returns a gap for the entries of a range, unless it is empty.
+ * @param {number} after @param {number} last @param {string} reason
+ */
+function skipped(after, last, reason) {
+  if (last <= after) return [];
+  const which = last === after + 1 ? `entry ${last} is` : `entries ${after + 1} to ${last} are`;
+  return [gapRow(String(after), `${which} left out: ${reason}`)];
+}
+
+/**
  * Adds the committed entries of this server's log. If they come too fast, some are skipped.
  * @param {Tail} tail @param {AbortSignal} signal
  */
 export async function followLog(tail, signal) {
   const last = live.state.server.commit_index;
-  const seen = tail.after ?? Math.max(0, last - 50);
+  // An address may have the index of another cluster, which this one would not reach.
+  const isAhead = tail.rows.length === 0 && (tail.after ?? 0) > last;
+  const seen = tail.after === null || isAhead ? Math.max(0, last - 50) : tail.after;
   const after = last - seen > 1000 ? last - 200 : seen;
-  const text = `entries ${seen + 1} to ${after} came too fast and are left out`;
   const page = await get(`/v1/log/entries?from=${after + 1}&limit=200`, signal);
   // Another leader may replace the others.
   const entries = page.entries.filter((/** @type {any} */ entry) => entry.index <= last);
-  const rows = [...(after > seen ? [gapRow(String(seen), text)] : []), ...entries.map(entryRow)];
+  const rows = skipped(seen, after, "too many to follow");
+  const absent = `not in the log of server ${live.state.server.id}`;
+  for (const [at, entry] of entries.entries()) {
+    const previous = entries[at - 1]?.index ?? after;
+    rows.push(...skipped(previous, entry.index - 1, absent), entryRow(entry));
+  }
   return extended(tail, rows, entries.at(-1)?.index ?? after);
 }

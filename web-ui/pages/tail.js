@@ -5,16 +5,16 @@ import { useAsked } from "../lib/asked.js";
 import { stretches } from "../lib/axis.js";
 import { dated } from "../lib/dating.js";
 import { clock, count, duration, number, timeWidth, visible } from "../lib/format.js";
-import { html, useEffect, useMemo, useRef, useState } from "../lib/html.js";
+import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "../lib/html.js";
 import { whole } from "../lib/ids.js";
-import { hasKeys } from "../lib/live.js";
+import { hasKeys, live } from "../lib/live.js";
 import { eventsOf } from "../lib/moment.js";
 import { ListedName } from "../lib/names.js";
 import { Choice, Curl, Empty, Filter, Panel, Trouble } from "../lib/parts.js";
 import { forbidden, maySome, mayTail } from "../lib/rights.js";
-import { change, route } from "../lib/route.js";
+import { change, remember, route } from "../lib/route.js";
 import { Table } from "../lib/table.js";
-import { EMPTY, KEPT, feedRow, followKeys, followLog, gapRow } from "../lib/tail.js";
+import { EMPTY, KEPT, feedRow, followKeys, followLog, gapRow, startOf } from "../lib/tail.js";
 import { tape } from "../lib/tape.js";
 
 const textOf = (/** @type {{text: string}} */ { text }) => ({ text, isText: true });
@@ -38,15 +38,17 @@ export default function Tail({ moment }) {
   const [typed, type] = useState("");
   useEffect(() => type(typedOf(prefix)), [prefix]);
   const filter = params.get("filter");
-  const [held, setHeld] = useState(false);
+  const [held, setHeld] = useState(/** @type {typeof EMPTY.rows | null} */ (null));
   const [open, setOpen] = useState(/** @type {any} */ (null));
+  useLayoutEffect(() => {
+    setHeld(null);
+    setOpen(null);
+  }, [source, prefix, live.cluster, moment.past && moment.time]);
   const other = useTail(source, prefix);
-  const about = [tape.events, tape.whole, moment.past && moment.time];
+  const about = [tape.events, tape.whole, live.movedFrom, moment.past && moment.time];
   const feed = useMemo(() => feedRows(moment), about);
   const all = source === "cluster" ? feed : other.rows;
-  const kept = useRef(all);
-  if (!held) kept.current = all;
-  const shown = kept.current.filter(
+  const shown = (held ?? all).filter(
     (/** @type {any} */ r) =>
       !filter ||
       r.what === "gap" ||
@@ -90,10 +92,17 @@ export default function Tail({ moment }) {
     },
   ];
   const example = { method: "PUT", path: `/v1/kv/${prefix}hello`, body: "world" };
-  const newer = Math.max(0, all.length - kept.current.length);
+  const isKnown = all.length > 0 || (source === "cluster" ? tape.whole : other.isKnown);
+  const hasNoLog = source === "log" && moment.server.type === "reserve";
+  const empty = () => {
+    if (all.length > 0 && filter) return "No matches.";
+    if (hasNoLog) return `Server ${moment.server.id} is a reserve member, and gets no entries.`;
+    if (!isKnown) return other.problem ? "Not available." : "Loading…";
+    return html`<${Empty} call=${source !== "cluster" && example}>Nothing yet.<//>`;
+  };
   const hint =
-    `${count(shown.length, "line")}, the last ${KEPT.toLocaleString("en")} are kept` +
-    (held ? `; held, ${newer} new` : "");
+    `${count(isKnown ? shown.length : undefined, "line")}, the last ${number(KEPT)} are kept` +
+    (held ? `; held, ${newSince(held, all)} new` : "");
   return html`
     <h1>Events</h1>
     <${Panel}
@@ -101,7 +110,7 @@ export default function Tail({ moment }) {
       hint=${hint}
       class="grow"
       actions=${html`
-        <button type="button" aria-pressed=${held} onClick=${() => setHeld(!held)}>
+        <button type="button" aria-pressed=${!!held} onClick=${() => setHeld(held ? null : all)}>
           ${held ? "Follow" : "Stop following"}
         </button>
         <${Curl} call=${calls[/** @type {"log"} */ (source)]} />
@@ -111,14 +120,14 @@ export default function Tail({ moment }) {
         class="bar-form"
         onSubmit=${(/** @type {Event} */ e) => {
           e.preventDefault();
-          change({ prefix: typed === typedOf(prefix) ? prefix : fromTyped(typed) });
+          if (typed !== typedOf(prefix)) change({ prefix: fromTyped(typed), after: null });
         }}
       >
         <${Choice}
           label="Source"
           value=${source}
           options=${sources}
-          onChange=${(/** @type {string} */ v) => change({ source: v })}
+          onChange=${(/** @type {string} */ v) => change({ source: v, after: null })}
         />
         ${source === "keys" && html`
           <label class="field">
@@ -144,7 +153,7 @@ export default function Tail({ moment }) {
         onOpen=${setOpen}
         selected=${open?.id ?? null}
         height=${28}
-        empty=${html`<${Empty} call=${source !== "cluster" && example}>Nothing yet.<//>`}
+        empty=${empty()}
       />
       ${open && html`
         <pre class="entry" tabindex="0" role="region" aria-label="The event">
@@ -153,6 +162,16 @@ export default function Tail({ moment }) {
       `}
     </${Panel}>
   `;
+}
+
+/**
+ * Counts the rows that have come since some were held.
+ * @param {typeof EMPTY.rows} held @param {typeof EMPTY.rows} all
+ */
+function newSince(held, all) {
+  const ids = new Set(held.map((row) => row.id));
+  const added = all.filter((row) => !ids.has(row.id)).length;
+  return added >= KEPT ? `at least ${number(added)}` : number(added);
 }
 
 /**
@@ -165,13 +184,18 @@ function feedRows(moment) {
     ...gapRow(String(from), `nothing was recorded for ${duration(to - from)}`),
     time: from,
   }));
+  const { id } = moment.server;
+  if (live.movedFrom && live.movedFrom !== String(id)) {
+    const text = `server ${live.movedFrom} may have recorded events that server ${id} lacks`;
+    rows.push({ ...gapRow("moved", text), time: 0 });
+  }
   return [...eventsOf(moment).map(feedRow), ...rows].sort((a, b) => (a.time ?? 0) - (b.time ?? 0));
 }
 
 /** @param {string} source @param {string} prefix */
 function useTail(source, prefix) {
   /** @param {AbortSignal} signal @param {typeof EMPTY} [tail] */
-  const load = async (signal, tail = EMPTY) => {
+  const load = async (signal, tail = { ...EMPTY, after: startInAddress() }) => {
     if (source !== "keys") return source === "log" ? followLog(tail, signal) : EMPTY;
     if (!maySome("read", "keys", prefix)) throw forbidden("read keys with this prefix");
     return followKeys(prefix, tail, signal);
@@ -179,5 +203,15 @@ function useTail(source, prefix) {
   const every = useRef(0);
   const { data = EMPTY, problem } = useAsked(load, [source, prefix], { every: every.current });
   every.current = data.isBusy ? 0 : 1000;
-  return { rows: data.rows, problem };
+  // A failover or a reload makes a new page, which reads the same rows again.
+  const start = startOf(data);
+  useLayoutEffect(() => {
+    if (start !== null) remember({ after: String(start) });
+  });
+  return { rows: data.rows, problem, isKnown: data !== EMPTY && !problem };
+}
+
+function startInAddress() {
+  const text = route().params.get("after") ?? "";
+  return /^\d{1,15}$/.test(text) ? Number(text) : null;
 }
