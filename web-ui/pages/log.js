@@ -18,11 +18,11 @@ import { Contents, Ruler, STATES, cursors, inNumbers, whyKept } from "./log/segm
 function compaction(kind) {
   const text = {
     minor:
-      "The segments with the most reclaimable space are rewritten without their released " +
-      "entries, in the background; indexes stay.",
+      "Full segments that the snapshot covers lose their released entries, if that frees " +
+      "enough space. Tombstones stay. No key changes, and no entry gets another index.",
     major:
-      "Everything at or below the snapshot is rewritten, tombstones too, in the background; " +
-      "indexes stay.",
+      "Full segments that the snapshot covers lose their released entries, and the tombstones " +
+      "that no member needs. No key changes, and no entry gets another index.",
   };
   const call = {
     method: "POST",
@@ -46,8 +46,8 @@ const PLANS = {
     verb: "Take snapshot",
     call: { method: "POST", path: "/v1/snapshots?timeout=15m" },
     text:
-      "The state as it is now is written to this server's disk, in the background; " +
-      "compaction may then drop what it covers.",
+      "The server writes its present state to its disk. Compaction may then drop the entries " +
+      "that the snapshot covers.",
     done: (/** @type {any} */ json) => `A snapshot of entry ${number(json.index)} is durable.`,
   },
 };
@@ -59,6 +59,7 @@ export default function Log({ moment, say }) {
   const { params } = route();
   const from = Number(params.get("from"));
   const plan = !past && PLANS[params.get("do") || ""];
+  const isStateless = plan === PLANS.snapshot && server.type === "reserve";
   const log = { ...server.log, segments };
   const marks = cursors(server, log);
   const at = segments.find((s) => from >= s.first_index && from <= s.last_index);
@@ -119,6 +120,7 @@ export default function Log({ moment, say }) {
     ${plan?.verb && html`
       <${Confirm}
         ...${plan}
+        refused=${isStateless && `Server ${server.id} is a reserve member, and keeps no state.`}
         send=${(/** @type {any} */ write) => write(plan.call, { patience: 16 * 60000 })}
         onClose=${() => change({ do: null })}
         onDone=${(/** @type {any} */ answer) => say(plan.done(answer.json))}

@@ -4,6 +4,7 @@ import { get, named } from "../lib/api.js";
 import { bytes, number, short, visible } from "../lib/format.js";
 import { useAsked } from "../lib/asked.js";
 import { html } from "../lib/html.js";
+import { live } from "../lib/live.js";
 import { ListedName } from "../lib/names.js";
 import { Curl, Panel, Trouble } from "../lib/parts.js";
 import { isOpen, mayAll } from "../lib/rights.js";
@@ -34,10 +35,10 @@ const nameOf = (/** @type {any} */ r) => named({ ...r, name: r.name || "(all key
  * @param {any[] | undefined} props.rows
  * @param {Column[]} [props.figures]
  * @param {string} [props.param] the parameter of the Keys or Locks page that takes a name
- * @param {string} [props.empty]
+ * @param {string} props.empty
  * @param {boolean} props.failed true if the rows cannot be read
  */
-function List({ title, of, rows, figures = RATES, param, empty = "No requests.", failed }) {
+function List({ title, of, rows, figures = RATES, param, empty, failed }) {
   const cell = (/** @type {any} */ r) =>
     html`<${ListedName} row=${r} rows=${rows} name=${nameOf} />`;
   const page = param === "lock" ? "locks" : "keys";
@@ -56,13 +57,22 @@ function List({ title, of, rows, figures = RATES, param, empty = "No requests.",
 }
 
 export default function Top() {
-  const { data, problem } = useAsked(() => get(TRAFFIC), [], { every: 2000 });
+  const { data: last, problem } = useAsked(() => get(TRAFFIC), [], { every: 2000 });
+  // The rates from before a failure are not those of the last ten seconds.
+  const data = problem ? undefined : last;
+  const { id, type } = live.state.server;
+  const isReserve = type === "reserve";
   // A server reads all keys for this.
-  const sizes = useAsked(() => get(SIZES), [], { every: 30000, quiet: true });
+  const readSizes = async () => (isReserve ? { prefixes: [] } : get(SIZES));
+  const sizes = useAsked(readSizes, [isReserve], { every: 30000, quiet: true });
+  const noSizes = isReserve
+    ? `Server ${id} is a reserve member, and keeps no keys.`
+    : "No key has a slash.";
   const failed = Boolean(problem);
+  const empty = data?.missing.length ? "No requests at the servers that answer." : "No requests.";
   /** @param {string} list @param {string} of @param {object} [more] */
   const busiest = (list, of, more) => html`
-    <${List} title=${`Busiest ${list}`} rows=${data?.[list]} ...${{ of, failed, ...more }} />
+    <${List} title="Busiest ${list}" rows=${data?.[list]} ...${{ of, failed, empty, ...more }} />
   `;
   return html`
     <div class="page-head">
@@ -86,11 +96,11 @@ export default function Top() {
       <${List}
         title="Largest prefixes"
         of="Prefix"
-        rows=${sizes.data?.prefixes}
+        rows=${sizes.problem ? undefined : sizes.data?.prefixes}
         failed=${sizes.problem}
         figures=${AMOUNTS}
         param="prefix"
-        empty="No key has a slash."
+        empty=${noSizes}
       />
     </div>
   `;

@@ -10,9 +10,9 @@ import {
   utf8,
   valueOf,
 } from "../../lib/api.js";
-import { micros, number, bytes as size, visible } from "../../lib/format.js";
+import { count, micros, number, bytes as size, visible } from "../../lib/format.js";
 import { dump } from "../../lib/hex.js";
-import { html, useEffect, useState } from "../../lib/html.js";
+import { html, useEffect, useRef, useState } from "../../lib/html.js";
 import { live } from "../../lib/live.js";
 import { Badge, Curl, Facts, Panel } from "../../lib/parts.js";
 import { forbidden, may } from "../../lib/rights.js";
@@ -34,20 +34,24 @@ export function Reads() {
   const [again, setAgain] = useState(false);
   const readable = may("read", "keys", id);
   const refused = typed !== "" && !may("read", "keys", fromTyped(typed));
+  const shownId = useRef(id);
+  shownId.current = id;
   const look = async () => {
     if (!id) return;
     // One after another, because parallel reads would delay each other.
     for (const kind of KINDS) {
       const call = { path: `/v1/kv?key=${id}&meta&consistency=${kind}` };
       const got = readable ? await ask(call).catch((e) => e) : forbidden("read this key");
+      if (shownId.current !== id) return;
       // A read that got no service is null. One that was refused has no latency to show.
-      const ms = !(got instanceof Problem) ? got.ms : got.status && got.status < 500 ? 0 : null;
+      const isRefused = got instanceof Problem && got.status > 0 && got.status < 500;
+      const latencies = isRefused ? [] : [got.ms ?? null];
       setFound((f) => ({
         ...f,
         [kind]: {
           call,
           got,
-          history: [...(f[kind]?.history || []), ms].slice(-40),
+          history: [...(f[kind]?.history || []), ...latencies].slice(-40),
         },
       }));
     }
@@ -120,7 +124,7 @@ function One({ kind, found, first }) {
       hint=${ABOUT[kind]}
       actions=${call && html`<${Curl} call=${call} />`}
     >
-      ${!got ? html`<p class="empty">Not yet asked.</p>` : failed ? html`
+      ${!got ? html`<p class="empty">No answer yet.</p>` : failed ? html`
         <p class=${got.code === "key_not_found" ? "empty" : "trouble"} role="status">
           ${got.code === "key_not_found" ? "There is no such key." : got.sentence}
         </p>
@@ -152,25 +156,28 @@ function visibleLines(text) {
 /** @param {{values: (number | null)[]}} props */
 function Spark({ values }) {
   if (values.length < 2) return null;
-  const most = Math.max(1, ...values.map((v) => v || 0));
+  const served = values.filter((v) => v !== null);
+  const most = Math.max(0.1, ...served);
   const step = 200 / (values.length - 1);
-  const points = values.map((v, i) => `${i * step},${38 - ((v ?? 0) / most) * 34}`);
+  const points = values.flatMap((v, i) => (v === null ? [] : [i * step, 38 - (v / most) * 34]));
+  const failed = values.length - served.length;
+  const summary =
+    `at most ${most.toFixed(1)} ms in ${count(served.length, "read")}` +
+    (failed ? `; ${failed} failed` : "");
   return html`
     <figure class="spark">
       <svg
         viewBox="0 0 200 40"
         preserveAspectRatio="none"
         role="img"
-        aria-label=${`Latency of the last ${values.length} reads, at most ${most.toFixed(1)} ms`}
+        aria-label=${`Latency: ${summary}`}
       >
         ${values.map((v, i) => v === null && html`
           <rect class="shade outage" x=${(i - 0.5) * step} width=${step} height="40" />
         `)}
         <polyline points=${points.join(" ")} />
       </svg>
-      <figcaption>
-        at most ${most.toFixed(1)} ms in ${values.length} reads
-      </figcaption>
+      <figcaption>${summary}</figcaption>
     </figure>
   `;
 }

@@ -4,6 +4,7 @@ import { get, typedOf } from "../../lib/api.js";
 import { clock, micros, timeWidth, visible } from "../../lib/format.js";
 import { useAsked } from "../../lib/asked.js";
 import { html } from "../../lib/html.js";
+import { live } from "../../lib/live.js";
 import { Curl, Facts, Filter, Panel, Trouble } from "../../lib/parts.js";
 import { here, route } from "../../lib/route.js";
 import { contains } from "../../lib/scan.js";
@@ -51,7 +52,8 @@ export function Requests({ title, refused }) {
     { title: "Latency", width: "4rem", align: "end", cell: (r) => micros(r.took_us) },
   ];
   const what = refused ? "get 401 or 403" : "take 100 ms, or get 429 or 5xx,";
-  const none = all.length ? "No matches." : `None. Requests that ${what} would be here.`;
+  const since = `None since server ${live.state.server.id} started.`;
+  const none = all.length ? "No matches." : `${since} Requests that ${what} would be here.`;
   return html`
     <${Panel}
       title=${title}

@@ -26,7 +26,10 @@ export function Write() {
   const { busy, problem, run } = useAction();
   const trace = async () => {
     // An idempotency key would be a part of what is measured.
-    const answer = await ask(call());
+    const answer = await ask(call()).catch((e) => {
+      setFound({});
+      throw e;
+    });
     const { server, cluster } = live.state;
     const voters = cluster.members.flatMap((/** @type {any} */ m) =>
       m.type === "active" ? m.id : [],

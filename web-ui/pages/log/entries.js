@@ -35,6 +35,7 @@ export function Entries({ from, segment, until }) {
   const newer = state.ended
     ? Math.min(last, until, live.state.server.log.last_index) - state.next + 1
     : 0;
+  const unread = problem ? "Not available." : "Loading…";
   const columns = [
     {
       title: "Index",
@@ -95,7 +96,7 @@ export function Entries({ from, segment, until }) {
         onEnd=${state.ended ? undefined : more}
         link=${(/** @type {any} */ e) => here({ entry: e.index })}
         selected=${open ? String(open.index) : null}
-        empty=${state.ended ? html`<${Empty}>No entry is left here.</${Empty}>` : "Loading…"}
+        empty=${state.ended ? html`<${Empty}>No entry is left here.</${Empty}>` : unread}
       />
       ${newer > 0 && html`
         <p class="note row" role="status">

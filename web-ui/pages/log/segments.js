@@ -39,21 +39,28 @@ function through(s, index) {
 
 /** Returns the named positions in the log. @param {any} server @param {any} log */
 export function cursors(server, log) {
+  // A server learns the indexes of the cluster from its leader, and starts with older ones or 0.
+  const isCurrent = Boolean(server.machine);
   const all = [
     ["snapshot", server.snapshot?.index, "through here the state is in a durable snapshot"],
-    ["global", server.global_index, "durable on every available member"],
-    ["applied", server.applied_index, "what queries here see"],
-    ["commit", server.commit_index, "durable on a majority"],
+    ["global", server.global_index || null, "durable on every available member"],
+    ["applied", server.applied_index || null, "what queries here see"],
+    ["commit", isCurrent ? server.commit_index : null, "durable on a majority"],
     ["durable", Math.max(log.durable_index, server.log.durable_index), "on this server's disk"],
     ["last", Math.max(log.last_index, server.log.last_index), "the end of the log"],
   ];
   return all
-    .filter(([, index]) => index !== undefined && index !== null)
+    .filter(([name]) => name !== "snapshot" || server.snapshot)
     .map(([name, index, about]) => ({
       name: String(name),
-      index: Number(index),
+      index: typeof index === "number" ? index : null,
       about: String(about),
     }));
+}
+
+/** @param {ReturnType<typeof cursors>} marks */
+function known(marks) {
+  return marks.flatMap(({ name, index }) => (index === null ? [] : [{ name, index }]));
 }
 
 /** @param {any} s */
@@ -66,11 +73,11 @@ export function inNumbers(s) {
   );
 }
 
-/** @param {{segment: any, marks: {name: string, index: number}[]}} props */
+/** @param {{segment: any, marks: ReturnType<typeof cursors>}} props */
 export function Contents({ segment: s, marks }) {
   const p = { ...parts(s), holes: Math.min(s.holes, length(s) - s.live - s.released) };
   const width = (/** @type {number} */ n) => `${(n / length(s)) * 100}%`;
-  const here = marks.filter((m) => m.index >= s.first_index && m.index <= s.last_index);
+  const here = known(marks).filter((m) => m.index >= s.first_index && m.index <= s.last_index);
   const place = (/** @type {number} */ index) => `${through(s, index) * 100}%`;
   const named = here.map((m) => `${m.name} ${m.index}`).join(", ");
   return html`
@@ -103,7 +110,8 @@ export function Ruler({ log, marks, fresh }) {
     segments.reduce((sum, s) => sum + length(s) * through(s, index), 0) +
     // The positions may be newer than the list of segments.
     Math.max(0, index - (segments.at(-1)?.last_index ?? 0));
-  const span = upTo(Math.max(segments.at(-1)?.last_index ?? 1, ...marks.map((m) => m.index))) || 1;
+  const drawn = known(marks);
+  const span = upTo(Math.max(segments.at(-1)?.last_index ?? 1, ...drawn.map((m) => m.index))) || 1;
   const left = (/** @type {number} */ index) => `${(upTo(index) / span) * 100}%`;
   return html`
     <div class=${`ruler ${fresh ? "" : "stale"}`}>
@@ -111,7 +119,7 @@ export function Ruler({ log, marks, fresh }) {
         ${segments.map((s) => html`
           <span key=${s.first_index} style=${{ left: left(s.first_index - 1) }}></span>
         `)}
-        ${marks.map((m) => html`
+        ${drawn.map((m) => html`
           <i
             key=${m.name}
             class=${`cursor ${m.name}`}
@@ -143,6 +151,8 @@ export function whyKept(s, { snapshot, global_index }) {
       : "A restart needs it: there is no snapshot yet.";
   if (s.pinned_by === "needed by a member") return "A member needs it to catch up.";
   if (s.pinned_by === "above the global index")
-    return `A member still needs its deletions: all have only ${number(global_index)}.`;
+    return global_index
+      ? `A member still needs its deletions: all have only ${number(global_index)}.`
+      : "A member may still need its deletions.";
   return s.pinned_by ? "The snapshot refers to values in it." : "Nothing: compaction may drop it.";
 }
