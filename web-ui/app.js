@@ -12,6 +12,7 @@ import { get } from "./lib/api.js";
 import { watchCaller } from "./lib/auth.js";
 import { restart, start } from "./lib/connection.js";
 import { mustStay } from "./lib/draft.js";
+import { keepFocus } from "./lib/focus.js";
 import { time, zone } from "./lib/format.js";
 import { useLive, useMessage } from "./lib/hooks.js";
 import { html, render, useEffect, useLayoutEffect, useReducer, useState } from "./lib/html.js";
@@ -132,6 +133,7 @@ function App() {
 // This restores the address from before a login, so it comes first.
 const login = resumeLogin();
 guard();
+keepFocus();
 document.documentElement.dataset.theme = theme();
 const place = document.getElementById("app");
 /** Number of the caller. A new one gets new components, which hold no data of the one before. */

@@ -3,7 +3,7 @@
 import { Dialog } from "../lib/dialog.js";
 import { html, useLayoutEffect } from "../lib/html.js";
 import { travel } from "../lib/moment.js";
-import { go } from "../lib/route.js";
+import { go, route } from "../lib/route.js";
 import { pages } from "./pages.js";
 import { stepBy, stepToMark } from "./scrubber.js";
 
@@ -16,6 +16,9 @@ const KEYS = [
   ["?", "This list"],
 ];
 
+/** The elements that take letters themselves. */
+const FIELDS = "input:not([type=radio], [type=checkbox]), select, textarea";
+
 /** @param {(dialog: string) => void} open */
 export function useKeyboard(open) {
   useLayoutEffect(() => {
@@ -23,7 +26,7 @@ export function useKeyboard(open) {
     const press = (/** @type {KeyboardEvent} */ e) => {
       const target = /** @type {HTMLElement} */ (e.target);
       const held = (e.ctrlKey || e.metaKey) && !e.getModifierState("AltGraph");
-      const isTaken = held || target.closest("input:not([type=radio]), textarea, dialog");
+      const isTaken = held || target.closest(FIELDS);
       const key = held && e.key === "k" ? "/" : isTaken ? "" : e.key;
       const page = before === "g" && pages().find((p) => p.letter === key);
       before = page ? "" : key;
@@ -39,8 +42,11 @@ export function useKeyboard(open) {
       };
       if (pages().length === 0 || !(page || actions[key])) return;
       e.preventDefault();
-      if (page) go(page.id);
-      else actions[key]();
+      // To leave the page would close the dialog, even while it works or shows a secret.
+      if (document.querySelector("dialog[open]")) return;
+      if (!page) return actions[key]();
+      go(page.id);
+      if (route().page === page.id) document.getElementById("main")?.focus();
     };
     addEventListener("keydown", press);
     return () => removeEventListener("keydown", press);

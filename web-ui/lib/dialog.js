@@ -2,6 +2,7 @@
 
 import { useAction } from "./action.js";
 import { curl, isFolded } from "./api.js";
+import { markFocus, wrapTab } from "./focus.js";
 import { html, useLayoutEffect, useRef, useState } from "./html.js";
 import { Close, Curl, Trouble } from "./parts.js";
 
@@ -14,11 +15,9 @@ import { Close, Curl, Trouble } from "./parts.js";
 export function Dialog({ title, children, onClose, wide, busy }) {
   const ref = useRef(/** @type {HTMLDialogElement | null} */ (null));
   useLayoutEffect(() => {
-    const before = document.activeElement;
+    const returnFocus = markFocus();
     ref.current?.showModal();
-    return () => {
-      if (before instanceof HTMLElement) before.focus();
-    };
+    return returnFocus;
   }, []);
   const id = `dialog-${title.replace(/\W+/g, "-")}`;
   const cancel = (/** @type {Event} */ e) => {
@@ -37,6 +36,7 @@ export function Dialog({ title, children, onClose, wide, busy }) {
       aria-busy=${busy}
       onCancel=${cancel}
       onClose=${closed}
+      onKeyDown=${(/** @type {any} */ e) => wrapTab(e, e.target.closest("dialog"))}
     >
       <header class="panel-head">
         <h2 id=${id}>${title}</h2>
