@@ -10,6 +10,10 @@ import { here, route, step } from "./route.js";
 const MARGIN = 8;
 /** The width of a column of indexes that each `from` allows for, in rem. */
 const USUAL = 6;
+/** The height that a second line adds to a row, in px. */
+const SECOND_LINE = 14;
+/** The elements in a row that Tab reaches. */
+const CONTROLS = ":is(a[href], button):not([tabindex='-1'], :disabled)";
 
 /**
  * @typedef {object} Column
@@ -20,6 +24,7 @@ const USUAL = 6;
  * @property {string} [align] `end` for numbers
  * @property {(row: any) => number | string} [order] makes the column sortable
  * @property {number} [from] shown where the table is at least this wide, in px
+ * @property {boolean} [wraps] in a narrower table, its text goes below that of the first column
  */
 
 let tables = 0;
@@ -63,6 +68,26 @@ function Header({ column: { title, align, order }, sort }) {
 }
 
 /**
+ * Returns the position of the row that the keyboard is on, or -1, and a function that sets it. It
+ * follows its row when others come and go. If that row goes, the next one takes over.
+ * @param {any[]} rows @param {(row: any) => string} rowKey
+ */
+function useActiveRow(rows, rowKey) {
+  const [chosen, choose] = useState(/** @type {{key: string, at: number} | null} */ (null));
+  const isEmpty = rows.length === 0;
+  useLayoutEffect(() => void (isEmpty && choose(null)), [isEmpty]);
+  const found = useMemo(() => {
+    if (!chosen) return -1;
+    const isChosen = (/** @type {any} */ row) => row && rowKey(row) === chosen.key;
+    return isChosen(rows[chosen.at]) ? chosen.at : rows.findIndex(isChosen);
+  }, [rows, rows.length, chosen]);
+  const active = chosen && found < 0 ? Math.min(chosen.at, rows.length - 1) : found;
+  const setActive = (/** @type {number} */ at) =>
+    choose(rows[at] ? { key: rowKey(rows[at]), at } : null);
+  return /** @type {const} */ ([active, setActive]);
+}
+
+/**
  * @param {object} props
  * @param {string} props.label
  * @param {Column[]} props.columns
@@ -92,13 +117,17 @@ export function Table({
   total,
 }) {
   const [id] = useState(() => `table-${(tables += 1)}`);
-  const height = Math.round(plain * scale());
   const sort = route().params.get("sort") || "";
   const rows = useMemo(() => sorted(given, columns, sort), [given, sort]);
   const scroller = useRef(/** @type {HTMLDivElement | null} */ (null));
   const [view, setView] = useState({ top: 0, height: 600, width: 1000 });
-  const [active, setActive] = useState(-1);
+  const [active, setActive] = useActiveRow(rows, rowKey);
   const atEnd = useRef(true);
+  const needs = useMemo(() => columns.map((it) => indexWidth(given, it)), [given, columns.length]);
+  const shown = fitting(columns, needs, view.width);
+  const titles = shown.map((column) => column.title);
+  const wrapped = columns.filter((column) => column.wraps && !titles.includes(column.title));
+  const height = Math.round((plain + (wrapped.length > 0 ? SECOND_LINE : 0)) * scale());
 
   // A browser forgets the position of an element while that is hidden.
   const place = useRef({ top: 0, isHidden: false });
@@ -134,8 +163,6 @@ export function Table({
     if (onEnd && last >= rows.length - MARGIN) onEnd();
   }, [last, rows.length]);
 
-  const needs = useMemo(() => columns.map((it) => indexWidth(given, it)), [given, columns.length]);
-  const shown = fitting(columns, needs, view.width);
   const template = {
     gridTemplateColumns: shown.map((column) => column.width || "minmax(0, 1fr)").join(" "),
   };
@@ -160,9 +187,15 @@ export function Table({
       Home: 0,
       End: rows.length - 1,
     };
-    if (e.target !== scroller.current) return;
+    const target = /** @type {HTMLElement} */ (e.target);
+    if (target !== scroller.current) {
+      if (e.key === "Escape" && !target.closest("[popover], dialog")) scroller.current?.focus();
+      return;
+    }
     const to = steps[e.key];
+    const control = document.getElementById(`${id}-${active}`)?.querySelector(CONTROLS);
     if (to !== undefined) move(to);
+    else if (e.key === "Tab" && !e.shiftKey && control instanceof HTMLElement) control.focus();
     else if (e.key === "Enter" && active >= 0 && rows[active] && onOpen) onOpen(rows[active]);
     else return;
     e.preventDefault();
@@ -212,6 +245,7 @@ export function Table({
               aria-rowindex=${at + 2}
               aria-selected=${name === selected ? "true" : undefined}
               style=${{ ...template, top: `${at * height}px`, height: `${height}px` }}
+              onfocusin=${() => setActive(at)}
               onClick=${onOpen && ((/** @type {Event} */ e) => open(e, at))}
             >
               ${shown.map((column, place) => html`
@@ -219,6 +253,11 @@ export function Table({
                   ${link && place === 0
                     ? html`<a class="plain" tabindex="-1" href=${link(row)}>${column.cell(row)}</a>`
                     : whole(column.cell(row))}
+                  ${place === 0 && wrapped.length > 0 && html`
+                    <div class="note one-line">
+                      ${wrapped.map((it) => it.cell(row)).join(" · ")}
+                    </div>
+                  `}
                 </div>
               `)}
             </div>

@@ -22,9 +22,10 @@ const READER = {
 };
 
 /** @param {Write} write */
-function nameOf({ change, count: keys, folder }) {
+function nameOf({ change, count: keys, folder, first }) {
   if (keys === 1) return named(change, "key");
-  return { text: count(keys, "key") + (folder && ` in ${typedOf(folder)}`), isText: true };
+  const place = folder ? ` in ${typedOf(folder)}` : `, such as ${typedOf(first)}`;
+  return { text: count(keys, "key") + place, isText: true };
 }
 
 /**
@@ -66,10 +67,12 @@ export function Changes({ path, prefix, say }) {
             </span>
           `,
     },
-    { title: "Change", width: "4.2rem", cell: (r) => r.kind },
+    { title: "Change", width: "4.2rem", from: 560, wraps: true, cell: (r) => r.kind },
     {
       title: "Time",
       width: `calc(${timeWidth(rows.at(-1)?.change.time_ms)} - 1.5rem)`,
+      from: 560,
+      wraps: true,
       cell: (r) => time(r.change.time_ms),
     },
     {

@@ -25,7 +25,13 @@ export function Deleted({ path, prefix, selected, say }) {
   /** @type {import("../../lib/table.js").Column[]} */
   const columns = [
     { title: "Key", cell: (r) => html`<${ListedName} row=${r} rows=${rows} name=${nameOf} />` },
-    { title: "Deleted", width: timeWidth(rows.at(-1)?.time_ms), cell: (r) => time(r.time_ms) },
+    {
+      title: "Deleted",
+      width: timeWidth(rows.at(-1)?.time_ms),
+      from: 480,
+      wraps: true,
+      cell: (r) => time(r.time_ms),
+    },
     {
       title: "Author",
       width: "minmax(0, 0.4fr)",
