@@ -1,12 +1,13 @@
 // The dialog that previews the undo of a change, and then applies it.
 
-import { ask, fields, named, Problem } from "../../lib/api.js";
+import { ask, fields, named, Problem, typedOf } from "../../lib/api.js";
 import { Confirm } from "../../lib/dialog.js";
 import { actor, count, number, time, visible } from "../../lib/format.js";
 import { useAsked } from "../../lib/asked.js";
-import { html, useState } from "../../lib/html.js";
+import { html, useRef, useState } from "../../lib/html.js";
 import { Choice, NameText } from "../../lib/parts.js";
 import { may } from "../../lib/rights.js";
+import { cancelledSince } from "./cancelled.js";
 import { isRemoval } from "./history.js";
 import { LARGE } from "./writes.js";
 
@@ -34,33 +35,68 @@ function explain(e) {
   throw new Problem(e.status, { code: e.code, detail });
 }
 
+/** @param {number[]} indexes @param {object} range @param {boolean} skips */
+function bodyOf(indexes, range, skips) {
+  const chosen = indexes.length === 1 ? { index: indexes[0] } : { indexes };
+  return { ...chosen, ...range, skip_changed: skips || undefined };
+}
+
+/**
+ * Returns the dry run of an undo, with the later writes that it includes.
+ * @param {number[]} indexes @param {object} range @param {boolean} skips
+ * @param {AbortSignal} signal
+ */
+async function preview(indexes, range, skips, signal) {
+  /** @type {import("./cancelled.js").DryRun} */
+  const dryRun = async (of, skipsChanged) => {
+    const call = callOf({ ...bodyOf(of, range, skipsChanged), dry_run: true, limit: NAMED });
+    return (await ask({ ...call, isDry: true }, { signal })).json;
+  };
+  const plain = await dryRun(indexes, false).catch((problem) => {
+    if (problem.code !== "version_mismatch") throw problem;
+  });
+  if (plain) return { ...plain, cancelled: [] };
+  // The search fails if, for example, the token may not write all keys of a later write.
+  const cancelled = await cancelledSince(indexes, dryRun).catch(() => []);
+  return { ...(await dryRun([...indexes, ...cancelled], skips).catch(explain)), cancelled };
+}
+
+/**
+ * Returns the scope that an undo starts with.
+ * @param {string} kind @param {import("./writes.js").Write} [write]
+ */
+function firstScope(kind, write) {
+  if (!write || (write.count === 1 && isRemoval({ kind }))) return "key";
+  // An expiry may share its index with an unrelated write, which a wider undo would revert instead.
+  return kind === "expired" ? "prefix" : "all";
+}
+
 /**
  * @param {object} props
  * @param {any} props.change
  * @param {import("./writes.js").Write} [props.write] all that is known of the change's write
  * @param {number[]} [props.series] the indexes of the write and of what may be its other steps
  * @param {string} [props.prefix] a prefix to which the user may narrow the undo
+ * @param {string} [props.action] names the folder action that the write was, which is undone whole
  * @param {() => void} props.onClose
  * @param {(report: string) => void} props.onDone
  */
-export function Undo({ change, write, series = [], prefix = "", onClose, onDone }) {
+export function Undo({ change, write, series = [], prefix = "", action, onClose, onDone }) {
   const { index, author, author_token, time_ms } = change;
   const { indexes = [index], count: keys = 1, kind = change.kind } = write ?? {};
   const [isOneKey, isOneStep] = [keys === 1, indexes.length === 1];
-  // An expiry may share its index with an unrelated write, which a wider undo would revert instead.
   const isExpiry = kind === "expired";
-  const [scope, setScope] = useState(!isExpiry ? "all" : isOneKey ? "key" : "prefix");
+  const [scope, setScope] = useState(firstScope(kind, write));
   const name = named(change, "key");
   const narrowed = scope === "key" ? name.id : scope === "prefix" && prefix;
-  const range = narrowed && fields(scope, narrowed);
+  const range = narrowed ? fields(scope, narrowed) : {};
   const [skips, setSkips] = useState(false);
-  const chosen = scope === "series" ? { indexes: series } : isOneStep ? { index } : { indexes };
-  const body = { ...chosen, ...range, skip_changed: skips || undefined };
-  const dryRun = { ...callOf({ ...body, dry_run: true, limit: NAMED }), isDry: true };
-  const load = async (/** @type {AbortSignal} */ signal) =>
-    (await ask(dryRun, { signal }).catch(explain)).json;
-  const { data, problem } = useAsked(load, [dryRun.body]);
+  const chosen = scope === "series" ? series : indexes;
+  const load = (/** @type {AbortSignal} */ signal) => preview(chosen, range, skips, signal);
+  const { data, problem } = useAsked(load, [JSON.stringify(bodyOf(chosen, range, skips))]);
   const plan = problem ? null : data;
+  const body = bodyOf([...chosen, ...(plan?.cancelled ?? [])], range, skips);
+  const status = useRef(/** @type {HTMLElement | null} */ (null));
   const others = series.length - indexes.length;
   const scopes = [
     ["all", "Whole change"],
@@ -68,13 +104,23 @@ export function Undo({ change, write, series = [], prefix = "", onClose, onDone 
     ...(prefix ? [["prefix", "This prefix"]] : []),
     ...(isOneKey ? [["key", "This key"]] : []),
   ];
-  const mayBeStep = kind === "deleted" && plan?.restored >= LARGE && plan.restored > keys;
+  const mayBeStep = kind === "deleted" && plan && plan.restored >= LARGE && plan.restored > keys;
+  // A list may show only a part of a write, and then its name does not stand for all keys.
+  const isListed = scope === "all" && plan && plan.restored + plan.deleted + plan.skipped <= keys;
+  const listed = isListed && (isOneKey ? name.id : write?.folder);
+  const subject = action ?? subjectOf(chosen, narrowed || listed);
   const done = (/** @type {any} */ { json: { restored, deleted, skipped } }) => {
     const rest = skipped ? ` It skipped ${number(skipped)}.` : "";
-    onDone(`The undo restored ${count(restored, "key")} and deleted ${number(deleted)}.${rest}`);
+    const counts = `restored ${count(restored, "key")} and deleted ${number(deleted)}`;
+    onDone(`The undo of ${subject} ${counts}.${rest}`);
+  };
+  const skipChanged = () => {
+    setSkips(true);
+    // The button that has the focus goes away.
+    status.current?.focus();
   };
   const offer = problem?.code === "version_mismatch" && scope !== "key" && html`
-    <button type="button" onClick=${() => setSkips(true)}>Undo the rest…</button>
+    <button type="button" onClick=${skipChanged}>Undo the rest…</button>
   `;
   /** @type {(write: import("../../lib/action.js").Write, call: any) => Promise<unknown>} */
   const send = (write, call) => write(call).catch(explain);
@@ -84,25 +130,35 @@ export function Undo({ change, write, series = [], prefix = "", onClose, onDone 
       verb="Undo"
       call=${callOf(body)}
       ...${{ send, problem, offer }}
-      danger=${plan?.deleted > 0}
+      danger=${plan && plan.deleted > 0}
       disabled=${!plan || plan.restored + plan.deleted === 0}
       onClose=${onClose}
       onDone=${done}
     >
-      <p>
-        ${isOneKey ? html`Key <${NameText} name=${name} show=${visible} />` : count(keys, "key")}
-        ${isExpiry ? " " : isOneKey ? " was " : " were "}${kind}${" "}
-        at ${time(time_ms)}${author && ` by ${actor(author, author_token)}`}.
-      </p>
-      ${!isExpiry && scopes.length > 1 && html`
+      ${action ? html`<p class="name">This undoes ${action}.</p>` : html`
+        <p>
+          ${isOneKey ? html`Key <${NameText} name=${name} show=${visible} />` : count(keys, "key")}
+          ${isExpiry ? " " : isOneKey ? " was " : " were "}${kind}${" "}
+          at ${time(time_ms)}${author && ` by ${actor(author, author_token)}`}.
+        </p>
+      `}
+      ${!isExpiry && !action && scopes.length > 1 && html`
         <div><${Choice} label="Scope" value=${scope} options=${scopes} onChange=${setScope} /></div>
       `}
-      <p role="status">${plan ? effect(plan, skips) : !problem && "Loading the preview…"}</p>
-      ${plan?.keys.length > 0 && html`<${Steps} plan=${plan} />`}
+      <p role="status" tabindex="-1" ref=${status}>
+        ${plan ? effect(plan, skips) : !problem && "Loading the preview…"}
+      </p>
+      ${plan && plan.keys.length > 0 && html`<${Steps} plan=${plan} />`}
+      ${plan && plan.cancelled.length > 0 && html`
+        <p class="note">
+          It includes ${count(plan.cancelled.length, "later write")} of these keys, whose own undo
+          would change nothing.
+        </p>
+      `}
       ${mayBeStep && others <= 0 && html`
         <p class="caution">
-          If this is one step of a larger delete, its undo may push the others out of the history.
-          To undo them all, open Recent changes with the prefix that was deleted.
+          This may be only one step of a larger delete. To undo all steps at once, open Recent
+          changes with the prefix that was deleted.
         </p>
       `}
       ${others > 0 && scope !== "series" && html`
@@ -113,6 +169,15 @@ export function Undo({ change, write, series = [], prefix = "", onClose, onDone 
       `}
     <//>
   `;
+}
+
+/**
+ * Names writes, with their key or folder if that is known.
+ * @param {number[]} indexes @param {string | false | null} [id]
+ */
+function subjectOf(indexes, id) {
+  const writes = indexes.length === 1 ? `change ${number(indexes[0])}` : `${indexes.length} writes`;
+  return id ? `${writes} (${visible(typedOf(id))})` : writes;
 }
 
 /** @param {{restored: number, deleted: number, skipped: number}} plan @param {boolean} isRest */
