@@ -25,8 +25,8 @@ const REPEATS = 3;
  * @property {number} [earlier] the number of older writes of its only key that are left out
  */
 
-/** @param {string} folder or a key @param {string} other */
-function sharedFolder(folder, other) {
+/** Returns the deepest folder of both. @param {string} folder or a key @param {string} other */
+export function sharedFolder(folder, other) {
   let shared = "";
   for (const level of folder.split("%2F").slice(0, -1)) {
     if (!other.startsWith(`${shared}${level}%2F`)) break;

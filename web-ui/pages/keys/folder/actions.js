@@ -1,21 +1,21 @@
 // The menu of a folder, and the notice from which its last action can be undone.
 
 import { fields } from "../../../lib/api.js";
-import { count } from "../../../lib/format.js";
 import { html, useEffect, useState } from "../../../lib/html.js";
 import { Menu } from "../../../lib/menu.js";
 import { Close } from "../../../lib/parts.js";
 import { mayAll, maySome } from "../../../lib/rights.js";
-import { change } from "../../../lib/route.js";
+import { change, href } from "../../../lib/route.js";
 import { Undo } from "../undo.js";
 import { Copy, Delete, Export, Import } from "./dialogs.js";
+import { reportOf, titleOf } from "./report.js";
 
-/** @typedef {import("./dialogs.js").Done & {time: number}} Done */
+/** @typedef {import("./report.js").FolderAction} FolderAction */
 
 /** @type {Record<string, any>} */
 const DIALOGS = { Rename: Copy, Copy, Export, Import, Delete };
 
-/** @param {{prefix: string, onDone: (done: Done) => void}} props */
+/** @param {{prefix: string, onDone: (done: FolderAction) => void}} props */
 export function FolderMenu({ prefix, onDone }) {
   const [verb, setVerb] = useState("");
   useEffect(() => () => setVerb(""), [prefix]);
@@ -29,9 +29,9 @@ export function FolderMenu({ prefix, onDone }) {
   }).filter(([, may]) => may);
   // An open dialog stays while its person signs in again.
   if ((offered.length === 0 && !verb) || !/(^|%2F)$/.test(prefix)) return null;
-  const done = (/** @type {Done} */ what) => {
-    onDone({ ...what, time: Date.now() });
-    if (what.target && what.changed) change({ prefix: what.target, key: null });
+  const done = (/** @type {import("./dialogs.js").Done} */ what) => {
+    onDone({ ...what, verb, prefix });
+    if (what.target && what.applied.length > 0) change({ prefix: what.target, key: null });
   };
   return html`
     <${Menu}
@@ -46,24 +46,30 @@ export function FolderMenu({ prefix, onDone }) {
   `;
 }
 
-/** @param {{done: Done, onClose: () => void, onUndone: (report: string) => void}} props */
+/**
+ * @param {{done: FolderAction, onClose: () => void, onUndone: (report: string) => void}} props
+ */
 export function FolderNotice({ done, onClose, onUndone }) {
   const [undoing, setUndoing] = useState(false);
-  const { indexes, changed, skipped, problem, first, time } = done;
+  const { indexes, applied, left, problem, isChecked, prefix } = done;
+  const isPartial = left.ids.length > 0 || problem || !isChecked;
+  const folder = href("keys", { prefix });
   return html`
-    <div class=${`notice ${skipped || problem ? "bad" : ""}`} role="status">
-      <span class="spring">
-        Changed ${count(changed, "key")}.
-        ${skipped > 0 && ` Left out ${count(skipped, "key")} that changed after the preview.`}
-        ${problem && ` The rest failed. ${problem.sentence}`}
+    <div class=${`notice ${isPartial ? "bad" : ""}`} role="status">
+      <span class="spring name">
+        ${reportOf(done)}
+        ${isPartial && done.target && html`${" "}<a href=${folder}>Show the old folder</a>`}
       </span>
-      ${changed > 0 && html`<button type="button" onClick=${() => setUndoing(true)}>Undo</button>`}
+      ${applied.length > 0 && html`
+        <button type="button" onClick=${() => setUndoing(true)}>Undo</button>
+      `}
       <${Close} onClick=${onClose} />
     </div>
     ${undoing && html`
       <${Undo}
-        change=${{ ...fields("key", first), index: indexes[0], time_ms: time }}
-        write=${{ indexes, count: changed, kind: "changed" }}
+        change=${{ ...fields("key", applied[0].id), index: indexes[0] }}
+        write=${{ indexes, count: applied.length, kind: "changed" }}
+        action=${titleOf(done)}
         onClose=${() => setUndoing(false)}
         onDone=${onUndone}
       />

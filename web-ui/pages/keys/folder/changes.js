@@ -30,7 +30,8 @@ function differing(from, to) {
 function Overwrite({ from, to }) {
   const [before, after] = differing(from, to);
   const type = from.content_type !== to.content_type && `It becomes ${visible(to.content_type)}.`;
-  const effects = [type, from.ttl_ms && !to.ttl && "It loses its TTL."].filter(Boolean);
+  const ttl = from.ttl_ms ? !to.ttl && "It loses its TTL." : to.ttl && "It gets a TTL.";
+  const effects = [type, ttl].filter(Boolean);
   return html`
     <code class="muted">${before} → ${after}</code><span class="note">${effects.join(" ")}</span>
   `;
@@ -40,7 +41,7 @@ function Overwrite({ from, to }) {
 export function Changes({ changes }) {
   const of = (/** @type {string} */ action) => changes.filter((it) => it.action === action);
   const [deleted, changed, created] = ["delete", "change", "create"].map(of);
-  const removed = deleted.length + changes.filter((it) => it.source).length;
+  const removed = deleted.length + changes.filter((it) => it.renames).length;
   // What is lost comes first, so that a long list hides neither kind of it.
   const first = deleted.slice(0, Math.max(NAMED / 2, NAMED - changed.length));
   const named = [...first, ...changed, ...created].slice(0, NAMED);

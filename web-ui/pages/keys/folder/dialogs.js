@@ -10,18 +10,22 @@ import { Field, Trouble } from "../../../lib/parts.js";
 import { mayAll } from "../../../lib/rights.js";
 import { Changes } from "./changes.js";
 import { sourceOf } from "./files.js";
-import { applyWhole, compared } from "./import.js";
+import { applyWhole, compared, documentsIn } from "./import.js";
+import { leftIn, originOf } from "./leftovers.js";
 import { exported } from "./lines.js";
 import { apply, areAlike, copies, deletes, read, refusal, stepsOf } from "./plan.js";
 
 /** @typedef {import("./plan.js").Change} Change */
-/** @typedef {Awaited<ReturnType<typeof apply>> & {first: string, target?: string}} Done */
+/** @typedef {import("./plan.js").Outcome} Outcome */
+/** @typedef {import("./leftovers.js").Leftovers} Leftovers */
+/** @typedef {Outcome & {target?: string, left: Leftovers, isChecked: boolean}} Done */
 /** @typedef {{prefix: string, onClose: () => void, onDone: (done: Done) => void}} Props */
 /**
  * @typedef {object} Plan
  * @property {Change[]} changes
  * @property {(string | false)[]} [notes]
  * @property {string} [target]
+ * @property {(outcome: Outcome) => Promise<Leftovers>} check finds the keys that were left out
  * @property {import("../../../lib/api.js").Call} [whole] the call that makes all changes or none
  */
 
@@ -42,6 +46,18 @@ function lasting(items) {
 async function undoNote(prefix) {
   const { undoable } = await get(`/v1/undoable?prefix=${prefix}`).catch(() => ({}));
   return !undoable && "The history may not keep all of this, so it may not be undone.";
+}
+
+/**
+ * Makes the changes in transactions, and then looks for keys that they have missed.
+ * @param {ReturnType<typeof stepsOf>} steps @param {Plan} plan
+ * @param {import("../../../lib/action.js").Write} write @returns {Promise<Done>}
+ */
+async function applyAndCheck(steps, { check, target }, write) {
+  const outcome = await apply(steps, write);
+  const found = await check(outcome).catch(() => null);
+  const left = found ?? { ids: outcome.skipped.map(originOf) };
+  return { ...outcome, target, left, isChecked: found !== null };
 }
 
 /**
@@ -66,8 +82,10 @@ function Preview(props) {
   const current = doubted ?? (isReady && !asked.problem ? asked.data : undefined);
   const steps = useMemo(() => stepsOf(current?.changes ?? []), [current]);
   /** @param {import("../../../lib/action.js").Write} write @param {Plan} shown */
-  const carryOut = async (write, { changes, whole, target }) => {
-    const done = whole && (await applyWhole(whole, write));
+  const carryOut = async (write, shown) => {
+    const { changes, whole } = shown;
+    const done = whole && (await applyWhole(whole, changes, write));
+    if (done) return { ...done, left: { ids: [] }, isChecked: true };
     // A change of another key in the folder leaves the preview valid.
     const again = done === null && (await plan());
     if (done === null && !(again && areAlike(again.changes, changes)))
@@ -76,7 +94,7 @@ function Preview(props) {
       setRefusedWhole(whole);
       throw refusal("it cannot be done in one write, so nothing was done");
     }
-    return { ...(done ?? (await apply(steps, write))), first: changes[0].id, target };
+    return applyAndCheck(steps, shown, write);
   };
   const send = (/** @type {any} */ write) =>
     carryOut(write, /** @type {Plan} */ (current)).catch((problem) => {
@@ -86,6 +104,7 @@ function Preview(props) {
   const isSplit = steps.length > 1 && (!current?.whole || current.whole === refusedWhole);
   const notes = [
     ...(current?.notes ?? []),
+    current?.changes.some((it) => it.to?.ttl) && "The TTLs start again.",
     isSplit && `It is not atomic: it takes ${steps.length} writes.`,
   ].filter(Boolean);
   return html`
@@ -124,8 +143,8 @@ export function Copy({ prefix, verb, ...rest }) {
     if (!name || target === prefix) return null;
     const [items, note] = lasting(await read(prefix));
     const changes = copies(items, await read(target), [prefix, target], renames);
-    const hasTtls = items.some((it) => it.ttl_ms) && "The TTLs start again.";
-    return { changes, target, notes: [note, hasTtls, renames && (await undoNote(prefix))] };
+    const check = (/** @type {Outcome} */ outcome) => leftIn(prefix, changes, outcome);
+    return { changes, target, check, notes: [note, renames && (await undoNote(prefix))] };
   };
   const title = `${verb} ${shown(prefix)}`;
   return html`
@@ -134,6 +153,7 @@ export function Copy({ prefix, verb, ...rest }) {
         label="New folder"
         value=${typed}
         autofocus
+        onFocus=${(/** @type {any} */ e) => e.currentTarget.select()}
         onInput=${(/** @type {any} */ e) => type(e.currentTarget.value)}
       />
     <//>
@@ -144,32 +164,67 @@ export function Copy({ prefix, verb, ...rest }) {
 export function Delete({ prefix, ...rest }) {
   const plan = async () => {
     const [items, note] = lasting(await read(prefix, "&values=none"));
-    return { changes: deletes(items), notes: [note, await undoNote(prefix)] };
+    const changes = deletes(items);
+    const check = (/** @type {Outcome} */ outcome) => leftIn(prefix, changes, outcome);
+    return { changes, check, notes: [note, await undoNote(prefix)] };
   };
   const title = `Delete ${shown(prefix)}`;
   return html`<${Preview} ...${{ title, plan, ...rest }} verb="Delete" about=${[]} />`;
+}
+
+/** @param {{documents: number, chosen: string, onChoose: (chosen: string) => void}} props */
+function DocumentChoice({ documents, chosen, onChoose }) {
+  const numbers = Array.from({ length: documents }, (_, at) => String(at + 1));
+  return html`
+    <label class="field">
+      <span>The file has ${count(documents, "document")}. Choose one to import.</span>
+      <select value=${chosen} onChange=${(/** @type {any} */ e) => onChoose(e.currentTarget.value)}>
+        <option value="">None</option>
+        ${numbers.map((it) => html`<option value=${it}>Document ${it}</option>`)}
+      </select>
+    </label>
+  `;
 }
 
 /** @param {Props} props */
 export function Import({ prefix, ...rest }) {
   const [files, setFiles] = useState(/** @type {File[]} */ ([]));
   const [prunes, setPrunes] = useState(false);
+  const [several, setSeveral] = useState({ files, documents: 0, chosen: "" });
+  const { documents, chosen } = several.files === files ? several : { documents: 0, chosen: "" };
   const plan = async () => {
     if (files.length === 0) return null;
-    return compared(await sourceOf(files, prefix, prunes), prefix, prunes);
+    const source = await sourceOf(files, prefix, prunes);
+    const compare = () => compared(source, prefix, prunes, chosen);
+    /** @param {Outcome} outcome */
+    const check = async ({ applied, skipped, problem }) => {
+      // After a failure, the differences also have the changes that were never sent.
+      const left = problem ? skipped : (await compare()).changes;
+      const written = new Set(applied.map(originOf));
+      return { ids: left.map(originOf).filter((id) => !written.has(id)) };
+    };
+    try {
+      return { ...(await compare()), check };
+    } catch (problem) {
+      if (!documentsIn(problem)) throw problem;
+      setSeveral({ files, documents: documentsIn(problem), chosen: "" });
+      return null;
+    }
   };
   const choose = (/** @type {any} */ e) => setFiles([...e.currentTarget.files]);
   // The browser reports no change if the same file is picked again, after it was corrected.
   const picking = {
     onChange: choose,
     onClick: (/** @type {any} */ e) => {
-      e.currentTarget.value = "";
+      for (const field of e.currentTarget.closest("dialog").querySelectorAll("[type=file]"))
+        field.value = "";
       setFiles([]);
     },
   };
   const title = prefix ? `Import into ${shown(prefix)}` : "Import";
+  const about = [files, prunes, chosen];
   return html`
-    <${Preview} ...${{ title, plan, ...rest }} verb="Import" about=${[files, prunes]} asksToSplit>
+    <${Preview} ...${{ title, plan, about, ...rest }} verb="Import" asksToSplit>
       <${Field}
         label="A file"
         hint="JSON, YAML, TOML, .env, .properties or an export. Any other file becomes one key."
@@ -177,10 +232,17 @@ export function Import({ prefix, ...rest }) {
         ...${picking}
       />
       <${Field} label="Or a folder of files" type="file" webkitdirectory ...${picking} />
+      ${documents > 0 && html`
+        <${DocumentChoice}
+          documents=${documents}
+          chosen=${chosen}
+          onChoose=${(/** @type {string} */ it) => setSeveral({ ...several, chosen: it })}
+        />
+      `}
       ${prefix && html`
         <label class="check">
           <input type="checkbox" checked=${prunes} onChange=${() => setPrunes(!prunes)} />
-          Delete the keys that it lacks
+          Delete the keys that it lacks, except ephemeral ones
         </label>
       `}
     <//>

@@ -63,7 +63,7 @@ export async function sourceOf(files, prefix, prunes) {
   if (format === "ndjson") {
     const text = utf8(await bytesOf(first));
     if (text === null) throw refusal(`${visible(first.name)} is not text: save it as UTF-8`);
-    return { ...source, values: imported(text.trimStart(), prefix, prunes) };
+    return { ...source, values: imported(text.trimStart(), prefix, prunes, source.notes) };
   }
   if (format) return { format, body: await bytesOf(first), skipped: [], notes: [] };
   for (const file of wanted) {

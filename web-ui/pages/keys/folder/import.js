@@ -49,14 +49,24 @@ function changeOf(difference) {
 }
 
 /**
+ * Returns the number of documents in a file, if the server has refused it for having several.
+ * @param {unknown} problem
+ */
+export function documentsIn(problem) {
+  return Number(/the second of (\d+) documents/.exec(Problem.of(problem).message)?.[1] ?? 0);
+}
+
+/**
  * Returns the changes of an import, and the call that makes them at once, if there is one.
  * @param {Source} source @param {string} prefix @param {boolean} prunes
+ * @param {string} document the number of the file's document, or "" if it has only one
  */
-export async function compared(source, prefix, prunes) {
+export async function compared(source, prefix, prunes, document) {
+  const chosen = document && `&document=${document}`;
   const parts =
     "values" in source
       ? partsOf(source.values)
-      : [{ query: `format=${source.format}`, body: source.body }];
+      : [{ query: `format=${source.format}${chosen}`, body: source.body }];
   const path = `/v1/kv?prefix=${prefix}${prefix ? "" : "&all"}${prunes ? "&prune" : ""}`;
   const calls = parts.map(({ query, body }) => ({ method: "PUT", path: `${path}&${query}`, body }));
   const reports = [];
@@ -74,13 +84,14 @@ export async function compared(source, prefix, prunes) {
 
 /**
  * Makes the changes at once. Returns null if the server has refused that without any effect.
- * @param {import("../../../lib/api.js").Call} call
+ * @param {import("../../../lib/api.js").Call} call @param {Change[]} changes those of its dry run
  * @param {import("../../../lib/action.js").Write} write
+ * @returns {Promise<import("./plan.js").Outcome | null>}
  */
-export async function applyWhole(call, write) {
+export async function applyWhole(call, changes, write) {
   try {
-    const { index, created, changed, deleted } = (await write(call)).json;
-    return { indexes: [index], changed: created + changed + deleted, skipped: 0 };
+    const { index } = (await write(call)).json;
+    return { indexes: [index], applied: changes, skipped: [] };
   } catch (problem) {
     if (NOT_WHOLE.includes(Problem.of(problem).code)) return null;
     throw problem;

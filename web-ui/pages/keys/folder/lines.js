@@ -1,8 +1,10 @@
 // The JSON lines of `copycat export`. The last one has the field `end`, which shows that none is
 // missing.
 
-import { fields, named } from "../../../lib/api.js";
+import { fields, named, typedOf } from "../../../lib/api.js";
+import { visible } from "../../../lib/format.js";
 import { mayAll } from "../../../lib/rights.js";
+import { sharedFolder } from "../writes.js";
 import { contentsOf, refusal } from "./plan.js";
 
 /** Returns the lines of a folder's export. @param {any[]} items @param {string} prefix */
@@ -38,10 +40,21 @@ function isComplete(lines, keys, prefix) {
 }
 
 /**
- * Returns the values by key. Only a complete export may prune.
- * @param {string} text @param {string} prefix @param {boolean} prunes
+ * Returns the folder that keys were exported from. Lines that do not name it are taken to be of the
+ * deepest folder that has them all.
+ * @param {string[]} ids @param {any} end the field of the last line
  */
-export function imported(text, prefix, prunes) {
+function folderOf(ids, end) {
+  const stated = typeof end?.prefix === "string" ? named(end, "prefix").id : ids[0];
+  return ids.reduce(sharedFolder, stated);
+}
+
+/**
+ * Returns the values by key. The keys keep their names if all are in the folder, and are otherwise
+ * moved into it, with a note. Only a complete export may prune.
+ * @param {string} text @param {string} prefix @param {boolean} prunes @param {string[]} [notes]
+ */
+export function imported(text, prefix, prunes, notes = []) {
   /** @type {Map<string, any>} */
   const values = new Map();
   const lines = text.split("\n").flatMap((written, at) => {
@@ -53,14 +66,21 @@ export function imported(text, prefix, prunes) {
     } catch {
       throw refusal(`line ${at + 1} is no line of an export`);
     }
-    if (id && !id.startsWith(prefix)) throw refusal(`line ${at + 1}: its key is in another folder`);
     const contents = contentsOf(line);
     if (id) values.set(id, { ...contents, ttl: line.ttl ?? contents.ttl });
     return [line];
   });
-  if (prunes && !isComplete(lines, values.size, prefix)) {
+  const ids = [...values.keys()];
+  const end = lines.at(-1)?.end;
+  const moves = ids.some((id) => !id.startsWith(prefix));
+  const folder = moves ? folderOf(ids, end) : prefix;
+  const isGuess = moves && end?.prefix === undefined;
+  if (prunes && (isGuess || !isComplete(lines, values.size, folder))) {
     const cause = "this file is not known to be a complete export of the folder";
     throw refusal(`${cause}, so it cannot delete keys: export it again, or only import it`);
   }
-  return values;
+  if (!moves) return values;
+  const origin = folder ? `are from ${visible(typedOf(folder))}, and ` : "";
+  notes.push(`The file's keys ${origin}go into ${visible(typedOf(prefix))}.`);
+  return new Map(ids.map((id) => [prefix + id.slice(folder.length), values.get(id)]));
 }

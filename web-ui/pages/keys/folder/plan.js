@@ -18,12 +18,13 @@ const [GROUP, ALONE] = [{ changes: 20, bytes: 64 * 1024 }, 500];
  * @property {string} id its key, as in a URL
  * @property {any} [from] the item that the key has
  * @property {any} [to] the value that it gets
- * @property {any} [source] the item that is deleted with it, in a rename
+ * @property {any} [source] the item that it is a copy of
+ * @property {boolean} [renames] true if the source is deleted
  */
 
 /** @param {string} detail */
 export const refusal = (detail) => new Problem(400, { code: "bad_request", detail });
-const idOf = (/** @type {any} */ item) => named(item, "key").id;
+export const idOf = (/** @type {any} */ item) => named(item, "key").id;
 
 /** Returns the keys of a folder. @param {string} prefix @param {string} [how] more parameters */
 export async function read(prefix, how = "") {
@@ -61,7 +62,7 @@ export function copies(items, present, [prefix, target], renames) {
     if (sources.has(id)) throw refusal("the two folders have keys in common");
     const from = others.get(id);
     if (from?.session) throw refusal(`${visible(from.key)} is ephemeral, and in the way`);
-    const change = { id, from, to: contentsOf(item), source: renames ? item : undefined };
+    const change = { id, from, to: contentsOf(item), source: item, renames };
     return { action: from ? "change" : "create", ...change };
   });
 }
@@ -76,12 +77,12 @@ export function areAlike(a, b) {
 function transactionOf(changes) {
   /** @type {object[][]} */
   const [all, operations] = [[], []];
-  for (const { id, from, to, source } of changes) {
+  for (const { id, from, to, source, renames } of changes) {
     all.push({ ...fields("key", id), version: from?.version ?? 0 });
     operations.push(to ? { put: { ...fields("key", id), ...to } } : { delete: fields("key", id) });
     if (!source) continue;
     all.push({ ...fields("key", idOf(source)), version: source.version });
-    operations.push({ delete: fields("key", idOf(source)) });
+    if (renames) operations.push({ delete: fields("key", idOf(source)) });
   }
   const list = JSON.stringify(operations);
   return `{"command":{"transaction":{"if":${JSON.stringify({ all })},"then":${list}}}}`;
@@ -126,24 +127,32 @@ export function stepsOf(changes, alone = changes.length > STEP.commands ? ALONE 
 }
 
 /**
- * Sends the requests until one fails. `skipped` counts the keys that others have changed.
+ * @typedef {object} Outcome
+ * @property {number[]} indexes those of the writes that have changed keys
+ * @property {Change[]} applied
+ * @property {Change[]} skipped the changes whose keys others have changed
+ * @property {Problem} [problem] why the remaining changes were not made
+ */
+
+/**
+ * Sends the requests until one fails.
  * @param {ReturnType<typeof stepsOf>} steps @param {import("../../../lib/action.js").Write} write
  */
 export async function apply(steps, write) {
-  /** @type {{indexes: number[], changed: number, skipped: number, problem?: Problem}} */
-  const done = { indexes: [], changed: 0, skipped: 0 };
+  /** @type {Outcome} */
+  const done = { indexes: [], applied: [], skipped: [] };
   const left = [...steps];
   try {
     for (const { groups, call } of left) {
       const { json } = await write(call);
       const failed = groups.filter((_, at) => !json[at].output.transaction.succeeded);
       if (failed.length < groups.length) done.indexes.push(json[0].index);
-      done.changed += groups.flat().length - failed.flat().length;
-      done.skipped += failed.filter((group) => group.length === 1).length;
+      done.applied.push(...groups.filter((group) => !failed.includes(group)).flat());
+      done.skipped.push(...failed.filter((group) => group.length === 1).flat());
       left.push(...stepsOf(failed.filter((group) => group.length > 1).flat(), Infinity));
     }
   } catch (problem) {
-    if (done.changed === 0) throw problem;
+    if (done.applied.length === 0) throw problem;
     done.problem = Problem.of(problem);
   }
   return done;
