@@ -12,12 +12,20 @@ const REST = 200;
 /** Number of matches from which a search cannot be continued. */
 const MOST = 100000;
 
-/** @typedef {{rows: any[], read: number, next: string | null, problem: unknown}} Found */
+/**
+ * @typedef {object} Found
+ * @property {any[]} rows
+ * @property {number} read the number of names that were searched
+ * @property {number} steps
+ * @property {string | null} next
+ * @property {unknown} problem
+ */
 /** @type {Found} */
-const NOTHING = { rows: [], read: 0, next: null, problem: null };
+const NOTHING = { rows: [], read: 0, steps: 0, next: null, problem: null };
 
 /**
  * Searches in steps that the user asks for. It does not follow writes, because a step is costly.
+ * After an action of the page, it repeats all of its steps, and the results stay meanwhile.
  * @param {string} prefix @param {string} part empty for no search
  */
 export function useMatches(prefix, part) {
@@ -25,13 +33,21 @@ export function useMatches(prefix, part) {
   const load = async (signal, before, isMore) => {
     if (!part) return NOTHING;
     if (!before) await sleep(REST);
-    const start = isMore && before?.next ? before : NOTHING;
-    const query = `prefix=${prefix}${consistency()}`;
-    const { items, next, problem } = await scan(query, start.next, () => !signal.aborted);
-    const rows = items
-      .filter((item) => keyContains(item, part))
-      .map((item) => ({ folder: false, name: named(item, "key"), item }));
-    return { rows: [...start.rows, ...rows], read: start.read + items.length, next, problem };
+    const step = async (/** @type {Found} */ start) => {
+      const query = `prefix=${prefix}${consistency()}`;
+      const { items, next, problem } = await scan(query, start.next, () => !signal.aborted);
+      const matches = items
+        .filter((item) => keyContains(item, part))
+        .map((item) => ({ folder: false, name: named(item, "key"), item }));
+      const rows = [...start.rows, ...matches];
+      return { rows, read: start.read + items.length, steps: start.steps + 1, next, problem };
+    };
+    if (isMore && before?.next) return step(before);
+    let found = await step(NOTHING);
+    while (before && found.next && found.steps < before.steps && !found.problem && !signal.aborted)
+      found = await step(found).catch((problem) => ({ ...found, problem }));
+    const isCutShort = before && found.problem && found.read < before.read;
+    return isCutShort ? { ...before, problem: found.problem } : found;
   };
   const { data = NOTHING, problem, busy, more } = useAsked(load, [prefix, part]);
   return { ...data, problem: problem ?? data.problem, busy, step: more };
