@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { merge } from "../../web-ui/lib/diff.js";
+import { mergeParts } from "../../web-ui/lib/diff.js";
 import { namesTwice } from "../../web-ui/pages/keys/twice.js";
 import { LONG } from "./tiers.mjs";
 
@@ -50,7 +50,9 @@ test("a merge is that of git merge-file, and so is a conflict", (t) => {
     const words = ["merge-file", "-p", "mine", "base", "theirs"];
     const { status, stdout, error } = spawnSync("git", words, { cwd, env, encoding: "utf8" });
     assert.ifError(error);
-    assert.equal(merge(base, mine, theirs), status === 0 ? stdout : null, `seed ${seed}`);
+    const { parts } = mergeParts(base, mine, theirs);
+    const isClean = parts.every((part) => typeof part === "string");
+    assert.equal(isClean ? parts.join("") : null, status === 0 ? stdout : null, `seed ${seed}`);
     merged += Number(status === 0);
   }
   assert.ok(merged > SEEDS / 4 && merged < (SEEDS * 3) / 4, `${merged} merges`);

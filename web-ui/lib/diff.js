@@ -75,31 +75,79 @@ export function diff(before, after) {
   return found;
 }
 
+/** @typedef {{from: number, to: number}} Lines those from `from` up to `to`, counted from 0 */
+
 /**
- * Applies two edits of a text together, as `git merge-file` does. Returns null if they conflict:
- * they change the same or neighbouring lines, and not alike.
- * @param {string} base @param {string} mine @param {string} theirs
+ * Lines of a text that two edits change differently.
+ * @typedef {object} Clash
+ * @property {number} from
+ * @property {number} to
+ * @property {string} base
+ * @property {string} mine
+ * @property {string} theirs
+ * @property {string[]} both runs of lines that keep both edits
+ * @property {boolean} overlaps false if the edits only touch
  */
-export function merge(base, mine, theirs) {
+
+/** @typedef {import("./hunks.js").Hunk & {side: number}} Edit */
+
+/**
+ * Returns what two sides make of some lines, if both are kept. Edits that only touch are all
+ * applied. Otherwise, their lines follow mine, except for a beginning that both changed alike.
+ * @param {string[]} base @param {string[][]} sides @param {Edit[]} edits @param {string[][]} runs
+ */
+function keepingBoth(base, sides, edits, [mine, theirs]) {
+  const overlaps = edits.some((edit, at) => at > 0 && edit.from < edits[at - 1].to);
+  if (!overlaps) {
+    const both = edits.map(({ from, start, end, side }, at) => {
+      const between = base.slice(edits[at - 1]?.to ?? from, from);
+      return [...between, ...sides[side].slice(start, end)].join("");
+    });
+    return { both, overlaps };
+  }
+  const replaced = edits.reduce((most, { to }) => Math.max(most, to), 0) - edits[0].from;
+  let same = 0;
+  while (same < replaced && same < mine.length && mine[same] === theirs[same]) same += 1;
+  return { both: [mine.join(""), theirs.slice(same).join("")], overlaps };
+}
+
+/**
+ * Applies two edits of a text together, as `git merge-file` does. Where they change the same or
+ * neighbouring lines, and not alike, a clash stands between the merged texts. `changed` has the
+ * lines that each edit changes. Returns null if hundreds of lines have moved.
+ * @param {string} base @param {string} mine @param {string} theirs
+ * @returns {{parts: (string | Clash)[], changed: Lines[][]} | null}
+ */
+export function mergeParts(base, mine, theirs) {
   const [a, ...sides] = [base, mine, theirs].map((text) => text.match(/[^\n]*\n|[^\n]+/g) ?? []);
   const found = sides.map((side) => compare(a, side));
-  if (base === mine || base === theirs) return base === mine ? theirs : mine;
+  const changed = found.map(({ hunks }) => hunks);
+  if (base === mine || base === theirs) return { parts: [base === mine ? theirs : mine], changed };
   if (!found.every((it) => it.isExact)) return null;
-  const edits = found.flatMap(({ hunks }, side) => hunks.map((hunk) => ({ ...hunk, side })));
-  edits.sort((x, y) => x.from - y.from);
-  let [merged, done] = ["", 0];
+  const edits = changed.flatMap((hunks, side) => hunks.map((hunk) => ({ ...hunk, side })));
+  edits.sort((x, y) => x.from - y.from || x.to - y.to);
+  /** @type {(string | Clash)[]} */
+  const parts = [];
+  let done = 0;
   for (let next = 0; next < edits.length; ) {
     const [first, { from }] = [next, edits[next]];
     let to = from;
     for (; edits[next]?.from <= to; next += 1) to = Math.max(to, edits[next].to);
-    const texts = sides.flatMap((lines, side) => {
-      const own = edits.slice(first, next).filter((edit) => edit.side === side);
+    const touching = edits.slice(first, next);
+    const runs = sides.flatMap((lines, side) => {
+      const own = touching.filter((edit) => edit.side === side);
       const [head, tail] = [own[0], own[own.length - 1]];
-      if (!head) return [];
-      return lines.slice(head.start - head.from + from, tail.end + to - tail.to).join("");
+      return head ? [lines.slice(head.start - head.from + from, tail.end + to - tail.to)] : [];
     });
-    if (texts.some((text) => text !== texts[0])) return null;
-    [merged, done] = [merged + a.slice(done, from).join("") + texts[0], to];
+    const texts = runs.map((lines) => lines.join(""));
+    parts.push(a.slice(done, from).join(""));
+    if (texts.every((text) => text === texts[0])) parts.push(texts[0]);
+    else {
+      const was = a.slice(from, to).join("");
+      const both = keepingBoth(a, sides, touching, runs);
+      parts.push({ from, to, base: was, mine: texts[0], theirs: texts[1], ...both });
+    }
+    done = to;
   }
-  return merged + a.slice(done).join("");
+  return { parts: [...parts, a.slice(done).join("")], changed };
 }

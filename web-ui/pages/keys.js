@@ -13,6 +13,7 @@ import { KeyCount, Life, Preview } from "./keys/cells.js";
 import { Changes } from "./keys/changes.js";
 import { Deleted } from "./keys/deleted.js";
 import { FolderMenu, FolderNotice } from "./keys/folder/actions.js";
+import { useFocusAcross } from "./keys/focus.js";
 import { Editor } from "./keys/key.js";
 import { MOST, PAGE, useListing } from "./keys/listing.js";
 import { Progress, useMatches } from "./keys/matches.js";
@@ -38,6 +39,7 @@ export default function Keys({ say }) {
   const [typed, type] = useState("");
   const [done, setDone] = useState(/** @type {any} */ (null));
   useEffect(() => type(typedOf(prefix)), [prefix]);
+  useFocusAcross(key || params.has("create"));
   const separator = tree ? "&separator=/" : "";
   const stale = consistency();
   const base = `/v1/kv?prefix=${prefix}&values=none&limit=${PAGE}${separator}`;

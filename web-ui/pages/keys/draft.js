@@ -1,245 +1,137 @@
-// Forms for a new key and for a new value.
+// The form for a new value of a key. It saves the value, the type and the TTL that it shows.
 
 import { useAction } from "../../lib/action.js";
-import { fromTyped, get, percent, toBytes, typedOf } from "../../lib/api.js";
-import { setUnsaved } from "../../lib/draft.js";
-import { apiDuration, visible } from "../../lib/format.js";
-import { parse, plain } from "../../lib/hex.js";
+import { get, Problem } from "../../lib/api.js";
+import { apiDuration } from "../../lib/format.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../../lib/html.js";
-import { Close, Curl, Field, Panel, Trouble } from "../../lib/parts.js";
+import { Curl } from "../../lib/parts.js";
 import { may } from "../../lib/rights.js";
-import { change } from "../../lib/route.js";
-import { Area } from "./area.js";
-import { jsonError, spacedLike } from "./json.js";
-import { flawOf, guessedLanguage, statedLanguage } from "./syntax.js";
-import { keyPath, pretty, unchanged } from "./value.js";
+import {
+  SaveBar,
+  submit,
+  TtlField,
+  ttlParameter,
+  UNWRITABLE,
+  useUnsaved,
+  ValueFields,
+} from "./form.js";
+import { jsonError } from "./json.js";
+import { guessedLanguage } from "./syntax.js";
+import { EXISTS, keyPath, unchanged } from "./value.js";
 
 /** Pause in typing after which the text is checked, in milliseconds. */
 const REST = 400;
-const UNWRITABLE = "Your token may not write this key.";
 
 /** @typedef {import("./syntax.js").Flaw} Flaw */
 
 /**
- * Returns the beginning of an edit.
- * @param {any} from the key as it was read
- * @param {string} view
- * @param {string | null} text what the editor begins with
+ * An edit. After a conflict, a new one begins from the other client's version.
+ * @typedef {object} Edit
+ * @property {any} from the key as it was read
+ * @property {import("./form.js").Start} start
+ * @property {number} conflicts the number of conflicts before it
+ * @property {string} [ttl] if the form begins with another TTL than the key has
+ * @property {{isChecked: boolean, isForced: boolean}} [save] if it is saved at once
  */
-export function draftOf(from, view, text = from.text) {
-  const { key, content_type, version } = from.item;
-  if (text === null || view === "hex")
-    return { text: plain(from.bytes), hex: true, language: "text", version, from };
-  // JSON of several lines keeps the layout that its author chose.
-  const indented = view === "json" && !text.trim().includes("\n") && pretty(text);
-  const stated = statedLanguage(key, content_type);
-  const guessed = guessedLanguage(from.text);
-  const language = stated ?? (guessed === "json" && jsonError(from.text) ? "text" : guessed);
-  return { text: indented || text, oneLine: indented && text, language, stated, version, from };
-}
 
-/** @param {() => void} action */
-const submit = (action) => (/** @type {Event} */ e) => {
-  e.preventDefault();
-  action();
-};
+/** Returns the TTL of a key as a form shows it. @param {any} item */
+export const ttlOf = (item) => (item.ttl_ms ? apiDuration(item.ttl_ms) : "");
 
-/**
- * The buttons of a form with its errors. They stay in view while the form scrolls.
- * @param {{flaw: Flaw, verb: any, onForce: () => void, problem: any, children: any}} props
- */
-function SaveBar({ flaw, verb, onForce, problem, children }) {
-  return html`
-    <div class="save-bar">
-      ${flaw && html`
-        <div class="trouble row">
-          <span class="spring" role="alert">${flaw.message}</span>
-          ${verb && html`<button type="button" class="small" onClick=${onForce}>${verb} anyway<//>`}
-        </div>
-      `}
-      <${Trouble} problem=${problem} />
-      <div class="row">${children}</div>
-    </div>
-  `;
-}
-
-/** @param {{start: string, say: (text: string) => void}} props */
-export function New({ start, say }) {
-  const [name, setName] = useState(start === "1" ? "" : typedOf(start));
-  const [ttl, setTtl] = useState("");
-  const [written, setWritten] = useState(false);
-  const { busy, problem, run } = useAction();
-  const content = useRef(() => "");
-  const [guessed, guess] = useState(guessedLanguage(""));
-  const language = statedLanguage(name) ?? guessed;
-  const [flaw, setFlaw] = useState(/** @type {Flaw} */ (null));
-  const [first] = useState(name);
-  useUnsaved(written || name !== first || ttl !== "");
-  const id = fromTyped(name);
-  const refused = name !== "" && !may("write", "keys", id);
-  const call = () => ({
-    method: "PUT",
-    path: `${keyPath(id)}${ttl ? `&ttl=${encodeURIComponent(ttl)}` : ""}`,
-    headers: { "If-None-Match": "*", "Content-Type": "text/plain; charset=utf-8" },
-    body: toBytes(content.current()),
-  });
-  const input = () => {
-    setWritten(true);
-    guess(guessedLanguage(content.current()));
-    setFlaw(null);
-  };
-  const save = (force = false) =>
-    run(async (write) => {
-      const wrong = force ? null : await flawOf(content.current(), language);
-      setFlaw(wrong);
-      if (wrong) return;
-      await write(call());
-      setUnsaved(false);
-      say(`Key ${visible(name)} was created.`);
-      change({ key: id, create: null });
-    });
-  const form = useRef(/** @type {HTMLFormElement | null} */ (null));
-  useLayoutEffect(() => form.current?.querySelector("input")?.focus(), []);
-  return html`
-    <${Panel}
-      title="New key"
-      class="grow detail"
-      actions=${html`
-        <${Curl} call=${call} />
-        <${Close} onClick=${() => change({ create: null })} disabled=${busy} />
-      `}
-    >
-      <form class="form" ref=${form} onSubmit=${submit(save)}>
-        <${Field}
-          label="Key"
-          value=${name}
-          onInput=${(/** @type {any} */ e) => setName(e.currentTarget.value)}
-          required
-          maxlength="4096"
-        />
-        ${id !== percent(toBytes(name)) && html`
-          <p class="caution" role="status">Each ‹XX› in this name is stored as one byte.</p>
-        `}
-        <${Area}
-          ...${{ language, content, busy, caret: flaw }}
-          label="Value"
-          start=""
-          onInput=${input}
-        />
-        <${Field}
-          label="Time to live"
-          hint="such as 30s or 5m; empty: until it is deleted"
-          value=${ttl}
-          onInput=${(/** @type {any} */ e) => setTtl(e.currentTarget.value)}
-        />
-        <${SaveBar} ...${{ flaw, problem }} verb="Create" onForce=${() => save(true)}>
-          <button type="submit" class="primary" disabled=${busy || name === "" || refused}>
-            ${busy ? "Creating…" : "Create"}
-          </button>
-          <span class="note">${refused ? UNWRITABLE : "Only if there is no such key."}</span>
-        <//>
-      </form>
-    </${Panel}>
-  `;
-}
-
-/** Makes the page ask before it is left while something is unsaved. @param {boolean} unsaved */
-function useUnsaved(unsaved) {
-  useLayoutEffect(() => {
-    setUnsaved(unsaved);
-    return () => setUnsaved(false);
-  }, [unsaved]);
+/** Guesses the language of a stored text. @param {string} text */
+function languageOf(text) {
+  const guessed = guessedLanguage(text);
+  return guessed === "json" && jsonError(text) ? "text" : guessed;
 }
 
 /**
- * The editor of a value. Only the text field holds the text, so that a keystroke costs the same
- * whatever the length.
- * @param {{
- *   id: string,
- *   item: any,
- *   draft: any,
- *   onDiscard: () => void,
- *   onSaved: (answer: any) => void,
- *   onConflict: (conflict: any) => void,
- * }} props
+ * @param {object} props
+ * @param {string} props.id
+ * @param {any} props.item the version that the edit began from, with its latest TTL
+ * @param {Edit} props.draft
+ * @param {boolean} props.isGone true if the key has expired or was deleted since
+ * @param {() => void} props.onDiscard
+ * @param {(answer: any) => void} props.onSaved
+ * @param {(conflict: import("./conflict.js").Sides) => void} props.onConflict
  */
-export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
+export function Draft({ id, item, draft, isGone, onDiscard, onSaved, onConflict }) {
   const { busy, problem, run } = useAction();
-  const [written, setWritten] = useState(false);
+  const [written, setWritten] = useState(draft.conflicts > 0);
   const [flaw, setFlaw] = useState(/** @type {Flaw} */ (null));
   const [caret, setCaret] = useState(/** @type {Flaw} */ (null));
-  const [typedTtl, setTtl] = useState(/** @type {string | null} */ (null));
-  const ttl = typedTtl ?? (item.ttl_ms ? apiDuration(item.ttl_ms) : "");
-  const content = useRef(() => "");
+  const [typedTtl, setTtl] = useState(draft.ttl);
+  const [guessed] = useState(() => languageOf(draft.from.text ?? ""));
+  const ttl = typedTtl ?? ttlOf(item);
+  const isEphemeral = Boolean(item.session) && !isGone;
+  const entered = useRef(/** @type {import("./form.js").Entered} */ ({}));
   const timer = useRef(/** @type {ReturnType<typeof setTimeout> | undefined} */ (undefined));
-  useUnsaved(written || typedTtl !== null);
+  useUnsaved(written || typedTtl !== undefined);
   useEffect(() => () => clearTimeout(timer.current), []);
-  const text = () =>
-    draft.oneLine ? spacedLike(content.current(), draft.oneLine) : content.current();
-  const body = () => (draft.hex ? parse(text()) : toBytes(text()));
   const check = async () => {
-    const typed = content.current();
-    const ofHex = draft.hex && !body() ? { at: 0, message: "Invalid hexadecimal." } : null;
-    let found = ofHex ?? (await flawOf(typed, draft.language));
-    // A text that only looked like YAML had such an error before.
-    if (found && !draft.stated && (await flawOf(draft.from.text, draft.language))) found = null;
-    if (typed === content.current()) setFlaw(found);
+    const typed = entered.current.text();
+    const found = await entered.current.flaw();
+    if (typed === entered.current.text()) setFlaw(found);
     return found;
   };
   const input = () => {
     setWritten(true);
+    setCaret(null);
     clearTimeout(timer.current);
     timer.current = setTimeout(check, REST);
   };
-  // The key keeps its session and its latest TTL, unless the user has cleared that.
-  const life = typedTtl === "" ? "" : `&keep${typedTtl ? `&ttl=${encodeURIComponent(ttl)}` : ""}`;
-  const call = (isForced = false) => ({
-    method: "PUT",
-    path: keyPath(id) + life,
-    headers: { ...(isForced ? {} : unchanged(draft.version)), "Content-Type": item.content_type },
-    body: body() || new Uint8Array(),
-  });
-  const save = (isChecked = false, isForced = false) =>
+  /** @param {Edit["save"]} [resolution] of a conflict, which must not revive the key */
+  const call = (resolution) => {
+    const creates = isGone && !resolution;
+    const isForced = resolution?.isForced;
+    // A touch changes no version, so only `keep` spares one that the page has not seen yet.
+    const keeps = !creates && (item.session || (typedTtl === undefined && !isForced));
+    const condition = creates ? unchanged() : isForced ? EXISTS : unchanged(item.version);
+    return {
+      method: "PUT",
+      path: keyPath(id) + (keeps ? "&keep" : ttlParameter(ttl)),
+      headers: { ...condition, "Content-Type": entered.current.type },
+      body: entered.current.body(),
+    };
+  };
+  /** @param {boolean} [isChecked] @param {Edit["save"]} [resolution] */
+  const save = (isChecked, resolution) =>
     run(async (write) => {
       const invalid = isChecked ? null : await check();
-      if (invalid) return setCaret(draft.hex ? null : invalid);
-      await write(call(isForced)).then(onSaved, async (wrong) => {
-        const isConflict = wrong.code === "version_mismatch";
-        const theirs = isConflict && (await get(`${keyPath(id)}&meta`).catch(() => null));
+      if (invalid) return setCaret(draft.start.isHex ? null : invalid);
+      const sent = call(resolution);
+      await write(sent).then(onSaved, async (wrong) => {
+        if (wrong.code !== "version_mismatch") throw wrong;
+        const detail = "this was not saved, because the key had expired or was deleted";
+        if (!wrong.body.version) throw new Problem(wrong.status, { ...wrong.body, detail });
+        const theirs = await get(`${keyPath(id)}&meta`).catch(() => null);
         if (!theirs) throw wrong;
-        onConflict({ theirs, mine: text() });
+        onConflict({ theirs, mine: { bytes: sent.body, type: sent.headers["Content-Type"], ttl } });
       });
     });
-  const { overrides } = draft;
   useLayoutEffect(() => {
-    if (overrides) void save(!overrides.isMerged, overrides.isForced);
-  }, [overrides]);
-  const label = draft.hex ? "Value, hexadecimal" : "Value";
+    if (draft.save) void save(draft.save.isChecked, draft.save);
+  }, []);
+  const verb = isGone && item.session ? "Create without a session" : "Save";
   return html`
-    <form class="form" onSubmit=${submit(save)}>
-      <${Area}
-        ...${{ label, content, caret, busy }}
+    <form class="form key-form" onSubmit=${submit(save)}>
+      <${ValueFields}
+        ...${{ guessed, entered, caret, busy }}
         focused
-        key=${draft.text}
-        start=${draft.text}
-        language=${draft.language}
+        name=${item.key}
+        start=${draft.start}
+        before=${draft.from.text}
         onInput=${input}
-      />
-      ${draft.oneLine && !flaw && html`
-        <p class="note">This JSON is saved as one line. To change that, use the Text view.</p>
-      `}
-      ${!item.session && html`
-        <${Field}
-          label="Time to live"
-          hint="from now on; empty: until it is deleted"
-          value=${ttl}
-          onInput=${(/** @type {any} */ e) => setTtl(e.currentTarget.value)}
-        />
-      `}
+      >
+        ${isEphemeral ? html`
+          <p class="note">
+            It stays ephemeral, and ends with its session.
+            ${ttlOf(item) && ` Its TTL of ${ttlOf(item)} starts again.`}
+          </p>
+        ` : html`<${TtlField} ttl=${ttl} busy=${busy} onInput=${setTtl} />`}
+      <//>
       ${!may("write", "keys", id) && html`<p class="caution">${UNWRITABLE}</p>`}
-      <${SaveBar} ...${{ flaw, problem }} verb=${!draft.hex && "Save"} onForce=${() => save(true)}>
+      <${SaveBar} ...${{ flaw, problem }} verb="Save" onForce=${() => save(true)}>
         <button type="submit" class="primary" disabled=${busy || !may("write", "keys", id)}>
-          ${busy ? "Saving…" : "Save"}
+          ${busy ? "Saving…" : verb}
         </button>
         <button type="button" disabled=${busy} onClick=${onDiscard}>Discard</button>
         <${Curl} call=${call} />

@@ -1,18 +1,22 @@
 // A single key: its value as text, JSON or bytes. Changes are saved only if nobody else has changed
 // the key meanwhile.
 
-import { get, nameOf, unpercent } from "../../lib/api.js";
-import { author } from "../../lib/commands.js";
+import { nameOf, unpercent } from "../../lib/api.js";
 import { Confirm } from "../../lib/dialog.js";
 import { actor, number, bytes as size, time, visible } from "../../lib/format.js";
 import { useAsked } from "../../lib/asked.js";
-import { html, useState } from "../../lib/html.js";
+import { html, useEffect, useRef, useState } from "../../lib/html.js";
 import { Close, Curl, Facts, Panel, Trouble } from "../../lib/parts.js";
-import { isOpen, may, mayCluster } from "../../lib/rights.js";
+import { may } from "../../lib/rights.js";
 import { change, here, route } from "../../lib/route.js";
+import { useAuthor } from "./authors.js";
 import { Life } from "./cells.js";
 import { Conflict } from "./conflict.js";
-import { Draft, draftOf, New } from "./draft.js";
+import { New } from "./create.js";
+import { Draft, ttlOf } from "./draft.js";
+import { useFocusAcross } from "./focus.js";
+import { startOf } from "./form.js";
+import { typeInWords } from "./types.js";
 import { EDITABLE, Value, decoded, keyPath, readKey, unchanged } from "./value.js";
 import { Versions } from "./versions.js";
 
@@ -32,45 +36,76 @@ const close = () => change({ key: null, create: null });
 /** @param {{id: string, say: (text: string) => void}} props */
 function Existing({ id, say }) {
   const [view, setView] = useState("json");
-  const [draft, setDraft] = useState(/** @type {any} */ (null));
+  const [draft, setDraft] = useState(/** @type {import("./draft.js").Edit | null} */ (null));
   const [conflict, setConflict] = useState(/** @type {any} */ (null));
   // The version that the user saw. The dialog must not follow later writes.
   const [deleting, setDeleting] = useState(0);
   const [anyway, setAnyway] = useState(false);
+  const [awaitsEdit, setAwaitsEdit] = useState(false);
+  const [savedVersion, setSavedVersion] = useState(0);
   const name = nameOf(unpercent(id));
   const asked = useAsked((_, before) => readKey(id, anyway, before), [id, anyway], {
     every: 1000,
     quiet: true,
   });
-  const guarded = asked.data?.guarded || 0;
-  // While a user edits, the version that the draft is based on stays the same.
-  const base = asked.data?.item?.version === draft?.version ? asked.data : draft?.from;
-  const {
-    item,
-    bytes = new Uint8Array(),
-    text = null,
-  } = draft ? base : asked.problem ? {} : asked.data || {};
+  // A draft stays with the version that it began from, of which a touch may change the TTL.
+  const base = useRef(/** @type {any} */ (null));
+  const began = draft?.from.item.version;
+  if (draft && base.current?.item.version !== began) base.current = draft.from;
+  if (draft && asked.data?.item.version === began)
+    base.current = { ...draft.from, item: asked.data?.item };
+  /** @type {import("./value.js").Read} */
+  const read = draft ? base.current : asked.problem ? {} : asked.data || {};
+  const { item, bytes, text = null, guarded = 0 } = read;
+  const length = bytes?.length ?? guarded;
   const showsHistory = route().params.has("history");
   const edit = () => {
-    setDraft(draftOf(asked.data, view));
+    // A large value has to be fetched first.
+    setAwaitsEdit(!bytes);
+    if (!bytes) return setAnyway(true);
+    setDraft({ from: read, start: startOf(bytes, item.content_type, view), conflicts: 0 });
     change(TABS.Value);
   };
-  const saved = (/** @type {any} */ answer) => {
+  useEffect(() => {
+    if (awaitsEdit && bytes) edit();
+    else if (asked.problem) setAwaitsEdit(false);
+  }, [bytes, asked.problem]);
+  useFocusAcross(draft === null);
+  const discard = () => {
     setDraft(null);
     setConflict(null);
+  };
+  const saved = (/** @type {any} */ answer) => {
+    discard();
+    setSavedVersion(answer.json.version ?? 0);
     say(`Key ${visible(name.text)} is at version ${answer.json.version ?? "–"}.`);
+  };
+  /** @type {Parameters<typeof Conflict>[0]["onResolved"]} */
+  const resolve = ({ bytes, type, ttl }, save) => {
+    const { theirs } = conflict;
+    setDraft({
+      from: decoded(theirs),
+      start: startOf(bytes, type, view),
+      conflicts: (draft?.conflicts ?? 0) + 1,
+      ttl: theirs.session || ttl === ttlOf(theirs) ? undefined : ttl,
+      save,
+    });
+    setConflict(null);
   };
   const gone = asked.problem?.code === "key_not_found";
   const latest = gone ? undefined : asked.data?.item;
-  // An ephemeral key is saved through its session, which only its own token may use.
+  // Until the user's own write is read back, a further one would conflict with it.
   const actions = html`
     <${Curl} call=${{ path: `${keyPath(id)}&meta` }} />
-    ${item && !draft && may("write", "keys", id) && html`
-      ${(isOpen() || !item.session) && html`
-        <button type="button" onClick=${edit} disabled=${bytes.length > EDITABLE}>
-          Edit
-        </button>
-      `}
+    ${item?.version >= savedVersion && !draft && may("write", "keys", id) && html`
+      <button
+        type="button"
+        onClick=${edit}
+        disabled=${length > EDITABLE}
+        title=${length > EDITABLE ? `The editor takes at most ${size(EDITABLE)}.` : undefined}
+      >
+        Edit
+      </button>
       <button type="button" class="danger-quiet" onClick=${() => setDeleting(item.version)}>
         Delete
       </button>
@@ -87,15 +122,7 @@ function Existing({ id, say }) {
       ${gone && !draft ? html`<p class="empty">There is no such key any more.</p>` : html`
         <${Trouble} problem=${draft ? null : asked.problem} />
       `}
-      ${guarded > 0 && !gone && html`
-        <p class="caution">
-          Its value has ${size(guarded)}.${" "}
-          <button type="button" onClick=${() => setAnyway(true)}>
-            Show it anyway
-          </button>
-        </p>
-      `}
-      ${item && html`<${About} id=${id} item=${item} length=${bytes.length} />`}
+      ${item && !gone && html`<${About} id=${id} item=${item} text=${text} length=${length} />`}
       <nav class="tabs" aria-label="Parts of the key">
         ${Object.entries(TABS).map(([title, params]) => html`
           <a href=${here(params)} aria-current=${showsHistory === Boolean(params.history)}>
@@ -103,13 +130,24 @@ function Existing({ id, say }) {
           </a>
         `)}
       </nav>
-      ${item && !draft && !showsHistory && html`
+      ${guarded > 0 && !showsHistory && html`
+        <p class="caution">
+          Its value has ${size(guarded)}.${" "}
+          <button type="button" onClick=${() => setAnyway(true)}>
+            Show it anyway
+          </button>
+        </p>
+      `}
+      ${bytes && !draft && !showsHistory && html`
         <${Value} bytes=${bytes} text=${text} view=${view} onView=${setView} />
       `}
       ${draft && gone && html`
-        <p class="caution" role="status">It was deleted while you edit. Saving recreates it.</p>
+        <p class="caution" role="status">
+          ${item.session ? "Its session ended" : "It expired"}, or it was deleted while you edit.
+          Saving creates it again, with the TTL below${item.session && " and without a session"}.
+        </p>
       `}
-      ${draft && latest?.version > draft.version && html`<${Changed} item=${latest} />`}
+      ${draft && latest?.version > began && html`<${Changed} item=${latest} />`}
       ${showsHistory && (latest || gone) && html`
         <${Versions}
           id=${id}
@@ -122,10 +160,10 @@ function Existing({ id, say }) {
       ${draft && html`
         <div hidden=${showsHistory}>
           <${Draft}
-            id=${id}
-            item=${item}
-            draft=${gone ? { ...draft, version: 0 } : draft}
-            onDiscard=${() => setDraft(null)}
+            key=${draft.conflicts}
+            ...${{ id, item, draft }}
+            isGone=${gone}
+            onDiscard=${discard}
             onSaved=${saved}
             onConflict=${setConflict}
           />
@@ -135,21 +173,11 @@ function Existing({ id, say }) {
         <${Conflict}
           name=${name}
           conflict=${conflict}
-          draft=${draft}
+          from=${read}
+          isBusy=${Boolean(draft.save)}
           onClose=${() => setConflict(null)}
-          onTheirs=${() => {
-            setConflict(null);
-            setDraft(null);
-          }}
-          onSave=${(/** @type {string | null} */ both, isForced = false) => {
-            // Only the value is the user's: the key keeps its new type, lifetime and session.
-            const { theirs } = conflict;
-            const [from, isMerged] = [decoded(theirs), both !== null];
-            const next = isMerged ? draftOf(from, view, both) : draft;
-            const overrides = { isMerged, isForced };
-            setDraft({ ...next, version: theirs.version, from, overrides });
-            setConflict(null);
-          }}
+          onTheirs=${discard}
+          onResolved=${resolve}
         />
       `}
       ${deleting > 0 && html`
@@ -157,6 +185,7 @@ function Existing({ id, say }) {
           title="Delete this key"
           verb="Delete"
           danger
+          refused=${gone && "The key is gone already."}
           onClose=${() => setDeleting(0)}
           onDone=${() => {
             say(`Key ${visible(name.text)} is deleted.`);
@@ -176,30 +205,27 @@ function Existing({ id, say }) {
   `;
 }
 
-/** @param {{id: string, item: any, length: number}} props */
-function About({ id, item, length }) {
+/** @param {{id: string, item: any, text: string | null, length: number}} props */
+function About({ id, item, text, length }) {
   const facts = [
     ["Version", number(item.version)],
     ...(item.changed_at_ms ? [["Changed", time(item.changed_at_ms)]] : []),
     ...(item.changed_by ? [["Changed by", actor(item.changed_by, item.changed_by_token)]] : []),
     ["Created", `index ${number(item.created_index)}`],
     ["Size", size(length)],
-    ["Type", item.content_type.replace(/; ?charset=utf-8/i, "")],
+    ["Type", typeInWords(item.content_type, text)],
     ["TTL", html`<${Life} id=${id} item=${item} />`],
   ];
   return html`<${Facts} of=${facts} />`;
 }
 
 /** Says that somebody else has written the key during an edit. @param {{item: any}} props */
-function Changed({ item: { version, changed_by, changed_by_token } }) {
-  const path = `/v1/log/entries?from=${version}&limit=1`;
-  const entry = useAsked(async () => mayCluster("admin") && (await get(path)).entries[0], [path]);
-  const logged = entry.data?.index === version && author(entry.data);
-  const name = actor(changed_by || logged || "another client", changed_by_token);
+function Changed({ item }) {
+  const name = useAuthor(item);
   return html`
     <p class="caution" role="status">
       Changed by ${name} while you edit: it is now at
-      version ${number(version)}. Saving shows both.
+      version ${number(item.version)}. Saving shows both.
     </p>
   `;
 }

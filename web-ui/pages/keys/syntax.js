@@ -5,7 +5,10 @@ import { visible } from "../../lib/format.js";
 import { jsonError, looksLikeJson } from "./json.js";
 
 /** @typedef {"json" | "yaml" | "settings" | "text"} Language */
-/** @typedef {{at: number, message: string} | null} Flaw */
+/**
+ * An error in a value. A fatal one cannot be saved anyway.
+ * @typedef {{at: number, message: string, isFatal?: boolean} | null} Flaw
+ */
 
 /** Length above which a line gets no colours. */
 const LONG = 2000;

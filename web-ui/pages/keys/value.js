@@ -4,7 +4,7 @@ import { get, utf8, valueOf } from "../../lib/api.js";
 import { diff } from "../../lib/diff.js";
 import { bytes as size, visible } from "../../lib/format.js";
 import { dump, plain } from "../../lib/hex.js";
-import { html, useMemo } from "../../lib/html.js";
+import { html, useMemo, useState } from "../../lib/html.js";
 import { consistency } from "../../lib/live.js";
 import { Choice } from "../../lib/parts.js";
 import { forbidden, may } from "../../lib/rights.js";
@@ -19,7 +19,7 @@ export const keyPath = (id) => `/v1/kv?key=${id}`;
 
 /**
  * A key that was read: its item, its bytes, and their text if they are text. For a value that is
- * too large to fetch without asking, only its size.
+ * too large to fetch without asking, only its item and its size.
  * @typedef {{item?: any, bytes?: Uint8Array, text?: string | null, guarded?: number}} Read
  */
 
@@ -43,10 +43,11 @@ export function excerpt(item) {
 export async function readKey(id, anyway, before) {
   const stale = consistency();
   if (!may("read", "keys", id)) throw forbidden("read this key");
-  const { version, ttl_ms, size: length } = await get(`${keyPath(id)}&preview${stale}`);
+  const preview = await get(`${keyPath(id)}&preview${stale}`);
+  const { version, ttl_ms, size: length } = preview;
   // A touch changes the time to live, but not the version.
   if (before?.item?.version === version) return { ...before, item: { ...before?.item, ttl_ms } };
-  if (length > GUARD && !anyway) return { guarded: length };
+  if (length > GUARD && !anyway) return { item: preview, guarded: length };
   return decoded(await get(`${keyPath(id)}&meta${stale}`));
 }
 
@@ -95,20 +96,22 @@ export function Value({ bytes, text, view, onView }) {
     ([v]) => v === "hex" || (v === "text" ? text !== null : json !== null),
   );
   const now = able.some(([v]) => v === view) ? view : able[0][0];
+  const [most, setMost] = useState(GUARD);
   const shown = useMemo(
-    () =>
-      now === "hex" ? dump(bytes, GUARD) : now === "json" ? json : text?.slice(0, GUARD),
-    [bytes, now],
+    () => (now === "hex" ? dump(bytes, most) : now === "json" ? json : text?.slice(0, most)),
+    [bytes, now, most],
   );
+  const length = now === "hex" ? bytes.length : (text?.length ?? 0);
   return html`
     <div class="value">
       <${Choice} label="Shown as" value=${now} options=${able} onChange=${onView} />
       <pre tabindex="0" role="region" aria-label="Value">
         ${shown || html`<span class="muted">(the empty value)</span>`}
       </pre>
-      ${bytes.length > GUARD && html`
-        <p class="note">
-          The beginning of ${size(bytes.length)}. The editor and curl have all of it.
+      ${length > most && html`
+        <p class="note row">
+          This is the beginning of ${size(bytes.length)}.
+          <button type="button" class="small" onClick=${() => setMost(Infinity)}>Show all</button>
         </p>
       `}
     </div>
@@ -137,6 +140,9 @@ export function Diff({ from, to, label = "Differences" }) {
     </pre>
   `;
 }
+
+/** The header for a write on the condition that a key exists, at whatever version. */
+export const EXISTS = { "If-Match": "*" };
 
 /**
  * Returns the header for a write on the condition that a key has this version, or is absent.

@@ -1,16 +1,22 @@
 // The versions of a key, and the differences between any two of them.
 
 import { Confirm } from "../../lib/dialog.js";
-import { actor, number, time } from "../../lib/format.js";
+import { actor, duration, number, time } from "../../lib/format.js";
 import { plain } from "../../lib/hex.js";
 import { html, useEffect, useMemo, useState } from "../../lib/html.js";
+import { Choice } from "../../lib/parts.js";
 import { may } from "../../lib/rights.js";
 import { change, here, route } from "../../lib/route.js";
 import { Extent, isRemoval, newest, useHistory } from "./history.js";
+import { shortType } from "./types.js";
 import { mayUndo, Undo } from "./undo.js";
-import { Diff, comparable, decoded, keyPath, unchanged } from "./value.js";
+import { comparable, decoded, Diff, EXISTS, keyPath, unchanged, Value } from "./value.js";
 
 const PAGE = 20;
+/** Size in bytes of a value above which a dialog does not show the command that writes it. */
+const SHOWN_CALL = 64 * 1024;
+/** @type {[string, string][]} */
+const MODES = [["changes", "Changes"], ["whole", "In full"]];
 
 /**
  * @typedef {object} Props
@@ -68,11 +74,64 @@ function Comparison({ versions, at, against }) {
   `;
 }
 
+/** @param {{version: any}} props */
+function WholeValue({ version }) {
+  const [view, setView] = useState("json");
+  const { bytes, text } = useMemo(() => decoded(version), [version.index]);
+  return html`<${Value} bytes=${bytes} text=${text} view=${view} onView=${setView} />`;
+}
+
+/**
+ * @param {object} props
+ * @param {string} props.id
+ * @param {any} props.version
+ * @param {any} props.item the key at present, if it exists
+ * @param {() => void} props.onClose
+ * @param {(answer: any) => void} props.onDone
+ */
+function Restore({ id, version, item, onClose, onDone }) {
+  // The condition is the version that the user saw, and must not follow later writes.
+  const [seen] = useState(item);
+  const put = (/** @type {Record<string, string>} */ condition) => ({
+    method: "PUT",
+    path: keyPath(id) + (seen ? "&keep" : ""),
+    headers: { ...condition, "Content-Type": version.content_type },
+    body: decoded(version).bytes,
+  });
+  // With `keep`, a key that has expired would return for ever.
+  const [calls] = useState(() => ({
+    call: put(unchanged(seen?.version)),
+    anyway: put(seen ? EXISTS : {}),
+  }));
+  const type = shortType(version.content_type);
+  const kept = seen && item;
+  return html`
+    <${Confirm}
+      title=${`Restore version ${number(version.index)}`}
+      verb="Restore"
+      ...${{ ...calls, onClose, onDone }}
+      brief=${version.size > SHOWN_CALL}
+      refused=${seen && !item && "The key is gone now. To create it, cancel and restore again."}
+    >
+      <p>Its value is written as a new version, unless the key has changed meanwhile.</p>
+      ${item && shortType(item.content_type) !== type && html`
+        <p>The key's type changes from ${shortType(item.content_type)} to ${type}.</p>
+      `}
+      ${kept?.ttl_ms > 0 && html`
+        <p>The key keeps its TTL of ${duration(kept.ttl_ms)}, which starts again.</p>
+      `}
+      ${kept?.session && html`<p>The key stays ephemeral, and ends with its session.</p>`}
+      ${!seen && html`<p class="caution">The key returns without a TTL or session.</p>`}
+    <//>
+  `;
+}
+
 /** @param {Props} props */
 export function Versions({ id, item, isEdited, onRestored, onUndone }) {
   const history = useHistory(`/v1/history?key=${id}&limit=${PAGE}`, newest((v) => v.index));
   const [restoring, setRestoring] = useState(/** @type {any} */ (null));
   const [undoing, setUndoing] = useState(/** @type {any} */ (null));
+  const [mode, setMode] = useState("changes");
   const { versions = [], index: readAt = Infinity } = history.data ?? {};
   const [chosen, against] = ["version", "against"].map((name) => Number(route().params.get(name)));
   const at = Math.max(0, versions.findIndex((v) => v.index === chosen));
@@ -82,13 +141,7 @@ export function Versions({ id, item, isEdited, onRestored, onUndone }) {
     if (wanted.some((index) => index && index <= versions.at(-1)?.index)) history.more?.();
   }, [history.data, chosen, against]);
   const isOutdated = item ? item.version > readAt : versions[0] && !isRemoval(versions[0]);
-  const restore = (/** @type {any} */ version) => {
-    const [path, headers] = [`${keyPath(id)}&keep`, { "Content-Type": version.content_type }];
-    const anyway = { method: "PUT", path, headers, body: decoded(version).bytes };
-    const call = { ...anyway, headers: { ...unchanged(item?.version), ...headers } };
-    setRestoring({ title: `Restore version ${number(version.index)}`, call, anyway });
-  };
-  const mayRestore = may("write", "keys", id) && !item?.session && !isEdited;
+  const mayRestore = may("write", "keys", id) && !isEdited;
   return html`
     ${isOutdated && html`
       <p><button type="button" onClick=${history.reload}>Show newer changes</button></p>
@@ -101,14 +154,21 @@ export function Versions({ id, item, isEdited, onRestored, onUndone }) {
             <span class="spring">${describe(v)}</span>
             ${v.index === item?.version ? html`<span class="tag">current</span>` : (
               mayRestore && !isRemoval(v) && html`
-                <button type="button" class="small" onClick=${() => restore(v)}>Restore</button>
+                <button type="button" class="small" onClick=${() => setRestoring(v)}>
+                  Restore
+                </button>
               `
             )}
             ${i === 0 && !isEdited && mayUndo(v) && html`
               <button type="button" class="small" onClick=${() => setUndoing(v)}>Undo</button>
             `}
           </div>
-          ${i === at && html`<${Comparison} versions=${versions} at=${at} against=${against} />`}
+          ${i === at && !isRemoval(v) && html`
+            <${Choice} label="Version shown" value=${mode} options=${MODES} onChange=${setMode} />
+          `}
+          ${i === at && (mode === "whole" && !isRemoval(v)
+            ? html`<${WholeValue} version=${v} />`
+            : html`<${Comparison} versions=${versions} at=${at} against=${against} />`)}
         </li>
       `)}
     </ol>
@@ -117,16 +177,12 @@ export function Versions({ id, item, isEdited, onRestored, onUndone }) {
       <${Undo} change=${undoing} onClose=${() => setUndoing(null)} onDone=${onUndone} />
     `}
     ${restoring && html`
-      <${Confirm}
-        ...${restoring}
-        verb="Restore"
+      <${Restore}
+        ...${{ id, item }}
+        version=${restoring}
         onClose=${() => setRestoring(null)}
         onDone=${onRestored}
-      >
-        <p>Its value is written as a new version, unless the key has changed meanwhile.</p>
-        ${item?.ttl_ms > 0 && html`<p>The key keeps its TTL, which starts again.</p>`}
-        ${!item && html`<p class="caution">The key returns without a TTL or session.</p>`}
-      <//>
+      />
     `}
   `;
 }
