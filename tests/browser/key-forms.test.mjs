@@ -199,7 +199,10 @@ test("New key takes a file byte for byte, and refuses one that is too large", as
 
 test("New key answers a taken name in plain words, and leads to that key", async () => {
   await put("taken", "first");
+  await create("discarded");
+  await field("Value").fill("another form");
   await create("taken");
+  assert.equal(await field("Value").inputValue(), "");
   await field("Value").fill("second");
   await me.press("Create");
   await me.says(".detail [role=alert]", "exists already, and was not changed");

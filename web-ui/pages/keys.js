@@ -36,6 +36,7 @@ export default function Keys({ say }) {
   const part = (maySearch && params.get("filter")) || "";
   const tree = view === "tree" && !part;
   const key = percent(unpercent(params.get("key") || ""));
+  const start = params.get("create") || "";
   const [typed, type] = useState("");
   const [done, setDone] = useState(/** @type {any} */ (null));
   useEffect(() => type(typedOf(prefix)), [prefix]);
@@ -205,7 +206,7 @@ export default function Keys({ say }) {
         `}
       </${Panel}>
       ${(key || params.has("create")) && html`
-        <${Editor} key=${key || "new"} id=${key} start=${params.get("create") || ""} say=${say} />
+        <${Editor} key=${key || `new ${start}`} id=${key} start=${start} say=${say} />
       `}
     </div>
   `;
