@@ -12,7 +12,7 @@ export function useFocusAcross(view) {
     if (shown.current === view) return;
     shown.current = view;
     const active = document.activeElement;
-    if (active !== document.body && active?.checkVisibility()) return;
+    if (active?.checkVisibility() && !active.matches("body, main, .detail")) return;
     const heading = document.querySelector(".detail h2");
     heading?.setAttribute("tabindex", "-1");
     const place = heading ?? document.querySelector(".split .table");
