@@ -1,15 +1,12 @@
 // Reads all locks.
 
 import { getAll, named } from "./api.js";
-import { hasKeys } from "./live.js";
-import { maySome } from "./rights.js";
 
 /** Lets the browser handle input between two steps over thousands of locks. */
 export const nextTask = () => new Promise((done) => setTimeout(done));
 
 /** Returns the locks in this server's own state. */
 export async function allLocks() {
-  if (!hasKeys() || !maySome("read", "locks")) return { locks: [], more: false };
   const { items, more } = await getAll("locks");
   await nextTask();
   for (const lock of items) lock.name = named(lock, "lock");

@@ -3,7 +3,7 @@
 import { percent, unpercent } from "../lib/api.js";
 import { wallTime } from "../lib/dating.js";
 import { count, number, time, visible } from "../lib/format.js";
-import { blockers, deadlocks, isElection, waitsOf } from "../lib/graph.js";
+import { blockers, deadlocks, isElection, revocations, waitsOf } from "../lib/graph.js";
 import { useAsked } from "../lib/asked.js";
 import { html, useMemo, useState } from "../lib/html.js";
 import { listedSession } from "../lib/ids.js";
@@ -15,8 +15,8 @@ import { here, href, route } from "../lib/route.js";
 import { contains } from "../lib/scan.js";
 import { Table } from "../lib/table.js";
 import { excerpt } from "./keys/value.js";
-import { OneLock, Take, elapsed } from "./locks/lock.js";
-import { Taking } from "./locks/taking.js";
+import { OneLock, Take, elapsed, permitsTaken } from "./locks/lock.js";
+import { effectOnDeadlock, Taking } from "./locks/taking.js";
 
 /** Maximum number of deadlocks that get a card, and of sessions on one. */
 const CARDS = 8;
@@ -26,7 +26,28 @@ async function load() {
   const circles = deadlocks(locks, waitsOf(locks));
   const trees = blockers(locks, circles);
   await nextTask();
-  return { locks, more, circles, trees };
+  // A lock that the page does not see may keep a deadlock going.
+  const isComplete = !more && mayAll("read", "locks");
+  const verdicts = verdictsOn(locks, isComplete ? circles.slice(0, CARDS) : []);
+  return { locks, more, circles, trees, verdicts };
+}
+
+/**
+ * Returns whether the revocation of each hold on a card ends its deadlock, by its fencing token.
+ * @param {any[]} locks @param {import("../lib/graph.js").Wait[][]} circles
+ */
+function verdictsOn(locks, circles) {
+  /** @type {Map<number, boolean>} */
+  const verdicts = new Map();
+  if (circles.length === 0) return verdicts;
+  const ends = revocations(locks);
+  for (const circle of circles) {
+    for (const wait of circle.slice(0, CARDS)) {
+      const { token } = wait.holder;
+      verdicts.set(token, verdicts.get(token) !== false && ends(circle, wait));
+    }
+  }
+  return verdicts;
 }
 
 /** @param {import("../lib/moment.js").PageProps} props */
@@ -36,7 +57,7 @@ export default function Locks({ say }) {
   const filter = params.get("filter") || "";
   const asked = useAsked(load, [], { every: 2000, quiet: true });
   const [plan, setPlan] = useState(/** @type {any} */ (null));
-  const { locks = [], circles = [], trees = [] } = asked.data ?? {};
+  const { locks = [], circles = [], trees = [], verdicts } = asked.data ?? {};
   const rows = useMemo(() => locks.filter((l) => contains(l.name.text, filter)), [locks, filter]);
   /** @type {import("../lib/table.js").Column[]} */
   const columns = [
@@ -63,12 +84,15 @@ export default function Locks({ say }) {
   ];
   const one = locks.find((l) => l.name.id === chosen);
   const now = plan && locks.find((l) => l.name.id === plan.lock.name.id);
+  const blocking = trees.length > 0 && html`<${Blockers} trees=${trees} />`;
   return html`
     <h1>Locks</h1>
     ${!mayAll("read", "locks") && html`<p class="note">Only those that your token may read.</p>`}
-    ${circles.slice(0, CARDS).map((circle) => html`<${Deadlock} of=${circle} onTake=${setPlan} />`)}
+    ${circles.slice(0, CARDS).map((circle) => html`
+      <${Deadlock} of=${circle} verdicts=${verdicts} onTake=${setPlan} />
+    `)}
     ${circles.length > CARDS && html`<p class="trouble">And ${circles.length - CARDS} more.</p>`}
-    ${trees.length > 0 && html`<${Blockers} trees=${trees} />`}
+    ${!chosen && blocking}
     <div class=${`split ${chosen ? "open" : ""}`}>
       <${Panel}
         title=${asked.data ? count(locks.length, "lock") : "All locks"}
@@ -95,8 +119,15 @@ export default function Locks({ say }) {
         <${OneLock} id=${chosen} lock=${one} known=${Boolean(asked.data)} onTake=${setPlan} />
       `}
     </div>
+    ${chosen && blocking}
     ${plan && html`
-      <${Taking} ...${plan} now=${now} onClose=${() => setPlan(null)} onDone=${say} />
+      <${Taking}
+        ...${plan}
+        now=${now}
+        endsDeadlock=${verdicts?.get(plan.place.token)}
+        onClose=${() => setPlan(null)}
+        onDone=${say}
+      />
     `}
   `;
 }
@@ -110,7 +141,8 @@ function holders(lock) {
   const { holders: [first, ...rest], delays } = lock;
   if (isElection(lock)) return html`<span class="tag">leader</span> ${listedSession(first)}`;
   if (!first) return html`<span class="muted">nobody${delays ? " yet" : ""}</span>`;
-  return [listedSession(first), rest.length > 0 && ` and ${rest.length} more`];
+  const taken = lock.limit && html`<span class="tag">${permitsTaken(lock)}</span>${" "}`;
+  return [taken, listedSession(first), rest.length > 0 && ` and ${rest.length} more`];
 }
 
 /** @param {any} lock */
@@ -119,13 +151,18 @@ function linked({ name }) {
   return html`<a href=${here({ lock: name.id })} title=${text}>${text}</a>`;
 }
 
-/** @param {{of: import("../lib/graph.js").Wait[], onTake: (plan: any) => void}} props */
-function Deadlock({ of: circle, onTake }) {
+/**
+ * @param {object} props
+ * @param {import("../lib/graph.js").Wait[]} props.of
+ * @param {Map<number, boolean>} props.verdicts
+ * @param {(plan: any) => void} props.onTake
+ */
+function Deadlock({ of: circle, verdicts, onTake }) {
   const since = Math.max(...circle.flatMap((w) => [w.waiter.since_ms, w.holder.since_ms]));
   return html`
     <${Panel}
       title=${`✕ Deadlock of ${circle.length} ${circle.length > 1 ? "sessions" : "session"}`}
-      hint=${`since ${time(wallTime(since))}; revoking one lock ends it`}
+      hint=${`since ${time(wallTime(since))}`}
       class="deadlock"
     >
       <ul class="holders">
@@ -136,6 +173,7 @@ function Deadlock({ of: circle, onTake }) {
               <span>
                 <b><${SessionLink} of=${holder} /></b> holds ${linked(lock)} and
                 wants ${linked(next.lock)}, for ${elapsed(next.waiter.since_ms)}
+                <span class="note effect">${effectOnDeadlock(verdicts.get(holder.token))}</span>
               </span>
               <${Take} lock=${lock} place=${holder} onTake=${onTake} />
             </li>

@@ -4,13 +4,14 @@ import { MOST, get, getAll } from "../lib/api.js";
 import { wallTime } from "../lib/dating.js";
 import { actor, count, duration, number, time, visible, who } from "../lib/format.js";
 import { useAsked } from "../lib/asked.js";
+import { deadlocks, waitsOf } from "../lib/graph.js";
 import { html, useMemo } from "../lib/html.js";
 import { listedSession } from "../lib/ids.js";
-import { isLeaderless, live, serverNow } from "../lib/live.js";
+import { hasKeys, isLeaderless, live, serverNow } from "../lib/live.js";
 import { allLocks } from "../lib/locks.js";
 import { ListedName } from "../lib/names.js";
 import { Badge, Bar, Curl, Empty, Filter, Panel, Trouble } from "../lib/parts.js";
-import { isOpen, mayCluster } from "../lib/rights.js";
+import { isOpen, mayCluster, maySome } from "../lib/rights.js";
 import { here, route } from "../lib/route.js";
 import { contains } from "../lib/scan.js";
 import { Table } from "../lib/table.js";
@@ -25,7 +26,9 @@ const ASKED = 20;
 const idOf = (/** @type {any} */ { session }) => session;
 const nameOf = (/** @type {any} */ session) => ({ text: session.name, isText: true });
 const ownerOf = (/** @type {any} */ { person, principal }) =>
-  person ? actor(person, principal) : (principal ?? "");
+  person ? actor(person, principal) : (principal ?? "–");
+const isReserve = () => live.state?.server.type === "reserve";
+const seesLocks = () => hasKeys() && maySome("read", "locks");
 
 const isLate = (/** @type {any} */ s) => s.keep_alive_age_ms > 0.7 * s.timeout_ms;
 
@@ -35,12 +38,25 @@ const isLate = (/** @type {any} */ s) => s.keep_alive_age_ms > 0.7 * s.timeout_m
  */
 async function load(signal, before) {
   const wasPaused = isLeaderless();
-  const [{ items, more }, { locks }] = await Promise.all([getAll("sessions", signal), allLocks()]);
+  // A caller without a right to the cluster sees only the sessions of its own token.
+  const checksTokens = !isOpen() && mayCluster("read") && hasKeys();
+  const knowsTokens = !isReserve();
+  const [{ items, more }, { locks }] = await Promise.all([
+    getAll("sessions", signal),
+    seesLocks() ? allLocks() : { locks: [] },
+  ]);
+  for (const s of items) {
+    // A reserve has no log time, and reports each age as 0.
+    s.keep_alive_age_ms ||= Math.max(0, serverNow() - wallTime(s.last_keep_alive_ms));
+    if (checksTokens) s.hasToken = knowsTokens ? Boolean(s.principal) : null;
+  }
   const byId = new Map(items.map((s) => [s.session, Object.assign(s, { holds: [], waits: [] })]));
   for (const { holders, queue, name } of locks) {
     for (const { session } of holders) byId.get(session)?.holds.push(name.text);
     for (const { session } of queue) byId.get(session)?.waits.push(name);
   }
+  for (const { holder } of deadlocks(locks, waitsOf(locks)).flat())
+    if (byId.has(holder.session)) byId.get(holder.session).isDeadlocked = true;
   // A session that a request for a lock has opened sends no keep-alive while it waits.
   for (const { session, isRenewed } of before?.items ?? [])
     if (byId.has(session)) byId.get(session).isRenewed = isRenewed;
@@ -52,17 +68,22 @@ async function load(signal, before) {
   return { items, more, wasPaused };
 }
 
+const DEADLOCK = { weight: 5, kind: "bad", word: "deadlock" };
+const UNKNOWN = { weight: 0, kind: "off", word: "unknown" };
+
 /**
  * Returns the trouble of a session.
  * @param {any} s @param {Map<number, any>} known @param {boolean} isPaused
  */
 function trouble(s, known, isPaused) {
+  if (s.isDeadlocked) return DEADLOCK;
   if (known.has(s.session)) return known.get(s.session);
-  if (isPaused) return { weight: 0, kind: "off", word: "unknown" };
+  if (s.hasToken === false) return { weight: 3, kind: "warn", word: "no token" };
+  if (isPaused) return UNKNOWN;
   if (isLate(s) && (!s.waits[0] || s.isRenewed)) return { weight: 3, kind: "warn", word: "late" };
   if (s.queue_depth > 500) return { weight: 2, kind: "warn", word: "backlog" };
   if (s.waits[0]) return { weight: 1, kind: "info", word: "waits" };
-  return { weight: 0, kind: "ok", word: "ok" };
+  return s.hasToken === null ? UNKNOWN : { weight: 0, kind: "ok", word: "ok" };
 }
 
 const left = (/** @type {any} */ s) => s.timeout_ms - s.keep_alive_age_ms;
@@ -81,8 +102,7 @@ export default function Sessions({ moment, say }) {
     const known = new Map();
     for (const s of troubles?.resyncs ?? [])
       known.set(s.session, { weight: 4, kind: "warn", word: "resync" });
-    for (const s of troubles?.deadlocks.flat() ?? [])
-      known.set(s.session, { weight: 5, kind: "bad", word: "deadlock" });
+    for (const s of troubles?.deadlocks.flat() ?? []) known.set(s.session, DEADLOCK);
     const all = asked.data?.items.map((s) => Object.assign(s, trouble(s, known, isPaused))) ?? [];
     return all.sort((a, b) => b.weight - a.weight || left(a) - left(b));
   }, [asked.data, troubles, isPaused]);
@@ -127,7 +147,7 @@ export default function Sessions({ moment, say }) {
       title: "Holds",
       from: 720,
       order: (s) => s.holds.length,
-      cell: (s) => visible(s.holds.slice(0, 20).join(", ")),
+      cell: (s) => (seesLocks() ? visible(s.holds.slice(0, 20).join(", ")) : "–"),
     },
     { title: "Principal", from: 800, order: ownerOf, cell: ownerOf },
     figure("Queue", "queue_depth", 640),
@@ -137,10 +157,11 @@ export default function Sessions({ moment, say }) {
   const hint = [
     asked.data?.more && `the first ${number(MOST)}`,
     !mayCluster("read") && "only those of your token",
+    !isOpen() && isReserve() && "a reserve does not know their tokens",
     !params.has("sort") && "the worst first",
     many && asked.data && `as of ${time(serverNow() - performance.now() + asked.at)}`,
   ];
-  const waits = sessions.find((s) => `${s.session}` === chosen)?.waits ?? [];
+  const { waits = [], hasToken } = sessions.find((s) => `${s.session}` === chosen) ?? {};
   const example = { method: "POST", path: "/v1/sessions", body: '{"name":"worker-1"}' };
   const lost = moment.troubles.lost.filter((s) => moment.time - wallTime(s.time_ms) < HOUR);
   return html`
@@ -169,7 +190,13 @@ export default function Sessions({ moment, say }) {
         />
       <//>
       ${chosen && html`
-        <${Session} key=${chosen} id=${chosen} say=${say} waits=${waits} />
+        <${Session}
+          key=${chosen}
+          id=${chosen}
+          say=${say}
+          waits=${waits}
+          lacksToken=${hasToken === false}
+        />
       `}
     </div>
     ${lost.length > 0 && html`

@@ -2,11 +2,11 @@
 
 import { typedOf } from "../../lib/api.js";
 import { wallTime } from "../../lib/dating.js";
-import { duration, number, time, visible, who } from "../../lib/format.js";
+import { count, duration, number, time, visible, who } from "../../lib/format.js";
 import { isElection } from "../../lib/graph.js";
 import { dump } from "../../lib/hex.js";
 import { html } from "../../lib/html.js";
-import { isFresh, serverNow } from "../../lib/live.js";
+import { isFresh, isLeaderless, serverNow } from "../../lib/live.js";
 import { Close, Curl, Empty, Panel, SessionLink } from "../../lib/parts.js";
 import { may, mayCluster } from "../../lib/rights.js";
 import { change } from "../../lib/route.js";
@@ -15,9 +15,15 @@ import { decoded, pretty } from "../keys/value.js";
 /** Maximum number of holders and of waiters that are listed. */
 const LISTED = 100;
 
-/** Returns the time at which a lock delay ends. @param {any} delay */
+/** Says how long a lock delay lasts. It does not end without a leader. @param {any} delay */
 function end(delay) {
-  return time(wallTime(delay.until_ms));
+  return isLeaderless() ? "while expiry is paused" : `until ${time(wallTime(delay.until_ms))}`;
+}
+
+/** Says how many permits of a semaphore are held or delayed. @param {any} lock */
+export function permitsTaken({ holders, delays = [], limit }) {
+  const taken = [...holders, ...delays].reduce((sum, claim) => sum + claim.permits, 0);
+  return `${number(taken)} of ${number(limit)} taken`;
 }
 
 /** Returns the time since a lock was taken or asked for. @param {number} ms */
@@ -28,7 +34,12 @@ export function elapsed(ms) {
 /** @param {{lock: any, place: any, onTake: (plan: any) => void}} props */
 export function Take({ lock, place, onTake }) {
   return mayCluster("admin") && may("write", "locks", lock.name.id) && html`
-    <button type="button" class="danger-quiet small" onClick=${() => onTake({ lock, place })}>
+    <button
+      type="button"
+      class="danger-quiet small"
+      aria-description=${who(place)}
+      onClick=${() => onTake({ lock, place })}
+    >
       ${place.token ? "Revoke" : place.until_ms ? "End delay" : "Remove from queue"}
     </button>
   `;
@@ -57,7 +68,8 @@ export function OneLock({ id, lock, known, onTake }) {
   const items = (/** @type {any[]} */ places) => html`
     ${places.slice(0, LISTED).map((p) => html`
       <li key=${p.session}>
-        <div>
+        <div class="claim">
+          ${p.position && html`<b class="position">${number(p.position)}.</b>`}
           <${SessionLink} of=${p} />
           <div class="note">
             ${p.permits ? `${p.permits} of ${lock.limit} permits` : p.mode}
@@ -72,14 +84,20 @@ export function OneLock({ id, lock, known, onTake }) {
     ${places.length === 0 && html`<li class="muted">nobody</li>`}
   `;
   return html`
-    <${Panel} title=${visible(typedOf(id))} class="grow detail" actions=${actions}>
+    <${Panel}
+      title=${visible(typedOf(id))}
+      hint=${lock?.limit && `semaphore, ${permitsTaken(lock)}`}
+      class="grow detail"
+      actions=${actions}
+    >
       ${!lock && known && html`<${Empty}>${missing}<//>`}
       ${lock && html`
         <h3>${isElection(lock) ? "Elected leader" : "Held by"}</h3>
         <ul class="holders">${items(lock.holders)}</ul>
         ${(lock.delays || []).map((/** @type {any} */ d) => html`
           <p class="note row" key=${d.session}>
-            Session ${d.session} has expired. Its hold blocks the lock until ${end(d)}.
+            Session ${d.session} has expired. Its hold blocks${" "}
+            ${d.permits ? count(d.permits, "permit") : "the lock"} ${end(d)}.
             <${Take} lock=${lock} place=${d} onTake=${onTake} />
           </p>
         `)}

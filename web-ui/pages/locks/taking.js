@@ -2,15 +2,17 @@
 
 import { named } from "../../lib/api.js";
 import { Confirm } from "../../lib/dialog.js";
-import { number, visible, who } from "../../lib/format.js";
+import { count, number, visible, who } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
-import { Holds, useSession } from "../sessions/holds.js";
+import { admitsFirst, without } from "../../lib/permits.js";
+import { Holds, SkippedDelay, useSession } from "../sessions/holds.js";
 
 /**
  * @typedef {object} Props
  * @property {any} lock as it was when the user chose the place
  * @property {any} [now] the lock at present
  * @property {any} place
+ * @property {boolean} [endsDeadlock] whether its revocation does, if the hold is in one
  * @property {() => void} onClose
  * @property {(text: string) => void} onDone
  */
@@ -27,34 +29,60 @@ function common({ lock, place, onClose, onDone }, list, done) {
   return { call, onClose, onDone: () => onDone(done), danger: true };
 }
 
-/** @param {any} [lock] */
-const next = (lock) =>
-  lock?.queue[0] ? `${who(lock.queue[0])} is first in the queue.` : "Nobody waits for it.";
+/** Says what becomes of the first waiter once a place is taken away. @param {Props} props */
+function next({ now, place }) {
+  const after = now && without(now, place.session);
+  if (!after?.queue[0]) return "Nobody else waits for it.";
+  const fate = admitsFirst(after) ? "gets it at once" : "still has to wait for others";
+  return `${who(after.queue[0])} is first in the queue. It ${fate}.`;
+}
+
+/** @param {boolean | undefined} ends undefined if that is unknown */
+export function effectOnDeadlock(ends) {
+  if (ends === undefined) return "";
+  return ends ? "Revoking this ends the deadlock." : "Revoking only this leaves a deadlock.";
+}
+
+/** Follows the session of a place, and tells whether it ends with that. @param {Props} props */
+function useOwner({ lock, place }) {
+  const followed = useSession(place.session);
+  const own = followed.session?.ends_with;
+  return { ...followed, ends: Boolean(own) && named(own, "lock").id === lock.name.id };
+}
+
+/** Lists what ends with the session. @param {{owner: ReturnType<typeof useOwner>}} props */
+function Ending({ owner: { ends, session, locks, keys } }) {
+  return ends && html`
+    <p>It asked for the lock in one call, so its session ends too, with all of these:</p>
+    <${Holds} locks=${locks} keys=${keys} />
+    <${SkippedDelay} session=${session} />
+  `;
+}
 
 /** @param {Props} props */
 function Revoke(props) {
-  const { lock, now, place } = props;
+  const { lock, now, place, endsDeadlock } = props;
   const name = visible(lock.name.text);
-  const { session, locks, keys, problem } = useSession(place.session);
-  const ends = session?.ends_with && named(session.ends_with, "lock").id === lock.name.id;
+  const owner = useOwner(props);
+  const lost = place.permits ? `${count(place.permits, "permit")} of ` : "";
+  // The end of a whole session may free more than the prediction allows for.
+  const effect = (endsDeadlock || !owner.ends) && effectOnDeadlock(endsDeadlock);
   const holds = now?.holders.some((/** @type {any} */ it) => it.token === place.token);
   return html`
     <${Confirm}
       title="Revoke this lock"
       verb="Revoke"
       ...${common(props, "holders", `Lock ${name} was taken from ${who(place)}.`)}
-      disabled=${session === undefined}
-      problem=${problem}
+      disabled=${owner.session === undefined}
+      problem=${owner.problem}
       refused=${!holds && `${who(place)} no longer holds the lock with this fencing token.`}
     >
       <p>
-        ${who(place)} loses <b class="name">${name}</b> and is told so; its
-        fencing token ${number(place.token)} is void at once. ${next(now)}
+        ${who(place)} loses ${lost}<b class="name">${name}</b> and is told so; its
+        fencing token ${number(place.token)} is void at once. ${next(props)}
       </p>
-      ${ends && html`
-        <p>It took the lock in one call, so its session ends too, with all of these:</p>
-        <${Holds} locks=${locks} keys=${keys} />
-      `}
+      ${effect && html`<p class=${endsDeadlock ? "" : "caution"}>${effect}</p>`}
+      <${Ending} owner=${owner} />
       <p class="caution">
         Its work goes on until it notices: only writes that name the token are fenced.
       </p>
@@ -65,18 +93,22 @@ function Revoke(props) {
 /** @param {Props} props */
 function Remove(props) {
   const { lock, place } = props;
+  const owner = useOwner(props);
   const state = hasPlace(props, "holders") ? "has got the lock: revoke that" : "no longer waits";
   return html`
     <${Confirm}
       title="Remove this waiter"
       verb="Remove from queue"
       ...${common(props, "waiters", `${who(place)} no longer waits.`)}
+      disabled=${owner.session === undefined}
+      problem=${owner.problem}
       refused=${!hasPlace(props, "queue") && `Meanwhile, ${who(place)} ${state}.`}
     >
       <p>
         ${who(place)} leaves the queue of <b class="name">${visible(lock.name.text)}</b>, and its
         wait fails. A command that waits for the lock exits, and does not run.
       </p>
+      <${Ending} owner=${owner} />
     <//>
   `;
 }
@@ -91,7 +123,7 @@ function EndDelay(props) {
       ...${common(props, "holders", `The lock delay of ${name} is over.`)}
       refused=${!hasPlace(props, "delays") && "The delay is over."}
     >
-      <p>Others can get <b class="name">${name}</b> at once. ${next(props.now)}</p>
+      <p>The expired session no longer blocks <b class="name">${name}</b>. ${next(props)}</p>
       <p class="caution">The client of the expired session may still be working.</p>
     <//>
   `;

@@ -2,7 +2,7 @@
 
 import { get, named } from "../../lib/api.js";
 import { useAsked } from "../../lib/asked.js";
-import { visible } from "../../lib/format.js";
+import { duration, visible } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { hasKeys } from "../../lib/live.js";
 import { NameText } from "../../lib/parts.js";
@@ -20,6 +20,16 @@ export function useSession(id) {
   /** @type {(list: string, field: string) => import("../../lib/api.js").Name[]} */
   const names = (list, field) => Array.from(session?.[list] ?? [], (it) => named(it, field));
   return { session, problem, locks: names("locks", "lock"), keys: names("ephemeral_keys", "key") };
+}
+
+/** Warns that only a timeout starts a session's lock delay. @param {{session: any}} props */
+export function SkippedDelay({ session }) {
+  return session?.lock_delay_ms > 0 && session.locks?.length > 0 && html`
+    <p class="caution">
+      This skips its lock delay of ${duration(session.lock_delay_ms)}, which only a timeout starts.
+      Others can get its locks at once, while its client may still be working.
+    </p>
+  `;
 }
 
 /** @param {Record<"locks" | "keys", import("../../lib/api.js").Name[]>} props */

@@ -7,13 +7,13 @@ import { hasKeys } from "../../lib/live.js";
 import { Close, Curl, Panel, Trouble } from "../../lib/parts.js";
 import { mayCluster } from "../../lib/rights.js";
 import { change } from "../../lib/route.js";
-import { Holds, LISTED, useSession } from "./holds.js";
+import { Holds, LISTED, SkippedDelay, useSession } from "./holds.js";
 
 /** @param {any[]} list @param {string} one */
 const amount = (list, one) => (list.length >= LISTED ? "at least " : "") + count(list.length, one);
 
-/** @param {{id: string, say: (text: string) => void, waits: any[]}} props */
-export function Session({ id, say, waits }) {
+/** @param {{id: string, say: (text: string) => void, waits: any[], lacksToken: boolean}} props */
+export function Session({ id, say, waits, lacksToken }) {
   const [ending, setEnding] = useState(false);
   const { session: s, locks, keys, problem } = useSession(id);
   // A reader of the cluster sees all sessions, but not which of them are its own.
@@ -39,12 +39,19 @@ export function Session({ id, say, waits }) {
       actions=${actions}
     >
       <${Trouble} problem=${problem} />
+      ${s && lacksToken && html`
+        <p class="caution">
+          The token that opened it is gone, or tokens were off at the time. It keeps its locks and
+          keys until it times out or is expired.
+        </p>
+      `}
       ${s && html`
         <dl class="facts">
           ${[
             ...(s.person ? [["Person", visible(s.person)]] : []),
             ...(s.principal ? [["Principal", s.principal]] : []),
             ["Timeout", duration(s.timeout_ms)],
+            ...(s.lock_delay_ms ? [["Lock delay", duration(s.lock_delay_ms)]] : []),
             ["Keep-alive interval", duration(s.keep_alive_ms)],
             ["Last command", number(s.sequence)],
             ["Responses acknowledged", number(s.acknowledged_sequence)],
@@ -81,6 +88,7 @@ export function Session({ id, say, waits }) {
             ${hasKeys() ? ` With it go ${held}:` : ""}
           </p>
           <${Holds} locks=${locks} keys=${keys} />
+          <${SkippedDelay} session=${s} />
           ${waits.length > 0 && html`
             <p class="caution">
               It also leaves the queue of ${waits.map((it) => visible(it.text)).join(", ")}. Its
