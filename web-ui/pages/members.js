@@ -6,10 +6,10 @@ import { html, useEffect } from "../lib/html.js";
 import { Curl, Facts, Panel } from "../lib/parts.js";
 import { others, pageAt } from "../lib/peers.js";
 import { quorum } from "../lib/quorum.js";
-import { mayCluster } from "../lib/rights.js";
+import { caller, mayCluster } from "../lib/rights.js";
 import { change, route } from "../lib/route.js";
 import { Do, Plan } from "./members/change.js";
-import { FIGURES, MemberTable } from "./members/columns.js";
+import { FIGURES, indexOf, MemberTable } from "./members/columns.js";
 import { WhatIf } from "./members/what-if.js";
 
 /** @param {import("../lib/moment.js").PageProps} props */
@@ -21,7 +21,8 @@ export default function Members({ moment, say }) {
   const basis = cluster.leader || quorum(members).spare < 0 ? "Current" : "After an election";
   const mayChange = mayCluster("admin") && !moment.past;
   const [what, whom] = (params.get("do") || "").split(" ");
-  const target = mayChange && find(whom);
+  // The dialog stays while its person signs in again.
+  const target = (mayChange || !caller.self) && find(whom);
   // Otherwise the dialog would open unasked if a member with this id joins again.
   useEffect(() => void (what && !target && change({ do: null })), [what, !target]);
   /** @type {import("../lib/table.js").Column[]} */
@@ -63,18 +64,21 @@ function One({ member: m, moment }) {
     ["Identity", html`<code>${s.identity ?? m.identity}</code>`],
     ["Last contact with leader", m.heard_ms ? `${duration(m.heard_ms)} ago` : "–"],
   ];
+  const log = s.log && `${count(s.log.segments, "segment")}, ${bytes(s.log.bytes)}`;
+  // Both the start and the certificate come with the first recorded frame.
+  const noCertificate = s.started_ms ? "no TLS" : "–";
   const reported = s.id && [
     ["Version", `${s.version}, up to level ${s.supported_level}`],
     ["Started", s.started_ms ? time(s.started_ms) : "–"],
     ["Term", number(s.term)],
     ["Voted for", s.vote ? `server ${s.vote}` : "nobody"],
-    ["Committed", number(s.commit_index)],
-    ["Durable", number(s.log.durable_index)],
+    ["Committed", number(indexOf(m, s.commit_index))],
+    ["Durable", number(indexOf(m, s.log?.durable_index))],
     ...FIGURES.map((figure) => [figure.title, figure.cell(m)]),
-    ["Digest", html`<code>${s.digest}</code>`],
-    ["Compared through", number(s.compared_index)],
-    ["Log", `${count(s.log.segments, "segment")}, ${bytes(s.log.bytes)}`],
-    ["Certificate expires", s.certificate ? time(s.certificate.end_ms) : "no TLS"],
+    ["Digest", indexOf(m, s.applied_index) ? html`<code>${s.digest}</code>` : "–"],
+    ["Compared through", number(indexOf(m, s.compared_index))],
+    ["Log", m.type === "reserve" ? "none" : (log ?? "–")],
+    ["Certificate expires", s.certificate ? time(s.certificate.end_ms) : noCertificate],
   ];
   return html`
     <${Panel}

@@ -73,13 +73,12 @@ export function Plan({ member: m, what, moment: { cluster, members, fresh }, say
     >
       ${moves ? html`
         <p>
-          Server ${cluster.leader ?? "–"} hands over to server ${m.id} once that has all of its log.
-          Writes wait for about one round; sessions and locks go on.
+          Server ${cluster.leader ?? "–"} hands over to server ${m.id}. Sessions and locks go on.
         </p>
       ` : !unable && html`
         <${Compare} of=${{ Before: before, After: after }} />
         ${EFFECTS[what] && html`<p>${EFFECTS[what]}</p>`}
-        ${m.leads && html`<p class="caution">It leads: another is elected first.</p>`}
+        ${m.leads && html`<p class="caution">It leads, so another server takes over.</p>`}
         ${warning && html`<p class="caution">${warning}</p>`}
       `}
     <//>

@@ -26,6 +26,15 @@ function lag(m) {
   return m.lag_ms < 1000 ? count(m.lag, "entry", "entries") : duration(m.lag_ms);
 }
 
+/**
+ * Returns an index of a member's report, or null if it has none. A reserve has no log, and a server
+ * that has just started reports 0.
+ * @param {any} member @param {number | null | undefined} index
+ */
+export function indexOf(member, index) {
+  return member.type === "reserve" ? null : index || null;
+}
+
 const zoneOf = (/** @type {any} */ m) => ({ text: m.zone ?? "–", isText: true });
 
 /** @param {any[]} members @returns {import("../../lib/table.js").Column} */
@@ -52,7 +61,7 @@ export const FIGURES = [
     width: "7.5rem",
     from: 900,
     index: (m) => m.report.applied_index,
-    cell: (m) => number(m.report.applied_index),
+    cell: (m) => number(indexOf(m, m.report.applied_index)),
   },
   { title: "Memory", from: 1000, cell: (m) => bytes(m.report.memory_bytes) },
 ];
