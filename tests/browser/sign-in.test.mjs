@@ -276,6 +276,27 @@ describe("signing in through an issuer", { timeout: 1_200_000 }, () => {
     await bob.says(".roles dt", "half-written");
   });
 
+  test("the dialog of the Members page outlasts a sign-in", async () => {
+    provider.lifetimeS = BRIEF_S / 2;
+    const bob = await signedIn("bob", "members");
+    await bob.choose("Change server 1", "Remove");
+    const removal = bob.page.locator("dialog", { hasText: "Remove server 1" });
+    await removal.waitFor();
+    provider.isTokenEndpointDown = true;
+    await bob.says("dialog", "Your sign-in has ended.");
+    provider.reset();
+    await bob.press("Sign in with corp");
+    await bob.page.getByRole("dialog", { name: "Sign in again" }).waitFor({ state: "detached" });
+    await removal.getByText("No voter would be left.").waitFor();
+  });
+
+  test("a person's account says when the JWT ends, and that it is renewed", async () => {
+    provider.lifetimeS = 600;
+    const alice = await signedIn("alice", KEY);
+    await alice.press(`Signed in as ${ALICE}`);
+    await alice.says("dialog .facts div", /Expires\s*in \d+ min.*, unless it is renewed/);
+  });
+
   test("a forged or replayed callback signs nobody in", async () => {
     const alice = await signedIn("alice", KEY);
     const [used] = provider.callbacks;

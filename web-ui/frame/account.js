@@ -4,11 +4,12 @@ import { Problem, named } from "../lib/api.js";
 import { auth, signIn, signOut } from "../lib/auth.js";
 import { Dialog } from "../lib/dialog.js";
 import { hasKeptDialog, mayLeave } from "../lib/draft.js";
-import { time, visible } from "../lib/format.js";
+import { duration, visible } from "../lib/format.js";
 import { grantingIssuer } from "../lib/grant.js";
 import { html, useEffect, useRef, useState } from "../lib/html.js";
 import { NameText, Trouble } from "../lib/parts.js";
 import { caller } from "../lib/rights.js";
+import { hasJwt, token } from "../lib/token.js";
 import { IssuerButtons, useIssuers } from "./issuers.js";
 
 /** Returns the name of a person, or else of the token. @param {any} self */
@@ -24,6 +25,9 @@ export function SignInPage() {
           <img src="ui/icon.svg" alt="" width="22" height="22" /> Sign in to Copycat
         </h1>
         ${auth.reason && html`<p class="notice" role="status">${auth.reason}</p>`}
+        ${token.secret && html`
+          <div class="row"><button type="button" onClick=${signOut}>Sign out</button></div>
+        `}
         <${IssuerButtons} issuers=${issuers} problem=${auth.problem} />
         <p>
           ${issuers.length > 0
@@ -109,17 +113,21 @@ export function Account({ onOpen }) {
   `;
 }
 
+/** Says when the sign-in ends. @param {any} self */
+function expiry({ expires_in_ms: left }) {
+  // Every JWT ends, but an older server tells only the end of its token.
+  if (left === null) return hasJwt() ? duration(null) : "never";
+  return `in ${duration(left)}${grantingIssuer() ? ", unless it is renewed" : ""}`;
+}
+
 /** @param {{self: any, onClose: () => void}} props */
 export function Rights({ self, onClose }) {
-  const [end] = useState(() => time(Date.now() + self.expires_in_ms));
   const issuer = grantingIssuer();
   const facts = [
-    self.person || self.tokens?.length > 1
-      ? ["Tokens", self.tokens.join(", ")]
-      : ["Token id", self.id],
+    hasJwt() ? ["Tokens", self.tokens.join(", ")] : ["Token id", self.id],
     ["Roles", self.roles.join(", ") || "none"],
-    // The issuer decides how long a person stays signed in.
-    issuer ? ["Issuer", issuer.name] : ["Expires", self.expires_in_ms === null ? "never" : end],
+    ...(issuer ? [["Issuer", issuer.name]] : []),
+    ["Expires", expiry(self)],
     ["Cluster", self.cluster],
     ["Backups", self.backup || self.cluster === "admin" ? "allowed" : "not allowed"],
     ["Sessions", self.sessions ? "allowed" : "not allowed"],
@@ -145,6 +153,11 @@ export function Rights({ self, onClose }) {
         <dl class="facts">
           ${facts.map(([k, v]) => html`<div key=${k}><dt>${k}</dt><dd>${v}</dd></div>`)}
         </dl>
+        ${hasJwt() && html`
+          <p class="note">
+            You are signed in with a JWT. Your roles are those of the tokens that its claims match.
+          </p>
+        `}
         ${rows.length > 0 && html`
           <table class="compare">
             <thead><tr>${titles.map((title) => html`<th scope="col">${title}</th>`)}</tr></thead>

@@ -1,4 +1,4 @@
-// The search dialog: pages, members, actions, and existing keys, sessions, locks and log entries.
+// The search dialog: pages, members, actions, and what the cluster has by a name or a number.
 
 import { fromTyped, get, getAll, named } from "../lib/api.js";
 import { Dialog } from "../lib/dialog.js";
@@ -29,6 +29,7 @@ const KINDS = Object.entries({
   keys: "a key",
   sessions: "a session",
   locks: "a lock",
+  access: "a token or issuer",
 });
 
 /** @param {{pages: {id: string, title: string}[], onClose: () => void}} props */
@@ -151,13 +152,38 @@ function actions() {
   return [...found, to("Take a snapshot", "log", { do: "snapshot" })];
 }
 
-/** Returns the sessions and the locks that the caller may see. */
+/** Returns the sessions, locks, tokens and issuers that the caller may see. */
 function listed() {
   const all = async (/** @type {"sessions" | "locks"} */ kind) => {
     if (!live.state || !mayVisit(kind) || (kind === "locks" && !hasKeys())) return [];
     return (await getAll(kind).catch(() => null))?.items ?? [];
   };
-  return Promise.all([all("sessions"), all("locks")]);
+  const ofAccess = async (/** @type {"tokens" | "issuers"} */ kind) => {
+    if (!live.state || !mayVisit("access")) return [];
+    return (await get(`/v1/auth/${kind}`).catch(() => null))?.[kind] ?? [];
+  };
+  return Promise.all([all("sessions"), all("locks"), ofAccess("tokens"), ofAccess("issuers")]);
+}
+
+/**
+ * Returns the tokens with a matching name or id, and the issuers with a matching name or URL.
+ * @param {string} text @param {any[]} tokens @param {any[]} issuers @returns {Target[]}
+ */
+function accessTargets(text, tokens, issuers) {
+  const ofTokens = tokens.filter((t) => String(t.id) === text || contains(t.name, text));
+  const ofIssuers = issuers.filter((it) => contains(it.name, text) || contains(it.url, text));
+  return [
+    ...best(ofTokens, (t) => (String(t.id) === text ? text : t.name), text).map((t) => ({
+      title: `Token ${t.id}, ${visible(t.name)}`,
+      about: "open it",
+      run: () => go("access", { id: String(t.id) }),
+    })),
+    ...best(ofIssuers, (it) => it.name, text).map(({ name }) => ({
+      title: `Issuer ${name}`,
+      about: "open it",
+      run: () => go("access", { issuer: name }),
+    })),
+  ];
 }
 
 /**
@@ -226,7 +252,7 @@ async function containing(text, scanning) {
 }
 
 /**
- * Returns the matching keys, sessions, locks and log entries of this server.
+ * Returns the matching keys, sessions, locks, tokens, issuers and log entries of this server.
  * @param {string} text @param {Promise<any[][]>} lists @returns {Promise<Target[]>}
  */
 async function lookUp(text, lists) {
@@ -234,7 +260,7 @@ async function lookUp(text, lists) {
   const path = `/v1/kv?prefix=${id}&values=none&limit=${OFFERED + 1}&consistency=sequential`;
   const mayList = live.state && hasKeys() && maySome("read", "keys", id);
   const { items = [] } = mayList ? await get(path).catch(() => ({})) : {};
-  const [sessions, locks] = await lists;
+  const [sessions, locks, tokens, issuers] = await lists;
   /** @type {Target[]} */
   const found = items.slice(0, OFFERED).map(keyTarget);
   if (items.length > 1)
@@ -264,6 +290,7 @@ async function lookUp(text, lists) {
       run: () => go("locks", { lock: l.id }),
     });
   found.push(...rest("locks", ofLocks.length, text));
+  found.push(...accessTargets(text, tokens, issuers));
   const log = live.state?.server.log;
   if (!log || !mayVisit("log")) return found;
   if (/^\d+$/.test(text) && Number(text) >= log.first_index && Number(text) <= log.last_index)

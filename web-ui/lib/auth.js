@@ -37,14 +37,22 @@ let known = "";
 let checked = -Infinity;
 let checking = false;
 let recovering = false;
+/** True while the tab's own token is rotated. Its old secret may end before the new one arrives. */
+let rotating = false;
 
 /** @param {any} self null if a token is needed @param {string} [reason] */
 function become(self, reason = "") {
-  const now = JSON.stringify(self && { ...self, expires_in_ms: null, time_lags: null });
   if (!self?.enabled) {
     keepSecret("");
     forgetGrant();
   }
+  setCaller(self, reason);
+}
+
+/** @param {any} self null if nobody is signed in @param {string} reason */
+function setCaller(self, reason) {
+  const rights = self && { ...self, expires_in_ms: null, time_lags: null };
+  const now = JSON.stringify({ rights, hasSecret: token.secret !== "" });
   if (self) auth.problem = null;
   caller.self = self;
   if (now === known) return;
@@ -69,6 +77,13 @@ function readAgain() {
 function suspend() {
   keepDialogs(true);
   become(null, "Your sign-in has ended.");
+}
+
+/** Stops the page, but keeps its JWT, until the servers have the keys to verify that. */
+function awaitIssuer() {
+  keepDialogs(true);
+  const reason = "The server works, but cannot reach your issuer to verify your JWT.";
+  setCaller(null, `${reason} This page keeps trying.`);
 }
 
 /** Replaces an ID token that the server has refused. @param {Issuer} issuer */
@@ -96,6 +111,7 @@ async function recover(issuer) {
 
 /** Handles a 401 for the tab's own token. */
 async function refused() {
+  if (rotating) return;
   const issuer = grantingIssuer();
   if (!issuer) {
     const turnedOn = known ? "Tokens were turned on." : "";
@@ -113,12 +129,16 @@ async function identify(patience) {
   checked = performance.now();
   try {
     const answer = await ask({ path: SELF }, { patience });
-    if (secret === token.secret) become(answer.json);
+    if (secret === token.secret) {
+      if (!caller.self) readAgain();
+      become(answer.json);
+    }
     return answer;
   } catch (e) {
     if (e instanceof Problem && secret === token.secret) {
       if (e.isMissing) become({ enabled: false });
       if (e.code === "unauthenticated") void refused();
+      if (e.code === "issuer_unavailable") awaitIssuer();
     }
     throw e;
   }
@@ -126,7 +146,7 @@ async function identify(patience) {
 
 async function check() {
   // Nothing is asked for the sign-in page: each refusal is a line in the audit log.
-  if (checking || recovering || !caller.self) return;
+  if (checking || recovering || (!caller.self && !token.secret)) return;
   checking = true;
   await identify().catch(() => {});
   checking = false;
@@ -139,8 +159,27 @@ export async function signIn(secret) {
     throw new Problem(0, { code: "bad_request", detail });
   }
   const { json } = await ask({ path: SELF, headers: bearer(secret) });
+  revokeGrant();
+  forgetGrant();
   keepSecret(secret);
   become(json);
+}
+
+/**
+ * Rotates the tab's own token, and goes on with the new secret.
+ * @param {() => Promise<import("./api.js").Answer>} rotate
+ */
+export async function rotateOwn(rotate) {
+  rotating = true;
+  const answer = await rotate().finally(() => {
+    rotating = false;
+  });
+  keepSecret(answer.json.token);
+  // The stream may have ended with the old secret. The page connects anew, and keeps its dialog.
+  keepDialogs(true);
+  onChange();
+  keepDialogs(false);
+  return answer;
 }
 
 /** Signs in with an ID token, if the server accepts it. @param {Login} login */

@@ -11,7 +11,7 @@ export const token = {
   secret: storedSecret(),
   /** The origin of the member that is asked since the page's own server has gone. */
   base: "",
-  /** Called when the server refuses a request with 401 or 403. */
+  /** Called when the server refuses a request with 401 or 403, or cannot verify its JWT. */
   onRefused: () => {},
   /** Called when a new ID token has replaced one that ends soon. */
   onRenewed: () => {},
@@ -21,6 +21,11 @@ export const token = {
 export function keepSecret(secret) {
   token.secret = secret;
   store("token", secret);
+}
+
+/** Returns true if the tab has signed in with a JWT. A secret has no dots. */
+export function hasJwt() {
+  return token.secret.split(".").length === 3;
 }
 
 /** Returns the header that carries a secret. @returns {Record<string, string>} */

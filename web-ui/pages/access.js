@@ -31,11 +31,20 @@ function ends({ expires_in_ms: left }) {
   return left ? html`<${Badge} kind="warn">in ${duration(left)}<//>` : "expired";
 }
 
-/** @param {any} t */
+/** A restart forgets the uses of up to an hour, so "never" would be a guess. @param {any} t */
 function lastUse({ last_used_at_ms: at, created_at_ms: created }) {
-  if (!at) return created ? "never" : "–";
+  if (!at) return created ? "no use seen" : "–";
   return Date.now() - at < 60000 ? "now" : `${duration(Date.now() - at)} ago`;
 }
+
+/** Lists the roles of a token, after a mark if JWTs get them. @param {any} t */
+function rolesOf({ roles, issuer }) {
+  const mark = issuer && html`<span class="tag" title=${`for JWTs of ${issuer}`}>JWT</span>${" "}`;
+  return [mark, roles.join(", ")];
+}
+
+/** @param {any} t */
+const rate = ({ requests_per_second: limit }) => (limit ? number(limit) : "any");
 
 /** @param {{token: any}} props */
 function About({ token: t }) {
@@ -87,8 +96,8 @@ export default function Access({ say }) {
       width: "minmax(0, 1.5fr)",
       cell: (t) => html`<b>${t.name}</b> <span class="muted whole">${t.id}</span>`,
     },
-    { title: "Roles", cell: (t) => t.roles.join(", ") },
-    { title: "Rate", width: "4rem", from: 480, cell: (t) => number(t.requests_per_second) },
+    { title: "Roles", cell: rolesOf },
+    { title: "Rate", width: "4rem", from: 480, cell: rate },
     { title: "Last used", width: "8rem", from: 760, align: "end", cell: lastUse },
     { title: "Expires", width: "8.5rem", align: "end", cell: ends },
   ];
@@ -109,6 +118,7 @@ export default function Access({ say }) {
           rowKey=${(/** @type {any} */ t) => String(t.id)}
           link=${(/** @type {any} */ t) => here({ id: t.id })}
           selected=${String(chosen?.id)}
+          empty=${asked.loading ? "Loading…" : "Not available."}
         />
       <//>
       <${Panel}

@@ -2,10 +2,11 @@
 
 import { Confirm } from "../../lib/dialog.js";
 import { count, visible } from "../../lib/format.js";
-import { html, useState } from "../../lib/html.js";
+import { html, useEffect, useState } from "../../lib/html.js";
 import { Menu } from "../../lib/menu.js";
 import { Badge, Field, Panel } from "../../lib/parts.js";
 import { redirectUri } from "../../lib/root.js";
+import { route } from "../../lib/route.js";
 import { Area, Check, jsonCall, nameError, typed } from "./form.js";
 
 /**
@@ -41,7 +42,10 @@ function IssuerForm({ issuer, taken, onClose, onDone }) {
   });
   const [nameClaim, setNameClaim] = useState(issuer?.name_claim ?? "");
   const [signIn, setSignIn] = useState(issuer?.sign_in ?? false);
+  const [mayDiscard, setMayDiscard] = useState(false);
   const [invalid, jwks] = [nameError(name), keysOf(texts.jwks)];
+  // A put replaces the whole issuer, and the server does not return the keys that it was given.
+  const discardsKeys = issuer && !issuer.fetched && !jwks;
   const path = `/v1/auth/issuers/${(!invalid && name) || "NAME"}`;
   const exists = !issuer && taken.includes(name) && `The issuer ${name} already exists.`;
   const body = { url, audience, jwks, name_claim: nameClaim.trim() || null, sign_in: signIn };
@@ -51,7 +55,7 @@ function IssuerForm({ issuer, taken, onClose, onDone }) {
       verb=${issuer ? "Save" : "Create"}
       call=${jsonCall("PUT", path, body)}
       brief=${Boolean(jwks)}
-      disabled=${!name || !url || !audience}
+      disabled=${!name || !url || !audience || (discardsKeys && !mayDiscard)}
       refused=${invalid || exists || (jwks === null && 'The keys are not like {"keys": [...]}.')}
       onClose=${onClose}
       onDone=${() => onDone(`The issuer ${name} is saved.`)}
@@ -73,8 +77,16 @@ function IssuerForm({ issuer, taken, onClose, onDone }) {
         </p>
       `}
       <${Area} label="Keys" hint="a JWK Set; empty: fetched from the URL" ...${field("jwks")} />
-      ${issuer && !issuer.fetched && !jwks && html`
-        <p class="caution">Give its keys again, or the servers will fetch them from the URL.</p>
+      ${discardsKeys && html`
+        <p class="caution">
+          Saving replaces the ${count(issuer.keys, "key")} that it was given, which this page cannot
+          read. Paste its keys again to keep them.
+        </p>
+        <${Check}
+          label="Discard the given keys, and fetch keys from the URL"
+          checked=${mayDiscard}
+          onChange=${setMayDiscard}
+        />
       `}
     <//>
   `;
@@ -102,7 +114,15 @@ export function Issuers({ issuers, tokens, say }) {
   const [form, setForm] = useState(/** @type {{kind: string, issuer?: Issuer} | null} */ (null));
   const ends = { onClose: () => setForm(null), onDone: say };
   const name = form?.issuer?.name;
-  const bound = tokens.filter((t) => t.issuer === name).map((t) => t.name);
+  const boundTo = (/** @type {string | undefined} */ to) => tokens.filter((t) => t.issuer === to);
+  const bound = boundTo(name).map((t) => t.name);
+  // Somebody may give it keys while the form is open.
+  const edited = issuers.find((it) => it.name === name) ?? form?.issuer;
+  const chosen = issuers.find((it) => it.name === route().params.get("issuer"))?.name;
+  useEffect(() => {
+    const menu = document.querySelector(".issuers [aria-current] + dd .menu-button");
+    if (menu instanceof HTMLElement) menu.focus();
+  }, [chosen]);
   return html`
     <${Panel}
       title=${count(issuers.length, "issuer")}
@@ -114,7 +134,7 @@ export function Issuers({ issuers, tokens, say }) {
       ${issuers.length > 0 && html`
         <dl class="roles issuers">
           ${issuers.map((issuer) => html`
-            <dt>${issuer.name}</dt>
+            <dt aria-current=${issuer.name === chosen ? "true" : undefined}>${issuer.name}</dt>
             <dd>
               <span class="tag">${visible(issuer.url)}</span>
               <span class="tag">for ${visible(issuer.audience)}</span>
@@ -125,6 +145,7 @@ export function Issuers({ issuers, tokens, say }) {
               <span class="tag">
                 ${count(issuer.keys, "key")} ${issuer.fetched ? "fetched" : "given"}
               </span>
+              <span class="tag">${count(boundTo(issuer.name).length, "token")}</span>
               ${issuer.error && html`
                 <${Badge} kind="warn">fetch failed<//> <span>${visible(issuer.error)}</span>
               `}
@@ -141,7 +162,7 @@ export function Issuers({ issuers, tokens, say }) {
       `}
     <//>
     ${form?.kind === "put" && html`
-      <${IssuerForm} issuer=${form.issuer} taken=${issuers.map((it) => it.name)} ...${ends} />
+      <${IssuerForm} issuer=${edited} taken=${issuers.map((it) => it.name)} ...${ends} />
     `}
     ${form?.kind === "delete" && html`
       <${Delete} name=${name} bound=${bound.join(", ")} ...${ends} />

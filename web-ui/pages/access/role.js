@@ -2,7 +2,7 @@
 
 import { fields, fromTyped, get, named, Problem, typedOf } from "../../lib/api.js";
 import { Confirm } from "../../lib/dialog.js";
-import { html, useState } from "../../lib/html.js";
+import { html, useRef, useState } from "../../lib/html.js";
 import { Field } from "../../lib/parts.js";
 import { Check, jsonCall, nameError, Select, typed } from "./form.js";
 
@@ -73,6 +73,12 @@ export function RoleForm({ role, tokens, onClose, onDone }) {
   const invalid = nameError(name);
   const isUnfinished = rules.some((rule) => rule.id && !grants(rule));
   const body = { rules: rules.filter(grants).map(stored), sessions, cluster };
+  const adder = useRef(/** @type {HTMLButtonElement | null} */ (null));
+  const replace = (/** @type {number} */ at, /** @type {Rule[]} */ by) => {
+    setRules(rules.toSpliced(at, 1, ...by));
+    // The last row goes, and its button with it.
+    if (by.length === 0 && at === rules.length - 1) adder.current?.focus();
+  };
   const [sent, setSent] = useState("");
   /**
    * A put of a role takes no precondition, so the form checks first.
@@ -110,12 +116,13 @@ export function RoleForm({ role, tokens, onClose, onDone }) {
         <${RuleFields}
           rule=${rule}
           n=${i + 1}
-          onChange=${(/** @type {Rule[]} */ ...by) => setRules(rules.toSpliced(i, 1, ...by))}
+          onChange=${(/** @type {Rule[]} */ ...by) => replace(i, by)}
         />
       `)}
       <div class="row">
         <button
           type="button"
+          ref=${adder}
           disabled=${rules.length >= RULES}
           onClick=${() => setRules([...rules, BLANK])}
         >

@@ -6,6 +6,7 @@ import { useAsked } from "../../lib/asked.js";
 import { Confirm, Dialog } from "../../lib/dialog.js";
 import { count, who } from "../../lib/format.js";
 import { html, useState } from "../../lib/html.js";
+import { hasKeys, live } from "../../lib/live.js";
 import { copy, Field } from "../../lib/parts.js";
 import { caller } from "../../lib/rights.js";
 import { Area, Check, jsonCall, nameError, Select, typed } from "./form.js";
@@ -84,7 +85,7 @@ export function TokenForm({ roles, issuers, onClose, onDone }) {
       onClose=${onClose}
       onDone=${(/** @type {any} */ { json }) => onDone({ title, secret: json.token })}
     >
-      <${Field} label="Name" hint="shown in the audit log" autofocus ...${field("name")} />
+      <${Field} label="Name" hint="the author of its changes" autofocus ...${field("name")} />
       <div class="field" role="group" aria-label="Roles">
         <span>Roles, at least one</span>
         <div class="checks">
@@ -118,7 +119,7 @@ export function Secret({ title, secret, onClose }) {
   return html`
     <${Dialog} title=${title} onClose=${onClose}>
       <div class="dialog-body">
-        <p class="caution">Copy the secret now. It is not stored and cannot be shown again.</p>
+        <p class="caution">Copy the secret now. It cannot be shown again.</p>
         <pre class="secret" translate=${false} role="region" aria-label="Secret">${secret}</pre>
       </div>
       <footer class="dialog-foot">
@@ -131,9 +132,11 @@ export function Secret({ title, secret, onClose }) {
 }
 
 /** @param {{token: any, exists: boolean, onClose(): void, onDone(text: string): void}} props */
-export function Revoke({ token: { id, name }, exists, onClose, onDone }) {
-  const { data } = useAsked((signal) => getAll("sessions", signal), []);
+export function Revoke({ token: { id, name, issuer }, exists, onClose, onDone }) {
+  const { data, problem } = useAsked((signal) => getAll("sessions", signal), []);
   const sessions = data?.items.filter((it) => it.principal === name) ?? [];
+  // A reserve does not know the tokens of sessions, nor does a server with another state machine.
+  const isUnknown = problem || data?.more || live.state?.server.type === "reserve" || !hasKeys();
   return html`
     <${Confirm}
       title=${`Revoke the token ${name}`}
@@ -145,9 +148,16 @@ export function Revoke({ token: { id, name }, exists, onClose, onDone }) {
       onDone=${() => onDone(`The token ${name} is revoked.`)}
     >
       <p>
-        Its requests will be refused, and its sessions end with their locks and ephemeral keys.
-        ${id === caller.self?.id && " It is yours."}
+        Its requests are refused from now on.${id === caller.self?.id && " It is yours."}
       </p>
+      <p>
+        Its sessions keep their locks and ephemeral keys until they time out, because it can no
+        longer keep them alive. To end them sooner, expire them on the Sessions page.
+      </p>
+      ${issuer && html`
+        <p>A JWT that also matches another token keeps the rights of that one, and its sessions.</p>
+      `}
+      ${isUnknown && html`<p class="caution">This server cannot list all of its sessions.</p>`}
       ${sessions.length > 0 && html`
         <p class="caution">
           Tokens of this name have ${count(sessions.length, "session")}:${" "}
