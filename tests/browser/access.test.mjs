@@ -8,6 +8,7 @@ import http from "node:http";
 import { after, afterEach, before, describe, test } from "node:test";
 import { inspect, WIDE } from "./axe.mjs";
 import { browser, Cluster, close, fromDisk, PATIENCE, until, watched } from "./harness.mjs";
+import { longTest } from "./tiers.mjs";
 import { assertQuiet, user } from "./user.mjs";
 import { typist } from "./without-pointer.mjs";
 
@@ -118,6 +119,7 @@ describe("tokens, roles and issuers", { timeout: 900_000 }, () => {
     await Promise.all([chrome?.close(), cluster?.stop()]);
   });
   afterEach(async () => {
+    issuer.isDown = false;
     const others = tabs.splice(0);
     for (const { page } of others) await close(page);
     await me.page.keyboard.press("Escape");
@@ -284,7 +286,7 @@ describe("tokens, roles and issuers", { timeout: 900_000 }, () => {
     await call(secret, "PUT", "locks/shop%2Ftill?ttl=1m");
   });
 
-  test("each right to the cluster allows what its hint says", async () => {
+  longTest("each right to the cluster allows what its hint says", async () => {
     await admin("PUT", "auth/roles/changing", {});
     const { token } = await issue("changing", "changing");
     await me.go("access");
@@ -309,7 +311,7 @@ describe("tokens, roles and issuers", { timeout: 900_000 }, () => {
     }
   });
 
-  test("a token gets the TTL and the rate of its form", async () => {
+  longTest("a token gets the TTL and the rate of its form", async () => {
     await me.go("access");
     await me.press("New token");
     await me.page.getByLabel(/^Name/).fill("slow");
@@ -324,7 +326,7 @@ describe("tokens, roles and issuers", { timeout: 900_000 }, () => {
     assert.equal(await status(secret, "GET", "auth/self", undefined, 2), 200);
   });
 
-  test("a role and an issuer are deleted only if no token needs them", async () => {
+  longTest("a role and an issuer are deleted only if no token needs them", async () => {
     await admin("PUT", "auth/roles/spare", {});
     await admin("PUT", "auth/issuers/spare", { url: `${issuer.url}/spare`, audience: "copycat" });
     const token = await issue("needy", "spare", { issuer: "spare", claims: { sub: "x" } });
@@ -372,11 +374,10 @@ describe("tokens, roles and issuers", { timeout: 900_000 }, () => {
     await ada.says("dialog .facts div", /Expires\s*in \d+ min/);
   });
 
-  test("an outage of the issuer is named, and the page goes on after it", async (t) => {
+  test("an outage of the issuer is named, and the page goes on after it", async () => {
     await bind("ops", "admin");
     const ada = await signIn(issuer.jwt({ team: "ops" }), "members");
     issuer.isDown = true;
-    t.after(() => void (issuer.isDown = false));
     issuer.addKey();
     // This is what a renewal does. The servers do not have the key of the new JWT.
     await ada.page.evaluate(async (jwt) => {

@@ -8,6 +8,7 @@ import { after, before, describe, test } from "node:test";
 import { promisify } from "node:util";
 import { BINARY } from "../kit/node/cluster.mjs";
 import { browser, Cluster, dashboard, until } from "./harness.mjs";
+import { longTest } from "./tiers.mjs";
 import { user } from "./user.mjs";
 import { typist } from "./without-pointer.mjs";
 
@@ -24,7 +25,10 @@ describe("changes of members", { timeout: 900_000 }, () => {
     return until("the priority", () => promisify(execFile)(BINARY, line));
   };
   async function lead(id) {
-    await until("the transfer", async () => (await post("leader", { member: id })).status < 300);
+    await until("the transfer", async () => {
+      await post("leader", { member: id });
+      return (await view()).leader === id;
+    });
     await me.says(".health", `leader ${id}`);
   }
 
@@ -75,7 +79,7 @@ describe("changes of members", { timeout: 900_000 }, () => {
     await until("its state", async () => (await cluster.get(3, "/v1/server")).sessions === 1);
   });
 
-  test("a server with a higher priority takes the leadership back", async () => {
+  longTest("a server with a higher priority takes the leadership back", async () => {
     await prioritize(1, 9);
     await leads(1);
     await me.says(".health", "leader 1");
@@ -90,7 +94,8 @@ describe("changes of members", { timeout: 900_000 }, () => {
 
   test("a removed server exits, and joins again only with an empty directory", async () => {
     const exits = () => until("its exit", () => cluster.processes.get(3).exitCode !== null);
-    await me.says(".health", /3 of 3.*leader 1/);
+    await lead(1);
+    await me.says(".health", "3 of 3");
     await hands.use(me.button("Change server 3"));
     await hands.keys("End", "Enter");
     await me.says("dialog", /The server exits.*one more failure stops the cluster/s);

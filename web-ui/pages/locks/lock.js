@@ -69,8 +69,10 @@ export function OneLock({ id, lock, known, onTake }) {
     ${places.slice(0, LISTED).map((p) => html`
       <li key=${p.session}>
         <div class="claim">
-          ${p.position && html`<b class="position">${number(p.position)}.</b>`}
-          <${SessionLink} of=${p} />
+          <span>
+            ${p.position && html`<b class="position">${number(p.position)}.</b>`}
+            <${SessionLink} of=${p} />
+          </span>
           <div class="note">
             ${p.permits ? `${p.permits} of ${lock.limit} permits` : p.mode}
             ${p.token && ` · fencing token ${number(p.token)}`} · for ${elapsed(p.since_ms)}

@@ -84,7 +84,7 @@ function Revoke(props) {
       ${effect && html`<p class=${endsDeadlock ? "" : "caution"}>${effect}</p>`}
       <${Ending} owner=${owner} />
       <p class="caution">
-        Its work goes on until it notices: only writes that name the token are fenced.
+        The holder works on until it notices: only writes that name the token are fenced.
       </p>
     <//>
   `;
