@@ -43,6 +43,7 @@ pub(super) fn brief(root: Command) -> Command {
         let is_tuning = |long: &str| !OF_DEV.split(' ').any(|flag| flag == long);
         without(dev, &is_tuning, "It also takes the tuning options of copycat server --help.")
     });
+    let root = root.mut_subcommand("server", super::server_help::brief);
     let rest = root.get_after_help().map(ToString::to_string).unwrap_or_default();
     root.after_help(format!("{}\n{rest}", shared.render_help()))
 }

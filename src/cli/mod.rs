@@ -18,6 +18,7 @@ mod output;
 mod platform;
 mod processes;
 mod reload;
+mod server_help;
 mod signals;
 mod systemd;
 

@@ -29,9 +29,20 @@ def argument(place: str, text: str) -> Facts:
         yield from ((place, f"value {value}") for value in values.split(", "))
 
 
+def server_help(program: Path) -> str:
+    """Returns the long help of `server`, which alone has all options, in the form of `-h`."""
+
+    def in_one_line(values: re.Match[str]) -> str:
+        names = re.findall(r"^ +- ([\w-]+)", values[0], re.MULTILINE)
+        return f" [possible values: {', '.join(names)}]"
+
+    text = ask(program, ["server", "--help"])
+    return re.sub(r"\n\n +Possible values:(?:\n +- .*)+", in_one_line, text)
+
+
 def whole_help(program: Path, words: list[str]) -> str:
     """Returns a command's help, with the options for which it refers to another's."""
-    text = ask(program, [*words, "-h"])
+    text = server_help(program) if words == ["server"] else ask(program, [*words, "-h"])
     if not words:
         return CONNECTION.sub("", text)
     if "other connection options" in text:
@@ -39,7 +50,7 @@ def whole_help(program: Path, words: list[str]) -> str:
     if "tuning options" in text:
         keys = re.findall(r"^#?([\w-]+) =", ask(program, [*words, "--print-config"]), re.MULTILINE)
         left_out = set(keys) - set(re.findall(r"^ +--([\w-]+)", text, re.MULTILINE))
-        for entry in re.split(r"\n(?! {8})", ask(program, ["server", "-h"])):
+        for entry in re.split(r"\n(?! {8})", server_help(program)):
             if (found := re.match(r" +--([\w-]+)", entry)) and found[1] in left_out:
                 text += "\n" + entry
     return text

@@ -44,7 +44,9 @@ fn paths(command: &Command) -> Vec<Vec<String>> {
 
 /// Returns the manual page of a command, in the format of `man`.
 fn page(path: &[String]) -> Result<Vec<u8>, Failure> {
-    let mut root = config::command().disable_help_subcommand(true);
+    let mut root = config::command()
+        .mut_subcommand("server", crate::cli::server_help::arranged)
+        .disable_help_subcommand(true);
     root.build();
     let mut command = &root;
     for name in path {
