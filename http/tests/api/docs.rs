@@ -1,5 +1,5 @@
-//! `docs/api.md` is rendered from the OpenAPI document.
-//! `COPYCAT_UPDATE=1 cargo test -p copycat-http --test api docs` writes it.
+//! `docs/api.md` begins with examples that are written by hand. Its rest is rendered from the
+//! OpenAPI document. `COPYCAT_UPDATE=1 cargo test -p copycat-http --test api docs` writes that.
 
 use crate::openapi::document;
 use serde_json::{Value, json};
@@ -7,19 +7,20 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
 
-const START: &str = "\
-# The HTTP API
+/// The last line of the part that is written by hand.
+const MARKER: &str = "<!-- Generated from here on: COPYCAT_UPDATE=1 cargo test -p copycat-http \
+     --test api docs -->\n";
 
-This page is generated from `/openapi.json`, which every server serves. To update it, run
-`COPYCAT_UPDATE=1 cargo test -p copycat-http --test api docs`.
+const START: &str = "
+## Reference
 
-Most programs need only the [common operations](#common-operations), of which
-[Common requests](requests.md) has examples. The [advanced ones](#advanced-operations) follow.
+The rest of this page is generated from `/openapi.json`, which every server serves.
 [Shared parameters](#shared-parameters), [response headers](#response-headers) and
 [errors](#errors) are described once, and the operations refer to them by name.
-Bodies are `application/json` unless another type is named, and link to their [schemas](#schemas).
 A parameter is part of the query, unless it is marked as a header or stands in the `{path}`.
 A *flag* is `true`, `false` or empty, as in `?meta`.
+Bodies are `application/json` unless another type is named.
+They link to their [schemas](#schemas).
 
 ";
 
@@ -308,7 +309,7 @@ fn all_operations(page: &mut String, document: &Value, shared: &Shared<'_>) -> s
             sections.push((text(of, "operationId"), section));
         }
     }
-    writeln!(page, "## Common operations\n")?;
+    writeln!(page, "## Common operations in detail\n")?;
     for common in COMMON {
         let position = sections.iter().position(|&(id, _)| id == common).expect(common);
         page.push_str(&sections.remove(position).1);
@@ -366,7 +367,7 @@ fn render(document: &Value) -> Result<String, std::fmt::Error> {
 /// Leaves the schemas to the site.
 fn without_schemas(page: &str) -> String {
     let (rest, _) = page.split_once("\n## Schemas\n").expect("they come last");
-    let pointer = "are named after their schemas. Those are in\n`/openapi.json`, and on this page \
+    let pointer = "are named after their schemas, which are in `/openapi.json`, and on this page \
                    of `make site`";
     let names = object(&document()["components"]["schemas"]).map(|(name, _)| name);
     names.fold(rest.replace("link to their [schemas](#schemas)", pointer), |page, name| {
@@ -377,17 +378,18 @@ fn without_schemas(page: &str) -> String {
 #[test]
 fn api_docs_are_up_to_date() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/api.md");
-    let whole = render(document()).expect("a text");
+    let written = std::fs::read_to_string(&path).expect("the page");
+    let (examples, _) = written.split_once(MARKER).expect("the marker");
+    let whole = format!("{examples}{MARKER}{}", render(document()).expect("a text"));
     if let Some(of_site) = std::env::var_os("COPYCAT_API_PAGE") {
         std::fs::write(of_site, &whole).expect("it can be written");
     }
     let page = without_schemas(&whole);
-    if std::env::var_os("COPYCAT_UPDATE").is_some() {
-        std::fs::write(&path, &page).expect("it can be written");
+    match std::env::var_os("COPYCAT_UPDATE") {
+        Some(_) => std::fs::write(&path, &page).expect("it can be written"),
+        None => assert!(
+            written == page,
+            "docs/api.md is stale: COPYCAT_UPDATE=1 cargo test -p copycat-http --test api docs"
+        ),
     }
-    let written = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(
-        written == page,
-        "docs/api.md is stale: COPYCAT_UPDATE=1 cargo test -p copycat-http --test api docs"
-    );
 }
