@@ -13,17 +13,18 @@ pub(super) fn follow() -> Route {
     Route::new(Method::GET, PATH, "poll_changes", "Follows the changes of keys, without a session")
         .to(changes::changes, Needs::Token)
         .about(
-            "Every change of a key, below a prefix or in a range after the index `after`, in \
-             order. Go on with the answer's `index` as `after`, at any server. The changes of one \
-             index are never split. A `touch` is no change.\n\nThey come from the history. \
-             If it does not reach back to `after` and a change may have been missed, \
-             the cluster has not reached `after` or was restored since, or a single index has more \
-             than 16 MiB of changes, the answer is 410: list the keys again, and go on from the \
-             `index` of the list. A connected stream that keeps up needs no history.\n\nWith \
-             `Accept: text/event-stream`, Server-Sent Events: one `event: changes` per page, with \
-             its `index` as the `id`; `Last-Event-ID` resumes. An empty page comes every 15 \
-             seconds while nothing changes. An error is the last message, `event: changes_trimmed` \
-             or `error`, with a problem.",
+            "It returns the changes of a key, a prefix or a range after the index `after`, in \
+             order. Pass the response's `index` as the next `after`, at any server. The changes of \
+             one index are never split, and a `touch` is not reported.\n\nThe changes come from \
+             the history, but a connected stream that keeps up does not need it. The status is 410 \
+             if a change may have been missed: the history no longer reaches back to `after`, the \
+             cluster has not reached `after` or was restored since, or one index has more than 16 \
+             MiB of changes. Then list the keys again, and continue from the `index` of the \
+             list.\n\nWith `Accept: text/event-stream`, the response is a stream of Server-Sent \
+             Events. Each page is one `event: changes` with its `index` as the `id`, so \
+             `Last-Event-ID` resumes the stream. While nothing changes, an empty page comes every \
+             15 seconds. An error ends the stream with `event: changes_trimmed` or `event: error`, \
+             whose data is a problem.",
         )
         .takes(PARAMS, &["Copycat-Index", "Last-Event-ID"])
         .answers(

@@ -60,19 +60,19 @@ fn transact() -> Route {
         .to(commands::transactions, Needs::Token)
         .about(
             "It runs `then` if the condition holds and `else` if not, atomically at one index. A \
-             later operation sees what the earlier ones did. At most 128 operations, as many \
-             parts of the condition, and 4 MiB of values read, or 64 KiB with an \
-             `Idempotency-Key`, whose answer is kept. The size of the values is known only when \
-             the transaction runs, so that 413 has `Copycat-Index`, and uses up the number of the \
-             command. If an addition is not possible (422) or the session of an ephemeral key is \
-             not open (410), no operation is carried out.",
+             later operation sees what the earlier ones did. If an addition is not possible (422), \
+             or the session of an ephemeral key has ended (410), no operation applies.\n\nA \
+             transaction may have 128 operations, and as many parts in its condition. It may read \
+             4 MiB of values, or 64 KiB with an `Idempotency-Key`, because that response is saved. \
+             The size of the values is known only when the transaction runs, so such a 413 has \
+             `Copycat-Index`, and uses up the command's sequence number.",
         )
         .takes(commands::TRANSACTION, COMMAND)
         .body(JSON, shape::<json::Transaction>())
         .fails(&[CONDITIONAL])
         .answers(
             200,
-            "One of the lists was carried out.",
+            "Either `then` or `else` was run.",
             vec![(JSON, shape::<json::TransactionAnswer<'_>>())],
         )
         .stamped(OF_COMMAND)
@@ -88,25 +88,25 @@ fn command() -> Route {
     )
     .to(commands::commands, Needs::Token)
     .about(
-        "A batch is applied in order at one index; a condition that fails stops its own \
-             command only, and stands in the answer as `{\"error\": …}`. Alone, it is a 412. An \
-             error in the form of one command names its position, and nothing is applied. The \
-             limits of a batch's `delete_prefix` add up to at most 10,000, and its transactions \
-             and the commands with `return` share the 4 MiB of values read, or 64 KiB with an \
-             `Idempotency-Key`. A batch is one command of one session, with one number: all of \
-             its objects name the same session or none, and only the first may have a `sequence`. \
-             Its `lock` and `token` hold for each of its commands; where they stop all of them, \
-             it is a 412. A `lock` that is sent alone may wait, as `PUT /v1/locks/{name}` does; \
-             one that is not granted is a 409.\n\nA server that runs another state machine takes \
-             that machine's commands here, one at a time, as `{\"command\": …, \"session\", \
-             \"sequence\"}`, and answers `{\"index\", \"output\"}`; it has no keys, transactions, \
-             watches and locks: 404 `no_such_endpoint`.",
+        "A batch is applied in order, at one index. A failed condition stops only its own command, \
+         whose result is then `{\"error\": …}`. A command that is sent alone gets 412 instead. If \
+         a command is malformed, the error names its position, and nothing is applied.\n\nThe \
+         limits of a batch's `delete_prefix` add up to at most 10,000. Its transactions and its \
+         commands with `return` may together read 4 MiB of values, or 64 KiB with an \
+         `Idempotency-Key`.\n\nA batch counts as one command of one session. So all of its objects \
+         name the same session or none, and only the first may have a `sequence`. Its `lock` and \
+         `token` guard each of its commands, and the status is 412 if they stop all of them. A \
+         `lock` command that is sent alone may wait, like `PUT /v1/locks/{name}`, and gets 409 if \
+         the lock is not granted.\n\nA server with a custom state machine takes that machine's \
+         commands here, one at a time, as `{\"command\": …, \"session\", \"sequence\"}`, and \
+         answers `{\"index\", \"output\"}`. Its routes for keys, transactions, watches and locks \
+         answer 404 `no_such_endpoint`.",
     )
     .takes(commands::PARAMS, COMMAND)
     .body(JSON, one_or_several(shape::<json::CommandRequest>()))
     .answers(
         200,
-        "What it answers; for several, a list.",
+        "The result, or for a batch a list of results.",
         vec![(JSON, one_or_several(shape::<json::CommandAnswer<'_>>()))],
     )
     .stamped(&["Copycat-Consistency", "Copycat-Event-Index"])

@@ -31,9 +31,9 @@ pub(super) fn all() -> Vec<Route> {
         read("/v1/history", "describe_history", "The extent of the history", reads::HISTORY)
             .to(reads::history, Needs::Token)
             .about(
-                "With `time` or `age`, the index whose state was current then. With `key`, the \
-                 answer of `/v1/history/{key}`. With `prefix`, the changes of all keys under it, \
-                 the newest first. Only the extent needs `cluster:read`.",
+                "With `time` or `age`, it returns the index whose state was current then. With \
+                 `key`, it answers like `/v1/history/{key}`. With `prefix`, it lists the changes \
+                 of all keys under it, the newest first. Only the extent needs `cluster:read`.",
             )
             .answers(200, "The extent, the versions or the index.", vec![(JSON, any)])
             .fails(&[PAST]),
@@ -67,11 +67,11 @@ pub(super) fn all() -> Vec<Route> {
         write("/v1/undo", "undo", "Reverts changes by one new, atomic write")
             .to(writes::undo, Needs::Token)
             .about(
-                "With `index` or `indexes`, a key that has changed since is a 412, and an index \
-                 without changes a 404. \
-                 With `to`, later changes are overwritten. A restored key gets its \
-                 whole TTL again. The caller needs the right to write the keys, or with `to` the \
-                 whole range.",
+                "With `index` or `indexes`, it reverts those writes. The status is 412 if one of \
+                 their keys has changed since, and 404 for an index that changed nothing. With \
+                 `to`, it returns a range to its state at that index, and overwrites later \
+                 changes. A restored key gets its whole TTL again. The caller needs the right to \
+                 write the keys, or with `to` the whole range.",
             )
             .takes(cluster::CHANGE, COMMAND)
             .body(JSON, shape::<json::undo::UndoRequest>())
@@ -85,6 +85,10 @@ pub(super) fn all() -> Vec<Route> {
             )
             .takes(cluster::CHANGE, ONCE)
             .body(JSON, shape::<json::undo::CompactRequest>())
-            .answers(200, "Forgotten.", vec![(JSON, shape::<json::undo::CompactResult>())]),
+            .answers(
+                200,
+                "The earlier states can no longer be read.",
+                vec![(JSON, shape::<json::undo::CompactResult>())],
+            ),
     ]
 }

@@ -25,10 +25,9 @@ const IMPORT: &str = "With `format`, it atomically gives each key of the body it
                       type, and no TTL. Keys that are so already are not written. The body may \
                       have 4 MiB, 100,000 keys and 64 levels of nesting. With `key`, the \
                       parameters and answers are those of `/v1/kv/{key}`.";
-const CHANGE: &str = "With `add`, adds to a key whose value is a decimal integer of 64 bits; a key \
-                      that does not exist counts as 0. An existing key keeps its media type, \
-                      lifetime and session. With `touch`, gives the key a new lifetime; its value \
-                      and version stay.";
+const CHANGE: &str = "With `add`, the value must be a decimal integer of 64 bits, and a missing \
+                      key counts as 0. An existing key keeps its media type, TTL and session. With \
+                      `touch`, the key gets a new TTL, and keeps its value and version.";
 const CREATE: &str = "The key is the prefix and the index of this command in 20 digits, so that \
                       such keys are listed in the order of their creation. Behind imported items \
                       with higher numbers, the last of those and a dot come before the index. The \
@@ -36,11 +35,12 @@ const CREATE: &str = "The key is the prefix and the index of this command in 20 
                       takes the oldest item, which is lost if its taker then dies. The recipe for \
                       a work queue keeps it. With `key`, the parameters and answers are those of \
                       `/v1/kv/{key}`.";
-const GET: &str = "The value's bytes with their type, or, with `meta`, JSON. With `wait`, held \
-                   until the key changes: 404 is a deletion, with `Copycat-Index` to go on from as \
-                   `after`; 304 is the end of the wait, with the `ETag` of the key if it exists. A \
-                   wait that names no version ends with 404 if the key does not exist. A value \
-                   that was stored as JSON comes as it is: the shape is that of `meta`.";
+const GET: &str = "The response is the value with its media type, even if that is JSON. With \
+                   `meta`, it is a JSON object with the value and its metadata.\n\nWith `wait`, \
+                   the server holds the request until the key changes. If the key is deleted, the \
+                   status is 404: pass that response's `Copycat-Index` as the next `after`. If the \
+                   wait ends first, the status is 304, with the key's `ETag` if it exists. A wait \
+                   that names no version ends with 404 if the key still does not exist.";
 
 fn put(path: &'static str, id: &'static str, result: Shape) -> Route {
     let summary = if path.ends_with('}') {
@@ -70,7 +70,7 @@ pub(super) fn one_key() -> Vec<Route> {
             .takes(kv::READ, &["If-Match", "If-None-Match", "Copycat-Index"])
             .answers(
                 200,
-                "The value, or all about it.",
+                "The value, or with `meta` its JSON.",
                 vec![(ANY, bytes()), (JSON, shape::<json::Key<'_>>())],
             )
             .answers(304, "The caller has this version already.", vec![])
@@ -168,15 +168,15 @@ pub(super) fn keys() -> Vec<Route> {
         )
         .to(kv::handle, Needs::Token)
         .about(
-            "All at one index. If `more` is true, keys remain, so send the request again. With \
+            "The delete is atomic. If `more` is true, keys remain, so send the request again. With \
              `return`, it deletes no more than it can return: 4 MiB of keys and values, or 64 KiB \
-             with an `Idempotency-Key`, whose answer is kept. Where the first key alone is larger, \
-             it is returned alone.",
+             with an `Idempotency-Key`, because that response is saved. If the first key alone is \
+             larger, it deletes and returns only that one.",
         )
         .takes(kv::DELETE_NAMED, WRITE)
         .answers(
             200,
-            "They are gone.",
+            "The keys were deleted.",
             vec![(JSON, any_of([shape::<json::DeletedMany<'_>>(), shape::<json::Deleted<'_>>()]))],
         )
         .stamped(OF_COMMAND)

@@ -44,27 +44,27 @@ pub(super) fn all() -> Vec<Route> {
             .to(acquire::acquire, Needs::Token)
             .about(
                 "With `ttl`, the request opens a session for this lock, and returns it as \
-                 `session`. Its keep-alive renews the lock, and it ends when the lock is released \
-                 or revoked, or the wait fails. Retry such a request with an `Idempotency-Key`: \
-                 without one, a lost response leaves the lock held for the TTL.\n\n\
-                 First come, first served. A session that asks again gets the same fencing token, \
-                 or keeps its place in the queue. It leaves the queue when its wait ends or its \
-                 connection closes. With `queue`, it stays, and gets the event `lock_acquired` at \
-                 its turn. A retry with the same number or idempotency key says how the wait \
-                 ended; such a request keeps its place when its connection closes, until the wait \
-                 ends. A retry whose lock has been lost since gets 409, and one with `ttl` renews \
-                 its session. The sole holder of a shared lock can upgrade it to an exclusive one, \
-                 with a new token, ahead of all waiters. The token is higher than any given \
-                 before, over all locks: writes that name the lock and the token are carried out \
-                 only while it holds. With `limit`, the lock is a semaphore.\n\nEach request of a \
-                 session has its own mode, value and end, and the place lasts as long as any of \
-                 them. A wait that ends with its connection also ends when its server stops, \
-                 restarts or becomes unavailable. Every grant from the queue sends \
-                 `lock_acquired`. Only a `wait` without `queue` sends none if the session has no \
-                 watches, and 256 unacknowledged events or a half full queue.\n\nA body is the \
-                 value that the session gives the lock while it holds it, at most 4 KiB, with its \
-                 `Content-Type`: who leads, and where. Asked again with another one, the lock has \
-                 that one.",
+                 `session`. That session's keep-alive renews the lock. The session ends when the \
+                 lock is released or revoked, or the wait fails. Send such a request with an \
+                 `Idempotency-Key`: without one, a lost response leaves the lock held for the \
+                 TTL.\n\nEach grant has a fencing token that is higher than any before, over all \
+                 locks. A write that names the lock and the token applies only while that token \
+                 holds the lock. The body, of at most 4 KiB, is the lock's value while the session \
+                 holds it, such as a leader's address. Its `Content-Type` is kept, and a further \
+                 request can replace it.\n\nWaiters get the lock in the order in which they asked. \
+                 A session that asks again gets the same fencing token, or keeps its place in the \
+                 queue. It leaves the queue when its wait ends or its connection closes, or when \
+                 its server stops, restarts or becomes unavailable. With `queue`, it stays, and \
+                 gets the event `lock_acquired` at its turn. The sole holder of a shared lock can \
+                 upgrade it to an exclusive one, with a new token, ahead of all waiters.\n\nA \
+                 request with a sequence number or an idempotency key keeps its place until its \
+                 wait ends, even without its connection, and a retry tells how the wait ended. A \
+                 retry gets 409 if the lock has been lost since. With `ttl`, it also renews the \
+                 session.\n\nEach request of a session has its own mode, value and deadline, and \
+                 the session keeps its place while any of them waits. Every grant from the queue \
+                 sends `lock_acquired`. The exception is a `wait` without `queue`, in a session \
+                 that has no watches, and either 256 unacknowledged events or a half full queue of \
+                 them.",
             )
             .takes(acquire::PARAMS, COMMAND)
             .maybe(ANY, bytes())

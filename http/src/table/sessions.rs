@@ -24,7 +24,7 @@ pub(super) fn all() -> Vec<Route> {
             .maybe(JSON, shape::<json::NewSession>())
             .answers(
                 201,
-                "It has begun; `Location` is its own.",
+                "The session was opened, and `Location` has its path.",
                 vec![(JSON, shape::<json::Begun>())],
             )
             .stamped(&["Copycat-Event-Index", "Location"])
@@ -66,7 +66,7 @@ pub(super) fn all() -> Vec<Route> {
         )
         .takes(sessions::COMMAND, &["Copycat-Session"])
         .maybe(JSON, shape::<json::Acknowledged>())
-        .answers(200, "It lives.", vec![(JSON, shape::<json::Alive>())])
+        .answers(200, "The session was renewed.", vec![(JSON, shape::<json::Alive>())])
         .stamped(OF_COMMAND)
         .fails(&[NODE, TIMED, SESSION, JSON_BODY]),
     ]
@@ -96,7 +96,7 @@ pub(super) fn watches() -> Vec<Route> {
             "The session has had this watch already.",
             vec![(JSON, shape::<json::Watching>())],
         )
-        .answers(201, "It is told from now on.", vec![(JSON, shape::<json::Watching>())])
+        .answers(201, "The watch was added.", vec![(JSON, shape::<json::Watching>())])
         .stamped(&["Copycat-Event-Index", "Location"])
         .fails(&[NODE, TIMED, NUMBERED, JSON_BODY]),
         Route::new(
@@ -108,7 +108,7 @@ pub(super) fn watches() -> Vec<Route> {
         .to(watches::unwatch, Needs::Token)
         .about("It is no error that the watch does not exist.")
         .takes(watches::PARAMS, COMMAND)
-        .answers(200, "It is told no more.", vec![(JSON, shape::<json::Unwatched>())])
+        .answers(200, "The watch is gone.", vec![(JSON, shape::<json::Unwatched>())])
         .stamped(OF_COMMAND)
         .fails(&[NODE, TIMED, NUMBERED]),
     ]
@@ -127,19 +127,21 @@ pub(super) fn events() -> Vec<Route> {
             "The request waits until there are events after the index `after`, or until `wait` \
              ends. It returns one batch for each index, up to about 1 MiB, and says `more` if \
              others are queued. Poll again with its `event_index` as `after`. It reads this \
-             server's state, which may lag: to get the events of a write, give a `wait`. A poll \
-             keeps the session alive once, when it arrives, and is held for at most half of the \
-             session's timeout; the newest one ends the others. If that keep-alive fails, so does \
-             a poll without events: try another server. With `Accept: text/event-stream`, \
-             Server-Sent Events: each batch is one message with `event: events` and its index as \
-             `id`; `Last-Event-ID` resumes, and acknowledges, as `after` does; the larger one \
-             counts. With a stream, send keep-alives to acknowledge its events and to keep the \
-             session alive. There is a comment every 2 seconds while nothing happens. The stream \
-             ends instead if no leader answers within `timeout`: connect to another server. An \
-             error is the last message, `event: session_expired`, `superseded`, `events_gap` or \
-             `error`, with a problem. A poll by a browser that does not say for which page it \
-             asks, as over plain HTTP, needs one of the headers `Copycat-Client`, \
-             `Copycat-Session` and `Authorization: Bearer …`: 403 `foreign_origin` without.",
+             server's state, which may lag, so give a `wait` to get the events of a write.\n\nA \
+             poll keeps the session alive once, when it arrives, and is held for at most half of \
+             the session's timeout. If that keep-alive fails, so does a poll without events: try \
+             another server. A session has one poll at a time, and a new one ends the other with \
+             409 `superseded`. A delayed poll can also displace the current one. Then poll again, \
+             since no event is lost.\n\nWith `Accept: text/event-stream`, the response is a stream \
+             of Server-Sent Events. Each batch is one message with `event: events` and its index \
+             as `id`. `Last-Event-ID` resumes and acknowledges like `after`, and the larger of the \
+             two counts. Send keep-alives beside a stream, to acknowledge its events and to keep \
+             the session alive. While nothing happens, a comment comes every 2 seconds. The stream \
+             ends if no leader answers within `timeout`: connect to another server. An error ends \
+             it with `event: session_expired`, `superseded`, `events_gap` or `error`, whose data \
+             is a problem.\n\nOver plain HTTP, a browser does not say which page sends a poll. \
+             Such a poll gets 403 `foreign_origin`, unless it has one of the headers \
+             `Copycat-Client`, `Copycat-Session` and `Authorization: Bearer …`.",
         )
         .takes(session_events::PARAMS, &["Copycat-Session", "Copycat-Client", "Last-Event-ID"])
         .answers(
