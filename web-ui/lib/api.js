@@ -48,8 +48,9 @@ export class Problem extends Error {
     return this.code === "no_such_endpoint" || this.code === "method_not_allowed";
   }
 
-  /** True if the server works, but refuses the caller's token or its rate. */
+  /** True if the server works, but refuses the caller's token or its rate, or cannot verify it. */
   get isOfToken() {
+    if (this.code === "issuer_unavailable") return true;
     if (this.code === "too_many_requests") return token.secret !== "";
     return this.code === "unauthenticated" || this.code === "forbidden";
   }
@@ -103,9 +104,10 @@ export async function ask(call, { patience = PATIENCE, signal } = {}) {
     if (signal && signal.aborted) throw e;
     throw new Problem(0, { code: "unreachable", detail: "the server does not answer", outcome });
   }
-  if (response.status === 401 || response.status === 403) token.onRefused();
   const kind = response.headers.get("content-type") || "";
   const json = kind.includes("json") && text ? parsed(text) : undefined;
+  if ([401, 403].includes(response.status) || json?.code === "issuer_unavailable")
+    token.onRefused();
   if (response.status >= 500 && !json?.code)
     throw new Problem(response.status, { code: "proxy", outcome });
   if (!response.ok && response.status !== 304)
