@@ -55,7 +55,8 @@ export function useAsked(load, about, { every = Infinity, quiet = false } = {}) 
     const unsubscribe = subscribe(() => {
       if (document.hidden || !isFresh()) return;
       const waited = performance.now() - last.ended + EARLY;
-      const isIdle = quiet && live.state.server.commit_index === last.commit;
+      // A reserve has no commit index, so it cannot tell whether something has changed.
+      const isIdle = quiet && last.commit > 0 && live.state.server.commit_index === last.commit;
       if (epoch() !== last.epoch) void read(false);
       else if (state.problem?.mayPass) void (waited > RETRY && read(last.isMore));
       else if (waited > latest.current.every && !isIdle) void read(false);
