@@ -1,13 +1,8 @@
 // Predicts the effect of ending a session, by the server's rules for granting locks.
 
-/** @typedef {{session: number, mode?: string, permits?: number}} Claim */
-/** @typedef {{limit?: number, holders: Claim[], queue: Claim[], delays?: Claim[]}} Lock */
+import { permitsOf, WHOLE } from "./permits.js";
 
-/** A plain lock counts as a semaphore of this size, of which an exclusive holder has all. */
-const WHOLE = 2 ** 32;
-
-/** @param {Claim} claim */
-const permitsOf = ({ permits, mode }) => permits ?? (mode === "shared" ? 1 : WHOLE);
+/** @typedef {import("./permits.js").Lock} Lock */
 
 /** Returns an entry, and adds it if missing. @type {<K, V>(m: Map<K, V>, k: K, f: () => V) => V} */
 const entry = (map, key, create) => {
