@@ -1,6 +1,7 @@
 // Components that several pages use: buttons, badges, panels, curl commands.
 
 import { curl } from "./api.js";
+import { markFocus } from "./focus.js";
 import { useMessage } from "./hooks.js";
 import { html, useEffect, useState } from "./html.js";
 import { listedSession } from "./ids.js";
@@ -18,9 +19,11 @@ export async function copy(text) {
     area.className = "offscreen";
     // Nothing outside of a modal dialog can be selected.
     (document.querySelector("dialog[open]") ?? document.body).append(area);
+    const returnFocus = markFocus();
     area.select();
     const done = document.execCommand("copy");
     area.remove();
+    returnFocus();
     return done;
   }
 }
