@@ -28,7 +28,7 @@ function actions({ page, go, press, choose, says }, api) {
   const moving = (verb) => async () => {
     await folder(verb);
     await page.getByLabel("New folder").fill(`${verb}-to`);
-    return [verb, "Changed 2 keys"];
+    return [verb, `2 keys from ${verb}/`];
   };
   const lock = async (name, query, verb) => {
     await api("PUT", `locks/${name}?${query}`);
@@ -66,12 +66,12 @@ function actions({ page, go, press, choose, says }, api) {
     },
     copy: moving("Copy"),
     rename: moving("Rename"),
-    clear: () => folder("Delete").then(() => ["Delete", "Changed 2 keys"]),
+    clear: () => folder("Delete").then(() => ["Delete", "Deleted 2 keys"]),
     async import() {
       await folder("Import");
       const file = { name: "a.env", mimeType: "text/plain", buffer: Buffer.from("A=1\n") };
       await page.getByLabel("A file").setInputFiles(file);
-      return ["Import", "Changed 1 key"];
+      return ["Import", "Imported 1 key"];
     },
     revoke: async () => [await lock("held", "ttl=10m", "Revoke"), "was taken from"],
     remove: async () => [await lock("awaited", "ttl=10m", "Remove from queue"), "no longer waits"],
@@ -167,7 +167,8 @@ for (const viewport of LONG ? [WIDE, NARROW] : [NARROW]) {
         else if (name === "demote") await me.says("[aria-label=Members], dialog", /is not known/);
         else await me.sees(place.getByRole("alert").filter({ hasText: /not known|No secret/ }));
         if (!done) await me.confirm("Cancel");
-        if (/^Changed/.test(done)) await me.press("Close", page.locator(".notice"));
+        if (/^(copy|rename|clear|import)$/.test(name))
+          await me.press("Close", page.locator(".notice"));
         assertQuiet(faults);
       });
     }

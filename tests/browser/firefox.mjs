@@ -65,7 +65,7 @@ test("the main tasks work in Firefox", { timeout: 900_000 }, async (t) => {
   await press("Folder ▾");
   await press("Delete", ":popover-open");
   await confirm("Delete");
-  await says(".notice", "Changed 40 keys");
+  await says(".notice", "Deleted 40 keys");
   await press("Undo");
   await confirm("Undo");
   assert.equal(await value("app/users/0040"), "user number 40");

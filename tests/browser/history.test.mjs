@@ -61,6 +61,7 @@ test("a prefix delete is listed, previewed and undone, except for ephemeral keys
   await page.locator('[aria-rowcount="512"]').waitFor();
   await inspect("deleted");
   await button("Undo").first().click();
+  await page.getByRole("radio", { name: "Whole change" }).click();
   await says("dialog", /restores 510 keys and deletes 0. It skips 1 ephemeral key.*omits 411 more/);
   await inspect("preview");
   assert.deepEqual(await values("app/"), []);
@@ -115,6 +116,7 @@ test("a conflict names its key, also after the preview, and a narrow undo avoids
   await call("DELETE", "kv?prefix=c/");
   await deleted("c/in/");
   await button("Undo", row("c/in/1")).click();
+  await page.getByRole("radio", { name: "Whole change" }).click();
   await says("dialog", "restores 3 keys");
   const { index } = await cluster.put("c/<b>\u202e", "new");
   const conflict = `Key “c/<b>⟨U+202E⟩” changed again at index ${index}.`;
@@ -122,6 +124,7 @@ test("a conflict names its key, also after the preview, and a narrow undo avoids
   await says("dialog .trouble", conflict);
   await button("Cancel").click();
   await button("Undo", row("c/in/1")).click();
+  await page.getByRole("radio", { name: "Whole change" }).click();
   await says("dialog .trouble", conflict);
   assert.ok(await undoButton().isDisabled());
   assert.deepEqual(await values("c/"), ["new"]);

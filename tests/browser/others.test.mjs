@@ -124,7 +124,7 @@ describe("beside others", { timeout: 900_000 }, () => {
     await me.says("dialog", "deletes 10,000");
     await cluster.put("big/05000", "newer");
     await me.confirm("Delete");
-    await me.says(".notice", /Changed 9,999 keys.*Left out 1 key/s);
+    await me.says(".notice", /Deleted 9,999 keys.*Left out 1 key/s);
     await me.press("Undo", page.locator(".notice"));
     await me.confirm("Undo");
     assert.equal(await count("big/"), 10000);
