@@ -175,7 +175,7 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
 
   test("all keys are tailed where no prefix is given", async () => {
     const { page, faults } = await look(2, "#/tail");
-    await page.getByText("Keys", { exact: true }).last().click();
+    await page.getByRole("radio", { name: "Keys" }).check();
     await until("the first event", async () => {
       await cluster.put("anything/at-all", "x");
       return page.getByRole("gridcell", { name: "anything/at-all" }).count();
