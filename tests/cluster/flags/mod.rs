@@ -48,7 +48,9 @@ struct Usage {
 impl Usage {
     /// Returns a command and all below it.
     fn all(command: &str) -> Vec<Self> {
-        let mut help = copycat(&Vec::from_iter(command.split_whitespace().chain(["-h"]))).out;
+        // The short help of a server lacks the advanced options.
+        let flag = if command == "server" { "--help" } else { "-h" };
+        let mut help = copycat(&Vec::from_iter(command.split_whitespace().chain([flag]))).out;
         if help.contains("other connection options") {
             help += "Options:\n";
             help.extend(SHARED.map(|flag| format!("      {flag} <VALUE>\n")));
