@@ -69,7 +69,7 @@ export function inNumbers(s) {
   return (
     STATES.filter((k) => p[k] > 0)
       .map((k) => `${number(p[k])} ${k}`)
-      .join(", ") || "no entry yet"
+      .join(", ") || (s.last_index < s.first_index ? "no entry yet" : "not applied yet")
   );
 }
 
