@@ -30,7 +30,9 @@ fn only_a_valid_jwt_with_the_claims_of_a_token_acts_as_it() {
     let (cluster, admin) = closed(1, &["--audit", audit.to_str().unwrap()]);
     let id = issuer.admit(&admin, &below("app/", "write"));
     let (job, key) = (admin.with(issuer.jwt(600.0)), issuer.state().keys[0].clone());
-    assert_eq!(job.done("GET /v1/auth/self")["id"], id);
+    let own = job.done("GET /v1/auth/self");
+    assert_eq!(own["id"], id);
+    assert!(own["expires_in_ms"].as_u64().is_some_and(|ms| ms <= 601_000), "{own}");
     job.done("PUT /v1/kv/app/k v");
     assert_eq!(job.send("PUT /v1/kv/other v").status, 403);
     line(&audit, &json!({ "principal": "job", "subject": "job", "key": "app/k" }));
