@@ -77,7 +77,7 @@ function One({ member: m, moment }) {
     ...FIGURES.map((figure) => [figure.title, figure.cell(m)]),
     ["Digest", indexOf(m, s.applied_index) ? html`<code>${s.digest}</code>` : "–"],
     ["Compared through", number(indexOf(m, s.compared_index))],
-    ["Log", m.type === "reserve" ? "none" : (log ?? "–")],
+    ["Log", log ?? "–"],
     ["Certificate expires", s.certificate ? time(s.certificate.end_ms) : noCertificate],
   ];
   return html`

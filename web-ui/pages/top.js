@@ -66,7 +66,7 @@ export default function Top() {
   const readSizes = async () => (isReserve ? { prefixes: [] } : get(SIZES));
   const sizes = useAsked(readSizes, [isReserve], { every: 30000, quiet: true });
   const noSizes = isReserve
-    ? `Server ${id} is a reserve member, and keeps no keys.`
+    ? `Not available: server ${id} is a reserve member, and keeps no keys.`
     : "No key has a slash.";
   const failed = Boolean(problem);
   const empty = data?.missing.length ? "No requests at the servers that answer." : "No requests.";
