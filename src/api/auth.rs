@@ -153,8 +153,8 @@ pub struct Principal {
     pub tokens: Vec<String>,
     /// The roles of those tokens.
     pub roles: Vec<String>,
-    /// The milliseconds until the token or the caller's JWT ends, whichever is first; null if
-    /// neither has an end.
+    /// The milliseconds until the token ends, or the caller's JWT or rotated secret if that is
+    /// earlier; null if none has an end.
     #[schema(required)]
     pub expires_in_ms: Option<u64>,
     pub sessions: bool,

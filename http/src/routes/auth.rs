@@ -12,7 +12,7 @@ use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use copycat_protocol::access::{Access, AccessChange, AccessError, Binding, Role, Rule, TokenId};
-use copycat_protocol::access::{Hash, Proof, secret};
+use copycat_protocol::access::{Hash, secret};
 use copycat_protocol::audit::Subjects;
 use copycat_protocol::code::Code;
 use copycat_protocol::{Refusal, Reply};
@@ -100,16 +100,15 @@ pub(crate) async fn switch(Acting(app): Acting, request: Request) -> Answered {
 
 pub(crate) async fn own(Acting(app): Acting, uri: Uri) -> Answered {
     let (access, time) = table(&app, &uri)?;
-    let jwt_left_ms = app.token.as_ref().and_then(|bearer| match &bearer.proof {
-        Proof::Jwt(jwt) => Some(jwt.end_ms.saturating_sub(now_ms())),
-        Proof::Lasting | Proof::Secret(_) => None,
+    let proof_left_ms = app.token.as_ref().and_then(|bearer| {
+        bearer.proof.left_ms(&access, bearer.id, time, now_ms).unwrap_or(Some(0))
     });
-    let with_jwt = |principal: shapes::Principal| shapes::Principal {
-        expires_in_ms: principal.expires_in_ms.into_iter().chain(jwt_left_ms).min(),
+    let with_proof = |principal: shapes::Principal| shapes::Principal {
+        expires_in_ms: principal.expires_in_ms.into_iter().chain(proof_left_ms).min(),
         ..principal
     };
     let principal = shapes::Principal::new(&access, app.token.as_ref(), time, app.tape.time_lags());
-    found(&app, principal.map(with_jwt))
+    found(&app, principal.map(with_proof))
 }
 
 pub(crate) async fn roles(Acting(app): Acting, uri: Uri) -> Answered {

@@ -75,6 +75,10 @@ fn sessions_locks_and_retries_outlast_rotations_and_a_restart() {
     let second = admin.rotate(&first, &json!({}));
     let grace = admin.done(&format!("GET /v1/auth/tokens/{}", first.id))["grace_ms"].take();
     assert!((3_500_000..=3_600_000).contains(&grace.as_u64().unwrap()), "{grace}");
+    // The new secret's request makes its server learn of the rotation.
+    let [new, old] =
+        [&second, &first].map(|it| it.done("GET /v1/auth/self")["expires_in_ms"].take());
+    assert!(new.is_null() && (1..=3_600_000).contains(&old.as_u64().unwrap()), "{new}, {old}");
     admin.done("POST /v1/snapshots");
     cluster.servers.iter_mut().for_each(Server::kill);
     cluster.servers.iter_mut().for_each(Server::start);
