@@ -52,4 +52,12 @@ test("a change of members heeds zones and priorities", { timeout: 300_000 }, asy
   await me.choose(`Change server ${(leader % 3) + 1}`, "Transfer leadership");
   await me.says("dialog [role=alert]", `Server ${leader} has a higher priority`);
   assert.ok(await me.button("Transfer").isDisabled());
+  await me.confirm("Cancel");
+
+  await me.choose("Change server 4", "Promote to active");
+  await me.confirm("Change");
+  await me.says(".health", "4 of 4");
+  await Promise.all([1, 4].map((id) => cluster.kill(id)));
+  const write = await cluster.call(2, "PUT", "/v1/kv/lost?timeout=3s", "x");
+  assert.ok(write.status >= 500, write.text);
 });
