@@ -24,6 +24,7 @@ const READY = {
   overview: ".key",
   keys: ".versions + .note",
   sessions: ".detail .facts",
+  locks: ".detail .holders",
   lens: ".waterfall",
 };
 const number = (n) => new Intl.NumberFormat("en").format(n);
