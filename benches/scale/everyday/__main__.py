@@ -5,9 +5,9 @@ import signal
 import sys
 from random import Random
 
-from . import table
+from . import counts, table
 from .jobs import JOBS
-from .measure import WAYS, Case, Cost, Options, measure
+from .measure import WAYS, Case, Cost, Options, measure, ways_of
 from .systems import System, versions
 
 
@@ -21,10 +21,17 @@ def main() -> None:
         parser.add_argument(f"--{name}", nargs="+", choices=known, default=known)
     parser.add_argument("--alone", action="store_true", help="leaves out the peers")
     parser.add_argument("--brief", action="store_true", help="one row for a job and an interface")
+    parser.add_argument("--count", action="store_true", help="counts instructions and system calls")
     parser.add_argument("--seed", type=int, default=1, help="chooses the sizes, names and values")
     parser.add_argument("--turns", type=int, default=3)
     given = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
+    if given.count:
+        print(counts.HEAD)
+        for name in given.only:
+            able = ways_of(System, JOBS[name], given.through)
+            print(*counts.rows(given.program, name, JOBS[name], able, given.seed), sep="\n")
+        return
     systems = [System] if given.alone else list(WAYS)
     options = Options(given.program, systems, given.through, given.at, given.seed, given.turns)
     costs: dict[Case, Cost] = {}

@@ -91,10 +91,15 @@ def turns(meter: Meter, steps: Steps) -> Iterator[Cost]:
             yield cost
 
 
+def ways_of(kind: type[System], job: Job, wanted: list[str]) -> list[type[Way]]:
+    """Returns those of a system's interfaces that have the job."""
+    web, others = WAYS[kind]
+    return [way for way in [web, *others] if way.has(job.operation) and way.NAME in wanted]
+
+
 def measure(name: str, job: Job, is_secure: bool, options: Options) -> dict[Case, Cost]:
     def ways(kind: type[System]) -> list[type[Way]]:
-        able = [it for it in [WAYS[kind][0], *WAYS[kind][1]] if it.has(job.operation)]
-        return [it for it in able if not options.ways or it.NAME in options.ways]
+        return ways_of(kind, job, options.ways)
 
     def begin(site: Site, meter: Meter, place: str) -> Iterator[tuple[Case, Iterator[Cost]]]:
         system = meter.system
