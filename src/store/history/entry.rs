@@ -51,19 +51,20 @@ impl HistoryEntry {
     }
 
     pub(super) fn unlogged(&self) -> u64 {
-        self.before.as_ref().is_some_and(Record::is_unlogged).into()
+        self.before.as_ref().is_some_and(|record| record.lengths().is_unlogged()).into()
     }
 
     /// With `counts_once`, the new value counts as data, or else for the change that replaces it.
     pub(super) fn totals(&self, counts_once: bool) -> ChangeSizes {
-        let records = self.before.iter().chain(self.after.iter().filter(|_| !counts_once));
-        let values: usize =
-            records.map(|record| record.value_len() + record.content_type().len()).sum();
+        let before = self.before.as_ref().map(Record::lengths).unwrap_or_default();
+        let after = self.after.as_ref().filter(|_| !counts_once);
+        let after = after.map(Record::lengths).unwrap_or_default();
+        let values = before.value + before.content_type + after.value + after.content_type;
         ChangeSizes {
             bytes: OVERHEAD + (self.key().len() + values) as u64,
-            stored: self.before.as_ref().map_or(0, Record::bytes),
-            held: self.before.as_ref().map_or(0, Record::held_len),
-            large: self.before.as_ref().map_or(0, Record::large_len),
+            stored: before.bytes(),
+            held: before.held(),
+            large: before.large(),
         }
     }
 }

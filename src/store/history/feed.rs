@@ -49,11 +49,14 @@ impl Journal {
     }
 
     pub(super) fn push(&mut self, change: HistoryEntry) {
-        let records = change.before.iter().chain(&change.after);
-        self.lacks_values |= records.clone().any(|record| record.resident().is_none());
-        self.bytes += OVERHEAD + records.clone().map(Record::bytes).sum::<u64>();
-        let resident = |record: &Record| record.bytes() - record.large_len();
-        self.memory += OVERHEAD + records.map(resident).sum::<u64>();
+        self.bytes += OVERHEAD;
+        self.memory += OVERHEAD;
+        for record in change.before.iter().chain(&change.after) {
+            let lengths = record.lengths();
+            self.lacks_values |= lengths.is_logged && record.resident().is_none();
+            self.bytes += lengths.bytes();
+            self.memory += lengths.bytes() - lengths.large();
+        }
         self.changes.push_back(change);
     }
 

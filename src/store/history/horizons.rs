@@ -61,7 +61,7 @@ impl Horizons<'_> {
     /// Returns the horizon of a key, if a read from an index on needs a value that is hidden.
     pub(super) fn hides_key(&self, key: &[u8], from: Index, needs: NeededValues) -> Option<Index> {
         let log = self.history.log();
-        let horizon = self.of(key);
+        let horizon = Some(self.of(key)).filter(|&horizon| horizon > from)?;
         let last = log.last_through(key, horizon).filter(|&at| log[at].index > from)?;
         let first = log.rewind(last, log.position_after(from));
         let of_state = log[first].before.is_some();

@@ -2,7 +2,7 @@
 //! once more than half of an entry is dead, the leader moves its other values into the snapshots,
 //! by [`Command::Inline`].
 
-use super::record::{Meta, Record};
+use super::record::Record;
 use super::{Keys, PutTotals};
 use crate::command::puts;
 use crate::{Command, Event};
@@ -162,8 +162,7 @@ impl Keys {
             let meta = record.meta();
             let Some(held) = meta.held() else { continue };
             context.release(held);
-            let inlined = record.with(Meta { in_log: false, ..meta });
-            self.replace_released(&record, inlined, meta.session);
+            self.replace_released(&record, record.released(), meta.session);
         }
     }
 }

@@ -145,12 +145,17 @@ impl Keys {
         self.records.remove_all(records);
     }
 
-    /// Takes a replaced or removed record out of the sums. It also loses its timer and its session,
-    /// unless the key has them `now`, too.
-    pub(crate) fn uncount(&mut self, record: &Record, now: Meta, context: &mut Context<Event>) {
+    /// Takes a replaced or removed record out of the sums. It also loses the timer and the session
+    /// that it had `before`, unless the key has them `now`, too.
+    pub(crate) fn uncount(
+        &mut self,
+        record: &Record,
+        before: &Meta,
+        now: Meta,
+        context: &mut Context<Event>,
+    ) {
         self.sizes.remove(record);
         self.batches.remove(record);
-        let before = record.meta();
         if let Some(expiry) = before.expiry.filter(|_| before.expiry != now.expiry) {
             context.cancel(expiry.timer);
         }

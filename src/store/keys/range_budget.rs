@@ -24,7 +24,7 @@ impl Default for RangeBudget {
 impl RangeBudget {
     /// Takes the keys of a range, and returns their number.
     pub(crate) fn count(&mut self, keys: &RecordTree, range: &KeyRange) -> Result<u64, Output> {
-        let found = (0..=self.left).zip(list::within(keys, range)).count() as u64;
+        let found = keys.count(&range.span()) as u64;
         let rest = self.left.checked_sub(found);
         self.left = rest.unwrap_or(0);
         rest.map(|_| found).ok_or(Output::RangeTooLarge)

@@ -79,6 +79,43 @@ impl Meta {
     }
 }
 
+/// The sizes of a record's parts in bytes, and the place of its value. The sums over records all
+/// follow from these, so that a record is decoded once for them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Lengths {
+    pub(crate) key: usize,
+    pub(crate) value: usize,
+    pub(crate) content_type: usize,
+    /// The part of `content_type` that takes memory in the record.
+    pub(crate) stored_type: usize,
+    /// See [`Meta::in_log`].
+    pub(crate) in_log: bool,
+    /// True if the record has the location of its value.
+    pub(crate) is_logged: bool,
+}
+
+impl Lengths {
+    /// Returns the size of the key and the value.
+    pub(crate) fn bytes(self) -> u64 {
+        (self.key + self.value) as u64
+    }
+
+    /// Returns the size of a value that belongs into the log, or else 0.
+    pub(crate) fn large(self) -> u64 {
+        if self.value >= LOGGED { self.value as u64 } else { 0 }
+    }
+
+    /// Returns whether the value belongs into the log, and is not there yet.
+    pub(crate) fn is_unlogged(self) -> bool {
+        !self.is_logged && self.value >= LOGGED
+    }
+
+    /// Returns the size of a value that needs an entry of the log, or else 0.
+    pub(crate) fn held(self) -> u64 {
+        if self.in_log || self.is_logged { self.value as u64 } else { 0 }
+    }
+}
+
 /// The parts of a record that are not in its bytes.
 #[derive(Debug, PartialEq, Eq)]
 struct Outside {
@@ -124,8 +161,8 @@ impl Authors {
 /// changes while any of them has it.
 ///
 /// Its bytes are the position of the key in one byte, numbers in LEB128, the key, the media type
-/// unless it is common, and a small value or the location of a logged one. Missing numbers at the
-/// end are 0.
+/// unless it is common, and a small value or the location of a logged one. The first two numbers
+/// are the length of the key and the kind. Further ones that are missing at the end are 0.
 #[derive(Clone, Debug)]
 pub(crate) struct Record(ThinArc<Option<Arc<Outside>>, u8>);
 
@@ -209,6 +246,14 @@ impl Record {
         )
     }
 
+    /// Returns a copy that does not hold the entry of its version.
+    pub(crate) fn released(&self) -> Self {
+        let (before, rest) = self.0.slice.split_at(1 + self.key().len().required_space());
+        let (kind, after) = rest.split_first().expect("a record has a kind");
+        let kind = [narrow(u64::from(*kind) & !IN_LOG)];
+        Self::joined(self.outside().cloned(), [before, &kind, after, &[]])
+    }
+
     fn packed(
         key: &[u8],
         tail: &[u8],
@@ -233,7 +278,7 @@ impl Record {
             length, kind, version, created, time, rewrites, put_number, session, ttl_ms, timer,
             lease,
         ];
-        let count = numbers.iter().rposition(|&number| number > 0).map_or(0, |last| last + 1);
+        let count = numbers.iter().rposition(|&number| number > 0).unwrap_or(0).max(1) + 1;
         let mut head = [0; 1 + 11 * 10];
         let end = numbers[..count].iter().fold(1, |at, n| at + n.encode_var(&mut head[at..]));
         head[0] = u8::try_from(end).expect("a head is short");
@@ -268,7 +313,21 @@ impl Record {
 
     /// Returns the size of the key and the value in bytes.
     pub(crate) fn bytes(&self) -> u64 {
-        (self.key().len() + self.value_len()) as u64
+        self.lengths().bytes()
+    }
+
+    pub(crate) fn lengths(&self) -> Lengths {
+        let (key, kind, rest) = self.front();
+        let type_number = narrow::<usize>(kind / FLAGS);
+        let stored_type = type_number.saturating_sub(COMMON.len());
+        let content_type = COMMON.get(type_number).map_or(stored_type, |common| common.len());
+        let is_logged = kind & IS_LOGGED != 0;
+        let value = match self.large() {
+            Some(large) => large.len(),
+            None if is_logged => self.location().map_or(0, |at| at.length as usize),
+            None => rest.len() - key - stored_type,
+        };
+        Lengths { key, value, content_type, stored_type, in_log: kind & IN_LOG != 0, is_logged }
     }
 
     /// Returns the bytes that a copy takes, which shares a large value.
@@ -299,15 +358,27 @@ impl Record {
         (numbers, rest)
     }
 
+    /// Returns the length of the key, the kind, and the bytes from the key on.
+    #[inline]
+    fn front(&self) -> (usize, u64, &[u8]) {
+        let bytes = &self.0.slice;
+        if let [start, length @ ..0x80, kind @ ..0x80, ..] = *bytes {
+            return (length.into(), kind.into(), &bytes[start.into()..]);
+        }
+        let ([length, kind], rest) = self.unpacked();
+        (narrow(length), kind, rest)
+    }
+
+    #[inline]
     pub(crate) fn key(&self) -> &[u8] {
-        let ([length], rest) = self.unpacked();
-        &rest[..narrow(length)]
+        let (length, _, rest) = self.front();
+        &rest[..length]
     }
 
     /// Returns the media type, and the bytes behind it.
     fn behind_key(&self) -> (&[u8], &[u8]) {
-        let ([length, kind], rest) = self.unpacked();
-        let rest = &rest[narrow(length)..];
+        let (length, kind, rest) = self.front();
+        let rest = &rest[length..];
         let kind = narrow::<usize>(kind / FLAGS);
         match COMMON.get(kind) {
             Some(common) => (common.as_bytes(), rest),
@@ -322,7 +393,7 @@ impl Record {
     }
 
     pub(crate) fn content_type(&self) -> &str {
-        let ([_, kind], _) = self.unpacked();
+        let (_, kind, _) = self.front();
         let own = || {
             let (content_type, _) = self.behind_key();
             str::from_utf8(content_type).expect("it was a string")
@@ -355,23 +426,7 @@ impl Record {
     }
 
     pub(crate) fn value_len(&self) -> usize {
-        let logged = || self.location().map_or(0, |at| at.length as usize);
-        self.resident().map_or_else(logged, <[u8]>::len)
-    }
-
-    /// Returns the size of a value that belongs into the log, or else 0.
-    pub(crate) fn large_len(&self) -> u64 {
-        Some(self.value_len()).filter(|&length| length >= LOGGED).unwrap_or(0) as u64
-    }
-
-    /// Returns whether the value belongs into the log, and is not there yet.
-    pub(crate) fn is_unlogged(&self) -> bool {
-        !self.has(IS_LOGGED) && self.value_len() >= LOGGED
-    }
-
-    /// Returns the size of a value that needs an entry of the log, or else 0.
-    pub(crate) fn held_len(&self) -> u64 {
-        if self.has(IN_LOG | IS_LOGGED) { self.value_len() as u64 } else { 0 }
+        self.lengths().value
     }
 
     /// Returns the CRC32C of the value.
@@ -417,7 +472,7 @@ impl Record {
     }
 
     fn has(&self, flag: u64) -> bool {
-        let ([_, kind], _) = self.unpacked();
+        let (_, kind, _) = self.front();
         kind & flag != 0
     }
 
@@ -449,6 +504,8 @@ mod tests {
     use proptest::prelude::*;
     use proptest::sample::select;
 
+    const LONG_TYPE: &str = "application/vnd.oasis.opendocument.text";
+
     fn meta() -> impl Strategy<Value = Meta> {
         let number = select(vec![0, 0, 1, 127, 128, 1 << 40, u64::MAX]);
         let parts = (prop::array::uniform5(number), any::<bool>(), select(vec![0, 1, u32::MAX]));
@@ -475,7 +532,7 @@ mod tests {
         fn record_returns_what_it_was_given(
             key in select(vec![0, 1, 127, 128, 70_000]),
             value in prop_oneof![0..9usize, SHORT - 40..SHORT, LARGE - 1..=LARGE],
-            kind in select([&COMMON[..], &["x", "text/é"]].concat()),
+            kind in select([&COMMON[..], &["x", "text/é", LONG_TYPE]].concat()),
             name in select(vec![None, Some("ann")]),
             (first, second) in (meta(), meta()),
         ) {
@@ -483,7 +540,12 @@ mod tests {
             let contents = Contents::new(value.clone().into(), Payload::copied);
             let author = name.map(|name| Authors::default().named(name));
             let made = Record::new(&key, contents, kind, first, author);
-            for (it, meta) in [(made.with(second), second), (made, first)] {
+            let released = (made.released(), Meta { in_log: false, ..first });
+            for (it, meta) in [(made.with(second), second), released, (made, first)] {
+                let lengths = it.lengths();
+                prop_assert_eq!((lengths.key, lengths.value), (key.len(), value.len()));
+                prop_assert_eq!(lengths.content_type, kind.len());
+                prop_assert_eq!(lengths.stored_type, type_bytes(kind));
                 prop_assert!(it.key() == key && it.resident() == Some(&value[..]));
                 prop_assert_eq!((it.content_type(), it.author(), it.meta()), (kind, name, meta));
                 prop_assert_eq!((it.version(), it.is_in_log()), (meta.version, meta.in_log));

@@ -1,6 +1,6 @@
 //! Sums over all values, which are kept up to date with each change.
 
-use super::record::Record;
+use super::record::{Lengths, Record};
 use crate::quotas::Weight;
 
 /// Size in bytes from which a value costs more to pass between servers than to look up twice.
@@ -36,13 +36,15 @@ pub(crate) struct Sizes {
 
 impl Sizes {
     pub(crate) fn add(&mut self, record: &Record) {
-        self.count(record, |sum, part| *sum += part);
-        self.weight += Weight::of(record);
+        let lengths = record.lengths();
+        self.count(record, lengths, |sum, part| *sum += part);
+        self.weight += Weight::from(lengths);
     }
 
     pub(crate) fn remove(&mut self, record: &Record) {
-        self.count(record, |sum, part| *sum -= part);
-        self.weight -= Weight::of(record);
+        let lengths = record.lengths();
+        self.count(record, lengths, |sum, part| *sum -= part);
+        self.weight -= Weight::from(lengths);
     }
 
     pub(super) fn merge(&mut self, other: Self) {
@@ -62,18 +64,15 @@ impl Sizes {
         self.heads + self.all - self.held
     }
 
-    fn count(&mut self, record: &Record, change: fn(&mut u64, u64)) {
-        change(&mut self.all, record.value_len() as u64);
-        change(&mut self.held, record.held_len());
-        change(&mut self.unlogged, record.is_unlogged().into());
-        change(&mut self.loggable, record.large_len());
+    fn count(&mut self, record: &Record, lengths: Lengths, change: impl Fn(&mut u64, u64)) {
+        change(&mut self.all, lengths.value as u64);
+        change(&mut self.held, lengths.held());
+        change(&mut self.unlogged, lengths.is_unlogged().into());
+        change(&mut self.loggable, lengths.large());
         change(&mut self.authored, record.author().is_some().into());
-        change(&mut self.large, is_large(record).into());
-        let framing =
-            FRAMING + record.location().map_or(0, |_| LOCATION) + record.time().map_or(0, |_| TIME);
-        change(
-            &mut self.heads,
-            (framing + record.key().len() + record.content_type().len()) as u64,
-        );
+        change(&mut self.large, (lengths.value >= LARGE).into());
+        let location = if lengths.is_logged { LOCATION } else { 0 };
+        let framing = FRAMING + location + record.time().map_or(0, |_| TIME);
+        change(&mut self.heads, (framing + lengths.key + lengths.content_type) as u64);
     }
 }

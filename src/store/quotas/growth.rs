@@ -2,7 +2,7 @@
 //! constants needs a new feature level.
 
 use super::QuotaMeter;
-use crate::keys::record::{Record, type_bytes};
+use crate::keys::record::{Lengths, Record, type_bytes};
 use crate::keys::{list, numbers};
 use crate::{Condition, Exceeded, KeyRange, QuotaLimit as Limit};
 use copycat_engine::machine::values::LOGGED;
@@ -35,22 +35,35 @@ pub(crate) struct Weight {
     pub(crate) memory_without_large_values: u64,
 }
 
-impl Weight {
-    pub(crate) fn new(key: &[u8], value: usize, content_type: &str) -> Self {
-        let bytes = (key.len() + value) as u64;
+impl From<Lengths> for Weight {
+    fn from(lengths: Lengths) -> Self {
+        let Lengths { key, value, content_type, stored_type, .. } = lengths;
+        let bytes = lengths.bytes();
         // A timer has a copy of the key, and any key may get one later.
-        let memory = bytes + (key.len() + content_type.len()) as u64 + OVERHEAD;
-        let logged = || (2 * key.len() + type_bytes(content_type)) as u64 + LOGGED_OVERHEAD;
+        let memory = bytes + (key + content_type) as u64 + OVERHEAD;
+        let logged = (2 * key + stored_type) as u64 + LOGGED_OVERHEAD;
         Self {
             keys: 1,
             bytes,
             memory,
-            memory_without_large_values: if value >= LOGGED { logged() } else { memory },
+            memory_without_large_values: if value >= LOGGED { logged } else { memory },
         }
+    }
+}
+
+impl Weight {
+    pub(crate) fn new(key: &[u8], value: usize, content_type: &str) -> Self {
+        Self::from(Lengths {
+            key: key.len(),
+            value,
+            content_type: content_type.len(),
+            stored_type: type_bytes(content_type),
+            ..Lengths::default()
+        })
     }
 
     pub(crate) fn of(record: &Record) -> Self {
-        Self::new(record.key(), record.value_len(), record.content_type())
+        record.lengths().into()
     }
 
     /// Returns the memory, where large values are `logged` or are not.

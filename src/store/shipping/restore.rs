@@ -31,7 +31,7 @@ impl Restorer<'_> {
         }
         self.values.remove(record, context);
         self.quotas.remove(record);
-        self.keys.uncount(record, Meta::default(), context);
+        self.keys.uncount(record, &record.meta(), Meta::default(), context);
     }
 
     /// See [`Store::apply_effect`](crate::Store::apply_effect).

@@ -122,7 +122,7 @@ impl Values {
         };
         for (searched, (number, record)) in current.chain(changes).enumerate() {
             let fits = record.bytes() + FRAMING <= upkeep.largest_command;
-            let value = record.resident().filter(|_| record.is_unlogged() && fits);
+            let value = record.resident().filter(|_| record.lengths().is_unlogged() && fits);
             if searched >= SEARCHED || value.is_some_and(|value| !budget.take(value.len())) {
                 search.next = owner(number, record);
                 return;

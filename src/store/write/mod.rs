@@ -237,9 +237,10 @@ impl KeyWriter<'_> {
     /// Releases what a replaced or removed record had, except for what the key has `now`, too.
     /// Returns the record for the history.
     fn forget(&mut self, record: &Record, now: Meta, context: &mut Context<Event>) -> Record {
-        let retired = self.retire(record, context);
+        let before = record.meta();
+        let retired = self.retire(record, &before, context);
         self.quotas.remove(record);
-        self.keys.uncount(record, now, context);
+        self.keys.uncount(record, &before, now, context);
         retired
     }
 
@@ -275,13 +276,12 @@ impl KeyWriter<'_> {
 
     /// Returns a replaced record as the history keeps it, and releases its entry unless that stays
     /// held. A single value must not keep a whole batch in the log.
-    fn retire(&self, record: &Record, context: &mut Context<Event>) -> Record {
-        let meta = record.meta();
+    fn retire(&self, record: &Record, meta: &Meta, context: &mut Context<Event>) -> Record {
         match meta.held() {
             Some(held) if !self.history.is_replicated() => context.release(held),
             Some(held) if self.keys.batches().has(meta.version) => {
                 context.release(held);
-                return record.with(Meta { in_log: false, ..meta });
+                return record.released();
             }
             _ => {}
         }

@@ -228,7 +228,7 @@ impl RecentChanges {
                 .before
                 .as_ref()
                 .filter(|record| record.is_in_log() && record.version() == entry)?;
-            Some((at, old.with(Meta { in_log: false, ..old.meta() })))
+            Some((at, old.released()))
         });
         for (at, record) in Vec::from_iter(holding) {
             self.replace_before(at, record);

@@ -31,7 +31,7 @@ impl UndoPlanner<'_> {
             bytes += size;
             later_steps += if number < DELETED_KEYS || limit == u64::MAX { 0 } else { size };
             freed += Weight::of(record);
-            in_log += if self.values.is_enabled() { record.large_len() } else { 0 };
+            in_log += if self.values.is_enabled() { record.lengths().large() } else { 0 };
             let capacity = self.meter.history_capacity(freed, level);
             let fits = budget > 0
                 && (is_within(bytes, budget) || is_within(later_steps, budget / 2))

@@ -322,7 +322,7 @@ impl RecordTree {
         while let [first, rest @ ..] = records {
             let removed = Arc::make_mut(&mut self.root).remove(first.key(), |leaf, at| {
                 let pairs = leaf.range(at + 1, leaf.len()).zip(rest);
-                let count = 1 + pairs.take_while(|(own, other)| own == other).count();
+                let count = 1 + pairs.take_while(|(own, other)| own.is(other)).count();
                 leaf.remove_range(at, at + count);
                 (count, ())
             });
