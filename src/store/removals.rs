@@ -5,37 +5,58 @@
 //! Invariants: the latest removals are remembered, at most [`REMEMBERED`] of them. Any other was at
 //! or below `floor`.
 
+use crate::keys::tree::{Keyed, Stamped, Stamps, Tree};
 use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter};
 use copycat_protocol::ranges::Span;
 use serde_bytes::{ByteBuf, Bytes};
-use std::cmp::Ordering;
-use std::collections::{BTreeMap, VecDeque};
-use std::ops::{Bound, RangeInclusive};
+use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// Maximum number of remembered removals. For an older one, the caller learns that the key may have
 /// changed, and reads it again.
 const REMEMBERED: usize = 16 * 1024;
 
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Removal {
+    index: u64,
+    key: Arc<[u8]>,
+}
+
+impl Keyed for Removal {
+    const UNORDERED: usize = 0;
+
+    fn key(&self) -> &[u8] {
+        &self.key
+    }
+}
+
+impl Stamped for Removal {
+    fn stamps(&self) -> Stamps {
+        [0; 2]
+    }
+}
+
 /// The latest removals of keys, or of other things with names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RecentRemovals {
-    index: BTreeMap<Arc<[u8]>, u64>,
-    order: VecDeque<(u64, Arc<[u8]>)>,
+    /// The last removal of each key that is still gone.
+    by_key: Tree<Removal>,
+    order: VecDeque<Removal>,
     floor: u64,
 }
 
 /// The part of [`RecentRemovals`] that a snapshot keeps: the removals in order, and the floor.
 #[derive(Clone, Debug)]
 pub(crate) struct FrozenRemovals {
-    order: VecDeque<(u64, Arc<[u8]>)>,
+    order: VecDeque<Removal>,
     floor: u64,
 }
 
 impl FrozenRemovals {
     pub(crate) fn write(&self, writer: &mut SnapshotWriter) {
         writer.write(&(self.floor, self.order.len() as u64));
-        for (index, key) in &self.order {
+        for Removal { index, key } in &self.order {
             writer.write(&(index, Bytes::new(key)));
         }
     }
@@ -45,7 +66,7 @@ impl FrozenRemovals {
         let mut order = VecDeque::new();
         for _ in 0..count {
             let (index, key): (u64, ByteBuf) = reader.read()?;
-            order.push_back((index, key.into_vec().into()));
+            order.push_back(Removal { index, key: key.into_vec().into() });
         }
         Ok(Self { order, floor })
     }
@@ -64,30 +85,41 @@ impl RecentRemovals {
 
     /// Returns an index after which nothing was removed.
     pub(crate) fn latest(&self) -> u64 {
-        self.order.back().map_or(self.floor, |(index, _)| *index)
+        self.order.back().map_or(self.floor, |last| last.index)
     }
 
     pub(crate) fn note(&mut self, key: Arc<[u8]>, index: u64) {
-        self.order.push_back((index, Arc::clone(&key)));
-        self.index.insert(key, index);
-        if self.order.len() > REMEMBERED
-            && let Some((index, key)) = self.order.pop_front()
-        {
-            self.floor = index;
-            if self.index.get(&key) == Some(&index) {
-                self.index.remove(&key);
-            }
-        }
+        self.note_all([key].into_iter(), index);
     }
 
-    /// Notes a removal that so many `others` follow at once. Enough of them displace it, and all
-    /// before it.
-    pub(crate) fn note_before(&mut self, others: usize, key: &[u8], index: u64) {
-        match others.cmp(&REMEMBERED) {
-            Ordering::Greater => {}
-            Ordering::Equal => *self = Self::after(index),
-            Ordering::Less => self.note(key.into(), index),
+    /// Notes a run of removals that so many `others` follow at once. Enough of them displace a
+    /// removal, and all before it.
+    pub(crate) fn note_run<'a>(
+        &mut self,
+        keys: impl ExactSizeIterator<Item = &'a [u8]>,
+        others: usize,
+        index: u64,
+    ) {
+        let displaced = (keys.len() + others).saturating_sub(REMEMBERED);
+        if displaced > 0 {
+            *self = Self::after(index);
         }
+        self.note_all(keys.skip(displaced).map(Arc::from), index);
+    }
+
+    /// Notes at most [`REMEMBERED`] removals.
+    fn note_all(&mut self, keys: impl ExactSizeIterator<Item = Arc<[u8]>>, index: u64) {
+        let excess = (self.order.len() + keys.len()).saturating_sub(REMEMBERED);
+        for oldest in self.order.drain(..excess) {
+            self.floor = oldest.index;
+            if self.by_key.get(&oldest.key).is_some_and(|last| last.index == oldest.index) {
+                self.by_key.remove(&oldest.key);
+            }
+        }
+        let first = self.order.len();
+        self.order.extend(keys.map(|key| Removal { index, key }));
+        let mut noted = self.order.range(first..).cloned();
+        self.by_key.insert_all(noted.next(), |_| noted.next());
     }
 
     pub(crate) fn freeze(&self) -> FrozenRemovals {
@@ -100,28 +132,31 @@ impl RecentRemovals {
         FrozenRemovals { order, floor }: FrozenRemovals,
         exists: impl Fn(&[u8]) -> bool,
     ) -> Self {
-        let gone = order.iter().filter(|(_, key)| !exists(key));
-        Self { index: gone.map(|(index, key)| (Arc::clone(key), *index)).collect(), order, floor }
+        let mut gone = order.iter().filter(|removal| !exists(&removal.key)).cloned();
+        let mut by_key = Tree::default();
+        by_key.insert_all(gone.next(), |_| gone.next());
+        Self { by_key, order, floor }
     }
 
     /// Returns the keys that were removed from an index on and are still gone, the latest first.
     /// Returns `None` unless all of them are remembered.
     pub(crate) fn since(&self, first: u64) -> Option<impl Iterator<Item = &[u8]>> {
-        let latest = self.order.iter().rev().take_while(move |(index, _)| *index >= first);
-        let gone = latest.map(|(_, key)| &**key).filter(|&key| self.index.contains_key(key));
+        let latest = self.order.iter().rev().take_while(move |removal| removal.index >= first);
+        let gone = latest.map(Removal::key).filter(|&key| self.has(key));
         (self.floor < first).then_some(gone)
     }
 
     /// Returns the removals after an index in order, if all of them are remembered.
     pub(crate) fn after_index(&self, after: u64) -> Option<impl Iterator<Item = (&[u8], u64)>> {
-        let first = self.order.partition_point(|(index, _)| *index <= after);
-        (self.floor <= after).then(|| self.order.range(first..).map(|(at, key)| (&**key, *at)))
+        let first = self.order.partition_point(|removal| removal.index <= after);
+        let later = self.order.range(first..).map(|removal| (removal.key(), removal.index));
+        (self.floor <= after).then_some(later)
     }
 
     /// Does the same for only their keys, which it shares.
     pub(crate) fn keys_after(&self, after: u64) -> Option<impl Iterator<Item = Arc<[u8]>>> {
-        let latest = self.order.iter().rev().take_while(move |(index, _)| *index > after);
-        (self.floor <= after).then(|| latest.map(|(_, key)| key.clone()))
+        let latest = self.order.iter().rev().take_while(move |removal| removal.index > after);
+        (self.floor <= after).then(|| latest.map(|removal| removal.key.clone()))
     }
 
     /// Returns whether certainly no key in a span was removed at these indexes. Unless
@@ -136,25 +171,26 @@ impl RecentRemovals {
             return false;
         }
         if may_be_back {
-            return !self.order.iter().any(|(index, key)| at.contains(index) && span.contains(key));
+            let is_in = |Removal { index, key }: &Removal| at.contains(index) && span.contains(key);
+            return !self.order.iter().any(is_in);
         }
-        let onward = self.index.range::<[u8], _>((Bound::Included(&*span.first), Bound::Unbounded));
-        !onward.take_while(|(key, _)| span.contains(key)).any(|(_, index)| at.contains(index))
+        let mut within = self.by_key.between(&span.first, span.behind.as_deref());
+        !within.any(|removal| at.contains(&removal.index))
     }
 
     /// Returns whether the removal of a key is remembered.
     pub(crate) fn has(&self, key: &[u8]) -> bool {
-        self.index.contains_key(key)
+        self.by_key.contains_key(key)
     }
 
     /// Forgets the removal of a key that exists again.
     pub(crate) fn forget(&mut self, key: &[u8]) {
-        self.index.remove(key);
+        self.by_key.remove(key);
     }
 
     /// Returns the index of the key's last removal, or an upper bound if that is not remembered.
     pub(crate) fn last(&self, key: &[u8]) -> u64 {
-        self.index.get(key).copied().unwrap_or(self.floor)
+        self.by_key.get(key).map_or(self.floor, |removal| removal.index)
     }
 }
 
@@ -172,9 +208,12 @@ mod tests {
             let mut all = RecentRemovals::default();
             all.note(key(b"a"), 5);
             let mut last = all.clone();
-            for others in (0..count).rev() {
-                all.note(key(&others.to_be_bytes()), 9);
-                last.note_before(others, &others.to_be_bytes(), 9);
+            let keys = Vec::from_iter((0..count).map(usize::to_be_bytes));
+            keys.iter().for_each(|name| all.note(key(name), 9));
+            let mut others = count;
+            for run in keys.chunks(100) {
+                others -= run.len();
+                last.note_run(run.iter().map(|name| &name[..]), others, 9);
             }
             assert!(all == last, "{count}");
         }
@@ -201,6 +240,6 @@ mod tests {
         r.note(key(b"z"), 100_000);
         assert_eq!((r.last(b"a"), r.last(b"c")), (9, 9));
         assert_eq!([9, 10].map(|first| r.since(first).is_some()), [false, true]);
-        assert!(r.index.len() <= REMEMBERED && r.order.len() == REMEMBERED);
+        assert!(r.by_key.len() <= REMEMBERED && r.order.len() == REMEMBERED);
     }
 }

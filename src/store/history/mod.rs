@@ -209,6 +209,11 @@ impl History {
         self.recent.push(change);
     }
 
+    /// Begins or ends a run of changes, during which the history may only be added to and trimmed.
+    pub(crate) fn set_in_run(&mut self, is_in_run: bool) {
+        self.recent.set_in_run(is_in_run);
+    }
+
     /// Records that the current entry gives a record a TTL. A mere renewal takes no space.
     /// Returns whether the history has grown.
     pub(crate) fn record_touch(

@@ -175,9 +175,9 @@ impl Keys {
         self.by_session.remove(&session)
     }
 
-    /// Remembers the removal of a key at an index. So many `others` follow at once.
-    pub(crate) fn note_removal(&mut self, key: &[u8], index: u64, others: usize) {
-        self.removals.note_before(others, key, index);
+    /// Remembers the removal of these records' keys at an index. So many `others` follow at once.
+    pub(crate) fn note_removals(&mut self, records: &[Record], others: usize, index: u64) {
+        self.removals.note_run(records.iter().map(Record::key), others, index);
     }
 
     /// Forgets the removal of a key that exists again.

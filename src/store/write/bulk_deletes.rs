@@ -31,7 +31,7 @@ impl KeyWriter<'_> {
 
     /// Removes the keys of these current records. Where the history takes copies, they reuse the
     /// memory of earlier runs.
-    fn remove_all(&mut self, records: Vec<Record>, context: &mut Context<Event>) {
+    pub(super) fn remove_all(&mut self, records: Vec<Record>, context: &mut Context<Event>) {
         let mut left = records.len();
         let mut rest = records.into_iter();
         while left > 0 {
@@ -56,10 +56,12 @@ impl KeyWriter<'_> {
     fn remove_run(&mut self, run: &[Record], left: &mut usize, context: &mut Context<Event>) {
         self.watches.publish_deletes(run, context);
         self.keys.remove_all(run);
-        for record in run {
-            *left -= 1;
-            self.record_removal(record, ChangeKind::Deleted, context);
-            self.keys.note_removal(record.key(), context.index(), *left);
-        }
+        self.in_run(|writer| {
+            for record in run {
+                writer.record_removal(record, ChangeKind::Deleted, context);
+            }
+        });
+        *left -= run.len();
+        self.keys.note_removals(run, *left, context.index());
     }
 }

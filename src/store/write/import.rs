@@ -162,19 +162,20 @@ impl KeyWriter<'_> {
         let planner = ImportPlanner::new(self.keys, self.history, self.values);
         let (imported, steps) =
             planner.plan_import(import, context.index() - 1, &mut entry_state.range_budget)?;
-        for step in steps {
-            match step {
-                ImportStep::Put(put, put_number, _) => {
-                    self.put(
-                        put.key,
-                        self.value_to_put(put, 0, entry_state.put_number + put_number),
-                        context,
-                    );
+        let mut steps = steps.into_iter().peekable();
+        let is_put = |step: &ImportStep<'_>| matches!(step, ImportStep::Put(..));
+        while steps.peek().is_some() {
+            self.in_run(|writer| {
+                while let Some(ImportStep::Put(put, put_number, _)) = steps.next_if(is_put) {
+                    let value = writer.value_to_put(put, 0, entry_state.put_number + put_number);
+                    writer.put(put.key, value, context);
                 }
-                ImportStep::Delete(record) => {
-                    self.remove(record.key(), context);
-                }
+            });
+            let mut pruned = Vec::new();
+            while let Some(ImportStep::Delete(record)) = steps.next_if(|step| !is_put(step)) {
+                pruned.push(record);
             }
+            self.remove_all(pruned, context);
         }
         Ok(imported)
     }

@@ -234,6 +234,14 @@ impl KeyWriter<'_> {
         records.for_each(|record| self.values.remove(record, context));
     }
 
+    /// Runs `write`, which changes many keys and reads no earlier state. Rising keys cost less.
+    fn in_run<T>(&mut self, write: impl FnOnce(&mut Self) -> T) -> T {
+        self.history.set_in_run(true);
+        let result = write(self);
+        self.history.set_in_run(false);
+        result
+    }
+
     /// Releases what a replaced or removed record had, except for what the key has `now`, too.
     /// Returns the record for the history.
     fn forget(&mut self, record: &Record, now: Meta, context: &mut Context<Event>) -> Record {
@@ -264,7 +272,7 @@ impl KeyWriter<'_> {
             _ => ChangeKind::Deleted,
         };
         self.record_removal(&record, kind, context);
-        self.keys.note_removal(key, context.index(), 0);
+        self.keys.note_removals(&[record], 0, context.index());
     }
 
     /// Moves a record that has left the keys into the history.

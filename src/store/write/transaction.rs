@@ -31,10 +31,10 @@ impl KeyWriter<'_> {
             checked = dry_run::check(self.keys, operations, entry_state, raised, context);
         }
         checked.err().unwrap_or_else(|| {
-            let results = operations
-                .iter()
-                .map(|operation| self.operate(operation, entry_state, context))
-                .collect();
+            let results = self.in_run(|writer| {
+                let operate = |operation| writer.operate(operation, entry_state, context);
+                operations.iter().map(operate).collect()
+            });
             Output::Transaction { succeeded, results }
         })
     }

@@ -21,12 +21,16 @@ impl KeyWriter<'_> {
             return Ok(Output::Exceeded(exceeded));
         }
         self.retaining_values(plan.iter().map(|(_, record)| record), context, |writer, context| {
-            for (step, record) in &plan {
+            for run in plan.chunk_by(|(step, _), (next_step, _)| step == next_step) {
+                let (step, _) = &run[0];
+                let records = run.iter().map(|(_, record)| record);
                 match step {
-                    Step::Restore => writer.put_again(record, record.meta().session, context),
-                    Step::Delete => {
-                        writer.remove(record.key(), context);
-                    }
+                    Step::Restore => writer.in_run(|writer| {
+                        for record in records {
+                            writer.put_again(record, record.meta().session, context);
+                        }
+                    }),
+                    Step::Delete => writer.remove_all(records.cloned().collect(), context),
                     Step::Skip => {}
                 }
             }

@@ -94,6 +94,11 @@ impl RecentChanges {
         self.log.push(change);
     }
 
+    /// See [`ChangeLog::set_in_run`].
+    pub(super) fn set_in_run(&mut self, is_in_run: bool) {
+        self.log.set_in_run(is_in_run);
+    }
+
     /// Takes the oldest change out of the log. Its stub still counts in the totals, so the caller
     /// [keeps](Self::push_stub) that or [uncounts](Self::uncount) it.
     pub(super) fn pop(&mut self) -> Option<(HistoryEntry, Stub)> {

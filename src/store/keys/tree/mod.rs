@@ -126,6 +126,50 @@ fn merge<T: Stamped>(children: &mut Sorted<Child<T>>, at: usize) {
     };
 }
 
+/// The result of inserting some items below a node.
+struct Inserted<T> {
+    /// The number of those that have replaced none, and the highest stamps of all.
+    added: usize,
+    stamps: Stamps,
+    /// A new node that must follow this one.
+    split: Option<Node<T>>,
+    /// The next item, which needs a search of its own.
+    left_over: Option<T>,
+}
+
+/// Works like [`Node::insert`].
+fn insert_into_leaf<T: Stamped>(
+    items: &mut Sorted<T>,
+    mut item: T,
+    end: Option<&[u8]>,
+    next: &mut impl FnMut(Option<T>) -> Option<T>,
+) -> Inserted<T> {
+    let mut added = 0;
+    let mut stamps = [0; 2];
+    loop {
+        stamps = highest(stamps, item.stamps());
+        let (at, replaced) = match items.find(item.key()) {
+            Ok(at) => {
+                item.inherit(items.at(at));
+                (at, Some(std::mem::replace(items.at_mut(at), item)))
+            }
+            Err(at) => {
+                items.insert(at, item);
+                added += 1;
+                (at, None)
+            }
+        };
+        let belongs = |key: &[u8]| key > items.at(at).key() && end.is_none_or(|end| key < end);
+        match next(replaced) {
+            Some(following) if items.len() <= WIDTH && belongs(following.key()) => item = following,
+            left_over => {
+                let split = items.excess(WIDTH).map(Node::Leaf);
+                return Inserted { added, stamps, split, left_over };
+            }
+        }
+    }
+}
+
 impl<T: Stamped> Node<T> {
     fn into_child(self) -> Child<T> {
         let bound = match &self {
@@ -176,32 +220,29 @@ impl<T: Stamped> Node<T> {
         }
     }
 
-    /// Returns the record that is replaced, and a new node that must follow this one.
-    fn insert(&mut self, mut record: T) -> (Option<T>, Option<Self>) {
-        match self {
-            Self::Leaf(records) => match records.find(record.key()) {
-                Ok(at) => {
-                    record.inherit(records.at(at));
-                    (Some(std::mem::replace(records.at_mut(at), record)), None)
-                }
-                Err(at) => {
-                    records.insert(at, record);
-                    (None, records.excess(WIDTH).map(Self::Leaf))
-                }
-            },
-            Self::Branch(children) => {
-                let at = child_for(children, record.key());
-                let child = children.at_mut(at);
-                child.stamps = highest(child.stamps, record.stamps());
-                let (before, next) = Arc::make_mut(&mut child.node).insert(record);
-                child.len += usize::from(before.is_none());
-                if let Some(next) = next {
-                    (child.len, child.stamps) = child.node.summary();
-                    children.insert(at + 1, next.into_child());
-                }
-                (before, children.excess(WIDTH).map(Self::Branch))
-            }
+    /// Inserts an item, and those from `next` that follow it in the same leaf. The keys of this
+    /// node are below `end`.
+    fn insert(
+        &mut self,
+        item: T,
+        end: Option<&[u8]>,
+        next: &mut impl FnMut(Option<T>) -> Option<T>,
+    ) -> Inserted<T> {
+        let children = match self {
+            Self::Leaf(items) => return insert_into_leaf(items, item, end, next),
+            Self::Branch(children) => children,
+        };
+        let at = child_for(children, item.key());
+        let (child, next_bound) = children.at_mut_before(at);
+        let mut inserted = Arc::make_mut(&mut child.node).insert(item, next_bound.or(end), next);
+        child.stamps = highest(child.stamps, inserted.stamps);
+        child.len += inserted.added;
+        if let Some(split) = inserted.split.take() {
+            (child.len, child.stamps) = child.node.summary();
+            children.insert(at + 1, split.into_child());
+            inserted.split = children.excess(WIDTH).map(Self::Branch);
         }
+        inserted
     }
 
     /// Lets `take` remove records from the leaf that has a key. It gets the key's position, and
@@ -287,13 +328,13 @@ impl<T: Keyed> Default for Tree<T> {
 }
 
 /// The shape of the tree depends on the order of changes, and is not part of the state.
-impl PartialEq for RecordTree {
+impl<T: Stamped + PartialEq> PartialEq for Tree<T> {
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other.iter())
     }
 }
 
-impl Eq for RecordTree {}
+impl<T: Stamped + Eq> Eq for Tree<T> {}
 
 impl<T: Stamped + Send + Sync> Tree<T> {
     /// Builds a tree of items whose keys rise, on the threads of a snapshot's reader.
@@ -348,14 +389,33 @@ impl<T: Stamped> Tree<T> {
 
     /// Adds a record. Returns the one that it replaces.
     pub(crate) fn insert(&mut self, record: T) -> Option<T> {
-        let (before, next) = Arc::make_mut(&mut self.root).insert(record);
-        if let Some(next) = next {
-            let (len, stamps) = self.root.summary();
-            let first = Child { bound: [].as_slice().into(), node: self.root.clone(), len, stamps };
-            self.root = Arc::new(Node::Branch(Sorted::new([first, next.into_child()])));
-        }
-        self.len += usize::from(before.is_none());
+        let mut before = None;
+        self.insert_all(Some(record), |replaced| {
+            before = replaced;
+            None
+        });
         before
+    }
+
+    /// Adds items from the `first` on. `next` gets what each has replaced, and returns the one
+    /// after it. Rising keys in one leaf take one search together.
+    pub(crate) fn insert_all(
+        &mut self,
+        first: Option<T>,
+        mut next: impl FnMut(Option<T>) -> Option<T>,
+    ) {
+        let mut left_over = first;
+        while let Some(item) = left_over {
+            let inserted = Arc::make_mut(&mut self.root).insert(item, None, &mut next);
+            if let Some(split) = inserted.split {
+                let (len, stamps) = self.root.summary();
+                let bound = [].as_slice().into();
+                let lower = Child { bound, node: self.root.clone(), len, stamps };
+                self.root = Arc::new(Node::Branch(Sorted::new([lower, split.into_child()])));
+            }
+            self.len += inserted.added;
+            left_over = inserted.left_over;
+        }
     }
 
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<T> {

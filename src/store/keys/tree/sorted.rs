@@ -76,6 +76,13 @@ impl<T: Keyed> Sorted<T> {
         item
     }
 
+    /// Does the same, and also returns the key of the next item.
+    pub(super) fn at_mut_before(&mut self, at: usize) -> (&mut T, Option<&[u8]>) {
+        let (through, later) = self.items.split_at_mut(at + 1);
+        let (_, item) = &mut through[at];
+        (item, later.first().map(|(_, next)| next.key()))
+    }
+
     pub(super) fn range(&self, from: usize, to: usize) -> impl DoubleEndedIterator<Item = &T> {
         self.items[from..to].iter().map(|(_, item)| item)
     }

@@ -80,7 +80,18 @@ proptest! {
                     keys.remove_all(&some);
                     plain.retain(|_, record| !some.contains(record));
                 }
-                14..90 => prop_assert_eq!(keys.remove(&key), plain.remove(&key)),
+                14..30 => {
+                    let bare = |end: u8| Record::bare(&[&key[..], &[end]].concat(), &[step]);
+                    let run = [0, 1, 1, 2, 3, 4, 9, 7, 8].map(|end| bare(end).with(meta));
+                    let expected = run.clone().map(|it| plain.insert(it.key().to_vec(), it));
+                    let (mut rest, mut replaced) = (run.into_iter(), Vec::new());
+                    keys.insert_all(rest.next(), |old| {
+                        replaced.push(old);
+                        rest.next()
+                    });
+                    prop_assert_eq!(replaced, expected);
+                }
+                30..100 => prop_assert_eq!(keys.remove(&key), plain.remove(&key)),
                 _ => prop_assert_eq!(keys.insert(record.clone()), plain.insert(key, record)),
             }
             prop_assert_eq!(keys.len(), plain.len());

@@ -93,7 +93,8 @@ impl<'a> Unlinked<'a> {
             let record = changes[last].change.record().clone();
             latest.push(LastChange { record, stamps: [previous, created_or_removed] });
         }
-        Some((ChangeLog { changes, popped: 0, keys: Tree::of_sorted(latest, reader) }, growth))
+        let keys = Tree::of_sorted(latest, reader);
+        Some((ChangeLog { changes, keys, ..ChangeLog::default() }, growth))
     }
 }
 

@@ -21,6 +21,8 @@ const IS_TEST: bool = cfg!(any(test, feature = "planted-bugs"));
 const BLOCK: u64 = if IS_TEST { 8 } else { 1024 };
 /// The number of changes that cost less to scan than to look up.
 const FEW: usize = if IS_TEST { 2 } else { 16 };
+/// The number of changes that are linked together, while they are in the processor's cache.
+const RUN: usize = if IS_TEST { 5 } else { 256 };
 /// The positions of the two stamps of a [`LastChange`].
 const CHANGED: usize = 0;
 const CREATED_OR_REMOVED: usize = 1;
@@ -39,6 +41,14 @@ struct LastChange {
     record: Record,
     /// The number of its last change, and of the last one that created or removed it.
     stamps: Stamps,
+}
+
+impl LastChange {
+    fn of(change: &HistoryEntry, number: u64) -> Self {
+        let created_or_removed =
+            if change.before.is_some() == change.after.is_some() { 0 } else { number };
+        Self { record: change.record().clone(), stamps: [number, created_or_removed] }
+    }
 }
 
 impl Keyed for LastChange {
@@ -66,6 +76,10 @@ pub(crate) struct ChangeLog {
     changes: Chunks<LinkedEntry>,
     popped: u64,
     keys: Tree<LastChange>,
+    /// The number of the last changes that have no links, and are not in the tree.
+    unlinked: usize,
+    /// True while changes are linked many at a time.
+    is_in_run: bool,
 }
 
 /// The changes of a [`ChangeLog`] without its index, whose nodes writes would otherwise have to
@@ -91,17 +105,48 @@ impl FrozenChangeLog {
     }
 }
 
+/// Returns the number of the change at a position, after so many were popped.
+fn number(popped: u64, position: usize) -> u64 {
+    popped + 1 + position as u64
+}
+
+/// Returns the position of the change with a number, unless it is among the popped ones.
+fn position(popped: u64, number: u64) -> Option<usize> {
+    usize::try_from(number.checked_sub(popped + 1)?).ok()
+}
+
+/// Links the change at a position to the one that was the `latest` of its key.
+fn link_to(changes: &mut Chunks<LinkedEntry>, popped: u64, at: usize, latest: &LastChange) {
+    let previous = latest.stamps[CHANGED];
+    let mut far = previous;
+    if let Some(earlier) = position(popped, previous) {
+        // The store may have copied the record meanwhile. The budget counts only one of them.
+        if let Some(before) = &changes[at].change.before
+            && !before.is(&latest.record)
+            && before.version() == latest.record.version()
+        {
+            changes[earlier].change.after = Some(before.clone());
+        }
+        if previous / BLOCK == number(popped, at) / BLOCK {
+            far = changes[earlier].far;
+        }
+    }
+    let linked = &mut changes[at];
+    linked.previous = previous;
+    linked.far = far;
+}
+
 impl ChangeLog {
     pub(in crate::history) fn freeze(&self) -> FrozenChangeLog {
         FrozenChangeLog { changes: self.changes.clone() }
     }
 
     fn number(&self, position: usize) -> u64 {
-        self.popped + 1 + position as u64
+        number(self.popped, position)
     }
 
     fn position(&self, number: u64) -> Option<usize> {
-        usize::try_from(number.checked_sub(self.popped + 1)?).ok()
+        position(self.popped, number)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -132,26 +177,33 @@ impl ChangeLog {
     }
 
     pub(crate) fn push(&mut self, change: HistoryEntry) {
-        let number = self.number(self.len());
-        let created_or_removed =
-            if change.before.is_some() == change.after.is_some() { 0 } else { number };
-        let latest =
-            LastChange { record: change.record().clone(), stamps: [number, created_or_removed] };
-        let latest = self.keys.insert(latest);
-        let previous = latest.as_ref().map_or(0, |entry| entry.stamps[CHANGED]);
-        let mut far = previous;
-        if let Some((at, latest)) = self.position(previous).zip(latest) {
-            // The store may have copied the record meanwhile. The budget counts only one of them.
-            if change.before.as_ref().is_some_and(|before| {
-                !before.is(&latest.record) && before.version() == latest.record.version()
-            }) {
-                self.changes[at].change.after.clone_from(&change.before);
-            }
-            if previous / BLOCK == number / BLOCK {
-                far = self.changes[at].far;
-            }
+        self.changes.push(LinkedEntry { change, previous: 0, far: 0 });
+        self.unlinked += 1;
+        if !self.is_in_run || self.unlinked >= RUN {
+            self.link();
         }
-        self.changes.push(LinkedEntry { change, previous, far });
+    }
+
+    /// Begins or ends a run of pushes, whose keys mostly rise. No key may be looked up meanwhile.
+    pub(in crate::history) fn set_in_run(&mut self, is_in_run: bool) {
+        self.is_in_run = is_in_run;
+        self.link();
+    }
+
+    /// Enters the unlinked changes into the tree, and links each to the one before it.
+    fn link(&mut self) {
+        let mut at = self.len() - std::mem::take(&mut self.unlinked);
+        let Self { changes, popped, keys, .. } = self;
+        let last_change = |changes: &Chunks<LinkedEntry>, at: usize| {
+            (at < changes.len()).then(|| LastChange::of(&changes[at].change, number(*popped, at)))
+        };
+        keys.insert_all(last_change(changes, at), |replaced| {
+            if let Some(latest) = replaced {
+                link_to(changes, *popped, at, &latest);
+            }
+            at += 1;
+            last_change(changes, at)
+        });
     }
 
     /// Gives a change the same replaced record with its value in another location.
@@ -193,6 +245,7 @@ impl ChangeLog {
     pub(crate) fn pop(&mut self) -> Option<HistoryEntry> {
         let LinkedEntry { change, .. } = self.changes.pop()?;
         self.popped += 1;
+        self.unlinked = self.unlinked.min(self.len());
         if self.keys.get(change.key()).is_some_and(|latest| latest.stamps[CHANGED] == self.popped) {
             self.keys.remove(change.key());
         }
