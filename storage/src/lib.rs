@@ -46,7 +46,8 @@ pub use entry::{Entry, EntryRef};
 pub use error::{AppendError, Corrupt, OpenError, WorkError};
 pub use flush_job::{FlushJob, Persisted};
 pub use log::{
-    Bounds, Compacted, CompactionJob, LogReader, Lookup, PrepareJob, Prepared, SegmentInfo, Unread,
+    Bounds, Compacted, CompactionJob, LogReader, Lookup, PrepareJob, Prepared, ReadAhead,
+    SegmentInfo, Unread,
 };
 pub use meta::{FormerEnd, Founding, Meta};
 pub use offline_entries::each_entry;

@@ -10,7 +10,7 @@
 
 use copycat_protocol::Index;
 pub use copycat_storage::Unread;
-use copycat_storage::{LogReader, stand_in};
+use copycat_storage::{LogReader, ReadAhead, stand_in};
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -113,10 +113,10 @@ impl ValueReader {
         matches!((&self.0, &other.0), (Source::Log(a), Source::Log(b)) if a.pins_like(b))
     }
 
-    fn load(&self, item: Item, waits: bool) -> Result<Vec<u8>, Unread> {
+    fn load(&self, item: Item, waits: bool, ahead: &mut ReadAhead) -> Result<Vec<u8>, Unread> {
         match (&self.0, item) {
             (Source::Log(log), Item::Value(at)) => {
-                log.part(at.index, at.range(), at.checksum, waits)
+                log.part(at.index, at.range(), at.checksum, waits, ahead)
             }
             (Source::Log(log), Item::Command(index)) => {
                 super::operation(&log.entry(index, waits)?.borrow()).ok_or(Unread::Gone(index))
@@ -138,7 +138,10 @@ impl ValueReader {
     fn get(&self, item: Item, shown: Option<&[u8]>) -> Option<Vec<u8>> {
         ATTEMPT.with_borrow_mut(|attempt| match attempt {
             Some(attempt) => attempt.get(self, item, shown),
-            None => Some(self.load(item, true).unwrap_or_else(|e| panic!("a value is lost: {e}"))),
+            None => {
+                let read = self.load(item, true, &mut ReadAhead::default());
+                Some(read.unwrap_or_else(|e| panic!("a value is lost: {e}")))
+            }
         })
     }
 
@@ -202,7 +205,8 @@ impl Wanted {
     fn load(mut self) -> impl Iterator<Item = (Item, Result<Vec<u8>, Unread>)> {
         self.items.sort_unstable();
         self.items.dedup();
-        self.items.into_iter().map(move |item| (item, self.reader.load(item, true)))
+        let mut ahead = ReadAhead::default();
+        self.items.into_iter().map(move |item| (item, self.reader.load(item, true, &mut ahead)))
     }
 
     /// Reads them for the next attempt. Blocks.
@@ -245,6 +249,7 @@ struct Attempt {
     waits: bool,
     fetched: Fetched,
     touched: usize,
+    ahead: ReadAhead,
     wanted: Option<Wanted>,
     failed: Option<Unread>,
     /// The key of the first value that has failed, as long as no effect depends on any of them.
@@ -272,7 +277,7 @@ impl Attempt {
             Some(read) => read.clone(),
             // The work is repeated, so a value that is read now would be read twice.
             None if self.wanted.is_some() => Err(Unread::Cold),
-            None => reader.load(item, self.waits),
+            None => reader.load(item, self.waits, &mut self.ahead),
         };
         match read {
             Ok(bytes) => return Some(bytes),

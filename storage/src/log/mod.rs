@@ -17,6 +17,7 @@ mod marks;
 mod open;
 mod positions;
 mod prepare;
+mod read_ahead;
 mod reader;
 mod scan;
 mod segment;
@@ -31,6 +32,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 pub use compaction::{Bounds, Compacted, CompactionJob};
 pub use prepare::{PrepareJob, Prepared};
+pub use read_ahead::ReadAhead;
 pub use reader::{LogReader, Unread};
 pub use segment::SegmentInfo;
 

@@ -18,6 +18,7 @@ use crate::entry::{self, Entry, InvalidEntry};
 use crate::error::Corrupt;
 use crate::log::Log;
 use crate::log::positions::Positions;
+use crate::log::read_ahead::ReadAhead;
 
 /// The maximum number of damaged entries that wait to be taken. Others are found again.
 const DAMAGED: usize = 64;
@@ -40,10 +41,10 @@ pub enum Unread {
     Lost(Vec<u8>),
 }
 
-struct File {
+pub(super) struct File {
     name: String,
     salt: u32,
-    reader: Box<dyn FileReader>,
+    pub(super) reader: Box<dyn FileReader>,
 }
 
 /// The exposed part of a segment.
@@ -63,6 +64,8 @@ struct Located {
     file: Arc<File>,
     index: u64,
     bytes: Range<u32>,
+    /// The offset at which the exposed entries of that file end.
+    end: u32,
 }
 
 fn find(exposed_segments: &[ExposedSegment], index: u64) -> Option<Located> {
@@ -75,6 +78,7 @@ fn find(exposed_segments: &[ExposedSegment], index: u64) -> Option<Located> {
         file: exposed.file.clone(),
         index,
         bytes: exposed.positions.offset(position)?..end,
+        end: exposed.end,
     })
 }
 
@@ -108,9 +112,20 @@ impl Located {
         }
     }
 
-    fn part(&self, range: Range<usize>, checksum: u32, waits: bool) -> Result<Vec<u8>, Unread> {
+    fn part(
+        &self,
+        range: Range<usize>,
+        checksum: u32,
+        waits: bool,
+        ahead: &mut ReadAhead,
+    ) -> Result<Vec<u8>, Unread> {
         let is_intact = |bytes: &&[u8]| crc32c::crc32c(bytes) == checksum;
         if entry::HEADER + range.end <= self.bytes.len() {
+            let data = at(self.bytes.start) + entry::HEADER;
+            let in_file = data + range.start..data + range.end;
+            if let Some(bytes) = ahead.get(&self.file, in_file, at(self.end)).filter(is_intact) {
+                return Ok(bytes.into());
+            }
             let bytes = self.read(entry::HEADER + range.start, range.len(), waits)?;
             if is_intact(&&bytes[..]) {
                 return Ok(bytes);
@@ -256,7 +271,8 @@ impl LogReader {
         self.read(index, |found| found.entry(waits))
     }
 
-    /// Returns the range of an entry's data that has this CRC32C.
+    /// Returns the range of an entry's data that has this CRC32C. Reads that share `ahead` take
+    /// neighbouring ranges together.
     ///
     /// # Errors
     /// As [`entry`](Self::entry).
@@ -266,8 +282,9 @@ impl LogReader {
         range: Range<usize>,
         checksum: u32,
         waits: bool,
+        ahead: &mut ReadAhead,
     ) -> Result<Vec<u8>, Unread> {
-        self.read(index, |found| found.part(range, checksum, waits))
+        self.read(index, |found| found.part(range, checksum, waits, ahead))
     }
 
     /// Returns the damage that any reader of this log has found since the last call.

@@ -2,7 +2,7 @@
 
 use super::helpers::{RELEASE, everything, fill_mode, major, present, snapshot};
 use crate::common::{Directory, Rng, entry, flush, open, settle};
-use copycat_storage::{Disk, Entry, LogReader, MemDisk, Storage, Unread, check};
+use copycat_storage::{Disk, Entry, LogReader, MemDisk, ReadAhead, Storage, Unread, check};
 use std::time::Duration;
 
 super::on_both! {
@@ -27,7 +27,16 @@ fn filled(disk: &(impl Disk + Clone)) -> (Storage, Vec<Entry>, LogReader) {
 }
 
 fn part(reader: &LogReader, entry: &Entry, waits: bool) -> Result<Vec<u8>, Unread> {
-    reader.part(entry.index, 10..90, crc32c::crc32c(&entry.data[10..90]), waits)
+    part_among(reader, entry, waits, &mut ReadAhead::default())
+}
+
+fn part_among(
+    reader: &LogReader,
+    entry: &Entry,
+    waits: bool,
+    ahead: &mut ReadAhead,
+) -> Result<Vec<u8>, Unread> {
+    reader.part(entry.index, 10..90, crc32c::crc32c(&entry.data[10..90]), waits, ahead)
 }
 
 /// Changes a byte of the value that [`part`] reads in entry 2.
@@ -48,8 +57,8 @@ fn reader_sees_only_exposed_entries(disk: &(impl Disk + Clone), _: &(impl Disk +
     }
     assert_eq!(part(&reader, &log[4], true).unwrap(), log[4].data[10..90]);
     // Another log may have another entry at an index. That is no damage.
-    assert_eq!(reader.part(5, 10..90, 0, true), Err(Unread::Gone(5)));
-    assert_eq!(reader.part(5, 10..9000, 0, true), Err(Unread::Gone(5)));
+    assert_eq!(reader.part(5, 10..90, 0, true, &mut ReadAhead::default()), Err(Unread::Gone(5)));
+    assert_eq!(reader.part(5, 10..9000, 0, true, &mut ReadAhead::default()), Err(Unread::Gone(5)));
     assert_eq!(reader.take_damage(), []);
     drop(storage);
     assert_eq!(reader.entry(2, true), Err(Unread::Gone(2)));
@@ -119,6 +128,22 @@ fn cold_read_waits_only_if_it_may() {
     disk.evict();
     assert_eq!(part(&reader, &log[1], false), Err(Unread::Cold));
     assert!(part(&reader, &log[1], true).is_ok() && part(&reader, &log[1], false).is_ok());
+}
+
+#[test]
+fn neighbours_are_read_together_and_verified_one_by_one() {
+    let disk = MemDisk::new();
+    let (_storage, log, reader) = filled(&disk);
+    let mut ahead = ReadAhead::default();
+    for entry in log[..170].iter().chain(log[..170].iter().rev()) {
+        assert_eq!(part_among(&reader, entry, false, &mut ahead).unwrap(), entry.data[10..90]);
+    }
+    damage(&disk);
+    let read = [0, 1, 2].map(|at| part_among(&reader, &log[at], true, &mut ahead));
+    assert!(matches!(read, [Ok(_), Err(Unread::Damaged(_)), Ok(_)]), "{read:?}");
+    disk.evict();
+    assert!(part_among(&reader, &log[3], false, &mut ahead).is_ok(), "it needs no read");
+    assert_eq!(part_among(&reader, &log[0], false, &mut ahead), Err(Unread::Cold));
 }
 
 #[test]
