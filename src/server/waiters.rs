@@ -3,6 +3,7 @@
 //! Invariant: an entry that touches a topic wakes all waiters that were registered for it before
 //! the entry was applied here. (Later ones query the state, which includes the change.)
 
+use super::keys::SharedRead;
 use super::waker::RequestWaker;
 use crate::engine::machine::Topic;
 use copycat_protocol::limits::Limit;
@@ -17,8 +18,16 @@ const WAITERS: usize = Limit::Waiters.row().default;
 /// write waits for so many answers in each of its turns.
 pub(super) const SLICE: usize = 16;
 
-/// The waiters for each topic, in the order in which they came.
-type ByTopic = HashMap<Topic, BTreeMap<u64, Arc<RequestWaker>>>;
+/// The waiters for one topic.
+#[derive(Debug, Default)]
+struct Waiting {
+    /// They are in the order in which they came.
+    wakers: BTreeMap<u64, Arc<RequestWaker>>,
+    /// The read of those that came after the topic's last change.
+    next_read: Arc<SharedRead>,
+}
+
+type ByTopic = HashMap<Topic, Waiting>;
 
 /// All waiters of a server. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -38,6 +47,7 @@ pub(super) struct Waiter {
     id: u64,
     topic: Topic,
     woken: Arc<RequestWaker>,
+    shared_read: Option<Arc<SharedRead>>,
 }
 
 impl Waiters {
@@ -53,8 +63,11 @@ impl Waiters {
         }
         let woken = Arc::<RequestWaker>::default();
         let id = self.0.next.fetch_add(1, Ordering::Relaxed);
-        self.lock().entry(topic.clone()).or_default().insert(id, woken.clone());
-        Some(Waiter { waiters: self.clone(), id, topic, woken })
+        let mut by_topic = self.lock();
+        let waiting = by_topic.entry(topic.clone()).or_default();
+        waiting.wakers.insert(id, woken.clone());
+        let shared_read = Some(waiting.next_read.clone());
+        Some(Waiter { waiters: self.clone(), id, topic, woken, shared_read })
     }
 
     pub(super) fn count(&self) -> usize {
@@ -69,15 +82,15 @@ impl Waiters {
     /// Wakes the waiters for these topics, which entries through `index` have changed.
     pub(super) fn wake(&self, topics: &[Topic], index: u64) {
         let by_topic = self.lock();
-        for (_, waker) in topics.iter().filter_map(|topic| by_topic.get(topic)).flatten() {
-            waker.wake(index);
+        for waiting in topics.iter().filter_map(|topic| by_topic.get(topic)) {
+            waiting.wakers.values().for_each(|waker| waker.wake(index));
         }
     }
 
     /// Wakes all waiters, so that they look again. Called when the server ends, has installed a
     /// snapshot, or applies no entries.
     pub(super) fn wake_all(&self) {
-        for waker in self.lock().values().flat_map(BTreeMap::values) {
+        for waker in self.lock().values().flat_map(|waiting| waiting.wakers.values()) {
             waker.wake(0);
         }
     }
@@ -97,14 +110,19 @@ impl Due {
     /// Adds the waiters for these topics, which entries through `index` have changed, and wakes
     /// some. Returns whether others are left.
     pub(super) fn wake(&mut self, waiters: &Waiters, topics: &[Topic], index: u64) -> bool {
-        let by_topic = waiters.lock();
+        let mut by_topic = waiters.lock();
         // An entry may touch one topic thousands of times.
         let mut seen = HashSet::new();
-        let once =
-            topics.iter().filter_map(|topic| by_topic.get(topic).filter(|_| seen.insert(topic)));
-        for (&id, waker) in once.flatten() {
-            if self.indexes.insert(id, index).is_none() {
-                self.order.push_back((id, waker.clone()));
+        for topic in topics {
+            let Some(waiting) = by_topic.get_mut(topic).filter(|_| seen.insert(topic)) else {
+                continue;
+            };
+            // Otherwise, the topic would keep the value that these waiters are about to read.
+            waiting.next_read = Arc::default();
+            for (&id, waker) in &waiting.wakers {
+                if self.indexes.insert(id, index).is_none() {
+                    self.order.push_back((id, waker.clone()));
+                }
             }
         }
         drop(by_topic);
@@ -120,12 +138,17 @@ impl Waiter {
     pub(super) fn woken(&self) -> impl Future<Output = u64> {
         self.woken.woken()
     }
+
+    /// Returns the read that it shares with those that the same change wakes, the first time.
+    pub(super) fn take_shared_read(&mut self) -> Option<Arc<SharedRead>> {
+        self.shared_read.take()
+    }
 }
 
 impl Drop for Waiter {
     fn drop(&mut self) {
         let mut by_topic = self.waiters.lock();
-        if let Some(wakers) = by_topic.get_mut(&self.topic) {
+        if let Some(Waiting { wakers, .. }) = by_topic.get_mut(&self.topic) {
             wakers.remove(&self.id);
             if wakers.is_empty() {
                 by_topic.remove(&self.topic);
@@ -173,6 +196,18 @@ mod tests {
         assert_eq!(woken, [[1; SLICE], [2; SLICE], [3; SLICE]].concat());
         assert!(due.wake(&waiters, &[], 4) && !due.wake(&waiters, &[], 4));
         assert_eq!(all.iter().filter(|one| one.woken.take() == Some(3)).count(), 2 * SLICE);
+    }
+
+    #[test]
+    fn only_the_waiters_of_one_change_keep_their_shared_read() {
+        let waiters = Waiters::default();
+        let register = || waiters.register(key("a")).expect("room");
+        let (mut first, mut second) = (register(), register());
+        Due::default().wake(&waiters, &[key("a")], 1);
+        let [first, second, later] = [&mut first, &mut second, &mut register()]
+            .map(|waiter| waiter.take_shared_read().expect("the first time"));
+        assert!(Arc::ptr_eq(&first, &second) && !Arc::ptr_eq(&first, &later));
+        assert_eq!(Arc::strong_count(&first), 2);
     }
 
     #[test]

@@ -1,12 +1,13 @@
 //! Responses about a single key.
 
 use super::submit::at;
-use super::{App, empty, paging, stamped};
+use super::{App, empty, paging, stamp, stamped};
 use crate::extract::conditions::etag;
 use crate::extract::value::default_type;
 use crate::json::{self, LastChange};
 use crate::problem::Problem;
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::body::Bytes;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use copycat_protocol::Code;
 use copycat_protocol::store::{Answer, Item, Query};
@@ -50,31 +51,55 @@ pub(super) fn not_modified(version: Option<u64>, from: &Reply<()>) -> Response {
 
 /// Returns a key's value or, with `meta`, everything about the key.
 pub(super) fn found(item: Item, meta: bool, change: LastChange, from: &Reply<()>) -> Response {
-    let version = item.version;
-    let mut response = if meta {
-        json::response(StatusCode::OK, &json::Key::from(&item).changed(change))
-    } else {
-        raw(item)
-    };
-    response.headers_mut().insert(header::ETAG, etag(version));
-    stamped(response, from)
+    let encoded =
+        if meta { Encoded::description(&item, change, from) } else { Encoded::value(item, from) };
+    encoded.into_response()
 }
 
-/// Returns the bytes of a value, with headers that prevent browsers from running it.
-fn raw(item: Item) -> Response {
-    let kind = if item.content_type.is_empty() {
-        // The etcd API stores no type.
-        Ok(HeaderValue::from_static(default_type(&item.value)))
-    } else {
-        HeaderValue::try_from(item.content_type)
-    };
-    let kind = kind.unwrap_or_else(|_| HeaderValue::from_static("application/octet-stream"));
-    let mut response = json::typed(StatusCode::OK, kind, item.value);
-    response.headers_mut().insert(
-        header::CONTENT_SECURITY_POLICY,
-        HeaderValue::from_static("sandbox; default-src 'none'"),
-    );
-    response
+/// The response for a key that exists. Its clones share their bytes.
+#[derive(Clone)]
+pub(super) struct Encoded {
+    headers: HeaderMap,
+    body: Bytes,
+}
+
+impl Encoded {
+    fn new(kind: HeaderValue, body: Vec<u8>, version: u64, from: &Reply<()>) -> Self {
+        let mut headers = HeaderMap::with_capacity(json::HEADERS);
+        headers.insert(header::CONTENT_TYPE, kind);
+        headers.insert(header::ETAG, etag(version));
+        stamp(&mut headers, from);
+        Self { headers, body: body.into() }
+    }
+
+    /// Encodes everything about a key as JSON.
+    pub(super) fn description(item: &Item, change: LastChange, from: &Reply<()>) -> Self {
+        let body = json::line(&json::Key::from(item).changed(change));
+        Self::new(json::MEDIA_TYPE, body, item.version, from)
+    }
+
+    /// Takes the bytes of a value, with headers that prevent browsers from running it.
+    pub(super) fn value(item: Item, from: &Reply<()>) -> Self {
+        let kind = if item.content_type.is_empty() {
+            // The etcd API stores no type.
+            Ok(HeaderValue::from_static(default_type(&item.value)))
+        } else {
+            HeaderValue::try_from(item.content_type)
+        };
+        let kind = kind.unwrap_or_else(|_| HeaderValue::from_static("application/octet-stream"));
+        let mut encoded = Self::new(kind, item.value, item.version, from);
+        let policy = HeaderValue::from_static("sandbox; default-src 'none'");
+        encoded.headers.insert(header::CONTENT_SECURITY_POLICY, policy);
+        encoded
+    }
+}
+
+impl IntoResponse for Encoded {
+    fn into_response(self) -> Response {
+        let mut response = Response::new(self.body.into());
+        *response.headers_mut() = self.headers;
+        response
+    }
 }
 
 /// Maximum number of bytes of a value in a preview.

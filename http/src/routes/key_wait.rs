@@ -1,19 +1,28 @@
 //! `GET /v1/kv/{key}?wait=…`: waits until the key changes.
 
-use super::{App, key_response, paging};
+use super::key_response::{self, Encoded};
+use super::{App, paging};
 use crate::extract::conditions;
 use crate::extract::params::Params;
-use crate::json::LastChange;
 use crate::problem::Problem;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use copycat_api::duration;
-use copycat_protocol::{Consistency, Read};
+use copycat_protocol::{Consistency, Read, Reply};
+use copycat_server::keys::FoundKey;
 use futures_lite::FutureExt;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 /// The wait that was actually used, if shorter than requested.
 const WAIT: HeaderName = HeaderName::from_static("copycat-wait");
+
+/// The responses of the polls that one change has woken. The first poll encodes each for all.
+#[derive(Default)]
+struct Responses {
+    value: OnceLock<Encoded>,
+    description: OnceLock<Encoded>,
+}
 
 pub(super) async fn wait(
     app: &App,
@@ -33,23 +42,36 @@ pub(super) async fn wait(
     };
     let answer = watch.await.map_err(Problem::of_query)?;
     let (output, from) = answer.split();
-    let mut response = match output.item {
+    let mut response = match output.found {
         Some(found) if output.changed && meta => {
-            let change =
-                Box::pin(key_response::last_change(app, &found, paging::after(read, from.index)));
-            let change = change.await.unwrap_or_default();
-            key_response::found(found, meta, change, &from)
+            Box::pin(described(app, &found, read, &from)).await
         }
         Some(found) if output.changed => {
-            key_response::found(found, meta, LastChange::default(), &from)
+            let encode = || Encoded::value(found.item.clone(), &from);
+            found.encodings::<Responses>().value.get_or_init(encode).clone().into_response()
         }
-        Some(found) => key_response::not_modified(Some(found.version), &from),
+        Some(found) => key_response::not_modified(Some(found.item.version), &from),
         // The caller knew that the key does not exist. A deletion would count as a change.
         None if after.is_some() && !output.changed => key_response::not_modified(None, &from),
         None => key_response::missing(&from),
     };
     set_wait_header(&mut response, wait, held(app, begun, used));
     Ok(response)
+}
+
+/// Returns the response to a poll with `meta`.
+async fn described(app: &App, found: &FoundKey, read: Read, from: &Reply<()>) -> Response {
+    let description = &found.encodings::<Responses>().description;
+    if let Some(encoded) = description.get() {
+        return encoded.clone().into_response();
+    }
+    let change = key_response::last_change(app, &found.item, paging::after(read, from.index)).await;
+    let is_complete = change.is_some();
+    let encoded = Encoded::description(&found.item, change.unwrap_or_default(), from);
+    if is_complete {
+        description.get_or_init(|| encoded.clone());
+    }
+    encoded.into_response()
 }
 
 /// Returns the version that the caller has seen, from `after` or `If-None-Match`.

@@ -13,6 +13,7 @@ mod lock_sessions;
 mod lock_watches;
 mod locks;
 mod sessions;
+mod shared_read;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -22,6 +23,8 @@ pub(crate) use change_audit::BulkChange;
 pub use local_state::Owner;
 pub use lock_requests::{LockOutput, LockRequest};
 pub use lock_watches::WatchedLock;
+pub use shared_read::FoundKey;
+pub(crate) use shared_read::SharedRead;
 pub use view::KeyView;
 pub use watches::Watched;
 

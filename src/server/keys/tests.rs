@@ -184,7 +184,7 @@ fn waits_never_look_at_an_older_state_than_before() {
     };
     let watch = stage.keys.watch(b"k".to_vec(), None, LONG, read);
     let (seen, ()) = block_on(timeout(LONG, zip(watch, leader))).expect("it ends");
-    assert_eq!(seen.expect("an answer").output.item.map(|item| item.version), Some(3200));
+    assert_eq!(seen.expect("an answer").output.found.map(|it| it.item.version), Some(3200));
 
     let leader = async {
         stage.let_it_wait(60_001).await;
@@ -388,7 +388,7 @@ fn wait_neither_keeps_a_long_value_nor_reads_it_again_without_a_change() {
     let client = async {
         for (wait, expected) in [(Duration::ZERO, item(5, 0)), (LONG, item(6, 5000))] {
             let seen = stage.keys.watch(b"k".to_vec(), Some(5), wait, read).await;
-            assert_eq!(seen.expect("an answer").output.item, Some(expected));
+            assert_eq!(seen.expect("an answer").output.found.expect("a key").item, expected);
         }
     };
     block_on(timeout(LONG, zip(client, leader))).expect("it ends");

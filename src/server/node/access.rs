@@ -176,7 +176,7 @@ impl Node {
 
     /// Checks this handle's token for a query of a state at or above `index`. Returns the lowest
     /// index whose state may answer it.
-    pub(super) fn admit_query(&self, index: Index) -> Result<Index, Refusal> {
+    pub(crate) fn admit_query(&self, index: Index) -> Result<Index, Refusal> {
         let index = self.index_of(index);
         if self.token == ANONYMOUS {
             return Ok(index);
