@@ -46,6 +46,32 @@ fn read_waits_until_key_changes() {
 }
 
 #[test]
+fn polls_of_one_change_get_their_own_form_and_no_earlier_value() {
+    let server = server();
+    let mut version = server.put("/v1/kv/a", b"first").index();
+    for value in ["second", "third"] {
+        let poll = |number: usize| {
+            let meta = if number.is_multiple_of(3) { "&meta" } else { "" };
+            let path = format!("/v1/kv/a?wait=5m&after={version}{meta}");
+            held(&server, &path, &[("Request-Id", &format!("poll-{number}"))])
+        };
+        let polls = Vec::from_iter((0..40).map(poll));
+        version = server.put("/v1/kv/a", value.as_bytes()).index();
+        for (number, mut client) in polls.into_iter().enumerate() {
+            let answer = client.answer("GET");
+            assert_eq!(answer.header("request-id"), Some(format!("poll-{number}").as_str()));
+            assert_eq!(answer.header("etag"), Some(format!("\"{version}\"").as_str()));
+            if number.is_multiple_of(3) {
+                assert_eq!(answer.json()["value"], value);
+                assert!(answer.json()["changed_at_ms"].is_u64());
+            } else {
+                assert_eq!(answer.body, value.as_bytes());
+            }
+        }
+    }
+}
+
+#[test]
 fn wait_ends_at_once_if_key_has_changed() {
     let server = server();
     let old = server.put("/v1/kv/a", b"one").index();
