@@ -70,7 +70,8 @@ def rows(program: str, name: str, job: Job, ways: list[type[Way]], seed: int) ->
     """Yields a row for each interface, at the job's larger size."""
     size = job.sizes[1]
     PROFILES.mkdir(parents=True, exist_ok=True)
-    with CountedServer(program) as server, CopycatWeb(server, 0) as web:
+    server = CountedServer(program)
+    with server, CopycatWeb(server, 0) as web:
         site = Site(web, size, seed)
         for kind in ways:
             with kind(server, 0) as way:
