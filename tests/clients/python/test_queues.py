@@ -110,22 +110,28 @@ class Both(Fixture):
 
     async def test_lost_races_stay_out_of_the_log(self):
         own = await self.own_cluster(level=7)
-        proxy, turn = Proxy(own.http[0]), threading.Lock()
+        proxy, turn, logged = Proxy(own.http[0]), threading.Lock(), []
         self.addCleanup(proxy.__exit__)
 
         # A precheck cannot see a rival's write that is still being flushed.
         def one_write_at_a_time(exchange):
             with nullcontext() if exchange.command == "GET" else turn:
-                relay(exchange)
+                status, *rest = exchange.forward()
+            is_attempt = re.match("DELETE /v1/kv|POST /v1/transactions", exchange.requestline)
+            if is_attempt and status == 200:
+                logged.append(exchange.requestline)
+            exchange.answer(status, *rest)
 
         proxy.default = one_write_at_a_time
-        for call in ("claim", "pop"):
+        # A pop knows of no rivals yet in its first attempt.
+        for call, unchecked in ("claim", 0), ("pop", 12):
+            logged.clear()
             clients = [self.connect(proxy.url, attempt_timeout=30) for _ in range(12)]
             waits = asyncio.gather(*(getattr(it, call)(call, wait=4) for it in clients))
             await asyncio.sleep(2)
-            index = own.call(f"POST kv?prefix={call}", 0, "x")["index"]
+            own.call(f"POST kv?prefix={call}", 0, "x")
             self.assertEqual(sum(map(bool, await waits)), 1)
-            self.assertLess(own.page("prefix=")["index"] - index, 8)
+            self.assertIn(len(logged), range(1, unchecked + 6), logged)
 
     async def test_update_keeps_a_later_ttl_and_a_foreign_session(self):
         own = await self.own_cluster(level=7, secure=True)
