@@ -3,7 +3,7 @@
 import { SignInNotice, SignInPage } from "./frame/account.js";
 import { Help, useKeyboard } from "./frame/keyboard.js";
 import { OutageNotice } from "./frame/outage.js";
-import { PAGES, pages, usePage } from "./frame/pages.js";
+import { MissingPage, PAGES, pages, usePage } from "./frame/pages.js";
 import { Scrubber } from "./frame/scrubber.js";
 import { Search } from "./frame/search.js";
 import { Strip, allAlarms } from "./frame/strip.js";
@@ -111,7 +111,7 @@ function App() {
       `}
       ${moment && Page ? html`<${Page} moment=${moment} say=${say} />` : pages().length ? html`
         <p class="boot" role="status">
-          ${moment ? "Loading the page." : "Connecting to the server."}
+          ${moment ? html`<${MissingPage} />` : "Connecting to the server."}
         </p>
       ` : html`
         <h1>Nothing to show</h1>

@@ -104,15 +104,24 @@ describe("after members have joined", { concurrency: true }, () => {
     const [hidden, paused] = await Promise.all([1, 2].map(() => open(cluster, token)));
     await hide(hidden);
     await paused.press("Pause updates");
+    // After its reload, the hidden tab gets all pages but one.
+    const late = [];
+    await hidden.page.route(/pages\/top\.js/, (route) => late.push(route));
     for (const id of [2, 3]) cluster.run(id, ["--join", cluster.peer(1)]);
     await Promise.all([reloads(hidden), learns(paused)]);
     await hidden.says(".health", "3 of 3");
+    await hidden.says(".detail", "hello");
+    await until("the request for that page", () => late.length > 0);
 
     await cluster.kill(1);
+    await late.at(-1).abort();
     await setHidden(hidden, "no");
     await paused.press("Resume updates");
     await hidden.says(".notice", "Server 1 did not answer");
     await hidden.says(".detail", "hello");
+    await hidden.go("top");
+    await hidden.page.getByRole("link", { name: "Open it at server" }).click();
+    await hidden.button("Sign in").waitFor();
     await paused.page.getByRole("link", { name: "Try server 3" }).click();
     await paused.button("Sign in").waitFor();
   });

@@ -1,11 +1,13 @@
 // The list of pages. Each is loaded when it is first shown.
 
 import { mustStay } from "../lib/draft.js";
-import { useLayoutEffect } from "../lib/html.js";
+import { html, useLayoutEffect } from "../lib/html.js";
 import { changed, hasKeys, live } from "../lib/live.js";
+import { pageAt } from "../lib/peers.js";
 import { files } from "../lib/renew.js";
 import { isOpen, mayVisit } from "../lib/rights.js";
 import { instead } from "../lib/route.js";
+import { token } from "../lib/token.js";
 
 /**
  * `letter` follows `g` on the keyboard. `keys` marks pages that need keys and locks, and `timed`
@@ -52,4 +54,14 @@ export function usePage(id) {
     if (!isOpen() && live.phase === "live") pages().forEach(load);
   }, [id, live.phase, page]);
   return page && loaded[id];
+}
+
+/** Stands for a page that is not loaded. Only the server in the address may send its files. */
+export function MissingPage() {
+  if (!files.areMissing || !token.base) return "Loading the page.";
+  return html`
+    This page was not loaded before its server stopped answering.${" "}
+    <a href=${pageAt(`${token.base}/`)}>Open it at server ${live.state.server.id}</a>, and sign in
+    again.
+  `;
 }
