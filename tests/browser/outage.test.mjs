@@ -131,7 +131,8 @@ test("without a quorum, expiry is paused, and each server shows the outage later
   for (const tab of [page, (await ui.look(2)).page]) {
     await tab.locator(".track .outage").first().waitFor();
     await visit(tab, "tail?filter=quorum");
-    const reason = tab === page ? "server 1 reaches only 1 of 3" : "no leader reaches a majority";
+    // Server 2 has seen the outage's end if it was back before server 3.
+    const reason = tab === page ? "server 1 reaches only 1 of 3" : "(no leader|server 2) reaches";
     await says(tab, ".table-body", new RegExp(`Quorum lost: ${reason}.*Quorum restored`));
     await visit(tab, `overview?at=${Math.round((lost + back) / 2)}`);
     await alarm(tab, tab === page ? "No quorum" : /No quorum.*nothing could be written/);

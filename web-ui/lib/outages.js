@@ -1,5 +1,8 @@
 // The outages of the cluster, as the events `quorum_lost` and `quorum_restored`.
 
+/** The error that the start of an outage may have, in milliseconds. */
+const ERROR = 2000;
+
 /** @param {any} event */
 export function isOfQuorum(event) {
   return event.type === "quorum_lost" || event.type === "quorum_restored";
@@ -27,7 +30,7 @@ export function withOutages(events, state) {
   const all = events.filter((e) => !isOfQuorum(e) || e.time_ms < since);
   if (all.findLast(isOfQuorum)?.type === "quorum_lost") all.push(restored(since));
   for (const { from_ms, until_ms = Infinity } of state.outages.list) {
-    const seen = losses.find((e) => from_ms <= e.time_ms && e.time_ms < until_ms);
+    const seen = losses.find((e) => from_ms - ERROR <= e.time_ms && e.time_ms < until_ms);
     all.push(turn("quorum_lost", from_ms, seen?.reason ?? "no leader reaches a majority"));
     if (until_ms < Infinity) all.push(restored(until_ms));
   }
