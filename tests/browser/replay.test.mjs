@@ -132,8 +132,11 @@ async function checkMembers(lateness) {
     await page.locator("input[type=file]").setInputFiles(file);
     await page.locator(".pill", { hasText: "replay" }).waitFor();
     assert.deepEqual(await timeline(page), outages);
-    for (const { from, to } of outages) {
-      await show(page, Math.round((from + to) / 2));
+    // A server may know of an outage from before its first frame, which has no moment to show.
+    const [first] = JSON.parse(gunzipSync(buffer)).frames;
+    const middles = outages.map(({ from, to }) => Math.round((from + to) / 2));
+    for (const middle of middles.filter((ms) => ms >= first.time_ms)) {
+      await show(page, middle);
       await alarm(page, /No quorum|No leader/);
       await page.locator(".health .badge.bad").waitFor();
     }
