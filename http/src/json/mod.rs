@@ -118,7 +118,8 @@ pub(crate) fn size(body: &impl Serialize) -> usize {
     count.0
 }
 
-/// Works like [`response`] for a page of many values, and allocates its text once.
+/// Works like [`response`] for a body that may have megabytes of values, and allocates its text
+/// once.
 pub(crate) fn page(body: &impl Serialize) -> Response {
     let mut text = Vec::with_capacity(size(body) + 1);
     let _ = serde_json::to_writer(&mut text, body);

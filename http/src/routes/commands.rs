@@ -13,7 +13,6 @@ use crate::json::{self, CommandAnswer, CommandRequest, Names, Object, Transactio
 use crate::machine::Machine;
 use crate::problem::Problem;
 use axum::extract::Request;
-use axum::http::StatusCode;
 use axum::response::Response;
 use copycat_protocol::Code;
 use copycat_protocol::payload::LARGE;
@@ -116,7 +115,7 @@ pub(crate) async fn transactions(
     let Output::Transaction { succeeded, results } = &answer.output else { return Err(internal()) };
     let results = json::results(*succeeded, results, &names, answer.index);
     let body = TransactionAnswer { succeeded: *succeeded, results, index: answer.index };
-    Ok(stamped(json::response(StatusCode::OK, &body), &answer))
+    Ok(stamped(json::page(&body), &answer))
 }
 
 pub(crate) async fn commands(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
@@ -141,10 +140,7 @@ pub(crate) async fn commands(Acting(app): Acting, request: Request) -> Result<Re
     let answer = submit(&app, Fence::around(asked.fence, command)?, caller, asked.timeout)
         .await
         .map_err(large)?;
-    Ok(stamped(
-        json::response(StatusCode::OK, &answer_of(&answer.output, &names, answer.index)?),
-        &answer,
-    ))
+    Ok(stamped(json::page(&answer_of(&answer.output, &names, answer.index)?), &answer))
 }
 
 /// Requests a lock, and waits for it like `PUT /v1/locks/{name}`.
@@ -162,7 +158,7 @@ async fn lock(
     }
     let output = json::lock_output(&answer.output).ok_or_else(internal)?;
     let body = CommandAnswer { index: answer.index, output };
-    Ok(stamped(json::response(StatusCode::OK, &body), &answer))
+    Ok(stamped(json::page(&body), &answer))
 }
 
 fn bounds<'a>(app: &'a App, caller: &Caller) -> Bounds<'a> {
@@ -242,7 +238,7 @@ async fn several(app: &Shared, body: Vec<u8>, asked: Asked) -> Result<Response, 
             .zip(&outputs)
             .map(|(names, output)| answer_of(output, names, answer.index));
         let body = answers.collect::<Result<Vec<_>, _>>()?;
-        Ok(stamped(json::response(StatusCode::OK, &body), &answer))
+        Ok(stamped(json::page(&body), &answer))
     };
     work(bytes, render).await
 }

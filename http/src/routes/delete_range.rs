@@ -9,7 +9,7 @@ use crate::extract::params::Params;
 use crate::extract::scan;
 use crate::json::{self, decode};
 use crate::problem::Problem;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::HeaderMap;
 use axum::response::Response;
 use copycat_protocol::store::Output;
 
@@ -35,5 +35,5 @@ pub(super) async fn remove(
     let Output::DeletedMany { deleted, more } = *output else { return Err(internal()) };
     let items = items.map(json::keys);
     let body = json::DeletedMany { deleted, more, items, index: answer.index };
-    Ok(stamped(json::response(StatusCode::OK, &body), &answer))
+    Ok(stamped(json::page(&body), &answer))
 }

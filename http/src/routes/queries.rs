@@ -10,7 +10,6 @@ use crate::json::{self, Object, QueryAnswer, QueryRequest};
 use crate::machine::Machine;
 use crate::problem::Problem;
 use axum::extract::Request;
-use axum::http::StatusCode;
 use axum::response::Response;
 use copycat_protocol::access::{Need, Right};
 use copycat_protocol::store::{Answer, Query};
@@ -41,7 +40,7 @@ pub(crate) async fn queries(Acting(app): Acting, request: Request) -> Result<Res
                 return Err(Problem::internal());
             };
             let body = QueryAnswer::got(&key, item.as_ref(), answer.index);
-            Ok(stamped(json::response(StatusCode::OK, &body), &answer))
+            Ok(stamped(json::page(&body), &answer))
         }
         json::Query::List(mut list) => {
             let at = at.with_cursor(list.take_pin())?;
@@ -59,7 +58,7 @@ pub(crate) async fn queries(Acting(app): Acting, request: Request) -> Result<Res
             }
             let body =
                 QueryAnswer::listed(listing.items(&found.items), found.cursor, found.from.index);
-            Ok(stamped(json::response(StatusCode::OK, &body), &found.from))
+            Ok(stamped(json::page(&body), &found.from))
         }
         json::Query::Count(mut shape) => {
             let range = decode::range(shape.take_range()).map_err(|f| f.within("query.count"))?;
@@ -67,7 +66,7 @@ pub(crate) async fn queries(Acting(app): Acting, request: Request) -> Result<Res
             let answer = count::count(&app, range, at.index(), read).await;
             let answer = answer.map_err(|it| it.naming(prefix))?;
             let body = QueryAnswer::counted(answer.output, answer.index);
-            Ok(stamped(json::response(StatusCode::OK, &body), &answer))
+            Ok(stamped(json::page(&body), &answer))
         }
     }
 }
