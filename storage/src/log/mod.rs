@@ -17,7 +17,6 @@ mod marks;
 mod open;
 mod positions;
 mod prepare;
-mod read_ahead;
 mod reader;
 mod scan;
 mod segment;
@@ -32,8 +31,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 pub use compaction::{Bounds, Compacted, CompactionJob};
 pub use prepare::{PrepareJob, Prepared};
-pub use read_ahead::ReadAhead;
-pub use reader::{LogReader, Unread};
+pub use reader::{LogReader, ReadAhead, Unread};
 pub use segment::SegmentInfo;
 
 pub(crate) use damaged_segment::DamagedSegment;

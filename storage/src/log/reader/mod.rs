@@ -6,6 +6,8 @@
 //! - The file of a replaced segment stays open while a pin exists that was made while it was in the
 //!   log, but only until [`Log::unpin`] says otherwise.
 
+mod read_ahead;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -18,7 +20,8 @@ use crate::entry::{self, Entry, InvalidEntry};
 use crate::error::Corrupt;
 use crate::log::Log;
 use crate::log::positions::Positions;
-use crate::log::read_ahead::ReadAhead;
+
+pub use read_ahead::ReadAhead;
 
 /// The maximum number of damaged entries that wait to be taken. Others are found again.
 const DAMAGED: usize = 64;
@@ -41,10 +44,10 @@ pub enum Unread {
     Lost(Vec<u8>),
 }
 
-pub(super) struct File {
+struct File {
     name: String,
     salt: u32,
-    pub(super) reader: Box<dyn FileReader>,
+    reader: Box<dyn FileReader>,
 }
 
 /// The exposed part of a segment.

@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::reader::File;
+use super::File;
 
 /// The number of bytes that are read at a time.
 const BYTES: usize = 64 * 1024;
