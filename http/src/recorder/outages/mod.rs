@@ -58,7 +58,7 @@ pub(super) struct Outage {
     until_ms: Option<u64>,
 }
 
-/// What a server has found by asking the members once.
+/// The result of asking the members once.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Observation {
     pub(super) time_ms: u64,

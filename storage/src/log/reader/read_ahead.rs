@@ -15,8 +15,8 @@ const LONGEST: usize = BYTES / 4;
 /// The most bytes between two values that count as neighbours.
 const GAP: usize = 4096;
 
-/// What a series of reads knows of the next one. It takes only bytes that are in the system's
-/// cache, and verifies none of them.
+/// A buffer that a series of reads shares. It takes only bytes that are in the system's cache, and
+/// verifies none of them.
 #[derive(Default)]
 pub struct ReadAhead {
     /// The file of the last read, and the offset at which that has ended.
